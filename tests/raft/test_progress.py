@@ -30,9 +30,22 @@ def test_the_window_is_full_at_its_bytes_although_the_last_message_crosses_them(
     assert ins.full()
     ins.free_to(1)
     assert (ins.used_bytes, ins.full()) == (400, True)
-    ins.free_first_one()
+    ins.free_to(2)
     assert (ins.used_bytes, ins.count()) == (0, 0)
-    ins.free_first_one()
+
+
+def test_the_window_follows_what_is_acknowledged():
+    ins = Inflights(100, 100, bytes_min=10)
+    sizes = []
+    for index in range(1, 6):
+        ins.add(index, ins.capacity_bytes)
+        assert ins.full()
+        ins.free_to(index)
+        sizes.append(ins.capacity_bytes)
+    for _ in range(4):
+        ins.shrink()
+        sizes.append(ins.capacity_bytes)
+    assert sizes == [20, 40, 80, 100, 100, 50, 25, 12, 10]
 
 
 def test_a_reset_window_is_empty() -> None:

@@ -97,7 +97,7 @@ def the_retry_meets_the_old_answer() -> None:
 
 def _round_of(node: Node) -> bytes | None:
     current = node.store.peers[FOUND.id].reads.round
-    return current.name if current is not None else None
+    return current.names[-1] if current is not None else None
 
 
 def test_r05_a_retry_takes_no_answer_to_an_earlier_try() -> None:

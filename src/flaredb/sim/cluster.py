@@ -46,8 +46,7 @@ from flaredb.sim.zones import Zones
 from flaredb.store.messages import Fatal, RaftReceived, RequestsReceived, StoreReached, StoreUnreached
 from flaredb.store.store import Store
 from flaredb.txn.doubts import InDoubt
-from flaredb.wire.envelopes import RaftEnvelope
-from flaredb.wire.frames import decode_envelopes, encode_envelopes
+from flaredb.wire.frames import decode_envelopes
 
 UNREACHED_INTERVAL_US = 100 * MS
 
@@ -224,16 +223,15 @@ class SimCluster:
 
     # ------------------------------------------------ between stores
 
-    def send_raft(self, source: StoreNode, to_store: StoreId, envelopes: list[RaftEnvelope]) -> None:
-        """Send one frame. It is encoded here and decoded at the target."""
+    def send_raft(self, source: StoreNode, to_store: StoreId, frame: bytes) -> None:
+        """Send one batch of envelopes. It is decoded at the target."""
         target = self._by_store_id.get(to_store)
         if target is None:
             return
-        frame = encode_envelopes(envelopes)
         world = self.world
         world.trace(source.name, "send", f"{target.name} {len(frame)} {crc32(frame):08x}")
         if world.is_traced:
-            world.explain(source.name, "raft", f"-> {target.name}: {summary(envelopes)}")
+            world.explain(source.name, "raft", f"-> {target.name}: {summary(decode_envelopes(frame))}")
 
         def arrive() -> None:
             if target.store is None:

@@ -29,6 +29,19 @@ class Weather:
     straggler_us_max: int = 200 * MS
 
 
+def draw_weather(rng: Random) -> Weather:
+    """The weather of a run with faults."""
+    return Weather(
+        delay_us_min=rng.choice((50, 500)),
+        delay_us_max=rng.choice((600, 3_000, 20_000)),
+        loss=rng.choice((0.0, 0.0, 0.01, 0.1, 0.3)),
+        doubling=rng.choice((0.0, 0.0, 0.02, 0.2)),
+        reordering=rng.choice((0.0, 0.0, 0.05, 0.5)),
+        stragglers=rng.choice((0.0, 0.0, 0.01, 0.05)),
+        straggler_us_max=rng.choice((100, 1_000, 5_000)) * MS,
+    )
+
+
 class Network:
     """Delivers or loses every message. Each direction of a link is cut separately, so it may work one way only."""
 

@@ -17,7 +17,8 @@ from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.settings import ReplicationConfig, ScheduleConfig
 from flaredb.pd_member.config import GroupConfig
 from flaredb.sim.disk import DiskSpeed
-from flaredb.sim.network import Weather
+from flaredb.sim.links import LinkSpeed, draw_links
+from flaredb.sim.network import Weather, draw_weather
 from flaredb.sim.optimisations import OPTIMISATIONS, draw_optimisations
 from flaredb.sim.world import MS
 from flaredb.store.config import StoreConfig
@@ -284,6 +285,10 @@ class SimOptions:
     zone_outage: bool = False
     """After the run, check service while a zone fails and returns (zone_outage.py)."""
 
+    slow_links: bool = False
+    """After the run, check large writes on slow links (slow_links.py)."""
+
+    links: LinkSpeed = field(default_factory=LinkSpeed)
     weather: Weather = field(default_factory=Weather)
     disk: DiskSpeed = field(default_factory=DiskSpeed)
     faults: Faults = field(default_factory=Faults)
@@ -344,7 +349,7 @@ def draw(seed: int, seconds: int = 60, optimisations: dict[str, bool] | None = N
         store_heartbeat_ms=rng.choice((500, 2_000)),
         step_delay_us=rng.choice((0, 50, 2_000)),
         snapshot_chunk_us=rng.choice((100, 5_000, 300_000)),
-        weather=_weather(rng),
+        weather=draw_weather(rng),
         disk=_disk(rng),
         faults=_faults(rng),
         workload=_workload(rng),
@@ -367,6 +372,8 @@ def draw(seed: int, seconds: int = 60, optimisations: dict[str, bool] | None = N
     _fill_disks(Random(f"{seed}/full disks"), options)
     # Not by chance, so that the seeds that tests name keep their runs. Stores before 0.4 have no rights.
     options.admission = seed >= 1_000 and seed % 100 >= 70 and not options.faults.upgrade_ms
+    if seed >= 1_000 and Random(f"{seed}/has slow links").random() < 1 / 4:
+        options.links, options.slow_links = draw_links(Random(f"{seed}/links")), True
     return options
 
 
@@ -524,18 +531,6 @@ def _store(rng: Random, seed: int) -> StoreConfig:
         batch_split_limit=rng.choice((1, 10)),
         split_region_check_tick_interval_ms=500,
         idle_elections=(3, 0, 1)[seed // 5 % 3],
-    )
-
-
-def _weather(rng: Random) -> Weather:
-    return Weather(
-        delay_us_min=rng.choice((50, 500)),
-        delay_us_max=rng.choice((600, 3_000, 20_000)),
-        loss=rng.choice((0.0, 0.0, 0.01, 0.1, 0.3)),
-        doubling=rng.choice((0.0, 0.0, 0.02, 0.2)),
-        reordering=rng.choice((0.0, 0.0, 0.05, 0.5)),
-        stragglers=rng.choice((0.0, 0.0, 0.01, 0.05)),
-        straggler_us_max=rng.choice((100, 1_000, 5_000)) * MS,
     )
 
 

@@ -25,7 +25,6 @@ from flaredb.store.messages import (
     SnapshotSent,
     StoreUnreached,
 )
-from flaredb.wire.envelopes import RaftEnvelope
 from flaredb.wire.frames import decode_envelopes, encode_envelopes
 
 if TYPE_CHECKING:
@@ -123,13 +122,12 @@ class PdGroup:
 
     # ------------------------------------------------ between members
 
-    def send_raft(self, source: PdNode, to_member: StoreId, envelopes: list[RaftEnvelope]) -> None:
-        """Send one frame. It is encoded here and decoded at the target."""
+    def send_raft(self, source: PdNode, to_member: StoreId, frame: bytes) -> None:
+        """Send one batch of envelopes. It is decoded at the target."""
         target = next((node for node in self.nodes if node.member and node.member.me.id == to_member), None)
         if target is None:
             source.submit(StoreUnreached(to_member))
             return
-        frame = encode_envelopes(envelopes)
         self.world.trace(source.name, "send", f"{target.name} {len(frame)}")
         if not self.cluster.network.send_raft(
             source.name, target.name, lambda: target.submit(RaftReceived(decode_envelopes(frame)))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from flaredb.engine.base import EngineError
@@ -16,6 +17,7 @@ from flaredb.pd_member.member import PdMember
 from flaredb.pd_member.messages import Effect, Input, PutMember
 from flaredb.pd_member.start import begin_alone, begin_with, read_local_member
 from flaredb.sim.disk import Disk
+from flaredb.sim.links import SimLinks
 from flaredb.sim.mover import show_step
 from flaredb.sim.pd_wire import answer_over_wire, order_over_wire
 from flaredb.sim.process import Process
@@ -67,6 +69,9 @@ class PdNode(Process):
         """Start a new process with the data on disk."""
         assert self.member is None, f"{self.name} runs already"
         self.next_incarnation()
+        self.links = SimLinks(
+            self, self.cluster.network, self.cluster.options.links, partial(self.group.send_raft, self)
+        )
         self._inbox.clear()
         self._is_scheduled = False
         self.world.trace(self.name, "start")
@@ -179,7 +184,7 @@ class PdNode(Process):
         elif isinstance(effect, Sync):
             self.disk.sync(effect.sequence, lambda sequence: self.submit(SyncDone(sequence)), self._on_sync_failed)
         elif isinstance(effect, SendRaft):
-            self.group.send_raft(self, effect.to_store, effect.envelopes)
+            self.links.send(effect.to_store, effect.envelopes)
         elif isinstance(effect, SendSnapshot):
             self.group.send_snapshot(self, effect)
         elif isinstance(effect, SendOrder):

@@ -19,6 +19,7 @@ from flaredb.sim.nemesis import Nemesis
 from flaredb.sim.optimisations import patched
 from flaredb.sim.options import Sickness, SimOptions
 from flaredb.sim.sickness import SickRun
+from flaredb.sim.slow_links import SlowLinksRun
 from flaredb.sim.transactions import check_transactions
 from flaredb.sim.uneven_disks import UnevenRun
 from flaredb.sim.world import SECOND, Sink, Violation, World
@@ -104,6 +105,8 @@ def run(options: SimOptions, sink: Sink | None = None) -> Report:
                 FullRun(options.seed, sink).run()
             if options.zone_outage:
                 ZoneOutage(options.seed, sink).run()
+            if options.slow_links:
+                SlowLinksRun(options.seed, sink).run()
             if options.uneven_disks:
                 UnevenRun(options.seed, sink).run()
     except Violation as violation:

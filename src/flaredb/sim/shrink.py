@@ -152,7 +152,7 @@ def _candidates(best: Shrunk) -> Iterator[tuple[int, tuple[str, ...]]]:
     for name in FAULTS:
         if getattr(options.faults, name):
             yield seconds, (f"faults.{name}=0",)
-    for name in ("splits_min", "moves_min", "sickness", "full_disks", "zone_outage", "zones"):
+    for name in ("splits_min", "moves_min", "sickness", "full_disks", "zone_outage", "slow_links", "zones"):
         if getattr(options, name):
             yield seconds, (f"{name}=0",)
     for stores in (1, 2, 3, 4):
@@ -164,6 +164,8 @@ def _candidates(best: Shrunk) -> Iterator[tuple[int, tuple[str, ...]]]:
     for name in CLIENTS:
         if getattr(options.workload, name):
             yield seconds, (f"workload.{name}=0",)
+    if options.links.bytes_per_s:
+        yield seconds, ("links.bytes_per_s=0",)
     for name in WEATHER:
         if getattr(options.weather, name):
             yield seconds, (f"weather.{name}=0",)

@@ -7,6 +7,7 @@ performed in order. The process may be killed between any two effects.
 from __future__ import annotations
 
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from flaredb.engine.base import EngineError
@@ -14,6 +15,7 @@ from flaredb.engine.memory import Keep
 from flaredb.model.ids import StoreId
 from flaredb.raft import MessageType
 from flaredb.sim.disk import Disk
+from flaredb.sim.links import SimLinks
 from flaredb.sim.pd_link import SimLink
 from flaredb.sim.process import Process
 from flaredb.sim.snapshots import KeptSnapshots
@@ -132,6 +134,8 @@ class StoreNode(Process):
         self._late_news.clear()
         self._is_scheduled = False
         self.world.trace(self.name, "start")
+        cluster = self.cluster
+        self.links = SimLinks(self, cluster.network, cluster.options.links, partial(cluster.send_raft, self))
         self.link = SimLink(self)
         self.link.start(self.disk.open())
 
@@ -252,7 +256,7 @@ class StoreNode(Process):
 
     def _perform(self, effect: Effect) -> None:
         if isinstance(effect, SendRaft):
-            self.cluster.send_raft(self, effect.to_store, effect.envelopes)
+            self.links.send(effect.to_store, effect.envelopes)
         elif isinstance(effect, Sync):
             self.disk.sync(effect.sequence, self._on_synced, self._on_sync_failed)
         elif isinstance(effect, Reply):

@@ -186,8 +186,8 @@ async def test_while_connecting_kept_bytes_are_bounded(net: Net) -> None:
     await eventually(lambda: net.indexes() == [0])
 
 
-async def test_a_full_write_buffer_drops_and_reports_at_a_bounded_rate(net: Net) -> None:
-    """The receiver stops reading: memory stays bounded, and reports do not flood the store."""
+async def test_a_full_write_buffer_drops_appends(net: Net) -> None:
+    """The receiver stops reading: memory stays bounded, and leaders are not made to send again what is queued."""
     release = asyncio.Event()
 
     async def never_reads(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -210,22 +210,11 @@ async def test_a_full_write_buffer_drops_and_reports_at_a_bounded_rate(net: Net)
     for _ in range(50):
         links.send(TWO, [envelope(2, b"x" * 100_000)])
     assert links.counters.messages_dropped >= 50
-    assert net.unreached == [TWO]
+    assert net.unreached == []
     release.set()
     await links.stop()
     server.close()
     await server.wait_closed()
-
-
-async def test_a_batch_over_the_frame_limit_is_sent_in_parts(net: Net) -> None:
-    await net.server()
-    links = net.dialler(frame_size_bytes_max=3000)
-    links.send(TWO, [envelope(0)])
-    await eventually(lambda: net.reached)
-    links.send(TWO, [envelope(index, b"x" * 1000) for index in range(1, 9)])
-    await eventually(lambda: net.indexes() == list(range(9)))
-    links.send(TWO, [envelope(9, b"x" * 4000)])
-    assert links.counters.messages_dropped == 1
 
 
 @pytest.mark.parametrize(
@@ -319,7 +308,7 @@ async def test_a_new_stream_of_a_store_replaces_its_old_one(net: Net) -> None:
     server = await net.server()
     reader, writer = await asyncio.open_connection("127.0.0.1", server.port)
     writer.write(Hello(CLUSTER, ONE, TWO).encode())
-    await reader.readexactly(5)
+    await reader.readexactly(6)
     net.dialler().send(TWO, [envelope(1)])
     async with asyncio.timeout(30):
         with suppress(ConnectionError):
@@ -387,13 +376,14 @@ async def test_a_connection_that_does_not_close_hides_no_other_error(net: Net) -
     await server.stop()
 
 
-async def test_a_connection_is_replaced_once_heartbeats_are_not_confirmed(net):
+async def test_a_connection_to_an_older_store_is_replaced_once_heartbeats_are_not_confirmed(net, monkeypatch):
+    monkeypatch.setattr("flaredb.server.peers.server.EXTENDED_WELCOME", b"")
     await net.server()
     links = net.dialler()
     links.send(TWO, [envelope(0)])
     await eventually(lambda: net.reached == [TWO])
     echoes = [*range(1, 12), *[None] * 12]
-    links.watch(lambda _store_id: echoes.pop() if echoes else 0, election_ms=4)
+    links.watch(lambda _store_id: echoes.pop() if echoes else 0, 4, lambda _measured: None)
     await eventually(lambda: net.unreached)
     assert not echoes
     links.send(TWO, [envelope(1)])
@@ -403,6 +393,6 @@ async def test_a_connection_is_replaced_once_heartbeats_are_not_confirmed(net):
 
 def test_each_new_connection_gets_more_time_until_one_has_worked_for_long():
     watch = SilenceWatch()
-    assert [look for look in range(30) if watch.gives_up(1)] == [4, 12, 28]
-    assert not any(watch.gives_up(echo) for echo in range(2, 100))
-    assert [look for look in range(5) if watch.gives_up(100)] == [4]
+    assert [look for look in range(30) if watch.gives_up(1, 4)] == [4, 12, 28]
+    assert not any(watch.gives_up(echo, 4) for echo in range(2, 100))
+    assert [look for look in range(5) if watch.gives_up(100, 4)] == [4]

@@ -261,7 +261,7 @@ class _Link:
             self._links.on_unreached(self._to_store)
 
     async def stop(self) -> None:
-        appends, channels = self._appends.connection, (self.control, self._data)
+        appends, channels = self._appends.connection or self.control.connection, (self.control, self._data)
         while appends is not None and self._queue.size_bytes:
             self._write(appends, self._queue.take(in_pieces=appends.is_extended))
         ends: list[Awaitable[object]] = []

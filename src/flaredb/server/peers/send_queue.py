@@ -20,6 +20,9 @@ SMALL_BYTES_MAX = 64 * KIB
 """So much is sent at once on an idle connection, and so much of each region may wait even if the queue is full."""
 
 QUEUE_BYTES_MAX = 32 * MIB
+UNDER_WAY_FACTOR = 4
+"""Regions that already have a backlog go on until the queue is so many times too large. Their windows limit them, and
+whatever was sent behind a gap would cross the link in vain."""
 
 _APPEND = MessageType.MsgAppend
 _APPEND_RESPONSE = MessageType.MsgAppendResponse
@@ -87,7 +90,8 @@ class SendQueue:
         if region_id in self._refused:
             return False
         frame, backlog = encode_envelopes_frame([envelope]), self._backlogs.get(region_id) or _Backlog()
-        if self.size_bytes >= self._size_bytes_max and backlog.size_bytes + len(frame) > SMALL_BYTES_MAX:
+        limit_bytes = self._size_bytes_max * (UNDER_WAY_FACTOR if backlog.size_bytes > SMALL_BYTES_MAX else 1)
+        if self.size_bytes >= limit_bytes and backlog.size_bytes + len(frame) > SMALL_BYTES_MAX:
             self._refused[region_id] = len(frame)
             return False
         if not backlog.frames:

@@ -1,0 +1,61 @@
+"""Timers of the store on links that are long or busy."""
+
+import pytest
+
+from flaredb.model.commands import Get
+from flaredb.raft import MessageType
+from flaredb.store.messages import LinksMeasured, RaftReceived
+from tests.store.harness import CONFIG, Cluster, put, region
+
+FOUND = region(1)
+
+
+def started(**settings):
+    cluster = Cluster([FOUND], config=CONFIG.changed(hibernate_regions=False, **settings))
+    assert cluster.put(FOUND, b"k", b"v") is None
+    cluster.run_for(200)
+    return cluster, cluster.await_leader(1)
+
+
+@pytest.mark.parametrize(("round_trip_ms", "stays"), [(50, False), (300, True)])
+def test_a_long_link_may_be_silent_for_longer_but_not_for_ever(round_trip_ms, stays):
+    cluster, leader = started()
+    for node in cluster.live():
+        node.inbox.append(LinksMeasured(dict.fromkeys(cluster.nodes.keys() - {node.id}, round_trip_ms), ()))
+    cluster.run_for(200)
+    cluster.drop = lambda envelope: leader.id in (envelope.from_store, envelope.to_store)
+    cluster.run_for(1_200)
+    assert [node.store.peers[1].leader_id == FOUND.peers[leader.id - 1].id for node in cluster.live()] == [stays] * 3
+    cluster.run_until(lambda: not leader.store.peers[1].is_leader and cluster.leader_of(1), 2_000)
+
+
+def test_a_write_times_out_only_when_its_entries_no_longer_move():
+    cluster, leader = started(write_timeout_ms=1_000)
+    cluster.drop = lambda envelope: envelope.message.msg_type is MessageType.MsgAppend
+    token = cluster.send(leader, FOUND, put(b"k", b"slow"))
+    for _ in range(25):
+        leader.inbox.append(LinksMeasured({}, (FOUND.id,)))
+        cluster.run_for(200)
+    assert token not in leader.answers
+    assert not leader.store.stuck.region_ids
+    cluster.run_until(lambda: token in leader.answers, 1_000)
+
+
+@pytest.mark.parametrize("at_follower", [False, True])
+def test_a_response_counts_although_its_round_was_repeated(at_follower):
+    cluster, leader = started(read_mode="read-index")
+    node = next(node for node in cluster.live() if (node is not leader) == at_follower)
+    late = []
+
+    def holds(envelope):
+        message = envelope.message
+        is_held = envelope.to_store == node.id and bool(message.entries if at_follower else message.context)
+        late.extend([envelope] * is_held)
+        return is_held
+
+    cluster.drop = holds
+    token = cluster.send(node, FOUND, Get(0, b"k"), replica_read=at_follower)
+    cluster.run_for(700)
+    assert token not in node.answers
+    cluster.step_node(node, [RaftReceived(late[:1])])
+    assert node.answers[token] == b"v"
