@@ -1,6 +1,7 @@
-"""A TCP relay whose connections can go silent, and deliver later what was sent meanwhile."""
+"""A TCP relay whose connections can be slow, or go silent and deliver later what was sent meanwhile."""
 
 import asyncio
+import socket
 from contextlib import suppress
 
 
@@ -8,6 +9,9 @@ class SilentRelay:
     def __init__(self, target):
         self.target = target
         self.connections = 0
+        self.carried_bytes = 0
+        self._piece_bytes, self._pause_s = 1 << 18, 0
+        self._sockets = []
         self._gates = []
         self._is_frozen = False
         self._tasks = []
@@ -26,6 +30,13 @@ class SilentRelay:
     @property
     def has_first_ended(self):
         return self._tasks[0].done()
+
+    def throttle(self, piece_bytes, pause_s):
+        """Pause after each piece. The connections that are open now get small buffers, like those of a real link."""
+        self._piece_bytes, self._pause_s = piece_bytes, pause_s
+        for sock in self._sockets:
+            with suppress(OSError):
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 17)
 
     def silence(self):
         """The connections that are open now carry nothing any more; new ones work."""
@@ -53,6 +64,7 @@ class SilentRelay:
     async def _relay(self, gate, reader, writer):
         try:
             far_reader, far_writer = await asyncio.open_connection(*self.target.split(":"))
+            self._sockets += [each.get_extra_info("socket") for each in (writer, far_writer)]
             await asyncio.gather(self._pass(gate, reader, far_writer), self._pass(gate, far_reader, writer))
         finally:
             writer.close()
@@ -60,7 +72,10 @@ class SilentRelay:
     async def _pass(self, gate, reader, writer):
         try:
             with suppress(OSError):
-                while data := await reader.read(1 << 18):
+                while data := await reader.read(self._piece_bytes):
+                    self.carried_bytes += len(data)
+                    if self._pause_s:
+                        await asyncio.sleep(self._pause_s)
                     if not gate.is_set():
                         await gate.wait()
                         writer.write(data)

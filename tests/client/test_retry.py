@@ -108,7 +108,7 @@ def test_a_region_that_split_is_asked_with_what_is_true_now() -> None:
 def test_a_read_whose_answer_is_lost_goes_to_the_next_replica() -> None:
     script = Script(route(R7))
     step = read(script)
-    assert step.due_ms == script.now_ms + script.core.options.read_try_ms
+    assert step.try_ms == script.core.options.read_try_ms
     step = script.skip_waits(script.say(ResponseLost("broken")))
     assert store_of(step) == 2
 

@@ -26,7 +26,7 @@ QUICK = {"sweep_ms": 5, "quiet_ms": 40, "bypassed_ms": 200, "connect_timeout_ms"
 class Rig:
     """One region on three toy stores. The first leads, behind a relay; the others serve, too, unless told to hold."""
 
-    async def start(self, stack):
+    async def start(self, stack, **options):
         self.stack = stack
         self.pd = await FakePd().start()
         stack.push_async_callback(self.pd.stop)
@@ -39,7 +39,7 @@ class Rig:
                 self.relay = await stack.enter_async_context(SilentRelay(address))
                 address = self.relay.address
             self.pd.stores[number] = store_to_pb(StoreMeta(number, address))
-        self.db = await stack.enter_async_context(flaredb.aio.connect(self.pd.address, timeout=HANG_S))
+        self.db = await stack.enter_async_context(flaredb.aio.connect(self.pd.address, timeout=HANG_S, **options))
         self.links = self.db._connected().links
         self.links.settings = KvLinkSettings(**QUICK)
         self.others_hold(True)

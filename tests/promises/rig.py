@@ -86,9 +86,10 @@ class Link(TxnDriver):
             if self._waiting.pop(token, None) is not None:
                 done(outcome)
 
-        world.after(max(step.due_ms - self.core.now_ms(), 0) * MS, lambda: finish(ResponseLost("no response came")))
+        left_ms = max(step.due_ms - self.core.now_ms(), 0)
+        world.after(min(left_ms, step.try_ms or left_ms) * MS, lambda: finish(ResponseLost("no response came")))
         if self.holds():
-            self._held.append(SimpleNamespace(encoded=self._encode(step)))
+            self._held.append(SimpleNamespace(encoded=self._encode(step), try_ms=0))
         else:
             delay_us = int(self.prewrite_delay_s * SECOND) * isinstance(step.command, Prewrite)
             super()._ask_store(step, lambda outcome: world.after(delay_us, lambda: finish(outcome)))

@@ -1,6 +1,7 @@
 """Ends requests that wait for a store which no longer leads their region (ADR 51).
 
-Time alone never ends a request before its deadline: it only decides when to ask who leads.
+Time alone never ends a request before its deadline: it only decides when to ask who leads. A request with a try
+(AskStore.try_ms) also ends if its store has given no sign of life for that long.
 """
 
 from __future__ import annotations
@@ -41,6 +42,11 @@ class RoutedCall(KvCall):
 
     step: AskStore
 
+    @property
+    def is_extended(self) -> bool:
+        """See KvCall."""
+        return self.step.is_extended
+
 
 _Stuck = list[tuple[RoutedCall, AskStore]]
 
@@ -68,6 +74,9 @@ class Rescue:
 
     def look(self, elapsed_ms: int) -> None:
         """Note that requests have waited for ``elapsed_ms`` more, and ask about the regions of those that are stuck."""
+        for link in self._links.all():
+            if link.pulse.is_silent:
+                _end_tries(link)
         self._elapsed_ms += elapsed_ms
         if self._elapsed_ms < LOOK_MS:
             return
@@ -117,17 +126,26 @@ class Rescue:
                 core.cache.drop(route)
 
 
+def _end_tries(link: KvLink) -> None:
+    """Leave a silent store also if neither the other replicas nor PD can say who leads."""
+    quiet_ms = link.pulse.quiet_ms - link.upload_ms()
+    link.abandon({call for call in link.sent() if isinstance(call, RoutedCall) and 0 < call.step.try_ms <= quiet_ms})
+
+
 def _stuck_on(link: KvLink, elapsed_ms: int) -> _Stuck:
     stuck: _Stuck = []
-    is_silent = link.pulse.is_silent
+    is_silent, receiving = link.pulse.is_silent, link.receiving()
     for calls, is_sent in ((link.sent(), True), (link.unsent() if is_silent else (), False)):
         for call in calls:
             assert isinstance(call, RoutedCall)
             step = call.step
             if not step.route.expires_ms:
                 continue  # a question of leader_by_replicas
+            if call in receiving:
+                continue  # its response is valid, whoever leads by now
             if not call.method.waits:
                 step.waited_ms += elapsed_ms
-            if step.waited_ms >= OVERDUE_MS or (is_silent and not (is_sent and step.is_once)):
+            is_overdue = step.waited_ms >= min(step.try_ms or OVERDUE_MS, OVERDUE_MS)
+            if is_overdue or (is_silent and not (is_sent and step.is_once)):
                 stuck.append((call, step))
     return stuck

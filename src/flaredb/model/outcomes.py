@@ -92,14 +92,17 @@ class ResponseLost:
     """The request was sent, but no answer came. It may have been carried out, or still be."""
 
     reason: str
+    progress: str = ""
+    """How far the transfer of the request or the response had got, if one was under way."""
 
 
 @dataclass(slots=True)
 class NotSent:
-    """The request was never sent, so it had no effect."""
+    """The request was not sent, or only in part, so it had no effect."""
 
     reason: str
     cause: Cause = Cause.STORE_UNREACHABLE
+    progress: str = ""
 
 
 Failure = Refusal | Rejected | ResponseLost | NotSent

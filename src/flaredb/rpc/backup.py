@@ -8,6 +8,7 @@ from typing import Any
 
 from flaredb.model.errors import FlareDBError
 from flaredb.rpc.channels import open_channel
+from flaredb.rpc.connection import Stream
 from flaredb.rpc.errors import RpcError
 from flaredb.security.tls import NO_TLS, Tls
 from flaredb.wire.backup_stream import BACKUP_PATH, Failed, Read, Request, RowsChunk, encode_request, read_frame
@@ -64,7 +65,7 @@ class StoreBackup:
             yield received
 
     def _patience(self) -> _Patience:
-        return _Patience(self._name)
+        return _Patience(self._name, self._call.stream)
 
     async def _send(self, request: Request) -> None:
         await self._call.write(encode_request(request))
@@ -80,16 +81,25 @@ class StoreBackup:
 
 
 class _Patience:
-    """Context manager: limits the time for an answer, and turns errors of the connection into BackupFailed."""
+    """Context manager: limits the time without progress, and turns errors of the connection into BackupFailed."""
 
-    def __init__(self, name: str) -> None:
+    def __init__(self, name: str, stream: Stream) -> None:
         self._name = name
+        self._stream = stream
         self._timeout = asyncio.timeout(ANSWER_TIMEOUT_S)
 
     async def __aenter__(self) -> None:
         await self._timeout.__aenter__()
+        self._look(self._stream.arriving())
+
+    def _look(self, before: tuple[int, int] | None) -> None:
+        loop, arrived = asyncio.get_running_loop(), self._stream.arriving()
+        if arrived != before and not self._timeout.expired():
+            self._timeout.reschedule(loop.time() + ANSWER_TIMEOUT_S)
+        self._timer = loop.call_later(ANSWER_TIMEOUT_S / 10, self._look, arrived)
 
     async def __aexit__(self, kind: Any, error: BaseException | None, trace: Any) -> None:
+        self._timer.cancel()
         try:
             await self._timeout.__aexit__(kind, error, trace)
         except TimeoutError as late:

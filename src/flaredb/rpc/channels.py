@@ -41,6 +41,9 @@ class Channel:
         self._dialling: asyncio.Task[None] | None = None
         self._emptied = asyncio.Event()
         self._is_closed = False
+        self.handshake_s = 0.0
+        """When connecting has last made progress."""
+
         self.streams_max = STREAM_MASK
         """How many calls the server has last allowed on a new connection. Further ones wait for those to end."""
 
@@ -60,13 +63,18 @@ class Channel:
         timeout: float | None = None,
         metadata: Metadata = (),
         wait_for_ready: bool = False,
+        is_extended: bool = False,
     ) -> Stream:
-        """Begin a call; no callback is called before this returns. ``request``: the only one of a unary call."""
+        """Begin a call; no callback is called before this returns. ``request``: the only one of a unary call.
+
+        ``is_extended``: the timeout starts again with each step of connecting, and while the response arrives.
+        """
         stream = Stream(request_head(self._authority, self._is_tls, path, metadata, timeout), on_message, on_end)
         if request is not None:
             stream.send(request, is_last=True)
+            stream.request_bytes = len(request)
         if timeout is not None:
-            _limit(stream, timeout)
+            self._limit(stream, timeout, is_extended)
         line = self._line
         if self._is_closed:
             error = RpcError(Status.UNAVAILABLE, "the channel is closed", is_unsent=True)
@@ -101,13 +109,28 @@ class Channel:
 
         return start
 
-    async def connect(self, *, wait_for_ready: bool = False) -> None:
-        """Wait for a connection. Errors: RpcError if an attempt fails, unless ``wait_for_ready``."""
+    async def connect(self, *, wait_for_ready: bool = False, step_timeout: float | None = None) -> None:
+        """Wait for a connection.
+
+        Errors: RpcError if an attempt fails, unless ``wait_for_ready``, or if one of its steps takes ``step_timeout``.
+        """
         if self._line is None:
             call = Call(bytes, bytes)
             call.stream = Stream(b"", call.on_message, call.on_end)  # without headers it is never opened
+            if step_timeout is not None:
+                self._limit(call.stream, step_timeout, True)
             self._wait(call.stream, wait_for_ready)
             await call.read()
+
+    def traffic(self) -> tuple[int, int]:
+        """See Line.traffic; of all connections together."""
+        counts = [line.traffic() for line in self._lines]
+        return sum(received for received, _ in counts), sum(delivered for _, delivered in counts)
+
+    @property
+    def is_receiving(self) -> bool:
+        """True while a response has arrived in part."""
+        return any(line.connection.is_receiving for line in self._lines)
 
     async def close(self, grace_s: float = 0.0) -> None:
         """End the connections, after calls under way have had ``grace_s`` to finish."""
@@ -147,7 +170,7 @@ class Channel:
         try:
             while any(not stream.has_ended for stream in self._waiting):
                 try:
-                    line = await dial(self._address, self._tls.grpc_context())
+                    line = await dial(self._address, self._tls.grpc_context(), self._note_handshake)
                     if line.connection.is_refused:
                         raise ServerFull(line.connection.farewell or "the server takes no more connections")
                     if line.connection.is_draining:
@@ -164,6 +187,7 @@ class Channel:
             self._dialling = None
 
     def _use(self, line: Line) -> None:
+        self._note_handshake()
         self._line = line
         self.streams_max = line.connection.streams_max
         self._lines.add(line)
@@ -190,20 +214,38 @@ class Channel:
         if not self._lines:
             self._emptied.set()
 
+    def _note_handshake(self) -> None:
+        self.handshake_s = asyncio.get_running_loop().time()
 
-def _limit(stream: Stream, timeout_s: float) -> None:
-    """Have the stream end at its deadline."""
-    on_end = stream.on_end
+    def _limit(self, stream: Stream, timeout_s: float, is_extended: bool) -> None:
+        """Have the stream end at its deadline."""
+        stream.on_end = _Timeout(stream, timeout_s, (lambda: self.handshake_s) if is_extended else None).end
 
-    def expire() -> None:
+
+class _Timeout:
+    """Ends a stream that takes too long. With ``handshake_s``, see ``is_extended`` of Channel.begin."""
+
+    __slots__ = ("_arrived", "_handshake_s", "_on_end", "_stream", "_timeout_s", "_timer")
+
+    def __init__(self, stream: Stream, timeout_s: float, handshake_s: Callable[[], float] | None) -> None:
+        self._stream, self._on_end = stream, stream.on_end
+        self._timeout_s, self._handshake_s = timeout_s, handshake_s
+        self._arrived: tuple[int, int] | None = None
+        self._timer = asyncio.get_running_loop().call_later(timeout_s, self._expire)
+
+    def end(self, error: RpcError | None) -> None:
+        self._timer.cancel()
+        self._on_end(error)
+
+    def _expire(self) -> None:
+        loop, stream = asyncio.get_running_loop(), self._stream
+        if self._handshake_s is not None:
+            before, self._arrived = self._arrived, stream.arriving()
+            idle_s = 0.0 if before != self._arrived else loop.time() - self._handshake_s()
+            if idle_s < self._timeout_s:
+                self._timer = loop.call_later(self._timeout_s - idle_s, self._expire)
+                return
         stream.cancel(RpcError(Status.DEADLINE_EXCEEDED, "Deadline Exceeded", is_unsent=not stream.id))
-
-    def end(error: RpcError | None) -> None:
-        timer.cancel()
-        on_end(error)
-
-    timer = asyncio.get_running_loop().call_later(timeout_s, expire)
-    stream.on_end = end
 
 
 def open_channel(address: str, tls: Tls = NO_TLS) -> Channel:

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from struct import Struct
 
 from flaredb.model.limits import KIB, MIB
-from flaredb.rpc.errors import RpcError
+from flaredb.rpc.errors import RpcError, received_text, sent_text
 from flaredb.rpc.heads import HEADER_BYTES_MAX, ResponseHeads
 from flaredb.wire import http2 as h
 from flaredb.wire.http2 import ConnectionFault, ErrorCode, Status
@@ -75,6 +75,41 @@ class Stream:
         self.part = bytearray()
         """The beginning of a message."""
 
+        self.request_bytes = 0
+        """Size of the only request of a unary call."""
+
+        self.written_until = 0
+        """The connection's ``written_bytes`` when ``unsent`` last became empty."""
+
+    @property
+    def is_request_incomplete(self) -> bool:
+        """True while the server cannot have the whole request of a unary call. Cancelled now, it has no effect."""
+        return bool(self.request_bytes and self.unsent)
+
+    def undelivered_bytes(self) -> int:
+        """How much has to reach the server's machine until it has the request, including what is ahead of that."""
+        connection, unsent_bytes = self.connection, sum(map(len, self.unsent))
+        if connection is None:
+            return unsent_bytes
+        behind_bytes = 0 if self.unsent else connection.written_bytes - self.written_until
+        return unsent_bytes + max(0, connection.backlog_bytes() - behind_bytes)
+
+    def arriving(self) -> tuple[int, int] | None:
+        """The received bytes and the size of a message that has arrived in part."""
+        more = self.connection.partial_data(self.id) if self.connection is not None else b""
+        if len(self.part) + len(more) < 5:
+            return None
+        size = _MESSAGE_HEAD.unpack_from(self.part[:5] + more[:5])[1]
+        return min(len(self.part) + len(more) - 5, size), size
+
+    def progress(self) -> str:
+        """How far a transfer has got, for an error; "" if none is under way."""
+        if arriving := self.arriving():
+            return received_text(*arriving)
+        if self.request_bytes > h.DEFAULT_FRAME_BYTES_MAX and not self.has_data:
+            return sent_text(max(0, self.request_bytes - self.undelivered_bytes()), self.request_bytes)
+        return ""
+
     def send(self, message: bytes, *, is_last: bool = False) -> None:
         """Send a message, as soon as flow control allows. Does nothing after the end."""
         connection, size = self.connection, len(message) + 5
@@ -113,6 +148,9 @@ class Stream:
         """Note the end. ``reset``: the server has to be told."""
         if self.has_ended:
             return
+        if error is not None and error.code is Status.DEADLINE_EXCEEDED:
+            error.progress = self.progress()
+            error.is_unsent |= self.is_request_incomplete
         self.has_ended = True
         self.unsent.clear()
         connection, self.connection = self.connection, None
@@ -132,13 +170,17 @@ class Connection:
     """The streams of one connection, after GREETING has been sent."""
 
     def __init__(self, write: Callable[[bytes], None], on_change: Callable[[], None]) -> None:
-        """``write`` takes bytes for the server; it may set ``is_blocked``, and does nothing else with this object.
+        """``write`` takes bytes for the server; of this object it may only set ``is_blocked`` and ``written_bytes``.
 
         ``on_change`` is called when the connection gets ready, and when it is spent.
         """
         self.write = write
         self.is_blocked = False
         """The socket is full. Call ``unblock`` when it has room."""
+
+        self.written_bytes = 0
+        self.backlog_bytes: Callable[[], int] = int
+        """Kept by the socket's owner: all bytes for the socket, and those that the server's machine lacks so far."""
 
         self.is_ready = False
         """The server's settings have come."""
@@ -228,6 +270,7 @@ class Connection:
                 out, self._out = self._out, []
                 self.write(b"".join(out))
                 for stream in drained:
+                    stream.written_until = self.written_bytes
                     if stream.on_drained is not None:
                         stream.on_drained()
         finally:
@@ -295,12 +338,24 @@ class Connection:
 
     def end(self, code: Status, why: str) -> None:
         """End all streams, because the connection has ended."""
-        self.write = _ignore
+        self.write, self.backlog_bytes = _ignore, int
         self.drain()
         for stream in list(self.streams.values()):
             stream.end(RpcError(code, why))
 
     # ------------------------------------------------------------ receiving
+
+    @property
+    def is_receiving(self) -> bool:
+        """True while a frame or a message has arrived in part."""
+        return bool(self._rest) or any(stream.part for stream in self.streams.values())
+
+    def partial_data(self, stream_id: int) -> bytes:
+        """The stream's bytes in a frame that has arrived in part."""
+        if len(self._rest) <= 9:
+            return b""
+        head, flags, of_stream = _FRAME_HEAD.unpack_from(self._rest)
+        return self._rest[9:] if (head & 0xFF, flags & h.PADDED, of_stream) == (h.DATA, 0, stream_id) else b""
 
     def receive(self, data: bytes) -> None:
         """Take bytes from the server. Errors: ConnectionFault; those of the streams' callbacks."""

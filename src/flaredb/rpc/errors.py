@@ -5,6 +5,16 @@ from __future__ import annotations
 from flaredb.wire.http2 import Status
 
 
+def sent_text(sent_bytes: int, size_bytes: int) -> str:
+    """How far an upload has got."""
+    return f"{sent_bytes:,} of {size_bytes:,} bytes of the request were sent"
+
+
+def received_text(received_bytes: int, size_bytes: int) -> str:
+    """How far a download has got."""
+    return f"{received_bytes:,} of {size_bytes:,} bytes of the response were received"
+
+
 class RpcError(Exception):
     """A call has ended with another status than OK."""
 
@@ -29,6 +39,9 @@ class RpcError(Exception):
 
         self.dial = dial
         """Why there was no connection; None if there was one."""
+
+        self.progress = ""
+        """How far the request or the response had got, if the deadline passed during its transfer."""
 
     @property
     def is_denied(self) -> bool:

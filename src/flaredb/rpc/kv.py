@@ -9,21 +9,20 @@ from __future__ import annotations
 
 import asyncio
 import os
-import struct
 from collections import deque
-from collections.abc import Awaitable, Callable, Set
+from collections.abc import Awaitable, Callable, Iterable, Set
 from itertools import islice
 from typing import Any
 
 from google.protobuf.message import DecodeError
 
-from flaredb.lazy_dataclasses import dataclass
-from flaredb.model.limits import MIB
-from flaredb.model.outcomes import NO_ROOM_FOR_WATCH, Cause, NotSent, Rejected, ResponseLost
+from flaredb.model.outcomes import NO_ROOM_FOR_WATCH, NotSent, Rejected, ResponseLost
 from flaredb.rpc.background import before_waiting
 from flaredb.rpc.channels import Channel, open_channel
 from flaredb.rpc.connection import Stream
-from flaredb.rpc.errors import RpcError
+from flaredb.rpc.errors import RpcError, received_text, sent_text
+from flaredb.rpc.kv_outcomes import decoded, is_pd, is_refusal, late, outcome_of_status
+from flaredb.rpc.kv_settings import KvLinkSettings
 from flaredb.rpc.pulse import Pulse
 from flaredb.rpc.watch_channels import WatchChannels, is_at_limit
 from flaredb.security.tls import NO_TLS, Tls
@@ -31,54 +30,21 @@ from flaredb.wire.client_frames import SHORT_IDS, entry, frame, frame_of_one, re
 from flaredb.wire.http2 import Status
 from flaredb.wire.link_metadata import link_metadata
 from flaredb.wire.raw_client import RawMethod
+from flaredb.wire.response_chunks import ACCEPTS_CHUNKS, CHUNK_MARK, Downloads, cancellation
 from flaredb.wire.services import TIKV_METHODS
 
 _BATCH_COMMANDS = TIKV_METHODS["BatchCommands"].path
+STALL_MS = 5_000
+"""A response that arrives past its deadline (KvCall.is_extended) ends after this time without progress."""
+
 _SWEEPS_COUNTED_MAX = 4
 """A late sweep counts for at most this many: while the event loop is blocked, no response can be heard."""
-
-
-@dataclass(frozen=True, slots=True)
-class KvLinkSettings:
-    """Limits of one connection. Calls beyond them wait until their deadline, except for watches."""
-
-    frame_requests_max: int = 128
-    frame_bytes_max: int = MIB
-    """A frame ends with the request that exceeds this size."""
-
-    unanswered_max: int = 4096
-    """Most requests on the stream without an answer, including those whose caller has given up."""
-
-    unary_max: int = 128
-    """Most unary calls at the same time."""
-
-    watches_max: int = 4096
-    """Most calls on one connection that wait for a change (RawMethod.waits). Further ones get other connections."""
-
-    coalesce_requests: int = 32
-    """A frame with at least this many requests is sent at once. A smaller one may wait: KvLink._should_wait."""
-
-    coalesce_ms: int = 2
-    """How long such a frame waits at most."""
-
-    connect_timeout_ms: int = 1_500
-    sweep_ms: int = 50
-    """How often deadlines are checked: calls may end later than their deadline by this much."""
-
-    quiet_ms: int = 500
-    """See Pulse."""
-
-    bypassed_ms: int = 1_500
-    """A silent connection is replaced this long after the store has responded on a new one."""
-
-    upload_bytes_per_ms: int = 256
-    """It also gets the time that its requests take at this speed, because a health check waits behind them."""
 
 
 class KvCall:
     """One request to one store. The sender subclasses it; ``answered`` is called exactly once per send."""
 
-    __slots__ = ("cuts", "due_ms", "method", "request")
+    __slots__ = ("due_ms", "method", "request")
 
     method: RawMethod
     request: bytes
@@ -86,8 +52,10 @@ class KvCall:
 
     due_ms: int
 
-    cuts: int
-    """How often a silent connection was replaced under this call; unset before the first time."""
+    @property
+    def is_extended(self) -> bool:
+        """True if ``due_ms`` does not end a response that is arriving."""
+        return False
 
     def answered(self, outcome: Any) -> None:
         """Take the outcome: the method's result, or a Failure."""
@@ -184,12 +152,15 @@ class KvLink:
         self, links: KvLinks, store_id: int, metadata: tuple[tuple[str, str], ...], *, is_silent: bool
     ) -> None:
         self.store_id = store_id
-        self._metadata = metadata
+        self._metadata = (*metadata, ACCEPTS_CHUNKS)
         self._links = links
         self._settings = links.settings
         self._pending: deque[KvCall] = deque()
         self._pending_unary: deque[KvCall] = deque()
         self._pending_watches: deque[KvCall] = deque()
+        self._pending_uploads: deque[KvCall] = deque()
+        self._upload: Stream | None = None
+        self._downloads = Downloads()
         self._sent: dict[int, KvCall | None] = {}
         """By request id; None if the caller has given up."""
 
@@ -217,7 +188,9 @@ class KvLink:
 
     def send(self, call: KvCall, is_limited: bool = False) -> None:
         """Queue a call. One that waits for a limit is unary, to have a deadline, and starts at once like a watch."""
-        if call.method.in_frames and self._has_stream and not is_limited:
+        if len(call.request) > self._settings.request_bytes_max and not (is_limited or call.method.waits):
+            self._pending_uploads.append(call)
+        elif call.method.in_frames and self._has_stream and not is_limited:
             self._pending.append(call)
         elif call.method.waits or is_limited:
             self._pending_watches.append(call)
@@ -240,47 +213,75 @@ class KvLink:
         """The calls that wait to be sent."""
         return [call for queue in self._queues() for call in queue]
 
+    def receiving(self) -> set[KvCall]:
+        """The calls whose response is on its way, unless the store is silent."""
+        if self.pulse.is_silent:
+            return set()
+        in_frames = filter(None, map(self._sent.get, self._downloads))
+        return {*in_frames, *(call for stream, call in self._unary.items() if stream.part)}
+
+    def upload_ms(self) -> int:
+        """For how long the unanswered requests may be on their way without a sign of progress."""
+        return sum(len(call.request) for call in self.sent()) // self._settings.upload_bytes_per_ms
+
     def sweep(self, now_ms: int, elapsed_ms: int) -> None:
         """Answer the calls whose deadline has passed, and end the link if its connection is dead."""
         self._watches.close_unused()
         if not self.is_busy:
             return
         waiting = (*filter(None, self._sent.values()), *self.unsent())  # unary calls have their own timers
-        self.abandon({call for call in waiting if call.due_ms <= now_ms})
+        if due := {call for call in waiting if call.due_ms <= now_ms}:
+            arriving = filter(None, map(self._sent.get, self._downloads if self.pulse.quiet_ms < STALL_MS else ()))
+            self.abandon(due - {call for call in arriving if call.is_extended})
+        self._cancel_unwanted()
         self.pulse.advance(elapsed_ms, only_watches=not self._sent and 0 < len(self._watches) == len(self._unary))
-        if self.pulse.bypassed_ms:
-            self._end_if_dead()
+        if self.pulse.bypassed_ms and self.pulse.bypassed_ms >= self._settings.bypassed_ms + self.upload_ms():
+            self._links.forget(self)
+            self.abandon({*self.sent(), *self.unsent()}, "the connection has gone silent")
+            self.end("the connection has gone silent")
 
     def abandon(self, calls: Set[KvCall], why: str = "") -> None:
-        """Stop waiting for these calls. Those that were sent get ResponseLost, the others NotSent."""
+        """Stop waiting for these calls. Those that were sent whole get ResponseLost, the others NotSent."""
         if not calls:
             return
-        in_frames = {number: call for number, call in self._sent.items() if call is not None and call in calls}
-        self._sent.update(dict.fromkeys(in_frames))
-        unary = [self._take_unary(stream) for stream, call in list(self._unary.items()) if call in calls]
-        unsent = [call for queue in self._queues() for call in _take(queue, calls)]
-        tail = f", and {why}" if why else ""
-        for call in (*in_frames.values(), *unary):
-            call.answered(ResponseLost(f"no answer from {self._name()} in time{tail}"))
-        for call in unsent:
-            call.answered(NotSent(f"{self._name()} did not take the request in time{tail}", Cause.STORE_SLOW))
+        ended: list[tuple[KvCall, bool, str]] = []
+        for number, call in self._sent.items():
+            if call is not None and call in calls:
+                self._sent[number] = None
+                ended.append((call, True, self._progress_of(number)))
+        for stream, call in list(self._unary.items()):
+            if call in calls and stream in self._unary:
+                ended.append((call, not stream.is_request_incomplete, stream.progress()))
+                self._take_unary(stream)
+        ended += [(call, False, sent_text(0, len(call.request))) for call in _take(self._pending_uploads, calls)]
+        ended += [(call, False, "") for queue in self._queues() for call in _take(queue, calls)]
+        for call, is_sent, progress in ended:
+            call.answered(late(self._name(), is_sent, progress, why))
 
-    def _end_if_dead(self) -> None:
-        """A long response on a slow network looks the same, so the wait doubles for a call that meets this again."""
-        sent, settings = self.sent(), self._settings
-        calls = {*sent, *self.unsent()}
-        cuts = max((getattr(call, "cuts", 0) for call in calls), default=0)
-        size_bytes = max([sum(len(call.request) for call in sent), *(len(call.request) for call in calls)])
-        if self.pulse.bypassed_ms < (settings.bypassed_ms << cuts) + size_bytes // settings.upload_bytes_per_ms:
-            return
-        for call in calls:
-            call.cuts = cuts + 1
-        self._links.forget(self)
-        self.abandon(calls, "the connection has gone silent")
-        self.end("the connection has gone silent")
+    def _progress_of(self, number: int) -> str:
+        if download := self._downloads.get(number):
+            return received_text(download.received_bytes, download.size_bytes)
+        # A frame names its requests at its end, so the one that is arriving may also be that of other calls.
+        return self._stream.progress() if self._stream is not None and not self._downloads else ""
+
+    def _cancel_unwanted(self) -> None:
+        """Stop the transfers for which nobody waits any more."""
+        self._cancel_unwanted_upload()
+        self.abandon({call for call in map(self._sent.get, self._downloads) if call is not None and call.is_given_up()})
+        for number, download in self._downloads.items():
+            if self._sent.get(number) is None and self._stream is not None and not download.is_cancelled:
+                download.is_cancelled = True
+                self._stream.send(cancellation(number))
+
+    def _cancel_unwanted_upload(self) -> None:
+        call = self._unary.get(self._upload) if self._upload is not None and self._upload.unsent else None
+        if call is None:
+            self._upload = None
+        elif call.is_given_up():
+            self.abandon({call})
 
     def _queues(self) -> tuple[deque[KvCall], ...]:
-        return self._pending, self._pending_unary, self._pending_watches
+        return self._pending, self._pending_unary, self._pending_watches, self._pending_uploads
 
     def _name(self) -> str:
         return f"store {self.store_id} at {self._address}" if self._address else f"store {self.store_id}"
@@ -317,14 +318,11 @@ class KvLink:
     async def _connect(self, channel: Channel) -> None:
         """Wait until the connection is established. Errors: ConnectionError."""
         try:
-            async with asyncio.timeout(self._settings.connect_timeout_ms / 1000):
-                await channel.connect()
+            await channel.connect(step_timeout=self._settings.connect_timeout_ms / 1000)
         except RpcError as error:
             reason = "" if isinstance(error.dial, ConnectionRefusedError) else f": {error.dial or error}"
-            if not isinstance(error.dial, TimeoutError):
+            if not isinstance(error.dial, TimeoutError) and error.code is not Status.DEADLINE_EXCEEDED:
                 raise ConnectionError(f"{self._name()} refuses connections{reason}") from None
-        except TimeoutError:
-            pass
         else:
             return
         raise ConnectionError(
@@ -333,21 +331,22 @@ class KvLink:
 
     def _on_stream_end(self, error: RpcError | None) -> None:
         self._stream = None
-        if error is not None and (error.is_unsent or _is_refusal(error)):
+        self._downloads.clear()
+        if error is not None and (error.is_unsent or is_refusal(error)):
             self._pending.extendleft(filter(None, reversed(self._sent.values())))  # the store has carried out none
             self._sent.clear()
-        if error is not None and _is_pd(error):
+        if error is not None and is_pd(error):
             self._has_reached_pd = True
             watches = [stream for stream, call in self._unary.items() if call.method.waits]
             self._pending_watches.extend(map(self._take_unary, watches))  # they have no effect, and may wait for long
             self._wake()
-        elif error is not None and (error.code is Status.UNIMPLEMENTED or (error.is_denied and _is_refusal(error))):
+        elif error is not None and (error.code is Status.UNIMPLEMENTED or (error.is_denied and is_refusal(error))):
             self._has_stream = False
             self._pending_unary.extend(self._pending)
             self._pending.clear()
             lost, self._sent = [*filter(None, self._sent.values())], {}
             for call in lost:
-                call.answered(_outcome_of_status(error, call.method.name, self._name()))
+                call.answered(outcome_of_status(error, call.method.name, self._name()))
             self._wake()
         else:
             self.end(f"{self._name()}: {error or 'it closed the connection'}")
@@ -384,6 +383,8 @@ class KvLink:
     def _write(self) -> None:
         """Send what may be sent now."""
         self._is_woken = False
+        if self._upload is not None:
+            self._cancel_unwanted_upload()  # or it could be applied after its caller's next write
         if self._has_reached_pd:
             if not self._unary:
                 self.end(f"{self._name()}: PD listens there")
@@ -395,6 +396,8 @@ class KvLink:
             plain = len(self._unary) - len(self._watches)
             self._start_unary(channel, self._pending_unary, self._settings.unary_max - plain)
             self._start_unary(channel, self._pending_watches, len(self._pending_watches))
+        if self._pending_uploads:
+            self._start_uploads(channel)
         if stream is None:
             return
         if len(pending) == 1 and not (sent or stream.unsent or pending[0].is_given_up()):  # a lone caller
@@ -458,7 +461,7 @@ class KvLink:
     def _take(self, data: bytes) -> None:
         self.pulse.heard()
         try:
-            answers = read_frame(data)
+            answers = self._take_chunk(data) if data[:1] == CHUNK_MARK else read_frame(data)
         except (DecodeError, ValueError) as error:
             self.end(f"{self._name()}: {error}")
             return
@@ -466,11 +469,28 @@ class KvLink:
         for response, number in answers:
             call = pop(number, None)
             if call is not None:
-                call.answered(_decoded(call.method.decode_entry, response))
+                call.answered(decoded(call.method.decode_entry, response))
         if self._pending:
             self._wake()
 
+    def _take_chunk(self, chunk: bytes) -> Iterable[tuple[bytes, int]]:
+        number, response = self._downloads.take(chunk)
+        if response == b"" and self._sent.get(number) is None:
+            self._sent.pop(number, None)
+        return read_frame(response) if response else ()
+
     # ------------------------------------------------------------ unary calls
+
+    def _start_uploads(self, channel: Channel) -> None:
+        while self._pending_uploads and not (self._upload is not None and self._upload.unsent):
+            if len(self._unary) - len(self._watches) >= self._settings.unary_max:
+                return
+            call = self._pending_uploads.popleft()
+            if call.is_given_up():
+                call.answered(NotSent("nobody waited for it any more"))
+            else:
+                self._upload = self._call_unary(channel, call)
+                self._upload.on_drained = self._wake
 
     def _start_unary(self, channel: Channel, pending: deque[KvCall], count_max: int) -> None:
         while pending and count_max > 0:
@@ -481,7 +501,7 @@ class KvLink:
                 self._call_unary(channel, call)
                 count_max -= 1
 
-    def _call_unary(self, channel: Channel, call: KvCall) -> None:
+    def _call_unary(self, channel: Channel, call: KvCall) -> Stream:
         responses: list[bytes] = []
         chosen = self._watches.choose(channel) if call.method.waits else channel
 
@@ -492,31 +512,34 @@ class KvLink:
             if error is None and len(responses) == 1:
                 if chosen is channel:
                     self.pulse.heard()
-                call.answered(_decoded(call.method.decode, responses.pop()))
+                call.answered(decoded(call.method.decode, responses.pop()))
                 return
             error = error or RpcError(Status.INTERNAL, "the call has not exactly one response")
             if chosen is not channel and is_at_limit(error.dial):
                 call.answered(Rejected(f"{NO_ROOM_FOR_WATCH} to {self._name()}: {error}"))
                 return
-            if self._has_reached_pd and _is_refusal(error):  # after NotSent, the store's address is asked for again
+            if self._has_reached_pd and is_refusal(error):  # after NotSent, the store's address is asked for again
                 call.answered(NotSent(f"{self._name()}: PD listens there"))
                 return
             if error.dial is not None and not self._has_stream and not self._unary:
                 self.end(f"{self._name()}: {error}")  # the next link asks for the store's address again
-            call.answered(_outcome_of_status(error, call.method.name, self._name()))
+            call.answered(outcome_of_status(error, call.method.name, self._name()))
 
-        timeout_s = max(0.001, (call.due_ms - self._links.now_ms()) / 1000)
-        stream = chosen.begin(call.method.path, responses.append, on_end, call.request, timeout=timeout_s)
+        timeout_s = max(0.001, (call.due_ms + 1 - self._links.now_ms()) / 1000)  # timers of uvloop may be 1 ms early
+        stream = chosen.begin(
+            call.method.path, responses.append, on_end, call.request, timeout=timeout_s, is_extended=call.is_extended
+        )
         self._unary[stream] = call
         if call.method.waits:
             self._watches.add(stream, chosen)
+        return stream
 
     def _take_unary(self, stream: Stream) -> KvCall:
         call = self._unary.pop(stream)
         if call.method.waits:
             self._watches.remove(stream)
         stream.cancel()
-        if self._pending_unary or self._pending_watches or self._has_reached_pd:
+        if self._pending_unary or self._pending_watches or self._pending_uploads or self._has_reached_pd:
             self._wake()
         return call
 
@@ -529,43 +552,3 @@ def _take(queue: deque[KvCall], calls: Set[KvCall]) -> list[KvCall]:
         queue.clear()
         queue.extend(kept)
     return taken
-
-
-def _is_refusal(error: RpcError) -> bool:
-    """True if the store has refused the whole call, before it carried out any request of it."""
-    return error.is_only_response and (
-        error.code is Status.UNIMPLEMENTED or error.is_denied or _is_other_cluster(error)
-    )
-
-
-def _is_other_cluster(error: RpcError) -> bool:
-    """True for the status by which a store refuses the requests of another cluster's client."""
-    return error.code is Status.INVALID_ARGUMENT and "this store belongs to cluster" in error.details
-
-
-def _is_pd(error: RpcError) -> bool:
-    """True for PD's status for BatchCommands. A store that lacks another method says the same, but none lacks this."""
-    return error.code is Status.UNIMPLEMENTED and "if this is the address of PD" in error.details
-
-
-def _decoded(decode: Callable[[bytes], Any], data: bytes) -> Any:
-    try:
-        return decode(data)
-    except (DecodeError, ValueError, LookupError, TypeError, struct.error) as error:
-        # The store has answered, so a write may have been carried out, but the result cannot be read.
-        return ResponseLost(f"the answer cannot be read: {error}")
-
-
-def _outcome_of_status(error: RpcError, name: str, store: str) -> NotSent | Rejected | ResponseLost:
-    text = f"{store} answered {name} with {error.code.name}: {error.details or 'no reason given'}"
-    if error.is_unsent:
-        return NotSent(text)
-    if not error.is_only_response:
-        return ResponseLost(text)
-    if _is_other_cluster(error):
-        return NotSent(text)
-    if error.code is Status.UNIMPLEMENTED:
-        return Rejected(f"UNIMPLEMENTED: {text}")
-    if error.code is Status.INVALID_ARGUMENT or error.is_denied:
-        return Rejected(text)
-    return ResponseLost(text)

@@ -383,7 +383,7 @@ class PdClient:
         began_s = loop.time()
         metadata = (_BOUNDS, *process_metadata(self.process()), *more)
         timeout_s = (timeout_ms or self.times.call_timeout_ms) / 1000
-        call = method.on(self.channel(address))(request, timeout=timeout_s, metadata=metadata)
+        call = method.on(self.channel(address))(request, timeout=timeout_s, metadata=metadata, is_extended=True)
         try:
             with self.channels.using(address, call):
                 response = await call

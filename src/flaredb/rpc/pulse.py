@@ -1,6 +1,7 @@
 """Tells a slow store from a silent one, and a silent store from a dead connection (ADR 51).
 
-It uses health checks, because servers limit HTTP/2 pings. Any response counts, including an error status.
+It uses health checks, because servers limit HTTP/2 pings. Any response counts, including an error status. A check can
+wait behind a transfer in either direction, so that transfer's progress counts too.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from flaredb.rpc.channels import Channel, open_channel
+from flaredb.rpc.connection import Stream
 from flaredb.rpc.errors import RpcError
 from flaredb.security.tls import Tls
 
@@ -27,9 +29,10 @@ class Pulse:
 
         self._quiet_ms_max = quiet_ms
         self._on_revived = on_revived
-        self._quiet_ms = 0
+        self.quiet_ms = 0
         self._connection: tuple[Channel, str, Tls] | None = None
-        self._check: asyncio.Task[None] | None = None
+        self._check: Stream | None = None
+        self._traffic = 0, 0
         self._bypass: asyncio.Task[None] | None = None
 
     @property
@@ -44,7 +47,7 @@ class Pulse:
 
     def heard(self) -> None:
         """Note a response."""
-        self._quiet_ms = 0
+        self.quiet_ms = 0
         if self.is_silent:
             self.is_silent, self.bypassed_ms = False, 0
             if self._bypass is not None:
@@ -54,16 +57,19 @@ class Pulse:
 
     def advance(self, elapsed_ms: int, *, only_watches: bool) -> None:
         """Note that calls have waited for ``elapsed_ms``. Watches wait by design, so they cause half as many checks."""
-        self._quiet_ms += elapsed_ms // 2 if only_watches and self._check is None else elapsed_ms
-        if self._quiet_ms < self._quiet_ms_max:
+        self.quiet_ms += elapsed_ms // 2 if only_watches and self._check is None else elapsed_ms
+        if self._has_moved():
+            self.heard()
+        if self.quiet_ms < self._quiet_ms_max:
             return
         if self._connection is None:
             self.is_silent = True
             return
         channel, address, tls = self._connection
         if self._check is None:
-            self._check = asyncio.create_task(self._check_on(channel))
-        elif self._quiet_ms >= 2 * self._quiet_ms_max:
+            self._check = channel.begin(HEALTH_CHECK, lambda _response: None, self._on_checked, b"")
+            self._traffic = channel.traffic()
+        elif self.quiet_ms >= 2 * self._quiet_ms_max:
             self.is_silent = True
             if self._bypass is None:
                 self._bypass = asyncio.create_task(_reach(address, tls))
@@ -71,17 +77,27 @@ class Pulse:
                 self.bypassed_ms += elapsed_ms
 
     async def stop(self) -> None:
-        """End the checks."""
-        tasks = [task for task in (self._check, self._bypass) if task is not None]
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        """End the checks. Pre: the channel is closed."""
+        if self._bypass is not None:
+            self._bypass.cancel()
+            await asyncio.gather(self._bypass, return_exceptions=True)
 
-    async def _check_on(self, channel: Channel) -> None:
-        with suppress(RpcError):
-            await channel.unary_unary(HEALTH_CHECK)(b"")
+    def _has_moved(self) -> bool:
+        """True if bytes have moved that the health check, or its response, waits behind.
+
+        Other bytes prove nothing: the kernel of a frozen store acknowledges requests, and a proxy renews windows.
+        """
+        if self._check is None or self._connection is None:
+            return False
+        channel = self._connection[0]
+        (received, delivered), self._traffic = self._traffic, channel.traffic()
+        if received != self._traffic[0] and channel.is_receiving:
+            return True
+        return delivered != self._traffic[1] and self._check.undelivered_bytes() > 0
+
+    def _on_checked(self, _error: RpcError | None) -> None:
         self._check = None
-        self.heard()
+        asyncio.get_running_loop().call_soon(self.heard)  # a link that ends with its connection stays silent
 
 
 async def _reach(address: str, tls: Tls) -> None:

@@ -16,6 +16,7 @@ from contextlib import suppress
 from typing import Any
 
 from flaredb.model.address import Address
+from flaredb.rpc import tcp
 from flaredb.rpc.connection import GREETING, Connection
 from flaredb.rpc.descriptors import close_own, own
 from flaredb.wire.http2 import ConnectionFault, Status
@@ -51,6 +52,11 @@ class Line:
         """Gets None when calls can begin, or the reason why they cannot."""
 
         self.on_closed: Callable[[Line], None] = lambda _line: None
+        self.on_handshake: Callable[[], None] = lambda: None
+        """Called when TLS is established."""
+
+        self.connection.backlog_bytes = lambda: len(self._unsent) + tcp.unacknowledged_bytes(sock)
+        self._reads = 0
         self._loop = asyncio.get_running_loop()
         self._socket = sock
         self._fd = sock.fileno()
@@ -86,6 +92,11 @@ class Line:
         farewell = self.connection.farewell
         self.connection.end(code, f"{why} ({farewell})" if farewell else why)
 
+    def traffic(self) -> tuple[int, int]:
+        """Two counts: one changes when bytes arrive, the other when bytes reach the server's machine."""
+        received, delivered = tcp.segments(self._socket)
+        return received + self._reads, delivered + self.connection.written_bytes - self.connection.backlog_bytes()
+
     def _on_change(self) -> None:
         if self.connection.is_spent:
             self.close("the connection has ended")
@@ -110,6 +121,7 @@ class Line:
                 self.close("the server closed the connection")
                 return
             self._has_heard = True
+            self._reads += 1
             try:
                 if self._tls is None:
                     self.connection.receive(data)
@@ -134,6 +146,7 @@ class Line:
                 tls.do_handshake()
                 self._is_shaking = False
                 tls.write(GREETING)
+                self.on_handshake()
             while not has_ended and (self._incoming.pending or tls.pending()):
                 plain.append(tls.read(READ_BYTES))
                 has_ended = not plain[-1]
@@ -160,6 +173,7 @@ class Line:
             self._write(self._outgoing.read())
 
     def _write(self, data: bytes) -> None:
+        self.connection.written_bytes += len(data)
         if self._unsent:
             self._unsent += data
         elif (count := self._send(data)) < len(data):
@@ -209,8 +223,11 @@ class Line:
             self._timer = self._loop.call_later(PING_TIMEOUT_S if self._has_pinged else PING_AFTER_S / 4, self._check)
 
 
-async def dial(address: str, context: ssl.SSLContext | None) -> Line:
-    """A connection to host:port or unix:PATH that is ready for calls. A name is resolved anew. Errors: OSError."""
+async def dial(address: str, context: ssl.SSLContext | None, on_progress: Callable[[], None] = lambda: None) -> Line:
+    """A connection to host:port or unix:PATH that is ready for calls. A name is resolved anew. Errors: OSError.
+
+    ``on_progress`` is called after the handshake of TCP, and after that of TLS.
+    """
     host, targets = await _resolve(address)
     errors: list[OSError] = []
     for family, target in targets:
@@ -220,6 +237,8 @@ async def dial(address: str, context: ssl.SSLContext | None) -> Line:
             errors.append(error)
             continue
         line = Line(sock, context, host)
+        line.on_handshake = on_progress
+        on_progress()
         try:
             failure = await line.ready
         except BaseException:
@@ -257,6 +276,7 @@ async def _connect(family: int, target: Any) -> socket.socket:
     try:
         if family in (socket.AF_INET, socket.AF_INET6):
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            tcp.limit_unsent(sock)
         code = sock.connect_ex(target)
         if code in (errno.EINPROGRESS, errno.EINTR, errno.EWOULDBLOCK):
             await _until_writable(loop, sock)

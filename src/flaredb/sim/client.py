@@ -144,7 +144,8 @@ class Driver(PlanDriver):
                 done(method.decode(call.answer(result)))
 
         request = Request(None, command, *self._routes.read(message.context))
-        self._cluster.call_store(self._name, request, answered, max(step.due_ms - self.core.now_ms(), 0))
+        left_ms = max(step.due_ms - self.core.now_ms(), 0)
+        self._cluster.call_store(self._name, request, answered, min(left_ms, step.try_ms or left_ms))
 
     def _ask_pd(self, step: AskPd, done: Finish) -> None:
         """Look regions up, as client/lookups.py and rpc/pd.py do."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from types import SimpleNamespace
 from typing import Any
 
 import grpc
@@ -46,6 +47,7 @@ class FakeStream:
     """A gRPC stream without a network, whose client takes no answers."""
 
     is_paused = False
+    head = SimpleNamespace(metadata=())
 
     def __init__(self) -> None:
         self.connection = self

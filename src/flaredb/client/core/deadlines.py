@@ -66,6 +66,7 @@ def explained(error: ClientError, why: str, needed_ms: float) -> ClientError:
     if had_ms >= needed_ms:
         return error
     text = f"the deadline passed because {why}; the last request had only {max(had_ms, 0)} ms"
+    text += f" ({error._progress})" if error._progress else ""
     kind: type[ClientError] = TimeoutError
     if error.undetermined:
         about = "" if error.key is None else f" of key {shown(error.key)}"
@@ -74,7 +75,7 @@ def explained(error: ClientError, why: str, needed_ms: float) -> ClientError:
     found = kind(
         f"{text}; to wait longer, pass timeout=", key=error.key, region_id=error.region_id, history=error.history
     )
-    found._had_ms = had_ms
+    found._had_ms, found._progress = had_ms, error._progress
     return found
 
 

@@ -27,6 +27,9 @@ class ClientError(FlareDBError):
     _had_ms: int | None = None
     """The time that the last request had until the deadline, if it failed only for lack of an answer."""
 
+    _progress = ""
+    """How far the transfer of that request had got."""
+
     def __init__(self, message: str, *, key: bytes | None = None, region_id: int = 0, history: str = "") -> None:
         super().__init__(message)
         self.key = key

@@ -22,6 +22,7 @@ class History:
         "limited_until_ms",
         "misses",
         "of_write",
+        "progress",
     )
 
     def __init__(self, began_ms: int) -> None:
@@ -45,6 +46,9 @@ class History:
 
         self.last_text = ""
         """The text of the last failure."""
+
+        self.progress = ""
+        """How far the transfer of the last attempt had got."""
 
     def sent(self, at_ms: int) -> None:
         """Record when a failed attempt began. The time before the first one was not lost to failures."""

@@ -111,7 +111,7 @@ class ClientOptions:
     """How many calls one client may have in progress; one more raises BusyError."""
 
     read_try_ms: int = 1_500
-    """If a store does not respond to a read within this time, ask another replica."""
+    """A read leaves its store after this time if another one leads, or if the store has been silent for as long."""
 
     page_rows_max: int = 4_096
     """Most rows in one page of a scan."""

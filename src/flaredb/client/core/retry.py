@@ -152,6 +152,7 @@ class Core:
         *,
         below: bool = False,
         patient: bool = False,
+        extended: bool = False,
         idempotent: bool = False,
         fits: Callable[[Region], bool] | None = None,
         history: History | None = None,
@@ -162,6 +163,7 @@ class Core:
         ``below``: choose the region that holds the largest possible key below ``key``. ``patient``: one attempt may
         take all of the time. ``idempotent``: a write may be applied twice. ``fits``: whether the request can go to the
         region as it is now. ``history``: to look at afterwards. ``prepare``: runs before each ``make``.
+        ``extended``: the deadline does not end a response that is arriving.
 
         Errors: ClientError; Moved if the region does not fit any more; AnswerTooLarge, for reads of several rows only.
         """
@@ -182,11 +184,11 @@ class Core:
                     now_ms = self.now_ms()
                 command: Any = make(route.region)
                 is_write = type(command) is Write
-                due_ms = deadline_ms
                 is_limited = history is not None and history.limited_until_ms != 0
-                if not (is_write or patient or is_limited):
-                    due_ms = min(deadline_ms, now_ms + try_ms)
-                outcome = yield self.ask_store(command, route, due_ms, is_write and not idempotent, 0, is_limited)
+                is_once, this_try_ms = is_write and not idempotent, 0 if is_write or patient or is_limited else try_ms
+                outcome = yield self.ask_store(
+                    command, route, deadline_ms, is_once, 0, is_limited, this_try_ms, extended
+                )
                 if type(outcome) not in FAILURES:
                     return outcome  # type: ignore[no-any-return]
                 if type(outcome) is ResponseLost:
@@ -196,9 +198,7 @@ class Core:
                 history = history or History(now_ms)
                 history.sent(now_ms)
                 history.of_write = is_write
-                yield from self._handle_failure(
-                    key, route, outcome, history, deadline_ms, is_write and not idempotent, has_ttl(command)
-                )
+                yield from self._handle_failure(key, route, outcome, history, deadline_ms, is_once, has_ttl(command))
         except ClientError as error:
             raise_if_maybe_applied(error, history)
             raise
@@ -238,6 +238,7 @@ class Core:
         rule = RULES[cause]
         now_ms = self.now_ms()
         tries_before = history.note(cause, text, now_ms)
+        history.progress = "" if isinstance(outcome, Refusal) else outcome.progress
         if rule.unknown and must_not_repeat:
             self._redirect(rule, route, outcome, history)  # or the next call would wait for the same store
             cure = "read the key to find out"
@@ -279,7 +280,7 @@ class Core:
         had_ms = history.had_ms(deadline_ms)
         if had_ms is None or self.now_ms() < deadline_ms or (had_ms > 0 and not self._has_met_pd):
             return error
-        error._had_ms = had_ms
+        error._had_ms, error._progress = had_ms, history.progress
         return explained(error, "the call had too much work for this timeout", ANSWER_MS)
 
     def _redirect(self, rule: Rule, route: Route, outcome: Failure, history: History) -> bool:
@@ -372,7 +373,8 @@ def _cause(outcome: Failure) -> tuple[Cause, str]:
 
 
 def _tail(history: History) -> str:
-    return f" (tried: {history})" if str(history) else ""
+    progress = f"{history.progress}; " if history.progress else ""
+    return f" ({progress}tried: {history})" if str(history) else ""
 
 
 def _undetermined(

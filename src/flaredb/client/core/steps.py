@@ -56,6 +56,12 @@ class AskStore:
     is_limited: bool = False
     """It is to wait at the store for the client's limit, so the store must be told ``due_ms``."""
 
+    try_ms: int = 0
+    """After this time the request is given up earlier, if its store is silent or leads no more; 0: see rescue.py."""
+
+    is_extended: bool = False
+    """``due_ms`` is not a caller's, so it does not end a response that is arriving."""
+
 
 @dataclass(slots=True)
 class AskPd:

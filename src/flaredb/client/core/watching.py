@@ -225,7 +225,7 @@ class Watching:
 
         try:
             changes = yield from self._core.call_with_retry(
-                part.start, lambda _: watch, deadline_ms, patient=True, fits=fits
+                part.start, lambda _: watch, deadline_ms, patient=True, extended=part.has_begun, fits=fits
             )
         except Moved:
             cuts = yield from self._cuts(seen[-1].end_key, part.end, deadline_ms)

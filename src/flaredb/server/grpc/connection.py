@@ -131,12 +131,12 @@ class Connection(Sender):
             self.close(fault.code, fault.text)
 
     def expire(self, now_s: float) -> None:
-        """End the calls whose deadline has passed."""
+        """End the calls whose deadline has passed. Whether a response that is being sent is late, its client says."""
         self.now_s = now_s
         earliest_s = math.inf
         for stream in list(self.streams.values()):
             deadline_s = stream.deadline_s
-            if deadline_s is None:
+            if deadline_s is None or (stream.trailer is not None and stream.send_window > 0):
                 continue
             if deadline_s <= now_s:
                 self.fail(stream, Status.DEADLINE_EXCEEDED, "Deadline Exceeded")

@@ -38,8 +38,11 @@ class Limits:
     unsent_bytes_max: int = 16 * MIB
     """Responses not sent because the client grants no window. From here on its new calls wait."""
 
-    write_buffer_bytes_max: int = 1 * MIB
-    """Bytes in the socket's buffer above which no more DATA is produced. At twice as many, reading stops too."""
+    write_buffer_bytes_max: int = 16 * KIB
+    """Bytes in the socket's buffer above which no more DATA is produced. A new response waits behind them."""
+
+    unread_buffer_bytes_max: int = 2 * MIB
+    """Bytes in that buffer above which reading stops too."""
 
     turn_bytes_max: int = 128 * KIB
     """About how much a connection writes before others get a turn: producing and sending it takes 0.2 ms."""

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from struct import Struct
 
 from flaredb.model.limits import KIB
 from flaredb.server.grpc import frames as f
 from flaredb.server.grpc.call import Status
+from flaredb.server.grpc.deferred import Deferred
 from flaredb.server.grpc.frames import ConnectionFault, ErrorCode
 from flaredb.server.grpc.limits import Held
 from flaredb.server.grpc.stream import Stream
@@ -25,7 +26,8 @@ class Sender:
     """Sends responses.
 
     Invariants: no DATA beyond the connection's or the stream's window, or while writing is paused; the bytes of a
-    stream keep their order; ``unsent_bytes`` is the sum over all streams.
+    stream's ``unsent`` keep their order, and it is not empty while messages are deferred; ``unsent_bytes`` is the sum
+    over all streams.
     """
 
     def __init__(self, output_bytes_max: int, on_output: Callable[[], None], held: Held) -> None:
@@ -115,11 +117,31 @@ class Sender:
         if not stream.unsent:
             self._waiting.append(stream)
         stream.unsent += map(memoryview, _joined([b"\0" + size.to_bytes(4, "big"), *pieces], size))
-        size += f.MESSAGE_HEAD_BYTES
+        self._count_unsent(stream, framed)
+        self._pump()
+
+    def defer(self, stream: Stream, key: int, messages: Iterable[list[bytes | memoryview]]) -> None:
+        """Send messages in their order, but so that a later ``send`` waits for only one. Pre: at least one."""
+        if stream.is_over or stream.trailer is not None:
+            return
+        assert stream.has_head, "the first message of a stream is not deferred"
+        deferred = stream.deferred = stream.deferred or Deferred()
+        if not stream.unsent:
+            self._waiting.append(stream)
+        self._count_unsent(stream, deferred.add(key, messages))
+        _queue_deferred(stream, deferred)
+        self._pump()
+
+    def withdraw(self, stream: Stream, key: int) -> bool:
+        """Drop the messages that are still deferred under ``key``. False if there are none."""
+        size = stream.deferred.remove(key) if stream.deferred else 0
+        self._count_unsent(stream, -size)
+        return size > 0
+
+    def _count_unsent(self, stream: Stream, size: int) -> None:
         stream.unsent_bytes += size
         self.unsent_bytes += size
         self._held.unsent_bytes += size
-        self._pump()
 
     def _fits_now(self, stream: Stream, size: int) -> bool:
         """Whether a message of ``size`` bytes can leave at once, in one frame."""
@@ -179,10 +201,9 @@ class Sender:
 
     def _forget(self, stream: Stream) -> None:
         if stream.unsent:
-            self.unsent_bytes -= stream.unsent_bytes
-            self._held.unsent_bytes -= stream.unsent_bytes
+            self._count_unsent(stream, -stream.unsent_bytes)
             stream.unsent.clear()
-            stream.unsent_bytes = 0
+            stream.deferred = None
             self._waiting.remove(stream)
 
     # ------------------------------------------------------------ the server's windows
@@ -243,15 +264,23 @@ class Sender:
         self.send_window -= size
         self._output_room -= size
         stream.send_window -= size
-        stream.unsent_bytes -= size
-        self.unsent_bytes -= size
-        self._held.unsent_bytes -= size
+        self._count_unsent(stream, -size)
         self.sent_frames += 1
+        if stream.deferred is not None:
+            stream.deferred.ahead_bytes -= size
+            _queue_deferred(stream, stream.deferred)
 
     def _emit(self, data: bytes) -> None:
         if not self._out:
             self._on_output()
         self._out.append(data)
+
+
+def _queue_deferred(stream: Stream, deferred: Deferred) -> None:
+    """Queue the next deferred message, once the one before it has been sent."""
+    if deferred.size_bytes and deferred.ahead_bytes <= 0:
+        stream.unsent += deferred.take()
+        deferred.ahead_bytes = stream.unsent_bytes - deferred.size_bytes
 
 
 def _joined(pieces: list[bytes], size_bytes: int) -> list[bytes]:

@@ -15,6 +15,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 
 from flaredb.model.address import Address
+from flaredb.rpc.tcp import limit_unsent
 from flaredb.security.rights import Right
 from flaredb.server.door import NO_SECURITY, Security
 from flaredb.server.grpc.call import Route
@@ -58,6 +59,7 @@ class Http2Protocol(asyncio.Protocol):
         self._transport.set_write_buffer_limits(high=self._limits.write_buffer_bytes_max)
         self.connection.caller = self._security.caller_of(transport)
         self._socket = transport.get_extra_info("socket")
+        limit_unsent(self._socket)
         self._server.protocols.add(self)
         self._handshake = self._loop.call_later(self._limits.handshake_seconds, self._on_handshake_time)
         self.flush()
@@ -110,7 +112,7 @@ class Http2Protocol(asyncio.Protocol):
                 self._loop.call_soon(self._go_on)
         self._is_dirty = False
         if self._is_writing_paused and self._is_reading and not self._is_closing:
-            if self._transport.get_write_buffer_size() > 2 * self._limits.write_buffer_bytes_max:
+            if self._transport.get_write_buffer_size() > self._limits.unread_buffer_bytes_max:
                 self._is_reading = False
                 self._transport.pause_reading()
         if connection.is_closed or (connection.is_leaving and not connection.streams):

@@ -12,6 +12,7 @@ from flaredb.server.grpc.inflating import Compressed
 
 if TYPE_CHECKING:
     from flaredb.server.grpc.connection import Connection
+    from flaredb.server.grpc.deferred import Deferred
 
 
 class BadMessage(Exception):
@@ -30,6 +31,7 @@ class Stream:
         "__weakref__",
         "connection",
         "deadline_s",
+        "deferred",
         "handler",
         "has_head",
         "head",
@@ -79,6 +81,8 @@ class Stream:
         self.withheld_bytes = 0
         self.unsent: deque[memoryview] = deque()
         self.unsent_bytes = 0
+        """Of ``unsent`` and ``deferred``."""
+        self.deferred: Deferred | None = None
         self.trailer: bytes | None = None
         """Header block to send after ``unsent``."""
 

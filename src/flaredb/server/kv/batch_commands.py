@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter, deque
+from collections.abc import Callable
 from functools import partial
 from typing import Any
 
@@ -28,6 +29,7 @@ from flaredb.wire.pb import tikvpb_pb2 as pb
 from flaredb.wire.raw_calls import EMPTY_ENTRY, RawCall, frame, frame_entry
 from flaredb.wire.replies import member_tag, refusal
 from flaredb.wire.requests import Immediate, Route, WriteParts, WrongCluster
+from flaredb.wire.response_chunks import ACCEPTS_CHUNKS, CHUNK_BYTES, CHUNK_HEAD, CHUNK_MARK, cancellation, chunks
 from flaredb.wire.services import TIKV_METHODS
 from flaredb.wire.txn_calls import DATA_CALLS
 
@@ -84,8 +86,12 @@ class BatchStream:
     limit delays (server/turns/). After each flush the store's results are counted and ``_answered`` is empty.
     """
 
-    def __init__(self, context: ServiceContext, stream: Stream) -> None:
+    def __init__(
+        self, context: ServiceContext, stream: Stream, submit_unary: Callable[[], None] = lambda: None
+    ) -> None:
+        """``submit_unary`` gives the store the unary calls so far, so that a frame does not pass an earlier write."""
         self._context = context
+        self._submit_unary = submit_unary
         self._stream = stream
         self._waiting: deque[bytes] = deque()
         """Frames not taken yet."""
@@ -98,12 +104,18 @@ class BatchStream:
         self._entries: list[bytes] = []
         self._request_ids: list[int] = []
         self._closed = False
+        self._has_chunks = ACCEPTS_CHUNKS in stream.head.metadata
 
     # ------------------------------------------------------------ StreamHandler
 
     def on_message(self, data: bytes) -> None:
-        """The next frame."""
-        self._waiting.append(data)
+        """The next frame. A cancellation does not wait for room, because it makes some."""
+        if len(data) == CHUNK_HEAD.size and self._has_chunks and data.startswith(CHUNK_MARK):
+            request_id = CHUNK_HEAD.unpack(data)[0]
+            if self._stream.connection.withdraw(self._stream, request_id):
+                self._stream.send(cancellation(request_id))
+        else:
+            self._waiting.append(data)
         self._take_waiting()
 
     def on_end(self) -> None:
@@ -166,8 +178,7 @@ class BatchStream:
         if result is not None:
             if type(result) is bytes:
                 if len(result) >= VALUE_BYTES_UNCOPIED and not self._closed:
-                    self._answered.append(slot)
-                    self._entries += (slot[1].call.value_head(len(result)), result)
+                    self._add_large(slot, [slot[1].call.value_head(len(result)), result])
                     return
             elif isinstance(result, RegionError):
                 if type(result) is InDoubt and self._context.referrals is not None:
@@ -177,19 +188,33 @@ class BatchStream:
             elif (rows := long_rows(result)) is not None:
                 encode_long(rows, partial(self._answer_long, slot))
                 return
-        self._answered.append(slot)
         if not self._closed:
-            self._entries.append(slot[1].call.answer_in_frame(result))
+            entry = slot[1].call.answer_in_frame(result)
+            if len(entry) > CHUNK_BYTES:
+                self._add_large(slot, [entry])
+                return
+            self._entries.append(entry)
+        self._answered.append(slot)
 
     def is_given_up(self, _slot: Slot) -> bool:
         """True if the client no longer waits."""
         return self._closed
 
     def _answer_long(self, slot: Slot, pieces: list[bytes]) -> None:
-        self._answered.append(slot)
-        if not self._closed:
-            self._entries += (slot[1].call.entry_head(sum(map(len, pieces))), *pieces)
+        self._add_large(slot, [slot[1].call.entry_head(sum(map(len, pieces))), *pieces])
         self.flush()
+
+    def _add_large(self, slot: Slot, entry: list[bytes]) -> None:
+        """Add an entry to the next frame, or send it in chunks."""
+        if self._closed or not self._has_chunks or sum(map(len, entry)) <= CHUNK_BYTES:
+            self._answered.append(slot)
+            self._entries += entry
+            return
+        request_id = self._count_one(slot)
+        response = frame(entry, [request_id])
+        head = CHUNK_HEAD.pack(request_id, sum(map(len, response)))
+        self._stream.send(head)
+        self._stream.connection.defer(self._stream, request_id, chunks(head, response))
 
     def flush(self) -> None:
         """Send the results taken since the last flush as one frame."""
@@ -204,15 +229,18 @@ class BatchStream:
         if self._waiting or self._has_ended or self._stream.is_paused or self._stream.unsent_bytes:
             self._take_waiting()
 
+    def _count_one(self, slot: Slot) -> int:
+        """Count a request as answered. Returns its id."""
+        request_id, kind, region_id, command = slot
+        self._unanswered -= 1
+        self._unanswered_bytes -= kind.share_bytes
+        self._context.counts.answered(kind.call.name, kind.arrived_s, 1, region_id, self._stream.connection, command)
+        return request_id
+
     def _count_answered(self) -> None:
         """Count once per flush, not per response: counting a frame of puts costs as much as counting one put."""
         if len(self._answered) == 1:
-            request_id, kind, region_id, command = self._answered.pop()
-            self._unanswered -= 1
-            self._unanswered_bytes -= kind.share_bytes
-            self._context.counts.answered(
-                kind.call.name, kind.arrived_s, 1, region_id, self._stream.connection, command
-            )
+            request_id = self._count_one(self._answered.pop())
             if not self._closed:
                 self._request_ids.append(request_id)
             return
@@ -248,6 +276,7 @@ class BatchStream:
         if requests:
             self._unanswered += len(requests)
             self._unanswered_bytes += share_bytes * len(requests)
+            self._submit_unary()
             self._context.submit(RequestsReceived(requests))
         if self._entries or self._answered:
             self.flush()

@@ -92,7 +92,8 @@ class KvService:
     def routes(self) -> dict[str, Route]:
         """All routes by path, for Http2Server. Unary calls reach the store by ``submit_gathered``."""
         routes = {method.path: self._route(method) for method in TIKV_METHODS.values()}
-        routes[TIKV_METHODS["BatchCommands"].path] = Route("stream", Fences(partial(BatchStream, self._context)))
+        serve = partial(BatchStream, self._context, submit_unary=self._unary.submit_gathered)
+        routes[TIKV_METHODS["BatchCommands"].path] = Route("stream", Fences(serve))
         return routes
 
     def routes_for_pd(self, engine: Engine) -> dict[str, Route]:

@@ -42,7 +42,7 @@ CALL_SECONDS_MAX = 180.0
 """Time limit of a forwarded call whose client sets none."""
 
 SUSPECT_SECONDS = 1.0
-"""If a call takes longer, its connection may be silent, and later calls use a new one."""
+"""If a call takes longer, apart from connecting, its connection may be silent, and later calls use a new one."""
 
 log = logging.getLogger(__name__)
 
@@ -118,7 +118,17 @@ class Forwarding:
         if channel is None:
             channel = self._channels[address] = open_channel(address, self._tls)
         metadata = (*self._metadata(stream), *self._bounds.metadata(stream, keys_looked_up(path, data)))
-        suspicion = asyncio.get_running_loop().call_later(SUSPECT_SECONDS, self._retire, address, channel)
+        loop = asyncio.get_running_loop()
+        suspicion: asyncio.TimerHandle
+
+        def suspect() -> None:
+            nonlocal suspicion
+            if (left_s := channel.handshake_s + SUSPECT_SECONDS - loop.time()) > 0:
+                suspicion = loop.call_later(left_s, suspect)
+            else:
+                self._retire(address, channel)
+
+        suspicion = loop.call_later(SUSPECT_SECONDS, suspect)
         answer: bytes = await channel.unary_unary(path)(data, timeout=timeout_s, metadata=metadata)
         suspicion.cancel()  # only after an answer: a client with a short deadline gives up earlier
         return answer

@@ -159,6 +159,8 @@ class CommitWatching:
         self._round_ms: int | None = 0
         """When the next round is due; None: when a region has news."""
         self._is_reading = False
+        self._has_begun = False
+        """From then on, the deadlines of requests are not a caller's."""
         self._newest_ts = 0
         self._goal_ts = 0
         """The timestamp of all rounds, which ask only the parts that lack it. 0: each round takes a new one."""
@@ -253,6 +255,7 @@ class CommitWatching:
         try:
             self._round_ms = None
             self._take_round((yield from self._read_all(ts, deadline_ms)))
+            self._has_begun = True
         except WatchLostError:
             if self._after is None:  # what has just happened belongs to the past of this watch
                 return (yield from self.begin(deadline_ms))
@@ -359,7 +362,9 @@ class CommitWatching:
 
         sent: Any = command
         is_wait = isinstance(command, AwaitCommits)
-        return self._core.call_with_retry(command.start_key, lambda _: sent, deadline_ms, patient=is_wait, fits=fits)
+        return self._core.call_with_retry(
+            command.start_key, lambda _: sent, deadline_ms, patient=is_wait, extended=self._has_begun, fits=fits
+        )
 
     def _cut(self, part: _Part, bound: bytes, deadline_ms: int) -> Plan[list[_Part]]:
         """Cut a part at ``bound`` and at the later bounds of regions, as far as they are known after one question."""

@@ -1,0 +1,43 @@
+"""The kernel's view of a TCP connection. On other systems than Linux, and for other sockets, all counts are 0."""
+
+from __future__ import annotations
+
+import socket
+import sys
+from contextlib import suppress
+from struct import Struct
+
+from flaredb.model.limits import KIB
+
+if sys.platform == "linux":
+    from fcntl import ioctl
+    from termios import TIOCOUTQ
+
+UNSENT_BYTES_MAX = 32 * KIB
+
+_SEGMENTS = Struct("=152xI36xI")
+"""tcpi_data_segs_in and tcpi_delivered of struct tcp_info."""
+
+
+def limit_unsent(sock: socket.socket | None) -> None:
+    """Keep the kernel from queueing megabytes that nothing can overtake or cancel. Bytes in flight do not count."""
+    if sock is not None and hasattr(socket, "TCP_NOTSENT_LOWAT"):
+        with suppress(OSError):
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, UNSENT_BYTES_MAX)
+
+
+def segments(sock: socket.socket) -> tuple[int, int]:
+    """How many segments with data were received, and delivered. Both grow also while a lost one holds up the rest."""
+    if sys.platform == "linux":
+        with suppress(OSError):
+            info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _SEGMENTS.size)
+            return _SEGMENTS.unpack(info.ljust(_SEGMENTS.size, b"\0"))
+    return 0, 0
+
+
+def unacknowledged_bytes(sock: socket.socket) -> int:
+    """What the socket has taken, and the other machine has not acknowledged."""
+    if sys.platform == "linux" and sock.family != socket.AF_UNIX:
+        with suppress(OSError, ValueError):
+            return int.from_bytes(ioctl(sock, TIOCOUTQ, bytes(4)), sys.byteorder)
+    return 0
