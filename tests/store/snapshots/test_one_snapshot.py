@@ -174,3 +174,15 @@ def test_a_learner_is_pending_until_it_has_what_was_written_during_its_transfer(
     assert move.leader().reports.pending == (NEW,)
     made.drop = lambda envelope: False
     made.run_until(lambda: not move.leader().reports.pending)
+
+
+def test_a_piece_keeps_its_log_while_the_snapshot_of_its_parent_travels() -> None:
+    move = SlowMove(**SHORT_LOG)
+    made = move.made
+    made.split(made.newest(1), b"key0003")
+    for number in range(100):
+        assert made.put(made.newest(101), b"a%d" % number, b"x") is None
+    made.run_for(2_000)
+    move.arrive()
+    move.check_filled()
+    made.run_until(lambda: made.await_leader(101).store.awake[101].storage.apply_state.truncated_index > 90)

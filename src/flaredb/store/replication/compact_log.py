@@ -36,7 +36,7 @@ def compactable_index(config: StoreConfig, peer: Peer) -> int:
     """Last index that can be dropped: what all replicas have, or more if the log exceeds its limits."""
     progress = peer.node.progress
     applied = peer.synced_applied_index
-    if _is_too_long(config, peer):
+    if _is_too_long(config, peer, extra=peer.snapshot_backlog):
         waited_for = [pr.pending_snapshot for pr in progress.values() if pr.state is ProgressState.Snapshot]
         if not _is_too_long(config, peer, CATCH_UP_FACTOR, peer.snapshot_backlog):
             waited_for += _catching_up(config, peer)
@@ -137,8 +137,11 @@ def propose_compact_log(config: StoreConfig, peer: Peer) -> bool:
 
 def compact_logs(store: StoreState) -> None:
     """Propose the compactions that are due, and trim the log caches."""
+    outgoing = store.outgoing_snapshots
     for peer in store.awake.values():
-        if peer.snapshot_backlog[0]:
+        if outgoing.count and any(outgoing.brings(peer.region, meta.store_id) for meta in peer.region.peers):
+            peer.snapshot_backlog = _log_size(peer)  # a piece of a split, whose replica comes with its parent's
+        elif peer.snapshot_backlog[0]:
             peer.snapshot_backlog = min(peer.snapshot_backlog, _log_size(peer))
         if propose_compact_log(store.config, peer):
             store.touched.add(peer.region.id)
