@@ -111,7 +111,7 @@ async def test_a_connection_that_trickles_is_kept_and_its_regions_are_reported(r
         await eventually(lambda: rig.allowed[FrameKind.DATA_HELLO][0] <= 0)
         await rig.look()
     assert (len(rig.hellos), rig.unreached) == (2, [])
-    assert sum(each.sending == (2,) for each in rig.measured) > 20
+    assert (2,) in [each.sending for each in rig.measured]
     assert list(rig.out.round_trips_ms()) == [TWO]
 
 

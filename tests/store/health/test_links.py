@@ -59,3 +59,25 @@ def test_a_response_counts_although_its_round_was_repeated(at_follower):
     assert token not in node.answers
     cluster.step_node(node, [RaftReceived(late[:1])])
     assert node.answers[token] == b"v"
+
+
+@pytest.mark.parametrize("is_leader_asleep", [True, False])
+def test_a_late_message_that_wakes_a_follower_leaves_it_with_a_leader(is_leader_asleep):
+    cluster = Cluster([FOUND])
+    leader = cluster.await_leader(1)
+    woken, last = (node for node in cluster.live() if node is not leader)
+    assert cluster.put(FOUND, b"k", b"v") is None
+    assert cluster.call(woken, FOUND, Get(0, b"k"), replica_read=True) == b"v"
+    late = next(
+        e for e in cluster.sent if e.to_store == woken.id and e.message.msg_type is MessageType.MsgReadIndexResp
+    )
+    held = []
+    cluster.drop = lambda e: e.from_store == last.id and getattr(e, "hibernate", False) and not held.append(e)
+    cluster.run_until(lambda: held and not woken.store.awake)
+    cluster.drop = lambda _: False
+    for node, envelope in [(woken, late), (leader, held[0])][:: -1 if is_leader_asleep else 1]:
+        cluster.round(0)
+        cluster.step_node(node, [RaftReceived([envelope])])
+    cluster.sent.clear()
+    cluster.run_until(lambda: not any(node.store.awake for node in cluster.live()))
+    assert MessageType.MsgRequestPreVote not in {each.message.msg_type for each in cluster.sent}

@@ -63,6 +63,11 @@ def on_accepted(store: StoreState, peer: Peer, member: int) -> None:
         _hibernate_if_accepted(store, peer)
 
 
+def on_awake(peer: Peer, member: int) -> None:
+    """Wait for ``member`` again: a message that was still on its way has woken it."""
+    peer.idle.accepted_by -= {member}
+
+
 def _hibernate_if_accepted(store: StoreState, peer: Peer) -> None:
     if not peer.idle.wants_hibernate:
         return
@@ -124,7 +129,7 @@ def _hibernate(store: StoreState, peer: Peer) -> None:
 
 def wake(store: StoreState, replica: Peer | Hibernated, from_peer: int = 0) -> Peer:
     """Wake a replica if it hibernates; call this before anything is done for it. ``from_peer``: the sender of the
-    message that wakes it, if one does. Errors: StateCorrupted, EngineError.
+    heartbeat that wakes it, if one does; that gets a response anyway. Errors: StateCorrupted, EngineError.
     """
     if isinstance(replica, Peer):
         return replica

@@ -10,7 +10,7 @@ from __future__ import annotations
 from flaredb.raft import Message, MessageType, RaftError, SnapshotStatus
 from flaredb.store.health.slow_disks import steps_aside
 from flaredb.store.hibernation.hibernated import Hibernated
-from flaredb.store.hibernation.sleep import accept_hibernate, is_known_to, on_accepted, respond, wake
+from flaredb.store.hibernation.sleep import accept_hibernate, is_known_to, on_accepted, on_awake, respond, wake
 from flaredb.store.hibernation.store_liveness import NO_REGION
 from flaredb.store.messages import SnapshotReceived, SnapshotSent
 from flaredb.store.ranges.piece_sizes import hear_pieces
@@ -130,6 +130,8 @@ def _take_beat(store: StoreState, beat: Beat) -> bool:
         peer.contacts.hear(beat.from_peer, store.now_ms)
         if beat.hibernate:
             on_accepted(store, peer, beat.from_peer)
+        elif peer.idle.accepted_by:
+            on_awake(peer, beat.from_peer)
     else:
         if peer.node.hear_commit(beat.from_peer, beat.term, beat.commit):
             store.touched.add(beat.region_id)
@@ -194,7 +196,7 @@ def _receiver(store: StoreState, envelope: RaftEnvelope) -> Peer | None:
         if region.id not in store.syncs.unsaved_changes:
             send_tombstone_notice(store, envelope, peer.meta.id, region)
         return None
-    return wake(store, peer, envelope.from_peer) if envelope.to_peer == peer.meta.id else None
+    return wake(store, peer) if envelope.to_peer == peer.meta.id else None
 
 
 # ------------------------------------------------ creation
