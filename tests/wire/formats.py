@@ -150,6 +150,14 @@ def snapshot_transfer() -> dict[str, Sample]:
         "head": (snapshot_stream.SnapshotHead(envelope, 400, bytes(range(16))).encode(), None),
         "stored chunk": (snapshot_stream.pack_chunk(b"chunk"), snapshot_stream.unpack_chunk),
         "deflated chunk": (deflated, snapshot_stream.unpack_chunk),
+        "numbers": (numbers(peer_stream.FrameKind).partition(b" FrameKind.DATA_HELLO")[0], None),
+    }
+
+
+def data_stream() -> dict[str, Sample]:
+    """What is sent only to a store whose welcome is not empty."""
+    return {
+        "piece": (peer_stream.encode_piece_head(7, 2, 3, 9), None),
         "numbers": (numbers(peer_stream.FrameKind), None),
     }
 
@@ -340,6 +348,12 @@ def forms() -> list[Form]:
             snapshot_stream.SNAPSHOT_WELCOME[0],
             "raise SNAPSHOT_WELCOME in src/flaredb/wire/snapshot_stream.py and go on sending the old one",
             snapshot_transfer(),
+        ),
+        Form(
+            "data stream",
+            peer_stream.EXTENDED_WELCOME[0],
+            "raise EXTENDED_WELCOME in src/flaredb/wire/peer_stream.py and go on sending the old one",
+            data_stream(),
         ),
         Form(
             "log entries",
