@@ -30,8 +30,9 @@ def test_the_window_is_full_at_its_bytes_although_the_last_message_crosses_them(
     assert ins.full()
     ins.free_to(1)
     assert (ins.used_bytes, ins.full()) == (400, True)
-    ins.free_to(2)
+    ins.free_first_one()
     assert (ins.used_bytes, ins.count()) == (0, 0)
+    ins.free_first_one()
 
 
 def test_the_window_follows_what_is_acknowledged():

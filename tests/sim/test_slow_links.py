@@ -3,10 +3,10 @@
 import pytest
 
 from flaredb.raft import leader
-from flaredb.server.peers.send_queue import SendQueue
 from flaredb.sim.slow_links import SlowLinksRun
 from flaredb.sim.world import Violation
 from flaredb.store.health.links import Links
+from flaredb.wire.send_queue import SendQueue
 
 take = SendQueue.take
 

@@ -81,6 +81,11 @@ class Inflights:
             grown_bytes -= self.used_bytes
         self.capacity_bytes = grown_bytes if grown_bytes < self._bytes_max else self._bytes_max
 
+    def free_first_one(self) -> None:
+        """Let one message more be sent although nothing was answered."""
+        if self._indexes:
+            self.free_to(self._indexes[0])
+
     def shrink(self) -> None:
         """An election timeout has passed."""
         self.capacity_bytes = max(self.capacity_bytes // 2, self._bytes_min)
@@ -215,6 +220,10 @@ class Progress:
     def pause(self) -> None:
         """Send no entries until an append is answered."""
         self.paused = True
+
+    def resume(self) -> None:
+        """Send again."""
+        self.paused = False
 
     def sent_entries(self, last_index: int, size_bytes: int) -> None:
         """Entries up to last_index were sent."""

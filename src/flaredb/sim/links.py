@@ -13,13 +13,13 @@ from typing import TYPE_CHECKING
 
 from flaredb.model.ids import StoreId
 from flaredb.raft import MessageType
-from flaredb.server.peers.send_queue import PIECE_BYTES, QUEUE_BYTES_MAX, SendQueue
 from flaredb.sim.network import Network
 from flaredb.sim.world import MS, SECOND
 from flaredb.store.messages import LinksMeasured
 from flaredb.wire.envelopes import RaftEnvelope
 from flaredb.wire.frames import encode_envelopes
 from flaredb.wire.peer_stream import FRAME_SIZE_BYTES_MAX, FrameKind, FrameReader, PieceJoiner, encode_envelopes_frame
+from flaredb.wire.send_queue import PIECE_BYTES, QUEUE_BYTES_MAX, SendQueue
 
 if TYPE_CHECKING:
     from flaredb.sim.pd_node import PdNode

@@ -10,7 +10,7 @@ from flaredb.model.limits import KIB, MIB
 from flaredb.raft.types import MessageType
 from flaredb.wire.peer_stream import FrameKind
 from tests.server.peers.test_link import TWO, Net, eventually
-from tests.server.peers.test_send_queue import message
+from tests.wire.test_send_queue import message
 
 LARGE = bytes(8 * MIB)
 NO_LIMIT = 1 << 60

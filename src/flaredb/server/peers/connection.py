@@ -11,9 +11,9 @@ from typing import cast
 
 from flaredb.server.observe.peer_counters import tune_socket
 from flaredb.server.peers.frame_stream import Broken, Refused
-from flaredb.server.peers.send_queue import PIECE_BYTES
 from flaredb.wire.frames import FrameError
 from flaredb.wire.peer_stream import FrameKind, FrameReader, encode_frame
+from flaredb.wire.send_queue import PIECE_BYTES
 
 ROUND_TRIPS_KEPT = 8
 

@@ -19,7 +19,6 @@ from flaredb.security.tls import NO_TLS, Tls
 from flaredb.server.observe.peer_counters import PeerCounters
 from flaredb.server.peers.connection import PeerConnection
 from flaredb.server.peers.frame_stream import Refused
-from flaredb.server.peers.send_queue import PIECE_BYTES, QUEUE_BYTES_MAX, SendQueue, payload_bytes
 from flaredb.server.peers.server import PeerServer
 from flaredb.server.peers.silence import (
     LOOKS_PER_ELECTION,
@@ -32,6 +31,7 @@ from flaredb.server.settings.addresses import read_address
 from flaredb.store.messages import LinksMeasured
 from flaredb.wire.envelopes import RaftEnvelope
 from flaredb.wire.peer_stream import FrameKind, Hello, encode_envelopes_frame
+from flaredb.wire.send_queue import PIECE_BYTES, QUEUE_BYTES_MAX, SendQueue, payload_bytes
 
 __all__ = ["PeerCounters", "PeerLinkLimits", "PeerLinks", "PeerServer"]
 
