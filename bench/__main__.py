@@ -11,6 +11,7 @@ MEASUREMENTS = {
     "client": "the Python clients: FlareDB's, TiKV's official one, etcd's",
     "transactions": "transactions from Python and Go, with and without contention, against etcd",
     "workers": "worker processes with a synchronous client each, against PostgreSQL with two standbys",
+    "orders": "an application in the manner of TPC-C, in three layouts of regions, against PostgreSQL",
     "juicefs": "JuiceFS creating files, with its metadata in FlareDB and in etcd",
     "sync_call": "a synchronous get, against a bare blocking socket",
     "database": "a database's single calls against raw ones and etcd; serializable transactions",

@@ -51,11 +51,11 @@ Figures = dict[str, float]
 
 
 class Child:
-    """A process of workers_process.py that imports FlareDB from ``source``."""
+    """A process that runs ``module``, and imports FlareDB from ``source``."""
 
-    def __init__(self, source: Path, **role: Any) -> None:
+    def __init__(self, source: Path, module: str = "bench.workers_process", **role: Any) -> None:
         self._process = subprocess.Popen(
-            [sys.executable, "-P", "-m", "bench.workers_process"],
+            [sys.executable, "-P", "-m", module],
             env=without_postgres_variables() | {"PYTHONPATH": f"{source}{os.pathsep}{ROOT}"},
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
@@ -162,11 +162,18 @@ def _print_row(*cells: str) -> None:
 def _arguments(argv: list[str] | None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--work", nargs="+", choices=WORKS, default=WORKS, metavar="WORK", help="by default all")
-    parser.add_argument("--processes", type=int, default=8, help="workers of each side")
-    parser.add_argument("--rounds", type=int, default=7)
-    parser.add_argument("--seconds", type=float, default=1.5, help="of one side in one round")
     parser.add_argument("--rows", type=int, default=0, help="load so many more pairs first, except into three regions")
-    parser.add_argument("--before", type=Path, metavar="SRC", help="add a side: src of another checkout, from 0.4 on")
+    return parse_with_sides(parser, argv, rounds=7, seconds=1.5, oldest="0.4")
+
+
+def parse_with_sides(
+    parser: argparse.ArgumentParser, argv: list[str] | None, rounds: int, seconds: float, oldest: str
+) -> argparse.Namespace:
+    """Add the options of a comparison with PostgreSQL, and parse. ``sources`` has FlareDB's sides by name."""
+    parser.add_argument("--processes", type=int, default=8, help="workers of each side")
+    parser.add_argument("--rounds", type=int, default=rounds)
+    parser.add_argument("--seconds", type=float, default=seconds, help="of one side in one round")
+    parser.add_argument("--before", type=Path, metavar="SRC", help=f"add a side: src of a checkout, from {oldest} on")
     parser.add_argument(
         "--postgres",
         type=Path,
@@ -183,6 +190,7 @@ def _arguments(argv: list[str] | None) -> argparse.Namespace:
         parser.error(f"install PostgreSQL's server, or give --postgres a directory with {', '.join(PROGRAMS)}")
     if importlib.util.find_spec("psycopg") is None:
         parser.error("psycopg is missing: pip install --no-deps -r requirements/bench.txt")
+    arguments.sources = {"FlareDB": SOURCE} | ({"before": arguments.before.resolve()} if arguments.before else {})
     return arguments
 
 
@@ -190,7 +198,7 @@ def main(argv: list[str] | None = None) -> None:
     """Start all sides, and compare them in each work."""
     arguments = _arguments(argv)
     processes, rounds, seconds = arguments.processes, arguments.rounds, arguments.seconds
-    sources = {"FlareDB": SOURCE} | ({"before": arguments.before.resolve()} if arguments.before else {})
+    sources = arguments.sources
     with ExitStack() as stack:
         # PostgreSQL would outlive this process, so SIGTERM must unwind the stack too.
         stack.callback(signal.signal, signal.SIGTERM, signal.signal(signal.SIGTERM, signal.default_int_handler))
