@@ -132,6 +132,8 @@ class BatchGet:
     RESULT: ClassVar[list[tuple[bytes, bytes]]]
     cf: int
     keys: list[bytes]
+    page_bytes: int = 0
+    """See model/pages.py; 0: no limit."""
 
 
 @dataclass(slots=True)
@@ -148,6 +150,8 @@ class Scan:
     limit: int
     reverse: bool = False
     keys_only: bool = False
+    page_bytes: int = 0
+    """See model/pages.py; 0: no limit."""
 
 
 @dataclass(slots=True)

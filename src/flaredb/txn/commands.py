@@ -126,6 +126,8 @@ class KvBatchGet:
     isolation: Isolation = Isolation.SI
     need_commit_ts: bool = False
     present_ts: int = 0
+    page_bytes: int = 0
+    """See model/pages.py; 0: no limit."""
 
 
 @dataclass(slots=True)
@@ -155,6 +157,8 @@ class KvScan:
     """Keys that a count passes over."""
     may_stop: bool = False
     """The client understands an answer that stops early, after many deleted rows (PairsAnswer.rest)."""
+    page_bytes: int = 0
+    """See model/pages.py; 0: no limit."""
 
 
 COUNT, ESTIMATE = 1, 2

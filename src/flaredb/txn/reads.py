@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterable
+from collections.abc import Generator, Iterable, Iterator
 from itertools import groupby
 from typing import NamedTuple
 
 from flaredb.model.features import STORE_VERSION
 from flaredb.model.keys import plain_key_from
+from flaredb.model.pages import rows_in_page, size_of_rows
 from flaredb.txn.answers import (
     Abort,
     ConflictReason,
@@ -118,12 +119,17 @@ def read_slices(
         return get(command, view)
     if isinstance(command, ScanLock):
         return (yield from _scan_lock(command, view, region))
+    answer = PairsAnswer([])
     if isinstance(command, KvBatchGet):
-        return (yield from _batch_get(command, view))
+        return (yield from _page(_batch_get(command, view, answer), answer, len(command.keys), command.page_bytes))
     if command.tally == ESTIMATE:
         bounds = encoded_bounds(command.start_key, command.end_key, region)
         return PairsAnswer([], tally=(yield from estimate(view, *bounds, judged_at(command), command.limit)))
-    return (yield from (_count if command.tally == COUNT else _scan)(command, view, region))
+    if command.tally == COUNT:
+        return (yield from _count(command, view, region))
+    step = max(command.sample_step, 1)
+    wanted = (command.limit - 1) * step + 1
+    return (yield from _page(_scan(command, view, region, answer, wanted), answer, wanted, command.page_bytes, step))
 
 
 def _too_old(version: int, safe_point: int) -> Abort:
@@ -222,8 +228,27 @@ def get_few(command: KvBatchGet, view: View) -> PairsAnswer | None:
     return answer
 
 
-def _batch_get(command: KvBatchGet, view: View) -> Generator[int, None, PairsAnswer]:
-    answer = PairsAnswer([])
+def _page(
+    slices: Iterable[int], answer: PairsAnswer, wanted: int, page_bytes: int, step: int = 1
+) -> Generator[int, None, PairsAnswer]:
+    """Let ``slices`` add pairs to the answer until it has ``wanted`` or is full. Every ``step``-th one stays."""
+    most_bytes = 0  # a slice reads at least as much as it adds, so most pages need no exact count
+    for size_bytes in slices:
+        yield size_bytes
+        most_bytes += size_bytes
+        if 0 < page_bytes <= most_bytes and (most_bytes := size_of_rows(answer.pairs)) >= page_bytes:
+            wanted = min(wanted, rows_in_page(answer.pairs, page_bytes))
+        if len(answer.pairs) >= wanted:
+            break
+    del answer.pairs[wanted:], answer.commit_ts[wanted:]
+    if step > 1:
+        answer.pairs, answer.commit_ts = answer.pairs[::step], answer.commit_ts[::step]
+    if expiries := answer.expiries:
+        answer.expiries = {key: expiries[key] for key, _ in answer.pairs if key in expiries}
+    return answer
+
+
+def _batch_get(command: KvBatchGet, view: View, answer: PairsAnswer) -> Iterator[int]:
     for at in range(0, len(command.keys), CHUNK_KEYS):
         keys = command.keys[at : at + CHUNK_KEYS]
         encoded_keys = [encode_key(key) for key in keys]
@@ -232,13 +257,9 @@ def _batch_get(command: KvBatchGet, view: View) -> Generator[int, None, PairsAns
             command, view, zip(encoded_keys, view.multi_get("txn-lock", encoded_keys), strict=True)
         )
         yield from _add_pairs(command, view, keys, encoded_keys, rows, locked, answer)
-    return answer
 
 
-def _scan(command: KvScan, view: View, region: _Bounds) -> Generator[int, None, PairsAnswer]:
-    answer = PairsAnswer([])
-    step = max(command.sample_step, 1)
-    wanted = (command.limit - 1) * step + 1
+def _scan(command: KvScan, view: View, region: _Bounds, answer: PairsAnswer, wanted: int) -> Iterator[int]:
     start, end = encoded_bounds(command.start_key, command.end_key, region)
     least, passed = CHUNK_ROWS_MIN, 0
     while len(answer.pairs) < wanted and (end is None or start < end):
@@ -254,12 +275,6 @@ def _scan(command: KvScan, view: View, region: _Bounds) -> Generator[int, None, 
             break
         start, end = chunk.rest
         passed += count
-    del answer.pairs[wanted:], answer.commit_ts[wanted:]
-    if step > 1:
-        answer.pairs, answer.commit_ts = answer.pairs[::step], answer.commit_ts[::step]
-    if expiries := answer.expiries:
-        answer.expiries = {key: expiries[key] for key, _ in answer.pairs if key in expiries}
-    return answer
 
 
 def _count(command: KvScan, view: View, region: _Bounds) -> Generator[int, None, PairsAnswer]:

@@ -306,7 +306,9 @@ def _encode_watch(watch: Watch) -> tuple[RawMethod, Any]:
 
 def _encode_read(command: Command) -> tuple[RawMethod, Any]:
     if isinstance(command, BatchGet):
-        return GET_MANY, pb.RawBatchGetRequest(cf=_CF_NAMES[command.cf], keys=command.keys)
+        return GET_MANY, pb.RawBatchGetRequest(
+            cf=_CF_NAMES[command.cf], keys=command.keys, page_bytes=command.page_bytes
+        )
     if isinstance(command, GetTtl):
         return GET_TTL, pb.RawGetKeyTTLRequest(key=command.key)
     if isinstance(command, Scan):
@@ -319,6 +321,7 @@ def _encode_read(command: Command) -> tuple[RawMethod, Any]:
             key_only=command.keys_only,
             cf=_CF_NAMES[command.cf],
             reverse=command.reverse,
+            page_bytes=command.page_bytes,
         )
     if isinstance(command, Watch):
         return _encode_watch(command)

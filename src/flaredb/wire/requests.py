@@ -311,14 +311,17 @@ def read_batch_get(request: pb.RawBatchGetRequest, _rules: RequestRules) -> Batc
     """A BatchGet in the order of the request, repeated keys included."""
     cf = _cf(request.cf)
     keys = list(request.keys)
-    return BatchGet(cf, keys) if keys else Immediate([])
+    return BatchGet(cf, keys, request.page_bytes) if keys else Immediate([])
 
 
 def read_scan(request: pb.RawScanRequest, _rules: RequestRules) -> Scan | Immediate:
     """A Scan. In reverse the request's start is the exclusive upper bound and its end the inclusive lower one."""
     cf = _cf(request.cf)
     scan = _scan(cf, request.start_key, request.end_key, request.limit, request.reverse, request.key_only)
-    return scan if scan is not None else Immediate([])
+    if scan is None:
+        return Immediate([])
+    scan.page_bytes = request.page_bytes
+    return scan
 
 
 def read_batch_scan(request: pb.RawBatchScanRequest, _rules: RequestRules) -> BatchScan | Immediate:

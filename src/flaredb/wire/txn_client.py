@@ -289,7 +289,8 @@ def _get(command: commands.KvGet) -> _Request:
 
 
 def _batch_get(command: commands.KvBatchGet) -> _Request:
-    return _BATCH_GET, pb.BatchGetRequest(keys=command.keys, version=command.version), _seen(command)
+    request = pb.BatchGetRequest(keys=command.keys, version=command.version, page_bytes=command.page_bytes)
+    return _BATCH_GET, request, _seen(command)
 
 
 def _scan(command: commands.KvScan) -> _Request:
@@ -304,6 +305,7 @@ def _scan(command: commands.KvScan) -> _Request:
         version=command.version,
         key_only=command.key_only,
         reverse=command.reverse,
+        page_bytes=command.page_bytes,
     )
     if command.tally:
         request.tally = command.tally

@@ -114,6 +114,7 @@ def read_batch_get(request: pb.BatchGetRequest, _rules: RequestRules) -> TxnRead
             context.committed_locks,
             context.isolation,
             request.need_commit_ts,
+            page_bytes=request.page_bytes,
         ),
         signed_ts=request.signed_ts,
     )
@@ -144,6 +145,7 @@ def read_scan(request: pb.ScanRequest, _rules: RequestRules) -> TxnRead | Immedi
             tally=request.tally,
             left_out=frozenset(request.left_out),
             may_stop=request.may_stop,
+            page_bytes=0 if request.sample_step > 1 else request.page_bytes,
         ),
         signed_ts=request.signed_ts,
     )

@@ -3,18 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from itertools import chain
 from typing import Any, Generic
 
 from flaredb.client.core.deadlines import too_many_keys
 from flaredb.client.core.errors import ClientError, PartialWriteError, partial_write
 from flaredb.client.core.history import History
+from flaredb.client.core.read_window import TRANSFER_MS
 from flaredb.client.core.retry import AnswerTooLarge, Core, Moved, raise_if_maybe_applied
 from flaredb.client.core.steps import Plan, Query, T, Together
 from flaredb.lazy_dataclasses import dataclass
+from flaredb.model.limits import MIB
+from flaredb.model.pages import size_of_rows
 from flaredb.model.region import Region
 
 SCOUT_KEYS = 16
 """Read this many of the keys first, to learn how large their values are."""
+
+IN_FLIGHT_BYTES = 2 * MIB
+"""A batch begins with requests of this size in all, but with two at least: one is sent while the other replicates."""
 
 REGIONS_ASKED_FOR = 64
 """How many regions to ask PD for when one is unknown: the batch's other keys are likely to be in the next ones."""
@@ -28,6 +35,8 @@ class Batch(Generic[T]):
     deadline_ms: int
     idempotent: bool = False
     is_write: bool = False
+    page_bytes: int = 0
+    """The limit that the requests of a read have (model/pages.py)."""
 
 
 def run_batch(core: Core, batch: Batch[T], items: Sequence[tuple[bytes, ...]]) -> Plan[list[T]]:
@@ -43,8 +52,11 @@ def run_batch(core: Core, batch: Batch[T], items: Sequence[tuple[bytes, ...]]) -
 
 
 def _send(core: Core, batch: Batch[T], items: Sequence[tuple[bytes, ...]]) -> Plan[list[T]]:
-    parts = yield from cut(core, items, batch.deadline_ms, 0 if batch.is_write else core.row_bytes)
-    results, errors = yield from run_each(core, parts, lambda part: _part(core, batch, part), batch.deadline_ms)
+    row_bytes = 0 if batch.is_write else core.row_bytes
+    parts = yield from cut(core, items, batch.deadline_ms, row_bytes)
+    results, errors = yield from run_each(
+        core, parts, lambda part: _part(core, batch, part), batch.deadline_ms, row_bytes
+    )
     if errors:
         raise _combined(errors, len(parts), batch.is_write)
     return results
@@ -55,8 +67,12 @@ def run_each(
     parts: Sequence[Sequence[tuple[bytes, ...]]],
     run: Callable[[Sequence[tuple[bytes, ...]]], Plan[list[T]]],
     deadline_ms: int,
+    item_bytes_min: int = 0,
 ) -> Plan[tuple[list[T], list[Exception]]]:
     """Run a plan for each part, in parallel. Each results in a list. If there is only one, its error is raised.
+
+    More large parts run at a time only while they end quickly, so that the client's other calls do not queue behind
+    them on a slow link. ``item_bytes_min``: as for ``cut``.
 
     Result: these lists joined, and the errors, of which the first is preferably one with ``undetermined``.
     """
@@ -64,8 +80,10 @@ def run_each(
 
     def timed(part: Sequence[tuple[bytes, ...]]) -> Plan[list[T]]:
         nonlocal answered_ms
+        began_ms = core.now_ms()
         result = yield from run(part)
         answered_ms = core.now_ms()
+        step.at_once = min(most, max(least, step.at_once + (1 if answered_ms - began_ms <= TRANSFER_MS else -1)))
         return result
 
     if len(parts) == 1:
@@ -73,7 +91,12 @@ def run_each(
             return (yield from run(parts[0])), []
         except ClientError as error:
             raise too_many_keys(error, parts, deadline_ms) from error.__cause__
-    outcomes = yield Together([timed(part) for part in parts], core.options.batches_at_once)
+    least = most = core.options.batches_at_once
+    if len(parts) > 2:
+        part_bytes = max(max(sum(map(len, chain(*part))), len(part) * item_bytes_min, 1) for part in parts)
+        least = min(most, max(2, IN_FLIGHT_BYTES // part_bytes))
+    step = Together([timed(part) for part in parts], least)
+    outcomes = yield step
     errors = [outcome for outcome in outcomes if isinstance(outcome, Exception)]
     if not errors:
         return [result for results in outcomes for result in results], errors
@@ -106,8 +129,11 @@ def _part(core: Core, batch: Batch[T], items: Sequence[tuple[bytes, ...]]) -> Pl
         core.row_bytes = max(2 * core.row_bytes, error.size_bytes // len(items))
         return (yield from _send(core, batch, items))
     if isinstance(result, list) and result:  # the rows of a read
-        size_bytes = sum([len(key) + len(value) for key, value in result])
+        size_bytes = size_of_rows(result)
         core.row_bytes = max(size_bytes // len(result), core.row_bytes // 2, 1)
+        if 0 < batch.page_bytes <= size_bytes and (last_row := max(result))[0] < last:
+            core.row_bytes = max(core.row_bytes, len(last_row[1]))  # the rest may all be like it
+            return [result, *(yield from _send(core, batch, [item for item in items if item[0] > last_row[0]]))]
     return [result]
 
 

@@ -25,6 +25,7 @@ from flaredb.client.core.limits import (
     check_ttl,
 )
 from flaredb.client.core.modifying import Change, as_number, run_change
+from flaredb.client.core.read_window import BYTES_MAX
 from flaredb.client.core.results import RangeChecksum, Row, SwapResult
 from flaredb.client.core.retry import Core
 from flaredb.client.core.scans import Cursor, next_page
@@ -199,7 +200,10 @@ class Operations:
     def _find(self, keys: list[bytes], cf: int, deadline_ms: int) -> Plan[dict[bytes, bytes]]:
         if not keys:
             return {}
-        batch = Batch(lambda items: BatchGet(cf, [key for (key,) in items]), deadline_ms)
+        page_bytes = min(self._options.batch_bytes_max, BYTES_MAX)
+        batch = Batch(
+            lambda items: BatchGet(cf, [key for (key,) in items], page_bytes), deadline_ms, page_bytes=page_bytes
+        )
         results = yield from run_batch(self._core, batch, [(key,) for key in sorted(set(keys))])
         return {key: value for rows in results for key, value in rows}
 

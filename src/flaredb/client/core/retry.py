@@ -32,6 +32,7 @@ from flaredb.client.core.errors import (
 )
 from flaredb.client.core.history import History
 from flaredb.client.core.limits import ClientOptions, check_timeout, value_too_large
+from flaredb.client.core.read_window import ReadWindow
 from flaredb.client.core.region_cache import RegionCache, Route
 from flaredb.client.core.steps import AskPd, AskStore, Plan, Query, T, Wait
 from flaredb.model.cluster import RegionRoute
@@ -118,6 +119,7 @@ class Core:
         """0 until PD has answered, and where there are no servers."""
         self.row_bytes = 0
         """Approximate size of the rows that recent batches of gets have found; 0: none yet."""
+        self.read_window = ReadWindow()
         self.now_ms = now_ms
         self.rng = rng
         self.on_drop_store = on_drop_store

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass
 from typing import Any
 
@@ -12,6 +13,7 @@ from flaredb.client.core.retry import AnswerTooLarge, Core
 from flaredb.client.core.steps import Plan
 from flaredb.model.commands import Scan
 from flaredb.model.limits import KEY_SIZE_BYTES_MAX
+from flaredb.model.pages import size_of_rows
 from flaredb.model.region import Region
 
 FIRST_PAGE_ROWS = 64
@@ -38,6 +40,9 @@ class Cursor:
     is_dropped: bool = False
     """Nobody will ask for the page that is being fetched."""
 
+    page_bytes: int = 0
+    """The limit of the page that is being fetched (model/pages.py)."""
+
     def __post_init__(self) -> None:
         if self.reverse and not self.high:
             self.high = BEYOND_ALL_KEYS
@@ -46,7 +51,7 @@ class Cursor:
 
     def command(self, low: bytes, high: bytes, limit: int) -> Any:
         """The command that reads up to ``limit`` rows of [low, high), which is within one region."""
-        return Scan(self.cf, low, high, limit, self.reverse, self.keys_only)
+        return Scan(self.cf, low, high, limit, self.reverse, self.keys_only, self.page_bytes)
 
 
 def next_page(core: Core, cursor: Cursor, deadline: Deadline) -> Plan[list[Row]]:
@@ -57,20 +62,18 @@ def next_page(core: Core, cursor: Cursor, deadline: Deadline) -> Plan[list[Row]]
     while not cursor.finished:
         asked = PageRequest(cursor)
         try:
-            if cursor.reverse:
-                rows: list[Row] = yield from core.call_with_retry(cursor.high, asked.make, deadline.ms, below=True)
-            else:
-                rows = yield from core.call_with_retry(cursor.low, asked.make, deadline.ms)
+            rows: list[Row] = yield from asked.send(core, deadline)
         except AnswerTooLarge:
             cursor.page_rows = max(1, asked.limit // SHRINKAGE)
             continue
         except ClientError as error:
             raise deadline.explain(error) from error.__cause__
+        size_bytes = asked.measure(core, rows)
         advance(cursor, asked, rows)
         if not cursor.finished:
             deadline.note_progress()
         if rows:
-            resize(core, cursor, rows)
+            resize(core, cursor, size_bytes // len(rows))
             return rows
     return []
 
@@ -78,12 +81,33 @@ def next_page(core: Core, cursor: Cursor, deadline: Deadline) -> Plan[list[Row]]
 class PageRequest:
     """Builds the request for one page, and remembers the region that it was last built for."""
 
-    __slots__ = ("_cursor", "limit", "region")
+    __slots__ = ("_cursor", "_took_ms", "limit", "region")
 
     def __init__(self, cursor: Cursor) -> None:
         self._cursor = cursor
         self.limit = cursor.page_rows if cursor.rows_left is None else min(cursor.page_rows, cursor.rows_left)
         self.region: Region | None = None
+
+    def send(self, core: Core, deadline: Deadline) -> Plan[Any]:
+        """Result: the store's response. Errors: those of call_with_retry."""
+        cursor, began_ms = self._cursor, core.now_ms()
+        cursor.page_bytes = min(core.options.page_bytes, core.read_window.size_bytes)
+        at = cursor.high if cursor.reverse else cursor.low
+        try:
+            response = yield from core.call_with_retry(at, self.make, deadline.ms, below=cursor.reverse)
+        except ClientError:
+            core.read_window.note_failure()
+            raise
+        self._took_ms = core.now_ms() - began_ms
+        return response
+
+    def measure(self, core: Core, rows: list[Row]) -> int:
+        """The size of the response's rows. If that makes the page full, their number becomes its ``limit``."""
+        size_bytes = size_of_rows(rows)
+        core.read_window.note(size_bytes, self._took_ms)
+        if size_bytes >= self._cursor.page_bytes:
+            self.limit = len(rows)
+        return size_bytes
 
     def make(self, region: Region) -> Any:
         """The command for the region as it is now."""
@@ -122,15 +146,14 @@ def advance(cursor: Cursor, asked: PageRequest, rows: list[Row], rest: bytes | N
         cursor.finished = True
 
 
-def resize(core: Core, cursor: Cursor, rows: list[Row], wanted: int = 0) -> None:
-    """Let the next page grow, as far as rows of this size fit into ``page_bytes``.
+def resize(core: Core, cursor: Cursor, row_bytes: int, wanted: int = 0) -> None:
+    """Let the next page grow, as far as rows of this size fit into it: TiKV and older stores count only rows.
 
     ``wanted``: the rows up to the scan's limit. If two pages would hold them, the next one has exactly these.
     """
-    row_bytes = max(1, sum(len(key) + len(value) for key, value in rows) // len(rows))
     grown = cursor.page_rows * GROWTH
     options = core.options
-    fitting = max(1, options.page_bytes // row_bytes)
+    fitting = math.ceil(min(options.page_bytes, core.read_window.size_bytes) / max(row_bytes, 1))
     if core.now_ms() < core.small_pages_until_ms:
         fitting = min(fitting, cursor.page_rows)
     cursor.page_rows = min(wanted if 0 < wanted <= grown * GROWTH else grown, options.page_rows_max, fitting)

@@ -82,7 +82,7 @@ class Wait:
 
 @dataclass(slots=True)
 class Together:
-    """Run plans in parallel, at most ``at_once`` at a time."""
+    """Run plans in parallel, at most ``at_once`` at a time. The plans may change that number."""
 
     plans: Sequence[Plan[object]]
     at_once: int

@@ -21,15 +21,13 @@ from flaredb.client.core.errors import (
     WatchLostError,
     WrongLoopError,
 )
+from flaredb.client.core.read_window import BYTES_MAX
 from flaredb.client.core.retry import Core, Moved, is_denial
 from flaredb.client.core.steps import AnyOf, AskPd, Group, Plan
 from flaredb.model.limits import KIB, MIB
 from flaredb.model.outcomes import NO_ROOM_FOR_WATCH
 from flaredb.model.region import Region
 from flaredb.model.watch import WAS_EXPIRED, Changes, Item, Position, Watch
-
-ALL_PARTS_BYTES = 16 * MIB
-"""About how much all parts together ask for at once."""
 
 PART_BYTES_MIN, PART_BYTES_MAX = 16 * KIB, MIB
 
@@ -214,7 +212,7 @@ class Watching:
 
     def _request(self, part: _Part, deadline_ms: int) -> Plan[tuple[_Part, Changes | list[bytes] | ClientError]]:
         """Ask for the changes of a part. The result has them, or the keys at which to cut the part, or an error."""
-        size_bytes = min(max(ALL_PARTS_BYTES // len(self._parts), PART_BYTES_MIN), PART_BYTES_MAX)
+        size_bytes = min(max(BYTES_MAX // len(self._parts), PART_BYTES_MIN), PART_BYTES_MAX)
         wait_ms = self._core.options.watch_wait_ms if part.has_begun else 0
         watch = Watch(part.start, part.end, part.after, self._with_old, size_bytes, wait_ms)
         seen: list[Region] = []

@@ -14,6 +14,7 @@ from flaredb.client.tables.declaration import Declaration, as_tuple
 from flaredb.client.tables.stored import StoredIndex, span
 from flaredb.client.txn.aio_transaction import Snapshot, Transaction, UncheckedReads
 from flaredb.client.views.joining import client_of
+from flaredb.model.limits import MIB
 
 R = TypeVar("R")
 T = TypeVar("T")
@@ -24,6 +25,9 @@ Found = tuple[bytes, bytes, bytes]
 """A stored key in the range of a query, with the primary key and the stored value of its row."""
 
 ROWS_AT_ONCE = 256
+BYTES_AT_ONCE = 2 * MIB
+FIRST_ROWS = 16
+"""How many rows a query of an index reads at a time while their size is unknown."""
 
 
 class _IndexReplacedError(Exception):
@@ -203,12 +207,13 @@ class Query(Generic[R]):
         while True:
             read = 0
             pairs = reader.scan(low, high, start_after=after, reverse=reverse, limit=size, timeout=timeout)
-            async for entries in chunks(pairs, ROWS_AT_ONCE):
+            async for entries in chunks(pairs, self._rows_at_once):
                 names = [layout.rows + key for _, key in entries]
                 found = await reader.get_many(names + [layout.definition] * is_assumed, timeout=timeout)
                 if is_assumed:
                     self._confirm_index(index, found.pop())
                     is_assumed = False
+                self._declared.row_bytes = sum(map(len, filter(None, found))) // len(found)
                 for (entry, key), row in zip(entries, found, strict=True):
                     own = [] if row is None else layout.entries_if_any(index, key, layout.row(key, row))
                     if own != [entry]:
@@ -225,6 +230,10 @@ class Query(Generic[R]):
             if not size or read < size:
                 return
             size *= 2
+
+    def _rows_at_once(self) -> int:
+        row_bytes = self._declared.row_bytes
+        return min(ROWS_AT_ONCE, BYTES_AT_ONCE // row_bytes + 1) if row_bytes else FIRST_ROWS
 
 
 class Index(Query[R]):
@@ -306,13 +315,13 @@ class TableReads(Query[R]):
         return asks
 
 
-async def chunks(pairs: AsyncIterator[T], size: int) -> AsyncIterator[list[T]]:
-    """The pairs of a scan, in lists."""
-    chunk = []
+async def chunks(pairs: AsyncIterator[T], size: Callable[[], int]) -> AsyncIterator[list[T]]:
+    """The pairs of a scan, in lists. ``size`` gives the length of the next one."""
+    chunk, length = [], size()
     async for pair in pairs:
         chunk.append(pair)
-        if len(chunk) == size:
+        if len(chunk) == length:
             yield chunk
-            chunk = []
+            chunk, length = [], size()
     if chunk:
         yield chunk

@@ -59,6 +59,9 @@ class Declaration(Generic[R]):
     new_puts = 0
     """How many puts in a row have replaced no row."""
 
+    row_bytes = 0
+    """The mean size of the rows that a query of an index has last read; 0: none yet."""
+
     def __init__(
         self,
         prefix: bytes,

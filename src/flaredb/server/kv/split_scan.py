@@ -35,7 +35,7 @@ class SplitScan:
 
     def __init__(self, scan: Scan, route: Route, ask: Ask, finish: Callable[[Any], None]) -> None:
         """``finish`` is called with the rows, or with the RegionError that ended the scan."""
-        self._scan = scan
+        self._scan = replace(scan, page_bytes=0)  # a short page must mean the end of its region
         self._route = route
         self._ask = ask
         self._finish = finish

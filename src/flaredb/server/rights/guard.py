@@ -10,6 +10,7 @@ from flaredb.model.commands import PUT, Get, Request, Scan, TxnDelete, TxnRead, 
 from flaredb.model.errors import Denied, RegionError, StaleCommand
 from flaredb.model.grants import Access
 from flaredb.model.ids import RegionId
+from flaredb.model.pages import size_of_rows
 from flaredb.model.region import Region
 from flaredb.model.watch import Watch
 from flaredb.security.rights import Caller
@@ -156,7 +157,7 @@ class Guard:
             has_data = type(asked) not in (TxnWrite, TxnDelete) or isinstance(command, PessimisticLock)
             if has_data and self._table.access_of(caller) is not access:
                 result = self.refusal_of(asked, caller) or result
-            if if_short is not None and _is_short(result, command.limit):
+            if if_short is not None and _is_short(result, command):
                 result = self._table.note(caller, if_short)
             elif asked is not command and result is not None and type(result) is not bytes:
                 result = without_foreign_keys(result, access, self._table.rights.secret)
@@ -246,10 +247,10 @@ def _as_answer(question: CheckTxnStatus | Cleanup, lock: LockInfo, status: TxnSt
     return status
 
 
-def _is_short(result: Any, limit: int) -> bool:
-    if isinstance(result, PairsAnswer):
-        return result.error is None and result.rest is None and len(result.pairs) < limit
-    return isinstance(result, list) and len(result) < limit
+def _is_short(result: Any, scan: Scan | KvScan) -> bool:
+    if isinstance(result, PairsAnswer) and result.error is None and result.rest is None:
+        result = result.pairs
+    return isinstance(result, list) and len(result) < scan.limit and not 0 < scan.page_bytes <= size_of_rows(result)
 
 
 def _user_agent(request: Request) -> str:

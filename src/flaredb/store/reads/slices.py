@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Generator
 from typing import Any
 
@@ -19,6 +20,7 @@ from flaredb.model.commands import (
 )
 from flaredb.model.errors import AnswerTooLarge
 from flaredb.model.limits import KIB
+from flaredb.model.pages import rows_in_page, size_of_rows
 from flaredb.model.region import Region
 from flaredb.store.config import StoreConfig
 from flaredb.store.expiry.rows import is_expired, without_expired
@@ -187,6 +189,7 @@ class ReadJob:
         if self._wall_ms and not scan.cf:
             yield from self._scan_live(scan, start, end)
             return
+        page_bytes = scan.page_bytes or sys.maxsize
         for row in moment.scan(
             DATA_CFS[scan.cf], start, end, reverse=scan.reverse, limit=scan.limit, keys_only=scan.keys_only
         ):
@@ -196,6 +199,9 @@ class ReadJob:
             if unread_bytes < 0:
                 unread_bytes = self._unread_bytes(scan, row[0])
             self.left_bytes -= size_bytes + row_bytes + unread_bytes
+            if self.size_bytes >= page_bytes:
+                self._check_size()
+                return
             if self.left_bytes <= 0:
                 self._check_size()
                 yield
@@ -225,14 +231,14 @@ class ReadJob:
                 self.left_bytes -= len(last) + len(row[1]) + 2 * self.row_bytes + unread_bytes
                 if len(page) == PAGE_ROWS_MAX or self.left_bytes <= 0:
                     left -= self._take_live(page, left)
-                    if left <= 0:
+                    if left <= 0 or self._cut_page(scan.page_bytes):
                         return
                     if self.left_bytes <= 0:
                         self._check_size()
                         yield
                         unread_bytes = -1
             left -= self._take_live(page, left)
-            if count < wanted:
+            if self._cut_page(scan.page_bytes) or count < wanted:
                 return
             start, end = (start, last) if scan.reverse else (last + b"\0", end)
             wanted = max(left, PAGE_ROWS_MIN)
@@ -262,9 +268,20 @@ class ReadJob:
             self.size_bytes += size_bytes
             self.left_bytes -= size_bytes + GET_BYTES * len(some)
             count = KEYS_PER_GET if size_bytes * KEYS_PER_GET <= SLICE_BYTES * len(some) else 1
+            if self._cut_page(command.page_bytes):
+                return
             if self.left_bytes <= 0:
                 self._check_size()
                 yield
+
+    def _cut_page(self, page_bytes: int) -> bool:
+        """True if the page is full. Rows that were read beyond that are dropped."""
+        if not 0 < page_bytes <= self.size_bytes:
+            return False
+        del self.rows[rows_in_page(self.rows, page_bytes) :]
+        self.size_bytes = size_of_rows(self.rows)
+        self._check_size()
+        return True
 
     def _check_size(self) -> None:
         if self.size_bytes > self._config.answer_bytes_max:

@@ -280,14 +280,16 @@ class RawGetResponse(_message.Message):
     def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., error: _Optional[str] = ..., value: _Optional[bytes] = ..., not_found: bool = ...) -> None: ...
 
 class RawBatchGetRequest(_message.Message):
-    __slots__ = ("context", "keys", "cf")
+    __slots__ = ("context", "keys", "cf", "page_bytes")
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
     KEYS_FIELD_NUMBER: _ClassVar[int]
     CF_FIELD_NUMBER: _ClassVar[int]
+    PAGE_BYTES_FIELD_NUMBER: _ClassVar[int]
     context: Context
     keys: _containers.RepeatedScalarFieldContainer[bytes]
     cf: str
-    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., keys: _Optional[_Iterable[bytes]] = ..., cf: _Optional[str] = ...) -> None: ...
+    page_bytes: int
+    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., keys: _Optional[_Iterable[bytes]] = ..., cf: _Optional[str] = ..., page_bytes: _Optional[int] = ...) -> None: ...
 
 class RawBatchGetResponse(_message.Message):
     __slots__ = ("region_error", "pairs")
@@ -386,7 +388,7 @@ class RawBatchDeleteResponse(_message.Message):
     def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., error: _Optional[str] = ...) -> None: ...
 
 class RawScanRequest(_message.Message):
-    __slots__ = ("context", "start_key", "limit", "key_only", "cf", "reverse", "end_key")
+    __slots__ = ("context", "start_key", "limit", "key_only", "cf", "reverse", "end_key", "page_bytes")
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
     START_KEY_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
@@ -394,6 +396,7 @@ class RawScanRequest(_message.Message):
     CF_FIELD_NUMBER: _ClassVar[int]
     REVERSE_FIELD_NUMBER: _ClassVar[int]
     END_KEY_FIELD_NUMBER: _ClassVar[int]
+    PAGE_BYTES_FIELD_NUMBER: _ClassVar[int]
     context: Context
     start_key: bytes
     limit: int
@@ -401,7 +404,8 @@ class RawScanRequest(_message.Message):
     cf: str
     reverse: bool
     end_key: bytes
-    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., start_key: _Optional[bytes] = ..., limit: _Optional[int] = ..., key_only: bool = ..., cf: _Optional[str] = ..., reverse: bool = ..., end_key: _Optional[bytes] = ...) -> None: ...
+    page_bytes: int
+    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., start_key: _Optional[bytes] = ..., limit: _Optional[int] = ..., key_only: bool = ..., cf: _Optional[str] = ..., reverse: bool = ..., end_key: _Optional[bytes] = ..., page_bytes: _Optional[int] = ...) -> None: ...
 
 class RawScanResponse(_message.Message):
     __slots__ = ("region_error", "kvs")
@@ -800,7 +804,7 @@ class GetResponse(_message.Message):
     def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., error: _Optional[_Union[KeyError, _Mapping]] = ..., value: _Optional[bytes] = ..., not_found: bool = ..., commit_ts: _Optional[int] = ..., expires_ms: _Optional[int] = ..., can_expire: bool = ..., cluster_version: _Optional[str] = ...) -> None: ...
 
 class ScanRequest(_message.Message):
-    __slots__ = ("context", "start_key", "limit", "version", "key_only", "reverse", "end_key", "sample_step", "tally", "left_out", "may_stop", "signed_ts")
+    __slots__ = ("context", "start_key", "limit", "version", "key_only", "reverse", "end_key", "sample_step", "tally", "left_out", "may_stop", "page_bytes", "signed_ts")
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
     START_KEY_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
@@ -812,6 +816,7 @@ class ScanRequest(_message.Message):
     TALLY_FIELD_NUMBER: _ClassVar[int]
     LEFT_OUT_FIELD_NUMBER: _ClassVar[int]
     MAY_STOP_FIELD_NUMBER: _ClassVar[int]
+    PAGE_BYTES_FIELD_NUMBER: _ClassVar[int]
     SIGNED_TS_FIELD_NUMBER: _ClassVar[int]
     context: Context
     start_key: bytes
@@ -824,8 +829,9 @@ class ScanRequest(_message.Message):
     tally: int
     left_out: _containers.RepeatedScalarFieldContainer[bytes]
     may_stop: bool
+    page_bytes: int
     signed_ts: bytes
-    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., start_key: _Optional[bytes] = ..., limit: _Optional[int] = ..., version: _Optional[int] = ..., key_only: bool = ..., reverse: bool = ..., end_key: _Optional[bytes] = ..., sample_step: _Optional[int] = ..., tally: _Optional[int] = ..., left_out: _Optional[_Iterable[bytes]] = ..., may_stop: bool = ..., signed_ts: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., start_key: _Optional[bytes] = ..., limit: _Optional[int] = ..., version: _Optional[int] = ..., key_only: bool = ..., reverse: bool = ..., end_key: _Optional[bytes] = ..., sample_step: _Optional[int] = ..., tally: _Optional[int] = ..., left_out: _Optional[_Iterable[bytes]] = ..., may_stop: bool = ..., page_bytes: _Optional[int] = ..., signed_ts: _Optional[bytes] = ...) -> None: ...
 
 class ScanResponse(_message.Message):
     __slots__ = ("region_error", "pairs", "error", "is_tally", "keys", "size", "rest")
@@ -846,18 +852,20 @@ class ScanResponse(_message.Message):
     def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., pairs: _Optional[_Iterable[_Union[KvPair, _Mapping]]] = ..., error: _Optional[_Union[KeyError, _Mapping]] = ..., is_tally: bool = ..., keys: _Optional[int] = ..., size: _Optional[int] = ..., rest: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class BatchGetRequest(_message.Message):
-    __slots__ = ("context", "keys", "version", "need_commit_ts", "signed_ts")
+    __slots__ = ("context", "keys", "version", "need_commit_ts", "page_bytes", "signed_ts")
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
     KEYS_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     NEED_COMMIT_TS_FIELD_NUMBER: _ClassVar[int]
+    PAGE_BYTES_FIELD_NUMBER: _ClassVar[int]
     SIGNED_TS_FIELD_NUMBER: _ClassVar[int]
     context: Context
     keys: _containers.RepeatedScalarFieldContainer[bytes]
     version: int
     need_commit_ts: bool
+    page_bytes: int
     signed_ts: bytes
-    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., keys: _Optional[_Iterable[bytes]] = ..., version: _Optional[int] = ..., need_commit_ts: bool = ..., signed_ts: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., keys: _Optional[_Iterable[bytes]] = ..., version: _Optional[int] = ..., need_commit_ts: bool = ..., page_bytes: _Optional[int] = ..., signed_ts: _Optional[bytes] = ...) -> None: ...
 
 class BatchGetResponse(_message.Message):
     __slots__ = ("region_error", "pairs", "error")

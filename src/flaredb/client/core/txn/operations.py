@@ -197,10 +197,10 @@ class TxnOperations:
         others = [key for key in keys if key not in found]
         self._note_locked(found)
         if others:
-            deadline_ms = self._deadline_ms()
-            view = yield from self._view(deadline_ms)
+            deadline = self._deadline()
+            view = yield from self._view(deadline.ms)
             txn.note_read(others)
-            found.update((yield from reads.get_many(self.core, view, others, deadline_ms)))
+            found.update((yield from reads.get_many(self.core, view, others, deadline)))
             if txn.reads is not None:
                 for key in others:
                     txn.reads.note(key, found.get(key))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from bisect import bisect_right
 from collections.abc import Iterable, Iterator
 from dataclasses import field
 from heapq import merge
@@ -10,11 +11,22 @@ from itertools import islice
 from operator import itemgetter
 from typing import Any
 
+from flaredb.client.core.batches import cut
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClientError, ClosedError, RequestRefusedError
+from flaredb.client.core.read_window import BYTES_MIN
 from flaredb.client.core.results import Row
-from flaredb.client.core.retry import AnswerTooLarge, is_denial
-from flaredb.client.core.scans import BEYOND_ALL_KEYS, FIRST_PAGE_ROWS, SHRINKAGE, Cursor, PageRequest, advance, resize
+from flaredb.client.core.retry import AnswerTooLarge, Moved, is_denial
+from flaredb.client.core.scans import (
+    BEYOND_ALL_KEYS,
+    FIRST_PAGE_ROWS,
+    GROWTH,
+    SHRINKAGE,
+    Cursor,
+    PageRequest,
+    advance,
+    resize,
+)
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.adds import ScannedAdds
 from flaredb.client.core.txn.attempt import HeldLock
@@ -23,10 +35,11 @@ from flaredb.client.core.txn.key_ranges import NO_RANGES, KeyRanges
 from flaredb.client.core.txn.locks import LockWait, look_past
 from flaredb.client.core.txn.own_rows import NO_ROWS, Entry, OwnKeys, OwnRows, ReplacedRanges
 from flaredb.client.core.txn.read_set import ReadRange
-from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region
+from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region, run_parts
 from flaredb.client.core.txn.state import KnownValue
 from flaredb.client.core.txn.view import ReadView
 from flaredb.lazy_dataclasses import dataclass
+from flaredb.model.pages import size_of_rows
 from flaredb.model.region import Region
 from flaredb.txn.answers import GetAnswer, Locked, LockInfo, PairsAnswer
 from flaredb.txn.commands import KvBatchGet, KvGet, KvScan
@@ -62,20 +75,28 @@ def get(core: TxnCore, view: ReadView, key: bytes, deadline_ms: int, uses_lease:
         yield from look_past(core, [answer.error.lock], view.ts, view.seen, waits, deadline_ms)
 
 
-def get_many(core: TxnCore, view: ReadView, keys: list[bytes], deadline_ms: int) -> Plan[dict[bytes, bytes]]:
-    """Read the pairs that exist."""
+def get_many(core: TxnCore, view: ReadView, keys: list[bytes], deadline: Deadline | int) -> Plan[dict[bytes, bytes]]:
+    """Read the pairs that exist. As in a scan, each page is progress, unless ``deadline`` is a fixed time."""
     if not keys:
         return {}
     for key in [key for key in keys if key in core.read_leases] if core.read_leases else ():
         if (known := _leased(core, key, view.ts)) is not None:
-            others = yield from get_many(core, view, [each for each in keys if each != key], deadline_ms)
+            others = yield from get_many(core, view, [each for each in keys if each != key], deadline)
             return others | {key: known.value}
+    due = Deadline(core.now_ms, deadline - core.now_ms(), True) if isinstance(deadline, int) else deadline
+    parts = yield from cut(core, [(key,) for key in sorted(set(keys))], due.ms)
+    found: dict[bytes, bytes] = {}
+    at_once = min(len(parts), core.options.batches_at_once)
 
-    def read(items: Items) -> Plan[dict[bytes, bytes]]:
-        return _get_part(core, view, [key for (key,) in items], deadline_ms)
+    def read(items: Items) -> Plan[None]:
+        left = [key for (key,) in items if key not in found]
+        try:
+            yield from _get_part(core, view, left, found, at_once, due)
+        except Moved:  # not left to run_parts, whose deadline does not move
+            yield from run_by_region(core, items, read, due.ms)
 
-    found = yield from run_by_region(core, [(key,) for key in sorted(set(keys))], read, deadline_ms)
-    return {key: value for pairs in found for key, value in pairs.items()}
+    yield from run_parts(core, parts, read, due.ms)
+    return found
 
 
 def _leased(core: TxnCore, key: bytes, ts: int) -> KnownValue | None:
@@ -84,26 +105,38 @@ def _leased(core: TxnCore, key: bytes, ts: int) -> KnownValue | None:
     return known if known is not None and known.covers(ts) else None
 
 
-def _get_part(core: TxnCore, view: ReadView, keys: list[bytes], deadline_ms: int) -> Plan[dict[bytes, bytes]]:
+def _get_part(
+    core: TxnCore, view: ReadView, keys: list[bytes], found: dict[bytes, bytes], at_once: int, deadline: Deadline
+) -> Plan[None]:
+    """Add the pairs of one region to ``found``. ``at_once``: how many such plans share the read window."""
     if len(keys) == 1:  # a get costs the store half of what a batch of one costs
-        value = yield from get(core, view, keys[0], deadline_ms)
-        return {} if value is None else {keys[0]: value}
-    found: dict[bytes, bytes] = {}
-    waits = LockWait()
+        if (value := (yield from get(core, view, keys[0], deadline.ms))) is not None:
+            found[keys[0]] = value
+        return
+    waits, seen, count = LockWait(), view.seen, len(keys)
     while keys:
+        asked, keys, began_ms = keys[:count], keys[count:], core.now_ms()
+        page_bytes = max(core.read_window.size_bytes // at_once, BYTES_MIN)
 
-        def make(keys: list[bytes] = keys) -> KvBatchGet:
-            return KvBatchGet(keys, view.ts, frozenset(view.seen.resolved), frozenset(view.seen.committed))
+        def make(keys: list[bytes] = asked, page_bytes: int = page_bytes) -> KvBatchGet:
+            return KvBatchGet(keys, view.ts, frozenset(seen.resolved), frozenset(seen.committed), page_bytes=page_bytes)
 
-        answer = yield from waits.blaming(ask_region(core, [(key,) for key in keys], make, deadline_ms))
-        pairs, locks = sorted_out(answer, keys[0])
+        answer = yield from waits.blaming(ask_region(core, [(asked[0],), (asked[-1],)], make, deadline.ms))
+        pairs, locks = sorted_out(answer, asked[0])
         found.update(pairs)
         view.expiries.update(answer.expiries)
-        if answer.error is None:  # otherwise no key was read
-            keys = sorted({lock.key for lock in locks})
+        again = {lock.key for lock in locks} if answer.error is None else set(asked)
+        size_bytes, count = size_of_rows(pairs), count * GROWTH
+        if size_bytes >= BYTES_MIN:
+            core.read_window.note(size_bytes * at_once, core.now_ms() - began_ms)
+            deadline.note_progress()
+        if size_bytes >= page_bytes:
+            done = bisect_right(asked, max(pairs)[0])
+            again.update(asked[done:])
+            count = done * GROWTH  # or all of the remaining keys would be sent for each page
+        keys = sorted(again) + keys
         if locks:
-            yield from look_past(core, locks, view.ts, view.seen, waits, deadline_ms)
-    return found
+            yield from look_past(core, locks, view.ts, seen, waits, deadline.ms)
 
 
 def sorted_out(answer: PairsAnswer, key: bytes) -> tuple[list[Row], list[LockInfo]]:
@@ -181,6 +214,7 @@ class TxnCursor(Cursor):
             resolved_locks=frozenset(seen.resolved),
             committed_locks=frozenset(seen.committed),
             may_stop=True,
+            page_bytes=self.page_bytes,
         )
 
 
@@ -307,15 +341,14 @@ def _next_rows(core: TxnCore, cursor: TxnCursor, deadline: Deadline) -> Plan[lis
         asked = PageRequest(cursor)
         at = cursor.high if cursor.reverse else cursor.low
         try:
-            answer: PairsAnswer = yield from waits.blaming(
-                core.call_with_retry(at, asked.make, deadline.ms, below=cursor.reverse)
-            )
+            answer: PairsAnswer = yield from waits.blaming(asked.send(core, deadline))
         except AnswerTooLarge:
             cursor.page_rows = max(1, asked.limit // SHRINKAGE)
             continue
         except ClientError as error:
             raise deadline.explain(error) from error.__cause__
         rows, locks = sorted_out(answer, at)
+        row_bytes = asked.measure(core, rows) // max(len(rows), 1)
         if locks:
             yield from look_past(core, locks, cursor.view.ts, cursor.view.seen, waits, deadline.ms)
             # The rows before the first locked key are good; the next page begins behind them.
@@ -330,5 +363,5 @@ def _next_rows(core: TxnCore, cursor: TxnCursor, deadline: Deadline) -> Plan[lis
         # Where the transaction hides rows, nobody knows how many more are needed.
         limit = None if cursor.left_out or cursor.deleted else cursor.limit
         if rows and len(rows) != limit:
-            resize(core, cursor, rows, limit - len(rows) if limit and len(rows) >= FIRST_PAGE_ROWS else 0)
+            resize(core, cursor, row_bytes, limit - len(rows) if limit and len(rows) >= FIRST_PAGE_ROWS else 0)
         return rows

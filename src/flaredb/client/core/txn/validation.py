@@ -44,7 +44,7 @@ def validate(core: TxnCore, txn: TxnState, locked: Container[bytes], ts: int, de
     plans = [_check_range(core, view, txn.reads, each, deadline) for each in txn.reads.ranges]
     keys = keys_to_check(txn.reads, locked)
     if keys:
-        plans.append(_check_keys(core, view, txn.reads, keys, deadline.ms))
+        plans.append(_check_keys(core, view, txn.reads, keys, deadline))
     if len(plans) == 1:
         yield from plans[0]
     else:
@@ -62,7 +62,7 @@ def validate_locked_reads(core: TxnCore, txn: TxnState, deadline: Deadline) -> P
         ts = yield from core.timestamp(deadline.ms)
     earlier = [key for key, lock in txn.attempt.locks.items() if lock.for_update_ts < ts]
     view = _view_at(txn, ts)
-    found = yield from reads.get_many(core, view, earlier, deadline.ms)
+    found = yield from reads.get_many(core, view, earlier, deadline)
     for key in earlier:
         if (found.get(key), view.expiries.get(key, 0)) != (
             txn.attempt.locks[key].value,
@@ -93,8 +93,10 @@ def _view_at(txn: TxnState, ts: int) -> ReadView:
     return ReadView(ts, SeenTxns(holder_ts=txn.attempt.start_ts, resolved={txn.attempt.start_ts}))
 
 
-def _check_keys(core: TxnCore, view: ReadView, before: ReadSet, keys: list[bytes], deadline_ms: int) -> Plan[None]:
-    found = yield from reads.get_many(core, view, keys, deadline_ms)
+def _check_keys(
+    core: TxnCore, view: ReadView, before: ReadSet, keys: list[bytes], deadline: Deadline | int
+) -> Plan[None]:
+    found = yield from reads.get_many(core, view, keys, deadline)
     for key in keys:
         expires_ms = view.expiries.get(key, 0)
         if mark_of(found.get(key)) != before.keys[key] or expires_ms != before.expiries.get(key, expires_ms):

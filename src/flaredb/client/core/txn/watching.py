@@ -31,7 +31,7 @@ from flaredb.client.core.txn.locks import by_txn, finish, status_of
 from flaredb.client.core.txn.past import refuse_unix_time
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.watch_barrier import WatchBarrier
-from flaredb.client.core.watching import ALL_PARTS_BYTES, LOOKUP_REGIONS, PART_BYTES_MAX, PART_BYTES_MIN
+from flaredb.client.core.watching import LOOKUP_REGIONS, PART_BYTES_MAX, PART_BYTES_MIN
 from flaredb.model.region import Region
 from flaredb.txn.answers import LockInfo
 from flaredb.txn.commits import AwaitCommits, Change, Commits, DeletedRange, Position, ReadCommits, behind, needed_from
@@ -325,20 +325,25 @@ class CommitWatching:
         began_ms = self._core.now_ms()
         asked = [part for part in self._parts if self._is_wanted(part)]
         found = yield from self._read_parts(asked, ts, deadline_ms)
+        changes = [change for parts in found for part in parts for change in part.changes]
+        size_bytes = sum([len(each[0][2]) + len(each[1] or b"") + len(each[2] or b"") for each in changes])
+        self._core.read_window.note(size_bytes, self._core.now_ms() - began_ms)
         return _Round(ts, began_ms, dict(zip(asked, found, strict=True)))
 
     def _read_parts(self, parts: list[_Part], ts: int, deadline_ms: int) -> Plan[list[list[_Part]]]:
-        if len(parts) == 1:
-            return [(yield from self._read(parts[0], ts, deadline_ms))]
-        found: list[Any] = yield Together([self._read(part, ts, deadline_ms) for part in parts], LOOKUP_REGIONS)
+        window_bytes = self._core.read_window.size_bytes
+        size_bytes = min(max(window_bytes // max(len(parts), 1), PART_BYTES_MIN), PART_BYTES_MAX)
+        plans = [self._read(part, ts, size_bytes, deadline_ms) for part in parts]
+        if len(plans) == 1:
+            return [(yield from plans[0])]
+        found: list[Any] = yield Together(plans, LOOKUP_REGIONS)
         for outcome in found:
             if isinstance(outcome, Exception):
                 raise outcome
         return found
 
-    def _read(self, part: _Part, ts: int, deadline_ms: int) -> Plan[list[_Part]]:
+    def _read(self, part: _Part, ts: int, size_bytes: int, deadline_ms: int) -> Plan[list[_Part]]:
         """Read the changes of a part up to ``ts``. Result: a new part for each of its regions."""
-        size_bytes = min(max(ALL_PARTS_BYTES // len(self._parts), PART_BYTES_MIN), PART_BYTES_MAX)
         pushed = {each.start_ts: each.above_ts for each in self._inquiries.values() if each.above_ts}
         command = ReadCommits(
             ts, part.start, part.end, 0, part.reached, self._with_old, size_bytes, pushed, self._with_ranges

@@ -1,0 +1,23 @@
+"""Responses that are limited in bytes (ADR 96).
+
+A read with ``page_bytes`` may end once the keys and values that it returns have that size. Such a page is *full*, like
+one with as many rows as its limit, and its client asks for what follows the last row. No mark in the response says so,
+and the client need not know whether the store has observed the limit.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Iterable
+from itertools import accumulate
+
+
+def size_of_rows(rows: Iterable[tuple[bytes, object]]) -> int:
+    """The bytes that count for a page. Keys that have an error in place of a value do not."""
+    return sum([len(key) + len(value) for key, value in rows if type(value) is bytes])
+
+
+def rows_in_page(rows: Iterable[tuple[bytes, object]], page_bytes: int) -> int:
+    """How many of the first rows make a full page. Pre: all of them do."""
+    sizes = [len(key) + len(value) if type(value) is bytes else 0 for key, value in rows]
+    return bisect_left([*accumulate(sizes)], page_bytes) + 1
