@@ -20,6 +20,9 @@ log = logging.getLogger(__name__)
 RETRY_S = 0.1
 """Pause after a renewal that failed."""
 
+RENEWAL_S_MIN = 1.5
+"""A renewal may take at least so long while the lease lasts: it needs three round trips."""
+
 LOOK_S = 1.0
 """Longest pause between two looks at the clocks. Timers stop while the machine sleeps."""
 
@@ -117,7 +120,7 @@ class Lease:
                 continue
             left_s = self._validity.left_s
             try:
-                if left_s <= 0 or not self.renew(timeout=min(left_s, third_s)):
+                if left_s <= 0 or not self.renew(timeout=min(left_s, max(third_s, RENEWAL_S_MIN))):
                     return
                 has_failed = False
             except Exception as error:

@@ -42,6 +42,7 @@ from flaredb.store.txn.waiting import expire_waits
 from flaredb.store.watches.gap_times import date_gaps
 from flaredb.store.writes.full_disks import check_space
 from flaredb.store.writes.write import check_room, collect_write
+from flaredb.txn.commands import TxnHeartBeat
 from flaredb.txn.issued import REQUIRED_TS, refuse_ahead
 
 
@@ -178,6 +179,8 @@ def _queue(store: StoreState, peer: Peer, request: Request) -> None:
         check_space(store, peer, command, command.size_bytes)
         collect_write(store.config, peer, request)
     elif isinstance(command, TxnWrite):
+        if type(command.command) is TxnHeartBeat:
+            store.txn_heartbeats.note(command.command)
         check_room(store.config, peer, command.size_bytes)
         collect_txn(peer, request, store.now_ms + store.config.read_timeout_ms)
     elif isinstance(command, TxnDelete):

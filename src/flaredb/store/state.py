@@ -50,6 +50,7 @@ from flaredb.store.replication.syncs import Syncs
 from flaredb.store.snapshots.install import SnapshotInstaller
 from flaredb.store.snapshots.outgoing import OutgoingSnapshots
 from flaredb.store.txn.expiring import Expiring
+from flaredb.store.txn.heartbeats import Heartbeats
 from flaredb.store.txn.pd_time import TimestampRequests
 from flaredb.store.txn.pushes import PushedCommits
 from flaredb.store.txn.read_times import ReadTimes
@@ -161,6 +162,7 @@ class StoreState:
         self.followed = Followed(Moment(engine, DELETED_MAX), start_id)
         self.read_times = ReadTimes()
         self.expiring = Expiring(self.read_times, self.pd_time)
+        self.txn_heartbeats = Heartbeats()
         self.pushed_commits = PushedCommits()
         self.single_gets = SingleGets(self.pd_time)
         self.value_budget = ValueBudget(config, lambda: self.clients)

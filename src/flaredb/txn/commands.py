@@ -268,6 +268,8 @@ class Cleanup:
     start_ts: int
     current_ts: int = 0
     """Now, to tell expired locks; 0: regard the lock as expired."""
+    heartbeat_ttl: int = 0
+    """As in CheckTxnStatus."""
 
 
 @dataclass(slots=True)
@@ -286,6 +288,8 @@ class CheckTxnStatus:
     force_sync_commit: bool = False
     resolving_pessimistic_lock: bool = False
     verify_is_primary: bool = False
+    heartbeat_ttl: int = 0
+    """Set by the store: the ttl of a heartbeat that the lock may not show yet (store/txn/heartbeats.py)."""
 
 
 @dataclass(slots=True)

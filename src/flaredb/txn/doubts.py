@@ -34,15 +34,14 @@ def doubted_locks(command: WriteCommand, view: View, rows_of: RowsOf) -> list[Lo
     """The locks that must be finished by the rule before ``command`` is decided. ``rows_of``: the region's rows."""
     if isinstance(command, Cleanup):
         locks = _prewritten(view, [command.key], [command.start_ts])
-        now_ts = command.current_ts
-        return [lock for lock in locks if not _decides(lock) and (not now_ts or _is_over(lock, now_ts))]
+        return [lock for lock in locks if not _decides(lock) and (not command.current_ts or _is_over(lock, command))]
     if isinstance(command, CheckTxnStatus):
         if command.verify_is_primary and not command.caller_start_ts and command.current_ts != MAX_TS:
             return []  # only client-go asks so. It expects the lock, and checks the secondaries itself
         return [
             lock
             for lock in _prewritten(view, [command.primary_key], [command.lock_ts])
-            if _is_over(lock, command.current_ts)
+            if _is_over(lock, command)
             and not _decides(lock)
             and not (command.force_sync_commit if lock.key == lock.primary else command.verify_is_primary)
         ]
@@ -74,5 +73,5 @@ def _decides(lock: LockInfo) -> bool:
     return lock.key == lock.primary and not lock.use_async_commit
 
 
-def _is_over(lock: LockInfo, now_ts: int) -> bool:
-    return is_expired(lock.start_ts, lock.ttl, now_ts)
+def _is_over(lock: LockInfo, command: Cleanup | CheckTxnStatus) -> bool:
+    return is_expired(lock.start_ts, max(lock.ttl, command.heartbeat_ttl), command.current_ts)

@@ -18,7 +18,17 @@ from flaredb.txn.answers import (
     TxnKeyError,
     TxnNotFound,
 )
-from flaredb.txn.commands import SEALED, UNOPENED, BatchRollback, Cleanup, Commit, ResolveLock, TxnHeartBeat
+from flaredb.txn.commands import (
+    SEALED,
+    UNOPENED,
+    BatchRollback,
+    CheckTxnStatus,
+    Cleanup,
+    Commit,
+    Op,
+    ResolveLock,
+    TxnHeartBeat,
+)
 from flaredb.txn.decision import Decision
 from flaredb.txn.effects import commit, put_lock, remove_lock, roll_back
 from flaredb.txn.rows import ABSENT, Lock, decode_lock, decode_version, encode_key
@@ -101,11 +111,23 @@ def decide_cleanup(command: Cleanup, view: View) -> Decision:
     encoded, start_ts = encode_key(command.key), command.start_ts
     lock = lock_on(view, encoded)
     if lock is not None and lock.start_ts == start_ts:
+        lock.ttl = max(lock.ttl, command.heartbeat_ttl)
         if lock.use_async_commit or (command.current_ts and not is_expired(start_ts, lock.ttl, command.current_ts)):
             return Decision([], CleanupAnswer(error=Locked(lock.info(command.key))))
+    elif (awaited := awaited_primary(command, command.key, start_ts, view)) is not None:
+        return Decision([], CleanupAnswer(error=Locked(awaited.info(command.key))))
     operations: list[Operation] = []
     committed_at = roll_back_key(view, encoded, start_ts, operations)
     return Decision(operations, CleanupAnswer(committed_at))
+
+
+def awaited_primary(command: Cleanup | CheckTxnStatus, key: bytes, start_ts: int, view: View) -> Lock | None:
+    """What stands in for the missing lock of a primary, if the transaction has not ended and sends heartbeats."""
+    ttl, encoded = command.heartbeat_ttl, encode_key(key)
+    if not ttl or not command.current_ts or is_expired(start_ts, ttl, command.current_ts):
+        return None
+    has_ended = outcome(view, encoded, latest_version(view, encoded), start_ts) != UNKNOWN
+    return None if has_ended else Lock(Op.LOCK, start_ts, key, ttl)
 
 
 def decide_heart_beat(command: TxnHeartBeat, view: View) -> Decision:

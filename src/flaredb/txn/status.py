@@ -9,7 +9,7 @@ from flaredb.txn.answers import Abort, Action, PrimaryMismatch, SecondaryLocksAn
 from flaredb.txn.commands import MAX_TS, SEALED, UNOPENED, CheckSecondaryLocks, CheckTxnStatus
 from flaredb.txn.decision import Decision
 from flaredb.txn.effects import put_lock, remove_lock, roll_back
-from flaredb.txn.finishing import roll_back_key
+from flaredb.txn.finishing import awaited_primary, roll_back_key
 from flaredb.txn.rows import Lock, encode_key
 from flaredb.txn.times import is_expired
 from flaredb.txn.versions import ROLLED_BACK, UNKNOWN, latest_version, lock_on, outcome
@@ -29,6 +29,7 @@ def decide_txn_status(command: CheckTxnStatus, view: View) -> Decision:
             # A prewritten lock names this key as its primary, so the lock here is a stale one.
             return _without_lock(command, view, encoded, [remove_lock(encoded)])
         return Decision([], TxnStatusAnswer(error=PrimaryMismatch(lock.info(command.primary_key))))
+    lock.ttl = max(lock.ttl, command.heartbeat_ttl)
     if lock.use_async_commit and not command.force_sync_commit:
         return _alive(command, lock, Action.NO_ACTION)  # only its other keys can tell whether it is committed
     if lock.locked_with_conflict:
@@ -75,6 +76,8 @@ def _without_lock(command: CheckTxnStatus, view: View, encoded: bytes, operation
         return Decision([], TxnStatusAnswer(error=TxnNotFound(start_ts, command.primary_key)))
     if command.resolving_pessimistic_lock:
         return Decision(operations, TxnStatusAnswer(action=Action.LOCK_NOT_EXIST_DO_NOTHING))
+    if (awaited := awaited_primary(command, command.primary_key, start_ts, view)) is not None:
+        return _alive(command, awaited, Action.NO_ACTION)
     operations += roll_back(encoded, None, start_ts)
     return Decision(operations, TxnStatusAnswer(action=Action.LOCK_NOT_EXIST_ROLLBACK))
 

@@ -217,6 +217,7 @@ _RESOLVE = _method("KvResolveLock", pb.ResolveLockResponse, lambda found: answer
 _HEARTBEAT = _method(
     "KvTxnHeartBeat", pb.TxnHeartBeatResponse, lambda found: answers.HeartBeatAnswer(found.lock_ttl, _error_in(found))
 )
+_HEARTBEAT.in_frames = False  # it must not queue behind the prewrites that it is to keep alive
 _SCAN_LOCK = _method(
     "KvScanLock",
     pb.ScanLockResponse,
@@ -341,6 +342,8 @@ def _prewrite(command: commands.Prewrite) -> _Request:
         max_commit_ts=command.max_commit_ts,
     )
     _add_mutations(request, command.mutations)
+    if command.assertion_level:
+        request.assertion_level = cast("Any", command.assertion_level)
     if command.secondaries:
         request.secondaries.extend(command.secondaries)
     if command.pessimistic_actions:

@@ -47,6 +47,17 @@ def test_calls_inside_and_outside(rig, kind):
 
 
 @KINDS
+def test_a_page_that_is_full_by_its_size_is_not_the_end_of_a_grant(rig, kind):
+    db = getattr(rig, kind)("a")
+    rows = [(b"a/large/%d" % number, bytes(600_000)) for number in range(4)]
+    db.put_many(rows, timeout=HANG_S)
+    assert list(db.scan(b"a/large/", limit=4)) == rows
+    assert list(db.scan(end=b"a/large0", reverse=True, limit=4)) == rows[::-1]
+    assert db.get_dict(dict(rows)) == dict(rows)
+    db.delete_many(dict(rows))
+
+
+@KINDS
 def test_recipes(rig, kind):
     db = getattr(rig, kind)("a")
     with Lock(db, b"a/lock", ttl=60):

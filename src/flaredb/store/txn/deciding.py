@@ -29,6 +29,7 @@ from flaredb.store.replication.proposals import Proposal
 from flaredb.store.state import StoreState
 from flaredb.store.txn.admission import answer_as_read
 from flaredb.store.txn.deadlocks import waits_ended
+from flaredb.store.txn.heartbeats import ABOUT_LIFETIME
 from flaredb.store.txn.hot_keys import decide_successors
 from flaredb.store.txn.latches import Pending, WaitReason, Walk
 from flaredb.store.txn.referring import referral, rows_to_keep
@@ -166,6 +167,8 @@ def _decide(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -
     if _must_await_pd(store, peer, pending):
         return WaitFor(WaitReason.TIMESTAMP)
     pending.spans = peer.spans
+    if type(pending.command) in ABOUT_LIFETIME:
+        store.txn_heartbeats.inform(pending.command)
     if (asked.is_guarded or asked.access) and pending.under_decision is None:
         if (referred := referral(store, peer.region, pending, asked)) is not None:
             return Respond(referred)

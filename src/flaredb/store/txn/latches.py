@@ -15,11 +15,12 @@ from enum import StrEnum
 from typing import Any
 
 from flaredb.lazy_dataclasses import dataclass
-from flaredb.model.commands import Operation, Request
+from flaredb.model.commands import Operation, Request, TxnWrite
 from flaredb.model.region import ranges_overlap
 from flaredb.store.txn.wait_graph import Wait
 from flaredb.txn.parts import InParts
 from flaredb.txn.spans import Spans
+from flaredb.txn.times import upload_ms
 
 
 class WaitReason(StrEnum):
@@ -118,7 +119,12 @@ class Pending:
     @property
     def until_ms(self) -> int:
         """When the present wait expires."""
-        return self.awaited_until_ms if self.reason is WaitReason.LOCK else self.request.deadline_ms
+        if self.reason is WaitReason.LOCK:
+            return self.awaited_until_ms
+        asked = self.request.command
+        if self.reason is WaitReason.TURN and type(asked) is TxnWrite:
+            return self.request.deadline_ms + upload_ms(asked.size_bytes)  # a refusal would have it sent again
+        return self.request.deadline_ms
 
     def covers(self, key: bytes) -> bool:
         """True if the key is in its ``range``."""

@@ -91,6 +91,9 @@ class Attempt(Struct, eq=False):
     commit_key: bytes | None = None
     """The primary that its prewrites name; None before they begin."""
 
+    prewrite_ttl_ms: int = 0
+    """How long their locks last without a heartbeat; 0 before they begin."""
+
     leased: tuple[bytes, ...] = ()
     leased_until_ts: int = MAX_TS
     """Keys that it need not check if it commits by this timestamp (read_leases.py)."""
@@ -147,11 +150,10 @@ class Attempt(Struct, eq=False):
         """The keys whose locks need heartbeats."""
         return [key for key in (self.primary, self.range_primary) if key is not None]
 
-    def begin_prewrite(self, primary: bytes, async_keys: int = 0, needs_heartbeats: bool = False) -> None:
+    def begin_prewrite(self, primary: bytes, async_keys: int, ttl_ms: int) -> None:
         """Note that the first phase begins."""
-        self.commit_key, self.async_keys = primary, async_keys
-        if needs_heartbeats:
-            self.primary = primary
+        self.commit_key = self.primary = primary
+        self.async_keys, self.prewrite_ttl_ms = async_keys, ttl_ms
 
     def note_prewrite(self, keys: Iterable[bytes], may_have_committed: bool = False) -> None:
         """Note a prewrite that was carried out, or may be."""

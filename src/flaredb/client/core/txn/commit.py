@@ -124,6 +124,7 @@ class _Commit:
         finally:
             core.commits -= 1
         self._txn.enter(Phase.COMMITTED)
+        core.kept.pop(self._txn.id, None)  # which frees its writes now
         if self._txn.commit_ts:
             retries.note_commit(core, self._txn)
 

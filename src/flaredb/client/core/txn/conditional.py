@@ -15,7 +15,7 @@ from flaredb.client.core.retry import AnswerTooLarge, Moved
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.expiry import TOLERANCE_MS_MIN
 from flaredb.client.core.txn.features import probe_features
-from flaredb.client.core.txn.forms import Candidate, Form, max_commit_ts
+from flaredb.client.core.txn.forms import Candidate, Form, max_commit_ts, valid_until_ms
 from flaredb.client.core.txn.key_errors import changed_since_start, error_of
 from flaredb.client.core.txn.protocol import MAYBE_DONE, WAITING_LEFT_MS
 from flaredb.client.core.txn.read_set import ReadSet
@@ -28,9 +28,6 @@ from flaredb.model.region import Region
 from flaredb.txn.answers import Abort, ConflictReason, Locked, LockInfo, PrewriteAnswer, WriteConflict
 from flaredb.txn.commands import ConditionalWrite, Mutation, Op
 from flaredb.txn.terms import Change, RangeCondition, Terms, ValueCondition
-
-VALID_MS_MAX = 20_000
-"""However long the call's timeout is, a request can commit only for so long. Whoever settles its outcome must wait."""
 
 _ADD = Change(Action.INCREMENT)
 
@@ -150,7 +147,7 @@ def _send(
     def make(_region: Region) -> ConditionalWrite:
         command.start_ts, command.min_commit_ts = attempt.start_ts, now_ts + 1
         now_ms = core.now_ms()
-        left_ms = min(deadline_ms, now_ms + VALID_MS_MAX) - taken_ms
+        left_ms = valid_until_ms(txn, now_ms, deadline_ms) - taken_ms
         command.max_commit_ts = attempt.allow_until(max_commit_ts(txn, now_ts, left_ms))
         command.may_wait = deadline_ms - now_ms >= WAITING_LEFT_MS
         return command

@@ -28,13 +28,18 @@ from flaredb.model.features import Feature
 from flaredb.model.limits import MIB
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.txn.terms import CHECKED_ROWS_MAX, RANGES_MAX
+from flaredb.txn.times import upload_ms
 
 LARGE_BYTES = MIB
-"""From this size on the commit may take long, so that its locks get heartbeats."""
+"""From this size on the commit may take long, so readers must be able to pass its locks."""
 
 ASYNC_KEYS_MAX = 256
 ASYNC_KEY_BYTES_MAX = 4_096
 """Of an asynchronous commit, whose primary lock lists all other keys."""
+
+VALID_MS_MAX = 20_000
+"""However long the call's timeout is, a store can choose the commit timestamp only for so long, plus the time for the
+upload. Whoever settles an unknown outcome must wait for that."""
 
 MARGIN_MS = 3
 MARGIN_PARTS = 100
@@ -114,6 +119,11 @@ def _needs_client_for_reads(it: Candidate) -> bool:
     return rows > CHECKED_ROWS_MAX
 
 
+def _would_block_readers(it: Candidate) -> bool:
+    """They cannot push an async commit, and would wait for its whole upload."""
+    return it.txn.commit_bytes >= LARGE_BYTES
+
+
 def _has_many_keys(it: Candidate) -> bool:
     return len(it.keys) > ASYNC_KEYS_MAX or sum(map(len, it.keys)) > ASYNC_KEY_BYTES_MAX
 
@@ -131,11 +141,17 @@ RULES: dict[Callable[[Candidate], object], tuple[bool, bool, bool]] = {
     _is_large:                                        (False,       True,      True),
     _needs_client_for_sums:                           (False,       True,      True),
     _needs_client_for_reads:                          (False,       True,      True),
+    _would_block_readers:                             (True,        True,      False),
     _has_many_keys:                                   (True,        True,      False),
 }
 # fmt: on
 
 _FORBIDDING = [[rule for rule, allowed in RULES.items() if not allowed[form]] for form in Form]
+
+
+def valid_until_ms(txn: TxnState, now_ms: int, deadline_ms: int) -> int:
+    """Until when a request that is sent now may commit the transaction by itself."""
+    return min(deadline_ms, now_ms + VALID_MS_MAX + upload_ms(min(txn.commit_bytes, LARGE_BYTES)))
 
 
 def max_commit_ts(txn: TxnState, ts: int, left_ms: int) -> int:

@@ -21,6 +21,8 @@ log = logging.getLogger(__name__)
 
 TICK_MS = 500
 RENEWAL_MS = 6_000
+"""For locks that last LOCK_TTL_MS. Shorter ones are renewed sooner, in proportion."""
+
 LIFE_MS_MAX = 3_600_000
 """Locks are kept alive for this long at most."""
 
@@ -94,14 +96,16 @@ def _tend_transactions(core: TxnCore) -> Plan[None]:
         if txn.keeps_versions and txn.past_ts < core.barrier.kept_from and txn.phase is Phase.OPEN:
             txn.enter(Phase.TOO_OLD)
         is_left = txn.is_abandoned or (txn.kept_until_ms is not None and now_ms >= txn.kept_until_ms)
-        if txn.phase not in (Phase.OPEN, Phase.COMMITTING) or is_left:
+        if txn.phase is not Phase.COMMITTING and (txn.phase is not Phase.OPEN or is_left):  # a commit needs no caller
             core.kept.pop(txn.id, None)
             if txn.phase is Phase.OPEN and (steps := release_all(core, txn.attempt)):
                 txn.enter(Phase.ROLLED_BACK)  # an interruption prevented its rollback
                 yield from steps
-        elif txn.attempt.primaries and now_ms - txn.kept_ms >= RENEWAL_MS and now_ms - txn.began_ms <= LIFE_MS_MAX:
-            txn.kept_ms = now_ms
-            yield from beat(core, txn, LOCK_TTL_MS)
+        elif txn.attempt.primaries and now_ms - txn.began_ms <= LIFE_MS_MAX:
+            ttl_ms = txn.attempt.prewrite_ttl_ms or LOCK_TTL_MS
+            if now_ms - txn.kept_ms >= RENEWAL_MS * ttl_ms // LOCK_TTL_MS:
+                txn.kept_ms = now_ms
+                yield from beat(core, txn, ttl_ms)
 
 
 def beat(core: TxnCore, txn: TxnState, ttl_ms: int) -> Plan[None]:

@@ -31,6 +31,7 @@ from flaredb.txn.commands import (
     ResolveLock,
 )
 from flaredb.txn.fate import Evidence, State, ended, judge
+from flaredb.txn.times import upload_ms
 
 LARGE_TXN_KEYS = 16
 """A finished transaction with this many keys in a region is large: one request resolves all of its locks there."""
@@ -60,6 +61,9 @@ class Status:
     commit_ts: int = 0
     is_pushed: bool = False
     """It is alive and will commit above the caller's timestamp."""
+
+    is_certain: bool = True
+    """False: it only counts as alive. Its primary has no lock and no record, so its other locks may be gone too."""
 
 
 class LockWait:
@@ -168,13 +172,23 @@ def look_past(
     seen.forget_some()
 
 
-def clear_way(core: TxnCore, locks: Sequence[LockInfo], waits: LockWait, deadline_ms: int) -> Plan[None]:
+def clear_way(
+    core: TxnCore, locks: Sequence[LockInfo], waits: LockWait, deadline_ms: int, size_bytes: int = 0
+) -> Plan[None]:
     """Remove locks that a write has met if their transactions have ended; otherwise wait a moment.
 
-    Errors: LockTimeoutError if one is held until the deadline; other ClientErrors.
+    ``size_bytes``: of the write. A large one is not sent again just to look, unless the holders live for long: they may
+    have given these keys up. Errors: LockTimeoutError if one is held until the deadline; other ClientErrors.
     """
+    until_ms = core.now_ms() + upload_ms(size_bytes)
+    while (yield from _clear_or_wait(core, locks, waits, deadline_ms)) and core.now_ms() < until_ms:
+        pass
+
+
+def _clear_or_wait(core: TxnCore, locks: Sequence[LockInfo], waits: LockWait, deadline_ms: int) -> Plan[bool]:
+    """Result: True if it has waited for a holder that is certainly alive."""
     held: tuple[LockInfo, int] | None = None
-    began_ms = core.now_ms()
+    began_ms, is_certain = core.now_ms(), False
     for alike in by_txn(locks):
         lock = alike[0]
         try:
@@ -184,13 +198,14 @@ def clear_way(core: TxnCore, locks: Sequence[LockInfo], waits: LockWait, deadlin
         except TimeoutError as error:
             raise lock_timeout(lock) from error
         if status.ttl_ms and (held is None or status.ttl_ms > held[1]):
-            held = lock, status.ttl_ms
+            held, is_certain = (lock, status.ttl_ms), status.is_certain
     if held is not None:
         needed_ms = min(LAST_TRY_MS_MIN + core.now_ms() - began_ms, LAST_TRY_MS_MAX)
         yield from waits.wait(core, *held, deadline_ms)
         if (left_ms := deadline_ms - core.now_ms()) < needed_ms:
             yield Wait(max(left_ms, 0))
             raise lock_timeout(held[0])
+    return is_certain
 
 
 def by_txn(locks: Iterable[LockInfo]) -> Iterable[list[LockInfo]]:
@@ -230,7 +245,7 @@ def status_of(core: TxnCore, lock: LockInfo, caller_start_ts: int, deadline_ms: 
             # Its prewrite of the primary may be on its way, unless the transaction is too old for that.
             left_ms = _ttl_left_ms(lock, lock.ttl, current_ts)
             if left_ms > 0:
-                return Status(left_ms)  # or it has failed: then the lock goes, but the primary may never tell
+                return Status(left_ms, is_certain=False)
             rolls_back = True
             continue
         if isinstance(answer.error, PrimaryMismatch):

@@ -35,8 +35,8 @@ from flaredb.client.core.retry import AnswerTooLarge, Moved
 from flaredb.client.core.steps import AnyOf, Background, Group, Plan
 from flaredb.client.core.txn.attempt import LOCK_TTL_MS, Attempt
 from flaredb.client.core.txn.expiry import check_unexpired, set_expiries, tolerance_ms
-from flaredb.client.core.txn.forms import LARGE_BYTES, Candidate, Form, max_commit_ts
-from flaredb.client.core.txn.keeping import SHORT_MS, keep_alive, prolong
+from flaredb.client.core.txn.forms import Candidate, Form, max_commit_ts, valid_until_ms
+from flaredb.client.core.txn.keeping import keep_alive
 from flaredb.client.core.txn.key_errors import (
     AGAIN,
     caused_by,
@@ -46,11 +46,11 @@ from flaredb.client.core.txn.key_errors import (
     rolled_back,
 )
 from flaredb.client.core.txn.key_ranges import NO_RANGES
-from flaredb.client.core.txn.locks import CLEANUP_MS, LockWait, clear_way
+from flaredb.client.core.txn.locks import CLEANUP_MS, LockWait, by_txn, clear_way, status_of
 from flaredb.client.core.txn.range_locks import finish_deletes, prewrite_deletes
 from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region, run_together
 from flaredb.client.core.txn.releasing import release_all, release_ranges
-from flaredb.client.core.txn.state import Phase, TxnState
+from flaredb.client.core.txn.state import TxnState
 from flaredb.client.core.txn.validation import confirm_guesses, needs_validation, validate, value_changed
 from flaredb.client.core.txn.view import Expiry
 from flaredb.model.errors import DENIED
@@ -70,6 +70,8 @@ from flaredb.txn.answers import (
 )
 from flaredb.txn.commands import (
     MAX_TS,
+    Assertion,
+    AssertionLevel,
     BatchRollback,
     CheckTxnStatus,
     Commit,
@@ -86,11 +88,8 @@ TTL_MS_MIN = 3_000
 AWAITED_DELETES = 64
 """A commit waits until the locks of so many deletes are gone, because the next scan would have to pass them all."""
 
-WINDOW_MS = 2_000
-"""Servers may choose a commit timestamp so far ahead of the present; otherwise the client asks PD for one."""
-
 NO_CHOICE_TS = 1
-"""As a limit of that choice, it makes servers decline."""
+"""As ``max_commit_ts``, it makes servers decline to choose the commit timestamp."""
 
 WAITING_LEFT_MS = 400
 """With less time left a store may not let a prewrite wait for a lock: the outcome would be unknown at the deadline."""
@@ -150,17 +149,12 @@ def run_phases(core: TxnCore, txn: TxnState, has_timestamp: bool, deadline: Dead
     """
     attempt, job = txn.attempt, _make_job(core, txn, deadline)
     yield from _bound_commit_ts(core, job, has_timestamp)
-    is_large, deletes_ranges = txn.commit_bytes >= LARGE_BYTES, bool(txn.buffer.deleted)
-    # Ranges may take as long to check as they took to read, however few rows they have left.
-    is_slow = txn.reads is not None and bool(txn.reads.ranges) and core.now_ms() - txn.began_ms >= SHORT_MS
+    ttl_ms = LOCK_TTL_MS if txn.is_pessimistic else ttl_ms_for(txn.commit_bytes)
     async_keys = len(job.mutations) if job.protocol.is_async else 0
-    attempt.begin_prewrite(job.primary, async_keys, is_large or deletes_ranges or is_slow)
-    if is_slow or deletes_ranges:
-        yield prolong(core, txn, TTL_MS_MIN, lambda: txn.phase is Phase.COMMITTING)
-    if is_large:
-        yield from keep_alive(core, txn)
+    attempt.begin_prewrite(job.primary, async_keys, ttl_ms)
+    yield from keep_alive(core, txn)  # even a small commit can be slow, behind the data of others
     keys = run_by_region(core, job.items(), lambda items: _prewrite(core, job, items), deadline.ms)
-    yield from (_with_deletes(core, job, keys) if deletes_ranges else keys)
+    yield from (_with_deletes(core, job, keys) if txn.buffer.deleted else keys)
     if attempt.commit_ts:
         return
     if attempt.async_keys:
@@ -239,17 +233,17 @@ def _bound_commit_ts(core: TxnCore, job: _Job, has_timestamp: bool) -> Plan[None
     if not protocol.validates:  # each push would undo the validation
         job.min_commit_ts = (now_ts or attempt.newest_ts) + 1
     if servers_choose:
-        last_ts = max_commit_ts(job.txn, job.min_commit_ts - 1, job.deadline.ms - core.now_ms())
-        job.max_commit_ts = attempt.allow_until(
-            min(job.min_commit_ts + (WINDOW_MS << LOGICAL_BITS), last_ts, job.timely_ts)
-        )
+        now_ms = core.now_ms()
+        left_ms = valid_until_ms(job.txn, now_ms, job.deadline.ms) - now_ms
+        last_ts = max_commit_ts(job.txn, job.min_commit_ts - 1, left_ms)
+        job.max_commit_ts = attempt.allow_until(min(last_ts, job.timely_ts))
 
 
 def _with_deletes(core: TxnCore, job: _Job, keys: Plan[object]) -> Plan[None]:
     """Prewrite the range deletes together with the keys."""
     txn = job.txn
     ranges = prewrite_deletes(
-        core, txn, job.primary, TTL_MS_MIN, partial(_give_way, core, job.attempt), job.deadline.ms
+        core, txn, job.primary, job.attempt.prewrite_ttl_ms, partial(_give_way, core, job), job.deadline.ms
     )
     yield from run_together(core, [keys, ranges])
     # A store may have chosen PD's next timestamp for a one-phase commit in a range. The delete must come after that.
@@ -279,7 +273,7 @@ def _prewrite(core: TxnCore, job: _Job, items: Items) -> Plan[None]:
             mutations,
             job.primary,
             attempt.start_ts,
-            (LOCK_TTL_MS if txn.is_pessimistic else ttl_ms_for(txn.commit_bytes)) + now_ms - attempt.began_ms,
+            attempt.prewrite_ttl_ms + now_ms - attempt.began_ms,
             txn_size=len(mutations),
             min_commit_ts=job.min_commit_ts,
             for_update_ts=attempt.for_update_ts,
@@ -336,25 +330,28 @@ def _prewrite(core: TxnCore, job: _Job, items: Items) -> Plan[None]:
             raise error_of(refusal, items[0][0])
         if mutations[0].key not in attempt.prewritten:
             if protocol.validates or not has_all:
-                _give_way(core, attempt, locks)
+                yield from _give_way(core, job, locks)
             elif (newer := waits.overtaking(locks)) is not None:
                 raise overtaken_by(newer)
         yield from confirm_guesses(core, txn, job.deadline.ms)
-        yield from clear_way(core, locks, waits, job.deadline.ms)
+        yield from clear_way(core, locks, waits, job.deadline.ms, sum([len(each.value) for each in mutations]))
 
 
-def _give_way(core: TxnCore, attempt: Attempt, locks: list[LockInfo]) -> None:
+def _give_way(core: TxnCore, job: _Job, locks: list[LockInfo]) -> Plan[None]:
     """Raise ConflictError unless the locks are prewritten ones of older transactions, or are left over.
 
     A transaction that has prewritten keys waits for no others, so that no waits form a circle. The commit of a key's
     holder would be a conflict anyway. For the lock of a range the next attempt waits (retries.py).
     """
+    attempt = job.attempt
     now_ts = attempt.start_ts + ((core.now_ms() - attempt.began_ms) << LOGICAL_BITS)
-    for lock in locks:
-        # The heartbeats of a range's lock reach its first region only.
-        has_lapsed = is_expired(lock.start_ts, lock.ttl, now_ts) and not protects_range(lock)
-        is_over = has_lapsed or core.outcome_of(lock.start_ts) is not None
-        if not is_over and (lock.start_ts > attempt.start_ts or lock.op == Op.PESSIMISTIC_LOCK):
+    for lock, *_ in by_txn(locks):
+        may_wait = lock.start_ts <= attempt.start_ts and lock.op != Op.PESSIMISTIC_LOCK
+        if may_wait or core.outcome_of(lock.start_ts) is not None:
+            continue
+        # Heartbeats reach only the primary, so a lock that looks expired may be alive.
+        is_in_doubt = is_expired(lock.start_ts, lock.ttl, now_ts) and not protects_range(lock)
+        if not is_in_doubt or (yield from status_of(core, lock, 0, job.deadline.ms)).ttl_ms:
             raise caused_by(lock, ConflictError(f"another transaction is changing key {shown(lock.key)}: {AGAIN}"))
 
 
@@ -416,11 +413,25 @@ def _prolong(core: TxnCore, job: _Job, commit_ts: int) -> Plan[None]:
     """Let the ttls count from ``commit_ts``. Pre: all keys are prewritten, and only the primary's commit decides."""
     expiries, began_ms = job.expiries, core.now_ms()
     set_expiries(expiries, job.mutations, commit_ts)
-    job.timely_ms = -math.inf
-    items = [(key, job.mutations[key].value) for key in sorted(expiries) if expiries[key].is_from_commit]
-    yield from run_by_region(core, items, lambda part: _prewrite(core, job, part), job.deadline.ms)
+    items = [(key,) for key in sorted(expiries) if expiries[key].is_from_commit]
+    yield from run_by_region(core, items, lambda part: _prewrite_expiries(core, job, part), job.deadline.ms)
     # Readers may push the commit meanwhile. Its next timestamp must not need all this again, or it would never end.
     job.timely_ts = commit_ts + ((tolerance_ms(expiries) + 2 * (core.now_ms() - began_ms)) << LOGICAL_BITS)
+
+
+def _prewrite_expiries(core: TxnCore, job: _Job, items: Items) -> Plan[None]:
+    """Give prewritten keys their new times of expiry. Errors: ClientError; Moved.
+
+    A store takes nothing else from a repeated prewrite, so the values are left out. A key that has lost its lock must
+    not get an empty value instead: each mutation demands both that its key exists and that it does not.
+    """
+    attempt = job.attempt
+    mutations = [Mutation(Op.INSERT, key, b"", Assertion.EXIST, job.mutations[key].expires_ms) for (key,) in items]
+    command = Prewrite(mutations, job.primary, attempt.start_ts, 0, assertion_level=AssertionLevel.STRICT)
+    command.may_wait, command.may_use_reserve = False, job.txn.may_use_reserve
+    for error in (yield from ask_region(core, items, lambda: command, job.deadline.ms)).errors:
+        attempt.is_refused |= isinstance(error, WriteConflict)
+        raise error_of(error, items[0][0]) if isinstance(error, Abort) else rolled_back(items[0][0])
 
 
 def _look_for_record(core: TxnCore, job: _Job) -> Plan[None]:

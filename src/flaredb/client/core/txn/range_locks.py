@@ -45,7 +45,7 @@ def _lock_part(
     core: TxnCore,
     part: Range,
     make: Callable[[bytes, bytes], LockRange],
-    on_locks: Callable[[list[LockInfo]], None],
+    on_locks: Callable[[list[LockInfo]], Plan[None]] | None,
     deadline_ms: int,
 ) -> Plan[bytes]:
     """Lock a range as far as its first region goes. Result: the end of that. Errors: NotSupportedError and others."""
@@ -64,7 +64,8 @@ def _lock_part(
             core.ranges_refused_until_ms = core.now_ms() + PROBE_AGAIN_MS
             raise NotSupportedError(f"a store has refused to lock a range ({error})") from error
         locks = [error.lock for error in answer.errors if isinstance(error, Locked)]
-        on_locks(locks)
+        if on_locks is not None:
+            yield from on_locks(locks)
         yield from clear_way(core, locks, waits, deadline_ms)
 
 
@@ -142,7 +143,7 @@ def _protect_part(
 
     if txn.phase is not phase:
         return part[1]
-    end = yield from _lock_part(core, part, make, lambda _locks: None, deadline_ms)
+    end = yield from _lock_part(core, part, make, None, deadline_ms)
     attempt.shared = attempt.shared.plus([(part[0], end)])
     if mode is RangeMode.EXCLUSIVE:
         attempt.exclusive = attempt.exclusive.plus([(part[0], end)])
@@ -197,7 +198,7 @@ def prewrite_deletes(
     txn: TxnState,
     primary: bytes,
     ttl_ms: int,
-    give_way: Callable[[list[LockInfo]], None],
+    give_way: Callable[[list[LockInfo]], Plan[None]],
     deadline_ms: int,
 ) -> Plan[None]:
     """Prewrite the transaction's range deletes in all regions at once. Errors: ConflictError; other ClientErrors."""

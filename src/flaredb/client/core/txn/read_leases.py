@@ -58,7 +58,8 @@ def _hold(core: TxnCore, key: bytes, lease: ReadLease) -> Plan[None]:
     """Take a lease, and remove its lock when it is over. The next lease of any client would do that too."""
     if len(key + PRIMARY_SUFFIX) >= core.options.key_size_bytes_max:
         return
-    until_ms = core.now_ms() + LEASE_MS
+    began_ms = core.now_ms()
+    until_ms = began_ms + LEASE_MS
     command = lease_request(key, (yield from core.timestamp(until_ms)))
     lease.asked_ts = command.start_ts
     try:
@@ -72,6 +73,8 @@ def _hold(core: TxnCore, key: bytes, lease: ReadLease) -> Plan[None]:
     if value is not None and not view.expiries.get(key):
         earlier = lease.known
         first_ts = earlier.first_ts if earlier and earlier.covers(view.ts) and earlier.value == value else view.ts
+        # These four round trips tell how long the two of a commit take. One that comes too late is sent twice.
+        until_ms -= (core.now_ms() - began_ms) // 2
         lease.known = KnownValue(value, first_ts, last_ts_of(command.start_ts), until_ms)
     yield Wait(LEASE_MS + RENEWAL_MS)
     if lease.asked_ts == command.start_ts:

@@ -131,7 +131,7 @@ class RetryPolicy:
         yield from confirm_guesses(core, txn, self.deadline.ms)
         self._lock_wait = self._lock_wait or LockWait()
         if declined.locks and self._lock_wait.overtaking(declined.locks) is None:
-            yield from clear_way(core, declined.locks, self._lock_wait, self.deadline.ms)
+            yield from clear_way(core, declined.locks, self._lock_wait, self.deadline.ms, txn.commit_bytes)
         else:
             self._lock_wait = None
             txn.rule_out_conditional()

@@ -1,0 +1,131 @@
+"""A commit that is slow is not taken for dead, and sends its values once."""
+
+import asyncio
+
+import pytest
+
+from flaredb.errors import ConflictError
+from flaredb.model.limits import KIB, MIB
+from flaredb.txn.commands import Commit, Op, Prewrite
+from tests.promises.rig import Rig, outcome
+from tests.promises.slow_link import SlowLink
+
+
+async def read_beside(rig, write, keys):
+    """The result of ``write``, and the longest time that a read has taken meanwhile."""
+    task, longest_s = asyncio.ensure_future(write), 0
+    while not task.done():
+        began_s = rig.now_s
+        await rig.other.get_many(keys)
+        longest_s = max(longest_s, rig.now_s - began_s)
+        await asyncio.sleep(0.2)
+    return await task, longest_s
+
+
+def delay_of(key, delay_s):
+    return lambda command: delay_s * (isinstance(command, Prewrite) and command.mutations[0].key == key)
+
+
+@pytest.mark.parametrize(("sizes", "ttl"), [((300, 0), None), ((0, 300), 100), ((1_100, 0), 100), ((900,), None)])
+def test_an_upload_outlasts_the_lifetime_of_its_locks(sizes, ttl):
+    async def test(rig):
+        db, pairs = await rig.open(), {key: bytes(size * KIB) for key, size in zip((b"a", b"z"), sizes, strict=False)}
+        link = SlowLink(rig, db, bytes_per_s=40_000)
+        await read_beside(rig, db.put_many(pairs, ttl=ttl, timeout=50), [b"a", b"z"])
+        assert sum(link.sizes["up"]) == sum(sizes) * KIB
+        assert await rig.other.get_dict(pairs) == pairs
+        assert not ttl or await rig.other.ttl(b"a") > ttl - 5
+
+    Rig().run(test)
+
+
+def test_readers_pass_a_large_commit_and_its_requests_form_no_long_queue():
+    async def test(rig):
+        db = await rig.open()
+        link, pairs = SlowLink(rig, db), {b"a": b"", **{b"z%02d" % n: bytes(MIB) for n in range(12)}}
+        _, longest_s = await read_beside(rig, db.put_many(pairs, timeout=14), [b"a"])
+        assert longest_s < 1
+        assert link.longest_queue_s < 4
+
+    Rig().run(test)
+
+
+@pytest.mark.parametrize("late", [b"a", b"z"])
+def test_a_late_async_commit_needs_no_second_phase(late):
+    async def test(rig):
+        db = await rig.open()
+        SlowLink(rig, db).extra_s = delay_of(late, 4.4)
+
+        async def write():
+            await db.put_many({b"a": b"1", b"z": b"1"})
+            assert Commit not in map(type, db.link.sent)
+
+        db.link.sent.clear()
+        await read_beside(rig, write(), [b"a", b"z"])
+
+    Rig().run(test)
+
+
+@pytest.mark.parametrize("late", [b"a", b"z"])
+def test_the_locks_of_a_client_that_dies_in_its_upload_expire(late):
+    async def test(rig):
+        db = await rig.open()
+        link = SlowLink(rig, db)
+        link.extra_s = delay_of(late, 30)
+        write = asyncio.create_task(db.put_many({b"a": b"1", b"z": b"1"}, timeout=50))
+        await asyncio.sleep(10)
+        link.is_cut = True
+        assert await rig.other.get_many([b"a", b"z"], timeout=3.5) == [None, None]
+        write.cancel()
+
+    Rig().run(test)
+
+
+def test_two_slow_commits_do_not_wait_for_each_other():
+    async def test(rig):
+        async def write(late):
+            db = await rig.open(timeout=40)
+            SlowLink(rig, db).extra_s = delay_of(late, 5)
+            async with db.transaction() as txn:
+                await txn.get(b"a")
+                await txn.put_many({b"a": late, b"z": late})
+
+        ends = await asyncio.gather(outcome(write(b"a")), outcome(write(b"z")))
+        assert set(map(type, ends)) == {type(None), ConflictError}
+
+    Rig().run(test)
+
+
+@pytest.mark.parametrize("size_bytes", [500 * KIB, MIB])
+def test_a_large_write_is_not_repeated_while_it_waits_for_a_lock(size_bytes):
+    async def test(rig):
+        db = await rig.open(timeout=20)
+        link = SlowLink(rig, db)
+        async with rig.locked([b"a"]):
+            write = asyncio.create_task(db.put(b"a", bytes(size_bytes)))
+            await asyncio.sleep(8)
+            assert sum(link.sizes["up"]) == size_bytes
+        await write
+
+    Rig().run(test)
+
+
+@pytest.mark.parametrize("key", [b"old", b"new"])
+def test_new_times_of_expiry_never_lock_a_key(key):
+    async def test(rig):
+        def misdirect(command):
+            if isinstance(command, Prewrite) and (mutation := command.mutations[0]).op == Op.INSERT:
+                mutation.key = key if mutation.key == b"z" else mutation.key
+            return 1
+
+        db = await rig.open(timeout=30)
+        await db.put(b"old", b"1")
+        SlowLink(rig, db).extra_s = misdirect
+        txn = db.transaction()
+        await txn.get(b"b")
+        await txn.put_many({b"a": b"1", b"z": b"1"}, ttl=20)
+        assert isinstance(await outcome(txn.commit()), ConflictError)
+        await asyncio.sleep(2)
+        assert not rig.locks()
+
+    Rig().run(test)
