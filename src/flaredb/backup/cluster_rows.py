@@ -22,7 +22,7 @@ from flaredb.rpc.pd import PdClient
 from flaredb.wire.admin import NO_COMMAND, DeleteRows, ReadRows, RowsCommand, Target, WriteFamilies, WriteRows
 
 PATIENCE_S = 60.0
-"""How long a call is repeated while its region has no leader or no space, or is moved or split."""
+"""How long a call is repeated after its first failure, while its region has no leader or no space, or is moved or split."""
 
 RETRY_PAUSE_S = 0.2
 REFUSALS_MAX = 5
@@ -106,16 +106,16 @@ class ClusterRows:
 
     async def _call(self, key: bytes, make: Callable[[_Place], RowsCommand]) -> tuple[_Place, Any]:
         """Send a command to the leader of the key's region. Returns the region that carried it out, and the result."""
-        deadline_s = time.monotonic() + PATIENCE_S
-        refusals = 0
+        deadline_s, refusals = 0.0, 0
         while True:
             place = None
             try:
                 place = await self._find(key)
-                return place, await (await self._store(place.leader.store_id)).call(make(place))
+                return place, await (await self._store(place.leader.store_id)).transfer(make(place))
             except (CommandDenied, PdDenied):
                 raise
             except FlareDBError as error:
+                deadline_s = deadline_s or time.monotonic() + PATIENCE_S
                 refusals += not (error.retryable or is_disk_full(error))  # deleted rows free their space late
                 if refusals >= REFUSALS_MAX or NO_COMMAND in str(error) or time.monotonic() > deadline_s:
                     raise

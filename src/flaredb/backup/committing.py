@@ -15,9 +15,14 @@ from flaredb.client.core.txn.view import Expiry
 from flaredb.client.database.aio_database import Database
 from flaredb.client.txn.aio_transaction import Transaction
 from flaredb.model.commands import TXN_CFS, TXN_HISTORY, TXN_LATEST
+from flaredb.model.pages import size_of_rows
 from flaredb.txn.rows import HEAD_BYTES, decode_key, decode_version, expiry_of, has_value, value_key
+from flaredb.txn.times import upload_ms
 
 EXPIRY_BYTES = 8
+TRANSFERS = 4
+"""A commit has the time to be uploaded and then replicated, each time beside another one."""
+
 COMMIT_KEYS = 1_000
 """Commits stay short, because the continuous backup of all other keys waits for their locks."""
 
@@ -53,15 +58,18 @@ class Committer:
                 ttl: Any = Expiry(expires_ms, is_from_commit=False) if expires_ms else None
                 await txn.put_many(pairs, ttl=ttl)
 
-        await _insist(lambda: self._db.run_transaction(put))
+        size_bytes = sum(size_of_rows(pairs.items()) for pairs in by_expiry.values())
+        timeout_s = PATIENCE_S + TRANSFERS * upload_ms(size_bytes) / 1_000
+        await _insist(lambda: self._db.run_transaction(put, timeout=timeout_s))
 
 
 async def _insist(commit: Callable[[], Awaitable[None]]) -> None:
-    deadline_s = time.monotonic() + PATIENCE_S
+    deadline_s = 0.0
     while True:
         try:
             return await commit()
         except ClientError as error:
+            deadline_s = deadline_s or time.monotonic() + PATIENCE_S
             may_pass = error.retryable or error.undetermined or isinstance(error, DiskFullError)
             if not may_pass or time.monotonic() > deadline_s:
                 raise

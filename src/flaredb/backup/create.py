@@ -227,6 +227,7 @@ def _publish(storage: Storage, manifest: Manifest, marker: BackupMarker) -> None
 async def _catch_moment(pd: PdClient, options: Options, open_streams: AsyncExitStack) -> _Moment:
     """Open a view of one moment on all stores. The streams stay open, and ``open_streams`` closes them."""
     deadline_s = time.monotonic() + MOMENT_S_MAX
+    hold_ms = HOLD_MS
     while True:
         streams = {
             store.id: StoreBackup(store.id, store.address, pd.tls)
@@ -237,11 +238,12 @@ async def _catch_moment(pd: PdClient, options: Options, open_streams: AsyncExitS
         for stream in streams.values():
             closing.push_async_callback(stream.close)
         try:
-            moment = await _try_moment(pd, [*streams.values()], options)
+            moment = await _try_moment(pd, [*streams.values()], options, hold_ms)
         except FlareDBError as error:
             await closing.aclose()
             if not error.retryable or time.monotonic() > deadline_s:
                 raise
+            hold_ms = 2 * HOLD_MS  # it must cover the replication of the writes under way, and a round trip
             await asyncio.sleep(ATTEMPT_PAUSE_S)
         except BaseException:
             await closing.aclose()
@@ -255,7 +257,7 @@ def _may_lead(store: StoreMeta) -> bool:
     return bool(store.address) and not store.replaced_by
 
 
-async def _try_moment(pd: PdClient, streams: Sequence[StoreBackup], options: Options) -> _Moment:
+async def _try_moment(pd: PdClient, streams: Sequence[StoreBackup], options: Options, hold_ms: int) -> _Moment:
     """Try once to open the views. Errors: BackupFailed; PdError."""
     # A store that is down leads nothing. Whether one is missing shows in the regions. To find out that a machine is
     # gone may take longer than writes can be held, so that comes first.
@@ -263,7 +265,7 @@ async def _try_moment(pd: PdClient, streams: Sequence[StoreBackup], options: Opt
     streams = [stream for stream, error in zip(streams, connected, strict=True) if error is None]
     created_at = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
     moment = _Moment(versions_until=await pd.min_ts(), created_at=created_at, offset=pd.offset)
-    answers = await asyncio.gather(*(stream.ask(Hold(HOLD_MS)) for stream in streams), return_exceptions=True)
+    answers = await asyncio.gather(*(stream.ask(Hold(hold_ms)) for stream in streams), return_exceptions=True)
     held = [(stream, answer) for stream, answer in zip(streams, answers, strict=True) if isinstance(answer, Held)]
     # This is the moment: all views are open, and no write was answered since the first of them. PD gives its timestamp
     # while writes go on already. It is above those of all commits in the rows, because a restored cluster must have

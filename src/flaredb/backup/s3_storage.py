@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 from flaredb.backup.manifest import CHUNKS
 from flaredb.backup.storage import FileMissing, StorageError, retried
 from flaredb.model.errors import ConfigError
+from flaredb.txn.times import upload_ms
 
 CONNECTIONS_MAX = 16
 ATTEMPTS = ((3.0, 1), (10.0, 1), (60.0, 6))
@@ -66,7 +67,9 @@ class S3Storage:
         return cls(clients, place.netloc, place.path)
 
     def put(self, name: str, data: bytes) -> None:
-        self._call("put_object", name, Body=data)
+        # The kernel takes megabytes at once, and the connection looks silent until it has sent them.
+        too_short = sum(1_000 * silent_s < upload_ms(len(data)) for silent_s, _ in ATTEMPTS)
+        self._call("put_object", name, min(too_short, len(self._clients) - 1), Body=data)
 
     def get(self, name: str) -> bytes:
         key = self._prefix + name
@@ -98,11 +101,15 @@ class S3Storage:
             return True
         return age_s <= REUSE_S_MAX and "Expiration" not in self._call("head_object", name)
 
-    def _call(self, operation: str, name: str, **arguments: Any) -> Any:
+    def _call(self, operation: str, name: str, first: int = 0, **arguments: Any) -> Any:
         key = self._prefix + name
-        return self._request(key, lambda client: getattr(client, operation)(Bucket=self._bucket, Key=key, **arguments))
+        return self._request(
+            key, lambda client: getattr(client, operation)(Bucket=self._bucket, Key=key, **arguments), first=first
+        )
 
-    def _request(self, subject: str, send: Callable[[Any], Any], missing: type[StorageError] = FileMissing) -> Any:
+    def _request(
+        self, subject: str, send: Callable[[Any], Any], missing: type[StorageError] = FileMissing, first: int = 0
+    ) -> Any:
         from botocore.exceptions import BotoCoreError, ClientError, IncompleteReadError, ResponseStreamingError
         from urllib3.exceptions import HTTPError
 
@@ -110,7 +117,7 @@ class S3Storage:
             """botocore repeats requests, but not the reading of a response's body."""
             return isinstance(error, IncompleteReadError | ResponseStreamingError | HTTPError)
 
-        for client in self._clients:
+        for client in self._clients[first:]:
             try:
                 return retried(partial(send, client), broke_off) if client is self._clients[-1] else send(client)
             except (BotoCoreError, ClientError, HTTPError) as error:

@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+import asyncio
 from types import TracebackType
 from typing import Any, Self
 
 from flaredb.model.errors import FlareDBError
 from flaredb.rpc.channels import open_channel
 from flaredb.rpc.errors import RpcError
+from flaredb.rpc.pulse import HEALTH_CHECK
 from flaredb.security.tls import NO_TLS, Tls
 from flaredb.wire.admin import CALL_PATH, Command, decode_result, encode
 from flaredb.wire.http2 import Status
 
 TIMEOUT_S = 10.0
+LOOKS = 10
+"""How often in that time a transfer looks for signs of life."""
 
 
 class StoreUnreachable(FlareDBError):
@@ -48,7 +52,7 @@ class StoreAdmin:
         """End the connection."""
         await self._channel.close()
 
-    async def call(self, command: Command, timeout_s: float = TIMEOUT_S) -> Any:
+    async def call(self, command: Command, timeout_s: float | None = TIMEOUT_S) -> Any:
         """Send a command; returns its result. Errors: StoreUnreachable, CommandRefused."""
         try:
             data = await self._channel.unary_unary(CALL_PATH)(encode(command), timeout=timeout_s, wait_for_ready=True)
@@ -57,6 +61,27 @@ class StoreAdmin:
             raise self._explain(error) from error
         except ValueError as error:
             raise CommandRefused(f"store at {self._address}: {error}") from error
+
+    async def transfer(self, command: Command) -> Any:
+        """Like ``call``, for rows: it may take any time while bytes flow, or the store responds to health checks.
+
+        The store itself ends a write whose replication makes no progress.
+        """
+        call, check = asyncio.ensure_future(self.call(command, None)), None
+        traffic, silent_looks = self._channel.traffic(), 0
+        try:
+            while not (await asyncio.wait([call], timeout=TIMEOUT_S / LOOKS))[0]:
+                before, traffic = traffic, self._channel.traffic()
+                silent_looks = silent_looks + 1 if traffic == before else 0
+                if silent_looks >= LOOKS:
+                    raise StoreUnreachable(f"the store at {self._address} does not answer: silent for {TIMEOUT_S:g} s")
+                if silent_looks and (check is None or check.stream.has_ended):
+                    check = self._channel.unary_unary(HEALTH_CHECK)(b"", wait_for_ready=True)
+            return call.result()
+        finally:
+            call.cancel()
+            if check is not None:
+                check.cancel()
 
     def _explain(self, error: RpcError) -> FlareDBError:
         if error.code in (Status.UNAVAILABLE, Status.DEADLINE_EXCEEDED):

@@ -219,7 +219,9 @@ def region_chunks(reader: RangeReader, request: Read) -> Iterator[RowsChunk]:
 
 
 def _pages(reader: RangeReader, cf: str, start: bytes, end: bytes) -> Iterator[list[tuple[bytes, bytes]]]:
-    while page := reader.take(cf, PAGE_ROWS):
+    count = 1
+    while page := reader.take(cf, count):
+        count = min(PAGE_ROWS, 2 * count, CHUNK_BYTES_MAX // (len(page[-1][1]) + 1) + 1)
         if page[0][0] < start or (end and page[-1][0] >= end):
             page = [row for row in page if start <= row[0] and (not end or row[0] < end)]
         yield page

@@ -10,6 +10,7 @@ from flaredb.engine.base import Engine
 from flaredb.model.commands import DELETE_RANGE, PUT, TXN_CFS, Request, Scan, TxnDelete, Write
 from flaredb.model.errors import DiskFull, RegionError, UndeterminedResult
 from flaredb.model.ids import PeerId, RegionId, StoreId
+from flaredb.model.limits import MIB
 from flaredb.security.rights import Right
 from flaredb.server.admin.backup import BackupSession
 from flaredb.server.grpc.call import Reply, Route, Status
@@ -123,7 +124,9 @@ def _request_of(command: RowsCommand, token: Any) -> Request:
     """The request of a call on rows."""
     made: Scan | Write | TxnDelete
     if isinstance(command, ReadRows):
-        made = Scan(command.cf, command.start, command.end, command.limit)
+        made = Scan(
+            command.cf, command.start, command.end, command.limit, page_bytes=MIB
+        )  # tools read until no row comes
     elif isinstance(command, WriteRows):
         size_bytes = sum(len(key) + len(value) for key, value in command.rows)
         made = Write([(PUT, command.cf, key, value) for key, value in command.rows], size_bytes)
