@@ -109,7 +109,7 @@ def rewrite(place, **fields):
 
 @pytest.mark.parametrize("has_old_stores", [False, True])
 def test_a_backup_of_the_last_release(shop, old, monkeypatch, has_old_stores):
-    async def call(self, command, true=StoreAdmin.call):
+    async def call(self, command, _timeout_s=None, true=StoreAdmin.call):
         if has_old_stores and isinstance(command, WriteFamilies):
             raise CommandRefused(NO_COMMAND)
         return await true(self, command)
@@ -138,7 +138,7 @@ def test_outcomes_that_an_old_range_backup_lacks_are_not_guessed(shop, old):
 def test_a_restore_waits_for_space_and_otherwise_says_what_is_left(shop, old, monkeypatch, refusals):
     calls = count()
 
-    async def call(self, command, true=StoreAdmin.call):
+    async def call(self, command, _timeout_s=None, true=StoreAdmin.call):
         if isinstance(command, WriteFamilies) and next(calls) < refusals:
             if refusals > 10:
                 monkeypatch.setattr(cluster_rows, "REFUSALS_MAX", 0)

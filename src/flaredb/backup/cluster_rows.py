@@ -22,7 +22,7 @@ from flaredb.rpc.pd import PdClient
 from flaredb.wire.admin import NO_COMMAND, DeleteRows, ReadRows, RowsCommand, Target, WriteFamilies, WriteRows
 
 PATIENCE_S = 60.0
-"""How long a call is repeated after its first failure, while its region has no leader or no space, or is moved or split."""
+"""How long a failed call is repeated while its region has no leader or no space, or is moved or split."""
 
 RETRY_PAUSE_S = 0.2
 REFUSALS_MAX = 5

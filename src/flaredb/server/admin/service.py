@@ -124,9 +124,7 @@ def _request_of(command: RowsCommand, token: Any) -> Request:
     """The request of a call on rows."""
     made: Scan | Write | TxnDelete
     if isinstance(command, ReadRows):
-        made = Scan(
-            command.cf, command.start, command.end, command.limit, page_bytes=MIB
-        )  # tools read until no row comes
+        made = Scan(command.cf, command.start, command.end, command.limit, page_bytes=MIB)  # only no row means the end
     elif isinstance(command, WriteRows):
         size_bytes = sum(len(key) + len(value) for key, value in command.rows)
         made = Write([(PUT, command.cf, key, value) for key, value in command.rows], size_bytes)
