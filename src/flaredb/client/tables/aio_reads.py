@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Generator, Iterable
 from contextlib import contextmanager, suppress
+from functools import partial
 from typing import Any, Generic, TypeVar, overload
 
 from flaredb.client.core.errors import CodecError
@@ -27,7 +28,7 @@ Found = tuple[bytes, bytes, bytes]
 ROWS_AT_ONCE = 256
 BYTES_AT_ONCE = 2 * MIB
 FIRST_ROWS = 16
-"""How many rows a query of an index reads at a time while their size is unknown."""
+"""How many rows a query of an index reads at a time while their size is unknown, unless it has a limit."""
 
 
 class _IndexReplacedError(Exception):
@@ -207,7 +208,7 @@ class Query(Generic[R]):
         while True:
             read = 0
             pairs = reader.scan(low, high, start_after=after, reverse=reverse, limit=size, timeout=timeout)
-            async for entries in chunks(pairs, self._rows_at_once):
+            async for entries in chunks(pairs, partial(self._rows_at_once, size)):
                 names = [layout.rows + key for _, key in entries]
                 found = await reader.get_many(names + [layout.definition] * is_assumed, timeout=timeout)
                 if is_assumed:
@@ -231,9 +232,9 @@ class Query(Generic[R]):
                 return
             size *= 2
 
-    def _rows_at_once(self) -> int:
+    def _rows_at_once(self, limit: int | None) -> int:
         row_bytes = self._declared.row_bytes
-        return min(ROWS_AT_ONCE, BYTES_AT_ONCE // row_bytes + 1) if row_bytes else FIRST_ROWS
+        return min(ROWS_AT_ONCE, BYTES_AT_ONCE // row_bytes + 1 if row_bytes else limit or FIRST_ROWS)
 
 
 class Index(Query[R]):
