@@ -62,7 +62,7 @@ def next_page(core: Core, cursor: Cursor, deadline: Deadline) -> Plan[list[Row]]
     while not cursor.finished:
         asked = PageRequest(cursor)
         try:
-            rows: list[Row] = yield from asked.send(core, deadline)
+            rows: list[Row] = yield from asked.fetch(core, deadline)
         except AnswerTooLarge:
             cursor.page_rows = max(1, asked.limit // SHRINKAGE)
             continue
@@ -88,7 +88,7 @@ class PageRequest:
         self.limit = cursor.page_rows if cursor.rows_left is None else min(cursor.page_rows, cursor.rows_left)
         self.region: Region | None = None
 
-    def send(self, core: Core, deadline: Deadline) -> Plan[Any]:
+    def fetch(self, core: Core, deadline: Deadline) -> Plan[Any]:
         """Result: the store's response. Errors: those of call_with_retry."""
         cursor, began_ms = self._cursor, core.now_ms()
         cursor.page_bytes = min(core.options.page_bytes, core.read_window.size_bytes)

@@ -341,7 +341,7 @@ def _next_rows(core: TxnCore, cursor: TxnCursor, deadline: Deadline) -> Plan[lis
         asked = PageRequest(cursor)
         at = cursor.high if cursor.reverse else cursor.low
         try:
-            answer: PairsAnswer = yield from waits.blaming(asked.send(core, deadline))
+            answer: PairsAnswer = yield from waits.blaming(asked.fetch(core, deadline))
         except AnswerTooLarge:
             cursor.page_rows = max(1, asked.limit // SHRINKAGE)
             continue
