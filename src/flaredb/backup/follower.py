@@ -141,7 +141,7 @@ class Follower:
         after = (0, behind(log.until)) if log else None
         watching = CommitWatching(self._core, b"", b"", after, False, self._with_ranges)
         try:
-            yield from watching.begin(self._core.now_ms() + self._core.options.timeout_ms)
+            yield from watching.begin(self._core.now_ms() + self._core.options.timeout_ms, extended=True)
             if log is None:
                 ts = watching.whole_ts
                 earlier_ts = yield from self._host.call(self._last_restorable)

@@ -40,6 +40,11 @@ class Deadline:
         """The deadline of the next request."""
         return self._due_ms if self._limit is None else min(self._due_ms, self._limit.ms)
 
+    @property
+    def follows_progress(self) -> bool:
+        """True if no caller has fixed it, so that it does not end a page which is arriving."""
+        return not self.is_fixed and (self._limit is None or self._limit.follows_progress)
+
     def note_progress(self) -> None:
         """Note that a part of a range has been read, and that more is left."""
         self._has_progressed = True

@@ -8,6 +8,7 @@ from typing import Any
 
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClientError
+from flaredb.client.core.read_window import TRANSFER_MS
 from flaredb.client.core.results import Row
 from flaredb.client.core.retry import AnswerTooLarge, Core
 from flaredb.client.core.steps import Plan
@@ -94,11 +95,15 @@ class PageRequest:
         cursor.page_bytes = min(core.options.page_bytes, core.read_window.size_bytes)
         at = cursor.high if cursor.reverse else cursor.low
         try:
-            response = yield from core.call_with_retry(at, self.make, deadline.ms, below=cursor.reverse)
+            response = yield from core.call_with_retry(
+                at, self.make, deadline.ms, below=cursor.reverse, extended=deadline.follows_progress
+            )
         except ClientError:
             core.read_window.note_failure()
             raise
         self._took_ms = core.now_ms() - began_ms
+        if self._took_ms > TRANSFER_MS:  # also the last page: a commit that checks the range needs time after it
+            deadline.note_progress()
         return response
 
     def measure(self, core: Core, rows: list[Row]) -> int:

@@ -51,7 +51,9 @@ OWN_PAGE_ROWS = 256
 """A page has up to so many rows more than were fetched for it."""
 
 
-def get(core: TxnCore, view: ReadView, key: bytes, deadline_ms: int, uses_lease: bool = True) -> Plan[bytes | None]:
+def get(
+    core: TxnCore, view: ReadView, key: bytes, deadline_ms: int, uses_lease: bool = True, extended: bool = False
+) -> Plan[bytes | None]:
     """Read a value."""
     if core.read_leases and uses_lease and (known := _leased(core, key, view.ts)) is not None:
         return known.value
@@ -62,7 +64,7 @@ def get(core: TxnCore, view: ReadView, key: bytes, deadline_ms: int, uses_lease:
         return KvGet(key, view.ts, frozenset(seen.resolved), frozenset(seen.committed))
 
     while True:
-        read = core.call_with_retry(key, make, deadline_ms)
+        read = core.call_with_retry(key, make, deadline_ms, extended=extended)
         answer = yield from (read if waits is None else waits.blaming(read))
         if type(answer) is not GetAnswer:
             return answer
@@ -109,9 +111,12 @@ def _get_part(
     core: TxnCore, view: ReadView, keys: list[bytes], found: dict[bytes, bytes], at_once: int, deadline: Deadline
 ) -> Plan[None]:
     """Add the pairs of one region to ``found``. ``at_once``: how many such plans share the read window."""
+    extended = deadline.follows_progress
     if len(keys) == 1:  # a get costs the store half of what a batch of one costs
-        if (value := (yield from get(core, view, keys[0], deadline.ms))) is not None:
+        if (value := (yield from get(core, view, keys[0], deadline.ms, extended=extended))) is not None:
             found[keys[0]] = value
+            if len(value) >= BYTES_MIN:
+                deadline.note_progress()
         return
     waits, seen, count = LockWait(), view.seen, len(keys)
     while keys:
@@ -121,7 +126,8 @@ def _get_part(
         def make(keys: list[bytes] = asked, page_bytes: int = page_bytes) -> KvBatchGet:
             return KvBatchGet(keys, view.ts, frozenset(seen.resolved), frozenset(seen.committed), page_bytes=page_bytes)
 
-        answer = yield from waits.blaming(ask_region(core, [(asked[0],), (asked[-1],)], make, deadline.ms))
+        read = ask_region(core, [(asked[0],), (asked[-1],)], make, deadline.ms, extended=extended)
+        answer = yield from waits.blaming(read)
         pairs, locks = sorted_out(answer, asked[0])
         found.update(pairs)
         view.expiries.update(answer.expiries)

@@ -161,6 +161,7 @@ def ask_region(
     make: Callable[[], Query[T]],
     deadline_ms: int,
     history: History | None = None,
+    extended: bool = False,
 ) -> Plan[T]:
     """Send a command for ``items`` to their region; all commands of transactions may arrive twice.
 
@@ -173,6 +174,7 @@ def ask_region(
         deadline_ms,
         fits=lambda region: region.contains(last),
         history=history,
+        extended=extended,
     )
 
 

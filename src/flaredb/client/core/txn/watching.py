@@ -125,7 +125,7 @@ def new_watch(
         raise ValueError("the range to watch is empty: its start must be below its end")
     deadline_ms = core.now_ms() + check_timeout(timeout, core.options)
     watching = CommitWatching(core, low, high, None if after is None else position_of(after), bool(with_old))
-    return watching, watching.begin(deadline_ms)
+    return watching, watching.begin(deadline_ms, extended=timeout is None)
 
 
 class CommitWatching:
@@ -159,8 +159,8 @@ class CommitWatching:
         self._round_ms: int | None = 0
         """When the next round is due; None: when a region has news."""
         self._is_reading = False
-        self._has_begun = False
-        """From then on, the deadlines of requests are not a caller's."""
+        self._is_extended = False
+        """The deadlines of requests are not a caller's, at the latest once the watch has begun."""
         self._newest_ts = 0
         self._goal_ts = 0
         """The timestamp of all rounds, which ask only the parts that lack it. 0: each round takes a new one."""
@@ -234,12 +234,13 @@ class CommitWatching:
 
     # ------------------------------------------------ plans
 
-    def begin(self, deadline_ms: int) -> Plan[None]:
+    def begin(self, deadline_ms: int, extended: bool = False) -> Plan[None]:
         """Begin the watch in every region. All commits that begin after this plan has ended are seen.
 
+        ``extended``: the deadline is not a caller's, and does not end the first changes while they arrive.
         Errors: ClientError; NotSupportedError if the cluster has no such watches; ValueError for a wrong position.
         """
-        core = self._core
+        core, self._is_extended = self._core, extended
         ts = yield from core.timestamp(deadline_ms)
         if self._after is not None and not self._after[0]:
             refuse_unix_time(self._position[0], ts, "pass a snapshot, such as db.snapshot(at=datetime), or a revision")
@@ -255,10 +256,10 @@ class CommitWatching:
         try:
             self._round_ms = None
             self._take_round((yield from self._read_all(ts, deadline_ms)))
-            self._has_begun = True
+            self._is_extended = True
         except WatchLostError:
             if self._after is None:  # what has just happened belongs to the past of this watch
-                return (yield from self.begin(deadline_ms))
+                return (yield from self.begin(deadline_ms, extended))
             self.close()
             raise
         except Exception:
@@ -368,7 +369,7 @@ class CommitWatching:
         sent: Any = command
         is_wait = isinstance(command, AwaitCommits)
         return self._core.call_with_retry(
-            command.start_key, lambda _: sent, deadline_ms, patient=is_wait, extended=self._has_begun, fits=fits
+            command.start_key, lambda _: sent, deadline_ms, patient=is_wait, extended=self._is_extended, fits=fits
         )
 
     def _cut(self, part: _Part, bound: bytes, deadline_ms: int) -> Plan[list[_Part]]:
