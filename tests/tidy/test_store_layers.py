@@ -19,7 +19,9 @@ STATE = {
     "replicas": "bootstrap notices peer region_map region_views stats table",
     "replication": "contacts dropped early_messages outbox proposals raft_storage roles syncs",
     "snapshots": "install outgoing",
-    "txn": "expiring latches pd_time pushes read_times region_txns single_gets spans value_budget wait_graph",
+    "txn": (
+        "expiring heartbeats latches pd_time pushes read_times region_txns single_gets spans value_budget wait_graph"
+    ),
     "watches": "feeds followed gaps history queue range_index spans",
     "writes": "delays first_uses flow long_write queue",
 }
