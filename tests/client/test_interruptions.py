@@ -153,7 +153,7 @@ def test_recipes_free_what_an_interrupted_call_has_taken(make, when, db, key, mo
 
 @pytest.mark.parametrize("make", [Lock, lambda *given, ttl: Semaphore(*given, 1, ttl=ttl)], ids=["Lock", "Semaphore"])
 def test_recipes_free_what_they_get_after_a_second_interruption(make, db, key, monkeypatch):
-    has_left, is_taken, occupy = threading.Event(), threading.Event(), lease.occupy
+    has_left, is_taken, occupy = threading.Event(), threading.Event(), lease.Lease.take_any
 
     def interrupt(*_):
         if sys._getframe(1).f_code.co_name == "whole" and not has_left.is_set() and next(sent) < 2:
@@ -167,7 +167,7 @@ def test_recipes_free_what_they_get_after_a_second_interruption(make, db, key, m
         return result
 
     sent, before = count(), signal.signal(signal.SIGUSR1, interrupt)
-    monkeypatch.setattr(lease, "occupy", occupy_late)
+    monkeypatch.setattr(lease.Lease, "take_any", occupy_late)
     try:
         with pytest.raises(Interrupt):
             make(db, key, ttl=3_600).acquire()

@@ -280,6 +280,10 @@ KINDS |= {
     "Cached.__call__": Kind(recipe(cached), lambda it, _: it(), commits=2, is_quiet=True),
     "Cached.forget": Kind(recipe(cached, lambda it: it()), lambda it, _: it.forget()),
     "Lock.acquire": Kind(recipe(lock), acquire, commits=4, is_quiet=True, is_undone=True),
+    "Lock.acquire across regions": Kind(recipe(lock), acquire, (b"lock/",), commits=4, is_quiet=True, is_undone=True),
+    "Lock.acquire after waiters": Kind(
+        recipe(lock, lambda it: it._db.put(b"lock/line/last", b"7")), acquire, commits=4, is_quiet=True, is_undone=True
+    ),
     "Lock.release": Kind(recipe(lock, acquire), lambda it, _: it.release(), commits=2, is_quiet=True),
     "Semaphore.acquire": Kind(recipe(semaphore), acquire, commits=4, is_quiet=True, is_undone=True),
     "Semaphore.release": Kind(recipe(semaphore, acquire), lambda it, _: it.release(), commits=2, is_quiet=True),

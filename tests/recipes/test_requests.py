@@ -157,17 +157,27 @@ def test_a_lease_is_taken_renewed_and_released_by_one_write_each(db):
     assert [requests_of(db, call) for call in (lease.take, lease.renew, lease.release)] == [ONE_WRITE] * 3
 
 
-@pytest.mark.parametrize(
-    ("make", "writes"), [(lambda db: Lock(db, b"l", ttl=3_000), 3), (lambda db: Semaphore(db, b"s", 2, ttl=3_000), 1)]
-)
-def test_a_free_lock_or_slot_takes_only_single_writes(db, make, writes):
-    """A lock also draws its token, and then confirms its lease. An election is a lock."""
+@pytest.mark.parametrize("make", [lambda db: Lock(db, b"l", ttl=3_000), lambda db: Semaphore(db, b"l", 2, ttl=3_000)])
+def test_a_free_lock_or_slot_takes_one_commit_and_its_release_one(db, make):
+    """An election is a lock. The first holder after waiters also checks that they have left."""
     holder = make(db)
-    with holder:
-        pass
-    sent = Tally(requests_of(db, holder.acquire))
-    assert requests_of(db, holder.release) == ONE_WRITE
-    assert (sent["ConditionalWrite"], sent["Prewrite"]) == (writes, 0)
+    db.put(b"l/line/last", b"7")
+    for scans in (["KvScan"], []):
+        assert requests_of(db, holder.acquire) == ["timestamp", "KvBatchGet", *scans, "ConditionalWrite"]
+        assert requests_of(db, holder.release) == ONE_WRITE
+
+
+@pytest.mark.parametrize("step", ["takes the lease", "draws a token after its lease has expired"])
+def test_a_lock_notices_what_a_client_of_an_earlier_release_does_before_its_commit(db, step):
+    def interfere(_write):
+        with open_other(db) as other:
+            assert Lease(other, b"l", 3_000).take() if step == "takes the lease" else other.increment(b"l/token")
+
+    lock = Lock(db, b"l", ttl=3_000)
+    at_next_write(db, interfere)
+    assert lock.acquire(0) == (None if step == "takes the lease" else 2)
+    lock.release()
+    assert bool(db.get(b"l")) == (step == "takes the lease")
 
 
 def test_counting_is_one_write(db):

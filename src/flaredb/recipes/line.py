@@ -8,7 +8,9 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from flaredb.client.clock import now_s
+from flaredb.client.database.sync_database import Database
 from flaredb.errors import ClientError, ConnectionError, DiskFullError
+from flaredb.recipes.acquisition import LineKeys
 from flaredb.recipes.calls import POLL_S, Alarm, seconds_until
 from flaredb.recipes.threads import Db, Event, is_set_within, whole
 
@@ -33,7 +35,8 @@ class Line:
 
     def __init__(self, db: Db, key: bytes, places: list[bytes], ttl: float) -> None:
         self._db = db
-        self._first, self._last, self._waiters = (key + b"/line/" + name for name in (b"first", b"last", b"wait/"))
+        self._keys = LineKeys(*(key + b"/line/" + name for name in (b"first", b"last", b"wait/")))
+        self._first, self._last, self._key = self._keys.first, self._keys.last, self._keys.of
         self._places = places
         self._ttl = ttl
         self._ticket = 0
@@ -43,8 +46,15 @@ class Line:
         self._is_first = False
         self._alarm: Alarm | None = None
 
-    def wait(self, attempt: Callable[[], T | None], timeout: float | None, stop: Event | None = None) -> T | None:
+    def wait(
+        self,
+        attempt: Callable[[LineKeys | None], T | None],
+        timeout: float | None,
+        stop: Event | None = None,
+    ) -> T | None:
         """Call ``attempt`` whenever it is this waiter's turn and a place may be free, until it returns something.
+
+        Before it has entered the line, ``attempt`` gets the line's keys. In a database it must check that nobody waits.
 
         None after ``timeout`` seconds, or soon after ``stop`` is set. Errors: a ClientError that no repetition can
         cure; DiskFullError. ConnectionError with ``never_connected``: after ``timeout``, or without one at once.
@@ -76,10 +86,11 @@ class Line:
         finally:
             whole(self._leave)
 
-    def _step(self, attempt: Callable[[], T | None], due_s: float | None, stop: Event) -> T | None:
+    def _step(self, attempt: Callable[[LineKeys | None], T | None], due_s: float | None, stop: Event) -> T | None:
         """Try if it is this waiter's turn; else wait until it may be."""
         if not self._ticket:
-            found = whole(attempt) if self._is_empty() else None
+            may_try = isinstance(self._db, Database) or self._is_empty()
+            found = whole(attempt, self._keys) if may_try else None
             if found is not None or seconds_until(due_s, 1) <= 0:
                 return found
         ahead = whole(self._stand)
@@ -89,7 +100,7 @@ class Line:
             self._alarm = Alarm(self._db, *bounds)
         if not self._alarm.is_set:
             self._alarm.set()
-        if not ahead and (found := whole(attempt)) is not None:
+        if not ahead and (found := whole(attempt, None)) is not None:
             return found
         # The stores report an expiry only when they delete the key, seconds later.
         wake_s = self._renew_s
@@ -138,6 +149,3 @@ class Line:
         if ticket:
             with contextlib.suppress(ClientError):  # then it expires
                 self._db.delete(self._key(ticket), idempotent=True)
-
-    def _key(self, ticket: int) -> bytes:
-        return self._waiters + b"%020d" % ticket

@@ -8,13 +8,14 @@ from types import TracebackType
 
 from flaredb.client.clock import now_s
 from flaredb.client.database.sync_database import Database
+from flaredb.recipes.acquisition import LineKeys
 from flaredb.recipes.arguments import seconds_of
 from flaredb.recipes.calls import DbOrView, Key, Txn, locate
 from flaredb.recipes.errors import LeaseLostError
 from flaredb.recipes.lease import Lease
 from flaredb.recipes.line import Line
 from flaredb.recipes.threads import Event, caller_id, is_set_within, whole
-from flaredb.recipes.tokens import least_token
+from flaredb.recipes.tokens import least_raw_token
 
 
 class Lock:
@@ -86,16 +87,8 @@ class Lock:
             self.release()  # the lock was lost
         lease = Lease(self._db, self._key, self._ttl, self._name)
 
-        def attempt() -> int | None:
-            client = self._db._client if isinstance(self._db, Database) else self._db
-            least = self._db._run(least_token(client._core, client is self._db))
-            if not lease.take():
-                return None
-            token = self._db.increment(self._key + b"/token", idempotent=True)
-            if token < least:
-                token = self._db.maximum(self._key + b"/token", least)
-            # Still the holder, so nobody else was between taking the lease and the number: numbers follow the order.
-            if not lease.renew():
+        def attempt(line: LineKeys | None) -> int | None:
+            if (token := self._take(lease, line)) is None:
                 return None
             lease.keep()
             return token
@@ -116,6 +109,21 @@ class Lock:
         if token is not None:
             self.token = token
         return token
+
+    def _take(self, lease: Lease, line: LineKeys | None) -> int | None:
+        """Try once to get the lease and a token."""
+        db, counter = self._db, self._key + b"/token"
+        if isinstance(db, Database):
+            taken, token = Lease.take_any(db, [lease], line, counter)
+            return token if taken else None
+        least = db._run(least_raw_token(db._core))
+        if not lease.take():
+            return None
+        token = db.increment(counter, idempotent=True)
+        if token < least:
+            token = db.maximum(counter, least)
+        # Still the holder, so nobody else was between taking the lease and the number: numbers follow the order.
+        return token if lease.renew() else None
 
     def release(self) -> None:
         """Free the lock. Any thread or task may do that."""

@@ -6,6 +6,8 @@ import os
 from datetime import timedelta
 from types import TracebackType
 
+from flaredb.client.database.sync_database import Database
+from flaredb.recipes.acquisition import LineKeys
 from flaredb.recipes.arguments import check_at_least, seconds_of
 from flaredb.recipes.calls import DbOrView, Key, Txn, locate
 from flaredb.recipes.errors import LeaseLostError
@@ -47,7 +49,12 @@ class Semaphore:
         """Wait for a slot. Returns False after ``timeout`` seconds. Errors: ClientError."""
         leases = [Lease(self._db, place, self._ttl) for place in self._places]
 
-        def attempt() -> Lease | None:
+        def attempt(line: LineKeys | None) -> Lease | None:
+            if isinstance(self._db, Database):
+                taken, _ = Lease.take_any(self._db, leases, line)
+                if taken is not None:
+                    taken.keep()
+                return taken
             for lease, holder in zip(leases, self._db.get_many(self._places), strict=True):
                 if (not holder or lease.is_in_doubt) and lease.take():
                     lease.keep()

@@ -7,8 +7,12 @@ import logging
 import os
 import secrets
 
+from flaredb.client.core.limits import check_exact_ttl
+from flaredb.client.core.txn.single_calls import repeated
+from flaredb.client.database.aio_database import Database
 from flaredb.client.txn.aio_transaction import Transaction
 from flaredb.errors import ClientError, ClusterChangedError, UndeterminedError
+from flaredb.recipes.acquisition import Acquisition, LineKeys
 from flaredb.recipes.aio.calls import Txn, occupy, transaction_of, vacate
 from flaredb.recipes.aio.tasks import Background, Db, Event, check_client, is_set_within
 from flaredb.recipes.arguments import check_at_least
@@ -85,6 +89,28 @@ class Lease:
             return True
         self._may_be_ours = result.previous == self._value
         return self._may_be_ours and await self.renew()
+
+    @staticmethod
+    async def take_any(
+        db: Database, leases: list[Lease], line: LineKeys | None, counter: bytes | None = None
+    ) -> tuple[Lease | None, int]:
+        """Like take, in one commit: see Acquisition. Returns the lease that it has got, and its token."""
+        ttl, by_key = leases[0]._ttl, {lease._key: lease for lease in leases}
+        acquisition = Acquisition({lease._key: lease._value for lease in leases}, check_exact_ttl(ttl), line, counter)
+        validity, may_be_written = Validity(ttl), True
+        try:
+            token = await db._run(repeated(db._operations.core(), acquisition.run, None, then_locks=False))
+        except ClientError as error:
+            may_be_written = error.undetermined
+            raise
+        finally:
+            if acquisition.key is not None and may_be_written:
+                by_key[acquisition.key]._may_be_ours = True
+        if acquisition.key is None:
+            return None, 0
+        lease = by_key[acquisition.key]
+        lease._validity = validity
+        return (lease, token) if validity.is_above(ttl / 2) or await lease.renew() else (None, 0)
 
     async def renew(self, timeout: float | None = None) -> bool:
         """Prolong the lease. False if it has ended. Errors: ClientError."""

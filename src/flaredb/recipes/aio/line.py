@@ -12,7 +12,9 @@ from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
 
 from flaredb.client.clock import now_s
+from flaredb.client.database.aio_database import Database
 from flaredb.errors import ClientError, ConnectionError, DiskFullError
+from flaredb.recipes.acquisition import LineKeys
 from flaredb.recipes.aio.calls import POLL_S, Alarm, seconds_until
 from flaredb.recipes.aio.tasks import Db, Event, is_set_within, whole
 
@@ -37,7 +39,8 @@ class Line:
 
     def __init__(self, db: Db, key: bytes, places: list[bytes], ttl: float) -> None:
         self._db = db
-        self._first, self._last, self._waiters = (key + b"/line/" + name for name in (b"first", b"last", b"wait/"))
+        self._keys = LineKeys(*(key + b"/line/" + name for name in (b"first", b"last", b"wait/")))
+        self._first, self._last, self._key = self._keys.first, self._keys.last, self._keys.of
         self._places = places
         self._ttl = ttl
         self._ticket = 0
@@ -48,9 +51,14 @@ class Line:
         self._alarm: Alarm | None = None
 
     async def wait(
-        self, attempt: Callable[[], Coroutine[Any, Any, T | None]], timeout: float | None, stop: Event | None = None
+        self,
+        attempt: Callable[[LineKeys | None], Coroutine[Any, Any, T | None]],
+        timeout: float | None,
+        stop: Event | None = None,
     ) -> T | None:
         """Call ``attempt`` whenever it is this waiter's turn and a place may be free, until it returns something.
+
+        Before it has entered the line, ``attempt`` gets the line's keys. In a database it must check that nobody waits.
 
         None after ``timeout`` seconds, or soon after ``stop`` is set. Errors: a ClientError that no repetition can
         cure; DiskFullError. ConnectionError with ``never_connected``: after ``timeout``, or without one at once.
@@ -83,11 +91,12 @@ class Line:
             await whole(self._leave())
 
     async def _step(
-        self, attempt: Callable[[], Coroutine[Any, Any, T | None]], due_s: float | None, stop: Event
+        self, attempt: Callable[[LineKeys | None], Coroutine[Any, Any, T | None]], due_s: float | None, stop: Event
     ) -> T | None:
         """Try if it is this waiter's turn; else wait until it may be."""
         if not self._ticket:
-            found = await whole(attempt()) if await self._is_empty() else None
+            may_try = isinstance(self._db, Database) or await self._is_empty()
+            found = await whole(attempt(self._keys)) if may_try else None
             if found is not None or seconds_until(due_s, 1) <= 0:
                 return found
         ahead = await whole(self._stand())
@@ -97,7 +106,7 @@ class Line:
             self._alarm = Alarm(self._db, *bounds)
         if not self._alarm.is_set:
             await self._alarm.set()
-        if not ahead and (found := await whole(attempt())) is not None:
+        if not ahead and (found := await whole(attempt(None))) is not None:
             return found
         # The stores report an expiry only when they delete the key, seconds later.
         wake_s = self._renew_s
@@ -146,6 +155,3 @@ class Line:
         if ticket:
             with contextlib.suppress(ClientError):  # then it expires
                 await self._db.delete(self._key(ticket), idempotent=True)
-
-    def _key(self, ticket: int) -> bytes:
-        return self._waiters + b"%020d" % ticket

@@ -6,6 +6,8 @@ import os
 from datetime import timedelta
 from types import TracebackType
 
+from flaredb.client.database.aio_database import Database
+from flaredb.recipes.acquisition import LineKeys
 from flaredb.recipes.aio.calls import DbOrView, Key, Txn, locate
 from flaredb.recipes.aio.lease import Lease
 from flaredb.recipes.aio.line import Line
@@ -47,7 +49,12 @@ class Semaphore:
         """Wait for a slot. Returns False after ``timeout`` seconds. Errors: ClientError."""
         leases = [Lease(self._db, place, self._ttl) for place in self._places]
 
-        async def attempt() -> Lease | None:
+        async def attempt(line: LineKeys | None) -> Lease | None:
+            if isinstance(self._db, Database):
+                taken, _ = await Lease.take_any(self._db, leases, line)
+                if taken is not None:
+                    taken.keep()
+                return taken
             for lease, holder in zip(leases, await self._db.get_many(self._places), strict=True):
                 if (not holder or lease.is_in_doubt) and await lease.take():
                     lease.keep()

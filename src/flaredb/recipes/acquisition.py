@@ -1,0 +1,66 @@
+"""The transaction that takes a lock or a semaphore's slot in a database: one read and one commit (ADR 59)."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from flaredb.client.core.steps import Plan
+from flaredb.client.core.txn.adds import decimal_sum
+from flaredb.client.core.txn.operations import TxnOperations
+from flaredb.client.core.txn.view import Expiry
+from flaredb.recipes.tokens import least_token_at
+from flaredb.txn.times import physical_ms
+
+
+class LineKeys(NamedTuple):
+    """The keys of a line of waiters; see Line."""
+
+    first: bytes
+    last: bytes
+    waiters: bytes
+
+    def of(self, ticket: int) -> bytes:
+        """The key of a waiter."""
+        return self.waiters + b"%020d" % ticket
+
+
+class Acquisition:
+    """Takes one of several leases."""
+
+    def __init__(self, owners: dict[bytes, bytes], ttl_ms: int, line: LineKeys | None, counter: bytes | None) -> None:
+        """``owners``: the value for each lease's key. ``line``: one that must be empty. ``counter``: of the tokens."""
+        self._owners, self._ttl_ms, self._line, self._counter = owners, ttl_ms, line, counter
+        self.key: bytes | None = None
+        """The lease that the last run has chosen, if any."""
+
+    def run(self, txn: TxnOperations) -> Plan[int]:
+        """Result: the token; 0 without a lease or a counter."""
+        owners, line, counter = self._owners, self._line, self._counter
+        has_lost, self.key = self.key is not None, None
+        txn.txn.is_one_call = True
+        # Only the keys that it writes must stay as they are, and a change of those is a conflict in any transaction.
+        keys = [*owners, *([counter] if counter else []), *([line.first, line.last] if line else [])]
+        found = yield from txn.unchecked().get_dict(keys)
+        own = [key for key in owners if found.get(key) == owners[key]]  # after a commit with an unknown outcome
+        free = own or [key for key in owners if not found.get(key)]
+        if not free or (line and not own and not (yield from _pass_line(txn, line, found))):
+            return 0
+        self.key, start_ts = txn.core.rng.choice(free) if has_lost else free[0], txn.txn.attempt.start_ts
+        # The holder counts from before start_ts. A ttl that counted from the commit would need another timestamp.
+        yield from txn.put(self.key, owners[self.key], Expiry(physical_ms(start_ts) + self._ttl_ms, False))
+        if counter is None:
+            return 0
+        token = max(int(decimal_sum(counter, found.get(counter), 1)), least_token_at(txn.core, start_ts))
+        yield from txn.put(counter, b"%d" % token)
+        return token
+
+
+def _pass_line(txn: TxnOperations, line: LineKeys, found: dict[bytes, bytes]) -> Plan[bool]:
+    """Result: False if somebody waits. Otherwise the first ticket moves behind those that have left."""
+    first, last = (int(found.get(key) or 0) for key in (line.first, line.last))
+    if last and first <= last:
+        reading = txn.unchecked()
+        if (yield from reading.page(reading.cursor(line.of(first), line.of(last + 1), None, True, True, 1))):
+            return False
+        yield from txn.put(line.first, b"%d" % (last + 1))
+    return True
