@@ -65,7 +65,7 @@ def test_opening_loads_no_more_than_it_did(tmp_path):
     servers = json.loads((tmp_path / "reports").read_text().splitlines()[-1])
     for report, modules_max, dataclasses_max, unwanted in (
         (launching, 25, 0, {"dataclasses", "asyncio", "ssl", "google.protobuf", "msgspec"}),
-        (program, 195, 25, {"cryptography", "aiohttp", "rocksdict"}),
+        (program, 196, 25, {"cryptography", "aiohttp", "rocksdict"}),
         (servers, 609, 35, {"cryptography", "aiohttp", "http.client", "flaredb.client.driver"}),
     ):
         assert not unwanted & set(report["modules"])

@@ -69,13 +69,10 @@ def test_a_lock_that_was_lost_or_failed_can_be_taken_again(rig: Rig) -> None:
     assert lock.acquire(timeout=HANG_S) == 2
     lock.release()
 
-    def fail(*_arguments: object, **_named: object) -> int:
-        raise RequestRefusedError("no integer")
-
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(rig.db, "increment", fail)
-        with pytest.raises(RequestRefusedError):
-            lock.acquire()
+    rig.db.put(b"l/token", b"no integer")
+    with pytest.raises(RequestRefusedError):
+        lock.acquire()
+    rig.db.put(b"l/token", b"2")
     assert lock.holder() is None
     assert lock.acquire(timeout=0) == 3
     lock.release()

@@ -10,6 +10,7 @@ import pytest
 
 from flaredb.client.core.txn import conditional
 from flaredb.client.core.txn.local_latches import LocalLatches
+from flaredb.client.core.txn.read_ahead import ReadAhead
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.engine.memory import MemoryEngine
 from flaredb.pd_member.member import PdMember
@@ -77,6 +78,8 @@ USES: dict[str, tuple[Any, str, Callable[..., Any]]] = {
     "empty_ranges": (EmptyRanges, "narrow", lambda left, _, _cf, *bounds: left != bounds),
     "sparse_ranges": (SkippingView, "_look_up", lambda _, _view, cf, *_more: cf == "txn-latest"),
     "survey": (Survey, "_sparse_part", succeeded),
+    "read_ahead": (ReadAhead, "_fetch", called),
+    "parallel_regions": (ReadAhead, "_shares", lambda shares, *_: len(shares) > 1),
     "single_gets": (SingleGets, "note", called),
     "conditional_writes": (conditional, "_send", called),
     "local_latches": (LocalLatches, "join", called),

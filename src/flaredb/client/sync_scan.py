@@ -50,7 +50,8 @@ class SyncScan(Iterator[Any]):
         self._rows, self._pending = [key for key, _ in reversed(rows)] if self._cursor.keys_only else rows[::-1], None
         if not rows:
             raise StopIteration
-        self._begin_page()
+        if not self._cursor.waits_for_reader:
+            self._begin_page()
 
     def _begin_page(self) -> Pending[list[Any]] | None:
         if not self._cursor.finished:

@@ -12,6 +12,7 @@ from dataclasses import replace
 from random import Random
 from typing import Any, NamedTuple
 
+from flaredb.client.core.txn import read_ahead
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.model.features import Feature, Features
 from flaredb.raft.steady import SteadyNode
@@ -90,6 +91,8 @@ OPTIMISATIONS = {
         (survey.Survey, "note", _decline),
         if_on=((survey, "DELETES_PER_LOOK", 4), (survey, "EXPIRING_PER_LOOK", 4), (survey, "CHUNK_ROWS", 2)),
     ),
+    "read_ahead": Switch((TxnCore, "reads_ahead", False), if_on=((read_ahead, "OWN_REQUESTS", 1),)),
+    "parallel_regions": Switch((TxnCore, "regions_at_once", lambda _core: 1)),
     "single_gets": Switch(client=lambda core: setattr(core, "features", _NoSingleGets())),
     "conditional_writes": Switch((TxnCore, "has_conditional_writes", False)),
     "local_latches": Switch(client=lambda core: setattr(core, "latches", None)),

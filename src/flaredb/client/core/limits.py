@@ -96,7 +96,7 @@ class ClientOptions:
     """Bytes of keys and values in one request of a batch."""
 
     batches_at_once: int = 16
-    """How many requests one batch call sends in parallel."""
+    """How many requests one batch call sends in parallel. A database's count or scan sends twice as many."""
 
     transaction_bytes_max: int = 64 * MIB
     """The most bytes of keys and values that one transaction may write, counting 64 extra bytes for each pair."""
@@ -117,7 +117,7 @@ class ClientOptions:
     """Most rows in one page of a scan."""
 
     page_bytes: int = MIB
-    """Target size of one page of a scan."""
+    """Target size of one page of a scan. A database's long scan fetches up to three pages with one request."""
 
     watch_wait_ms: int = 20_000
     """How long a store may hold a watch's request while nothing changes."""

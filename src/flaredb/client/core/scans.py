@@ -8,7 +8,7 @@ from typing import Any
 
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClientError
-from flaredb.client.core.read_window import TRANSFER_MS
+from flaredb.client.core.read_window import BYTES_MIN, TRANSFER_MS
 from flaredb.client.core.results import Row
 from flaredb.client.core.retry import AnswerTooLarge, Core
 from flaredb.client.core.steps import Plan
@@ -43,6 +43,12 @@ class Cursor:
 
     page_bytes: int = 0
     """The limit of the page that is being fetched (model/pages.py)."""
+
+    round_trip_ms: int = 0
+    """What the last page took, if it was too small to show the speed of the link."""
+
+    waits_for_reader: bool = False
+    """The next page costs much more than those so far, so it is fetched only when the caller asks for its rows."""
 
     def __post_init__(self) -> None:
         if self.reverse and not self.high:
@@ -109,7 +115,8 @@ class PageRequest:
     def measure(self, core: Core, rows: list[Row]) -> int:
         """The size of the response's rows. If that makes the page full, their number becomes its ``limit``."""
         size_bytes = size_of_rows(rows)
-        core.read_window.note(size_bytes, self._took_ms)
+        core.read_window.note(size_bytes, max(self._took_ms - self._cursor.round_trip_ms, self._took_ms // GROWTH))
+        self._cursor.round_trip_ms = self._took_ms if size_bytes < BYTES_MIN // 2 else 0
         if size_bytes >= self._cursor.page_bytes:
             self.limit = len(rows)
         return size_bytes

@@ -98,7 +98,7 @@ class RangeDeletes(Query[R]):
         index, low, high = self._range(reader, wanted, timeout)
         found: Any = reader.scan(low, high, keys_only=index is None, timeout=timeout)  # type: ignore[call-overload]
         begin = len(self._declared.layout.rows)
-        for chunk in chunks(found, lambda: DELETED_AT_ONCE):
+        for chunk in chunks(found, lambda _: DELETED_AT_ONCE):
             yield [each[begin:] if index is None else each[1] for each in chunk]
 
     def _delete(self, txn: Transaction, keys: list[bytes], wanted: Bounds | None = None) -> int:

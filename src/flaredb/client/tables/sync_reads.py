@@ -26,6 +26,7 @@ Found = tuple[bytes, bytes, bytes]
 """A stored key in the range of a query, with the primary key and the stored value of its row."""
 
 ROWS_AT_ONCE = 256
+ROWS_AT_ONCE_MAX = 4_096
 BYTES_AT_ONCE = 2 * MIB
 FIRST_ROWS = 16
 """How many rows a query of an index reads at a time while their size is unknown, unless it has a limit."""
@@ -206,7 +207,7 @@ class Query(Generic[R]):
         while True:
             read = 0
             pairs = reader.scan(low, high, start_after=after, reverse=reverse, limit=size, timeout=timeout)
-            for entries in chunks(pairs, partial(self._rows_at_once, size)):
+            for entries in chunks(pairs, partial(self._rows_at_once, reader, size)):
                 names = [layout.rows + key for _, key in entries]
                 found = reader.get_many(names + [layout.definition] * is_assumed, timeout=timeout)
                 if is_assumed:
@@ -230,9 +231,11 @@ class Query(Generic[R]):
                 return
             size *= 2
 
-    def _rows_at_once(self, limit: int | None) -> int:
+    def _rows_at_once(self, reader: Reader, limit: int | None, passed: int) -> int:
+        """A transaction's number does not grow, because its commit checks all that it has read."""
         row_bytes = self._declared.row_bytes
-        return min(ROWS_AT_ONCE, BYTES_AT_ONCE // row_bytes + 1 if row_bytes else limit or FIRST_ROWS)
+        grown = min(passed, ROWS_AT_ONCE_MAX) if isinstance(reader, Snapshot) else 0
+        return min(max(ROWS_AT_ONCE, grown), BYTES_AT_ONCE // row_bytes + 1 if row_bytes else limit or FIRST_ROWS)
 
 
 class Index(Query[R]):
@@ -314,13 +317,14 @@ class TableReads(Query[R]):
         return asks
 
 
-def chunks(pairs: Iterator[T], size: Callable[[], int]) -> Iterator[list[T]]:
-    """The pairs of a scan, in lists. ``size`` gives the length of the next one."""
-    chunk, length = [], size()
+def chunks(pairs: Iterator[T], size: Callable[[int], int]) -> Iterator[list[T]]:
+    """The pairs of a scan, in lists. ``size`` gives the length of the next one, from the number of pairs so far."""
+    chunk, passed, length = [], 0, size(0)
     for pair in pairs:
         chunk.append(pair)
         if len(chunk) == length:
             yield chunk
-            chunk, length = [], size()
+            passed += length
+            chunk, length = [], size(passed)
     if chunk:
         yield chunk

@@ -34,6 +34,7 @@ from flaredb.client.core.txn.key_errors import error_of
 from flaredb.client.core.txn.key_ranges import NO_RANGES, KeyRanges
 from flaredb.client.core.txn.locks import LockWait, look_past
 from flaredb.client.core.txn.own_rows import NO_ROWS, Entry, OwnKeys, OwnRows, ReplacedRanges
+from flaredb.client.core.txn.read_ahead import ReadAhead
 from flaredb.client.core.txn.read_set import ReadRange
 from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region, run_parts
 from flaredb.client.core.txn.state import KnownValue
@@ -203,6 +204,9 @@ class TxnCursor(Cursor):
     expiries: dict[bytes, int] | None = None
     """If the caller wants them: the times at which values of the last page expire."""
 
+    ahead: ReadAhead | None = None
+    """None until it needs a second request."""
+
     is_over: bool = False
     """All rows have been returned."""
 
@@ -342,6 +346,11 @@ def _values(
 def _next_rows(core: TxnCore, cursor: TxnCursor, deadline: Deadline) -> Plan[list[Row]]:
     """Fetch one page of the snapshot's rows and advance the cursor. Result: maybe []."""
     assert cursor.view is not None
+    if cursor.ahead is not None and cursor.ahead.driver != core.driver():
+        cursor.ahead = None
+    if cursor.ahead is not None and not cursor.deleted and not cursor.view.replaced:  # or it would fetch hidden rows
+        if (taken := (yield from cursor.ahead.take(cursor, cursor.limit, deadline))) is not None:
+            return _note_page(core, cursor, *taken, cursor.ahead.row_bytes)
     waits = LockWait()
     while True:
         asked = PageRequest(cursor)
@@ -363,11 +372,21 @@ def _next_rows(core: TxnCore, cursor: TxnCursor, deadline: Deadline) -> Plan[lis
                 continue
             rows = rows[:good]
             asked.limit = good
-        if cursor.expiries is not None:
-            cursor.expiries = answer.expiries
         advance(cursor, asked, rows, answer.rest)
-        # Where the transaction hides rows, nobody knows how many more are needed.
-        limit = None if cursor.left_out or cursor.deleted else cursor.limit
-        if rows and len(rows) != limit:
-            resize(core, cursor, row_bytes, limit - len(rows) if limit and len(rows) >= FIRST_PAGE_ROWS else 0)
-        return rows
+        if not cursor.finished and len(rows) != cursor.limit and core.reads_ahead:
+            cursor.ahead = cursor.ahead or ReadAhead(core)
+            ends_region = len(rows) < asked.limit and answer.rest is None
+            cursor.ahead.note_own_page(cursor, len(rows), row_bytes, ends_region, bool(locks))
+        return _note_page(core, cursor, rows, answer.expiries, row_bytes)
+
+
+def _note_page(
+    core: TxnCore, cursor: TxnCursor, rows: list[Row], expiries: dict[bytes, int], row_bytes: int
+) -> list[Row]:
+    if cursor.expiries is not None:
+        cursor.expiries = expiries
+    # Where the transaction hides rows, nobody knows how many more are needed.
+    limit = None if cursor.left_out or cursor.deleted else cursor.limit
+    if rows and len(rows) != limit:
+        resize(core, cursor, row_bytes, limit - len(rows) if limit and len(rows) >= FIRST_PAGE_ROWS else 0)
+    return rows

@@ -42,6 +42,8 @@ class TxnCore(Core):
     """A range with more keys is deleted as a whole. That leaves its stores a tombstone to keep in memory."""
     has_conditional_writes = True
     """False: all commits take the general way, as on TiKV. The simulator tries both."""
+    reads_ahead = True
+    """False: a scan makes one request at a time. The simulator tries both."""
 
     def __init__(self, core: Core) -> None:
         """``core`` is the same client's core for raw calls."""
@@ -65,6 +67,9 @@ class TxnCore(Core):
         self.latches: LocalLatches | None = None
         """Set by a driver that runs all plans on one thread. Clients in memory have none."""
 
+        self.driver: Callable[[], object] = lambda: core.on_drop_store
+        """Identifies the driver that runs this plan, by its callback. A fallback or a fork has another."""
+
         self.is_keeping = False
         self.barrier = Barrier()
         self.commits = 0
@@ -77,6 +82,10 @@ class TxnCore(Core):
     def learn(self, found: list[RegionRoute]) -> None:
         """Put regions into the cache. Leave out those that hold no key of a transaction."""
         super().learn([plain for route in found if (plain := _in_plain_keys(route)) is not None])
+
+    def regions_at_once(self) -> int:
+        """How many regions a count or a scan asks together. Their requests are smaller than those of a batch."""
+        return 2 * self.options.batches_at_once
 
     def outcome_of(self, start_ts: int) -> int | None:
         """The commit timestamp of a finished transaction, 0 if it was rolled back; None if it is not known."""
@@ -181,10 +190,10 @@ def ask_region(
 # ---------------------------------------------------------------- ranges
 
 
-def cut_range(core: TxnCore, low: bytes, high: bytes, deadline_ms: int) -> Plan[list[Range]]:
-    """Split a range at the bounds of the regions."""
-    parts = []
-    while not high or low < high:
+def cut_range(core: TxnCore, low: bytes, high: bytes, deadline_ms: int, parts_max: int = 0) -> Plan[list[Range]]:
+    """Split a range at the bounds of the regions. With ``parts_max``, the end of the range may be left out."""
+    parts: list[Range] = []
+    while (not high or low < high) and not 0 < parts_max <= len(parts):
         route = core.cache.find(low, core.now_ms()) or (
             yield from core.locate(low, deadline_ms, History(core.now_ms()), count=REGIONS_ASKED_FOR)
         )

@@ -5,14 +5,15 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from flaredb.client.core.deadlines import Deadline
-from flaredb.client.core.errors import ClientError, NotSupportedError
+from flaredb.client.core.deadlines import LARGE_ANSWER_MS, Deadline
+from flaredb.client.core.errors import ClientError, NotSupportedError, TimeoutError
 from flaredb.client.core.results import RangeSize
 from flaredb.client.core.scans import PageRequest, advance
 from flaredb.client.core.steps import Plan, Together
 from flaredb.client.core.txn import reads
 from flaredb.client.core.txn.attempt import HeldLock
 from flaredb.client.core.txn.features import ask_features, has_feature
+from flaredb.client.core.txn.key_ranges import NO_RANGES, Range
 from flaredb.client.core.txn.locks import LockWait, look_past
 from flaredb.client.core.txn.own_rows import OwnRows
 from flaredb.client.core.txn.read_set import ReadRange
@@ -26,6 +27,9 @@ from flaredb.txn.commands import COUNT, ESTIMATE
 
 LEFT_OUT_BYTES = 32 * 1024
 """A request names about so many bytes of the transaction's own keys. It ends before the next one."""
+
+ROUND_REGIONS = 256
+"""A count looks so many regions up, and counts them, before it goes on to the next ones."""
 
 CHECK_BYTES_PER_KEY = 8
 """Counting a key again at the commit takes as long as reading so many bytes."""
@@ -57,21 +61,83 @@ def count(core: TxnCore, txn: TxnState, view: ReadView, low: bytes, high: bytes,
 
 def count_others(core: TxnCore, view: ReadView, low: bytes, high: bytes, own: OwnRows, deadline: Deadline) -> Plan[int]:
     """The snapshot's keys in [low, high) that are not among ``own``."""
-    cursor = reads.open_cursor(low, high, None, False, True)
-    cursor.view, cursor.left_out = view, own.keys
-    keys = 0
-    if not cursor.finished and (yield from has_feature(core, Feature.COUNTS, low, deadline.ms)):
-        while not cursor.finished:
-            part = yield from _count_part(core, cursor, view, own, deadline)
-            if part is None:
+    return _Count(core, view, own, deadline).run(low, high)
+
+
+class _Count:
+    """Counts the regions of a range together."""
+
+    def __init__(self, core: TxnCore, view: ReadView, own: OwnRows, deadline: Deadline) -> None:
+        self._core, self._view, self._own, self._deadline = core, view, own, deadline
+        self._keys = 0
+        self._left: list[Range] = []
+        """What no plan is counting."""
+        self._can_count = True
+        self._error: Exception | None = None
+
+    def run(self, low: bytes, high: bytes) -> Plan[int]:
+        core, deadline = self._core, self._deadline
+        self._left = [(low, high)] if not high or low < high else []
+        while self._left:
+            parts = yield from self._next_parts()
+            if not (self._can_count and (yield from has_feature(core, Feature.COUNTS, parts[0][0], deadline.ms))):
+                for cursor in map(self._cursor, NO_RANGES.plus(parts)):
+                    while not cursor.finished:
+                        rows = yield from reads.next_page(core, cursor, deadline)
+                        self._keys += len(rows)
+            elif len(parts) == 1:
+                yield from self._count_region(parts[0])
+            else:
+                yield Together([self._count_beside_others(part) for part in parts], core.regions_at_once())
+            if self._error is not None:
+                raise self._error
+        return self._keys
+
+    def _next_parts(self) -> Plan[list[Range]]:
+        parts: list[Range] = []
+        while self._left and len(parts) < ROUND_REGIONS:
+            low, high = self._left.pop()
+            parts += yield from cut_range(self._core, low, high, self._deadline.ms, ROUND_REGIONS)
+            if parts[-1][1] != high:
+                self._left.append((parts[-1][1], high))
+        return parts
+
+    def _cursor(self, part: Range) -> reads.TxnCursor:
+        cursor = reads.open_cursor(*part, None, False, True)
+        cursor.view, cursor.left_out = self._view, self._own.keys
+        return cursor
+
+    def _count_beside_others(self, part: Range) -> Plan[None]:
+        """After the first error, no region gets another request."""
+        try:
+            yield from self._count_region(part)
+        except Exception as error:
+            self._error = self._error or error
+        if self._error is None:
+            self._deadline.note_progress()
+
+    def _count_region(self, part: Range) -> Plan[None]:
+        """If the region has split, the rest is left to the next round."""
+        core, deadline, cursor = self._core, self._deadline, self._cursor(part)
+        while self._error is None:
+            due_ms = deadline.ms
+            try:
+                keys = yield from _count_part(core, cursor, self._view, self._own, deadline)
+            except TimeoutError:
+                if deadline.ms - due_ms < LARGE_ANSWER_MS:
+                    raise
+                continue  # it may have waited at its store behind the requests that have made progress
+            if keys is None:
                 yield from ask_features(core, cursor.low, deadline.ms)
-                break
-            keys += part
-            if not cursor.finished:
-                deadline.note_progress()
-    while not cursor.finished:
-        keys += len((yield from reads.next_page(core, cursor, deadline)))
-    return keys
+                self._can_count = False
+            self._keys += keys or 0
+            if cursor.finished:
+                return
+            deadline.note_progress()
+            route = core.cache.find(cursor.low, core.now_ms())
+            if keys is None or route is None or route.start_key > part[0]:
+                self._left.append((cursor.low, cursor.high))
+                return
 
 
 def _count_part(
@@ -139,7 +205,7 @@ def estimate(core: TxnCore, low: bytes, high: bytes, deadline: Deadline) -> Plan
     parts = yield from cut_range(core, low, high, deadline.ms)
     scans = max(ESTIMATE_SCANS // max(len(parts), 1), ESTIMATE_SCANS_MIN)
     plans = [_estimate_part(core, view, *part, scans, deadline) for part in parts]
-    outcomes = (yield Together(plans, core.options.batches_at_once)) if plans else []
+    outcomes = (yield Together(plans, core.regions_at_once())) if plans else []
     sizes = [each for each in outcomes if isinstance(each, RangeSize)]
     for outcome in outcomes:
         if isinstance(outcome, Exception):
