@@ -115,7 +115,7 @@ class Overtaken(Mishap):
         self.regions, self.is_lost, self.delay_ms, self.safe_point = regions, is_lost, delay_ms, 0
 
     def take(self, step):
-        return self.run(step.plan) if isinstance(step, Background) else super().take(step)
+        return self.run(step.plan) if isinstance(step, Background) and step.is_finished else super().take(step)
 
     def answer(self, command):
         if isinstance(command, Prewrite) and command.mutations[-1].key == b"z" and not self.safe_point:

@@ -6,6 +6,7 @@ import pytest
 
 from flaredb.errors import ConflictError
 from flaredb.model.limits import KIB, MIB
+from flaredb.recipes.aio.lease import Lease
 from flaredb.txn.commands import Commit, Op, Prewrite
 from tests.promises.rig import Rig, outcome
 from tests.promises.slow_link import SlowLink
@@ -127,5 +128,19 @@ def test_new_times_of_expiry_never_lock_a_key(key):
         assert isinstance(await outcome(txn.commit()), ConflictError)
         await asyncio.sleep(2)
         assert not rig.locks()
+
+    Rig().run(test)
+
+
+def test_a_short_lease_is_renewed_although_that_takes_more_than_a_third_of_it():
+    async def test(rig):
+        db = await rig.open()
+        SlowLink(rig, db, round_trip_s=0).extra_s = lambda _command: 0.75
+        lease = Lease(db, b"lease", ttl=2)
+        assert await lease.take()
+        lease.keep()
+        await asyncio.sleep(6)
+        assert lease.is_held
+        await lease.release()
 
     Rig().run(test)
