@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import msgspec
 import pytest
 
@@ -313,3 +315,32 @@ def test_a_copy_that_advances_neither_times_out_nor_counts_as_stalled() -> None:
         cluster.run(1_000)
     assert not cluster.ask(GetOperator(made.region.id)).stalled_s
     await_end(cluster, {1, 2, 4})
+
+
+@pytest.mark.parametrize("settings", [{"halt_scheduling": True}, {"replica_schedule_limit": 0}], ids=str)
+def test_a_learner_without_a_move_stays_while_pd_begins_nothing(settings: dict[str, object]) -> None:
+    cluster, made = moving(**settings)
+    cluster.core._handlers.settings.moves.forget(made.region.id, durably=True)  # as if PD had been rebuilt
+    cluster.run(2_000)
+    cluster.restart_pd()
+    cluster.run(3 * COPY_MS)
+    assert len(made.region.peers) == 4
+
+
+def test_a_cancellation_that_comes_too_late_removes_no_voter() -> None:
+    cluster, made = moving(halt_scheduling=True)
+    cluster.run(2_000)
+    cluster.restart_pd()
+    # The move has ended, but PD had not saved the last reports yet.
+    peers = tuple(replace(peer, role=V) for peer in made.region.peers if peer.store_id != 3)
+    epoch = replace(made.region.epoch, conf_ver=made.region.epoch.conf_ver + 5)
+    made.region, made.catches_up_at = replace(made.region, peers=peers, epoch=epoch), {}
+    cluster.ask(CancelOperator(made.region.id))
+    cluster.run(COPY_MS)
+    assert made.region.peers == peers
+
+
+def test_a_move_that_times_out_is_undone_while_scheduling_is_halted() -> None:
+    cluster, made = moving(halt_scheduling=True)
+    made.catches_up_at = dict.fromkeys(made.catches_up_at, 1 << 60)
+    cluster.run_until(lambda: len(made.region.peers) == 3, 2 * slow_ms(SIZE_MIB))

@@ -8,7 +8,7 @@ import pytest
 
 from flaredb.cli.ctl.waiting import Clock, CtlFailed, order_and_wait
 from flaredb.model.orders import SplitPolicy
-from flaredb.pd.cluster.schedule_messages import AddOperator, CancelOperator, TransferPeerOp
+from flaredb.pd.cluster.schedule_messages import AddOperator, CancelOperator, RemovePeerOp, TransferPeerOp
 from flaredb.status.pd_http import Pd
 from tests.cli.ctl.test_with_core import serving
 from tests.pd.test_resumed_moves import COPY_MS, three_and_a_spare
@@ -54,6 +54,9 @@ async def waited(name, event="", after_ms=0, timeout_s=300, halted=True):
                 rig.loop.core = cluster.core
             if "cancel" in event:
                 cluster.ask(CancelOperator(made.region.id))
+            if "remove" in event:
+                cluster.run(3_000)
+                cluster.ask(AddOperator(RemovePeerOp(made.region.id, 1)))
         cluster.run(5_000)
 
     async with serving(cluster) as rig:
@@ -108,3 +111,8 @@ async def test_an_order_is_done_even_if_pd_has_undone_it_since():
 async def test_other_results():
     assert "still in progress after 5s; check it with operator check" in (await waited("add-peer", timeout_s=5))[0]
     assert (await waited("scatter-region"))[0].endswith("there was nothing to do")
+
+
+async def test_a_move_is_not_done_because_another_order_has_removed_its_source():
+    said, _ = await waited("transfer-peer", "cancel, remove", COPY_MS // 2)
+    assert said.endswith("ended as cancel: it was cancelled by request")

@@ -52,6 +52,9 @@ def unfinished(
         return [piece for piece in pieces if piece.store_ids not in stores]
     step = re.compile(_DECIDING_STEP.get(name, "").format_map(order))
     done = {int(line.region_id) for line in succeeded if any(map(step.fullmatch, line.steps))}
+    if name == "transfer-peer":  # another order may have removed the source
+        target = re.compile(rf"(learner|promote) peer \d+ on store {order['to_store_id']}\b")
+        done &= {int(line.region_id) for line in succeeded if any(map(target.search, line.steps))}
     return [piece for piece in pieces if piece.id not in done and not _shows(order, before, piece)]
 
 

@@ -10,11 +10,12 @@ from flaredb.pd.schedule.checkers import joint_state, learner, merge, oversized,
 from flaredb.pd.schedule.checkers.finding import Checker, Finding
 from flaredb.pd.schedule.view import View
 
-FINISHERS: tuple[Checker, ...] = (joint_state.check, learner.check)
+FINISHERS: tuple[Checker, ...] = (joint_state.check, learner.finish)
 """These finish or undo what an operator has begun. So they also run while scheduling is halted or at its limit."""
 
 CHECKERS: tuple[Checker, ...] = (
-    *FINISHERS,
+    joint_state.check,
+    learner.check,
     oversized.check,
     replica.check,
     room.check,

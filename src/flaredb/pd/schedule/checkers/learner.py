@@ -27,7 +27,12 @@ REMOVE_DESC = "remove-extra-learner"
 """This operator stops a copy, so it does not wait for store limits."""
 
 
-def check(view: View, record: RegionRecord) -> Finding | None:
+def finish(view: View, record: RegionRecord) -> Finding | None:
+    """As ``check``, but leave learners alone whose origin PD does not know: somebody may want them."""
+    return check(view, record, only_known=True)
+
+
+def check(view: View, record: RegionRecord, *, only_known: bool = False) -> Finding | None:
     """Check the learners. The replica checker handles those on stores that are down; lagging ones are given time."""
     finding = _resume_move(view, record)
     if finding is not None:
@@ -37,7 +42,8 @@ def check(view: View, record: RegionRecord) -> Finding | None:
         if peer.role != PeerRole.LEARNER or view.is_down(peer.store_id):
             continue
         is_futile = record.is_pending(peer.id) and view.stores.get(peer.store_id).meta.state != StoreState.UP
-        if view.settings.is_kept_learner(peer.id) and not is_futile:
+        is_kept = view.settings.is_kept_learner(peer.id) or (only_known and not _was_given_up(view, record, peer.id))
+        if is_kept and not is_futile:
             continue
         wanted = roles(record)
         try:
@@ -55,6 +61,13 @@ def check(view: View, record: RegionRecord) -> Finding | None:
     return None
 
 
+def _was_given_up(view: View, record: RegionRecord, peer_id: int) -> bool:
+    """True if the region's last operator was to promote or remove this learner."""
+    operator = view.controller.last_ended(record.region.id)
+    move = operator.move() if operator is not None else None
+    return move is not None and peer_id in (*move.added.values(), *move.removed)
+
+
 def unfinished_move(view: View, record: RegionRecord) -> MoveRecord | None:
     """The region's move, unless it is over, or a store that is to get a replica is down or being removed."""
     move = view.settings.moves.of(record.region.id)
@@ -63,6 +76,9 @@ def unfinished_move(view: View, record: RegionRecord) -> MoveRecord | None:
     is_placed = not move.is_under_way(record.region) or _goal(view, record, move) == roles(record)
     if record.is_reported and is_placed and not _can_merge(view, record, move):
         return None
+    voters = {peer.id for peer in record.region.peers if peer.role != PeerRole.LEARNER}
+    if move.desc == REMOVE_DESC and voters.intersection(move.removed):
+        return None  # it was cancelled too late, and the source may be gone already
     targets = map(StoreId, move.added)
     is_lost = any(view.is_down(each) or view.stores.get(each).meta.state != StoreState.UP for each in targets)
     return None if is_lost else move
