@@ -56,9 +56,10 @@ def tick_heartbeat(r: Raft) -> bool:
         if r.check_quorum:
             busy = True
             _check_quorum(r)
-        if r.state is _LEADER and r.lead_transferee is not None:
+        if r.state is _LEADER and r.lead_transferee is not None and not r.is_transfer_extended:
             abort_leader_transfer(r)
             busy = True
+        r.is_transfer_extended = False
     if r.lead_transferee is not None and r.prs.progress[r.lead_transferee].matched == r.raft_log.tail_index:
         # The request may be lost, or was ignored because a configuration change was not applied yet.
         _send_timeout_now(r, r.lead_transferee)
@@ -468,7 +469,7 @@ def _step_transfer_leader(r: Raft, m: Message) -> None:
         return
     # It must be done within an election timeout.
     r.election_elapsed = 0
-    r.lead_transferee = to
+    r.lead_transferee, r.is_transfer_extended = to, False
     r.trace(f"transfers leadership to {to}")
     if pr.matched == r.raft_log.tail_index:
         _send_timeout_now(r, to)

@@ -105,6 +105,7 @@ class Progress:
     """
 
     __slots__ = (
+        "_restarts",
         "ins",
         "lease_tick",
         "matched",
@@ -140,6 +141,8 @@ class Progress:
         """Something was heard from it between the last two quorum checks."""
         self.lease_tick = NEVER
         """Leader's time (Raft.lease_now) when the newest heartbeat it answered was sent."""
+        self._restarts = (0, 0)
+        """(matched, how often streaming has broken off there)"""
         self.ins.reset()
 
     def _enter(self, state: ProgressState) -> None:
@@ -148,8 +151,15 @@ class Progress:
         self.state = state
         self.ins.reset()
 
+    def restarts(self) -> int:
+        """How often streamed entries were lost since the member last acknowledged a new one."""
+        matched, count = self._restarts
+        return count if matched == self.matched else 0
+
     def become_probe(self) -> None:
         """Find out where the log matches; after a snapshot, assume it arrived."""
+        if self.state is _REPLICATE:
+            self._restarts = (self.matched, self.restarts() + 1)
         after_snapshot = self.pending_snapshot + 1 if self.state is _SNAPSHOT else 0
         self._enter(_PROBE)
         self.next_idx = max(self.matched + 1, after_snapshot)

@@ -70,6 +70,7 @@ class Raft:
         "heartbeat_timeout",
         "id",
         "inflight_bytes_counted",
+        "is_transfer_extended",
         "keeps_promises",
         "lead_transferee",
         "leader_id",
@@ -126,6 +127,7 @@ class Raft:
         """The leader of `term`, when known."""
         self.lead_transferee: int | None = None
         """The member that leadership is being transferred to; proposals stop meanwhile (dissertation section 3.10)."""
+        self.is_transfer_extended = False
         self.pending_conf_index = 0
         """No configuration change after this index is in the log; at most one is unapplied (section 4.1)."""
         self.pending_request_snapshot = INVALID_INDEX

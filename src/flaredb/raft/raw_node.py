@@ -258,6 +258,11 @@ class RawNode(SteadyNode):
         """Hand leadership over; given up after an election timeout. Refused for anyone but a voter."""
         self.raft.step(Message(MessageType.MsgTransferLeader, from_=transferee))
 
+    def extend_transfer(self) -> None:
+        """Give a transfer one more election timeout if entries are uncommitted: proposals would wait behind those."""
+        if self.is_transferring and self.committed < self.last_index:
+            self.raft.is_transfer_extended = True
+
     def request_snapshot(self) -> None:
         """Ask the leader for a snapshot because the state machine here is damaged.
 

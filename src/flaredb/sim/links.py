@@ -104,7 +104,7 @@ class SimLinks:
     def _look(self) -> None:
         self._node.later(LOOK_US, self._look)
         round_trips_ms = dict.fromkeys(self._links, 2 * self._network.weather.delay_us_min // MS)
-        sending = tuple(region_id for link in self._links.values() for region_id in link.queue.region_ids())
+        sending = tuple((to, region_id) for to, link in self._links.items() for region_id in link.queue.region_ids())
         self._node.submit(LinksMeasured(round_trips_ms, sending))
         for link in self._links.values():
             link.queue.readmit()

@@ -111,8 +111,8 @@ class LinksMeasured:
     """How the connections to other stores do. It comes several times a second while any region is ``sending``."""
 
     round_trips_ms: dict[StoreId, int]
-    sending: tuple[RegionId, ...]
-    """Regions whose entries wait for a connection that is delivering bytes."""
+    sending: tuple[tuple[StoreId, RegionId], ...]
+    """Stores whose connection is delivering bytes, with each region whose entries wait for it."""
 
 
 @dataclass(frozen=True, slots=True)

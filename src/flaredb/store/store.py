@@ -349,7 +349,7 @@ class Store(StoreState):
         if isinstance(item, RegionsListed):
             self._on_regions_listed(item.regions)
         elif isinstance(item, LinksMeasured):
-            self.links.learn(item, self.now_ms)
+            self.links.learn(item, self.awake, self.now_ms)
         elif isinstance(item, RoutesLearned):
             self.routes.learn(item.routes)
         elif isinstance(item, SplitRequested):

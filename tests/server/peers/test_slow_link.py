@@ -111,7 +111,7 @@ async def test_a_connection_that_trickles_is_kept_and_its_regions_are_reported(r
         await eventually(lambda: rig.allowed[FrameKind.DATA_HELLO][0] <= 0)
         await rig.look()
     assert (len(rig.hellos), rig.unreached) == (2, [])
-    assert (2,) in [each.sending for each in rig.measured]
+    assert ((TWO, 2),) in [each.sending for each in rig.measured]
     assert list(rig.out.round_trips_ms()) == [TWO]
 
 
@@ -159,3 +159,27 @@ async def test_an_older_store_gets_one_connection_with_whole_frames(rig, monkeyp
     await rig.look()
     await rig.deliver(message(2, LARGE))
     assert (rig.hellos, rig.out.round_trips_ms()) == ([FrameKind.HELLO], {})
+
+
+async def test_appends_follow_the_control_connection_to_a_store_that_went_back_to_an_older_release(rig, monkeypatch):
+    await rig.start()
+    for _ in range(12):
+        await rig.look()
+    rig.allow(0)
+    monkeypatch.setattr("flaredb.server.peers.server.EXTENDED_WELCOME", b"")
+    rig.tasks[0].cancel()
+    await eventually(lambda: not rig.out.connected())
+    await rig.deliver(message(2, kind=MessageType.MsgHeartbeat))
+    for _ in range(6):
+        await rig.look()
+    await rig.deliver(message(3, b"to the older process"))
+
+
+async def test_appends_follow_the_control_connection_to_another_address(rig):
+    await rig.start()
+    rig.allow(0)
+    rig.address = f"127.0.0.1:{rig.port}"
+    rig.tasks[0].cancel()
+    await eventually(lambda: not rig.out.connected())
+    await rig.deliver(message(2, kind=MessageType.MsgHeartbeat))
+    await rig.deliver(message(3, b"to the new address"))

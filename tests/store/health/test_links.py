@@ -5,7 +5,9 @@ import pytest
 from flaredb.model.commands import Get
 from flaredb.raft import MessageType
 from flaredb.store.messages import LinksMeasured, RaftReceived
+from flaredb.store.writes.full_disks import drops_append
 from tests.store.harness import CONFIG, Cluster, put, region
+from tests.store.writes.test_full_disks import RESERVE, fill
 
 FOUND = region(1)
 
@@ -34,7 +36,7 @@ def test_a_write_times_out_only_when_its_entries_no_longer_move():
     cluster.drop = lambda envelope: envelope.message.msg_type is MessageType.MsgAppend
     token = cluster.send(leader, FOUND, put(b"k", b"slow"))
     for _ in range(25):
-        leader.inbox.append(LinksMeasured({}, (FOUND.id,)))
+        leader.inbox.append(LinksMeasured({}, tuple((each, FOUND.id) for each in cluster.nodes.keys() - {leader.id})))
         cluster.run_for(200)
     assert token not in leader.answers
     assert not leader.store.stuck.region_ids
@@ -81,3 +83,47 @@ def test_a_late_message_that_wakes_a_follower_leaves_it_with_a_leader(is_leader_
     cluster.sent.clear()
     cluster.run_until(lambda: not any(node.store.awake for node in cluster.live()))
     assert MessageType.MsgRequestPreVote not in {each.message.msg_type for each in cluster.sent}
+
+
+def report_backlog(cluster, leader, looks):
+    for _ in range(looks):
+        leader.inbox.append(LinksMeasured({}, tuple((each, FOUND.id) for each in cluster.nodes.keys() - {leader.id})))
+        cluster.run_for(200)
+
+
+def test_entries_that_are_sent_again_and_again_are_no_progress():
+    cluster, leader = started(write_timeout_ms=1_000)
+    cluster.drop = lambda envelope: bool(envelope.message.entries)  # as followers without room do
+    token = cluster.send(leader, FOUND, put(b"k", b"refused"))
+    report_backlog(cluster, leader, 60)
+    assert token in leader.answers
+    assert leader.store.stuck.region_ids == (FOUND.id,)
+
+
+@pytest.mark.parametrize("has_quorum", [False, True])
+def test_a_transfer_of_leadership_waits_for_moving_entries_if_writes_would_too(has_quorum):
+    cluster, leader = started()
+    node = leader.store.peers[1].node
+    transferee, other = (meta.id for meta in FOUND.peers if meta.store_id != leader.id)
+    cluster.drop = lambda e: e.message.msg_type is MessageType.MsgAppend and not (has_quorum and e.to_peer == other)
+    cluster.send(leader, FOUND, put(b"k", b"slow"))
+    cluster.run_for(100)
+    node.transfer_leader(transferee)
+    report_backlog(cluster, leader, 15)
+    assert node.is_transferring != has_quorum
+    cluster.run_until(lambda: not node.is_transferring, 2_000)
+
+
+def test_a_full_follower_learns_that_it_is_needed_however_long_the_entries_travel():
+    cluster, leader = started()
+    follower = next(node for node in cluster.live() if node is not leader)
+    fill(cluster, follower, left_bytes=RESERVE // 4)
+    store = follower.store
+    peer = store.peers[1]
+    cluster.drop = lambda envelope: bool(envelope.message.entries)
+    cluster.send(leader, FOUND, put(b"k", b"slow"))
+    cluster.run_for(100)
+    append = next(each.message for each in reversed(cluster.sent) if each.message.entries)
+    assert drops_append(store, peer, append)
+    store.set_time(store.now_ms + 7_000)
+    assert not drops_append(store, peer, append)

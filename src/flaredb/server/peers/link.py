@@ -112,9 +112,9 @@ class PeerLinks:
         look_ms = election_ms / LOOKS_PER_ELECTION
         loop = asyncio.get_running_loop()
         self._watch_timer = loop.call_later(look_ms / 1000, self.watch, echo_of, election_ms, report)
-        sending: list[RegionId] = []
+        sending: list[tuple[StoreId, RegionId]] = []
         for store_id, link in self._links.items():
-            sending += link.look(echo_of(store_id), look_ms)
+            sending += [(store_id, region_id) for region_id in link.look(echo_of(store_id), look_ms)]
         measured = LinksMeasured({key: int(each) for key, each in self.round_trips_ms().items()}, tuple(sending))
         if sending or measured != self._measured:
             self._measured = measured
@@ -359,6 +359,10 @@ class _Link:
         except BaseException:
             connection.abort()
             raise
+        if channel is self._data and not (address == self._address and self._offers_data()):
+            connection.abort()
+            self._failed(channel, "the control connection has changed meanwhile")
+            return
         channel.connection = connection
         if channel is self.control:
             self._reached(address)
@@ -370,6 +374,11 @@ class _Link:
     def _reached(self, address: str) -> None:
         self._counters.connects += 1
         self._counters.reconnects += bool(self._address)
+        data = self._data.connection
+        if data is not None and (address != self._address or not self._offers_data()):
+            self._data.connection = None
+            data.abort()
+            self._failed(self._data, "it leads to an earlier process")
         self._address = address
         self.control.failures = self._data.failures = 0
         self.control.last_failure = ""

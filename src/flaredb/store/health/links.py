@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.store.messages import LinksMeasured
+from flaredb.store.replicas.peer import Peer
 
 SILENT_ROUND_TRIPS = 4
 """How long a lost packet may hold up the heartbeats behind it: TCP needs up to two round trips to repair the loss, and
@@ -22,7 +25,7 @@ class Links:
         self._progress_ms: dict[RegionId, int] = {}
         self.longest_delay_ms = 0
 
-    def learn(self, measured: LinksMeasured, now_ms: int) -> None:
+    def learn(self, measured: LinksMeasured, awake: Mapping[RegionId, Peer], now_ms: int) -> None:
         """Take new measurements. Half of the election timeout is there for such delays anyway."""
         self._delays_ms = {
             store_id: max(SILENT_ROUND_TRIPS * min(round_trip_ms, self._election_ms) - self._election_ms // 2, 0)
@@ -30,7 +33,12 @@ class Links:
         }
         self.longest_delay_ms = max(self._delays_ms.values(), default=0)
         recent = {key: at_ms for key, at_ms in self._progress_ms.items() if now_ms - at_ms < self._write_timeout_ms}
-        self._progress_ms = recent | dict.fromkeys(measured.sending, now_ms)
+        self._progress_ms = recent
+        for store_id, region_id in measured.sending:
+            peer = awake.get(region_id)
+            if peer is not None and _takes_entries(peer, store_id):
+                recent[region_id] = now_ms
+                peer.node.extend_transfer()
 
     def delay_ms(self, store_id: StoreId | None) -> int:
         """How much longer than the election timeout a store may be silent; 0 if there is no connection to it."""
@@ -39,3 +47,10 @@ class Links:
     def has_progressed(self, region_id: RegionId, since_ms: int) -> bool:
         """True if entries of the region have waited for a link since then, and that link was delivering bytes."""
         return self._progress_ms.get(region_id, since_ms) > since_ms
+
+
+def _takes_entries(peer: Peer, store_id: StoreId) -> bool:
+    """False if the replica there gets the same entries again and again, which keeps a slow link busy for ever."""
+    meta = peer.region.peer_on(store_id)
+    progress = peer.node.progress.get(meta.id) if meta is not None and peer.is_leader else None
+    return progress is not None and progress.restarts() <= 1

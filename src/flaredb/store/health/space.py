@@ -45,7 +45,7 @@ class StoreSpace:
         self._credit_bytes = 0
         self._lacking_ticks = 0
         self._full_stores: set[StoreId] = set()
-        self._offers: dict[RegionId, int] = {}
+        self._offers: dict[RegionId, tuple[int, int]] = {}
         self.disk = DiskSpace()
         self.is_full = False
         self.lacks_reserve = False
@@ -146,11 +146,14 @@ class StoreSpace:
         """Send them again."""
         self.muted.pop(region_id, None)
 
-    def is_needed(self, region_id: RegionId, now_ms: int, patience_ms: int) -> bool:
-        """Note entries that are not committed. True once such have come for ``patience_ms``, and for a while then."""
-        since_ms = self._offers.setdefault(region_id, now_ms)
-        if now_ms >= since_ms + NEEDED_PATIENCES * patience_ms:
-            since_ms = self._offers[region_id] = now_ms
+    def is_needed(self, region_id: RegionId, index: int, now_ms: int, patience_ms: int) -> bool:
+        """Note entries that are not committed. True once such have come for ``patience_ms``, and for a while then.
+
+        ``index``: where the log here ends. It stays True until that changes, since a slow link brings entries rarely.
+        """
+        since_ms, since_index = self._offers.setdefault(region_id, (now_ms, index))
+        if now_ms >= since_ms + NEEDED_PATIENCES * patience_ms and index != since_index:
+            since_ms, self._offers[region_id] = now_ms, (now_ms, index)
         return now_ms >= since_ms + patience_ms
 
     def forget(self, region_id: RegionId) -> None:

@@ -185,7 +185,7 @@ def drops_append(store: StoreState, peer: Peer, message: Message) -> bool:
     if can_stay_behind and not is_committed:
         # Only a commit proves that the others do without it. One that has room may wait for a snapshot.
         space.unmute(region.id)
-        can_stay_behind = not space.is_needed(region.id, store.now_ms, store.speed.election_ms)
+        can_stay_behind = not space.is_needed(region.id, peer.last_index, store.now_ms, store.speed.election_ms)
     takes_data = not can_stay_behind and space.fits(space.taken_bytes, _unapplied_bytes(store))
     if takes_data or (space.fits(space.taken_bytes, 0) and not any(map(_grows, message.entries))):
         return False
