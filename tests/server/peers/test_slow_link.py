@@ -46,6 +46,7 @@ class Rig(Net):
             hello = await reader.read(KIB)
             self.hellos.append(hello[4])
             allowed = self.allowed[hello[4]] = [self.new_data_bytes if hello[4] == FrameKind.DATA_HELLO else NO_LIMIT]
+            await eventually(lambda: allowed[0] >= 0)
             far_reader, far_writer = await asyncio.open_connection("127.0.0.1", self.port)
             far_writer.write(hello)
             await asyncio.gather(self._pass(reader, far_writer, allowed), self._pass(far_reader, writer, [NO_LIMIT]))
@@ -136,11 +137,13 @@ async def test_a_dead_control_connection_is_replaced_without_a_loss_of_appends(r
     assert (rig.hellos, rig.unreached) == ([FrameKind.HELLO, FrameKind.DATA_HELLO, FrameKind.HELLO], [])
 
 
-async def test_appends_take_the_control_connection_only_while_no_data_connection_works(rig):
+@pytest.mark.parametrize("new_data_bytes", [0, -1], ids=["silent", "no welcome"])
+async def test_appends_take_the_control_connection_only_while_no_data_connection_works(rig, new_data_bytes):
     await rig.start()
     rig.allow(0)
-    rig.new_data_bytes = 0
+    rig.new_data_bytes, looks = new_data_bytes, 0
     while not rig.has(2):
+        assert (looks := looks + 1) < 1_000
         rig.out.send(TWO, [message(2, bytes(100 * KIB))])
         await rig.look()
     rig.new_data_bytes = NO_LIMIT

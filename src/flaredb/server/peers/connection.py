@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import socket
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from typing import cast
 
+from flaredb.rpc.tcp import limit_unsent
 from flaredb.server.observe.peer_counters import tune_socket
 from flaredb.server.peers.frame_stream import Broken, Refused
 from flaredb.wire.frames import FrameError
@@ -115,8 +115,7 @@ class PeerConnection(asyncio.Protocol):
         self._is_open = self.is_writable = True
         self.transport.set_write_buffer_limits(high=PIECE_BYTES)
         tune_socket(transport)
-        with suppress(OSError, AttributeError):
-            transport.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, 2 * PIECE_BYTES)
+        limit_unsent(transport.get_extra_info("socket"))
 
     def data_received(self, data: bytes) -> None:
         try:

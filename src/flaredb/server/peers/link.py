@@ -171,7 +171,7 @@ class _Channel:
 class _Link:
     """The connections to one store. Each is replaced without disturbing the other.
 
-    Invariant: all pieces of a message take the same connection, because the queue is empty whenever that changes.
+    Invariant: all pieces of a message take the same connection, because none is half sent whenever that changes.
     """
 
     def __init__(self, links: PeerLinks, to_store: StoreId) -> None:
@@ -192,6 +192,8 @@ class _Link:
 
         self._unreached_at_s = float("-inf")
         self._looks = 0
+        self._dialling_looks = 0
+        """For how long appends have waited for a data connection to be made."""
         self._had_backlog = False
         """Appends were waiting when their connection last confirmed bytes."""
 
@@ -291,7 +293,12 @@ class _Link:
         looks = SHORT_PATIENCE_LOOKS if responds and not self._had_backlog else PATIENCE_LOOKS
         self._look_at(self._data, echo, looks + int(more_looks))
         data = self._data.connection
-        if data is not None and len(data.round_trips_ms) >= PROVING_ROUND_TRIPS:
+        is_missing = data is None and self._appends is self._data and self._data.dialling is not None
+        self._dialling_looks = self._dialling_looks + responds if is_missing else 0
+        if self._dialling_looks > SHORT_PATIENCE_LOOKS + more_looks:
+            self._appends = self.control  # nothing of the queue has been sent
+            self._flush()
+        elif data is not None and len(data.round_trips_ms) >= PROVING_ROUND_TRIPS:
             self._data.failures, self._data.last_failure = 0, ""
             if not self._queue.size_bytes:
                 self._appends = self._data
