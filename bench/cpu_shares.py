@@ -21,6 +21,7 @@ class CpuShares:
 
     def __init__(self, share: float) -> None:
         """Errors: NoControlGroups."""
+        self.share = share
         self._quota_us = round(share * PERIOD_US)
         self._made: list[Path] = []
         able = (
@@ -50,6 +51,13 @@ class CpuShares:
                 (groups[0] / "cpu.cfs_quota_us").write_text(str(self._quota_us))
         except OSError as error:
             raise NoControlGroups(f"a control group cannot be set up: {error}") from None
+
+    def lift(self) -> None:
+        """Let all processes run at full speed again."""
+        for group in self._made:
+            for name, unlimited in ("cpu.max", "max"), ("cpu.cfs_quota_us", "-1"):
+                if (group / name).exists():
+                    (group / name).write_text(unlimited)
 
     def close(self) -> None:
         """Remove the groups. Pre: their processes have ended."""

@@ -1,14 +1,17 @@
 """A loaded database grows from three stores to six: its throughput before and after.
 
-    python -m bench spread [--work gets puts transfers inserts] [--share 0.12] [--patience 1] [--data-dir DIR]
+    python -m bench spread [--work WORK ...] [--share 0.12] [--patience 1] [--data-dir DIR]
 
-gets, puts  one of 20,000 keys, with a value of 128 bytes
-transfers   two of these keys are read and written
-inserts     a table's records get ascending numbers, and have a unique and an ordered index
+gets, puts      one of 20,000 keys, with a value of 128 bytes
+transfers       two of these keys are read and written
+inserts         a table's records get ascending numbers, and have a unique and an ordered index
+orders-tenants  the application of ``python -m bench orders``, with a view for each warehouse
+orders-tables   the same with tables that all warehouses share
 
 Each store gets the same share of a core, by a control group of its own, so that two cores carry six stores, PD and the
 client. That needs Linux and root. Each workload has a new cluster with one region and PD's default settings, and PD is
 given no order. A rate is measured once PD has done nothing for a while, or when the workload's time is up.
+The application runs for a fixed time, and is compared with a control cluster that keeps its three stores.
 """
 
 from __future__ import annotations
@@ -17,7 +20,8 @@ import argparse
 import asyncio
 import time
 from collections import Counter
-from contextlib import closing
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from itertools import count
 
@@ -26,6 +30,7 @@ from bench.cpu_shares import CpuShares, NoControlGroups
 from bench.database import VALUE, Operation, single_call, transfer
 from bench.kv_load import cpu_seconds
 from bench.move_rig import MoveRig
+from bench.spread_orders import LAYOUTS, PERIOD_S, Comparison
 from bench.tables import Issue, issue
 from bench.transactions import KEYS, key_of
 
@@ -98,8 +103,7 @@ class Bench:
                 self._shares.limit(store.child.pid)
             callers = [tasks.create_task(self._call(operation)) for _ in range(work.at_once)]
             before = await self._phase(name, work.seconds[0])
-            while len(rig.local.stores) < STORES[1]:
-                await self._add_store()
+            await grow(rig, self._shares)
             after = await self._phase(name, work.seconds[1])
             print(f"{name}: {after / max(before, 1):.2f} times as many")
             print(f"  operators: {self._operators(began_s) or 'none'}; failed calls: {dict(self._failures) or 'none'}")
@@ -109,16 +113,6 @@ class Bench:
             print(f"  {rig.pd.get(f'/why/store/{idlest.id}')['why']}", flush=True)
             for caller in callers:
                 caller.cancel()
-
-    async def _add_store(self) -> None:
-        """Its share holds from its start, or its first report would offer PD a whole core."""
-        stores, known = self._rig.local.stores, len(self._rig.local.stores)
-        adding = asyncio.create_task(asyncio.to_thread(self._rig.add_store))
-        while not (pids := [store.child.pid for store in stores[known:] if store.child.pid]) and not adding.done():
-            await asyncio.sleep(0.005)
-        for pid in pids:
-            self._shares.limit(pid)
-        await adding
 
     async def _call(self, operation: Operation) -> None:
         while True:
@@ -168,6 +162,18 @@ class Bench:
         return dict(Counter(line.fields["operator"] for line in lines))
 
 
+async def grow(rig: MoveRig, shares: CpuShares) -> None:
+    """Add the stores. Each has its share from its start, or its first report would offer PD a whole core."""
+    stores = rig.local.stores
+    for known in range(*STORES):
+        adding = asyncio.create_task(asyncio.to_thread(rig.add_store))
+        while not (pids := [store.child.pid for store in stores[known:] if store.child.pid]) and not adding.done():
+            await asyncio.sleep(0.005)
+        for pid in pids:
+            shares.limit(pid)
+        await adding
+
+
 async def prepare(db: aio.Database, name: str) -> Operation:
     """Fill the database for a workload, and return its call."""
     if name == "inserts":
@@ -185,26 +191,49 @@ async def prepare(db: aio.Database, name: str) -> Operation:
     return transfer(db, "transfer", "serializable") if name == "transfers" else single_call(db, name.removesuffix("s"))
 
 
+@contextmanager
+def _cluster(data_dir: str | None) -> Iterator[MoveRig]:
+    with closing(MoveRig(STORES[0], data_dir=data_dir, config=CONFIG)) as rig:
+        rig.local.start()
+        rig.local.wait_serving()
+        rig.set(**SCHEDULE)
+        yield rig
+
+
+def _measure(name: str, arguments: argparse.Namespace) -> None:
+    with closing(CpuShares(arguments.share)) as shares, _cluster(arguments.data_dir) as rig:
+        if name in WORKS:
+            uvloop.run(Bench(rig, shares, arguments).run(name))
+            return
+        with _cluster(arguments.data_dir) as control:
+            comparison = Comparison(rig, control, shares, arguments.patience)
+            comparison.run(name, arguments.warehouses, arguments.periods, lambda: uvloop.run(grow(rig, shares)))
+
+
 def main(argv: list[str] | None = None) -> None:
     """Print the figures."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--work", nargs="+", choices=list(WORKS), default=list(WORKS))
+    parser.add_argument("--work", nargs="+", choices=[*WORKS, *LAYOUTS], default=[*WORKS, *LAYOUTS])
+    parser.add_argument("--warehouses", type=int, default=12, help="of the application; each has two worker processes")
+    parser.add_argument(
+        "--periods",
+        type=int,
+        nargs=2,
+        default=[4, 12],
+        metavar=("THREE", "SIX"),
+        help=f"the application runs so many times {PERIOD_S} s with three stores, and with six",
+    )
     parser.add_argument("--share", type=float, default=0.12, help="of a core, for each store; 0.05 to 1")
     parser.add_argument("--patience", type=float, default=1.0, help="multiplies the times to wait for PD")
     parser.add_argument("--data-dir", default=None, help="on the disk to measure")
     arguments = parser.parse_args(argv)
     if not 0.05 <= arguments.share <= 1 or not arguments.patience > 0:
         parser.error("--share must be from 0.05 to 1, and --patience more than 0")
+    if min(arguments.warehouses, *arguments.periods) <= 0:
+        parser.error("--warehouses and --periods must be above 0")
     try:
         for name in arguments.work:
-            with (
-                closing(CpuShares(arguments.share)) as shares,
-                closing(MoveRig(STORES[0], data_dir=arguments.data_dir, config=CONFIG)) as rig,
-            ):
-                rig.local.start()
-                rig.local.wait_serving()
-                rig.set(**SCHEDULE)
-                uvloop.run(Bench(rig, shares, arguments).run(name))
+            _measure(name, arguments)
     except* NoControlGroups as errors:
         raise SystemExit(str(errors.exceptions[0])) from None
 
