@@ -110,6 +110,12 @@ async def scan(txn, second):
     await txn.put(second, b"%d" % len([row async for row in txn.scan(prefix=b"few/")]))
 
 
+async def scan_and_change(txn, second):
+    async for key, _ in txn.scan(prefix=b"few/"):
+        await txn.append(key, b"1")
+    await scan(txn, second)
+
+
 async def range_delete(txn, second):
     await txn.delete_range(prefix=b"lot/")
     await txn.increment(second)
@@ -135,7 +141,7 @@ async def commit(db, timeout):
 
 KINDS |= {
     f"Database.run_transaction {mode} {work.__name__} {where}": transaction(work, second, mode == "pessimistic")
-    for work in (transfer, adds, read_and_adds, ttls, scan, range_delete)
+    for work in (transfer, adds, read_and_adds, ttls, scan, scan_and_change, range_delete)
     for where, second in (("in one region", b"b"), ("across regions", b"z"))
     for mode in ("optimistic", "pessimistic")
 }
@@ -184,7 +190,15 @@ def hit(page):
     return replace(page, hits=page.hits + 1)
 
 
+def scan_and_put(table, timeout):
+    async def work(txn):
+        await table.within(txn).put_many([hit(page) async for page in table.within(txn).scan(limit=2)])
+
+    return table._source.run_transaction(work, timeout=timeout)
+
+
 KINDS |= {
+    "Table.put_many after a scan": Kind(pages, scan_and_put),
     "Table.insert": Kind(pages, lambda it, t: it.insert(Page(9, "/9"), timeout=t)),
     "Table.insert across regions": Kind(pages, lambda it, t: it.insert(Page(9, "/9"), timeout=t), TABLE_BOUNDS),
     "Table.put": Kind(pages, lambda it, t: it.put(Page(9, "/9"), ttl=HOUR, timeout=t)),
@@ -312,5 +326,5 @@ SAMPLE = (
 """Rows that take different ways to their commit."""
 
 SHORTCUTS = ("conditional_writes", "one_phase_commit", "async_commit", "local_latches", "write_lock_waits")
-SHORTCUTS += ("single_gets", "outcome_cache")
+SHORTCUTS += ("single_gets", "outcome_cache", "read_cache", "prefetched_keys", "store_checks")
 """The simulator's switches that change what a client sends for a write."""

@@ -4,10 +4,11 @@ from dataclasses import replace
 
 from msgspec import structs
 
-from flaredb.client.core.txn import commit, keeping, protocol, validation
+from flaredb.client.core.txn import commit, keeping, operations, protocol, validation
 from flaredb.client.core.txn.read_set import ReadRange, ReadSet
 from flaredb.sim.options import Workload
-from flaredb.txn import reads
+from flaredb.txn import checking, reads
+from flaredb.txn.terms import Verdict
 
 from .mutant import Mutant
 from .shapes import with_faults
@@ -62,6 +63,22 @@ def _ends_of_scans_forgotten():
     return [(ReadSet, "note_page", note_page)]
 
 
+def _cache_outlives_its_transaction():
+    true = operations.TxnOperations.__init__
+
+    def begin(self, core, *more, **named):
+        true(self, core, *more, **named)
+        if self.txn.cache is not None:
+            self.txn.cache = vars(core).setdefault("first_cache", self.txn.cache)
+
+    return [(operations.TxnOperations, "__init__", begin)]
+
+
+def _extra_key_read_too_early():
+    true = reads._extra_value
+    return [(reads, "_extra_value", lambda scan, *more: true(replace(scan, version=scan.version - (200 << 18)), *more))]
+
+
 DATABASE_MUTANTS = tuple(
     Mutant(name, patches, 20, "not serializable", DATABASE, seconds=8)
     for name, patches in {
@@ -69,6 +86,9 @@ DATABASE_MUTANTS = tuple(
         "a phantom behind the last row of a scan": _ends_of_scans_forgotten,
         "reads validated below the commit timestamp": _validated_before_the_locks,
         "a validation that passes over locks": _locks_passed_over,
+        "a store that finds every range unchanged": lambda: [(checking, "_judge_range", lambda *_: Verdict.HOLDS)],
+        "a stale read from the cache of an earlier transaction": _cache_outlives_its_transaction,
+        "a stale read of a scan's extra key": _extra_key_read_too_early,
         "a reader that trusts its lapsed locks": lambda: [(commit, "validate_locked_reads", lambda *_: iter(()))],
     }.items()
 ) + tuple(

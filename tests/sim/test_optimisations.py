@@ -11,6 +11,7 @@ import pytest
 from flaredb.client.core.txn import conditional
 from flaredb.client.core.txn.local_latches import LocalLatches
 from flaredb.client.core.txn.read_ahead import ReadAhead
+from flaredb.client.core.txn.read_cache import ReadCache
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.engine.memory import MemoryEngine
 from flaredb.pd_member.member import PdMember
@@ -82,6 +83,9 @@ USES: dict[str, tuple[Any, str, Callable[..., Any]]] = {
     "parallel_regions": (ReadAhead, "_shares", lambda shares, *_: len(shares) > 1),
     "single_gets": (SingleGets, "note", called),
     "conditional_writes": (conditional, "_send", called),
+    "read_cache": (ReadCache, "get", succeeded),
+    "prefetched_keys": (TxnDriver, "_encode", sent_with("extra_key")),
+    "store_checks": (TxnDriver, "_encode", sent_with("checks")),
     "local_latches": (LocalLatches, "join", called),
     "outcome_cache": (TxnCore, "outcome_of", succeeded),
     "one_phase_commit": (TxnDriver, "_encode", sent_with("try_one_pc")),

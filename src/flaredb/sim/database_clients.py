@@ -228,6 +228,8 @@ class DatabaseClients:
     ) -> Plan[None]:
         rng = self._rng
         dice, chosen = rng.random(), rng.sample(keys, 2)
+        if dice < 0.15 and txn.txn.cache is not None:  # as a table does with its definition
+            txn.txn.cache.wanted = chosen[1]
         if dice < 0.4:
             value = yield from (txn.get if dice < 0.3 or not may_lock else txn.get_for_update)(chosen[0])
             record.reads.append((chosen[0], _writers(value)))
@@ -236,6 +238,9 @@ class DatabaseClients:
         else:
             low, reverse, limit = rng.choice(stems), rng.random() < 0.3, rng.choice((None, None, 1, 2))
             high = prefix_end(low)
+            if dice > 0.85:
+                value = yield from txn.get_before_scan(chosen[0], ((low, high), reverse, limit))
+                record.reads.append((chosen[0], _writers(value)))
             rows = yield from _scan(txn, low, reverse, limit)
             if len(rows) == limit:
                 low, high = (min(rows), high) if reverse else (low, max(rows) + b"\x00")

@@ -81,6 +81,11 @@ def _of_scans(scans: list[raw.Scan]) -> Footprint:
     return Footprint(SCAN, starts, sum([scan.limit for scan in scans]))
 
 
+def _of_check(check: txn.CheckReads) -> Footprint:
+    starts = [low for low, _ in check.checks.read_ranges()]
+    return Footprint(GET, starts, check.checks.work, True, range=(check.start_key, check.end_key))
+
+
 def _of_txn_write(write: raw.TxnWrite) -> Footprint:
     command, lookup = write.command, None
     keys = keys_of(command)
@@ -108,6 +113,7 @@ _TABLE: dict[type, Callable[[Any], Footprint]] = {
     raw.TxnWrite: _of_txn_write,
     txn.KvGet: lambda c: Footprint(GET, (c.key,), 1, True, _VALUE),
     txn.KvBatchGet: lambda c: Footprint(GET, c.keys, len(c.keys), True, _VALUE),
+    txn.CheckReads: _of_check,
     txn.KvScan: lambda c: Footprint(
         TALLY if c.tally else SCAN, (c.end_key if c.reverse else c.start_key,), c.limit, True
     ),

@@ -204,6 +204,10 @@ class PairsAnswer:
     """If it was asked for, and the store knows how. ``pairs`` then has only the errors that have stopped a count."""
     rest: bytes | None = None
     """A scan has stopped early: the lower bound of what is left, or in reverse its upper bound."""
+    extra_value: bytes | None = None
+    """That of a scan's ``extra_key``; it does not expire. None says nothing about the key."""
+    verdicts: bytes = b""
+    """Of a CheckReads: a Verdict for each value, and then for each range."""
 
 
 @dataclass(slots=True)

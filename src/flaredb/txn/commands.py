@@ -11,7 +11,7 @@ from enum import IntEnum
 from typing import TYPE_CHECKING, ClassVar
 
 from flaredb.lazy_dataclasses import dataclass
-from flaredb.txn.terms import Terms
+from flaredb.txn.terms import Checks, Terms
 
 if TYPE_CHECKING:
     from flaredb.txn import answers
@@ -159,9 +159,21 @@ class KvScan:
     """The client understands an answer that stops early, after many deleted rows (PairsAnswer.rest)."""
     page_bytes: int = 0
     """See model/pages.py; 0: no limit."""
+    extra_key: bytes = b""
+    """A key to read as well, if that is easy (PairsAnswer.extra_value)."""
 
 
 COUNT, ESTIMATE = 1, 2
+
+
+@dataclass(slots=True)
+class CheckReads(KvScan):
+    """Tell whether conditions hold at ``version`` (ADR 97). Its range is ``checks.bounds()``, and lies in one region.
+
+    Answer: ``verdicts``, and the locks that were in the way. Its limit is 0, so other servers answer nothing.
+    """
+
+    checks: Checks = field(default_factory=Checks)
 
 
 @dataclass(slots=True)

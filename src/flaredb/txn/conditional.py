@@ -24,13 +24,14 @@ from flaredb.txn.rows import (
     has_value,
 )
 from flaredb.txn.span_view import SpanView, for_readers
-from flaredb.txn.terms import Change, RowsDigest, Terms, mark_of
+from flaredb.txn.terms import Change, Terms
 from flaredb.txn.times import physical_ms
 from flaredb.txn.versions import ROLLED_BACK, UNKNOWN, newest_record, outcome, value_of, version_row
 from flaredb.txn.view import View
 
 SLICES_MAX = 12
-"""The conditions are read in one step of the store, so they may take only so many slices, and SLICE_BYTES in all."""
+"""The conditions are read in one step of the store, so they may take only so many slices, and SLICE_BYTES in all.
+The first slice of a range is short, and does not count."""
 
 
 class _Declined(Exception):
@@ -171,13 +172,12 @@ class _Conditions:
         """The key, or the start of the range, of each condition that does not hold."""
         rows, expiries = self._read(KvBatchGet([each.key for each in terms.values], self._ts))
         for each in terms.values:
-            if mark_of(rows.get(each.key)) != each.mark or each.expires_ms not in (None, expiries.get(each.key, 0)):
+            if not each.holds(rows.get(each.key), expiries.get(each.key, 0)):
                 yield each.key
         for scan in terms.ranges:
+            self._slices -= 1
             rows, _ = self._read(KvScan(scan.low, scan.high, scan.rows + 1, self._ts, scan.reverse, scan.keys_only))
-            digest = RowsDigest()
-            digest.add(rows.items(), ())
-            if digest.value() != scan.digest:
+            if not scan.holds(list(rows.items())):
                 yield scan.low
 
     def _read(self, read: KvBatchGet | KvScan) -> tuple[dict[bytes, bytes], dict[bytes, int]]:

@@ -35,7 +35,7 @@ def _of_resolving(command: c.ResolveLock) -> int:
 
 
 REQUIRED_TS: dict[type, Callable[[Any], int]] = {
-    **dict.fromkeys((c.KvGet, c.KvBatchGet, c.KvScan, c.ScanLock, ReadCommits, AwaitCommits), ts_read),
+    **dict.fromkeys((c.KvGet, c.KvBatchGet, c.KvScan, c.CheckReads, c.ScanLock, ReadCommits, AwaitCommits), ts_read),
     **dict.fromkeys((c.Prewrite, c.ConditionalWrite, c.PessimisticLock, c.LockRange), _of_locking),
     **dict.fromkeys((c.BatchRollback, c.CheckSecondaryLocks), lambda command: command.start_ts),
     c.Commit: lambda command: command.commit_ts - 1,
@@ -51,7 +51,7 @@ REQUIRED_TS: dict[type, Callable[[Any], int]] = {
 
 _REFUSALS: dict[type, Callable[..., a.ReadAnswer | a.WriteAnswer]] = {
     c.KvGet: a.GetAnswer,
-    **dict.fromkeys((c.KvBatchGet, c.KvScan), lambda error: a.PairsAnswer([], error=error)),
+    **dict.fromkeys((c.KvBatchGet, c.KvScan, c.CheckReads), lambda error: a.PairsAnswer([], error=error)),
     **dict.fromkeys((c.ScanLock, ReadCommits), lambda error: a.ScanLockAnswer([], error)),
     **dict.fromkeys((c.PessimisticLock, c.LockRange), lambda error: a.PessimisticLockAnswer([error])),
     **dict.fromkeys((c.Prewrite, c.ConditionalWrite), lambda error: a.PrewriteAnswer([error])),

@@ -22,10 +22,12 @@ from flaredb.txn.answers import (
     TxnKeyError,
     WriteConflict,
 )
+from flaredb.txn.checking import check_reads
 from flaredb.txn.commands import (
     COUNT,
     ESTIMATE,
     MAX_TS,
+    CheckReads,
     Isolation,
     KvBatchGet,
     KvGet,
@@ -71,6 +73,9 @@ CHUNK_KEYS = 64
 """Keys that a batch of gets looks up at once."""
 
 FEW_KEYS = 4
+
+EXTRA_BYTES_MAX = 16 * 1024
+"""A scan returns no longer value of its ``extra_key``."""
 
 SLICE_BYTES = 256 * 1024
 """Long values are read up to this size before the next pause."""
@@ -122,6 +127,10 @@ def read_slices(
     answer = PairsAnswer([])
     if isinstance(command, KvBatchGet):
         return (yield from _page(_batch_get(command, view, answer), answer, len(command.keys), command.page_bytes))
+    if isinstance(command, CheckReads):
+        return (yield from check_reads(command, lambda part: read_slices(part, view, region)))
+    if command.extra_key:
+        answer.extra_value = _extra_value(command, view, region)
     if command.tally == ESTIMATE:
         bounds = encoded_bounds(command.start_key, command.end_key, region)
         return PairsAnswer([], tally=(yield from estimate(view, *bounds, judged_at(command), command.limit)))
@@ -130,6 +139,14 @@ def read_slices(
     step = max(command.sample_step, 1)
     wanted = (command.limit - 1) * step + 1
     return (yield from _page(_scan(command, view, region, answer, wanted), answer, wanted, command.page_bytes, step))
+
+
+def _extra_value(scan: KvScan, view: View, region: _Bounds) -> bytes | None:
+    encoded = encode_key(scan.extra_key)
+    if encoded < region[0] or b"" < region[1] <= encoded:
+        return None
+    value = get(KvGet(scan.extra_key, scan.version, scan.resolved_locks, scan.committed_locks), view)
+    return value if type(value) is bytes and len(value) <= EXTRA_BYTES_MAX else None
 
 
 def _too_old(version: int, safe_point: int) -> Abort:

@@ -1,11 +1,13 @@
 """What a conditional write has beside its mutations: conditions, and changes that the leader computes (ADR 87).
 
+A check of reads has conditions alone (ADR 97).
 The structs are sent as MessagePack arrays. A store refuses more fields than it knows.
 """
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable
+from collections.abc import Container, Iterable, Sequence
+from enum import IntEnum
 from hashlib import blake2b
 
 from msgspec import Struct
@@ -13,8 +15,12 @@ from msgspec import Struct
 from flaredb.model.modify import Action
 
 CHECKED_ROWS_MAX = 256
-RANGES_MAX = 8
-"""Of the conditions of one write."""
+RANGES_MAX = 32
+"""Of the conditions of one write. Stores of 0.5 refuse more than 8 ranges, and the general commit follows."""
+
+CHECK_ROWS_MAX = 16_384
+RANGE_ROWS = 16
+"""One check of reads has so many rows, and each of its ranges counts as so many more."""
 
 KEPT_BYTES_MAX = 1_024
 """Of longer values only a digest is kept."""
@@ -38,13 +44,14 @@ class RowsDigest:
         self.size_bytes = 0
         self._hash = blake2b()
 
-    def add(self, rows: Iterable[tuple[bytes, bytes]], left_out: Container[bytes]) -> None:
-        """Add the next rows, except those of the keys ``left_out``."""
+    def add(self, rows: Iterable[tuple[bytes, bytes]], left_out: Container[bytes]) -> bytes:
+        """Add the next rows, except those of the keys ``left_out``. Returns the bytes that it has hashed."""
         parts = [b"%d,%d:%b%b" % (len(key), len(value), key, value) for key, value in rows if key not in left_out]
         data = b"".join(parts)
         self.rows += len(parts)
         self.size_bytes += len(data) + len(parts) * ROW_OVERHEAD_BYTES
         self._hash.update(data)
+        return data
 
     def value(self) -> bytes:
         """Equal for the same rows, and for no others."""
@@ -59,6 +66,17 @@ class ValueCondition(Struct, array_like=True, forbid_unknown_fields=True):
     expires_ms: int | None = None
     """When the value must expire; 0: never; None: at any time."""
 
+    def holds(self, value: bytes | None, expires_ms: int) -> bool:
+        """Whether a read that finds this meets the condition."""
+        mark = (blake2b(value).digest(),) if value is not None and type(self.mark) is tuple else value
+        return mark == self.mark and self.expires_ms in (None, expires_ms)
+
+    def shortened(self) -> ValueCondition:
+        """The same with a digest, if that is shorter. Not for a conditional write: stores of 0.5 would see a change."""
+        if type(self.mark) is bytes and len(self.mark) > blake2b.MAX_DIGEST_SIZE:
+            return ValueCondition(self.key, (blake2b(self.mark).digest(),), self.expires_ms)
+        return self
+
 
 class RangeCondition(Struct, array_like=True, forbid_unknown_fields=True):
     """A scan of [low, high) finds these rows. An empty ``high`` is no bound."""
@@ -69,6 +87,54 @@ class RangeCondition(Struct, array_like=True, forbid_unknown_fields=True):
     keys_only: bool
     rows: int
     digest: bytes
+    """Empty: only the number of rows matters."""
+
+    def holds(self, rows: Sequence[tuple[bytes, bytes]]) -> bool:
+        """Whether a scan that finds these rows meets the condition."""
+        found = RowsDigest()
+        found.add(rows if self.digest else (), ())
+        return len(rows) == self.rows and self.digest in (b"", found.value())
+
+
+class RangeCheck(RangeCondition):
+    """The same beside the keys at which the transaction saw its own rows."""
+
+    left_out: list[bytes]
+
+    @property
+    def work(self) -> int:
+        """Its share of CHECK_ROWS_MAX."""
+        return self.rows + len(self.left_out) + RANGE_ROWS
+
+
+class Checks(Struct, array_like=True, forbid_unknown_fields=True):
+    """The conditions of one check of reads."""
+
+    values: list[ValueCondition] = []
+    ranges: list[RangeCheck] = []
+
+    @property
+    def work(self) -> int:
+        """At most CHECK_ROWS_MAX."""
+        return len(self.values) + sum(each.work for each in self.ranges)
+
+    def read_ranges(self) -> list[tuple[bytes, bytes]]:
+        """What the conditions read, with each key as a range."""
+        return Terms(values=self.values, ranges=list(self.ranges)).read_ranges()
+
+    def bounds(self) -> tuple[bytes, bytes]:
+        """The smallest range with all of that. Pre: there is a condition."""
+        lows, highs = zip(*self.read_ranges(), strict=True)
+        return min(lows), min(highs) and max(highs)
+
+
+class Verdict(IntEnum):
+    """What a check says of one condition."""
+
+    UNDECIDED = 0
+    HOLDS = 1
+    CHANGED = 2
+    LOCKED = 3
 
 
 class Change(Struct, array_like=True, forbid_unknown_fields=True, frozen=True):

@@ -162,6 +162,7 @@ def _scan_answer(response: Any) -> answers.PairsAnswer:
         answer.tally = answers.Tally(response.keys, response.size, next(iter(response.rest), None))
     elif response.rest:
         answer.rest = response.rest[0]
+    answer.extra_value, answer.verdicts = next(iter(response.extra_value), None), response.verdicts
     return answer
 
 
@@ -306,6 +307,7 @@ def _scan(command: commands.KvScan) -> _Request:
         version=command.version,
         key_only=command.key_only,
         reverse=command.reverse,
+        extra_key=command.extra_key,
         page_bytes=command.page_bytes,
     )
     if command.tally:
@@ -314,6 +316,12 @@ def _scan(command: commands.KvScan) -> _Request:
     elif command.may_stop:
         request.may_stop = True
     return _SCAN, request, _seen(command)
+
+
+def _check_reads(command: commands.CheckReads) -> _Request:
+    method, request, seen = _scan(command)
+    request.checks = msgspec.msgpack.encode(command.checks)
+    return method, request, seen
 
 
 def _add_mutations(request: Any, given: list[commands.Mutation]) -> None:
@@ -451,6 +459,7 @@ _ENCODERS: dict[type, Callable[[Any], _Request]] = {
     commands.KvGet: _get,
     commands.KvBatchGet: _batch_get,
     commands.KvScan: _scan,
+    commands.CheckReads: _check_reads,
     commands.Prewrite: _prewrite,
     commands.ConditionalWrite: _conditional_write,
     commands.Commit: _commit,

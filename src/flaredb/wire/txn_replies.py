@@ -139,7 +139,12 @@ def encode_get(answer: bytes | a.GetAnswer | None) -> bytes:
 def encode_pairs(answer: a.PairsAnswer) -> bytes:
     """ScanResponse."""
     if (tally := answer.tally) is None:
-        return _encode_pairs(pb.ScanResponse() if answer.rest is None else pb.ScanResponse(rest=[answer.rest]), answer)
+        response = pb.ScanResponse(verdicts=answer.verdicts)
+        if answer.rest is not None:
+            response.rest.append(answer.rest)
+        if answer.extra_value is not None:
+            response.extra_value.append(answer.extra_value)
+        return _encode_pairs(response, answer)
     rest = [] if tally.rest is None else [tally.rest]
     return _encode_pairs(pb.ScanResponse(is_tally=True, keys=tally.keys, size=tally.size_bytes, rest=rest), answer)
 

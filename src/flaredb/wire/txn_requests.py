@@ -19,7 +19,7 @@ from flaredb.model.keys import encode_memcomparable, format_range
 from flaredb.txn import answers as a
 from flaredb.txn import commands as c
 from flaredb.txn.rows import EXPIRES_MS_MAX
-from flaredb.txn.terms import Terms
+from flaredb.txn.terms import CHECK_ROWS_MAX, Checks, Terms
 from flaredb.wire.pb import kvrpcpb_pb2 as pb
 from flaredb.wire.requests import Immediate, RequestRules
 
@@ -123,6 +123,9 @@ def read_batch_get(request: pb.BatchGetRequest, _rules: RequestRules) -> TxnRead
 def read_scan(request: pb.ScanRequest, _rules: RequestRules) -> TxnRead | Immediate:
     """A KvScan. In reverse the request's start is the exclusive upper bound and its end the inclusive lower one."""
     context = read_context(request.context)  # type: ignore[arg-type]
+    if request.checks:
+        return TxnRead(_read_check(request, context), signed_ts=request.signed_ts)
+    _check_asked((request.extra_key,))
     start, end = request.start_key, request.end_key
     if request.reverse:
         start, end = end, start
@@ -145,10 +148,29 @@ def read_scan(request: pb.ScanRequest, _rules: RequestRules) -> TxnRead | Immedi
             tally=request.tally,
             left_out=frozenset(request.left_out),
             may_stop=request.may_stop,
+            extra_key=request.extra_key,
             page_bytes=0 if request.sample_step > 1 else request.page_bytes,
         ),
         signed_ts=request.signed_ts,
     )
+
+
+_decode_checks = msgspec.msgpack.Decoder(Checks).decode
+
+
+def _read_check(request: pb.ScanRequest, context: TxnContext) -> c.CheckReads:
+    try:
+        checks = _decode_checks(request.checks)
+    except msgspec.DecodeError as error:
+        raise InvalidRequest(f"the conditions of a check cannot be read: {error}") from error
+    if not 0 < checks.work <= CHECK_ROWS_MAX or request.version == c.MAX_TS:
+        raise InvalidRequest(f"a check needs one of PD's timestamps, and conditions on 1 to {CHECK_ROWS_MAX} rows")
+    if any(each.rows < 0 or b"" < each.high <= each.low for each in checks.ranges):
+        raise InvalidRequest("a checked range must begin below its end, and cannot have fewer than 0 rows")
+    _check_asked([bound for bounds in checks.read_ranges() for bound in bounds])
+    command = c.CheckReads(*checks.bounds(), 0, request.version, checks=checks)
+    command.resolved_locks, command.committed_locks = context.resolved_locks, context.committed_locks
+    return command
 
 
 def read_scan_lock(request: pb.ScanLockRequest, _rules: RequestRules) -> TxnRead:

@@ -97,10 +97,12 @@ class Query(Generic[R]):
 
         page = None
         with self._moment(timeout) as reader:
-            if assumed := self._assumed_range(reader, wanted):
+            # A transaction would depend on a wrong range too.
+            if isinstance(reader, Snapshot) and self._index is not None and (assumed := self._assumed_range(wanted)):
                 with suppress(_IndexReplacedError, ValueError):  # the cursor may belong to a newer index
                     page = read(*assumed, is_assumed=True)
-            page = page or read(*self._range(reader, wanted, timeout), is_assumed=False)
+            first_rows = limit + 1 if after is None and type(limit) is int else 0
+            page = page or read(*self._range(reader, wanted, timeout, reverse, first_rows), is_assumed=False)
         return Page([each for _, key, data in page.records for each in self._valid(key, data, on_invalid)], page.cursor)
 
     def count(
@@ -137,14 +139,14 @@ class Query(Generic[R]):
         finally:
             snapshot._operations.abandon()
 
-    def _assumed_range(self, reader: Reader, wanted: Bounds) -> tuple[StoredIndex, bytes, bytes] | None:
-        """The range in the index as it was last seen. Not for a transaction, which would depend on a wrong one too."""
-        known = self._declared.confirmed
-        if known is None or self._index is None or wanted.incomparable or not isinstance(reader, Snapshot):
+    def _assumed_range(self, wanted: Bounds) -> tuple[StoredIndex | None, bytes, bytes] | None:
+        """What ``_range`` returns if the definition is as it was last seen."""
+        known, layout, index = self._declared.confirmed, self._declared.layout, None
+        if wanted.incomparable:
             return None
-        if (index := known.index(self._index)) is None:
+        if self._index is not None and (known is None or (index := known.index(self._index)) is None):
             return None
-        stem = self._declared.layout.entries_of(index)
+        stem = layout.rows if index is None else layout.entries_of(index)
         return index, stem + wanted.low, stem + wanted.high
 
     def _confirm_index(self, assumed: StoredIndex, definition: bytes | None) -> None:
@@ -152,9 +154,18 @@ class Query(Generic[R]):
         if self._declared.ready_index(self._declared.definition(definition), assumed.name) != assumed:
             raise _IndexReplacedError
 
-    def _range(self, reader: Any, wanted: Bounds, timeout: float | None) -> tuple[StoredIndex | None, bytes, bytes]:
+    def _range(
+        self, reader: Any, wanted: Bounds, timeout: float | None, reverse: bool = False, limit: int | None = 0
+    ) -> tuple[StoredIndex | None, bytes, bytes]:
+        """``reverse``, ``limit``: of the scan that follows. A transaction fetches a page with the definition."""
         layout = self._declared.layout
-        definition = self._declared.definition(reader.get(layout.definition, timeout=timeout))
+        will_scan = limit is None or (type(limit) is int and limit > 0)
+        if will_scan and not isinstance(reader, Snapshot) and (assumed := self._assumed_range(wanted)):
+            operations, scan = reader._operations.for_call(None, timeout), (assumed[1:], reverse, limit)
+            stored = reader._run(operations.get_before_scan(layout.definition, scan), timeout)
+        else:
+            stored = reader.get(layout.definition, timeout=timeout)
+        definition = self._declared.definition(stored)
         index = None if self._index is None else self._declared.ready_index(definition, self._index)
         stem = layout.rows if index is None else layout.entries_of(index)
         for other, why in wanted.incomparable.items():
@@ -167,7 +178,7 @@ class Query(Generic[R]):
     ) -> Iterator[R]:
         # Without "with": an iterator may be dropped half way, and the snapshot ends when it is collected.
         reader = self._source if isinstance(self._source, Reader) else self._source.snapshot(timeout=timeout)
-        index, low, high = self._range(reader, wanted, timeout)
+        index, low, high = self._range(reader, wanted, timeout, reverse, limit)
         for _, key, data in self._rows(reader, index, low, high, reverse, limit, timeout):
             if valid := self._valid(key, data, on_invalid):
                 yield valid[0]
@@ -314,6 +325,8 @@ class TableReads(Query[R]):
         """With another key than the stored one, reads would find nothing. True if it has asked. Errors: TableError."""
         if asks := self._declared.confirmed is None or (in_doubt and self._declared.may_confirm_again()):
             self._declared.definition(self._source.get(self._declared.layout.definition, timeout=timeout))
+        elif not in_doubt and isinstance(self._source, Transaction):  # a write or a scan would need it
+            self._source.join().prefetch(self._declared.layout.definition)
         return asks
 
 

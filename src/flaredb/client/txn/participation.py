@@ -91,6 +91,11 @@ class Participation(Generic[Order]):
         """True after ``make_one_call``."""
         return self._txn.is_one_call
 
+    def prefetch(self, key: bytes) -> None:
+        """Let the next get also fetch this key, if that takes no other request. This is no read of the key."""
+        if (cache := self._txn.cache) is not None:
+            cache.wanted = key
+
     def has_written(self, key: bytes) -> bool:
         """True if the transaction puts or deletes the key."""
         return key in self._txn.buffer.writes or key in self._txn.buffer.deleted
@@ -123,7 +128,7 @@ class Participation(Generic[Order]):
 
     def require_empty(self, low: bytes, high: bytes) -> None:
         """Let the commit fail if [low, high) has a key then."""
-        self._reads().note_page(ReadRange(low, high, False, True, NO_ROWS.keys), [], is_last=True)
+        self._reads().note_page(ReadRange(low, high, False, True, NO_ROWS), [], is_last=True)
 
     def _reads(self) -> ReadSet:
         """Pre: the transaction reads no more, or with snapshot isolation those reads are checked too."""

@@ -63,7 +63,8 @@ class Snapshot(_Reads):
 
     def __init__(self, client: SyncRunner, at: datetime | int | None, timeout: float | None) -> None:
         """See SyncBegin.snapshot."""
-        super().__init__(client, TxnOperations(txn_core(client._core), False, timeout, past_ts=timestamp_at(at)))
+        core = txn_core(client._core)
+        super().__init__(client, TxnOperations(core, False, timeout, past_ts=timestamp_at(at), has_cache=False))
         self._operations.txn.is_snapshot = True
 
     @property

@@ -15,6 +15,7 @@ from flaredb.model.keys import decode_memcomparable, format_key, format_range, p
 from flaredb.model.watch import Watch
 from flaredb.txn import commands as c
 from flaredb.txn.commits import AwaitCommits, ReadCommits
+from flaredb.txn.terms import Checks, Terms
 from flaredb.wire.long_writes import keys_written
 
 SHOWN_BYTES_MAX = 128
@@ -94,8 +95,18 @@ def _lock(lock: c.PessimisticLock | c.Prewrite, access: Access) -> None:
 
 def _conditional_write(write: c.ConditionalWrite, access: Access) -> None:
     _lock(write, access)
-    _read(access, [each.key for each in write.terms.values])
-    _ranges(((each.low, each.high) for each in write.terms.ranges), access)
+    _conditions(write.terms, access)
+
+
+def _conditions(terms: Terms | Checks, access: Access) -> None:
+    _read(access, [each.key for each in terms.values])
+    _ranges(((each.low, each.high) for each in terms.ranges), access)
+
+
+def _scan(scan: c.KvScan, access: Access) -> None:
+    read_range(access, scan.start_key, scan.end_key)
+    if scan.extra_key:
+        _read(access, (scan.extra_key,))
 
 
 def _lock_range(lock: c.LockRange, access: Access) -> None:
@@ -124,8 +135,10 @@ RULES: dict[type, Rule] = {
     m.TxnDelete: lambda delete, access: write_range(access, plain_key_from(delete.start), plain_key_from(delete.end)),
     c.KvGet: _get,
     c.KvBatchGet: lambda get, access: _read(access, get.keys),
+    c.KvScan: _scan,
+    c.CheckReads: lambda check, access: _conditions(check.checks, access),
     **dict.fromkeys(
-        (c.KvScan, c.ScanLock, ReadCommits, AwaitCommits),
+        (c.ScanLock, ReadCommits, AwaitCommits),
         lambda read, access: read_range(access, read.start_key, read.end_key),
     ),
     c.Prewrite: _lock,

@@ -23,7 +23,7 @@ _ENDINGS = frozenset(
     )
 )
 _READS = frozenset((Get, BatchGet, Scan, BatchScan, TxnRead, Watch))
-_DATA_FIELDS = ("value", "previous", "result", "values", "pairs", "results", "changes", "entries")
+_DATA_FIELDS = ("value", "previous", "result", "values", "pairs", "results", "changes", "entries", "extra_value")
 
 
 def is_read(command: Any) -> bool:

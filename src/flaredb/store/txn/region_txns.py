@@ -398,5 +398,7 @@ class RegionTxns:
         if isinstance(read, KvBatchGet):
             return any(barriers.get(key, read.version + 1) <= read.version for key in read.keys)
         version = read.version if isinstance(read, KvScan) else read.max_version
+        if isinstance(read, KvScan) and read.extra_key and barriers.get(read.extra_key, version + 1) <= version:
+            return True
         start, end = read.start_key, read.end_key
         return any(ts <= version and start <= key and (not end or key < end) for key, ts in barriers.items())

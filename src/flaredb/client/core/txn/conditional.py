@@ -27,7 +27,7 @@ from flaredb.model.modify import Action
 from flaredb.model.region import Region
 from flaredb.txn.answers import Abort, ConflictReason, Locked, LockInfo, PrewriteAnswer, WriteConflict
 from flaredb.txn.commands import ConditionalWrite, Mutation, Op
-from flaredb.txn.terms import Change, RangeCondition, Terms, ValueCondition
+from flaredb.txn.terms import Change, RangeCondition, Terms
 
 _ADD = Change(Action.INCREMENT)
 
@@ -117,7 +117,7 @@ def _change_of(buffer: WriteBuffer, key: bytes) -> KeyChange:
 
 def _conditions(reads: ReadSet, written: Collection[bytes], leased: tuple[bytes, ...]) -> Terms:
     keys = [key for key in keys_to_check(reads, written) if key not in leased]
-    terms = Terms(values=[ValueCondition(key, reads.keys[key], reads.expiries.get(key)) for key in keys])
+    terms = Terms(values=reads.conditions(keys))
     for scan in list(reads.ranges):
         rows = scan.digest
         terms.ranges.append(RangeCondition(*scan.passed(), scan.reverse, scan.keys_only, rows.rows, rows.value()))

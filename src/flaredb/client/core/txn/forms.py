@@ -19,7 +19,6 @@ from msgspec import Struct
 
 from flaredb.client.core.txn.adds import decimal_sum
 from flaredb.client.core.txn.expiry import last_commit_ts
-from flaredb.client.core.txn.key_ranges import holds
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.state import TxnState
 from flaredb.client.core.txn.sums import read_among
@@ -111,10 +110,8 @@ def _needs_client_for_reads(it: Candidate) -> bool:
     if len(scans) > RANGES_MAX:
         return True
     for scan in scans:
-        passed = scan.passed()
         rows += scan.digest.rows
-        has_own_rows = any(holds(passed, key) for key in list(scan.own_keys.since))
-        if has_own_rows or scan.counted_beside is not None:
+        if scan.is_count or any(scan.own.between(*scan.passed(), with_deleted=True)):
             return True
     return rows > CHECKED_ROWS_MAX
 

@@ -23,7 +23,7 @@ from flaredb.client.core.modifying import as_number
 from flaredb.client.core.results import Row, SwapResult
 from flaredb.client.core.retry import refused
 from flaredb.client.core.steps import Immediate, Plan
-from flaredb.client.core.txn import commit, range_deletes, reads, tallies
+from flaredb.client.core.txn import cached_reads, commit, range_deletes, reads, tallies
 from flaredb.client.core.txn.adds import ScannedAdds, Summing, decimal_sum
 from flaredb.client.core.txn.expiry import expiry_of, expiry_read, require_expiry, seconds_left
 from flaredb.client.core.txn.keeping import keep_alive, keep_versions
@@ -32,6 +32,7 @@ from flaredb.client.core.txn.locking import lock_keys
 from flaredb.client.core.txn.outside_writes import outside_call
 from flaredb.client.core.txn.past import Moment, past_timestamp
 from flaredb.client.core.txn.range_locks import protect_reading, protect_scan
+from flaredb.client.core.txn.read_cache import ReadCache
 from flaredb.client.core.txn.read_set import ReadRange, ReadSet
 from flaredb.client.core.txn.reads import TxnCursor, open_cursor
 from flaredb.client.core.txn.regions import TxnCore
@@ -62,6 +63,7 @@ class TxnOperations:
         past_ts: Moment | int | None = None,
         is_serializable: bool = False,
         retries: RetryPolicy | None = None,
+        has_cache: bool = True,
     ) -> None:
         """``timeout``: seconds for each call. ``limit``: no call goes on after it. ``past_ts``: the
         timestamp that a snapshot reads at; None: the present one. ``retries``: that of a caller who runs the
@@ -76,6 +78,8 @@ class TxnOperations:
         self._retries = retries or RetryPolicy(outside_call())
         if is_serializable:
             self.txn.reads = ReadSet()
+        if has_cache and core.has_read_cache:
+            self.txn.cache = ReadCache()
 
     def for_call(self, cf: str | None, timeout: float | None) -> Self:
         """The same transaction, for a call with these arguments. Errors: TypeError, ValueError."""
@@ -113,6 +117,14 @@ class TxnOperations:
         """Read a value."""
         return self.for_call(cf, timeout)._get(check_key(key, self._options))
 
+    def get_before_scan(self, key: bytes, scan: cached_reads.Scan) -> Plan[bytes | None]:
+        """Read a value, and prefetch the first page of the scan that will probably follow."""
+        self.txn.check_open()
+        if not self.txn.own_values([key]):
+            view = yield from self._view((deadline := self._deadline()).ms)
+            yield from cached_reads.prefetch_scan(self.core, self.txn, view, key, scan, deadline)
+        return (yield from self._get(key))
+
     def _get(self, key: bytes) -> Plan[bytes | None]:
         value = yield from self._get_before_add(key)
         return add.to(key, value) if self.txn.buffer.adds and (add := self.txn.buffer.add_to(key)) else value
@@ -134,7 +146,7 @@ class TxnOperations:
             view = yield from self._view(deadline_ms)
         if txn.is_pessimistic or txn.reads is None:
             txn.note_read([key])
-        value = yield from reads.get(self.core, view, key, deadline_ms)
+        value = yield from cached_reads.get(self.core, txn.cache, view, key, deadline_ms)
         if txn.reads is not None:
             txn.reads.note(key, value)
             if view.expiries:
@@ -200,7 +212,7 @@ class TxnOperations:
             deadline = self._deadline()
             view = yield from self._view(deadline.ms)
             txn.note_read(others)
-            found.update((yield from reads.get_many(self.core, view, others, deadline)))
+            found.update((yield from cached_reads.get_many(self.core, txn.cache, view, others, deadline)))
             if txn.reads is not None:
                 for key in others:
                     txn.reads.note(key, found.get(key))
@@ -218,7 +230,7 @@ class TxnOperations:
         self.txn.check_open()
         self.txn.note_scan(low, high)
         cursor = open_cursor(low, high, limit, reverse, keys_only, self.txn.own_rows())
-        cursor.deleted = self.txn.buffer.deleted
+        cursor.deleted, cursor.cache = self.txn.buffer.deleted, self.txn.cache
         if self.txn.buffer.adds and (adds := self.txn.buffer.adds_between(low, high, reverse, limit)):
             cursor.adds = ScannedAdds(adds, reverse, keys_only, limit)
         return cursor
@@ -240,7 +252,7 @@ class TxnOperations:
         if cursor.is_over:
             return []
         if cursor.passed is None:
-            cursor.passed = ReadRange(cursor.low, cursor.high, cursor.reverse, cursor.keys_only, cursor.left_out)
+            cursor.passed = ReadRange(cursor.low, cursor.high, cursor.reverse, cursor.keys_only, cursor.own)
             cursor.passed.deleted = cursor.deleted
         rows = yield from reads.next_page(self.core, cursor, deadline)
         is_last = cursor.is_over and cursor.limit != 0

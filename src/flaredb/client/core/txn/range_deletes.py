@@ -102,11 +102,11 @@ def _delete_keys(
 ) -> Plan[None]:
     """``rows``: those that the cursor has returned."""
     assert cursor.view is not None
-    passed = ReadRange(*wanted, False, True, cursor.left_out, deleted=cursor.deleted)
+    passed = ReadRange(*wanted, False, True, cursor.own, deleted=cursor.deleted)
     keys = dict.fromkeys(txn.buffer.adds_between(*wanted))
     size_bytes = 0
     while rows:
-        passed.digest.add(rows, passed.own_keys)
+        passed.add_page(rows, is_last=False)
         keys.update(dict.fromkeys(key for key, _ in rows))
         size_bytes += sum(len(key) + PAIR_OVERHEAD_BYTES for key, _ in rows)
         txn.buffer.check_size(size_bytes, rows[-1][0], "use the database's delete_range with in_batches=True")
@@ -119,6 +119,6 @@ def _delete_keys(
     txn.write_all(keys)
     txn.note_scanned_locks(cursor.locks_met)
     if txn.reads is not None:
-        txn.reads.ranges[passed] = None
+        txn.reads.note_page(passed, [], is_last=True)
     if keys and not cursor.deleted:
         reads.note_replaced(cursor.view, *wanted, txn.own_rows().keys)

@@ -3,12 +3,27 @@
 from __future__ import annotations
 
 from dataclasses import field
+from hashlib import blake2b
+
+from msgspec import Struct
 
 from flaredb.client.core.results import Row
 from flaredb.client.core.txn.key_ranges import NO_RANGES, KeyRanges
-from flaredb.client.core.txn.own_rows import OwnKeys, OwnRows
+from flaredb.client.core.txn.own_rows import OwnRows
 from flaredb.lazy_dataclasses import dataclass
-from flaredb.txn.terms import ROW_OVERHEAD_BYTES, Mark, RowsDigest, mark_of
+from flaredb.txn.terms import ROW_OVERHEAD_BYTES, Mark, RowsDigest, ValueCondition, mark_of
+
+
+class ReadPage(Struct, frozen=True):
+    """The snapshot's rows in a part of a scanned range. They came from one region, so one store can check them."""
+
+    low: bytes
+    high: bytes
+    rows: int = 0
+    size_bytes: int = 0
+    digest: bytes = b""
+    ends: tuple[bytes, ...] = ()
+    """The first and the last key. A count knows neither these nor a digest."""
 
 
 @dataclass(slots=True, eq=False)
@@ -19,18 +34,33 @@ class ReadRange:
     high: bytes
     reverse: bool
     keys_only: bool
-    own_keys: OwnKeys
-    """Keys for which the scan saw the transaction's own writes or locks, not the snapshot."""
+    own: OwnRows
+    """The transaction's writes and locks, which the scan saw in place of the snapshot's rows."""
+
+    pages: list[ReadPage] = field(default_factory=list)
+    """Together they cover ``passed()``."""
 
     digest: RowsDigest = field(default_factory=RowsDigest)
     last: bytes | None = None
     """The last key that it has returned; None: it has reached the end."""
 
-    counted_beside: OwnRows | None = None
-    """Of a count: the transaction's own rows then. Of the others only the number is known, ``digest.rows``."""
+    is_count: bool = False
+    """Only the number of the rows is known, ``digest.rows``."""
 
     deleted: KeyRanges = NO_RANGES
     """Ranges that the scan left out, because the transaction had deleted them."""
+
+    def add_page(self, rows: list[Row], is_last: bool) -> None:
+        """Take the next rows. ``is_last``: there are no more."""
+        own, before = self.own.keys, self.passed()
+        others = [row for row in rows if row[0] not in own] if own else rows
+        data = self.digest.add(others, ())
+        self.last = None if is_last else rows[-1][0]
+        low, high = self.passed()
+        if self.pages:
+            low, high = (low, before[0]) if self.reverse else (before[1], high)
+        ends = (others[0][0], others[-1][0]) if others else ()
+        self.pages.append(ReadPage(low, high, len(others), len(data), blake2b(data).digest(), ends))
 
     def passed(self) -> tuple[bytes, bytes]:
         """The part of the range on which its rows depend."""
@@ -67,11 +97,14 @@ class ReadSet:
             self.keys[key] = mark_of(value)
             self.key_bytes += len(key) + len(value or b"") + ROW_OVERHEAD_BYTES
 
+    def conditions(self, keys: list[bytes]) -> list[ValueCondition]:
+        """That these keys are as they were read."""
+        return [ValueCondition(key, self.keys[key], self.expiries.get(key)) for key in keys]
+
     def note_page(self, scan: ReadRange, rows: list[Row], is_last: bool) -> None:
         """Remember the next rows of a scan. ``is_last``: it has found that there are no more."""
         self.ranges[scan] = None
-        scan.digest.add(rows, scan.own_keys)
-        scan.last = None if is_last else rows[-1][0]
+        scan.add_page(rows, is_last)
 
     @property
     def size_bytes(self) -> int:

@@ -35,6 +35,7 @@ from flaredb.client.core.txn.key_ranges import NO_RANGES, KeyRanges
 from flaredb.client.core.txn.locks import LockWait, look_past
 from flaredb.client.core.txn.own_rows import NO_ROWS, Entry, OwnKeys, OwnRows, ReplacedRanges
 from flaredb.client.core.txn.read_ahead import ReadAhead
+from flaredb.client.core.txn.read_cache import CachedPage, ReadCache
 from flaredb.client.core.txn.read_set import ReadRange
 from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region, run_parts
 from flaredb.client.core.txn.state import KnownValue
@@ -56,7 +57,7 @@ def get(
     core: TxnCore, view: ReadView, key: bytes, deadline_ms: int, uses_lease: bool = True, extended: bool = False
 ) -> Plan[bytes | None]:
     """Read a value."""
-    if core.read_leases and uses_lease and (known := _leased(core, key, view.ts)) is not None:
+    if core.read_leases and uses_lease and (known := leased(core, key, view.ts)) is not None:
         return known.value
     seen = view.seen
     waits: LockWait | None = None
@@ -83,7 +84,7 @@ def get_many(core: TxnCore, view: ReadView, keys: list[bytes], deadline: Deadlin
     if not keys:
         return {}
     for key in [key for key in keys if key in core.read_leases] if core.read_leases else ():
-        if (known := _leased(core, key, view.ts)) is not None:
+        if (known := leased(core, key, view.ts)) is not None:
             others = yield from get_many(core, view, [each for each in keys if each != key], deadline)
             return others | {key: known.value}
     due = Deadline(core.now_ms, deadline - core.now_ms(), True) if isinstance(deadline, int) else deadline
@@ -102,7 +103,8 @@ def get_many(core: TxnCore, view: ReadView, keys: list[bytes], deadline: Deadlin
     return found
 
 
-def _leased(core: TxnCore, key: bytes, ts: int) -> KnownValue | None:
+def leased(core: TxnCore, key: bytes, ts: int) -> KnownValue | None:
+    """What a read lease says of the key at ``ts``, if anything."""
     lease = core.read_leases.get(key)
     known = None if lease is None else lease.known
     return known if known is not None and known.covers(ts) else None
@@ -174,6 +176,12 @@ class TxnCursor(Cursor):
     view: ReadView | None = None
     """None until the first page: then the transaction has a timestamp."""
 
+    cache: ReadCache | None = None
+    """That of the view's transaction."""
+
+    extra_key: bytes = b""
+    """A key to fetch into the cache with the first page."""
+
     own: OwnRows = NO_ROWS
     """The transaction's own rows when the scan began."""
 
@@ -224,6 +232,7 @@ class TxnCursor(Cursor):
             resolved_locks=frozenset(seen.resolved),
             committed_locks=frozenset(seen.committed),
             may_stop=True,
+            extra_key=self.extra_key,
             page_bytes=self.page_bytes,
         )
 
@@ -287,7 +296,7 @@ def _next_part(core: TxnCore, cursor: TxnCursor, deadline: Deadline) -> Plan[lis
     """Advance the cursor. Result: the snapshot's rows that count. With own rows, ``cursor.merged`` has them too."""
     assert cursor.view is not None
     view, left_out, low, high = cursor.view, cursor.left_out, cursor.low, cursor.high
-    rows = [] if pass_replaced(cursor, view) else (yield from _next_rows(core, cursor, deadline))
+    rows = [] if pass_replaced(cursor, view) else (yield from _through_cache(core, cursor, deadline))
     cursor.is_fetched = cursor.finished
     if not left_out:
         return _not_deleted(cursor, rows)
@@ -304,6 +313,37 @@ def _next_part(core: TxnCore, cursor: TxnCursor, deadline: Deadline) -> Plan[lis
         entries = merge(kept, own, key=itemgetter(0), reverse=cursor.reverse)
         cursor.merged = _values(entries, cursor.keys_only, cursor.locks_met)
     return kept
+
+
+def _through_cache(core: TxnCore, cursor: TxnCursor, deadline: Deadline) -> Plan[list[Row]]:
+    """Like _next_rows, which it calls only for what the transaction has not fetched yet."""
+    cache, low, high = cursor.cache, cursor.low, cursor.high or BEYOND_ALL_KEYS
+    if cache is None:
+        return (yield from _next_rows(core, cursor, deadline))
+    if (page := cache.page_at(high if cursor.reverse else low, cursor.reverse, cursor.keys_only)) is not None:
+        return _cached_rows(core, cursor, page)
+    cursor.expiries = {}
+    rows = yield from _next_rows(core, cursor, deadline)
+    if not cursor.finished:
+        low, high = (cursor.high, high) if cursor.reverse else (low, cursor.low)
+    cache.add_page(CachedPage(low, high, rows[:: -1 if cursor.reverse else 1], cursor.expiries), cursor.keys_only)
+    return rows
+
+
+def _cached_rows(core: TxnCore, cursor: TxnCursor, page: CachedPage) -> list[Row]:
+    """Advance the cursor by no more rows than a request would, because the transaction will depend on them all."""
+    high = cursor.high or BEYOND_ALL_KEYS
+    known = page.between(cursor.low, high)
+    rows = list(islice(reversed(known) if cursor.reverse else known, cursor.page_rows))
+    if cursor.reverse:
+        cursor.high = high = rows[-1][0] if len(rows) < len(known) else page.low
+    else:
+        cursor.low = rows[-1][0] + b"\x00" if len(rows) < len(known) else page.high
+    cursor.finished, cursor.expiries = cursor.low >= high, page.expiries
+    if len(rows) == cursor.page_rows:
+        wanted = 0 if cursor.left_out or cursor.deleted else (cursor.limit or 0) - len(rows)
+        resize(core, cursor, size_of_rows(rows) // len(rows), wanted)
+    return [(key, b"") for key, _ in rows] if cursor.keys_only else rows
 
 
 def _not_deleted(cursor: TxnCursor, rows: list[Row]) -> list[Row]:
@@ -363,6 +403,9 @@ def _next_rows(core: TxnCore, cursor: TxnCursor, deadline: Deadline) -> Plan[lis
         except ClientError as error:
             raise deadline.explain(error) from error.__cause__
         rows, locks = sorted_out(answer, at)
+        if cursor.cache is not None and answer.extra_value is not None:
+            cursor.cache.add(cursor.extra_key, answer.extra_value, 0)
+        cursor.extra_key = b""
         row_bytes = asked.measure(core, rows) // max(len(rows), 1)
         if locks:
             yield from look_past(core, locks, cursor.view.ts, cursor.view.seen, waits, deadline.ms)

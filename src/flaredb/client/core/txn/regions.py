@@ -40,6 +40,7 @@ class TxnCore(Core):
     default_call_ms_max = 30_000  # run_transaction
     small_range_keys = 256
     """A range with more keys is deleted as a whole. That leaves its stores a tombstone to keep in memory."""
+    has_read_cache = True
     has_conditional_writes = True
     """False: all commits take the general way, as on TiKV. The simulator tries both."""
     reads_ahead = True
@@ -63,6 +64,8 @@ class TxnCore(Core):
         """Until when has_feature takes a missing feature for missing."""
         self.ranges_refused_until_ms = 0
         """A store has refused a range lock, although the ``features`` allowed it: when to try again."""
+        self.checks_refused_until_ms = 0
+        """The same after a store has not understood a check of reads."""
 
         self.latches: LocalLatches | None = None
         """Set by a driver that runs all plans on one thread. Clients in memory have none."""

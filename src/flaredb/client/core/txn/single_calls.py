@@ -226,7 +226,7 @@ def delete(core: TxnCore, key: Any, timeout: float | None) -> Plan[None]:
 
 def once(core: TxnCore, call: Call[T], timeout: float | None, retries: RetryPolicy | None = None) -> Plan[T]:
     """Run a call that only reads or only writes. Its commit repeats what conflicts."""
-    operations = TxnOperations(core, False, timeout, core.deadline(timeout), retries=retries)
+    operations = TxnOperations(core, False, timeout, core.deadline(timeout), retries=retries, has_cache=False)
     return _run(operations, call(operations))
 
 
@@ -267,7 +267,7 @@ class _Call(Generic[T]):
     def _begin(self) -> tuple[TxnOperations, Plan[None]]:
         policy = self._retries
         operations = TxnOperations(
-            self._core, policy.is_pessimistic, self._timeout, policy.deadline, None, True, policy
+            self._core, policy.is_pessimistic, self._timeout, policy.deadline, None, True, policy, has_cache=False
         )
         operations.txn.attempt.limit_locks(protocol.TTL_MS_MIN)  # if it dies, others wait for less than their timeout
         return operations, self._keep_result(self._work(operations))
@@ -307,7 +307,7 @@ class _Scanning:
 
     def __init__(self, core: TxnCore, timeout: float | None, arguments: Iterable[Any]) -> None:
         """``arguments``: those of TxnOperations.cursor."""
-        self._operations = TxnOperations(core, False, None).for_call(None, timeout)
+        self._operations = TxnOperations(core, False, None, has_cache=False).for_call(None, timeout)
         self.cursor = self._operations.cursor(*arguments)
 
     def __del__(self) -> None:

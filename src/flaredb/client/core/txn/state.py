@@ -14,6 +14,7 @@ from flaredb.client.core.txn.attempt import Attempt, HeldLock
 from flaredb.client.core.txn.key_errors import AGAIN
 from flaredb.client.core.txn.key_ranges import NO_RANGES, Range, holds
 from flaredb.client.core.txn.own_rows import NO_ROWS, Entry, OwnRows
+from flaredb.client.core.txn.read_cache import ReadCache
 from flaredb.client.core.txn.read_set import ReadSet
 from flaredb.client.core.txn.view import Changes, Expiry, ReadView
 from flaredb.client.core.txn.write_buffer import WriteBuffer
@@ -105,6 +106,9 @@ class TxnState(Struct, eq=False):
 
     view: ReadView | None = None
     """What its plain reads see; None until the first one."""
+
+    cache: ReadCache | None = None
+    """What it has fetched of that view, while it is open. Snapshots and single calls have none."""
 
     relies_on: dict[bytes, int] = field(default_factory=dict)
     """Key -> Unix time in milliseconds, of values that it has read and that must not expire before its commit."""
@@ -202,7 +206,7 @@ class TxnState(Struct, eq=False):
 
     def enter(self, phase: Phase) -> None:
         """Go on to a later phase."""
-        self.phase = phase
+        self.phase, self.cache = phase, None
 
     def rule_out_conditional(self) -> None:
         """Let its attempts take the general way."""

@@ -16,7 +16,7 @@ from flaredb.client.core.txn.features import ask_features, has_feature
 from flaredb.client.core.txn.key_ranges import NO_RANGES, Range
 from flaredb.client.core.txn.locks import LockWait, look_past
 from flaredb.client.core.txn.own_rows import OwnRows
-from flaredb.client.core.txn.read_set import ReadRange
+from flaredb.client.core.txn.read_set import ReadPage, ReadRange
 from flaredb.client.core.txn.regions import TxnCore, cut_range
 from flaredb.client.core.txn.state import TxnState
 from flaredb.client.core.txn.view import ReadView
@@ -53,7 +53,7 @@ def count(core: TxnCore, txn: TxnState, view: ReadView, low: bytes, high: bytes,
     txn.note_passed(low, high)
     if txn.reads is not None:
         for part, keys in others.items():
-            counted = ReadRange(*part, False, True, own.keys, counted_beside=own)
+            counted = ReadRange(*part, False, True, own, [ReadPage(*part, keys)], is_count=True)
             counted.digest.rows, counted.digest.size_bytes = keys, keys * CHECK_BYTES_PER_KEY
             txn.reads.ranges[counted] = None
     return sum(others.values()) + len(entries) - sum(lock.value is None for _, lock in locks)

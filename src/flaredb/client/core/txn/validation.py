@@ -1,7 +1,7 @@
-"""Serializable commits: between the two phases, read again at the commit timestamp what the transaction has read.
+"""Serializable commits: between the two phases, check at the commit timestamp what the transaction has read.
 
 If all is as it was, the transaction could as well have run at that one moment (ADR 53). Keys that it locks need no
-second read: their prewrite has failed if they changed.
+check: their prewrite has failed if they changed. The client reads again what the stores do not check (store_checks.py).
 """
 
 from __future__ import annotations
@@ -17,9 +17,10 @@ from flaredb.client.core.txn.key_errors import AGAIN
 from flaredb.client.core.txn.read_set import ReadRange, ReadSet
 from flaredb.client.core.txn.regions import TxnCore, run_together
 from flaredb.client.core.txn.state import TxnState
+from flaredb.client.core.txn.store_checks import StoreChecks
 from flaredb.client.core.txn.tallies import count_others
 from flaredb.client.core.txn.view import ReadView, SeenTxns
-from flaredb.txn.terms import RowsDigest, mark_of
+from flaredb.txn.terms import RowsDigest, ValueCondition, mark_of
 
 
 def needs_validation(txn: TxnState, locked: Container[bytes], assured: Container[bytes] = ()) -> bool:
@@ -40,15 +41,7 @@ def keys_to_check(all_reads: ReadSet, locked: Container[bytes]) -> list[bytes]:
 def validate(core: TxnCore, txn: TxnState, locked: Container[bytes], ts: int, deadline: Deadline) -> Plan[None]:
     """Check that the transaction's reads hold at ``ts``. Errors: ConflictError; other ClientErrors."""
     assert txn.reads is not None
-    view = _view_at(txn, ts)
-    plans = [_check_range(core, view, txn.reads, each, deadline) for each in txn.reads.ranges]
-    keys = keys_to_check(txn.reads, locked)
-    if keys:
-        plans.append(_check_keys(core, view, txn.reads, keys, deadline))
-    if len(plans) == 1:
-        yield from plans[0]
-    else:
-        yield from run_together(core, plans)
+    return _check(core, txn, txn.reads.conditions(keys_to_check(txn.reads, locked)), ts, deadline)
 
 
 def validate_locked_reads(core: TxnCore, txn: TxnState, deadline: Deadline) -> Plan[None]:
@@ -60,21 +53,15 @@ def validate_locked_reads(core: TxnCore, txn: TxnState, deadline: Deadline) -> P
     ts = txn.attempt.for_update_ts
     if txn.reads is not None and txn.reads.required:  # a recipe's condition is about the present
         ts = yield from core.timestamp(deadline.ms)
-    earlier = [key for key, lock in txn.attempt.locks.items() if lock.for_update_ts < ts]
-    view = _view_at(txn, ts)
-    found = yield from reads.get_many(core, view, earlier, deadline)
-    for key in earlier:
-        if (found.get(key), view.expiries.get(key, 0)) != (
-            txn.attempt.locks[key].value,
-            txn.attempt.locks[key].expires_ms,
-        ):
-            raise ConflictError(
-                f"key {shown(key)} has changed since this transaction locked it, because the lock or the value has "
-                f"expired: {AGAIN}",
-                key=key,
-            )
-    if needs_validation(txn, txn.attempt.locks):
-        yield from validate(core, txn, txn.attempt.locks, ts, deadline)
+    locks = txn.attempt.locks
+    values = [
+        ValueCondition(key, mark_of(lock.value), lock.expires_ms)
+        for key, lock in locks.items()
+        if lock.for_update_ts < ts
+    ]
+    if txn.reads is not None:
+        values += txn.reads.conditions(keys_to_check(txn.reads, locks))
+    yield from _check(core, txn, values, ts, deadline)
 
 
 def confirm_guesses(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[None]:
@@ -85,22 +72,40 @@ def confirm_guesses(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[None
     guessed, start_ts = txn.reads, txn.attempt.start_ts
     if guessed is not None and guessed.has_guesses and start_ts:
         view = ReadView(start_ts, SeenTxns(resolved={start_ts}))
-        yield from _check_keys(core, view, guessed, sorted(guessed.required), deadline_ms)
+        yield from _check_keys(core, view, txn, guessed.conditions(sorted(guessed.required)), deadline_ms)
         guessed.has_guesses = False
 
 
-def _view_at(txn: TxnState, ts: int) -> ReadView:
-    return ReadView(ts, SeenTxns(holder_ts=txn.attempt.start_ts, resolved={txn.attempt.start_ts}))
+def _check(core: TxnCore, txn: TxnState, values: list[ValueCondition], ts: int, deadline: Deadline) -> Plan[None]:
+    """Check these values, and all ranges that the transaction has read."""
+    start_ts, all_reads = txn.attempt.start_ts, txn.reads or ReadSet()
+    view = ReadView(ts, SeenTxns(holder_ts=start_ts, resolved={start_ts}))
+    checks = StoreChecks(core, view, deadline, all_reads.key_bytes // max(len(all_reads.keys), 1))
+    yield from checks.run(values, list(all_reads.ranges))
+    if isinstance(checks.changed, ReadRange):
+        raise range_changed(all_reads, *checks.changed.passed())
+    if checks.changed is not None:
+        raise _key_changed(txn, checks.changed.key)
+    plans = [_check_range(core, view, all_reads, each, deadline) for each in checks.scans]
+    if checks.values:
+        plans.append(_check_keys(core, view, txn, checks.values, deadline))
+    yield from (plans[0] if len(plans) == 1 else run_together(core, plans))
 
 
 def _check_keys(
-    core: TxnCore, view: ReadView, before: ReadSet, keys: list[bytes], deadline: Deadline | int
+    core: TxnCore, view: ReadView, txn: TxnState, values: list[ValueCondition], deadline: Deadline | int
 ) -> Plan[None]:
-    found = yield from reads.get_many(core, view, keys, deadline)
-    for key in keys:
-        expires_ms = view.expiries.get(key, 0)
-        if mark_of(found.get(key)) != before.keys[key] or expires_ms != before.expiries.get(key, expires_ms):
-            raise value_changed(before, key)
+    found = yield from reads.get_many(core, view, [each.key for each in values], deadline)
+    for each in values:
+        if not each.holds(found.get(each.key), view.expiries.get(each.key, 0)):
+            raise _key_changed(txn, each.key)
+
+
+def _key_changed(txn: TxnState, key: bytes) -> ConflictError:
+    if txn.reads is not None and (key not in txn.attempt.locks or key in txn.reads.required):
+        return value_changed(txn.reads, key)
+    why = "because the lock or the value has expired"
+    return ConflictError(f"key {shown(key)} has changed since this transaction locked it, {why}: {AGAIN}", key=key)
 
 
 def _check_range(
@@ -108,15 +113,15 @@ def _check_range(
 ) -> Plan[None]:
     low, high = before.passed()
     expected = before.digest.value()  # a page that was fetched ahead may still be added
-    if before.counted_beside is not None:
-        keys = yield from count_others(core, view, low, high, before.counted_beside, deadline)
+    if before.is_count:
+        keys = yield from count_others(core, view, low, high, before.own, deadline)
         has_changed = keys != before.digest.rows
     else:
         cursor = reads.open_cursor(low, high, before.digest.rows + 1, before.reverse, before.keys_only)
-        cursor.view, cursor.left_out, cursor.deleted = view, before.own_keys, before.deleted
+        cursor.view, cursor.left_out, cursor.deleted = view, before.own.keys, before.deleted
         now = RowsDigest()
         while rows := (yield from reads.next_page(core, cursor, deadline)):
-            now.add(rows, before.own_keys)
+            now.add(rows, before.own.keys)
         has_changed = now.value() != expected
     if has_changed:
         raise range_changed(all_reads, low, high)

@@ -1,0 +1,71 @@
+"""Gets that go through a transaction's cache, and requests that fill it ahead of a read (ADR 97).
+
+What is fetched ahead is no read of the transaction, so a wrong forecast can only waste a request.
+"""
+
+from __future__ import annotations
+
+from flaredb.client.core.deadlines import Deadline
+from flaredb.client.core.limits import check_range
+from flaredb.client.core.steps import Plan
+from flaredb.client.core.txn import reads
+from flaredb.client.core.txn.key_ranges import Range
+from flaredb.client.core.txn.read_cache import ReadCache
+from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.state import TxnState
+from flaredb.client.core.txn.view import Changes, ReadView
+
+Scan = tuple[Range, bool, int | None]
+"""The range of a scan, whether it runs in reverse, and its limit."""
+
+
+def get(core: TxnCore, cache: ReadCache | None, view: ReadView, key: bytes, deadline_ms: int) -> Plan[bytes | None]:
+    """Like reads.get."""
+    if cache is not None and (cache.wanted is not None or cache.get(key) is not None):
+        return (yield from get_many(core, cache, view, [key], deadline_ms)).get(key)
+    value = yield from reads.get(core, view, key, deadline_ms)
+    if cache is not None:
+        cache.add(key, value, view.expiries.get(key, 0))
+    return value
+
+
+def get_many(
+    core: TxnCore, cache: ReadCache | None, view: ReadView, keys: list[bytes], deadline: Deadline | int
+) -> Plan[Changes]:
+    """Like reads.get_many. A key without a value may have None."""
+    if cache is None:
+        return dict((yield from reads.get_many(core, view, keys, deadline)))
+    found: Changes = {}
+    for key in keys:
+        if (cached := cache.get(key)) is not None:
+            found[key], expires_ms = cached
+            if expires_ms:
+                view.expiries[key] = expires_ms
+    wanted, cache.wanted = cache.wanted, None
+    if missing := [key for key in keys if key not in found]:
+        ahead = [wanted] if wanted is not None and _can_join(core, cache, view, wanted, min(missing)) else []
+        fetched = yield from reads.get_many(core, view, missing + ahead, deadline)
+        for key in missing + ahead:
+            cache.add(key, fetched.get(key), view.expiries.get(key, 0))
+        found.update((key, fetched.get(key)) for key in missing)
+    return found
+
+
+def prefetch_scan(
+    core: TxnCore, txn: TxnState, view: ReadView, key: bytes, scan: Scan, deadline: Deadline
+) -> Plan[None]:
+    """Fetch a key together with the first page of a scan, if one request can have both."""
+    bounds, reverse, limit = scan
+    low, high = check_range(*bounds, None, core.options)
+    if txn.cache is not None and _can_join(core, txn.cache, view, key, high if reverse else low):
+        cursor = reads.open_cursor(low, high, limit, reverse, False, txn.own_rows())
+        cursor.view, cursor.deleted, cursor.cache, cursor.extra_key = view, txn.buffer.deleted, txn.cache, key
+        yield from reads.next_page(core, cursor, deadline)
+
+
+def _can_join(core: TxnCore, cache: ReadCache, view: ReadView, key: bytes, other: bytes) -> bool:
+    """True if a read of ``key`` would need a request, and that goes to the region of ``other``."""
+    if cache.get(key) is not None or reads.leased(core, key, view.ts) is not None:
+        return False
+    route = core.cache.find(key, core.now_ms())
+    return route is not None and route.region.contains(other)

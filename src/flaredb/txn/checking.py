@@ -1,0 +1,51 @@
+"""Tells whether a transaction's reads still hold at a timestamp, without returning any row (ADR 97)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Generator
+from typing import Any
+
+from flaredb.txn.answers import PairsAnswer
+from flaredb.txn.commands import CheckReads, KvBatchGet, KvScan
+from flaredb.txn.terms import RangeCheck, Verdict
+
+Read = Callable[[KvBatchGet | KvScan], Generator[int, None, Any]]
+
+LOCKS_MAX = 256
+"""A response names so many of the locks that were in the way."""
+
+
+def check_reads(command: CheckReads, read: Read) -> Generator[int, None, PairsAnswer]:
+    """Give each condition its verdict, by the ordinary reads that the client would otherwise send."""
+    values, ranges = command.checks.values, command.checks.ranges
+    resolved, committed = command.resolved_locks, command.committed_locks
+    answer, verdicts = PairsAnswer([]), bytearray()
+    found = yield from read(KvBatchGet([each.key for each in values], command.version, resolved, committed))
+    seen = dict(found.pairs)
+    for each in values:
+        if (value := seen.get(each.key)) is None or type(value) is bytes:
+            verdicts.append(Verdict.HOLDS if each.holds(value, found.expiries.get(each.key, 0)) else Verdict.CHANGED)
+        else:
+            verdicts.append(Verdict.LOCKED)
+            answer.pairs.append((each.key, value))
+    for check in ranges:
+        limit = check.rows + len(check.left_out) + 1
+        scan = KvScan(check.low, check.high, limit, command.version, check.reverse, check.keys_only, may_stop=True)
+        scan.resolved_locks, scan.committed_locks = resolved, committed
+        verdicts.append(_judge_range(check, (yield from read(scan)), answer))
+        if verdicts[-1] in (Verdict.CHANGED, Verdict.UNDECIDED):
+            break
+    del answer.pairs[LOCKS_MAX:]
+    answer.verdicts = bytes(verdicts.ljust(len(values) + len(ranges), bytes([Verdict.UNDECIDED])))
+    return answer
+
+
+def _judge_range(check: RangeCheck, found: PairsAnswer, answer: PairsAnswer) -> Verdict:
+    if found.rest is not None:  # after very many deleted rows
+        return Verdict.UNDECIDED
+    left_out = set(check.left_out)
+    pairs: list[Any] = [pair for pair in found.pairs if pair[0] not in left_out]
+    if locked := [pair for pair in pairs if type(pair[1]) is not bytes]:
+        answer.pairs += locked
+        return Verdict.LOCKED
+    return Verdict.HOLDS if check.holds(pairs) else Verdict.CHANGED
