@@ -59,10 +59,11 @@ def _print(finding: Finding) -> None:
 
     console = open_console()
     word, style = _WORDS[finding.severity]
+    label = "fix: " if finding.severity else "advice: "
     if not console.is_terminal:
         echo(f"{word:<8} {finding.check:<10} {finding.what}")
         if finding.fix:
-            echo(f"{'':<20}fix: {finding.fix}")
+            echo(f"{'':<20}{label}{finding.fix}")
         return
     line = Table.grid(padding=(0, 1, 0, 0))
     line.add_column(width=8)
@@ -70,7 +71,7 @@ def _print(finding: Finding) -> None:
     line.add_column()
     line.add_row(Text(word, style=style), Text(finding.check, style="dim"), Text(finding.what))
     if finding.fix:
-        line.add_row("", "", Text.assemble(("fix: ", "bold"), finding.fix))
+        line.add_row("", "", Text.assemble((label, "bold"), finding.fix))
     console.print(Padding(line, 0))
 
 

@@ -27,9 +27,9 @@ class Finding:
     fix: str = ""
 
 
-def ok(check: str, what: str) -> Finding:
-    """A finding without a problem."""
-    return Finding(check, Severity.OK, what)
+def ok(check: str, what: str, advice: str = "") -> Finding:
+    """A finding without a problem. ``advice`` does not change the exit status."""
+    return Finding(check, Severity.OK, what, advice)
 
 
 def warning(check: str, what: str, fix: str) -> Finding:

@@ -41,7 +41,7 @@ def judge_round_trips(metrics: Mapping[int, str], facts: ClusterFacts) -> Iterat
         fix = "keep the leaders near the application: flaredb ctl config set leader-zones ZONE"
         if bare := [store.id for store in facts.stores if not store.zone]:
             fix = f"give each store a zone (flaredb ctl store label {bare[0]} zone=NAME), and {fix}"
-        yield warning("network", f"{what}; a distant store may lead regions", fix)
+        yield ok("network", f"{what}; a distant store may lead regions", fix)
     if longest_ms > TOLERANCE * SUPPORTED_MS_MAX:
         yield warning(
             "network",
