@@ -14,7 +14,7 @@ STATE = {
     "hibernation": "hibernated idleness schedule store_liveness",
     "index": "change_index",
     "placement": "cuts heartbeat load reports routes samples",
-    "ranges": "expected split_check",
+    "ranges": "cutters expected split_check split_keys",
     "reads": "clock_watch empty_ranges moment queue skipping slices sparse_ranges",
     "replicas": "bootstrap notices peer region_map region_views stats table",
     "replication": "contacts dropped early_messages outbox proposals raft_storage roles syncs",

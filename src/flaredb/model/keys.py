@@ -224,8 +224,9 @@ def plain_key_from(bound: bytes) -> bytes:
 
 def shared_bytes(left: bytes, right: bytes) -> int:
     """Length of the common prefix of two keys."""
-    differing = (at for at, (one, other) in enumerate(zip(left, right, strict=False)) if one != other)
-    return next(differing, min(len(left), len(right)))
+    size = min(len(left), len(right))
+    differing = int.from_bytes(left[:size]) ^ int.from_bytes(right[:size])
+    return size - (differing.bit_length() + 7) // 8
 
 
 def whole_key(key: bytes) -> bytes:

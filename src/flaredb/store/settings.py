@@ -227,8 +227,8 @@ class CoprocessorConfig(Section, frozen=True, kw_only=True):
     """A region larger than this is split; 0: one and a half times region-split-size."""
 
     region_split_keys: Count = 0
-    """Most keys in each part of a split. 0 means 10,000 for each MiB of region-split-size. If region-max-keys is lower
-    than that, it means two thirds of region-max-keys."""
+    """Target number of keys in each part of a split. 0 means 10,000 for each MiB of region-split-size. If
+    region-max-keys is lower than that, it means two thirds of region-max-keys."""
 
     region_max_keys: Count = 0
     """A region of more keys is split; 0: one and a half times region-split-keys."""

@@ -70,7 +70,7 @@ def test_the_cut_avoids_the_keys_between_which_transactions_go():
         return transfer(rng.choice(tenant), rng.choice(tenant))
 
     found = report(within_a_tenant)
-    assert key(550) <= decode_memcomparable(best(found).key) < key(560)
+    assert key(549) < decode_memcomparable(best(found).key) <= key(550)
     assert best(found).left + best(found).right < 1.15
     assert found.regions[0].write_share == 1
 

@@ -394,7 +394,7 @@ def test_an_ordered_split_halves_the_region(policy: SplitPolicy) -> None:
     fill(made, 41, value_bytes=100)
     made.order(1, SplitOrder(policy))
     made.run_until(lambda: len(made.regions_of(1)) == 2)
-    assert made.newest(1).start_key in (b"key0019", b"key0020", b"key0021")
+    assert made.newest(1).start_key == b"key002"
 
 
 def test_pd_hears_at_once_that_there_is_nothing_to_split() -> None:

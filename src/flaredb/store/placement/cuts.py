@@ -1,19 +1,21 @@
 """Finds the keys that divide a region's sampled requests.
 
-A part's share is the larger one of the earlier and the later half of the samples. So a key that divided the requests
-only in retrospect, as with appends, is worth nothing.
+A key must divide both the earlier and the later half of the samples. So one that divided the requests only in
+retrospect, as with appends, is worth nothing.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Sequence
-from itertools import accumulate
+from itertools import accumulate, pairwise
+from typing import NamedTuple
 
 from flaredb.model.cpu_load import Cut, Obstacle
 from flaredb.model.keys import split_point
 from flaredb.model.region import Region
 from flaredb.store.placement.samples import Sample
+from flaredb.store.ranges.split_keys import FAR, FIELD_BYTES_MIN, bound_between, choose, depth
 from flaredb.txn.rows import encode_key
 
 FRACTIONS = 8
@@ -23,30 +25,60 @@ PART_SHARE_MAX = 0.9
 """A cut is useless if it leaves more of the work in one part."""
 
 SAMPLES_MIN = 32
+SHARE_NOISE = 0.1
+"""A part's share of the earlier and of the later samples may differ by so much by chance."""
+
+
+class _Gap(NamedTuple):
+    """The place between two neighbouring keys of the samples. The floats are shares of the work."""
+
+    keys: tuple[bytes, bytes]
+    depth: int
+    below: float
+    waste: float
+    """What a bound here adds, or fails to divide because the requests move."""
+
+    def cut(self) -> Cut:
+        return Cut(bound_between(*self.keys), self.below + self.waste / 2, 1 - self.below + self.waste / 2)
 
 
 def find_cuts(region: Region, samples: Sequence[Sample]) -> tuple[tuple[Cut, ...], Obstacle]:
-    """The cuts that add the least work, in key order, or why there are none. ``samples`` are in the order of time."""
+    """The best cuts in key order, or why there are none. ``samples`` are in the order of time."""
     if len(samples) < SAMPLES_MIN:
         return (), Obstacle.NONE
     samples = [_as_bounds(sample) for sample in samples]
-    seen = {key for sample in samples for key in (sample.low, sample.key)}
-    keys = sorted(key for key in seen if key != region.start_key and region.contains(key))
+    keys = sorted(filter(region.contains, {key for each in samples for key in (each.low, each.key, each.high)}))
     middle = len(samples) // 2
-    halves = zip(_shares(keys, samples[:middle]), _shares(keys, samples[middle:]), strict=True)
-    best: dict[int, tuple[float, Cut]] = {}
+    halves = zip(_shares(keys[1:], samples[:middle]), _shares(keys[1:], samples[middle:]), strict=True)
+    gaps = []
     obstacle = Obstacle.ONE_KEY
-    for key, ((early, early_added), (late, late_added)) in zip(keys, halves, strict=True):
+    for pair, ((early, early_added), (late, late_added)) in zip(pairwise(keys), halves, strict=True):
         left, right, added = max(early, late), 1 - min(early, late), (early_added + late_added) / 4
         share = (early + late) / 2
         if max(left, right) + added <= PART_SHARE_MAX:
-            fraction = round(share * FRACTIONS)
-            cost = left + right + 2 * added + abs(share - fraction / FRACTIONS)
-            if fraction not in best or cost < best[fraction][0]:
-                best[fraction] = cost, Cut(key, left + added, right + added)
+            waste = 2 * added + max(abs(early - late) - SHARE_NOISE, 0)
+            gaps.append(_Gap(pair, depth(*pair), share, waste))
         elif abs(share - 0.5) < PART_SHARE_MAX - 0.6:
             obstacle = max(obstacle, Obstacle.APPENDS if max(left, right) > PART_SHARE_MAX else Obstacle.SPANNING)
-    return tuple(cut for _, (_, cut) in sorted(best.items())), Obstacle.NONE if best else obstacle
+    if not gaps:
+        return (), obstacle
+    return tuple(gap.cut() for gap in _offered(gaps)), Obstacle.NONE
+
+
+def _offered(gaps: list[_Gap]) -> list[_Gap]:
+    """The best gap for each fraction. Close to an end of the region, that end is a better bound than a gap inside of
+    something that the middle cut keeps whole."""
+    best = {at: _best(gaps, at) for at in sorted({round(gap.below * FRACTIONS) for gap in gaps})}
+    too_deep = best[min(best, key=lambda at: abs(2 * at - FRACTIONS))].depth + FIELD_BYTES_MIN
+    return sorted({gap for at, gap in best.items() if gap.depth < too_deep or FAR < 2 * at / FRACTIONS < 2 - FAR})
+
+
+def _best(gaps: list[_Gap], fraction: int) -> _Gap:
+    """Distances are in halves of the region. A gap's waste counts as distance, if one nearby avoids it."""
+    wanted = fraction / FRACTIONS
+    least = min(gap.waste for gap in gaps if round(gap.below * FRACTIONS) == fraction)
+    places = [(2 * (abs(gap.below - wanted) + max(gap.waste - least, 0)), gap.depth) for gap in gaps]
+    return gaps[choose(places)]
 
 
 def _as_bounds(sample: Sample) -> Sample:

@@ -2,11 +2,8 @@
 
 The size of a region is counted while writes are applied; how much overwrites and deletes remove is estimated from
 samples (writes/rows.py). Once the count exceeds the maximum, the region's rows are read from a snapshot, in slices.
-This gives the exact size and the split keys. To limit the work, a region is read again only after it has grown by a
-sixteenth of the split size. A replica whose size is in doubt is read in the same way (replicas/recounts.py).
-
-A split key is always the first key of a piece other than the region's first, so it is never empty or the region's
-start. All rows of a transactional key stay in one piece.
+This gives the exact size and the split keys (cutters.py). To limit the work, a region is read again only after it has
+grown by a sixteenth of the split size. A replica whose size is in doubt is read in the same way (replicas/recounts.py).
 """
 
 from __future__ import annotations
@@ -20,9 +17,9 @@ from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import DATA_CFS
 from flaredb.model.features import Feature, Features
 from flaredb.model.ids import RegionId
-from flaredb.model.keys import split_point
 from flaredb.model.region import Region
 from flaredb.store.config import StoreConfig
+from flaredb.store.ranges.cutters import NEVER, Cutter, HalfCutter, SizeCutter
 from flaredb.store.reads.slices import DELETED_MAX
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.replicas.stats import Count
@@ -41,8 +38,7 @@ READ_AHEAD = 4
 PACING_MAX = 64
 """So many of the queued regions set that pace, by the one that grows most."""
 
-_NEVER = 1 << 60
-_NO_LIMITS = CoprocessorConfig(region_split_size_bytes=_NEVER, region_split_keys=_NEVER)
+_NO_LIMITS = CoprocessorConfig(region_split_size_bytes=NEVER, region_split_keys=NEVER)
 
 Rows = list[tuple[bytes, bytes]]
 
@@ -80,131 +76,10 @@ class CheckDone:
     """The same when it took its last snapshot. Many new rows in its way, like deleted ones, make it take another."""
 
 
-class Cutter:
-    """Takes rows in key order and decides where pieces begin.
-
-    Invariants: ``cuts`` ascend strictly; each is the key of a row that is not the first.
-    """
-
-    __slots__ = (
-        "_behind_encoded",
-        "_last_key",
-        "_limits",
-        "_piece_bytes",
-        "_piece_keys",
-        "_pieces",
-        "_split_keys",
-        "cuts",
-        "key_count",
-        "size_bytes",
-    )
-
-    def __init__(self, limits: CoprocessorConfig, behind_encoded: bool = False) -> None:
-        self._behind_encoded = behind_encoded
-        self._limits = limits
-        self._split_keys = limits.split_keys
-        self._last_key: bytes | None = None
-        self._piece_bytes = 0
-        self._piece_keys = 0
-        self._pieces: list[tuple[int, int]] = []
-        self.cuts: list[bytes] = []
-        self.size_bytes = 0
-        self.key_count = 0
-
-    def take(self, key: bytes, size_bytes: int) -> bool:
-        """Count a row; rows of equal key, from several column families, stay together. False: enough cuts."""
-        if key != self._last_key:
-            if self._piece_bytes >= self._limits.region_split_size_bytes or self._piece_keys >= self._split_keys:
-                if len(self.cuts) == self._limits.batch_split_limit:
-                    return False
-                cut = split_point(key, self._behind_encoded)
-                if self._last_key is not None and self._last_key < cut:
-                    self.cuts.append(cut)
-                    self._pieces.append((self._piece_bytes, self._piece_keys))
-                    self._piece_bytes = self._piece_keys = 0
-            self._last_key = key
-            self._piece_keys += 1
-            self.key_count += 1
-        self._piece_bytes += size_bytes
-        self.size_bytes += size_bytes
-        return True
-
-    def pieces(self, cut_count: int) -> tuple[tuple[int, int], ...]:
-        """(bytes, keys) of the pieces that the first ``cut_count`` cuts make, once all rows are taken."""
-        before = self._pieces[:cut_count]
-        last_bytes = self.size_bytes - sum(size_bytes for size_bytes, _ in before)
-        return (*before, (last_bytes, self.key_count - sum(keys for _, keys in before)))
-
-    def finish(self) -> tuple[bytes, ...]:
-        """The cuts, once all rows are taken: none for a region within its maximum, and no last piece that is so
-        small that it and its neighbour fit one region.
-        """
-        limits = self._limits
-        if self.size_bytes <= limits.max_size_bytes and self.key_count <= limits.max_keys:
-            return ()
-        is_small = (
-            self._piece_bytes + limits.region_split_size_bytes <= limits.max_size_bytes
-            and self._piece_keys + limits.split_keys <= limits.max_keys
-        )
-        return tuple(self.cuts[:-1] if is_small else self.cuts)
-
-
-class HalfCutter:
-    """Takes rows in key order and finds the one key that leaves half of the bytes on each side, as PD may order.
-
-    It remembers keys at even distances in bytes, at most MARKS_MAX of them: when there are more, every other one goes
-    and the distance doubles.
-    """
-
-    MARKS_MAX = 512
-
-    __slots__ = ("_behind_encoded", "_every_bytes", "_last_key", "_marks", "cuts", "key_count", "size_bytes")
-
-    def __init__(self, behind_encoded: bool = False) -> None:
-        self._behind_encoded = behind_encoded
-        self._every_bytes = 1
-        self._last_key: bytes | None = None
-        self._marks: list[tuple[int, int, bytes]] = []
-        """(bytes before, keys before, key)"""
-        self.cuts: list[bytes] = []
-        self.size_bytes = 0
-        self.key_count = 0
-
-    def take(self, key: bytes, size_bytes: int) -> bool:
-        """Count a row. Always True: all rows are wanted."""
-        if key != self._last_key:
-            if self.key_count and self.size_bytes >= (self._marks[-1][0] if self._marks else 0) + self._every_bytes:
-                cut = split_point(key, self._behind_encoded)
-                if self._last_key is not None and self._last_key < cut:
-                    self._marks.append((self.size_bytes, self.key_count, cut))
-                if len(self._marks) > self.MARKS_MAX:
-                    del self._marks[::2]
-                    self._every_bytes = max(self._every_bytes * 2, self.size_bytes // self.MARKS_MAX)
-            self._last_key = key
-            self.key_count += 1
-        self.size_bytes += size_bytes
-        return True
-
-    def _half(self) -> tuple[int, int, bytes] | None:
-        return min(self._marks, key=lambda mark: abs(2 * mark[0] - self.size_bytes), default=None)
-
-    def finish(self) -> tuple[bytes, ...]:
-        """The cut, if there are two keys at all."""
-        half = self._half()
-        return (half[2],) if half is not None else ()
-
-    def pieces(self, cut_count: int) -> tuple[tuple[int, int], ...]:
-        """(bytes, keys) on each side of the cut."""
-        half = self._half() if cut_count else None
-        if half is None:
-            return ((self.size_bytes, self.key_count),)
-        return (half[:2], (self.size_bytes - half[0], self.key_count - half[1]))
-
-
 class SplitCheck(Scan):
     """The check of one region. It reads all column families side by side, so it has a cursor for each."""
 
-    def __init__(self, region: Region, cutter: Cutter | HalfCutter, reason: str) -> None:
+    def __init__(self, region: Region, cutter: Cutter, reason: str) -> None:
         super().__init__()
         self.region, self.cutter, self.reason = region, cutter, reason
         self.cf = ""
@@ -232,9 +107,10 @@ class SplitCheck(Scan):
         if state is None:
             return None
         cutter = self.cutter
-        keys = cutter.finish() if state else tuple(cutter.cuts)
-        pieces = cutter.pieces(len(keys)) if state else ()
-        found = (keys, cutter.size_bytes, cutter.key_count, state)
+        if state:
+            cutter.finish()
+        pieces = cutter.pieces() if state else ()
+        found = (cutter.cuts(), cutter.size_bytes, cutter.key_count, state)
         return CheckDone(self.region, *found, self.reason, pieces, self._estimated, self._renewed)
 
     def release(self) -> None:
@@ -266,12 +142,10 @@ class SplitCheck(Scan):
             taken += rows[:count]
             del rows[:count]
         taken.sort()
-        taken_bytes = 0
-        for key, value in taken:
-            size_bytes = len(key) + len(value)
-            if not self.cutter.take(key, size_bytes):
-                return False
-            taken_bytes += size_bytes
+        before_bytes = self.cutter.size_bytes
+        if not self.cutter.take(taken):
+            return False
+        taken_bytes = self.cutter.size_bytes - before_bytes
         if horizon is None:
             return True
         self._rows = max(1, min(SLICE_ROWS_MAX, SLICE_BYTES * len(taken) // max(taken_bytes, 1)))
@@ -308,7 +182,7 @@ class SplitChecks:
         is_new = region.id not in self.checks
         if is_new:
             behind_encoded = self._features.has(Feature.RAW_BOUNDS)
-            cutter = HalfCutter(behind_encoded) if halve else Cutter(self.limits, behind_encoded)
+            cutter = HalfCutter(behind_encoded) if halve else SizeCutter(self.limits, behind_encoded)
             self.checks[region.id] = SplitCheck(region, cutter, "order" if halve else "size")
         if halve:
             self.checks.prioritize([region.id])
@@ -316,7 +190,7 @@ class SplitChecks:
 
     def start_count(self, region: Region) -> None:
         """Queue a region to be counted, but not split. Pre: it is not queued, and no other count is."""
-        self.checks[region.id] = SplitCheck(region, Cutter(_NO_LIMITS), "count")
+        self.checks[region.id] = SplitCheck(region, SizeCutter(_NO_LIMITS), "count")
         self._counted_id = region.id
 
     def is_counting(self) -> bool:
