@@ -8,11 +8,13 @@ import pytest
 
 from flaredb.model.cluster import NO_SPLITS, StoreStats
 from flaredb.model.cpu_load import CpuLoad, Cut, Obstacle, RegionLoad
+from flaredb.pd.schedule.forecast import Forecast
 from flaredb.pd.schedule.loads import ALL_HEARD_MS, Move, Trial
 from flaredb.pd.schedule.schedulers.balance_hot_region import BalanceHotRegion
 from flaredb.pd.schedule.schedulers.balance_leader import BalanceLeader
 from flaredb.pd.schedule.schedulers.balance_region import BalanceRegion
 from flaredb.pd.schedule.schedulers.relieve_stores import relieve
+from flaredb.pd.schedule.split_trials import review_splits
 from flaredb.pd.schedule.view import roles
 from flaredb.wire.pd_convert import stats_from_pb, stats_to_pb
 from tests.pd import test_merges
@@ -315,5 +317,21 @@ def test_a_split_is_undone_if_its_parts_keep_serving_less(served, settings, is_u
         beat(rig, [RegionLoad(at, 1, 0.3, keys_per_s=keys_per_s) for at in (1, 2)], after_ms=10_000)
         operator = relieve(rig.view)
     assert (operator is not None and operator.desc == "merge-region") == is_undone
-    assert ("was undone" in rig.view.loads.split_refusal(whole, rig.view.now_ms)) == is_undone
-    assert not rig.view.loads.split_refusal(whole, rig.view.now_ms + 10 * MINUTE_MS)
+    assert ("was undone" in rig.view.loads.split_refusal(whole, 3, rig.view.now_ms)) == is_undone
+    assert not rig.view.loads.split_refusal(whole, 4, rig.view.now_ms), "a store was added"
+    assert not rig.view.loads.split_refusal(whole, 3, rig.view.now_ms + 10 * MINUTE_MS)
+
+
+@pytest.mark.parametrize(("stores", "is_promising"), [(3, False), (6, True)])
+def test_parts_that_serve_less_are_split_further_if_idle_stores_can_make_up_for_it(stores, is_promising):
+    rig = cluster(stores)
+    split_by_load(rig)
+    part = rig.regions.by_id(1).region
+    rig.view.loads.trials[b"000002"] = Trial(replace(part, end_key=rig.regions.by_id(2).region.end_key), 1_000, True)
+    for seconds in range(0, 100, 10):
+        beat(rig, [RegionLoad(at, 1, 0.48, keys_per_s=350) for at in (1, 2)], {2: 0.4, 3: 0.4}, after_ms=10_000)
+        if review_splits(rig.view, Forecast(rig.view)):
+            assert seconds == (60 if is_promising else 20), "no further split has followed"
+            return
+        assert bool(rig.view.loads.split_refusal(part, stores, rig.view.now_ms)) != is_promising
+    pytest.fail("the split is not undone")

@@ -11,6 +11,7 @@ from flaredb.model.cpu_load import CpuLoad, Cut, RegionLoad
 from flaredb.pd.schedule.forecast import Forecast
 from flaredb.pd.schedule.schedulers.relieve_stores import relieve
 from tests.pd.fake_cluster import cluster_with
+from tests.pd.order_entry import OrderEntry
 
 KEYS = 10**6
 
@@ -98,3 +99,16 @@ def test_the_search_does_not_grow_with_the_number_of_stores(monkeypatch):
         cluster.run(13_000)
         relieve(cluster.core.scheduling.view)
     assert 0 < estimates[48] <= 2 * estimates[12] <= 400
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("has_tenants", "gain_min"), [(True, 1.6), (False, 1.5)])
+def test_an_application_grows_with_the_stores(has_tenants, gain_min):
+    """With plain tables, the split on three stores lowers throughput and is undone."""
+    application = OrderEntry(2, has_tenants=has_tenants)
+    three = max(application.run(15), application.run(60), application.run(30))
+    for store_id in (4, 5, 6):
+        application.cluster.add_store(store_id)
+    application.run(120)
+    assert application.run(45) >= gain_min * three
+    assert not has_tenants or all(len(bound) <= len(b"w00/") for bound in application.bounds)

@@ -61,6 +61,9 @@ class LoadSplit:
     undone_ms: int | None = None
     """When PD found that it had lowered throughput."""
 
+    stores: int = 0
+    """How many reported their load then. With more of them, the split may help."""
+
 
 @dataclass(slots=True)
 class Trial:
@@ -72,6 +75,8 @@ class Trial:
 
     moves_left: bool
     low_since_ms: int | None = None
+    is_promising: bool = False
+    """The parts serve less than the whole did, but would serve far more if they were spread over all stores."""
 
 
 def calm_time_ms(interval_ms: int, repeats: int) -> int:
@@ -188,12 +193,14 @@ class Loads:
         left = (peer.store_id for peer in region.peers if peer.store_id not in move.wanted)
         self._left.setdefault(region.id, {}).update(dict.fromkeys(left, (now_ms, region.epoch.version)))
 
-    def split_refusal(self, region: Region, now_ms: int) -> str:
-        """Why earlier splits keep the region from being split now; "" if they do not."""
-        if region.start_key in self.trials or region.end_key in self.trials:
+    def split_refusal(self, region: Region, stores: int, now_ms: int) -> str:
+        """Why earlier splits keep the region from being split now that so many stores report; "" if they do not."""
+        if any(key in self.trials and not self.trials[key].is_promising for key in (region.start_key, region.end_key)):
             return "it is not known yet whether its last split has helped"
         for key, split in self.splits.items():
-            if split.undone_ms is not None and key != region.start_key and region.contains(key):
+            if split.undone_ms is None or stores > split.stores:
+                continue
+            if key != region.start_key and region.contains(key):
                 left_s = (split.undone_ms + calm_time_ms(UNDONE_MS, split.repeats) - now_ms) // 1000
                 if left_s > 0:
                     return f"its last split lowered throughput and was undone; the next may follow in {left_s} s"

@@ -23,6 +23,13 @@ KEPT_SHARE = 0.9
 LOW_MS = 20_000
 """It is undone if all reports say less for this long, while no other move by load disturbs them."""
 
+PROMISED_GAIN_MIN = 1.4
+"""The parts may be split further if an even spread would let them serve so many times what the whole region did.
+The first split makes transactions take two phases, and only later ones make up for that."""
+
+PROMISING_LOW_MS = 60_000
+"""Such a split is undone only if no further one follows within this time."""
+
 TRIAL_MS = 30 * 60_000
 """A split stays if nothing was decided in this time."""
 
@@ -40,7 +47,7 @@ def review_splits(view: View, forecast: Forecast) -> Operator | None:
             del loads.trials[key]
         elif operator := _undo(view, trial, *((left, right) if trial.moves_left else (right, left))):
             del loads.trials[key]
-            loads.splits[key] = replace(split, undone_ms=view.now_ms)
+            loads.splits[key] = replace(split, undone_ms=view.now_ms, stores=len(forecast.cpus))
             return operator
     return None
 
@@ -54,20 +61,24 @@ def _is_in_doubt(
         return False
     if not view.config.max_merge_region_size or not view.config.merge_schedule_limit:
         return False
-    served = []
+    served, gain = [], 1.0
     for part in (left, right):
         if part.leader is None or part.leader.store_id not in forecast.settled or view.is_busy(part.region.id):
             trial.low_since_ms = None
             return True
         reported = loaded_regions(view, forecast, part.leader.store_id)
         served += [load.keys_per_s for record, load in reported if record is part and load.keys_per_s]
+        if view.loads.is_saturated(part.leader.store_id):
+            gain = max(gain, forecast.even_gain(part.leader.store_id))
+    trial.is_promising = sum(served) * gain >= PROMISED_GAIN_MIN * trial.keys_per_s
     if view.loads.is_changing or trial.low_since_ms is None:
         trial.low_since_ms = view.now_ms
     return len(served) == 2 and sum(served) < KEPT_SHARE * trial.keys_per_s
 
 
 def _undo(view: View, trial: Trial, moved: RegionRecord, stayed: RegionRecord) -> Operator | None:
-    if trial.low_since_ms is None or view.now_ms - trial.low_since_ms < LOW_MS:
+    low_ms = PROMISING_LOW_MS if trial.is_promising else LOW_MS
+    if trial.low_since_ms is None or view.now_ms - trial.low_since_ms < low_ms:
         return None
     back = (view.stores.get(store_id) for store_id in roles(stayed).keys() - roles(moved).keys())
     if any(low_space(view, store, moved.approximate_size_bytes) for store in back):
