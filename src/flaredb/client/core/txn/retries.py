@@ -42,8 +42,9 @@ CONFLICTS_BEFORE_TURN = 2
 REGIONS_BEFORE_TURN = 16
 """A commit that has read nothing, and deletes ranges in more regions, takes its turn at once."""
 
-SLOW_ATTEMPTS = 4
-"""With time for fewer attempts than this, the next one locks all that the last one has used."""
+SLOW_ATTEMPTS = 6
+"""With time for fewer attempts than this, the next one locks all that the last one has used. It then needs
+time for its locks, and for a rival that does the same: about as much as four attempts."""
 
 PROLONGED_ATTEMPTS = 4
 """Only in so many attempts do long reads move the deadline, or a transaction that always loses would never end."""
