@@ -2,6 +2,7 @@
 
 import asyncio
 from collections import Counter
+from contextvars import Context
 from random import Random
 
 import pytest
@@ -239,7 +240,7 @@ OBSTACLES = {
     "none": lambda _db, _patch: None,
     "older stores": older_stores,
     "small requests": lambda _db, patch: patch.setattr(store_checks, "CHECK_ROWS_MAX", 20),
-    "undecided ranges": lambda _db, patch: patch.setattr("flaredb.txn.checking._judge_range", lambda *_: 0),
+    "undecided ranges": lambda _db, patch: patch.setattr("flaredb.txn.checking.SLICES_MAX", 0),
 }
 CHANGES = {b"a0": True, b"absent": True, b"a4+": True, b"h5": True, b"i": True, b"n0": True, b"t9": True}
 CHANGES |= {b"a1": False, b"a4": False, b"o": False, b"t3": False}
@@ -290,3 +291,18 @@ def test_two_that_check_at_the_same_time_have_no_write_skew(off, scans):
         assert ConflictError in map(type, await asyncio.gather(*(outcome(txn.commit()) for txn in txns)))
 
     Rig(off).run(test)
+
+
+def test_a_long_transaction_that_could_lose_on_any_row_soon_locks_them_all():
+    async def test(rig):
+        db, rivals = await filled(rig), []
+
+        async def work(txn):
+            await txn.put_many(await txn.get_dict(KEYS[:12]))
+            rivals.append(asyncio.create_task(rig.other.increment(KEYS[len(rivals)]), context=Context()))
+            await asyncio.sleep(5)
+
+        await db.run_transaction(work)
+        assert await asyncio.gather(*rivals) == [2, 2]
+
+    Rig().run(test)

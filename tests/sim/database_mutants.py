@@ -87,7 +87,6 @@ DATABASE_MUTANTS = tuple(
         "reads validated below the commit timestamp": _validated_before_the_locks,
         "a validation that passes over locks": _locks_passed_over,
         "a store that finds every range unchanged": lambda: [(checking, "_judge_range", lambda *_: Verdict.HOLDS)],
-        "a stale read from the cache of an earlier transaction": _cache_outlives_its_transaction,
         "a stale read of a scan's extra key": _extra_key_read_too_early,
         "a reader that trusts its lapsed locks": lambda: [(commit, "validate_locked_reads", lambda *_: iter(()))],
     }.items()
@@ -97,4 +96,14 @@ DATABASE_MUTANTS = tuple(
         ("heartbeats for the first transaction only", _only_first_looked_after, "no heartbeat"),
         ("a barrier that follows the newest snapshot", _barrier_at_the_newest, "were not kept"),
     ]
+)
+DATABASE_MUTANTS += (
+    Mutant(
+        "a stale read from the cache of an earlier transaction",
+        _cache_outlives_its_transaction,
+        20,
+        "not serializable|was reported as",
+        DATABASE,
+        seconds=8,
+    ),
 )

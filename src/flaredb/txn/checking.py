@@ -11,6 +11,9 @@ from flaredb.txn.terms import RangeCheck, Verdict
 
 Read = Callable[[KvBatchGet | KvScan], Generator[int, None, Any]]
 
+SLICES_MAX = 256
+"""The ranges of one request take so many slices beyond the first of each. Only deleted rows can need more."""
+
 LOCKS_MAX = 256
 """A response names so many of the locks that were in the way."""
 
@@ -28,12 +31,19 @@ def check_reads(command: CheckReads, read: Read) -> Generator[int, None, PairsAn
         else:
             verdicts.append(Verdict.LOCKED)
             answer.pairs.append((each.key, value))
+    slices_left = SLICES_MAX + len(ranges)
     for check in ranges:
         limit = check.rows + len(check.left_out) + 1
-        scan = KvScan(check.low, check.high, limit, command.version, check.reverse, check.keys_only, may_stop=True)
+        scan = KvScan(check.low, check.high, limit, command.version, check.reverse, check.keys_only)
         scan.resolved_locks, scan.committed_locks = resolved, committed
-        verdicts.append(_judge_range(check, (yield from read(scan)), answer))
-        if verdicts[-1] in (Verdict.CHANGED, Verdict.UNDECIDED):
+        slices = read(scan)
+        try:
+            while slices_left:
+                yield next(slices)
+                slices_left -= 1
+        except StopIteration as end:
+            verdicts.append(_judge_range(check, end.value, answer))
+        if not slices_left or verdicts[-1] == Verdict.CHANGED:
             break
     del answer.pairs[LOCKS_MAX:]
     answer.verdicts = bytes(verdicts.ljust(len(values) + len(ranges), bytes([Verdict.UNDECIDED])))
@@ -41,8 +51,6 @@ def check_reads(command: CheckReads, read: Read) -> Generator[int, None, PairsAn
 
 
 def _judge_range(check: RangeCheck, found: PairsAnswer, answer: PairsAnswer) -> Verdict:
-    if found.rest is not None:  # after very many deleted rows
-        return Verdict.UNDECIDED
     left_out = set(check.left_out)
     pairs: list[Any] = [pair for pair in found.pairs if pair[0] not in left_out]
     if locked := [pair for pair in pairs if type(pair[1]) is not bytes]:

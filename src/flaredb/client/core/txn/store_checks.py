@@ -60,6 +60,8 @@ class StoreChecks:
     def __init__(self, core: TxnCore, view: ReadView, deadline: Deadline, value_bytes: int) -> None:
         """``value_bytes``: the mean size of the values that were read by key."""
         self._core, self._view, self._deadline, self._value_bytes = core, view, deadline, value_bytes
+        self._is_long = False
+        """The check takes several rounds, or a region needs several requests."""
         self.changed: Read | None = None
         """A read that no longer holds."""
         self.values: list[ValueCondition] = []
@@ -120,6 +122,7 @@ class StoreChecks:
                 region, rows, sent_bytes, read_bytes = route.region, item.rows, item.sent_bytes, item.read_bytes
                 batches.append([])
             batches[-1].append(item)
+            self._is_long |= is_full or len(batches) > core.options.batches_at_once
         plans = [self._settle(batch) for batch in batches]
         yield from (plans[0] if len(plans) == 1 else run_together(core, plans))
 
@@ -147,8 +150,8 @@ class StoreChecks:
             self._hand_back(item for item, verdict in judged if verdict not in (Verdict.HOLDS, Verdict.LOCKED))
             if items := [item for item, verdict in judged if verdict == Verdict.LOCKED]:
                 yield from look_past(core, locks, view.ts, view.seen, waits, self._deadline.ms)
-            elif any(isinstance(item.read, ReadRange) and len(item.read.pages) > 1 for item, _ in judged):
-                self._deadline.note_progress()  # as the scan itself did
+            elif self._is_long:
+                self._deadline.note_progress()
         return None
 
     def _ask(self, items: list[_Item]) -> Plan[PairsAnswer]:
