@@ -49,13 +49,15 @@ def test_nothing_is_fetched_twice(isolation):
         async with db.transaction(isolation=isolation) as txn:
             rows = await listed(txn.scan(b"h", b"o"))
             await txn.get_many([b"a0", b"absent"])
-            assert sent(db) == {"KvScan": 2, "KvBatchGet": 1}
+            assert await txn.count(prefix=b"n") == await txn.count(prefix=b"n") == 6
+            assert sent(db) == {"KvScan": 3, "KvBatchGet": 1}
             assert await txn.get_many([b"a0", b"absent", b"h1", b"i"]) == [b"1", None, b"1", None]
             assert await listed(txn.scan(b"h", b"o", reverse=True)) == rows[::-1]
             assert await listed(txn.unchecked.scan(b"h2", limit=2, keys_only=True)) == [b"h2", b"h3"]
             assert await txn.increment(b"n1") == 2
             await txn.insert(b"n9", b"")
             assert not sent(db)
+            assert await txn.count(prefix=b"n") == 7
 
     Rig().run(test)
 

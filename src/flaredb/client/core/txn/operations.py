@@ -74,12 +74,11 @@ class TxnOperations:
         self._options = core.options
         name = f"{core.rng.getrandbits(64):016x}"
         timeout_ms = check_timeout(timeout, core.options)
-        self.txn = TxnState(WriteBuffer(core.options), is_pessimistic, timeout_ms, limit, id=name)
+        cache = ReadCache() if has_cache and core.has_read_cache else None
+        self.txn = TxnState(WriteBuffer(core.options), is_pessimistic, timeout_ms, limit, cache=cache, id=name)
         self._retries = retries or RetryPolicy(outside_call())
         if is_serializable:
             self.txn.reads = ReadSet()
-        if has_cache and core.has_read_cache:
-            self.txn.cache = ReadCache()
 
     def for_call(self, cf: str | None, timeout: float | None) -> Self:
         """The same transaction, for a call with these arguments. Errors: TypeError, ValueError."""

@@ -42,9 +42,9 @@ class CachedPage(Struct, frozen=True):
 
 
 class ReadCache:
-    """Values and pages at one timestamp."""
+    """Values, pages and counts at one timestamp."""
 
-    __slots__ = ("_pages", "_values", "size_bytes", "wanted")
+    __slots__ = ("_pages", "_values", "counts", "size_bytes", "wanted")
 
     def __init__(self) -> None:
         self.wanted: bytes | None = None
@@ -52,8 +52,9 @@ class ReadCache:
         self.clear()
 
     def clear(self) -> None:
-        """Forget all values and pages."""
+        """Forget all that was fetched."""
         self.size_bytes = 0
+        self.counts: dict[tuple[bytes, bytes], int] = {}
         self._values: dict[bytes, Cached] = {}
         self._pages: tuple[list[CachedPage], list[CachedPage]] = [], []
         """Those with values, and those of keys only. In each list both bounds ascend."""
@@ -86,6 +87,11 @@ class ReadCache:
         if self._make_room(size_of_rows(page.rows) + len(page.low) + len(page.high) + entries * ENTRY_BYTES):
             pages = self._pages[keys_only]
             pages[bisect_left(pages, page.low, key=_LOW) : bisect_right(pages, page.high, key=_HIGH)] = [page]
+
+    def add_count(self, low: bytes, high: bytes, keys: int) -> None:
+        """Remember the number of all keys in a range."""
+        if self._make_room(len(low) + len(high) + ENTRY_BYTES):
+            self.counts[low, high] = keys
 
     def _make_room(self, size_bytes: int) -> bool:
         if size_bytes > SIZE_BYTES_MAX:

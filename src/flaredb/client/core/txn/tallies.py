@@ -45,7 +45,12 @@ def count(core: TxnCore, txn: TxnState, view: ReadView, low: bytes, high: bytes,
         own = OwnRows.of(dict(own.between(low, high, with_deleted=True)) | dict.fromkeys(adds, b""), 0)
     others = {}
     for part in txn.buffer.deleted.outside(low, high):
-        others[part] = yield from count_others(core, view, *part, own, deadline)
+        cache = None if any(own.between(*part, with_deleted=True)) else txn.cache
+        if cache is None or (known := cache.counts.get(part)) is None:
+            known = yield from count_others(core, view, *part, own, deadline)
+            if cache is not None:
+                cache.add_count(*part, known)
+        others[part] = known
     entries = list(own.between(low, high))
     locks = [(key, entry) for key, entry in entries if isinstance(entry, HeldLock)]
     txn.note_scanned_locks(locks)

@@ -17,7 +17,6 @@ from flaredb.client.core.txn.key_errors import AGAIN
 from flaredb.client.core.txn.read_set import ReadRange, ReadSet
 from flaredb.client.core.txn.regions import TxnCore, run_together
 from flaredb.client.core.txn.state import TxnState
-from flaredb.client.core.txn.store_checks import StoreChecks
 from flaredb.client.core.txn.tallies import count_others
 from flaredb.client.core.txn.view import ReadView, SeenTxns
 from flaredb.txn.terms import RowsDigest, ValueCondition, mark_of
@@ -78,6 +77,8 @@ def confirm_guesses(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[None
 
 def _check(core: TxnCore, txn: TxnState, values: list[ValueCondition], ts: int, deadline: Deadline) -> Plan[None]:
     """Check these values, and all ranges that the transaction has read."""
+    from flaredb.client.core.txn.store_checks import StoreChecks  # here, because short programs rarely need it
+
     start_ts, all_reads = txn.attempt.start_ts, txn.reads or ReadSet()
     view = ReadView(ts, SeenTxns(holder_ts=start_ts, resolved={start_ts}))
     checks = StoreChecks(core, view, deadline, all_reads.key_bytes // max(len(all_reads.keys), 1))
