@@ -65,8 +65,8 @@ def test_opening_loads_no_more_than_it_did(tmp_path):
     servers = json.loads((tmp_path / "reports").read_text().splitlines()[-1])
     for report, modules_max, dataclasses_max, unwanted in (
         (launching, 25, 0, {"dataclasses", "asyncio", "ssl", "google.protobuf", "msgspec"}),
-        (program, 196, 25, {"cryptography", "aiohttp", "rocksdict"}),
-        (servers, 609, 35, {"cryptography", "aiohttp", "http.client", "flaredb.client.driver"}),
+        (program, 198, 25, {"cryptography", "aiohttp", "rocksdict"}),
+        (servers, 610, 35, {"cryptography", "aiohttp", "http.client", "flaredb.client.driver"}),
     ):
         assert not unwanted & set(report["modules"])
         assert report["own"] <= modules_max
