@@ -17,9 +17,10 @@ from flaredb.store.messages import RequestsReceived
 from flaredb.store.placement.heartbeat import make_report
 from flaredb.store.placement.load import PERIODS
 from flaredb.store.placement.samples import SAMPLES_MAX, Sampler
-from flaredb.txn.commands import Commit, KvGet, Mutation, Op, Prewrite
+from flaredb.txn.commands import CheckReads, Commit, KvGet, Mutation, Op, Prewrite
 from flaredb.wire.pd_convert import heartbeat_from_pb, heartbeat_to_pb
 from tests.store.harness import Cluster, put, region
+from tests.store.txn.test_checks import ABSENT
 
 FULL = CpuLoad(0.95, 3, 1, 7)
 WHOLE = region(1)
@@ -181,8 +182,9 @@ def test_a_small_quota_counts_as_the_whole_core():
 
 def test_the_keys_a_second_count_a_transaction_once_however_it_commits():
     commit = TxnWrite(Commit([key(1), key(2)], 1, 2), 30)
+    check = TxnRead(CheckReads(*ABSENT.bounds(), 0, 2, checks=ABSENT))
     one_phase = report(lambda _rng: transfer(1, 2)).regions[0]
-    two_phases = report(lambda rng: rng.choice((transfer(1, 2), commit)), at_once=100).regions[0]
+    two_phases = report(lambda rng: rng.choice((transfer(1, 2), commit, check)), at_once=150).regions[0]
     assert one_phase.keys_per_s == pytest.approx(2 * 50 * 80 / 1.5, rel=0.1)
     assert two_phases.keys_per_s == pytest.approx(one_phase.keys_per_s, rel=0.15)
 

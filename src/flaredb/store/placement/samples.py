@@ -12,12 +12,12 @@ from random import Random
 from typing import NamedTuple
 
 from flaredb.model.cluster import KEY_SAMPLES_MAX, KeySample
-from flaredb.model.commands import Command, Request, TxnWrite
+from flaredb.model.commands import Command, Request, TxnRead, TxnWrite
 from flaredb.model.ids import RegionId
 from flaredb.model.keys import encode_memcomparable
 from flaredb.model.limits import KEY_SIZE_BYTES_MAX
 from flaredb.store.footprints import GET, WRITE, describe, footprint_of
-from flaredb.txn.commands import Prewrite
+from flaredb.txn.commands import CheckReads, Prewrite
 
 SAMPLES_MAX = 256
 """In one period. Beyond that, half of them are dropped and requests are sampled half as often."""
@@ -55,8 +55,8 @@ class Sample(NamedTuple):
     """No other request came with it or waited."""
 
     keys: int = 1
-    """The keys that it reads or writes for its client. Of a transaction's writes only the prewrite counts, because
-    the number of the others depends on the regions' bounds."""
+    """The keys that it reads or writes for its client. Of a transaction's commit only the prewrite counts, because
+    the number of its other writes and of its checks depends on the regions' bounds."""
 
 
 class Sampler:
@@ -134,4 +134,6 @@ def _sample_of(request: Request, rng: Random, *, is_alone: bool) -> Sample | Non
     # Reads may name keys of any length, which must neither be kept nor become a region's bound.
     low, key, high = (each[:KEY_SIZE_BYTES_MAX] for each in (min(keys), rng.choice(keys), max(keys)))
     counted = 0 if isinstance(command, TxnWrite) and not isinstance(command.command, Prewrite) else rows
+    if isinstance(command, TxnRead) and isinstance(command.command, CheckReads):
+        counted = 0
     return Sample(request.region_id, low, key, high, work, spanning_work, is_write, is_txn, is_alone, counted)
