@@ -18,7 +18,8 @@ from flaredb.pd.cluster.settings import ScheduleConfig
 from flaredb.store.placement.load import PERIOD_MS, LoadWindow
 from flaredb.store.replicas.stats import Traffic
 from flaredb.tuples import pack
-from flaredb.txn.commands import Commit, KvBatchGet, KvScan, Mutation, Op, Prewrite
+from flaredb.txn.commands import CheckReads, Commit, ConditionalWrite, KvBatchGet, KvScan, Mutation, Op, Prewrite
+from flaredb.txn.terms import Checks, Terms, ValueCondition
 from tests.pd.fake_cluster import cluster_with
 
 HOUSES, WORKERS = 12, 24
@@ -35,6 +36,18 @@ HEARTBEAT_PERIODS = 4
 @cache
 def rows_of(table):
     return pack(("table", table, "row"))
+
+
+def puts(keys):
+    return [Mutation(Op.PUT, key) for key in sorted(keys)]
+
+
+def conditions(keys):
+    return [ValueCondition(key, None) for key in keys]
+
+
+def check_of(keys):
+    return TxnRead(CheckReads(b"", b"", 0, 2, checks=Checks(conditions(keys))))
 
 
 class OrderEntry:
@@ -136,14 +149,16 @@ class OrderEntry:
         return self.send(bisect_right(self.bounds, start), TxnRead(KvScan(start, b"", limit, 1)), rows)
 
     def commit(self, keys, read=()):
-        is_local = len(self.divided([*keys, *read])) == 1
-        yield self.write(
-            keys, lambda its: Prewrite([Mutation(Op.PUT, key) for key in its], keys[0], 1, 1, try_one_pc=is_local)
-        )
-        if not is_local:
-            if read:
-                yield self.get(read)
-            yield self.write(keys, lambda its: Commit(its, 1, 2))
+        if len(self.divided([*keys, *read])) == 1:
+            terms = Terms(values=conditions(read))
+            yield self.write(
+                keys, lambda _: ConditionalWrite(puts(keys), min(keys), 1, 1, try_one_pc=True, terms=terms)
+            )
+            return
+        yield self.write(keys, lambda its: Prewrite(puts(its), keys[0], 1, 1))
+        if read:
+            yield max(self.send(at, check_of(its), len(its)) for at, its in self.divided(read))
+        yield self.write(keys, lambda its: Commit(its, 1, 2))
 
     def write(self, keys, command_of):
         return max(self.send(at, TxnWrite(command_of(its), 80 * len(its)), len(its)) for at, its in self.divided(keys))

@@ -17,7 +17,8 @@ from flaredb.store.messages import RequestsReceived
 from flaredb.store.placement.heartbeat import make_report
 from flaredb.store.placement.load import PERIODS
 from flaredb.store.placement.samples import SAMPLES_MAX, Sampler
-from flaredb.txn.commands import CheckReads, Commit, KvGet, Mutation, Op, Prewrite
+from flaredb.txn.commands import CheckReads, Commit, ConditionalWrite, KvGet, Mutation, Op, Prewrite
+from flaredb.txn.terms import Terms, ValueCondition
 from flaredb.wire.pd_convert import heartbeat_from_pb, heartbeat_to_pb
 from tests.store.harness import Cluster, put, region
 from tests.store.txn.test_checks import ABSENT
@@ -78,6 +79,16 @@ def test_the_cut_avoids_the_keys_between_which_transactions_go():
 
 def test_transfers_between_any_keys_make_a_split_useless():
     (load,) = report(lambda rng: transfer(rng.randrange(20_000), rng.randrange(20_000))).regions
+    assert (load.cuts, load.obstacle) == ((), Obstacle.SPANNING)
+
+
+def test_a_commit_spans_the_keys_that_it_has_read():
+    def copy(rng):
+        source, target = key(rng.randrange(20_000)), key(rng.randrange(20_000))
+        terms = Terms(values=[ValueCondition(source, None)])
+        return TxnWrite(ConditionalWrite([Mutation(Op.PUT, target)], target, 1, 1, try_one_pc=True, terms=terms), 30)
+
+    (load,) = report(copy).regions
     assert (load.cuts, load.obstacle) == ((), Obstacle.SPANNING)
 
 

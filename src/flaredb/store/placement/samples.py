@@ -17,7 +17,7 @@ from flaredb.model.ids import RegionId
 from flaredb.model.keys import encode_memcomparable
 from flaredb.model.limits import KEY_SIZE_BYTES_MAX
 from flaredb.store.footprints import GET, WRITE, describe, footprint_of
-from flaredb.txn.commands import CheckReads, Prewrite
+from flaredb.txn.commands import CheckReads, ConditionalWrite, Prewrite
 
 SAMPLES_MAX = 256
 """In one period. Beyond that, half of them are dropped and requests are sampled half as often."""
@@ -129,10 +129,13 @@ def _sample_of(request: Request, rng: Random, *, is_alone: bool) -> Sample | Non
     else:
         rows = rows if footprint.access is GET else min(rows, SCANNED_ROWS_MAX * len(keys))
         work, spanning_work = READ_WORK + ROW_READ_WORK * rows, READ_WORK
+    spanned = keys
     if isinstance(command, TxnWrite) and isinstance(command.command, Prewrite) and command.command.try_one_pc:
         spanning_work += work  # it would need a second phase
+        if isinstance(command.command, ConditionalWrite):  # also if only its reads were in another region
+            spanned = [*keys, *(start for start, _ in command.command.terms.read_ranges())]
     # Reads may name keys of any length, which must neither be kept nor become a region's bound.
-    low, key, high = (each[:KEY_SIZE_BYTES_MAX] for each in (min(keys), rng.choice(keys), max(keys)))
+    low, key, high = (each[:KEY_SIZE_BYTES_MAX] for each in (min(spanned), rng.choice(keys), max(spanned)))
     counted = 0 if isinstance(command, TxnWrite) and not isinstance(command.command, Prewrite) else rows
     if isinstance(command, TxnRead) and isinstance(command.command, CheckReads):
         counted = 0
