@@ -127,6 +127,10 @@ class Checks(Struct, array_like=True, forbid_unknown_fields=True):
         lows, highs = zip(*self.read_ranges(), strict=True)
         return min(lows), min(highs) and max(highs)
 
+    def scanned(self) -> tuple[bytes, bytes] | None:
+        """The same for the ranges alone, if there are any."""
+        return Checks([], self.ranges).bounds() if self.ranges else None
+
 
 class Verdict(IntEnum):
     """What a check says of one condition."""

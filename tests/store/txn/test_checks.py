@@ -5,7 +5,9 @@ import pytest
 
 from flaredb.model.commands import TxnRead
 from flaredb.model.errors import InvalidRequest
+from flaredb.store.reads.skipping import SkippingView
 from flaredb.txn.commands import MAX_TS, CheckReads, KvScan
+from flaredb.txn.rows import encode_key
 from flaredb.txn.terms import CHECK_ROWS_MAX, Checks, RangeCheck, ValueCondition, Verdict
 from flaredb.wire.pb import kvrpcpb_pb2 as pb
 from flaredb.wire.txn_requests import _read_check, read_context
@@ -52,6 +54,17 @@ def test_a_lock_is_not_passed():
     rig.do(prewrite(rig.take_ts(), KEY))
     assert list(rig.do(check(rig.take_ts())).verdicts) == [Verdict.LOCKED] * 2
     assert rig.do(scan_beside(rig.take_ts())).extra_value is None
+
+
+@pytest.mark.parametrize("ranges", [[], ABSENT.ranges])
+def test_a_long_check_does_not_scan_between_its_keys(ranges, monkeypatch):
+    """The removed locks of a busy region would make it wait for a purge."""
+    rig, keys, value, starts, scan = Rig(), [b"a", b"z"], bytes(100_000), set(), SkippingView.scan
+    rig.put(*keys, value=value)
+    monkeypatch.setattr(SkippingView, "scan", lambda *args, **how: starts.add(args[2]) or scan(*args, **how))
+    checks = Checks([ValueCondition(key, value) for key in keys], ranges)
+    answer = rig.do(TxnRead(CheckReads(*checks.bounds(), 0, rig.take_ts(), checks=checks)))
+    assert (set(answer.verdicts), starts) == ({Verdict.HOLDS}, {encode_key(each.low) for each in ranges})
 
 
 def test_there_is_no_verdict_below_the_safe_point():

@@ -30,7 +30,7 @@ from flaredb.store.reads.moment import Moment
 from flaredb.store.reads.skipping import SkippingView
 from flaredb.store.replicas.peer import Peer
 from flaredb.txn.answers import Abort, PairsAnswer
-from flaredb.txn.commands import KvScan, ScanLock
+from flaredb.txn.commands import CheckReads, KvScan, ScanLock
 from flaredb.txn.reads import encoded_bounds, judged_at, read_slices
 from flaredb.txn.span_view import for_readers
 from flaredb.wire.crc64 import crc64_xz
@@ -158,10 +158,11 @@ class ReadJob:
         if isinstance(asked, KvScan) and asked.reverse and not asked.end_key and self.region.end_key:
             return PairsAnswer([], error=Abort(_NOT_THE_LAST_REGION))
         bounds = (self.region.start_key, self.region.end_key)
-        view = None
+        view = scanned = None
         if isinstance(asked, KvScan | ScanLock):
             ts = judged_at(asked) if isinstance(asked, KvScan) else 0
             view = SkippingView(self._engine, self.moment, self._empty_ranges.sparse, ts, lambda: self.peer.spans)
+            scanned = asked.checks.scanned() if isinstance(asked, CheckReads) else (asked.start_key, asked.end_key)
         slices = read_slices(asked, for_readers(view or self.moment, self.peer.spans, asked), bounds)
         while True:
             try:
@@ -174,8 +175,8 @@ class ReadJob:
             self.left_bytes -= size_bytes + min(work_bytes, SLICE_BYTES // 2)
             if self.left_bytes <= 0:
                 self._check_size()
-                if view is not None and isinstance(asked, KvScan | ScanLock):
-                    view.keep(*encoded_bounds(asked.start_key, asked.end_key, bounds))
+                if view is not None and scanned is not None:
+                    view.keep(*encoded_bounds(*scanned, bounds))
                 yield
 
     def _scan(self, scan: Scan) -> Generator[None, None, None]:
