@@ -1,6 +1,8 @@
 """A transaction fetches nothing twice, and the stores check its reads. Neither changes any result (ADR 97)."""
 
 import asyncio
+import gc
+import sys
 from collections import Counter
 from contextvars import Context
 from random import Random
@@ -222,6 +224,38 @@ def test_the_write_carries_the_checks_of_many_scans_in_its_region():
                 await listed(txn.scan(prefix=b"a%02d" % number))
                 await txn.put(b"a%02d" % number, b"")
         assert sent(db) == {"KvScan": 30, "ConditionalWrite": 1}
+
+    Rig().run(test)
+
+
+@pytest.mark.parametrize("inserted", [b"z", b"a000+", b"a058+"])
+def test_the_checks_of_a_drained_queue_do_not_repeat_all_deleted_keys(inserted, monkeypatch):
+    monkeypatch.setattr(store_checks, "CHECK_ROWS_MAX", 200)
+
+    async def test(rig):
+        db = await rig.open()
+        await db.put_many({b"a%03d" % number: b"" for number in range(60)})
+        txn = db.transaction()
+        for _ in range(60):
+            await txn.delete(*await listed(txn.scan(prefix=b"a", limit=1, keys_only=True)))
+        await rig.other.put(inserted, b"")
+        assert type(await outcome(txn.commit())) is (type(None) if inserted == b"z" else ConflictError)
+        checks = [each for asked in db.link.sent if isinstance(asked, CheckReads) for each in asked.checks.ranges]
+        assert 0 < sum(len(each.left_out) for each in checks) <= 200
+
+    Rig().run(test)
+
+
+def test_a_finished_scan_keeps_no_overwritten_value():
+    async def test(rig):
+        txn, value = (await rig.open()).transaction(), bytes(1_000)
+        references = sys.getrefcount(value)
+        for each in (value, b"next"):
+            await txn.put(b"a", each)
+            await listed(txn.scan(prefix=b"a"))
+        await asyncio.sleep(10)  # the timers of requests refer to their scans
+        gc.collect()
+        assert sys.getrefcount(value) == references
 
     Rig().run(test)
 

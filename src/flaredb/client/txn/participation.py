@@ -128,7 +128,7 @@ class Participation(Generic[Order]):
 
     def require_empty(self, low: bytes, high: bytes) -> None:
         """Let the commit fail if [low, high) has a key then."""
-        self._reads().note_page(ReadRange(low, high, False, True, NO_ROWS), [], is_last=True)
+        self._reads().note_page(ReadRange(low, high, False, True, NO_ROWS.keys), [], is_last=True)
 
     def _reads(self) -> ReadSet:
         """Pre: the transaction reads no more, or with snapshot isolation those reads are checked too."""

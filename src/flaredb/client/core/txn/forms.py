@@ -19,6 +19,7 @@ from msgspec import Struct
 
 from flaredb.client.core.txn.adds import decimal_sum
 from flaredb.client.core.txn.expiry import last_commit_ts
+from flaredb.client.core.txn.key_ranges import holds
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.state import TxnState
 from flaredb.client.core.txn.sums import read_among
@@ -111,7 +112,8 @@ def _needs_client_for_reads(it: Candidate) -> bool:
         return True
     for scan in scans:
         rows += scan.digest.rows
-        if scan.is_count or any(scan.own.between(*scan.passed(), with_deleted=True)):
+        own, passed = scan.own_keys, scan.passed()
+        if scan.counted_beside is not None or any(holds(passed, key) and key in own for key in list(own.since)):
             return True
     return rows > CHECKED_ROWS_MAX
 

@@ -251,7 +251,7 @@ class TxnOperations:
         if cursor.is_over:
             return []
         if cursor.passed is None:
-            cursor.passed = ReadRange(cursor.low, cursor.high, cursor.reverse, cursor.keys_only, cursor.own)
+            cursor.passed = ReadRange(cursor.low, cursor.high, cursor.reverse, cursor.keys_only, cursor.left_out)
             cursor.passed.deleted = cursor.deleted
         rows = yield from reads.next_page(self.core, cursor, deadline)
         is_last = cursor.is_over and cursor.limit != 0

@@ -102,7 +102,7 @@ def _delete_keys(
 ) -> Plan[None]:
     """``rows``: those that the cursor has returned."""
     assert cursor.view is not None
-    passed = ReadRange(*wanted, False, True, cursor.own, deleted=cursor.deleted)
+    passed = ReadRange(*wanted, False, True, cursor.left_out, deleted=cursor.deleted)
     keys = dict.fromkeys(txn.buffer.adds_between(*wanted))
     size_bytes = 0
     while rows:

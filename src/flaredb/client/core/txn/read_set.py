@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from flaredb.client.core.results import Row
 from flaredb.client.core.txn.key_ranges import NO_RANGES, KeyRanges
-from flaredb.client.core.txn.own_rows import OwnRows
+from flaredb.client.core.txn.own_rows import OwnKeys, OwnRows
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.txn.terms import ROW_OVERHEAD_BYTES, Mark, RowsDigest, ValueCondition, mark_of
 
@@ -34,8 +34,8 @@ class ReadRange:
     high: bytes
     reverse: bool
     keys_only: bool
-    own: OwnRows
-    """The transaction's writes and locks, which the scan saw in place of the snapshot's rows."""
+    own_keys: OwnKeys
+    """Where the scan saw the transaction's writes and locks in place of the snapshot's rows."""
 
     pages: list[ReadPage] = field(default_factory=list)
     """Together they cover ``passed()``."""
@@ -44,15 +44,15 @@ class ReadRange:
     last: bytes | None = None
     """The last key that it has returned; None: it has reached the end."""
 
-    is_count: bool = False
-    """Only the number of the rows is known, ``digest.rows``."""
+    counted_beside: OwnRows | None = None
+    """Of a count: the own rows that it left out. Of the others only the number is known, ``digest.rows``."""
 
     deleted: KeyRanges = NO_RANGES
     """Ranges that the scan left out, because the transaction had deleted them."""
 
     def add_page(self, rows: list[Row], is_last: bool) -> None:
         """Take the next rows. ``is_last``: there are no more."""
-        own, before = self.own.keys, self.passed()
+        own, before = self.own_keys, self.passed()
         others = [row for row in rows if row[0] not in own] if own else rows
         data = self.digest.add(others, ())
         self.last = None if is_last else rows[-1][0]

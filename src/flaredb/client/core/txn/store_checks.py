@@ -5,8 +5,8 @@ Only the verdict HOLDS settles a read. Whatever lacks it is handed back, and val
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Iterable
-from itertools import islice
 
 from msgspec import Struct, structs
 
@@ -20,6 +20,7 @@ from flaredb.client.core.txn import reads
 from flaredb.client.core.txn.features import PROBE_AGAIN_MS
 from flaredb.client.core.txn.key_ranges import Range, holds
 from flaredb.client.core.txn.locks import LockWait, look_past
+from flaredb.client.core.txn.own_rows import OwnKeys
 from flaredb.client.core.txn.read_set import ReadPage, ReadRange
 from flaredb.client.core.txn.regions import TxnCore, cut_range, run_together
 from flaredb.client.core.txn.view import ReadView
@@ -67,6 +68,9 @@ class StoreChecks:
         self.values: list[ValueCondition] = []
         self.scans: dict[ReadRange, None] = {}
         """The reads that the stores have not decided."""
+        self._own_keys_left = CHECK_ROWS_MAX
+        self._sorted_keys: dict[int, list[bytes]] = {}
+        """By the id of an OwnKeys.since, which most scans of a transaction share."""
 
     def run(self, values: list[ValueCondition], scans: list[ReadRange]) -> Plan[None]:
         """Errors: ConflictError if it gives way to a lock; other ClientErrors."""
@@ -98,13 +102,25 @@ class StoreChecks:
         items = []
         for low, high in parts:
             piece = structs.replace(page, low=low, high=high) if (low, high) == home else ReadPage(low, high)
-            own = [key for key, _ in islice(scan.own.between(low, high, with_deleted=True), CHECK_ROWS_MAX)]
+            if (own := self._take_own_keys(scan.own_keys, low, high)) is None:
+                self.scans[scan] = None
+                return []
             check = RangeCheck(low, high, scan.reverse, scan.keys_only, piece.rows, piece.digest, own)
             sent_bytes = len(low) + len(high) + sum(map(len, own)) + ROW_OVERHEAD_BYTES
             if check.work > CHECK_ROWS_MAX or sent_bytes > SENT_BYTES_MAX:
                 self.scans[scan] = None
             items.append(_Item(scan, check, piece, low, check.work, sent_bytes, piece.size_bytes))
         return items
+
+    def _take_own_keys(self, own: OwnKeys, low: bytes, high: bytes) -> list[bytes] | None:
+        """Those in [low, high); None if they are too many. All scans share the limit: each may pass the same keys."""
+        if (keys := self._sorted_keys.get(id(own.since))) is None:
+            keys = self._sorted_keys[id(own.since)] = sorted(own.since)
+        first, last = bisect_left(keys, low), bisect_left(keys, high) if high else len(keys)
+        if last - first > self._own_keys_left:
+            return None
+        self._own_keys_left -= last - first
+        return [key for key in keys[first:last] if key in own]
 
     def _send_all(self, items: Iterable[_Item]) -> Plan[None]:
         core, batches = self._core, list[list[_Item]]()

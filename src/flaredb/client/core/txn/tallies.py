@@ -58,7 +58,7 @@ def count(core: TxnCore, txn: TxnState, view: ReadView, low: bytes, high: bytes,
     txn.note_passed(low, high)
     if txn.reads is not None:
         for part, keys in others.items():
-            counted = ReadRange(*part, False, True, own, [ReadPage(*part, keys)], is_count=True)
+            counted = ReadRange(*part, False, True, own.keys, [ReadPage(*part, keys)], counted_beside=own)
             counted.digest.rows, counted.digest.size_bytes = keys, keys * CHECK_BYTES_PER_KEY
             txn.reads.ranges[counted] = None
     return sum(others.values()) + len(entries) - sum(lock.value is None for _, lock in locks)

@@ -114,15 +114,15 @@ def _check_range(
 ) -> Plan[None]:
     low, high = before.passed()
     expected = before.digest.value()  # a page that was fetched ahead may still be added
-    if before.is_count:
-        keys = yield from count_others(core, view, low, high, before.own, deadline)
+    if before.counted_beside is not None:
+        keys = yield from count_others(core, view, low, high, before.counted_beside, deadline)
         has_changed = keys != before.digest.rows
     else:
         cursor = reads.open_cursor(low, high, before.digest.rows + 1, before.reverse, before.keys_only)
-        cursor.view, cursor.left_out, cursor.deleted = view, before.own.keys, before.deleted
+        cursor.view, cursor.left_out, cursor.deleted = view, before.own_keys, before.deleted
         now = RowsDigest()
         while rows := (yield from reads.next_page(core, cursor, deadline)):
-            now.add(rows, before.own.keys)
+            now.add(rows, before.own_keys)
         has_changed = now.value() != expected
     if has_changed:
         raise range_changed(all_reads, low, high)
