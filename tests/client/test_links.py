@@ -13,6 +13,7 @@ import uvloop
 
 from flaredb.model.commands import COMPARE_AND_SWAP, PUT, CasResult, Get, Write
 from flaredb.model.ids import PeerId, RegionId, StoreId
+from flaredb.model.limits import MIB
 from flaredb.model.outcomes import Cause, NotSent, Refusal, Rejected, ResponseLost
 from flaredb.model.region import Peer, Region, RegionEpoch
 from flaredb.model.watch import Watch
@@ -20,7 +21,7 @@ from flaredb.rpc.kv import KvCall, KvLinks, KvLinkSettings
 from flaredb.server.grpc.call import Route
 from flaredb.server.grpc.server import Http2Server
 from flaredb.server.kv.service import KvService
-from flaredb.txn.commands import Mutation, Op, PessimisticLock
+from flaredb.txn.commands import Mutation, Op, PessimisticLock, TxnHeartBeat
 from flaredb.wire.raw_client import encode_context, encode_request
 from flaredb.wire.services import TIKV_METHODS
 from flaredb.wire.txn_client import encode_txn_request
@@ -346,3 +347,31 @@ async def test_a_call_beside_the_stream_is_told_when_the_link_closes() -> None:
         await asyncio.sleep(0)
         await made.links.close()
         assert {type(await call.outcome()) for call in swaps} <= {ResponseLost, NotSent}
+
+
+@pytest.mark.parametrize("heartbeats_first", [False, True])
+async def test_heartbeats_and_uploads_do_not_wait_for_each_others_responses(heartbeats_first: bool) -> None:
+    beats = [get(b"k") for _ in range(8)]
+    for beat in beats:
+        beat.method, beat.request = encode_txn_request(TxnHeartBeat(b"k", 1, 1), CONTEXT)
+    uploads = [put(b"k", bytes(200)) for _ in range(4)]
+    first, second = (beats, uploads[:1]) if heartbeats_first else (uploads, beats)
+    async with rig(unary_max=4, request_bytes_max=100) as made:
+        made.store.holds = True
+        made.send(*first)
+        await until(lambda: len(made.store.held) >= 4, "the first calls")
+        made.send(*second, get(b"last"))
+        await until(lambda: Get(0, b"last") in [each.command for each in made.store.held], "the last call")
+        assert not made.links.all()[0].unsent()
+
+
+async def test_a_store_gets_no_more_uploads_than_its_stream_would_take() -> None:
+    async with rig() as made:
+        made.store.holds = True
+        uploads = [put(b"k", bytes(8 * MIB - 20)) for _ in range(5)]
+        made.send(*uploads)
+        await until(lambda: len(made.store.held) >= 4, "the first uploads")
+        assert made.links.all()[0].unsent() == uploads[4:]
+        made.store.holds = False
+        made.store.release()
+        assert await uploads[4].outcome() is None

@@ -177,6 +177,8 @@ class KvLink:
         self.pulse = Pulse(self._settings.quiet_ms, self._wake, is_silent=is_silent)
         """While it is silent nothing is sent, so new writes can still go to another store."""
         self._unary: dict[Stream, KvCall] = {}
+        self._unary_bytes = 0
+        """Of their requests, without watches."""
         self._watches = WatchChannels(self._settings.watches_max, lambda: open_channel(self._address, links.tls))
         """Those of ``_unary`` that are watches."""
         self._address = ""
@@ -194,11 +196,16 @@ class KvLink:
             self._pending.append(call)
         elif call.method.waits or is_limited:
             self._pending_watches.append(call)
+        elif call.method.is_urgent and self._has_stream and self._is_crowded():
+            self._pending.append(call)  # it must neither wait for a place, nor take the last ones
         else:
             self._pending_unary.append(call)
         if not self._is_woken:
             self._is_woken = True
             self._before_waiting(self._write)
+
+    def _is_crowded(self) -> bool:
+        return len(self._unary) - len(self._watches) + len(self._pending_unary) >= self._settings.unary_max // 2
 
     @property
     def is_busy(self) -> bool:
@@ -485,6 +492,8 @@ class KvLink:
         while self._pending_uploads and not (self._upload is not None and self._upload.unsent):
             if len(self._unary) - len(self._watches) >= self._settings.unary_max:
                 return
+            if self._unary_bytes >= self._settings.unary_bytes_max:
+                return
             call = self._pending_uploads.popleft()
             if call.is_given_up():
                 call.answered(NotSent("nobody waited for it any more"))
@@ -532,12 +541,16 @@ class KvLink:
         self._unary[stream] = call
         if call.method.waits:
             self._watches.add(stream, chosen)
+        else:
+            self._unary_bytes += stream.request_bytes
         return stream
 
     def _take_unary(self, stream: Stream) -> KvCall:
         call = self._unary.pop(stream)
         if call.method.waits:
             self._watches.remove(stream)
+        else:
+            self._unary_bytes -= stream.request_bytes
         stream.cancel()
         if self._pending_unary or self._pending_watches or self._pending_uploads or self._has_reached_pd:
             self._wake()

@@ -24,6 +24,9 @@ class KvLinkSettings:
     unary_max: int = 128
     """Most unary calls at the same time."""
 
+    unary_bytes_max: int = 32 * MIB
+    """No upload begins while their requests have this size. The store would refuse it only after it has arrived."""
+
     watches_max: int = 4096
     """Most calls on one connection that wait for a change (RawMethod.waits). Further ones get other connections."""
 

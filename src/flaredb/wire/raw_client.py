@@ -57,7 +57,7 @@ _LENGTHS = [varint(size) for size in range(1024)]
 class RawMethod:
     """One raw call on the client's side."""
 
-    __slots__ = ("decode", "entry_head", "in_frames", "name", "path", "waits")
+    __slots__ = ("decode", "entry_head", "in_frames", "is_urgent", "name", "path", "waits")
 
     def __init__(self, name: str, decode: Callable[[bytes], Any], *, waits: bool = False) -> None:
         self.name = name
@@ -71,6 +71,9 @@ class RawMethod:
         member = _MEMBERS.get(name.removeprefix("Kv").removeprefix("KV"))
         self.in_frames = member is not None and not waits
         """Whether the call is sent in a frame of BatchCommands, if the store has that (wire facts 3.8)."""
+
+        self.is_urgent = False
+        """It is a unary call only in order to pass the frames, and can also be sent in one."""
 
         self.entry_head = member_tag(member.number) if member is not None else b""
         """The tag before the length of the request, or response, in an entry of a frame."""

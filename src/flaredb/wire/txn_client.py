@@ -218,7 +218,7 @@ _RESOLVE = _method("KvResolveLock", pb.ResolveLockResponse, lambda found: answer
 _HEARTBEAT = _method(
     "KvTxnHeartBeat", pb.TxnHeartBeatResponse, lambda found: answers.HeartBeatAnswer(found.lock_ttl, _error_in(found))
 )
-_HEARTBEAT.in_frames = False  # it must not queue behind the prewrites that it is to keep alive
+_HEARTBEAT.in_frames, _HEARTBEAT.is_urgent = False, True  # it must pass the prewrites that it is to keep alive
 _SCAN_LOCK = _method(
     "KvScanLock",
     pb.ScanLockResponse,

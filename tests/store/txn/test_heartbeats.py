@@ -1,5 +1,7 @@
 """A heartbeat counts from its arrival, before the primary's lock shows it."""
 
+import pickle
+
 import pytest
 
 from flaredb.model.commands import Request, TxnWrite
@@ -58,3 +60,9 @@ def test_heartbeats_that_wait_for_the_latch_count_and_make_one_entry():
 def test_a_large_command_waits_longer_for_its_latches():
     small, large = (Pending(Request(None, TxnWrite(None, size), 1, 1, 1, 1), None, [KEY]) for size in (100, MIB))
     assert small.until_ms == small.request.deadline_ms < large.until_ms - 10_000
+
+
+def test_a_heartbeat_with_a_huge_key_leaves_little_in_memory():
+    rig = Rig()
+    rig.do(write(TxnHeartBeat(KEY + bytes(MIB), rig.take_ts(), LONG_MS)))
+    assert len(pickle.dumps(rig.leader.store.txn_heartbeats)) < 1_000
