@@ -1,10 +1,13 @@
 """Reads of much data get through a slow link with the default timeout, whatever the sizes of their rows."""
 
+import asyncio
 from dataclasses import dataclass
 
 import pytest
 
+from flaredb.errors import LockTimeoutError
 from flaredb.model.limits import KIB
+from flaredb.txn.commands import KvBatchGet, KvScan, Prewrite
 from tests.promises.rig import Rig
 from tests.promises.slow_link import SlowLink
 
@@ -85,5 +88,52 @@ def test_an_index_reads_large_rows_a_few_at_a_time():
         assert (await anext(found)).id == 39
         assert sum(link.sizes["down"]) < 20 * 40 * KIB
         assert [photo.id async for photo in found] == [*range(38, -1, -1)]
+
+    Rig().run(test)
+
+
+@pytest.mark.parametrize("extra_s", [0, 1.6])
+def test_a_scan_that_waits_for_a_lock_fetches_its_page_once_and_ends(extra_s):
+    async def test(rig):
+        await rig.other.put(b"k1", bytes(120 * KIB))
+        db, writer = await rig.open(), await rig.open(timeout=60)
+        SlowLink(rig, writer).extra_s = lambda it: 40 * (isinstance(it, Prewrite) and it.mutations[0].key == b"z")
+        write = asyncio.create_task(writer.put_many({b"k0": b"", b"z": b""}))
+        await asyncio.sleep(1)
+        link = SlowLink(rig, db, RATE)
+        link.extra_s = lambda command: extra_s * isinstance(command, KvScan)
+        with pytest.raises(LockTimeoutError):
+            await scan(db)
+        assert sum(link.sizes["down"]) < 2 * 120 * KIB
+        assert [key async for key, _ in db.scan(prefix=b"k", timeout=60)][-1] == b"k1"
+        await write
+
+    Rig().run(test)
+
+
+def test_the_later_pages_of_a_batch_name_only_the_keys_that_fit():
+    async def test(rig):
+        rows = {b"k%03d" % n: bytes(10 * KIB) for n in range(200)}
+        await rig.other.put_many(rows)
+        db = await rig.open()
+        SlowLink(rig, db, RATE)
+        assert await db.get_dict(rows) == rows
+        assert sum(len(each.keys) for each in db.link.sent if type(each) is KvBatchGet) <= 2 * len(rows)
+
+    Rig().run(test)
+
+
+def test_a_part_of_a_batch_may_wait_at_its_store_while_others_arrive():
+    async def test(rig):
+        rows = ROWS | {b"z": b"1"}
+        await rig.other.put_many(rows)
+        db = await rig.open()
+        SlowLink(rig, db, RATE)
+        until_s = rig.now_s + 10
+        db.link.holds = lambda: getattr(db.link.sent[-1], "key", b"") == b"z" and rig.now_s < until_s
+        assert await db.get_dict(rows) == rows
+        until_s += 1_000
+        with pytest.raises(TimeoutError):
+            await db.get_dict(rows)
 
     Rig().run(test)

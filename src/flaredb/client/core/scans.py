@@ -95,8 +95,11 @@ class PageRequest:
         self.limit = cursor.page_rows if cursor.rows_left is None else min(cursor.page_rows, cursor.rows_left)
         self.region: Region | None = None
 
-    def fetch(self, core: Core, deadline: Deadline) -> Plan[Any]:
-        """Result: the store's response. Errors: those of call_with_retry."""
+    def fetch(self, core: Core, deadline: Deadline, is_repeated: bool = False) -> Plan[Any]:
+        """Result: the store's response. Errors: those of call_with_retry.
+
+        ``is_repeated``: a lock has kept the scan at this page, so its arrival is no progress.
+        """
         cursor, began_ms = self._cursor, core.now_ms()
         cursor.page_bytes = min(core.options.page_bytes, core.read_window.size_bytes)
         at = cursor.high if cursor.reverse else cursor.low
@@ -108,8 +111,8 @@ class PageRequest:
             core.read_window.note_failure()
             raise
         self._took_ms = core.now_ms() - began_ms
-        if self._took_ms > TRANSFER_MS:  # also the last page: a commit that checks the range needs time after it
-            deadline.note_progress()
+        if self._took_ms > TRANSFER_MS and not is_repeated:
+            deadline.note_progress()  # also the last page: a commit that checks the range needs time after it
         return response
 
     def measure(self, core: Core, rows: list[Row]) -> int:

@@ -13,7 +13,7 @@ from typing import Any
 
 from flaredb.client.core.batches import cut
 from flaredb.client.core.deadlines import Deadline
-from flaredb.client.core.errors import ClientError, ClosedError, RequestRefusedError
+from flaredb.client.core.errors import ClientError, ClosedError, RequestRefusedError, TimeoutError
 from flaredb.client.core.read_window import BYTES_MIN
 from flaredb.client.core.results import Row
 from flaredb.client.core.retry import AnswerTooLarge, Moved, is_denial
@@ -93,11 +93,17 @@ def get_many(core: TxnCore, view: ReadView, keys: list[bytes], deadline: Deadlin
     at_once = min(len(parts), core.options.batches_at_once)
 
     def read(items: Items) -> Plan[None]:
-        left = [key for (key,) in items if key not in found]
-        try:
-            yield from _get_part(core, view, left, found, at_once, due)
-        except Moved:  # not left to run_parts, whose deadline does not move
-            yield from run_by_region(core, items, read, due.ms)
+        while True:
+            left, due_ms = [key for (key,) in items if key not in found], due.ms
+            try:
+                yield from _get_part(core, view, left, found, at_once, due)
+            except Moved:  # not left to run_parts, whose deadline does not move
+                yield from run_by_region(core, items, read, due.ms)
+            except TimeoutError:
+                if due_ms <= core.now_ms() < due.ms:
+                    continue  # it may have waited at its store behind the parts that have made progress
+                raise
+            return
 
     yield from run_parts(core, parts, read, due.ms)
     return found
@@ -122,9 +128,12 @@ def _get_part(
                 deadline.note_progress()
         return
     waits, seen, count = LockWait(), view.seen, len(keys)
+
+    def share_bytes() -> int:
+        return max(core.read_window.size_bytes // at_once, BYTES_MIN)
+
     while keys:
-        asked, keys, began_ms = keys[:count], keys[count:], core.now_ms()
-        page_bytes = max(core.read_window.size_bytes // at_once, BYTES_MIN)
+        asked, keys, began_ms, page_bytes = keys[:count], keys[count:], core.now_ms(), share_bytes()
 
         def make(keys: list[bytes] = asked, page_bytes: int = page_bytes) -> KvBatchGet:
             return KvBatchGet(keys, view.ts, frozenset(seen.resolved), frozenset(seen.committed), page_bytes=page_bytes)
@@ -142,7 +151,7 @@ def _get_part(
         if size_bytes >= page_bytes:
             done = bisect_right(asked, max(pairs)[0])
             again.update(asked[done:])
-            count = done * GROWTH  # or all of the remaining keys would be sent for each page
+            count = done * share_bytes() // size_bytes + 1  # further keys would be sent, and partly read, in vain
         keys = sorted(again) + keys
         if locks:
             yield from look_past(core, locks, view.ts, seen, waits, deadline.ms)
@@ -391,12 +400,14 @@ def _next_rows(core: TxnCore, cursor: TxnCursor, deadline: Deadline) -> Plan[lis
     if cursor.ahead is not None and not cursor.deleted and not cursor.view.replaced:  # or it would fetch hidden rows
         if (taken := (yield from cursor.ahead.take(cursor, cursor.limit, deadline))) is not None:
             return _note_page(core, cursor, *taken, cursor.ahead.row_bytes)
-    waits = LockWait()
+    waits, is_repeated, is_large = LockWait(), False, False
     while True:
         asked = PageRequest(cursor)
+        if is_large:  # the rows behind the lock are not fetched for each look at it
+            asked.limit = 1
         at = cursor.high if cursor.reverse else cursor.low
         try:
-            answer: PairsAnswer = yield from waits.blaming(asked.fetch(core, deadline))
+            answer: PairsAnswer = yield from waits.blaming(asked.fetch(core, deadline, is_repeated))
         except AnswerTooLarge:
             cursor.page_rows = max(1, asked.limit // SHRINKAGE)
             continue
@@ -412,6 +423,7 @@ def _next_rows(core: TxnCore, cursor: TxnCursor, deadline: Deadline) -> Plan[lis
             # The rows before the first locked key are good; the next page begins behind them.
             good = next((at for at, pair in enumerate(answer.pairs) if not isinstance(pair[1], bytes)), 0)
             if not good:
+                is_repeated, is_large = True, is_large or row_bytes * len(rows) >= BYTES_MIN
                 continue
             rows = rows[:good]
             asked.limit = good
