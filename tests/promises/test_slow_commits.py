@@ -7,6 +7,7 @@ import pytest
 from flaredb.errors import ConflictError
 from flaredb.model.limits import KIB, MIB
 from flaredb.recipes.aio.lease import Lease
+from flaredb.sim.world import MS, SECOND
 from flaredb.txn.commands import Commit, Op, Prewrite
 from tests.promises.rig import Rig, outcome
 from tests.promises.slow_link import SlowLink
@@ -142,5 +143,24 @@ def test_a_short_lease_is_renewed_although_that_takes_more_than_a_third_of_it():
         await asyncio.sleep(6)
         assert lease.is_held
         await lease.release()
+
+    Rig().run(test)
+
+
+def test_readers_get_the_old_value_while_a_large_one_is_in_the_log():
+    async def test(rig):
+        db, value = await rig.open(), bytes(2 * MIB)
+        await db.put(b"a", b"old")
+        await asyncio.sleep(1)
+        syncs_us = iter([1.2 * SECOND])
+        rig.cluster.stores[0].disk._latency_us = lambda: int(next(syncs_us, MS))
+        write = asyncio.create_task(rig.other.put(b"a", value))
+        await asyncio.sleep(0.2)
+        async with db.snapshot(timeout=0.5) as before:
+            assert await db.get(b"a", timeout=0.5) == await before.get(b"a") == b"old"
+            await write
+        async with db.snapshot(at=before.ts) as again:
+            assert await again.get(b"a") == b"old"
+        assert await db.get(b"a") == value
 
     Rig().run(test)

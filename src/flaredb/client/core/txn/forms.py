@@ -33,6 +33,9 @@ from flaredb.txn.times import upload_ms
 LARGE_BYTES = MIB
 """From this size on the commit may take long, so readers must be able to pass its locks."""
 
+ONE_PHASE_BYTES_MAX = 2 * MIB
+"""At 10 Mbit/s, this takes most of a reader's timeout to reach two followers."""
+
 ASYNC_KEYS_MAX = 256
 ASYNC_KEY_BYTES_MAX = 4_096
 """Of an asynchronous commit, whose primary lock lists all other keys."""
@@ -123,6 +126,11 @@ def _would_block_readers(it: Candidate) -> bool:
     return it.txn.commit_bytes >= LARGE_BYTES
 
 
+def _replicates_slowly(it: Candidate) -> bool:
+    """Once a leader has chosen the commit timestamp, later reads of the keys must wait until the write is applied."""
+    return it.txn.commit_bytes >= ONE_PHASE_BYTES_MAX
+
+
 def _has_many_keys(it: Candidate) -> bool:
     return len(it.keys) > ASYNC_KEYS_MAX or sum(map(len, it.keys)) > ASYNC_KEY_BYTES_MAX
 
@@ -141,6 +149,7 @@ RULES: dict[Callable[[Candidate], object], tuple[bool, bool, bool]] = {
     _needs_client_for_sums:                           (False,       True,      True),
     _needs_client_for_reads:                          (False,       True,      True),
     _would_block_readers:                             (True,        True,      False),
+    _replicates_slowly:                               (False,       False,     False),
     _has_many_keys:                                   (True,        True,      False),
 }
 # fmt: on
