@@ -5,6 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from flaredb.backup import create
 from flaredb.backup.s3_storage import ATTEMPTS, S3Storage
 from flaredb.model.limits import MIB
 from flaredb.rpc import admin
@@ -49,3 +50,25 @@ def test_a_large_upload_to_s3_begins_with_the_longest_timeout():
     for size_bytes in (100, 8 * MIB):
         S3Storage(clients, "bucket", "").put("name", bytes(size_bytes))
     assert used == [ATTEMPTS[0], ATTEMPTS[-1]]
+
+
+@pytest.mark.parametrize(("chunk_s", "total_s"), [(0.05, 0.2), (4, 4.5)])
+def test_a_backup_rests_for_the_stores_but_does_not_multiply_the_time_of_a_slow_link(monkeypatch, chunk_s, total_s):
+    spent_s = []
+
+    async def sleep(seconds):
+        spent_s.append(seconds)
+
+    async def read(_wanted):
+        await sleep(chunk_s)
+        yield SimpleNamespace(size_bytes=4 * MIB)
+
+    async def copy():
+        copying = create._Copy(None, create.Options(), frozenset(), set())
+        copying._read_bytes = 0
+        return [chunk async for chunk in copying._paced(SimpleNamespace(read=read), None)]
+
+    monkeypatch.setattr(create, "time", SimpleNamespace(monotonic=lambda: sum(spent_s)))
+    monkeypatch.setattr(create, "asyncio", SimpleNamespace(sleep=sleep))
+    asyncio.run(copy())
+    assert sum(spent_s) == pytest.approx(total_s)

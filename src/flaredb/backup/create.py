@@ -64,6 +64,9 @@ FILES_AT_ONCE = 4
 RESTS = 3
 """Other clients keep most of their throughput then (bench/README.md)."""
 
+REST_S_MAX = 0.5
+"""A chunk that takes long has mostly waited for a link, which costs the store nothing."""
+
 
 @dataclass(slots=True)
 class Told:
@@ -490,6 +493,9 @@ class _Copy:
         """
         self._read_bytes += size_bytes
         rate = self._options.bytes_per_second
-        rest_s = self._read_bytes / rate - (time.monotonic() - self._began_s) if rate else RESTS * took_s
+        if rate:
+            rest_s = self._read_bytes / rate - (time.monotonic() - self._began_s)
+        else:
+            rest_s = min(RESTS * took_s, REST_S_MAX)
         if rest_s > 0:
             await asyncio.sleep(rest_s)
