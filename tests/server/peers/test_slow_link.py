@@ -154,6 +154,24 @@ async def test_appends_take_the_control_connection_only_while_no_data_connection
     assert rig.hellos.count(FrameKind.HELLO) == 1
 
 
+async def test_data_connections_that_carry_only_a_few_bytes_get_neither_the_appends_nor_more_patience(rig):
+    await rig.start()
+    rig.allow(0)
+    rig.new_data_bytes, looks = KIB, 0
+    while not rig.has(2):
+        assert (looks := looks + 1) < 1_000
+        rig.out.send(TWO, [message(2, bytes(100 * KIB))])
+        await rig.look()
+    for reconnects in (2, 3):
+        while rig.out.counters.reconnects < reconnects:
+            await rig.deliver(message(3, kind=MessageType.MsgHeartbeat))
+            assert (looks := looks + 1) < 1_000
+            await asyncio.sleep(0.005)
+        for _ in range(20):
+            await rig.look()
+        await rig.deliver(message(4, bytes(100 * KIB)))
+
+
 async def test_an_older_store_gets_one_connection_with_whole_frames(rig, monkeypatch):
     monkeypatch.setattr("flaredb.server.peers.server.EXTENDED_WELCOME", b"")
     monkeypatch.delattr("flaredb.wire.peer_stream.PieceJoiner.add")

@@ -17,8 +17,6 @@ from flaredb.wire.send_queue import PIECE_BYTES
 
 ROUND_TRIPS_KEPT = 8
 
-_PING = encode_frame(FrameKind.PING)
-
 
 class PeerConnection(asyncio.Protocol):
     """Little is left unsent in the socket, because what is written there can no longer be overtaken."""
@@ -66,11 +64,11 @@ class PeerConnection(asyncio.Protocol):
         """True while a ping has no response."""
         return bool(self._pings_s)
 
-    def ping(self) -> None:
+    def ping(self, padding_bytes: int = 0) -> None:
         """Ask for a response, if the other store knows pings."""
         if self.is_extended:
             self._pings_s.append(self._loop.time())
-            self.write(_PING)
+            self.write(encode_frame(FrameKind.PING, bytes(padding_bytes)))
 
     def abort(self) -> None:
         """Close at once; what is unsent is lost."""

@@ -42,7 +42,8 @@ DATA_FAILURES_MAX = 2
 heartbeats stop too, and another leader is elected."""
 
 PROVING_ROUND_TRIPS = 4
-"""A data connection works if it has completed so many round trips."""
+"""A data connection works if it has completed so many round trips. After repeated failures its pings are as large as
+pieces, because some faults let small packets pass."""
 
 log = logging.getLogger(__name__)
 
@@ -159,7 +160,7 @@ class _Channel:
         self.hello_kind = hello_kind
         self.connection: PeerConnection | None = None
         self.dialling: asyncio.Task[None] | None = None
-        self.silence = SilenceWatch()
+        self.silence = SilenceWatch(doubles=hello_kind is FrameKind.HELLO)
         self.last_failure = ""
         self.failures = 0
         """Failed attempts and broken connections since one has worked. Sets the delay before the next attempt."""
@@ -315,7 +316,8 @@ class _Link:
             return
         if connection.is_extended:
             if self._looks % 2 and not connection.awaits_pong and (echo is not None or self._queue.size_bytes):
-                connection.ping()
+                is_on_trial = channel is self._data and channel.failures >= DATA_FAILURES_MAX
+                connection.ping(PIECE_BYTES if is_on_trial else 0)
             echo = connection.receipts if connection.awaits_pong else None
         if channel.silence.gives_up(echo, patience_looks):
             channel.connection = None

@@ -22,10 +22,12 @@ class SilenceWatch:
     silence.
 
     Patience doubles with each connection that is given up: a store before 0.6 confirms only heartbeats, so a large
-    frame on a slow network would never arrive otherwise.
+    frame on a slow network would never arrive otherwise. That of data connections must not, because writes would
+    stand still all that time under a leader that keeps its office.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, *, doubles: bool = True) -> None:
+        self._factor_max = FACTOR_MAX if doubles else 1
         self.silent_looks = 0
         self._echo: int | None = None
         self._confirmed = 0
@@ -43,5 +45,5 @@ class SilenceWatch:
         if self.silent_looks < self._factor * patience_looks:
             return False
         self.silent_looks = self._confirmed = 0
-        self._factor = min(2 * self._factor, FACTOR_MAX)
+        self._factor = min(2 * self._factor, self._factor_max)
         return True
