@@ -25,6 +25,8 @@ API = "/pd/api/v1"
 DEFAULT_PORT = 2379
 EXAMPLE = "http://127.0.0.1:2379"
 TIMEOUT_S = 20.0
+JUST_ANSWERED_S = 0.1
+"""A read that follows a response so soon goes to the same member without a ping, which would double its round trips."""
 _PING = f"{API}/ping"
 _NO_SUCH_PAGE = (404, 405, 501)
 _CLIENT_SCHEMES = ("flaredb://", "tikv://")
@@ -59,6 +61,7 @@ class Pd:
         if not self._places:
             raise ConfigError(f"--pd has no address: write one such as {EXAMPLE}")
         self._answered_last = self._places[0]
+        self._answered_at_s = float("-inf")
         self._timeout_s = timeout_s
         self.tls = _tls_of(urls) if tls is None else tls
         if "https://" in urls and not self.tls:
@@ -215,7 +218,9 @@ class Pd:
     def _ask(self, method: str, path: str, body: Any = None) -> Any:
         reasons = []
         unavailable: PdRefused | None = None
-        order = responsive_first(sorted(self._places, key=lambda place: place != self._answered_last), _PING, self.tls)
+        order = sorted(self._places, key=lambda place: place != self._answered_last)
+        if method != "GET" or time.monotonic() - self._answered_at_s > JUST_ANSWERED_S:
+            order = responsive_first(order, _PING, self.tls)
         for place in order:
             connection = http_connection(place, self._timeout_s, self.tls)
             try:
@@ -228,7 +233,7 @@ class Pd:
                 with unless_frozen(connection.sock, place, order, _PING, self.tls):
                     answer, date = _exchange(connection, method, path, body)
                 self._note_date(date)
-                self._answered_last = place
+                self._answered_last, self._answered_at_s = place, time.monotonic()
                 return answer
             except PdRefused as refused:
                 if refused.status == http.client.SERVICE_UNAVAILABLE and (method == "GET" or str(refused) == NO_LEADER):

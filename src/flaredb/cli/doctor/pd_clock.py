@@ -14,23 +14,25 @@ from flaredb.wire.services import PD_METHODS
 
 ROUNDS = 7
 TIMEOUT_S = 3.0
+"""For each step, so that long round trips do not add up to a failure."""
 
 
 def clock_samples(addresses: Sequence[str], tls: Tls) -> list[ClockSample]:
     """Ask PD for several timestamps. Errors: PdError, TimeoutError, RpcError."""
-    return asyncio.run(asyncio.wait_for(_samples(addresses, tls), TIMEOUT_S))
+    return asyncio.run(_samples(addresses, tls))
 
 
 async def _samples(addresses: Sequence[str], tls: Tls) -> list[ClockSample]:
     pd = PdClient(list(addresses), PdClientTimes(connect_window_ms=int(TIMEOUT_S * 1_000)), tls=tls)
     try:
-        await pd.connect()
-        stream = PD_METHODS["Tso"].on(pd.channel(await pd.leader()))()
+        await asyncio.wait_for(pd.connect(), 2 * TIMEOUT_S)  # it includes the handshakes
+        stream = PD_METHODS["Tso"].on(pd.channel(await asyncio.wait_for(pd.leader(), TIMEOUT_S)))()
         samples = []
         for _ in range(ROUNDS):
             asked_s = time.time()
-            await stream.write(pdpb.TsoRequest(header=pdpb.RequestHeader(cluster_id=pd.cluster_id), count=1))
-            answer = await stream.read()
+            async with asyncio.timeout(TIMEOUT_S):
+                await stream.write(pdpb.TsoRequest(header=pdpb.RequestHeader(cluster_id=pd.cluster_id), count=1))
+                answer = await stream.read()
             samples.append(ClockSample(asked_s, time.time(), answer.timestamp.physical / 1_000))
         await stream.done_writing()
         return samples
