@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 import flaredb
 from flaredb import tuples
 from flaredb.recipes.aio import Cache, Counter, Election, Lock, Queue, RateLimiter, Semaphore
+from flaredb.store.txn.lease_demand import PREWRITES_MIN
 
 HOUR = 3_600
 
@@ -197,7 +198,28 @@ def scan_and_put(table, timeout):
     return table._source.run_transaction(work, timeout=timeout)
 
 
+LEASED_BOUNDS = TABLE_BOUNDS[1:]
+"""The index shares the region of the definition."""
+
+
+async def busy_pages(db):
+    """The next transaction's prewrite places a lease on its definition."""
+    table = await pages(db)
+    for number in range(PREWRITES_MIN - 1):
+        await read_and_insert(table, 60, 10 + number)
+    return table
+
+
+def read_and_insert(table, timeout, number=9):
+    async def work(txn):
+        await txn.get(b"z")
+        await table.within(txn).insert(Page(number, f"/{number}"))
+
+    return table._source.run_transaction(work, timeout=timeout)
+
+
 KINDS |= {
+    "Table.insert under the leader's lease": Kind(busy_pages, read_and_insert, LEASED_BOUNDS),
     "Table.put_many after a scan": Kind(pages, scan_and_put),
     "Table.insert": Kind(pages, lambda it, t: it.insert(Page(9, "/9"), timeout=t)),
     "Table.insert across regions": Kind(pages, lambda it, t: it.insert(Page(9, "/9"), timeout=t), TABLE_BOUNDS),
@@ -326,5 +348,5 @@ SAMPLE = (
 """Rows that take different ways to their commit."""
 
 SHORTCUTS = ("conditional_writes", "one_phase_commit", "async_commit", "local_latches", "write_lock_waits")
-SHORTCUTS += ("single_gets", "outcome_cache", "read_cache", "prefetched_keys", "store_checks")
+SHORTCUTS += ("single_gets", "outcome_cache", "read_cache", "prefetched_keys", "store_checks", "prewrite_leases")
 """The simulator's switches that change what a client sends for a write."""

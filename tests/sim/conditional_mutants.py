@@ -2,10 +2,11 @@
 
 from dataclasses import replace
 
+from flaredb.client.core.txn.attempt import Attempt
 from flaredb.sim.disk import DiskSpeed
 from flaredb.sim.network import Weather
 from flaredb.sim.options import Workload
-from flaredb.store.txn import hot_keys
+from flaredb.store.txn import hot_keys, leasing
 from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.txn import conditional, decide, prewriting
 from flaredb.txn.versions import UNKNOWN
@@ -25,6 +26,10 @@ def TABLES(options):
     """Only a busy writer takes read leases, so all is fast. It is alone: the lease of another would protect it."""
     load = Workload(writers=1, once=0, pinned=0, table_writers=1)
     return replace(with_faults()(options), workload=load, weather=Weather(), disk=DiskSpeed())
+
+
+def SHARED_TABLES(options):
+    return replace(TABLES(options), workload=Workload(writers=1, once=0, pinned=0, table_writers=3))
 
 
 CONDITIONAL_MUTANTS = tuple(
@@ -56,5 +61,16 @@ CONDITIONAL_MUTANTS = tuple(
             TABLES,
         ),
         ("an insert that checks nothing", (prewriting._Prewriting, "_exists", lambda *_: False), "twice", TABLES),
+    ]
+)
+CONDITIONAL_MUTANTS += tuple(
+    Mutant(name, lambda patch=patch: [patch], 30, "was not the definition", SHARED_TABLES, seconds=8, first_seed=seed)
+    for name, patch, seed in [
+        ("a lease for any value", (leasing, "is_certain", lambda *_: True), 7),
+        (
+            "a prewrite's lease that never ends",
+            (Attempt, "note_assured", lambda attempt, key, ts: attempt.assured_until_ts.update({key: 2 * ts})),
+            2,
+        ),
     ]
 )

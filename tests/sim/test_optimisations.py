@@ -86,6 +86,7 @@ USES: dict[str, tuple[Any, str, Callable[..., Any]]] = {
     "read_cache": (ReadCache, "get", succeeded),
     "prefetched_keys": (TxnDriver, "_encode", sent_with("extra_key")),
     "store_checks": (TxnDriver, "_encode", sent_with("checks")),
+    "prewrite_leases": (TxnDriver, "_encode", sent_with("stable")),
     "local_latches": (LocalLatches, "join", called),
     "outcome_cache": (TxnCore, "outcome_of", succeeded),
     "one_phase_commit": (TxnDriver, "_encode", sent_with("try_one_pc")),

@@ -20,7 +20,8 @@ STATE = {
     "replication": "contacts dropped early_messages outbox proposals raft_storage roles syncs",
     "snapshots": "install outgoing",
     "txn": (
-        "expiring heartbeats latches pd_time pushes read_times region_txns single_gets spans value_budget wait_graph"
+        "expiring heartbeats latches lease_demand pd_time pushes read_times region_txns single_gets spans "
+        "value_budget wait_graph"
     ),
     "watches": "feeds followed gaps history queue range_index spans",
     "writes": "delays first_uses flow long_write queue",

@@ -103,10 +103,13 @@ OWN = {
     "pdpb.GetMinTSResponse 1002 gc_safe_point uint64",
     "pdpb.GetMinTSResponse 1003 spare uint32",
     "kvrpcpb.PrewriteRequest 1001 terms bytes",
+    "kvrpcpb.PrewriteRequest 1002 stable bytes",
     "kvrpcpb.PrewriteResponse 1001 result repeated:bytes",
     "kvrpcpb.PrewriteResponse 1002 unchanged bool",
     "kvrpcpb.PrewriteResponse 1003 cancelled bool",
     "kvrpcpb.PrewriteResponse 1004 cluster_version string",
+    "kvrpcpb.PrewriteResponse 1005 leases repeated:uint64",
+    "kvrpcpb.PrewriteResponse 1006 new_lease_ts uint64",
     *(
         f"kvrpcpb.{name}Request 1100 signed_ts bytes"
         for name in (

@@ -39,6 +39,8 @@ class Definitions:
         self._cluster, self._world, self._connect = cluster, cluster.world, connect
         self._rng = cluster.world.rng("definitions")
         self._calls = 0
+        self._reads_more = cluster.world.rng("definitions/reads").random() < 0.5
+        """Most commits check another key too, and so rely on the leader's leases instead of their own."""
         self._changed_at: dict[int, int] = {}
         """The commit timestamp of each version of the definition."""
         self._inserts: list[tuple[int, int, int]] = []
@@ -47,7 +49,10 @@ class Definitions:
     def start(self) -> None:
         """Start the clients."""
         for number in range(self._cluster.options.workload.table_writers):
-            self._repeat(self._connect(f"table{number}"), self._insert, WRITE_PAUSE_MS_MAX)
+            client = self._connect(f"table{number}")
+            if self._reads_more:
+                self._stall_timestamps(client[0])
+            self._repeat(client, self._insert, WRITE_PAUSE_MS_MAX)
         if self._cluster.options.workload.table_writers:
             self._repeat(self._connect("table-change"), self._change, CHANGE_PAUSE_MS_MAX)
 
@@ -60,6 +65,17 @@ class Definitions:
             rows.add(row)
             if not self._changed_at.get(version, 0) <= ts < self._changed_at.get(version + 1, ts + 1):
                 raise Violation(f"table: row {row} committed at {ts}, when version {version} was not the definition")
+
+    def _stall_timestamps(self, core: TxnCore) -> None:
+        """Let some commits take their timestamp long after their prewrites."""
+        timestamp = core.timestamp
+
+        def stalled(*arguments: Any, **named: Any) -> Plan[int]:
+            if core.commits and self._rng.random() < 0.03:
+                yield Wait(self._rng.randrange(1, 2 * SLOW_MS_MAX))
+            return (yield from timestamp(*arguments, **named))
+
+        core.timestamp = stalled  # type: ignore[method-assign]
 
     def _repeat(self, client: Client, call: Callable[[TxnCore], Plan[None]], pause_ms_max: int) -> None:
         def ended(result: Any) -> None:
@@ -75,14 +91,17 @@ class Definitions:
         self._calls += 1
         row, joined = self._calls - rng.choice((0, 0, 0, 5)), Participation(core, txn.txn, None)
         try:
-            if rng.random() < 0.5:
+            if rng.random() < (0.1 if self._reads_more else 0.5):
                 joined.make_one_call()
                 definition = yield from txn.get(DEFINITION)
             else:
                 definition = yield from single_calls.get(core, DEFINITION, None)
+                if self._reads_more:
+                    yield from txn.get(ROWS)
             joined.require_value(DEFINITION, definition, is_stable=True)
             joined.require_value(b"%b%d" % (ROWS, row), None)
-            yield from txn.put_many({b"%b%d" % (stem, row): b"" for stem in (ROWS, ENTRIES)[: rng.randint(1, 2)]})
+            stems = (ROWS, ENTRIES)[: rng.randint(1 + self._reads_more, 2)]
+            yield from txn.put_many({b"%b%d" % (stem, row): b"" for stem in stems})
             if rng.random() < 0.01:
                 yield Wait(rng.randrange(1, SLOW_MS_MAX))
             yield from txn.commit()

@@ -12,7 +12,7 @@ from dataclasses import replace
 from random import Random
 from typing import Any, NamedTuple
 
-from flaredb.client.core.txn import cached_reads, read_ahead, store_checks
+from flaredb.client.core.txn import cached_reads, read_ahead, read_leases, store_checks
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.model.features import Feature, Features
 from flaredb.raft.steady import SteadyNode
@@ -98,6 +98,7 @@ OPTIMISATIONS = {
     "read_cache": Switch((TxnCore, "has_read_cache", False)),
     "prefetched_keys": Switch((cached_reads, "_can_join", _decline)),
     "store_checks": Switch((store_checks, "can_check", _decline)),
+    "prewrite_leases": Switch((read_leases, "stable_beside", lambda *_: ())),
     "local_latches": Switch(client=lambda core: setattr(core, "latches", None)),
     "outcome_cache": Switch((TxnCore, "note_outcome", _decline)),
     "one_phase_commit": Switch(client=_with_options(one_phase_commit=False)),

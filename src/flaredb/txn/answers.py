@@ -237,6 +237,10 @@ class PrewriteAnswer:
     """No conditional write with this ``start_ts`` has committed, or ever will."""
     cluster_version: str = field(default="", compare=False)
     """From 0.5 on, so that a client learns without a request that its next commit can be a conditional write."""
+    leases: list[int] = field(default_factory=list)
+    """For each stable key, the ``start_ts`` of a read lease until whose end it holds, or 0. It may be empty."""
+    new_lease_ts: int = 0
+    """That of the leases which this prewrite has placed."""
 
 
 @dataclass(slots=True)

@@ -11,7 +11,7 @@ from enum import IntEnum
 from typing import TYPE_CHECKING, ClassVar
 
 from flaredb.lazy_dataclasses import dataclass
-from flaredb.txn.terms import Checks, Terms
+from flaredb.txn.terms import Checks, Terms, ValueCondition
 
 if TYPE_CHECKING:
     from flaredb.txn import answers
@@ -233,6 +233,8 @@ class Prewrite:
     """From the context: the client gives the request a second or more, so it may wait for a lock. For the caller."""
     may_use_reserve: bool = False
     """From the context: on a full disk it counts as a delete, whatever it writes. For the caller."""
+    stable: tuple[ValueCondition, ...] = ()
+    """Keys that the transaction has read, and for which it would like read leases (ADR 93). For the caller."""
 
 
 @dataclass(slots=True)

@@ -19,6 +19,10 @@ LEASE_MS = 1_000
 PRIMARY_SUFFIX = b"\x00\x00lease"
 """A lock with this ttl, whose primary ends like this, is a lease."""
 
+STABLE_KEYS_MAX = 16
+STABLE_KEY_BYTES_MAX = 512
+"""Of the keys for which one prewrite asks for leases."""
+
 
 def lease_request(key: bytes, start_ts: int) -> LockRange:
     """The command that takes a lease. It waits for nobody."""

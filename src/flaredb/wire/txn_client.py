@@ -200,6 +200,8 @@ _PREWRITE = _method(
         found.unchanged,
         found.cancelled,
         found.cluster_version,
+        found.leases[:],
+        found.new_lease_ts,
     ),
 )
 _COMMIT = _method(
@@ -352,6 +354,8 @@ def _prewrite(command: commands.Prewrite) -> _Request:
     _add_mutations(request, command.mutations)
     if command.assertion_level:
         request.assertion_level = cast("Any", command.assertion_level)
+    if command.stable:
+        request.stable = msgspec.msgpack.encode(command.stable)
     if command.secondaries:
         request.secondaries.extend(command.secondaries)
     if command.pessimistic_actions:

@@ -197,6 +197,8 @@ def encode_prewrite(answer: a.PrewriteAnswer) -> bytes:
         result=None if answer.result is None else [answer.result],
         unchanged=answer.is_unchanged,
         cancelled=answer.is_cancelled,
+        leases=answer.leases or None,
+        new_lease_ts=answer.new_lease_ts or None,
         cluster_version=answer.cluster_version,
     ).SerializeToString()
 

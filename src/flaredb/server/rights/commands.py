@@ -15,6 +15,7 @@ from flaredb.model.keys import decode_memcomparable, format_key, format_range, p
 from flaredb.model.watch import Watch
 from flaredb.txn import commands as c
 from flaredb.txn.commits import AwaitCommits, ReadCommits
+from flaredb.txn.read_leases import lease_request
 from flaredb.txn.terms import Checks, Terms
 from flaredb.wire.long_writes import keys_written
 
@@ -93,6 +94,14 @@ def _lock(lock: c.PessimisticLock | c.Prewrite, access: Access) -> None:
     _write(access, (lock.primary, *lock.secondaries) if isinstance(lock, c.Prewrite) else (lock.primary,))
 
 
+def _prewrite(prewrite: c.Prewrite, access: Access) -> None:
+    """A client that could not take the leases itself gets none, and learns nothing of their keys."""
+    _lock(prewrite, access)
+    for each in prewrite.stable:
+        if not (access.readable.has(each.key) and access.writable.covers(each.key, lease_request(each.key, 0).end_key)):
+            prewrite.stable = ()
+
+
 def _conditional_write(write: c.ConditionalWrite, access: Access) -> None:
     _lock(write, access)
     _conditions(write.terms, access)
@@ -141,7 +150,7 @@ RULES: dict[type, Rule] = {
         (c.ScanLock, ReadCommits, AwaitCommits),
         lambda read, access: read_range(access, read.start_key, read.end_key),
     ),
-    c.Prewrite: _lock,
+    c.Prewrite: _prewrite,
     c.ConditionalWrite: _conditional_write,
     c.PessimisticLock: _lock,
     c.LockRange: _lock_range,

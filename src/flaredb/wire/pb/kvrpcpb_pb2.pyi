@@ -908,7 +908,7 @@ class ForUpdateTSConstraint(_message.Message):
     def __init__(self, index: _Optional[int] = ..., expected_for_update_ts: _Optional[int] = ...) -> None: ...
 
 class PrewriteRequest(_message.Message):
-    __slots__ = ("context", "mutations", "primary_lock", "start_version", "lock_ttl", "skip_constraint_check", "pessimistic_actions", "txn_size", "for_update_ts", "min_commit_ts", "use_async_commit", "secondaries", "try_one_pc", "max_commit_ts", "assertion_level", "for_update_ts_constraints", "terms", "signed_ts")
+    __slots__ = ("context", "mutations", "primary_lock", "start_version", "lock_ttl", "skip_constraint_check", "pessimistic_actions", "txn_size", "for_update_ts", "min_commit_ts", "use_async_commit", "secondaries", "try_one_pc", "max_commit_ts", "assertion_level", "for_update_ts_constraints", "terms", "stable", "signed_ts")
     class PessimisticAction(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         SKIP_PESSIMISTIC_CHECK: _ClassVar[PrewriteRequest.PessimisticAction]
@@ -934,6 +934,7 @@ class PrewriteRequest(_message.Message):
     ASSERTION_LEVEL_FIELD_NUMBER: _ClassVar[int]
     FOR_UPDATE_TS_CONSTRAINTS_FIELD_NUMBER: _ClassVar[int]
     TERMS_FIELD_NUMBER: _ClassVar[int]
+    STABLE_FIELD_NUMBER: _ClassVar[int]
     SIGNED_TS_FIELD_NUMBER: _ClassVar[int]
     context: Context
     mutations: _containers.RepeatedCompositeFieldContainer[Mutation]
@@ -952,11 +953,12 @@ class PrewriteRequest(_message.Message):
     assertion_level: AssertionLevel
     for_update_ts_constraints: _containers.RepeatedCompositeFieldContainer[ForUpdateTSConstraint]
     terms: bytes
+    stable: bytes
     signed_ts: bytes
-    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., mutations: _Optional[_Iterable[_Union[Mutation, _Mapping]]] = ..., primary_lock: _Optional[bytes] = ..., start_version: _Optional[int] = ..., lock_ttl: _Optional[int] = ..., skip_constraint_check: bool = ..., pessimistic_actions: _Optional[_Iterable[_Union[PrewriteRequest.PessimisticAction, str]]] = ..., txn_size: _Optional[int] = ..., for_update_ts: _Optional[int] = ..., min_commit_ts: _Optional[int] = ..., use_async_commit: bool = ..., secondaries: _Optional[_Iterable[bytes]] = ..., try_one_pc: bool = ..., max_commit_ts: _Optional[int] = ..., assertion_level: _Optional[_Union[AssertionLevel, str]] = ..., for_update_ts_constraints: _Optional[_Iterable[_Union[ForUpdateTSConstraint, _Mapping]]] = ..., terms: _Optional[bytes] = ..., signed_ts: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., mutations: _Optional[_Iterable[_Union[Mutation, _Mapping]]] = ..., primary_lock: _Optional[bytes] = ..., start_version: _Optional[int] = ..., lock_ttl: _Optional[int] = ..., skip_constraint_check: bool = ..., pessimistic_actions: _Optional[_Iterable[_Union[PrewriteRequest.PessimisticAction, str]]] = ..., txn_size: _Optional[int] = ..., for_update_ts: _Optional[int] = ..., min_commit_ts: _Optional[int] = ..., use_async_commit: bool = ..., secondaries: _Optional[_Iterable[bytes]] = ..., try_one_pc: bool = ..., max_commit_ts: _Optional[int] = ..., assertion_level: _Optional[_Union[AssertionLevel, str]] = ..., for_update_ts_constraints: _Optional[_Iterable[_Union[ForUpdateTSConstraint, _Mapping]]] = ..., terms: _Optional[bytes] = ..., stable: _Optional[bytes] = ..., signed_ts: _Optional[bytes] = ...) -> None: ...
 
 class PrewriteResponse(_message.Message):
-    __slots__ = ("region_error", "errors", "min_commit_ts", "one_pc_commit_ts", "result", "unchanged", "cancelled", "cluster_version")
+    __slots__ = ("region_error", "errors", "min_commit_ts", "one_pc_commit_ts", "result", "unchanged", "cancelled", "cluster_version", "leases", "new_lease_ts")
     REGION_ERROR_FIELD_NUMBER: _ClassVar[int]
     ERRORS_FIELD_NUMBER: _ClassVar[int]
     MIN_COMMIT_TS_FIELD_NUMBER: _ClassVar[int]
@@ -965,6 +967,8 @@ class PrewriteResponse(_message.Message):
     UNCHANGED_FIELD_NUMBER: _ClassVar[int]
     CANCELLED_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_VERSION_FIELD_NUMBER: _ClassVar[int]
+    LEASES_FIELD_NUMBER: _ClassVar[int]
+    NEW_LEASE_TS_FIELD_NUMBER: _ClassVar[int]
     region_error: _errorpb_pb2.Error
     errors: _containers.RepeatedCompositeFieldContainer[KeyError]
     min_commit_ts: int
@@ -973,7 +977,9 @@ class PrewriteResponse(_message.Message):
     unchanged: bool
     cancelled: bool
     cluster_version: str
-    def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., errors: _Optional[_Iterable[_Union[KeyError, _Mapping]]] = ..., min_commit_ts: _Optional[int] = ..., one_pc_commit_ts: _Optional[int] = ..., result: _Optional[_Iterable[bytes]] = ..., unchanged: bool = ..., cancelled: bool = ..., cluster_version: _Optional[str] = ...) -> None: ...
+    leases: _containers.RepeatedScalarFieldContainer[int]
+    new_lease_ts: int
+    def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., errors: _Optional[_Iterable[_Union[KeyError, _Mapping]]] = ..., min_commit_ts: _Optional[int] = ..., one_pc_commit_ts: _Optional[int] = ..., result: _Optional[_Iterable[bytes]] = ..., unchanged: bool = ..., cancelled: bool = ..., cluster_version: _Optional[str] = ..., leases: _Optional[_Iterable[int]] = ..., new_lease_ts: _Optional[int] = ...) -> None: ...
 
 class CommitRequest(_message.Message):
     __slots__ = ("context", "start_version", "keys", "commit_version", "commit_role", "primary_key", "use_async_commit", "signed_ts")

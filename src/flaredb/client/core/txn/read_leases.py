@@ -2,6 +2,8 @@
 
 While a lease holds, reads of its key need no request (reads.py), and a commit need not check it. A lease only saves
 requests: nobody waits for one, and a commit that comes after its end checks the key as always.
+
+A busy client takes its own. A prewrite may also report one that the leader has taken, which only spares the check.
 """
 
 from __future__ import annotations
@@ -14,10 +16,17 @@ from flaredb.client.core.txn.regions import TxnCore, ask_region
 from flaredb.client.core.txn.state import KnownValue, ReadLease, TxnState
 from flaredb.client.core.txn.view import ReadView
 from flaredb.model.features import Feature
-from flaredb.txn.answers import LockInfo
+from flaredb.txn.answers import LockInfo, PrewriteAnswer
 from flaredb.txn.commands import MAX_TS, Op
-from flaredb.txn.read_leases import LEASE_MS, PRIMARY_SUFFIX, last_ts_of, lease_request
-from flaredb.txn.terms import mark_of
+from flaredb.txn.read_leases import (
+    LEASE_MS,
+    PRIMARY_SUFFIX,
+    STABLE_KEY_BYTES_MAX,
+    STABLE_KEYS_MAX,
+    last_ts_of,
+    lease_request,
+)
+from flaredb.txn.terms import ValueCondition, mark_of
 
 RENEWAL_MS = 700
 COMMITS_PER_S_MIN = 10
@@ -48,6 +57,32 @@ def rely_on_leases(core: TxnCore, txn: TxnState) -> Plan[None]:
                 yield Background(_hold(core, key, lease), is_finished=False)
 
 
+def stable_beside(core: TxnCore, txn: TxnState, written: bytes) -> tuple[ValueCondition, ...]:
+    """The stable keys that the prewrite in the region of ``written`` names."""
+    all_reads, route = txn.reads, core.cache.find(written, core.now_ms())
+    if all_reads is None or route is None or txn.is_one_call or txn.buffer.deleted:
+        return ()
+    size_bytes_max = min(STABLE_KEY_BYTES_MAX, core.options.key_size_bytes_max - len(PRIMARY_SUFFIX) - 1)
+    keys = sorted(all_reads.stable.difference(txn.attempt.leased, all_reads.expiries))
+    keys = [key for key in keys if route.region.contains(key) and len(key) <= size_bytes_max]
+    return tuple(each.shortened() for each in all_reads.conditions(keys[:STABLE_KEYS_MAX]))
+
+
+def note_leases(
+    core: TxnCore, txn: TxnState, stable: tuple[ValueCondition, ...], answer: PrewriteAnswer, checks_more: bool
+) -> Plan[None]:
+    """Take the response to such a prewrite. ``checks_more``: the commit would have two phases under any lease."""
+    for each, start_ts in zip(stable, answer.leases, strict=False):
+        if start_ts:
+            txn.attempt.note_assured(each.key, last_ts_of(start_ts))
+            lease = core.read_leases.get(each.key) or _add(core, each.key, core.now_ms())
+            if checks_more:  # a lease of its own would have saved nothing more
+                lease.commits -= 1
+            lease.asked_ts = max(lease.asked_ts, start_ts)
+            if start_ts == answer.new_lease_ts:
+                yield Background(_remove(core, each.key, lease, start_ts), is_finished=False)
+
+
 def _add(core: TxnCore, key: bytes, now_ms: int) -> ReadLease:
     if len(core.read_leases) >= KEYS_MAX:
         core.read_leases.clear()
@@ -76,7 +111,12 @@ def _hold(core: TxnCore, key: bytes, lease: ReadLease) -> Plan[None]:
         # These four round trips tell how long the two of a commit take. One that comes too late is sent twice.
         until_ms -= (core.now_ms() - began_ms) // 2
         lease.known = KnownValue(value, first_ts, last_ts_of(command.start_ts), until_ms)
+    yield from _remove(core, key, lease, command.start_ts)
+
+
+def _remove(core: TxnCore, key: bytes, lease: ReadLease, start_ts: int) -> Plan[None]:
+    """Remove the lock of a lease when it is over, unless there is a newer one, whose end will do that."""
     yield Wait(LEASE_MS + RENEWAL_MS)
-    if lease.asked_ts == command.start_ts:
-        lock = LockInfo(key, command.primary, command.start_ts, LEASE_MS, 0, Op.PESSIMISTIC_LOCK)
+    if lease.asked_ts == start_ts:
+        lock = LockInfo(key, key + PRIMARY_SUFFIX, start_ts, LEASE_MS, 0, Op.PESSIMISTIC_LOCK)
         yield from status_of(core, lock, 0, core.now_ms() + CLEANUP_MS)

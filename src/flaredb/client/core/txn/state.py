@@ -76,7 +76,7 @@ class ReadLease(Struct):
     counted_from_ms: int
     commits: int = 0
     asked_ts: int = 0
-    """The ``start_ts`` of its newest lock."""
+    """The ``start_ts`` of the newest lock that it has asked for or heard of."""
 
     known: KnownValue | None = None
 

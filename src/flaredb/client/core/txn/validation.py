@@ -40,7 +40,8 @@ def keys_to_check(all_reads: ReadSet, locked: Container[bytes]) -> list[bytes]:
 def validate(core: TxnCore, txn: TxnState, locked: Container[bytes], ts: int, deadline: Deadline) -> Plan[None]:
     """Check that the transaction's reads hold at ``ts``. Errors: ConflictError; other ClientErrors."""
     assert txn.reads is not None
-    return _check(core, txn, txn.reads.conditions(keys_to_check(txn.reads, locked)), ts, deadline)
+    keys = [key for key in keys_to_check(txn.reads, locked) if ts > txn.attempt.assured_until_ts.get(key, 0)]
+    return _check(core, txn, txn.reads.conditions(keys), ts, deadline)
 
 
 def validate_locked_reads(core: TxnCore, txn: TxnState, deadline: Deadline) -> Plan[None]:
