@@ -9,10 +9,12 @@ from flaredb.model.grants import Access, Grant
 from flaredb.server.rights.commands import check
 from flaredb.store.txn.lease_demand import PREWRITES_MIN
 from flaredb.txn.commands import MAX_TS, CheckTxnStatus
-from flaredb.txn.read_leases import PRIMARY_SUFFIX, STABLE_KEYS_MAX
+from flaredb.txn.read_leases import LEASE_MS, PRIMARY_SUFFIX, STABLE_KEYS_MAX
 from flaredb.txn.rows import encode_key
 from flaredb.txn.terms import ValueCondition
+from flaredb.txn.times import physical_ms
 from flaredb.wire.txn_requests import _read_stable
+from tests.store.harness import SIGNING_KEY
 from tests.store.txn.rig import KEY, Rig, lock, prewrite, write
 from tests.store.txn.test_ranges import merge, restart_all, spans_of_replicas
 
@@ -20,7 +22,7 @@ from tests.store.txn.test_ranges import merge, restart_all, spans_of_replicas
 def row(rig, value=b"v"):
     """A prewrite that depends on KEY. PD leaves out one timestamp after its own."""
     ts, store = rig.take_ts(), rig.leader.store
-    store.read_times.learn(ts, store.now_ms, spare=rig.take_ts() - ts)
+    store.read_times.learn(ts, store.now_ms, SIGNING_KEY, spare=rig.take_ts() - ts)
     return prewrite(ts, b"row%d" % ts, stable=(ValueCondition(KEY, value),))
 
 
@@ -90,6 +92,30 @@ def test_it_keeps_a_change_out_after(rig, event):
 def test_there_is_none_for_a_key_that_a_split_has_taken_away(rig):
     rig.split(rig.region, encode_key(b"row"))
     assert [rig.do(row(rig)).leases for _ in range(PREWRITES_MIN)] == [[0]] * PREWRITES_MIN
+
+
+def test_they_do_not_pile_up_in_a_store_that_serves_no_reads(rig):
+    for _ in range(25):
+        rig.run_for(200)
+        asked = prewrite(ts := rig.take_ts(), b"row%d" % ts, stable=(ValueCondition(KEY, b"v"),))
+        rig.take_ts()  # the spare one, which the store learns from the signature
+        assert all(rig.do(asked).leases)
+        assert len(rig.leader.store.peers[1].spans.locks()) <= 2
+
+
+def test_a_value_that_is_about_to_expire_does_not_count_as_absent(rig):
+    asked = prewrite(ts := rig.take_ts(), KEY, try_one_pc=True)
+    asked.command.mutations[0].expires_ms = physical_ms(ts) + LEASE_MS // 2
+    assert rig.do(asked).one_pc_commit_ts
+    assert [rig.do(row(rig, value)).leases for value in (None, b"v")] == [[0], [0]]
+
+
+def test_it_promises_nothing_for_other_keys_in_its_range(rig):
+    """The prewrite has latched only KEY, so the change of its neighbour may be later in the log."""
+    assert rig.do(row(rig)).new_lease_ts
+    asked = row(rig)
+    asked.command.stable = (ValueCondition(KEY + b"\x00", None),)
+    assert rig.do(asked).leases == [0]
 
 
 @pytest.mark.parametrize("stable", ["text", [[b"", None]], [[bytes(999), None]], [[KEY, None]] * (STABLE_KEYS_MAX + 1)])

@@ -14,12 +14,13 @@ from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.txn.answers import PrewriteAnswer
 from flaredb.txn.conditional import is_certain
 from flaredb.txn.decide import decide
-from flaredb.txn.read_leases import LEASE_MS, is_lease, last_ts_of, lease_request
+from flaredb.txn.read_leases import LEASE_MS, PRIMARY_SUFFIX, is_lease, last_ts_of, lease_request
 from flaredb.txn.rows import encode_key
 from flaredb.txn.span_view import with_spans
 from flaredb.txn.spans import NO_SPANS
 from flaredb.txn.terms import ValueCondition
 from flaredb.txn.times import physical_ms
+from flaredb.txn.view import View
 
 LEFT_MS_MIN = 300
 """A lease with less time left gets a successor."""
@@ -39,18 +40,25 @@ def add_leases(
     oldest_ms = physical_ms(times.issued_ts) + LEFT_MS_MIN - LEASE_MS
     for each in pending.command.stable:
         covering = (peer.spans or NO_SPANS).protecting.covering(encode_key(each.key))
-        lease_ts = max((span.start_ts for span in covering if is_lease(span)), default=0)
+        primary = each.key + PRIMARY_SUFFIX  # another key's lease may cover this one without having latched it
+        lease_ts = max((span.start_ts for span in covering if is_lease(span) and span.primary == primary), default=0)
         is_busy = store.lease_demand.note(each.key, store.now_ms)
         is_due = is_busy and physical_ms(lease_ts) < oldest_ms <= physical_ms(times.spare_ts)
-        # This reads the newest version, which stays the newest until the lease ends.
-        condition = ValueCondition(each.key, each.mark, 0)
-        if not (lease_ts or is_due) or not is_certain(condition, view, last_ts_of(times.issued_ts)):
+        if not (lease_ts or is_due) or not _holds(each, view, times.issued_ts):
             lease_ts = 0
         elif is_due and (placing := _place(store, peer, txns, pending, each.key)):
             operations += placing
             lease_ts = answer.new_lease_ts = times.spare_ts
         answer.leases.append(lease_ts)
     return operations
+
+
+def _holds(stable: ValueCondition, view: View, issued_ts: int) -> bool:
+    """Whether the newest version meets the condition from now until the end of any lease, in spite of expiry."""
+    condition = ValueCondition(stable.key, stable.mark, 0)
+    if stable.mark is None and not is_certain(condition, view, issued_ts + 1):
+        return False
+    return is_certain(condition, view, last_ts_of(issued_ts))
 
 
 def _place(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending, key: bytes) -> list[Operation]:
