@@ -66,7 +66,7 @@ def test_opening_loads_no_more_than_it_did(tmp_path):
     for report, modules_max, dataclasses_max, unwanted in (
         (launching, 25, 0, {"dataclasses", "asyncio", "ssl", "google.protobuf", "msgspec"}),
         (program, 198, 25, {"cryptography", "aiohttp", "rocksdict"}),
-        (servers, 610, 35, {"cryptography", "aiohttp", "http.client", "flaredb.client.driver"}),
+        (servers, 619, 35, {"cryptography", "aiohttp", "http.client", "flaredb.client.driver"}),
     ):
         assert not unwanted & set(report["modules"])
         assert report["own"] <= modules_max

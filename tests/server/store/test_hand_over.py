@@ -40,6 +40,7 @@ def node_with(parts: FakeParts, timeout: str = "10s") -> StoreNode:
     node = StoreNode(load_store_settings(None, {"server": {"graceful-shutdown-timeout": timeout}}))
     fake: Any = parts
     node.loop, node.pd_link = fake, fake
+    node._snapshots = SimpleNamespace(sender=SimpleNamespace(reports_bytes=0))
     return node
 
 
