@@ -38,6 +38,8 @@ def varint(number: int) -> bytes:
     """Protobuf's encoding of an unsigned integer: seven bits a byte, lowest first."""
     if number < 0x80:
         return _ONE_BYTE[number]
+    if number < 0x4000:
+        return _CONTINUED[number & 0x7F] + _ONE_BYTE[number >> 7]
     out = bytearray()
     while number >= 0x80:
         out.append(number & 0x7F | 0x80)
@@ -47,6 +49,7 @@ def varint(number: int) -> bytes:
 
 
 _ONE_BYTE = [bytes([number]) for number in range(0x80)]
+_CONTINUED = [bytes([number | 0x80]) for number in range(0x80)]
 
 
 def member_tag(field_number: int) -> bytes:

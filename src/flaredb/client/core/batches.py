@@ -83,7 +83,8 @@ def run_each(
         began_ms = core.now_ms()
         result = yield from run(part)
         answered_ms = core.now_ms()
-        step.at_once = min(most, max(least, step.at_once + (1 if answered_ms - began_ms <= TRANSFER_MS else -1)))
+        if least < most:
+            step.at_once = min(most, max(least, step.at_once + (1 if answered_ms - began_ms <= TRANSFER_MS else -1)))
         return result
 
     if len(parts) == 1:
@@ -149,8 +150,10 @@ def cut(
     first = size_bytes = 0
     end = b""
     for at, item in enumerate(items):
-        key = item[0]
-        item_bytes = max(sum(map(len, item)), item_bytes_min)
+        key, item_bytes = item[0], 0
+        for each in item:  # calls of sum and max would take most of this function's time
+            item_bytes += len(each)
+        item_bytes = item_bytes if item_bytes > item_bytes_min else item_bytes_min
         is_new_region = at == 0 or (end and key >= end)
         if is_new_region:
             now_ms = core.now_ms()

@@ -38,7 +38,9 @@ class Deadline:
     @property
     def ms(self) -> int:
         """The deadline of the next request."""
-        return self._due_ms if self._limit is None else min(self._due_ms, self._limit.ms)
+        if self._limit is not None and (limit_ms := self._limit.ms) < self._due_ms:
+            return limit_ms
+        return self._due_ms
 
     @property
     def follows_progress(self) -> bool:

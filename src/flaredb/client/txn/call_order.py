@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from collections.abc import Iterator
+from contextlib import AbstractAsyncContextManager, contextmanager
 from typing import TYPE_CHECKING, Any
 
 from flaredb.client.core.errors import TimeoutError, WrongLoopError
@@ -38,10 +38,11 @@ class AsyncCallOrder:
 
     async def read(self, plan: Plan[T], _timeout: float | None = None) -> T:
         """Run a plan that only reads."""
-        if self._is_owner():
+        if self._owner is not None and self._owner is self._current_task():
             return await self._client._run(plan)
-        async with self._lock:
-            self._reads += 1
+        await self._lock.acquire()  # "async with" would run two more coroutines for every call
+        self._reads += 1
+        self._lock.release()
         try:
             return await self._client._run(plan)
         finally:
@@ -51,27 +52,33 @@ class AsyncCallOrder:
 
     async def change(self, plan: Plan[T], _timeout: float | None = None) -> T:
         """Run a plan alone."""
-        if self._is_owner():
+        if self._owner is not None and self._owner is self._current_task():
             return await self._client._run(plan)
-        async with self._lock:
+        await self._lock.acquire()
+        try:
             if self._reads:
                 await self._await_reads()
             return await self._client._run(plan)
+        finally:
+            self._lock.release()
 
-    @asynccontextmanager
-    async def alone(self) -> AsyncIterator[None]:
+    def alone(self) -> AbstractAsyncContextManager[None]:
         """Let the calls that this task makes in the block count as one. Not reentrant."""
-        async with self._lock:
+        return self  # an asynchronous generator would cost every commit much more
+
+    async def __aenter__(self) -> None:
+        await self._lock.acquire()
+        try:
             if self._reads:
                 await self._await_reads()
             self._owner = self._current_task()
-            try:
-                yield
-            finally:
-                self._owner = None
+        except BaseException:
+            self._lock.release()
+            raise
 
-    def _is_owner(self) -> bool:
-        return self._owner is not None and self._owner is self._current_task()
+    async def __aexit__(self, *_exception: object) -> None:
+        self._owner = None
+        self._lock.release()
 
     async def _await_reads(self) -> None:
         self._reads_ended = asyncio.Event()

@@ -116,8 +116,8 @@ def _change_of(buffer: WriteBuffer, key: bytes) -> KeyChange:
 
 
 def _conditions(reads: ReadSet, written: Collection[bytes], leased: tuple[bytes, ...]) -> Terms:
-    keys = [key for key in keys_to_check(reads, written) if key not in leased]
-    terms = Terms(values=reads.conditions(keys))
+    keys = keys_to_check(reads, written)
+    terms = Terms(values=reads.conditions([key for key in keys if key not in leased])) if keys else Terms()
     for scan in list(reads.ranges):
         rows = scan.digest
         terms.ranges.append(RangeCondition(*scan.passed(), scan.reverse, scan.keys_only, rows.rows, rows.value()))

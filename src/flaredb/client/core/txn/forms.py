@@ -108,7 +108,7 @@ def _needs_client_for_sums(it: Candidate) -> bool:
 
 def _needs_client_for_reads(it: Candidate) -> bool:
     """It has read much, or has counted, or has scanned its own writes."""
-    if (reads := it.txn.reads) is None:
+    if (reads := it.txn.reads) is None or (not reads.ranges and len(reads.keys) <= CHECKED_ROWS_MAX):
         return False
     scans, rows = list(reads.ranges), len(keys_to_check(reads, it.keys))
     if len(scans) > RANGES_MAX:
