@@ -1,5 +1,6 @@
 """A default timeout limits the time without progress. A call's own timeout limits the whole call."""
 
+import gc
 import itertools
 
 import pytest
@@ -243,3 +244,16 @@ def test_a_count_that_is_cancelled_stops():
     client.serve_for(10_000)
     assert len(client.all(KvScan)) == 4
     assert not client.txns.kept
+
+
+def test_reads_leave_nothing_for_the_garbage_collector():
+    with MemoryDatabase() as db, db.transaction() as txn:
+        txn.get_many(ENDS)
+        gc.collect()
+        gc.disable()
+        try:
+            for key in KEYS:
+                txn.get_many([key, key + b"+"])
+            assert gc.collect() < len(KEYS)  # other threads may leave some
+        finally:
+            gc.enable()

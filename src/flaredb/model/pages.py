@@ -10,11 +10,26 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Iterable
 from itertools import accumulate
+from typing import Any
 
 
-def size_of_rows(rows: Iterable[tuple[bytes, object]]) -> int:
+def size_of_rows(rows: Iterable[tuple[bytes, Any]]) -> int:
     """The bytes that count for a page. Keys that have an error in place of a value do not."""
-    return sum([len(key) + len(value) for key, value in rows if type(value) is bytes])
+    size_bytes = 0
+    for key, value in rows:
+        try:  # noqa: SIM105 (unlike suppress or a test of the type, it costs nothing)
+            size_bytes += len(key) + len(value)
+        except TypeError:
+            pass
+    return size_bytes
+
+
+def has_only_values(rows: Iterable[tuple[bytes, object]]) -> bool:
+    """True if no key has an error in place of a value."""
+    for _, value in rows:  # noqa: SIM110 (a generator takes twice as long)
+        if type(value) is not bytes:
+            return False
+    return True
 
 
 def rows_in_page(rows: Iterable[tuple[bytes, object]], page_bytes: int) -> int:

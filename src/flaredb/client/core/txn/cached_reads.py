@@ -36,18 +36,23 @@ def get_many(
     if cache is None:
         return dict((yield from reads.get_many(core, view, keys, deadline)))
     found: Changes = {}
+    missing, expiries = [], view.expiries
     for key in keys:
-        if (cached := cache.get(key)) is not None:
+        if (cached := cache.get(key)) is None:
+            missing.append(key)
+        else:
             found[key], expires_ms = cached
             if expires_ms:
-                view.expiries[key] = expires_ms
+                expiries[key] = expires_ms
     wanted, cache.wanted = cache.wanted, None
-    if missing := [key for key in keys if key not in found]:
+    if missing:
         ahead = [wanted] if wanted is not None and _can_join(core, cache, view, wanted, min(missing)) else []
         fetched = yield from reads.get_many(core, view, missing + ahead, deadline)
-        for key in missing + ahead:
-            cache.add(key, fetched.get(key), view.expiries.get(key, 0))
-        found.update((key, fetched.get(key)) for key in missing)
+        for key in missing:
+            value = found[key] = fetched.get(key)
+            cache.add(key, value, expiries.get(key, 0))
+        for key in ahead:
+            cache.add(key, fetched.get(key), expiries.get(key, 0))
     return found
 
 

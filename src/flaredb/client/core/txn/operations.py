@@ -189,7 +189,7 @@ class TxnOperations:
 
     def _get_many(self, keys: list[bytes]) -> Plan[list[bytes | None]]:
         found = yield from self._find(keys)
-        return [found.get(key) for key in keys]
+        return list(map(found.get, keys))
 
     def get_dict(
         self, keys: Iterable[Any], cf: str | None = None, timeout: float | None = None
@@ -205,11 +205,14 @@ class TxnOperations:
         txn = self.txn
         txn.check_open()
         found = txn.own_values(keys)
-        others = [key for key in keys if key not in found]
-        self._note_locked(found)
+        others = keys
+        if found:
+            others = [key for key in keys if key not in found]
+            self._note_locked(found)
         if others:
-            deadline = self._deadline()
-            view = yield from self._view(deadline.ms)
+            deadline, view = self._deadline(), txn.view
+            if view is None or self._past_ts is not None:
+                view = yield from self._view(deadline.ms)
             txn.note_read(others)
             found.update((yield from cached_reads.get_many(self.core, txn.cache, view, others, deadline)))
             if txn.reads is not None:

@@ -78,8 +78,12 @@ class ReadCache:
 
     def add(self, key: bytes, value: bytes | None, expires_ms: int) -> None:
         """Remember what a get has found."""
-        if self._make_room(len(key) + len(value or b"") + ENTRY_BYTES):
-            self._values[key] = value, expires_ms
+        size_bytes = len(key) + len(value or b"") + ENTRY_BYTES
+        if self.size_bytes + size_bytes <= SIZE_BYTES_MAX:  # saves a call for every key
+            self.size_bytes += size_bytes
+        elif not self._make_room(size_bytes):
+            return
+        self._values[key] = value, expires_ms
 
     def add_page(self, page: CachedPage, keys_only: bool) -> None:
         """Remember what a scan has found. It replaces the pages that it covers."""

@@ -6,10 +6,11 @@ import sys
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator
 from dataclasses import field
+from functools import partial
 from heapq import merge
 from itertools import islice
 from operator import itemgetter
-from typing import Any
+from typing import Any, cast
 
 from flaredb.client.core.batches import cut
 from flaredb.client.core.deadlines import Deadline
@@ -41,7 +42,7 @@ from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_r
 from flaredb.client.core.txn.state import KnownValue
 from flaredb.client.core.txn.view import ReadView
 from flaredb.lazy_dataclasses import dataclass
-from flaredb.model.pages import size_of_rows
+from flaredb.model.pages import has_only_values, size_of_rows
 from flaredb.model.region import Region
 from flaredb.txn.answers import GetAnswer, Locked, LockInfo, PairsAnswer
 from flaredb.txn.commands import KvBatchGet, KvGet, KvScan
@@ -88,25 +89,28 @@ def get_many(core: TxnCore, view: ReadView, keys: list[bytes], deadline: Deadlin
             others = yield from get_many(core, view, [each for each in keys if each != key], deadline)
             return others | {key: known.value}
     due = Deadline(core.now_ms, deadline - core.now_ms(), True) if isinstance(deadline, int) else deadline
-    parts = yield from cut(core, [(key,) for key in sorted(set(keys))], due.ms)
+    parts = yield from cut(core, list(zip(sorted(set(keys)))), due.ms)
     found: dict[bytes, bytes] = {}
     at_once = min(len(parts), core.options.batches_at_once)
-
-    def read(items: Items) -> Plan[None]:
-        while True:
-            left, due_ms = [key for (key,) in items if key not in found], due.ms
-            try:
-                yield from _get_part(core, view, left, found, at_once, due)
-            except Moved:  # not left to run_parts, whose deadline does not move
-                yield from run_by_region(core, items, read, due.ms)
-            except TimeoutError:
-                if due_ms <= core.now_ms() < due.ms:
-                    continue  # it may have waited at its store behind the parts that have made progress
-                raise
-            return
-
-    yield from run_parts(core, parts, read, due.ms)
+    yield from run_parts(core, parts, partial(_get_items, core, view, found, at_once, due), due.ms)
     return found
+
+
+def _get_items(
+    core: TxnCore, view: ReadView, found: dict[bytes, bytes], at_once: int, due: Deadline, items: Items
+) -> Plan[None]:
+    """A part of get_many. As a closure it would refer to itself, and keep ``found`` until a garbage collection."""
+    while True:
+        left, due_ms = [key for (key,) in items if key not in found], due.ms
+        try:
+            yield from _get_part(core, view, left, found, at_once, due)
+        except Moved:  # not left to run_parts, whose deadline does not move
+            yield from run_by_region(core, items, partial(_get_items, core, view, found, at_once, due), due.ms)
+        except TimeoutError:
+            if due_ms <= core.now_ms() < due.ms:
+                continue  # it may have waited at its store behind the parts that have made progress
+            raise
+        return
 
 
 def leased(core: TxnCore, key: bytes, ts: int) -> KnownValue | None:
@@ -143,8 +147,10 @@ def _get_part(
         pairs, locks = sorted_out(answer, asked[0])
         found.update(pairs)
         view.expiries.update(answer.expiries)
-        again = {lock.key for lock in locks} if answer.error is None else set(asked)
         size_bytes, count = size_of_rows(pairs), count * GROWTH
+        if size_bytes < BYTES_MIN and not locks:
+            continue
+        again = {lock.key for lock in locks} if answer.error is None else set(asked)
         if size_bytes >= BYTES_MIN:
             core.read_window.note(size_bytes * at_once, core.now_ms() - began_ms)
             deadline.note_progress()
@@ -165,6 +171,8 @@ def sorted_out(answer: PairsAnswer, key: bytes) -> tuple[list[Row], list[LockInf
         if isinstance(answer.error, Locked):
             return rows, [answer.error.lock]
         raise error_of(answer.error, key)
+    if has_only_values(answer.pairs):
+        return cast("list[Row]", answer.pairs[:]), locks
     for at, value in answer.pairs:
         if isinstance(value, bytes):
             rows.append((at, value))
