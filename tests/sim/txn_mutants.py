@@ -245,6 +245,7 @@ MEETING_MUTANTS = (
         _destroyed_by_leaders_only,
         "destroy",
         "as destroyed",
+        first_seed=14,
         shape=MOVING_MEETINGS,
     ),
 )
@@ -278,7 +279,7 @@ TXN_MUTANTS = (
         seconds=10,
         first_seed=11,
     ),
-    Mutant("a lost answer taken for a failure", _lost_answers_are_failures, 10, "", DEATHS, seconds=10, first_seed=4),
+    Mutant("a lost answer taken for a failure", _lost_answers_are_failures, 10, "", DEATHS, seconds=10, first_seed=16),
     Mutant("an asynchronous commit decided by its primary", _primary_alone_decides, 10, "", DEATHS, seconds=10),
     Mutant("a lock over a newer commit", _newer_commits_locked_over, 3, "", CALM, seconds=10),
 )
