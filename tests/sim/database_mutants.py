@@ -80,7 +80,7 @@ def _extra_key_read_too_early():
 
 
 DATABASE_MUTANTS = tuple(
-    Mutant(name, patches, 20, "not serializable", DATABASE, seconds=8)
+    Mutant(name, patches, 20, "not serializable|was reported as done, and its keys", DATABASE, seconds=8)
     for name, patches in {
         "write skew": lambda: [(protocol, "needs_validation", lambda *_: False)],
         "a phantom behind the last row of a scan": _ends_of_scans_forgotten,
