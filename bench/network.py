@@ -30,7 +30,7 @@ from flaredb.model.limits import KIB, MIB
 ROW_BYTES, BATCH_ROWS = 8 * KIB, 32
 TRIES = 3
 PAUSE_S = 0.05
-FAILURES = (FlareDBError, grpc.RpcError)
+FAILURES = (FlareDBError, grpc.RpcError, TimeoutError)
 
 Call = Callable[[], Awaitable[object]]
 Row = dict[str, str]
@@ -163,8 +163,17 @@ class Transfers:
         return dict(rows)
 
     async def _caught_up(self) -> None:
-        index = await asyncio.to_thread(self._cluster.applied, LEADER)
-        await asyncio.to_thread(await_answer, lambda: self._cluster.applied(FOLLOWER) >= index, "the follower's log")
+        """Raise TimeoutError if the follower stays behind, as etcd's can on a slow link."""
+        index, shape = await asyncio.to_thread(self._cluster.applied, LEADER), self._shape
+        is_predictable = shape.mbit and not shape.loss_percent
+        due_s = time.monotonic() + (30 + 3 * self._size_bytes / (shape.mbit * 125_000) if is_predictable else WAIT_S)
+
+        def has_ended() -> bool:
+            return time.monotonic() > due_s or self._cluster.applied(FOLLOWER) >= index
+
+        await asyncio.to_thread(await_answer, has_ended, "the follower's log", 12 * WAIT_S)
+        if time.monotonic() > due_s:
+            raise TimeoutError("a follower has not caught up")
 
     async def _measure(self, transfer: Call, hosts: tuple[int, ...], receiver: int, small: Call | None = None) -> Row:
         """Run the transfer beside small puts, by default to another region, with the links between ``hosts`` shaped."""
@@ -181,8 +190,8 @@ class Transfers:
             while not running.done():
                 small_s.append(await timed(small, failures))
                 await asyncio.sleep(PAUSE_S)
-            if receiver == FOLLOWER:  # the majority may not have included it
-                await self._caught_up()
+            if receiver == FOLLOWER and not failures:  # the majority may not have included it
+                await timed(self._caught_up, failures)
         for error in failures[:3]:
             print(f"{cluster.name}: {error!r}", file=sys.stderr)
         return {
