@@ -127,3 +127,17 @@ def test_a_full_follower_learns_that_it_is_needed_however_long_the_entries_trave
     assert drops_append(store, peer, append)
     store.set_time(store.now_ms + 7_000)
     assert not drops_append(store, peer, append)
+
+
+def test_a_short_silence_on_a_long_link_wakes_a_hibernating_leader_instead_of_deposing_it():
+    cluster = Cluster([FOUND])
+    leader = cluster.await_leader(1)
+    for node in cluster.live():
+        node.inbox.append(LinksMeasured(dict.fromkeys(cluster.nodes.keys() - {node.id}, 300), ()))
+    cluster.run_until(lambda: not any(node.store.awake for node in cluster.live()))
+    cluster.sent.clear()
+    cluster.drop = lambda envelope: envelope.from_store == leader.id
+    cluster.run_for(700)
+    cluster.drop = lambda _: False
+    cluster.run_for(3_000)
+    assert MessageType.MsgRequestPreVote not in {each.message.msg_type for each in cluster.sent}

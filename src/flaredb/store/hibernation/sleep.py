@@ -143,7 +143,8 @@ def wake(store: StoreState, replica: Peer | Hibernated, from_peer: int = 0) -> P
     leader_id = peer.node.leader_id
     leader_store = peer.contacts.store_of.get(leader_id)
     peer.node.resume(liveness.silent_ticks(leader_store))
-    if leader_id != from_peer and leader_store is not None and not liveness.is_silent(leader_store):
+    may_live = not liveness.is_silent(leader_store) or store.links.delay_ms(leader_store) > 0
+    if leader_id != from_peer and leader_store is not None and may_live:
         store.outbox.put(_unsolicited_response(peer, leader_id, leader_store))
     return peer
 
