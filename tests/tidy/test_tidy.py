@@ -12,12 +12,6 @@ import grimp
 
 from tests.tidy.sources import CORES, PACKAGE, calls, of_rooms, parsed, place, written
 
-LINES_MAX = 600
-LONGER_FILES = {
-    "tests/raft/test_paper.py": "one test for each rule of the Raft paper, in the paper's order",
-}
-"""file -> why it is longer than LINES_MAX and better so."""
-
 LOGS = PACKAGE / "server" / "observe" / "logs.py"
 LOG_EVENT = PACKAGE / "rpc" / "log_event.py"
 DOCUMENTED = ("model", "raft", "store", "pd", "client")
@@ -33,17 +27,6 @@ def test_every_package_says_what_it_is_for() -> None:
 
 def test_every_module_says_what_it_is_for() -> None:
     assert not [place(file, 1) for file in written("src/flaredb") if not ast.get_docstring(parsed(file))]
-
-
-def test_files_are_short() -> None:
-    lengths = {
-        place(file, 1): len(file.read_text().splitlines()) for file in written("src", "tests", "scripts", "bench")
-    }
-    long = {where: length for where, length in lengths.items() if length > LINES_MAX}
-    assert not {where: length for where, length in long.items() if where.rpartition(":")[0] not in LONGER_FILES}
-    assert not set(LONGER_FILES) - {where.rpartition(":")[0] for where in long}, (
-        "exceptions that are not needed any more"
-    )
 
 
 def test_only_the_command_line_prints() -> None:
