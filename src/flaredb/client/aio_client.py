@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypeVar, Unpack, cast,
 from flaredb.client import forks
 from flaredb.client.aio_calls import AsyncCalls
 from flaredb.client.core.errors import WrongLoopError
-from flaredb.client.core.limits import ClientOptions
+from flaredb.client.core.limits import ClientOptions, Timeout
 from flaredb.client.core.operations import Operations
 from flaredb.client.core.steps import Immediate, Plan, T
 from flaredb.client.driver import Driver, make_core, no_copy_error
@@ -43,7 +43,7 @@ class Client(AsyncCalls):
         self,
         addresses: str | Iterable[str] | None = None,
         *,
-        timeout: float | None = None,
+        timeout: Timeout = None,
         cf: str | None = None,
         idempotent: bool | None = None,
         options: ClientOptions | None = None,
@@ -100,7 +100,7 @@ class Client(AsyncCalls):
             if forks.pid == os.getpid() and not driver.loop.is_closed():
                 driver.loop.call_soon_threadsafe(driver.begin_close)
 
-    async def _run(self, plan: Plan[T], _timeout: float | None = None) -> T:
+    async def _run(self, plan: Plan[T], _timeout: Timeout = None) -> T:
         driver = self._driver
         if driver is None or driver.loop is not asyncio.get_running_loop() or forks.pid != os.getpid():
             driver = self._connected()
@@ -110,7 +110,7 @@ class Client(AsyncCalls):
         driver.start(plan, future)
         return await future
 
-    def _begin(self, plan: Plan[T], _timeout: float | None = None) -> AsyncPending[T]:
+    def _begin(self, plan: Plan[T], _timeout: Timeout = None) -> AsyncPending[T]:
         driver = self._connected()
         future = driver.loop.create_future()
         driver.start(plan, future)

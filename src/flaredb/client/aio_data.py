@@ -7,7 +7,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Literal, overload
 
 from flaredb.client.aio_scan import AsyncScan, Pending
-from flaredb.client.core.limits import Buffer, scan_bounds
+from flaredb.client.core.limits import Buffer, Timeout, scan_bounds
 from flaredb.client.core.results import Row, SwapResult
 from flaredb.client.core.steps import Plan, T
 from flaredb.model.modify import Action
@@ -23,26 +23,22 @@ class AsyncReads:
 
     _operations: Operations | SingleCalls | TxnOperations
 
-    def _run(self, plan: Plan[T], timeout: float | None = None) -> Awaitable[T]:
+    def _run(self, plan: Plan[T], timeout: Timeout = None) -> Awaitable[T]:
         raise NotImplementedError
 
-    def _begin(self, plan: Plan[T], timeout: float | None = None) -> Pending[T]:
+    def _begin(self, plan: Plan[T], timeout: Timeout = None) -> Pending[T]:
         raise NotImplementedError
 
     @overload
-    async def get(self, key: Buffer, *, cf: str | None = None, timeout: float | None = None) -> bytes | None: ...
+    async def get(self, key: Buffer, *, cf: str | None = None, timeout: Timeout = None) -> bytes | None: ...
     @overload
-    async def get(
-        self, key: Buffer, default: T, *, cf: str | None = None, timeout: float | None = None
-    ) -> bytes | T: ...
-    async def get(
-        self, key: Buffer, default: Any = None, *, cf: str | None = None, timeout: float | None = None
-    ) -> Any:
+    async def get(self, key: Buffer, default: T, *, cf: str | None = None, timeout: Timeout = None) -> bytes | T: ...
+    async def get(self, key: Buffer, default: Any = None, *, cf: str | None = None, timeout: Timeout = None) -> Any:
         """The value of a key, or ``default`` if the key is missing. An empty value is returned as b""."""
         value = await self._run(self._operations.get(key, cf, timeout), timeout)
         return default if value is None else value
 
-    async def ttl(self, key: Buffer, *, timeout: float | None = None) -> float | None:
+    async def ttl(self, key: Buffer, *, timeout: Timeout = None) -> float | None:
         """Seconds until a key expires; math.inf if it never does, and None if the key is missing.
 
         On raw data, this reads the default column family.
@@ -50,7 +46,7 @@ class AsyncReads:
         return await self._run(self._operations.ttl(key, timeout), timeout)
 
     async def get_many(
-        self, keys: Iterable[Buffer], *, cf: str | None = None, timeout: float | None = None
+        self, keys: Iterable[Buffer], *, cf: str | None = None, timeout: Timeout = None
     ) -> list[bytes | None]:
         """The values of many keys, in the order of ``keys``; None for a key without a value.
 
@@ -59,7 +55,7 @@ class AsyncReads:
         return await self._run(self._operations.get_many(keys, cf, timeout), timeout)
 
     async def get_dict(
-        self, keys: Iterable[Buffer], *, cf: str | None = None, timeout: float | None = None
+        self, keys: Iterable[Buffer], *, cf: str | None = None, timeout: Timeout = None
     ) -> dict[bytes, bytes]:
         """The pairs of those keys that have a value, in the order of ``keys``. Otherwise like get_many."""
         return await self._run(self._operations.get_dict(keys, cf, timeout), timeout)
@@ -71,7 +67,7 @@ class AsyncReads:
         *,
         prefix: Buffer | None = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> int:
         """The number of keys in [start, end) or with a prefix, by default of all.
 
@@ -93,7 +89,7 @@ class AsyncReads:
         keys_only: Literal[False] = False,
         limit: int | None = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> AsyncIterator[Row]: ...
 
     @overload
@@ -109,7 +105,7 @@ class AsyncReads:
         keys_only: Literal[True],
         limit: int | None = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> AsyncIterator[bytes]: ...
 
     def scan(
@@ -124,7 +120,7 @@ class AsyncReads:
         keys_only: bool = False,
         limit: int | None = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> AsyncIterator[Any]:
         """Iterate over (key, value) in [start, end) and with a prefix, in key order; with ``keys_only``, the keys.
 
@@ -146,7 +142,7 @@ class AsyncReads:
 class AsyncWrites(AsyncReads):
     """The reads and writes of a raw client, a database or a transaction."""
 
-    def _change(self, plan: Plan[T], timeout: float | None = None) -> Awaitable[T]:
+    def _change(self, plan: Plan[T], timeout: Timeout = None) -> Awaitable[T]:
         """Run a plan that writes."""
         return self._run(plan, timeout)
 
@@ -158,7 +154,7 @@ class AsyncWrites(AsyncReads):
         ttl: float | timedelta | None = None,
         idempotent: bool | None = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> None:
         """Write a pair. When this or the transaction's commit returns, a majority of the replicas has it on disk.
 
@@ -176,7 +172,7 @@ class AsyncWrites(AsyncReads):
         *,
         ttl: float | timedelta | None = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> bool:
         """Write a pair unless the key has a value, atomically. True if it was written."""
         plan = self._operations.change(Action.CREATE, key, value, ttl, cf, timeout)
@@ -190,7 +186,7 @@ class AsyncWrites(AsyncReads):
         *,
         ttl: float | timedelta | None = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> SwapResult:
         """Write ``new`` if the value is ``old``, atomically. In both arguments, None stands for a missing key.
 
@@ -205,7 +201,7 @@ class AsyncWrites(AsyncReads):
         *,
         idempotent: bool | None = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> None:
         """Remove a key; removing an absent one succeeds. ``idempotent`` as for put."""
         await self._change(self._operations.delete(key, idempotent, cf, timeout), timeout)
@@ -217,7 +213,7 @@ class AsyncWrites(AsyncReads):
         ttl: float | timedelta | None = None,
         idempotent: bool | None = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> None:
         """Write many pairs. If a key is given twice, its last value counts. ``ttl`` and ``idempotent`` as for put.
 
@@ -232,7 +228,7 @@ class AsyncWrites(AsyncReads):
         *,
         idempotent: bool | None = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> None:
         """Remove many keys. This is atomic in a database or transaction, but not on raw data."""
         await self._change(self._operations.delete_many(keys, idempotent, cf, timeout), timeout)
@@ -247,7 +243,7 @@ class AsyncWrites(AsyncReads):
         in_batches: bool = False,
         idempotent: bool | None = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> None:
         """Remove the keys of [start, end), or those with a prefix. This is atomic, except on raw data.
 
@@ -272,7 +268,7 @@ class AsyncWrites(AsyncReads):
         ttl: float | timedelta | None = None,
         idempotent: bool | None = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> int:
         """Add ``by`` to a counter and return the sum. A missing key counts as 0.
 
@@ -293,7 +289,7 @@ class AsyncWrites(AsyncReads):
         *,
         ttl: float | timedelta | None = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> int:
         """Set a counter to the smaller of its value and ``number``, and return the result. See increment."""
         return await self._change(self._operations.count_with(Action.MINIMUM, key, number, ttl, cf, timeout), timeout)
@@ -305,7 +301,7 @@ class AsyncWrites(AsyncReads):
         *,
         ttl: float | timedelta | None = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> int:
         """Set a counter to the larger of its value and ``number``, and return the result. See increment."""
         return await self._change(self._operations.count_with(Action.MAXIMUM, key, number, ttl, cf, timeout), timeout)
@@ -317,7 +313,7 @@ class AsyncWrites(AsyncReads):
         *,
         ttl: float | timedelta | None = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> int:
         """Add ``value`` at the end of the key's value, and return the new length in bytes.
 
@@ -332,22 +328,22 @@ class AsyncWrites(AsyncReads):
         *,
         ttl: float | timedelta | None = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> bytes | None:
         """Write a pair and return the previous value, or None if there was none. ``ttl`` as for put."""
         return await self._change(self._operations.change(Action.REPLACE, key, value, ttl, cf, timeout), timeout)
 
-    async def get_and_delete(self, key: Buffer, *, cf: str | None = None, timeout: float | None = None) -> bytes | None:
+    async def get_and_delete(self, key: Buffer, *, cf: str | None = None, timeout: Timeout = None) -> bytes | None:
         """Remove a key and return the value that it had, None if it had none."""
         return await self._change(self._operations.change(Action.REMOVE, key, b"", None, cf, timeout), timeout)
 
-    async def expire(self, key: Buffer, ttl: float | timedelta | None, *, timeout: float | None = None) -> bool:
+    async def expire(self, key: Buffer, ttl: float | timedelta | None, *, timeout: Timeout = None) -> bool:
         """Make a key expire after ``ttl``, or never if that is None. Returns False if the key is missing.
 
         On raw data, this applies to the default column family.
         """
         return await self._change(self._operations.set_ttl(key, ttl, timeout), timeout)
 
-    async def persist(self, key: Buffer, *, timeout: float | None = None) -> bool:
+    async def persist(self, key: Buffer, *, timeout: Timeout = None) -> bool:
         """Remove a key's expiry, like ``expire(key, None)``. Returns False if the key is missing."""
         return await self._change(self._operations.set_ttl(key, None, timeout), timeout)

@@ -8,7 +8,7 @@ from dataclasses import fields, replace
 from typing import Any, TypedDict
 
 from flaredb.client.core.address import URL_VARIABLE, read_addresses
-from flaredb.client.core.limits import ClientOptions, DefaultEndpoints, check_timeout
+from flaredb.client.core.limits import ClientOptions, DefaultEndpoints, Timeout, check_timeout
 from flaredb.model.errors import ConfigError
 from flaredb.security.tls import Tls, TlsFiles
 
@@ -19,7 +19,7 @@ TLS_VARIABLES = {"ca": "FLAREDB_CA", "cert": "FLAREDB_CERT", "key": "FLAREDB_KEY
 class ConnectOptions(TypedDict, total=False):
     """Named arguments of clients, as flaredb.Client documents them."""
 
-    timeout: float | None
+    timeout: Timeout
     cf: str | None
     idempotent: bool | None
     options: ClientOptions | None
@@ -30,7 +30,7 @@ class ConnectOptions(TypedDict, total=False):
 
 def client_options(
     addresses: str | Iterable[str] | None,
-    timeout: float | None,
+    timeout: Timeout,
     cf: str | None,
     idempotent: bool | None,
     options: ClientOptions | None,

@@ -20,6 +20,7 @@ from flaredb.client import green_threads, thread_context
 from flaredb.client.clock import now_s
 from flaredb.client.collector import collecting
 from flaredb.client.core.errors import ClosedError, TimeoutError, UndeterminedError, WrongLoopError
+from flaredb.client.core.limits import Timeout, in_seconds
 from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import Plan
 from flaredb.client.forks import fork_error
@@ -68,7 +69,7 @@ class Runner:
 
         self._is_closed = False
 
-    def run(self, plan: Plan[T], timeout: float | None, is_pinned: bool = False) -> T:
+    def run(self, plan: Plan[T], timeout: Timeout, is_pinned: bool = False) -> T:
         """Run a plan, and return its result. Errors: the plan's.
 
         The plan keeps its own deadline. ``timeout`` is the same in seconds, for the case that its thread is blocked;
@@ -90,7 +91,7 @@ class Runner:
         value: T = call.value
         return value
 
-    def begin(self, plan: Plan[T], timeout: float | None) -> Pending[T]:
+    def begin(self, plan: Plan[T], timeout: Timeout) -> Pending[T]:
         """Start a plan that goes on while its caller does something else, even if that is interrupted."""
         call = Call(plan, self._new_lock())
         self._offer(call, False)
@@ -112,9 +113,9 @@ class Runner:
         for thread in (*self._threads.copy().values(), *self._fallbacks.copy()):
             thread.close()
 
-    def wait(self, call: Call, timeout: float | None, is_pinned: bool = False) -> None:
+    def wait(self, call: Call, timeout: Timeout, is_pinned: bool = False) -> None:
         """Wait until the call is over. Errors: ClientError if its thread has ended, or is blocked past the deadline."""
-        due_s = now_s() + (self._core.options.timeout_ms / 1000 if timeout is None else timeout)
+        due_s = now_s() + (self._core.options.timeout_ms / 1000 if timeout is None else in_seconds(timeout))
         missed = 0
         while not call.is_over:
             thread = call.taken_by or call.offered_to
@@ -221,7 +222,7 @@ class Runner:
 class Pending(Generic[T]):
     """A plan that has been started."""
 
-    def __init__(self, runner: Runner, call: Call, timeout: float | None) -> None:
+    def __init__(self, runner: Runner, call: Call, timeout: Timeout) -> None:
         self._runner = runner
         self._call = call
         self._timeout = timeout

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 
 from flaredb.client.core.errors import RequestRefusedError
-from flaredb.client.core.limits import Buffer
+from flaredb.client.core.limits import Buffer, Timeout
 from flaredb.client.core.operations import Operations
 from flaredb.client.core.pings import is_answer
 from flaredb.client.core.results import RangeChecksum
@@ -35,7 +35,7 @@ class SyncCalls(SyncBegin, SyncWrites, Viewing):
         """Close all connections. Calls in progress and later calls fail. Closing again does nothing."""
         raise NotImplementedError
 
-    def ping(self, *, timeout: float | None = None) -> float:
+    def ping(self, *, timeout: Timeout = None) -> float:
         """Check that the cluster serves reads, and return how many seconds one took. Raises an error otherwise.
 
         It reads a key that need not exist. If this client has no right to that key, the store's refusal counts as
@@ -55,7 +55,7 @@ class SyncCalls(SyncBegin, SyncWrites, Viewing):
         end: Buffer | None = None,
         *,
         prefix: Buffer | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> RangeChecksum:
         """Checksum, number and size of the rows in [start, end) or with a prefix, in column family default.
 
@@ -72,7 +72,7 @@ class SyncCalls(SyncBegin, SyncWrites, Viewing):
         prefix: Buffer | None = None,
         after: str | None = None,
         old_values: bool = False,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> SyncWatch:
         """Begin to watch the keys of [start, end) or with a prefix, by default all, in column family default.
 

@@ -11,7 +11,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypeVar, Unpack, cast, overload
 
 from flaredb.client import forks
-from flaredb.client.core.limits import ClientOptions
+from flaredb.client.core.limits import ClientOptions, Timeout
 from flaredb.client.core.operations import Operations
 from flaredb.client.core.steps import Immediate, Plan, T
 from flaredb.client.dict_syntax import DictReads, DictWrites
@@ -50,7 +50,7 @@ class Client(MappingCalls):
         self,
         addresses: str | Iterable[str] | None = None,
         *,
-        timeout: float | None = None,
+        timeout: Timeout = None,
         cf: str | None = None,
         idempotent: bool | None = None,
         options: ClientOptions | None = None,
@@ -107,7 +107,7 @@ class Client(MappingCalls):
             runner.begin_close()
             warnings.warn(f"{self!r} was not closed; use with, or close()", ResourceWarning, 2, source=self)
 
-    def _run(self, plan: Plan[T], timeout: float | None = None) -> T:
+    def _run(self, plan: Plan[T], timeout: Timeout = None) -> T:
         runner = self._runner
         if runner is None or runner.pid != os.getpid():
             runner = self._connected()
@@ -115,10 +115,10 @@ class Client(MappingCalls):
             return cast("T", plan.run())
         return runner.run(plan, timeout)
 
-    def _begin(self, plan: Plan[T], timeout: float | None = None) -> SyncPending[T]:
+    def _begin(self, plan: Plan[T], timeout: Timeout = None) -> SyncPending[T]:
         return self._connected().begin(plan, timeout)
 
-    def _fetch_events(self, plan: Plan[None], timeout: float | None) -> None:
+    def _fetch_events(self, plan: Plan[None], timeout: Timeout) -> None:
         self._connected().run(plan, math.inf if timeout is None else timeout, is_pinned=True)
 
     def _after_fork(self) -> None:

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Literal, overload
 
-from flaredb.client.core.limits import Buffer, scan_bounds
+from flaredb.client.core.limits import Buffer, Timeout, scan_bounds
 from flaredb.client.core.results import Row, SwapResult
 from flaredb.client.core.steps import Plan, T
 from flaredb.client.sync_scan import Pending, SyncScan
@@ -23,40 +23,36 @@ class SyncReads:
 
     _operations: Operations | SingleCalls | TxnOperations
 
-    def _run(self, plan: Plan[T], timeout: float | None = None) -> T:
+    def _run(self, plan: Plan[T], timeout: Timeout = None) -> T:
         raise NotImplementedError
 
-    def _begin(self, plan: Plan[T], timeout: float | None = None) -> Pending[T]:
+    def _begin(self, plan: Plan[T], timeout: Timeout = None) -> Pending[T]:
         raise NotImplementedError
 
     @overload
-    def get(self, key: Buffer, *, cf: str | None = None, timeout: float | None = None) -> bytes | None: ...
+    def get(self, key: Buffer, *, cf: str | None = None, timeout: Timeout = None) -> bytes | None: ...
     @overload
-    def get(self, key: Buffer, default: T, *, cf: str | None = None, timeout: float | None = None) -> bytes | T: ...
-    def get(self, key: Buffer, default: Any = None, *, cf: str | None = None, timeout: float | None = None) -> Any:
+    def get(self, key: Buffer, default: T, *, cf: str | None = None, timeout: Timeout = None) -> bytes | T: ...
+    def get(self, key: Buffer, default: Any = None, *, cf: str | None = None, timeout: Timeout = None) -> Any:
         """The value of a key, or ``default`` if the key is missing. An empty value is returned as b""."""
         value = self._run(self._operations.get(key, cf, timeout), timeout)
         return default if value is None else value
 
-    def ttl(self, key: Buffer, *, timeout: float | None = None) -> float | None:
+    def ttl(self, key: Buffer, *, timeout: Timeout = None) -> float | None:
         """Seconds until a key expires; math.inf if it never does, and None if the key is missing.
 
         On raw data, this reads the default column family.
         """
         return self._run(self._operations.ttl(key, timeout), timeout)
 
-    def get_many(
-        self, keys: Iterable[Buffer], *, cf: str | None = None, timeout: float | None = None
-    ) -> list[bytes | None]:
+    def get_many(self, keys: Iterable[Buffer], *, cf: str | None = None, timeout: Timeout = None) -> list[bytes | None]:
         """The values of many keys, in the order of ``keys``; None for a key without a value.
 
         A database reads all keys at one moment. On raw data, each region is read at a different moment during the call.
         """
         return self._run(self._operations.get_many(keys, cf, timeout), timeout)
 
-    def get_dict(
-        self, keys: Iterable[Buffer], *, cf: str | None = None, timeout: float | None = None
-    ) -> dict[bytes, bytes]:
+    def get_dict(self, keys: Iterable[Buffer], *, cf: str | None = None, timeout: Timeout = None) -> dict[bytes, bytes]:
         """The pairs of those keys that have a value, in the order of ``keys``. Otherwise like get_many."""
         return self._run(self._operations.get_dict(keys, cf, timeout), timeout)
 
@@ -67,7 +63,7 @@ class SyncReads:
         *,
         prefix: Buffer | None = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> int:
         """The number of keys in [start, end) or with a prefix, by default of all.
 
@@ -89,7 +85,7 @@ class SyncReads:
         keys_only: Literal[False] = False,
         limit: int | None = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> Iterator[Row]: ...
 
     @overload
@@ -105,7 +101,7 @@ class SyncReads:
         keys_only: Literal[True],
         limit: int | None = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> Iterator[bytes]: ...
 
     def scan(
@@ -120,7 +116,7 @@ class SyncReads:
         keys_only: bool = False,
         limit: int | None = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> Iterator[Any]:
         """Iterate over (key, value) in [start, end) and with a prefix, in key order; with ``keys_only``, the keys.
 
@@ -142,7 +138,7 @@ class SyncReads:
 class SyncWrites(SyncReads):
     """The reads and writes of a raw client, a database or a transaction."""
 
-    def _change(self, plan: Plan[T], timeout: float | None = None) -> T:
+    def _change(self, plan: Plan[T], timeout: Timeout = None) -> T:
         """Run a plan that writes."""
         return self._run(plan, timeout)
 
@@ -154,7 +150,7 @@ class SyncWrites(SyncReads):
         ttl: float | timedelta | None = None,
         idempotent: bool | None = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> None:
         """Write a pair. When this or the transaction's commit returns, a majority of the replicas has it on disk.
 
@@ -172,7 +168,7 @@ class SyncWrites(SyncReads):
         *,
         ttl: float | timedelta | None = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> bool:
         """Write a pair unless the key has a value, atomically. True if it was written."""
         plan = self._operations.change(Action.CREATE, key, value, ttl, cf, timeout)
@@ -186,7 +182,7 @@ class SyncWrites(SyncReads):
         *,
         ttl: float | timedelta | None = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> SwapResult:
         """Write ``new`` if the value is ``old``, atomically. In both arguments, None stands for a missing key.
 
@@ -201,7 +197,7 @@ class SyncWrites(SyncReads):
         *,
         idempotent: bool | None = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> None:
         """Remove a key; removing an absent one succeeds. ``idempotent`` as for put."""
         self._change(self._operations.delete(key, idempotent, cf, timeout), timeout)
@@ -213,7 +209,7 @@ class SyncWrites(SyncReads):
         ttl: float | timedelta | None = None,
         idempotent: bool | None = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> None:
         """Write many pairs. If a key is given twice, its last value counts. ``ttl`` and ``idempotent`` as for put.
 
@@ -228,7 +224,7 @@ class SyncWrites(SyncReads):
         *,
         idempotent: bool | None = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> None:
         """Remove many keys. This is atomic in a database or transaction, but not on raw data."""
         self._change(self._operations.delete_many(keys, idempotent, cf, timeout), timeout)
@@ -243,7 +239,7 @@ class SyncWrites(SyncReads):
         in_batches: bool = False,
         idempotent: bool | None = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> None:
         """Remove the keys of [start, end), or those with a prefix. This is atomic, except on raw data.
 
@@ -268,7 +264,7 @@ class SyncWrites(SyncReads):
         ttl: float | timedelta | None = None,
         idempotent: bool | None = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> int:
         """Add ``by`` to a counter and return the sum. A missing key counts as 0.
 
@@ -289,7 +285,7 @@ class SyncWrites(SyncReads):
         *,
         ttl: float | timedelta | None = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> int:
         """Set a counter to the smaller of its value and ``number``, and return the result. See increment."""
         return self._change(self._operations.count_with(Action.MINIMUM, key, number, ttl, cf, timeout), timeout)
@@ -301,7 +297,7 @@ class SyncWrites(SyncReads):
         *,
         ttl: float | timedelta | None = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> int:
         """Set a counter to the larger of its value and ``number``, and return the result. See increment."""
         return self._change(self._operations.count_with(Action.MAXIMUM, key, number, ttl, cf, timeout), timeout)
@@ -313,7 +309,7 @@ class SyncWrites(SyncReads):
         *,
         ttl: float | timedelta | None = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> int:
         """Add ``value`` at the end of the key's value, and return the new length in bytes.
 
@@ -328,22 +324,22 @@ class SyncWrites(SyncReads):
         *,
         ttl: float | timedelta | None = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> bytes | None:
         """Write a pair and return the previous value, or None if there was none. ``ttl`` as for put."""
         return self._change(self._operations.change(Action.REPLACE, key, value, ttl, cf, timeout), timeout)
 
-    def get_and_delete(self, key: Buffer, *, cf: str | None = None, timeout: float | None = None) -> bytes | None:
+    def get_and_delete(self, key: Buffer, *, cf: str | None = None, timeout: Timeout = None) -> bytes | None:
         """Remove a key and return the value that it had, None if it had none."""
         return self._change(self._operations.change(Action.REMOVE, key, b"", None, cf, timeout), timeout)
 
-    def expire(self, key: Buffer, ttl: float | timedelta | None, *, timeout: float | None = None) -> bool:
+    def expire(self, key: Buffer, ttl: float | timedelta | None, *, timeout: Timeout = None) -> bool:
         """Make a key expire after ``ttl``, or never if that is None. Returns False if the key is missing.
 
         On raw data, this applies to the default column family.
         """
         return self._change(self._operations.set_ttl(key, ttl, timeout), timeout)
 
-    def persist(self, key: Buffer, *, timeout: float | None = None) -> bool:
+    def persist(self, key: Buffer, *, timeout: Timeout = None) -> bool:
         """Remove a key's expiry, like ``expire(key, None)``. Returns False if the key is missing."""
         return self._change(self._operations.set_ttl(key, None, timeout), timeout)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import timedelta
 from typing import Any, overload
 
-from flaredb.client.core.limits import Buffer, as_bytes
+from flaredb.client.core.limits import Buffer, Timeout, as_bytes
 from flaredb.client.core.results import REQUIRED, or_default
 from flaredb.client.core.steps import T
 from flaredb.client.dict_syntax import AsMapping
@@ -16,16 +16,16 @@ class DictCalls(SyncWrites, AsMapping):
     """The changes of a dict that databases and transactions have. Each is atomic."""
 
     @overload
-    def pop(self, key: Buffer, *, timeout: float | None = None) -> bytes: ...
+    def pop(self, key: Buffer, *, timeout: Timeout = None) -> bytes: ...
     @overload
-    def pop(self, key: Buffer, default: T, *, timeout: float | None = None) -> bytes | T: ...
-    def pop(self, key: Buffer, default: Any = REQUIRED, *, timeout: float | None = None) -> Any:
+    def pop(self, key: Buffer, default: T, *, timeout: Timeout = None) -> bytes | T: ...
+    def pop(self, key: Buffer, default: Any = REQUIRED, *, timeout: Timeout = None) -> Any:
         """Remove a key and return its value, or ``default`` if it has none. Errors: KeyError without a ``default``."""
         value = self.get_and_delete(key, timeout=timeout)
         return or_default(key, default) if value is None else value
 
     def setdefault(
-        self, key: Buffer, default: Buffer, *, ttl: float | timedelta | None = None, timeout: float | None = None
+        self, key: Buffer, default: Buffer, *, ttl: float | timedelta | None = None, timeout: Timeout = None
     ) -> bytes:
         """Write ``default`` if the key is missing, and return the key's value. ``ttl`` applies only if it writes."""
         value = as_bytes(default, "the value")

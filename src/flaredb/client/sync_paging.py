@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from flaredb.client.core.limits import Timeout
+
 if TYPE_CHECKING:
     from flaredb.client.core.limits import Buffer
     from flaredb.client.core.results import Row
@@ -22,7 +24,7 @@ class Paging:
         limit: int = 100,
         reverse: bool = False,
         after: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> Page[Row]:
         """Return up to ``limit`` pairs with a prefix and in [start, end), and a cursor if more follow.
 
@@ -40,7 +42,7 @@ def read_page(
     limit: int,
     reverse: bool,
     after: str | None,
-    timeout: float | None,
+    timeout: Timeout,
 ) -> Page[Row]:
     """A page of anything that scans bytes."""
     from flaredb.client.pages import PageQuery  # here, because many programs read no pages

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING
 
+from flaredb.client.core.limits import Timeout, in_seconds
 from flaredb.client.core.steps import Plan
 
 if TYPE_CHECKING:
@@ -17,7 +18,7 @@ class SyncWatch(Iterator["Event"]):
     It needs no closing: when nobody asks for the next event, it stops asking the servers.
     """
 
-    def __init__(self, fetch_events: Callable[[Plan[None], float | None], None], watching: Watching) -> None:
+    def __init__(self, fetch_events: Callable[[Plan[None], Timeout], None], watching: Watching) -> None:
         self._fetch_events = fetch_events
         self._watching = watching
 
@@ -34,11 +35,11 @@ class SyncWatch(Iterator["Event"]):
             self._fetch_events(self._watching.fetch(None), None)
         return event
 
-    def next(self, timeout: float | None = None) -> Event | None:
+    def next(self, timeout: Timeout = None) -> Event | None:
         """The next event; None if there is none within ``timeout`` seconds. Errors: the same as when iterating."""
         if timeout is None:
             return self.__next__()
-        due_ms = self._watching.now_ms() + int(timeout * 1000)
+        due_ms = self._watching.now_ms() + int(in_seconds(timeout) * 1000)
         while (event := self._watching.pop()) is None:
             if self._watching.now_ms() >= due_ms:
                 return None

@@ -8,10 +8,12 @@ import os
 import secrets
 import threading
 from collections.abc import Awaitable, Callable, MutableMapping
+from datetime import timedelta
 from typing import Any, Literal, cast
 
 import flaredb
 from flaredb.client.aio_data import AsyncWrites
+from flaredb.client.core.limits import in_seconds
 from flaredb.client.directory.naming import path_of
 from flaredb.client.sync_data import SyncWrites
 from flaredb.client.views import aio_view, sync_view
@@ -157,7 +159,7 @@ class SessionMiddleware:
         *,
         prefix: bytes | str = b"session/",
         session_cookie: str = "session",
-        max_age: int | None = MAX_AGE_S,
+        max_age: float | timedelta | None = MAX_AGE_S,
         path: str = "/",
         same_site: Literal["lax", "strict", "none"] = "lax",
         https_only: bool = False,
@@ -169,8 +171,8 @@ class SessionMiddleware:
         self._db = _awaitable(db) if self._own is None else cast(AsyncWrites, _InThreads(self._own.open))
         self._prefix = prefix.encode() if isinstance(prefix, str) else prefix
         self._cookie = session_cookie
-        self._max_age = MAX_AGE_S if max_age is None else max(max_age, 1)
-        self._lifetime = "" if max_age is None else f"Max-Age={math.ceil(max_age)}; "
+        self._max_age = MAX_AGE_S if max_age is None else max(in_seconds(max_age), 1)
+        self._lifetime = "" if max_age is None else f"Max-Age={math.ceil(in_seconds(max_age))}; "
         self._attributes = f"Path={path}; HttpOnly; SameSite={same_site.capitalize()}"
         if https_only:
             self._attributes += "; Secure"

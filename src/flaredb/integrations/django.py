@@ -25,6 +25,7 @@ from django.utils.module_loading import import_string
 
 import flaredb
 from flaredb.client.core.errors import partial_write
+from flaredb.client.core.limits import in_seconds
 from flaredb.client.database.sync_database import Database
 from flaredb.client.directory.naming import is_spelled_as_path, path_of
 from flaredb.client.sync_calls import SyncCalls
@@ -82,7 +83,8 @@ class FlareDBCache(BaseCache):
     """
 
     def __init__(self, server: str | Iterable[str] | os.PathLike[str] | Db, params: dict[str, Any]) -> None:
-        super().__init__(params)
+        # Django would replace a timedelta with its default of 300 seconds.
+        super().__init__(params | {name: in_seconds(params[name]) for name in ("TIMEOUT", "timeout") if name in params})
         options = params.get("OPTIONS", {})
         self._address = server if isinstance(server, Db) else _address_of(server)
         self._is_database = bool(options.get("database"))
@@ -109,7 +111,7 @@ class FlareDBCache(BaseCache):
     def _ttl(self, timeout: Any) -> float | None:
         """Seconds to live, None for ever."""
         seconds = self.default_timeout if timeout is DEFAULT_TIMEOUT else timeout
-        return None if seconds is None else float(seconds)
+        return None if seconds is None else float(in_seconds(seconds))
 
     def add(self, key: str, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         """Write a value unless there is one. True if it was written."""

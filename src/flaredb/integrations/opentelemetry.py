@@ -18,6 +18,7 @@ from typing import Any, cast
 from opentelemetry.trace import Span, SpanKind, StatusCode, TracerProvider, get_tracer
 
 from flaredb import __version__, aio
+from flaredb.client.core.limits import Timeout
 from flaredb.client.core.steps import AskStore, Plan, Together, Wait
 from flaredb.client.sync_client import Client
 from flaredb.model.outcomes import FAILURES
@@ -56,7 +57,7 @@ class FlareDBInstrumentor:
         tracer = get_tracer("flaredb", __version__, tracer_provider)
 
         def traced(start: Callable[..., Any]) -> Callable[..., Any]:
-            def start_traced(client: Any, plan: Plan[object], timeout: float | None = None) -> Any:
+            def start_traced(client: Any, plan: Plan[object], timeout: Timeout = None) -> Any:
                 name = _name_of_call(plan)
                 if name:
                     span = tracer.start_span(name, kind=SpanKind.CLIENT)

@@ -11,7 +11,7 @@ from typing import Any
 from weakref import WeakKeyDictionary
 
 from flaredb.client.aio_calls import AsyncCalls
-from flaredb.client.core.limits import ClientOptions
+from flaredb.client.core.limits import ClientOptions, Timeout
 from flaredb.client.core.operations import Operations
 from flaredb.client.core.retry import Core, has_ttl
 from flaredb.client.core.steps import (
@@ -275,11 +275,11 @@ class MemoryClient(_OnStore, MappingCalls):
     def __iter__(self) -> Iterator[bytes]:
         return super().__iter__()
 
-    def _run(self, plan: Plan[T], _timeout: float | None = None) -> T:
+    def _run(self, plan: Plan[T], _timeout: Timeout = None) -> T:
         self._check_open()
         return self.store.run(self._core, plan, self._check_open)
 
-    def _begin(self, plan: Plan[T], _timeout: float | None = None) -> SyncPending[T]:
+    def _begin(self, plan: Plan[T], _timeout: Timeout = None) -> SyncPending[T]:
         try:
             return _Ended(self._run(plan), None)
         except Exception as error:
@@ -301,9 +301,9 @@ class AsyncMemoryClient(_OnStore, AsyncCalls):
     ) -> None:
         await self.close()
 
-    async def _run(self, plan: Plan[T], _timeout: float | None = None) -> T:
+    async def _run(self, plan: Plan[T], _timeout: Timeout = None) -> T:
         self._check_open()
         return await self.store.run_async(self._core, plan, self._check_open)
 
-    def _begin(self, plan: Plan[T], _timeout: float | None = None) -> AsyncPending[T]:
+    def _begin(self, plan: Plan[T], _timeout: Timeout = None) -> AsyncPending[T]:
         return _Begun(lambda: self._run(plan))

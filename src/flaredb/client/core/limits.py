@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import wraps
-from typing import Any, Protocol, runtime_checkable
+from typing import Any, Protocol
 
 from flaredb.client.core.errors import KeyTooLargeError, ValueTooLargeError, shown
 from flaredb.model.commands import CLIENT_CFS, TTL_MS_MAX
@@ -17,13 +17,21 @@ Buffer = bytes | bytearray | memoryview
 """Types accepted for keys and values; bytes are used as they are, others are copied."""
 
 
-@runtime_checkable
 class Duration(Protocol):
     """A timedelta. The core does not import its module, which has clocks."""
 
     def total_seconds(self) -> float:
         """Its length."""
         ...
+
+
+Timeout = float | Duration | None
+"""Seconds or a timedelta. None stands for the call's default."""
+
+
+def in_seconds(time: float | Duration) -> float:
+    """The seconds of a timedelta. Anything else is returned as it is, for the caller to check."""
+    return time.total_seconds() if hasattr(time, "total_seconds") else time
 
 
 class DefaultEndpoints(tuple[str, ...]):
@@ -57,7 +65,7 @@ def _with_positions_of_0_1(kind: Any) -> Any:
 @_with_positions_of_0_1
 @dataclass(frozen=True, slots=True)
 class ClientOptions:
-    """All options of a client; see docs/client.md."""
+    """All options of a client; see docs/client.md. A timedelta for an option in milliseconds is converted."""
 
     endpoints: tuple[str, ...] = DEFAULT_ENDPOINTS
     """The addresses (host:port) of PD's members. If you leave them out and FLAREDB_URL is set, it supplies them."""
@@ -127,6 +135,8 @@ class ClientOptions:
             raise ConfigError("a client needs the address of at least one PD, such as 127.0.0.1:2379")
         for name in self.__slots__:
             value = getattr(self, name)
+            if name.endswith("_ms") and hasattr(value, "total_seconds"):
+                object.__setattr__(self, name, value := round(value.total_seconds() * 1000))
             if type(value) is int and value < 1:
                 raise ConfigError(f"{name} must be at least 1, not {value}")
         cf_index(self.cf)
@@ -220,8 +230,7 @@ def check_exact_ttl(ttl: float | Duration | None) -> int:
     """Milliseconds of a ttl, rounded up; 0 for None. Errors: ValueError, TypeError."""
     if ttl is None:
         return 0
-    if not isinstance(ttl, int | float) and isinstance(ttl, Duration):  # the second test is slow
-        ttl = ttl.total_seconds()
+    ttl = in_seconds(ttl)
     if isinstance(ttl, bool) or not isinstance(ttl, int | float):
         raise TypeError(f"ttl must be a number of seconds, a timedelta or None, not {type(ttl).__name__}")
     if not 0 < ttl <= TTL_MS_MAX // 1000:
@@ -239,12 +248,13 @@ def check_number(number: int) -> bytes:
     return b"%d" % number
 
 
-def check_timeout(timeout: float | None, options: ClientOptions) -> int:
+def check_timeout(timeout: Timeout, options: ClientOptions) -> int:
     """Milliseconds of a call's deadline. Errors: ValueError, TypeError."""
     if timeout is None:
         return options.timeout_ms
+    timeout = in_seconds(timeout)
     if isinstance(timeout, bool) or not isinstance(timeout, int | float):
-        raise TypeError(f"timeout must be a number of seconds or None, not {type(timeout).__name__}")
+        raise TypeError(f"timeout must be a number of seconds, a timedelta or None, not {type(timeout).__name__}")
     if not 0 < timeout < 1 << 31:
         raise ValueError(f"timeout must be above 0 and below {1 << 31} seconds, not {timeout}")
     return max(1, int(timeout * 1000))

@@ -14,6 +14,7 @@ from flaredb.client.core.deadlines import Deadline, explained, range_too_large
 from flaredb.client.core.errors import ClientError, partial_write, shown
 from flaredb.client.core.limits import (
     Duration,
+    Timeout,
     cf_index,
     check_deleted_range,
     check_key,
@@ -63,7 +64,7 @@ class Operations:
 
     # ------------------------------------------------------------ one key
 
-    def get(self, key: Any, cf: str | None, timeout: float | None) -> Plan[bytes | None]:
+    def get(self, key: Any, cf: str | None, timeout: Timeout) -> Plan[bytes | None]:
         """Read a value."""
         command = Get(self._cf(cf), check_key(key, self._options))
         return self._core.call_with_retry(command.key, lambda _region: command, self._deadline(timeout))
@@ -75,7 +76,7 @@ class Operations:
         ttl: float | Duration | None,
         idempotent: bool | None,
         cf: str | None,
-        timeout: float | None,
+        timeout: Timeout,
     ) -> Plan[None]:
         """Write a pair."""
         key, value = check_pair(key, value, self._options)
@@ -89,7 +90,7 @@ class Operations:
             idempotent=self._options.idempotent if idempotent is None else idempotent,
         )
 
-    def delete(self, key: Any, idempotent: bool | None, cf: str | None, timeout: float | None) -> Plan[None]:
+    def delete(self, key: Any, idempotent: bool | None, cf: str | None, timeout: Timeout) -> Plan[None]:
         """Remove a key."""
         key = check_key(key, self._options)
         command = Write([(DELETE, self._cf(cf), key)], len(key))
@@ -98,7 +99,7 @@ class Operations:
         )
 
     def compare_and_swap(
-        self, key: Any, old: Any, new: Any, ttl: float | Duration | None, cf: str | None, timeout: float | None
+        self, key: Any, old: Any, new: Any, ttl: float | Duration | None, cf: str | None, timeout: Timeout
     ) -> Plan[SwapResult]:
         """Write ``new`` if the value is ``old``."""
         key, expected = check_pair(key, b"" if old is None else old, self._options)
@@ -121,7 +122,7 @@ class Operations:
         result: CasResult = yield from self._core.call_with_retry(key, lambda _region: command, deadline_ms)
         return SwapResult(result.succeeded, result.previous)
 
-    def ttl(self, key: Any, timeout: float | None) -> Plan[float | None]:
+    def ttl(self, key: Any, timeout: Timeout) -> Plan[float | None]:
         """Read how many seconds a value has left."""
         command = GetTtl(check_key(key, self._options))
         return self._ttl(command, self._deadline(timeout))
@@ -136,7 +137,7 @@ class Operations:
             return None
         return found.left_ms / 1000 if found.left_ms else inf
 
-    def set_ttl(self, key: Any, ttl: float | Duration | None, timeout: float | None) -> Plan[bool]:
+    def set_ttl(self, key: Any, ttl: float | Duration | None, timeout: Timeout) -> Plan[bool]:
         """Let a value expire after ``ttl`` seconds; None: never. Result: False if the key has no value."""
         change = Change(Action.EXPIRE, check_key(key, self._options), ttl_ms=check_ttl(ttl))
         return self._set_ttl(change, self._deadline(timeout))
@@ -151,7 +152,7 @@ class Operations:
         operand: Any,
         ttl: float | Duration | None,
         cf: str | None,
-        timeout: float | None,
+        timeout: Timeout,
         idempotent: bool | None = None,
     ) -> Plan[bytes | None]:
         """Change a value, and return the action's answer."""
@@ -167,21 +168,19 @@ class Operations:
         number: int,
         ttl: float | Duration | None,
         cf: str | None,
-        timeout: float | None,
+        timeout: Timeout,
         idempotent: bool | None = None,
     ) -> Plan[int]:
         """Change a counter, and return its value afterwards."""
         return as_number(self.change(action, key, check_number(number), ttl, cf, timeout, idempotent))
 
-    def append(
-        self, key: Any, value: Any, ttl: float | Duration | None, cf: str | None, timeout: float | None
-    ) -> Plan[int]:
+    def append(self, key: Any, value: Any, ttl: float | Duration | None, cf: str | None, timeout: Timeout) -> Plan[int]:
         """Append to a value, and return its new length."""
         return as_number(self.change(Action.APPEND, key, value, ttl, cf, timeout))
 
     # ------------------------------------------------------------ many keys
 
-    def get_many(self, keys: Iterable[Any], cf: str | None, timeout: float | None) -> Plan[list[bytes | None]]:
+    def get_many(self, keys: Iterable[Any], cf: str | None, timeout: Timeout) -> Plan[list[bytes | None]]:
         """Read values, in the order of ``keys``."""
         return self._get_many(check_keys(keys, self._options), self._cf(cf), self._deadline(timeout))
 
@@ -189,7 +188,7 @@ class Operations:
         found = yield from self._find(keys, cf, deadline_ms)
         return [found.get(key) for key in keys]
 
-    def get_dict(self, keys: Iterable[Any], cf: str | None, timeout: float | None) -> Plan[dict[bytes, bytes]]:
+    def get_dict(self, keys: Iterable[Any], cf: str | None, timeout: Timeout) -> Plan[dict[bytes, bytes]]:
         """Read the pairs that exist, in the order of ``keys``."""
         return self._get_dict(check_keys(keys, self._options), self._cf(cf), self._deadline(timeout))
 
@@ -208,7 +207,7 @@ class Operations:
         return {key: value for rows in results for key, value in rows}
 
     def put_many(
-        self, pairs: Any, ttl: float | Duration | None, idempotent: bool | None, cf: str | None, timeout: float | None
+        self, pairs: Any, ttl: float | Duration | None, idempotent: bool | None, cf: str | None, timeout: Timeout
     ) -> Plan[None]:
         """If a key is given twice, its last value counts."""
         given = pairs.items() if isinstance(pairs, Mapping) else pairs
@@ -223,9 +222,7 @@ class Operations:
 
         return self._write_many(make, sorted(checked.items()), idempotent, self._deadline(timeout))
 
-    def delete_many(
-        self, keys: Iterable[Any], idempotent: bool | None, cf: str | None, timeout: float | None
-    ) -> Plan[None]:
+    def delete_many(self, keys: Iterable[Any], idempotent: bool | None, cf: str | None, timeout: Timeout) -> Plan[None]:
         """Remove many keys."""
         checked = sorted(set(check_keys(keys, self._options)))
         index = self._cf(cf)
@@ -249,7 +246,7 @@ class Operations:
         prefix: Any,
         idempotent: bool | None,
         cf: str | None,
-        timeout: float | None,
+        timeout: Timeout,
         everything: bool = False,
     ) -> Plan[None]:
         """Remove the keys of a range."""
@@ -270,7 +267,7 @@ class Operations:
     ) -> Plan[None]:
         yield from self._walk(low, high, make, deadline_ms, idempotent, is_write=True)
 
-    def checksum(self, start: Any, end: Any, prefix: Any, timeout: float | None) -> Plan[RangeChecksum]:
+    def checksum(self, start: Any, end: Any, prefix: Any, timeout: Timeout) -> Plan[RangeChecksum]:
         """Have the stores compute the checksum of a range."""
         low, high = check_range(start, end, prefix, self._options)
         return self._checksum(low, high, self._core.deadline(timeout))
@@ -298,7 +295,7 @@ class Operations:
             size_bytes += part.total_bytes
         return RangeChecksum(checksum, rows, size_bytes)
 
-    def count(self, start: Any, end: Any, prefix: Any, cf: str | None, timeout: float | None) -> Plan[int]:
+    def count(self, start: Any, end: Any, prefix: Any, cf: str | None, timeout: Timeout) -> Plan[int]:
         """Count the keys of a range."""
         low, high = check_range(start, end, prefix, self._options)
         return self._count(low, high, self._cf(cf), self._core.deadline(timeout))
@@ -359,7 +356,7 @@ class Operations:
         keys_only: bool,
         limit: int | None,
         cf: str | None,
-        timeout: float | None,
+        timeout: Timeout,
     ) -> Cursor:
         """A scan's cursor."""
         low, high = check_range(start, end, prefix, self._options)
@@ -373,14 +370,14 @@ class Operations:
         cursor = self.cursor(*arguments)
         return cursor, lambda: self.page(cursor, arguments[-1])
 
-    def page(self, cursor: Cursor, timeout: float | None) -> Plan[list[Row]]:
+    def page(self, cursor: Cursor, timeout: Timeout) -> Plan[list[Row]]:
         """The cursor's next page. Result: [] at the end."""
         return next_page(self._core, cursor, self._core.deadline(timeout))
 
     # ------------------------------------------------------------ watches
 
     def watch(
-        self, start: Any, end: Any, prefix: Any, after: str | None, old_values: bool, timeout: float | None
+        self, start: Any, end: Any, prefix: Any, after: str | None, old_values: bool, timeout: Timeout
     ) -> tuple[Watching, Plan[None]]:
         """A watch of a range, and the plan that begins it."""
         from flaredb.client.core.watching import Watching  # here, because most programs never watch
@@ -399,7 +396,7 @@ class Operations:
     def _may_repeat(self, idempotent: bool | None) -> bool:
         return self._options.idempotent if idempotent is None else idempotent
 
-    def _deadline(self, timeout: float | None) -> int:
+    def _deadline(self, timeout: Timeout) -> int:
         if timeout is None:
             return self._core.now_ms() + self._options.timeout_ms
         return self._core.now_ms() + check_timeout(timeout, self._options)

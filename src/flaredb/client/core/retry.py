@@ -31,7 +31,7 @@ from flaredb.client.core.errors import (
     shown,
 )
 from flaredb.client.core.history import History
-from flaredb.client.core.limits import ClientOptions, check_timeout, value_too_large
+from flaredb.client.core.limits import ClientOptions, Timeout, check_timeout, value_too_large
 from flaredb.client.core.read_window import ReadWindow
 from flaredb.client.core.region_cache import RegionCache, Route
 from flaredb.client.core.steps import AskPd, AskStore, Plan, Query, T, Wait
@@ -135,7 +135,7 @@ class Core:
         self.swapped: dict[bytes, tuple[int, int]] = {}
         """Of values that modifying.py has swapped: when they are to expire, and their hash."""
 
-    def deadline(self, timeout: float | None) -> Deadline:
+    def deadline(self, timeout: Timeout) -> Deadline:
         """The deadline of a call that begins now, with its own ``timeout``. Errors: ValueError, TypeError."""
         return Deadline(self.now_ms, check_timeout(timeout, self.options), timeout is not None)
 

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Callable
 from types import TracebackType
 from typing import TYPE_CHECKING, Self, TypeVar
 
+from flaredb.client.core.limits import Timeout
 from flaredb.client.txn.aio_runner import AsyncRunner
 
 if TYPE_CHECKING:
@@ -54,11 +55,11 @@ class DatabaseWatch(AsyncIterator["CommitEvent"]):
         assert event is not None
         return event
 
-    async def next(self, timeout: float | None = None) -> CommitEvent | None:
+    async def next(self, timeout: Timeout = None) -> CommitEvent | None:
         """The next event; None if there is none within ``timeout`` seconds. Errors: the same as when iterating."""
         return await self._take(self._watching.pop, timeout, whole=False)
 
-    async def next_transaction(self, timeout: float | None = None) -> Committed | None:
+    async def next_transaction(self, timeout: Timeout = None) -> Committed | None:
         """The next transaction's events, or those that ``next`` has not returned; None after ``timeout`` seconds."""
         return await self._take(self._watching.pop_transaction, timeout, whole=True)
 
@@ -67,7 +68,7 @@ class DatabaseWatch(AsyncIterator["CommitEvent"]):
         while (found := await self.next_transaction()) is not None:
             yield found
 
-    async def _take(self, pop: Callable[[], T | None], timeout: float | None, whole: bool) -> T | None:
+    async def _take(self, pop: Callable[[], T | None], timeout: Timeout, whole: bool) -> T | None:
         due_ms = self._watching.due_ms(timeout)
         if (found := pop()) is None:
             await self._client._fetch_events(self._watching.fetch(due_ms, whole), timeout)

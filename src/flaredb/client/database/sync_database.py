@@ -9,7 +9,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Self, TypeVar
 
 from flaredb.client.core.errors import RequestRefusedError
-from flaredb.client.core.limits import Buffer
+from flaredb.client.core.limits import Buffer, Timeout
 from flaredb.client.core.pings import is_answer
 from flaredb.client.core.results import RangeChecksum, RangeSize
 from flaredb.client.core.steps import Plan
@@ -37,9 +37,10 @@ T = TypeVar("T")
 class Database(DictCalls, DictReads, DictWrites, Paging, Viewing):
     """A database, as ``open`` returns it. Every call is a transaction of its own.
 
-    Keys and values are bytes or another buffer, not str. ``timeout`` is a call's deadline in seconds, by default that
-    of ``open``. A call that conflicts with another is retried until then. ``cf`` and ``idempotent`` are there for code
-    that also runs on raw data: the only column family is "default", and no write is ever applied twice.
+    Keys and values are bytes or another buffer, not str. ``timeout`` is a call's deadline, in seconds or as a
+    timedelta, by default that of ``open``. A call that conflicts with another is retried until then. ``cf`` and
+    ``idempotent`` are there for code that also runs on raw data: the only column family is "default", and no write is
+    ever applied twice.
 
     ``ttl`` is the time until a value expires, in seconds or as a timedelta. A write without it removes the key's
     expiry, except that counters and appended values keep theirs. On TiKV, a ``ttl`` raises NotSupportedError.
@@ -68,7 +69,7 @@ class Database(DictCalls, DictReads, DictWrites, Paging, Viewing):
     def __repr__(self) -> str:
         return f"<Database of {self._client!r}>"
 
-    def ping(self, *, timeout: float | None = None) -> float:
+    def ping(self, *, timeout: Timeout = None) -> float:
         """Check that the cluster serves reads, and return how many seconds one took. Raises an error otherwise.
 
         It reads a key that need not exist. If this client has no right to that key, the store's refusal counts as
@@ -88,7 +89,7 @@ class Database(DictCalls, DictReads, DictWrites, Paging, Viewing):
         end: Buffer | None = None,
         *,
         prefix: Buffer | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> RangeSize:
         """Estimate the rows and bytes in [start, end) or with a prefix, by default in the whole database.
 
@@ -102,23 +103,23 @@ class Database(DictCalls, DictReads, DictWrites, Paging, Viewing):
     def _operations(self) -> single_calls.SingleCalls:  # type: ignore[override]
         return single_calls.SingleCalls(txn_core(self._client._core))  # a forked child has another core
 
-    def _run(self, plan: Plan[T], timeout: float | None = None) -> T:
+    def _run(self, plan: Plan[T], timeout: Timeout = None) -> T:
         return self._client._run(plan, timeout)
 
-    def _begin(self, plan: Plan[T], timeout: float | None = None) -> Pending[T]:
+    def _begin(self, plan: Plan[T], timeout: Timeout = None) -> Pending[T]:
         return self._client._begin(plan, timeout)
 
-    def _repeated(self, call: single_calls.Call[T], timeout: float | None, cf: str | None = None) -> T:
+    def _repeated(self, call: single_calls.Call[T], timeout: Timeout, cf: str | None = None) -> T:
         """Run a call that the class lacks, as a view needs some."""
         return self._client._run(single_calls.repeated(self._operations.core(cf), call, timeout), timeout)
 
     def add(
-        self, key: Buffer, amount: int = 1, *, ttl: float | timedelta | None = None, timeout: float | None = None
+        self, key: Buffer, amount: int = 1, *, ttl: float | timedelta | None = None, timeout: Timeout = None
     ) -> None:
         """Add to a counter, as increment does, without returning the sum. In a transaction that avoids conflicts."""
         self._run(self._operations.add(key, amount, ttl, timeout), timeout)
 
-    def new_id(self, *, timeout: float | None = None) -> int:
+    def new_id(self, *, timeout: Timeout = None) -> int:
         """Return a unique number that is greater than all that any client had received before this call began.
 
         It is positive and fits into a signed 64-bit integer. There are large gaps between ids. No key is written.
@@ -150,7 +151,7 @@ class Database(DictCalls, DictReads, DictWrites, Paging, Viewing):
 
         return Table(self, Declaration(b"", name, record, key, {} if indexes is None else indexes, version, upgrades))
 
-    def tables(self, *, timeout: float | None = None) -> list[str]:
+    def tables(self, *, timeout: Timeout = None) -> list[str]:
         """The names of the stored tables, sorted. Those under the prefix of a view are listed by that view."""
         from flaredb.client.tables.sync_names import table_names
 
@@ -159,7 +160,7 @@ class Database(DictCalls, DictReads, DictWrites, Paging, Viewing):
     # ------------------------------------------------------------ transactions
 
     def transaction(
-        self, *, pessimistic: bool = False, isolation: Isolation | None = None, timeout: float | None = None
+        self, *, pessimistic: bool = False, isolation: Isolation | None = None, timeout: Timeout = None
     ) -> Transaction:
         """A transaction for a ``with`` block. It commits at the end, and rolls back if the block raises.
 
@@ -179,7 +180,7 @@ class Database(DictCalls, DictReads, DictWrites, Paging, Viewing):
         *,
         pessimistic: bool = False,
         isolation: Isolation | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> T:
         """Call ``work`` with a transaction, commit it, and return the result of ``work``.
 
@@ -192,7 +193,7 @@ class Database(DictCalls, DictReads, DictWrites, Paging, Viewing):
         serializable = is_serializable(self.isolation if isolation is None else isolation)
         return run(self._client, work, pessimistic, timeout, serializable)
 
-    def snapshot(self, at: datetime | int | None = None, *, timeout: float | None = None) -> Snapshot:
+    def snapshot(self, at: datetime | int | None = None, *, timeout: Timeout = None) -> Snapshot:
         """A snapshot for a ``with`` block, of the present or of ``at``: a datetime, or a timestamp (``commit_ts``)."""
         return Snapshot(self._client, at, timeout)
 
@@ -204,7 +205,7 @@ class Database(DictCalls, DictReads, DictWrites, Paging, Viewing):
         end: Buffer | None = None,
         *,
         prefix: Buffer | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> RangeChecksum:
         """Checksum, number and size of the rows in [start, end) or with a prefix. Fetches them, as scan does.
 
@@ -227,7 +228,7 @@ class Database(DictCalls, DictReads, DictWrites, Paging, Viewing):
         prefix: Buffer | None = None,
         after: str | int | Snapshot | None = None,
         old_values: bool = False,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> DatabaseWatch:
         """Begin to watch the keys of [start, end) or with a prefix, by default all.
 

@@ -10,7 +10,7 @@ from flaredb.client.directory.naming import path_of
 from flaredb.model.errors import ConfigError
 
 if TYPE_CHECKING:
-    from flaredb.client.core.limits import ClientOptions
+    from flaredb.client.core.limits import ClientOptions, Timeout
     from flaredb.client.database.sync_database import Database
     from flaredb.client.sync_typed import TypedDatabase
     from flaredb.codecs import Codec, Name
@@ -25,7 +25,7 @@ class OpenOptions(TypedDict, total=False):
     """The arguments of ``open`` that do not change the type of its result."""
 
     isolation: Isolation
-    timeout: float | None
+    timeout: Timeout
     options: ClientOptions | None
     ca: str | None
     cert: str | None
@@ -49,7 +49,7 @@ def open(
     *,
     codec: Name | Codec[Any, Any] | None = None,
     isolation: Isolation = "serializable",
-    timeout: float | None = None,
+    timeout: Timeout = None,
     options: ClientOptions | None = None,
     ca: str | None = None,
     cert: str | None = None,

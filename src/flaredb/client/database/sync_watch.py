@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from types import TracebackType
 from typing import TYPE_CHECKING, Self, TypeVar
 
+from flaredb.client.core.limits import Timeout
 from flaredb.client.txn.sync_runner import SyncRunner
 
 if TYPE_CHECKING:
@@ -52,11 +53,11 @@ class DatabaseWatch(Iterator["CommitEvent"]):
         assert event is not None
         return event
 
-    def next(self, timeout: float | None = None) -> CommitEvent | None:
+    def next(self, timeout: Timeout = None) -> CommitEvent | None:
         """The next event; None if there is none within ``timeout`` seconds. Errors: the same as when iterating."""
         return self._take(self._watching.pop, timeout, whole=False)
 
-    def next_transaction(self, timeout: float | None = None) -> Committed | None:
+    def next_transaction(self, timeout: Timeout = None) -> Committed | None:
         """The next transaction's events, or those that ``next`` has not returned; None after ``timeout`` seconds."""
         return self._take(self._watching.pop_transaction, timeout, whole=True)
 
@@ -65,7 +66,7 @@ class DatabaseWatch(Iterator["CommitEvent"]):
         while (found := self.next_transaction()) is not None:
             yield found
 
-    def _take(self, pop: Callable[[], T | None], timeout: float | None, whole: bool) -> T | None:
+    def _take(self, pop: Callable[[], T | None], timeout: Timeout, whole: bool) -> T | None:
         due_ms = self._watching.due_ms(timeout)
         if (found := pop()) is None:
             self._client._fetch_events(self._watching.fetch(due_ms, whole), timeout)

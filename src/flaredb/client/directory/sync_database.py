@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from flaredb.client.core.limits import ClientOptions
+from flaredb.client.core.limits import ClientOptions, Timeout
 from flaredb.client.core.steps import Plan, T
 from flaredb.client.database.isolation import Isolation
 from flaredb.client.database.sync_database import Database
@@ -18,15 +18,15 @@ class _Client(Client):
         super().__init__(options=directory.client_options(options))
         self._check_in_place = directory.check_in_place
 
-    def _run(self, plan: Plan[T], timeout: float | None = None) -> T:
+    def _run(self, plan: Plan[T], timeout: Timeout = None) -> T:
         self._check_in_place()
         return super()._run(plan, timeout)
 
-    def _begin(self, plan: Plan[T], timeout: float | None = None) -> SyncPending[T]:
+    def _begin(self, plan: Plan[T], timeout: Timeout = None) -> SyncPending[T]:
         self._check_in_place()
         return super()._begin(plan, timeout)
 
-    def _fetch_events(self, plan: Plan[None], timeout: float | None) -> None:
+    def _fetch_events(self, plan: Plan[None], timeout: Timeout) -> None:
         self._check_in_place()
         super()._fetch_events(plan, timeout)
 

@@ -23,6 +23,7 @@ from flaredb.client.core.errors import (
     TransactionTooLargeError,
     UniqueError,
 )
+from flaredb.client.core.limits import Timeout
 from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.tables.aio_rows import Rows
 from flaredb.client.tables.aio_source import Source
@@ -181,7 +182,7 @@ class Jobs(Generic[R]):
         await self._sweep()
         return was_there
 
-    async def _sweep(self, timeout: float | None = None) -> None:
+    async def _sweep(self, timeout: Timeout = None) -> None:
         """Delete the entries of dropped indexes. Nobody can write them any more, and no version is used again."""
         layout = self._layout
         stem, end = span(layout.below("index"))
@@ -261,7 +262,7 @@ class Jobs(Generic[R]):
         marked = await txn.get_many([marks + key for key in keys])
         return [key for key, mark in zip(keys, marked, strict=True) if mark is None]
 
-    async def drop(self, timeout: float | None) -> None:
+    async def drop(self, timeout: Timeout) -> None:
         """Remove everything in one transaction. Where that is too large, the rows go first, in batches."""
 
         async def step(batch: _Batch[R]) -> None:
@@ -286,7 +287,7 @@ class Jobs(Generic[R]):
     # ------------------------------------------------------------ batches
 
     async def _run(
-        self, name: str, kind: str, step: Callable[[_Batch[R]], Awaitable[None]], timeout: float | None = None
+        self, name: str, kind: str, step: Callable[[_Batch[R]], Awaitable[None]], timeout: Timeout = None
     ) -> Job:
         """Call ``step`` for batch after batch, until the job is done."""
         layout, size, attempts, total, is_begun = self._layout, self._batch, 0, None, False

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+from flaredb.client.core.limits import Timeout
 from flaredb.client.tables.aio_source import Source
 from flaredb.client.tables.stored import Layout
 from flaredb.tuples import pack, unpack
@@ -12,7 +13,7 @@ _NAME = re.compile(rb"\x02(?:[^\x00]|\x00\xff)+\x00(?!\xff)")
 """A packed text that is not empty."""
 
 
-async def table_names(db: Source, prefix: bytes, timeout: float | None) -> list[str]:
+async def table_names(db: Source, prefix: bytes, timeout: Timeout) -> list[str]:
     """See Database.tables. It reads one key of each table, and its definition."""
     stem = prefix + pack(("table",))
     names: list[str] = []

@@ -8,6 +8,7 @@ from functools import partial
 from typing import Any, Generic, TypeVar, overload
 
 from flaredb.client.core.errors import CodecError
+from flaredb.client.core.limits import Timeout
 from flaredb.client.pages import Page, PageQuery
 from flaredb.client.tables.aio_source import Source
 from flaredb.client.tables.bounds import Bounds
@@ -66,7 +67,7 @@ class Query(Generic[R]):
         limit: int | None = None,
         startswith: str | bytes | None = None,
         skip_none: bool = False,
-        timeout: float | None = None,
+        timeout: Timeout = None,
         on_invalid: OnInvalid | None = None,
     ) -> AsyncIterator[R]:
         """Iterate over the records. If several items of a record's list match, it comes once, at the first."""
@@ -84,7 +85,7 @@ class Query(Generic[R]):
         after: str | None = None,
         startswith: str | bytes | None = None,
         skip_none: bool = False,
-        timeout: float | None = None,
+        timeout: Timeout = None,
         on_invalid: OnInvalid | None = None,
     ) -> Page[R]:
         """The next ``limit`` records of a scan. ``after``: the cursor of the query's previous page."""
@@ -115,7 +116,7 @@ class Query(Generic[R]):
         end: Any = None,
         startswith: str | bytes | None = None,
         skip_none: bool = False,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> int:
         """The number of records that a scan returns."""
         wanted = Bounds(self._declared, self._columns, prefix, start, end, startswith, skip_none)
@@ -130,7 +131,7 @@ class Query(Generic[R]):
             return rows
 
     @contextmanager
-    def _moment(self, timeout: float | None) -> Generator[Reader, None, None]:
+    def _moment(self, timeout: Timeout) -> Generator[Reader, None, None]:
         """A snapshot's own ``with`` would cost a synchronous caller two more waits for the I/O thread."""
         if isinstance(self._source, Reader):
             yield self._source
@@ -157,7 +158,7 @@ class Query(Generic[R]):
             raise _IndexReplacedError
 
     async def _range(
-        self, reader: Any, wanted: Bounds, timeout: float | None, reverse: bool = False, limit: int | None = 0
+        self, reader: Any, wanted: Bounds, timeout: Timeout, reverse: bool = False, limit: int | None = 0
     ) -> tuple[StoredIndex | None, bytes, bytes]:
         """``reverse``, ``limit``: of the scan that follows. A transaction fetches a page with the definition."""
         layout = self._declared.layout
@@ -176,7 +177,7 @@ class Query(Generic[R]):
         return index, stem + wanted.low, stem + wanted.high
 
     async def _scan(
-        self, wanted: Bounds, reverse: bool, limit: int | None, timeout: float | None, on_invalid: OnInvalid | None
+        self, wanted: Bounds, reverse: bool, limit: int | None, timeout: Timeout, on_invalid: OnInvalid | None
     ) -> AsyncIterator[R]:
         # Without "with": an iterator may be dropped half way, and the snapshot ends when it is collected.
         reader = self._source if isinstance(self._source, Reader) else self._source.snapshot(timeout=timeout)
@@ -203,7 +204,7 @@ class Query(Generic[R]):
         high: bytes,
         reverse: bool,
         limit: int | None,
-        timeout: float | None,
+        timeout: Timeout,
         after: bytes | None = None,
         is_assumed: bool = False,
     ) -> AsyncIterator[Found]:
@@ -255,10 +256,10 @@ class Index(Query[R]):
     """A table's index, from ``table.index(name)``. Records with equal values are in the order of their keys."""
 
     @overload
-    async def get(self, values: Any, *, timeout: float | None = None) -> R | None: ...
+    async def get(self, values: Any, *, timeout: Timeout = None) -> R | None: ...
     @overload
-    async def get(self, values: Any, default: T, *, timeout: float | None = None) -> R | T: ...
-    async def get(self, values: Any, default: Any = None, *, timeout: float | None = None) -> Any:
+    async def get(self, values: Any, default: T, *, timeout: Timeout = None) -> R | T: ...
+    async def get(self, values: Any, default: Any = None, *, timeout: Timeout = None) -> Any:
         """The record that has these values in a unique index; ``default`` if there is none."""
         assert self._index is not None
         if not self._declared.index(self._index).unique or None in as_tuple(values):
@@ -275,10 +276,10 @@ class TableReads(Query[R]):
         return Index(self._source, self._declared, self._declared.index(name).name)
 
     @overload
-    async def get(self, key: Any, *, timeout: float | None = None) -> R | None: ...
+    async def get(self, key: Any, *, timeout: Timeout = None) -> R | None: ...
     @overload
-    async def get(self, key: Any, default: T, *, timeout: float | None = None) -> R | T: ...
-    async def get(self, key: Any, default: Any = None, *, timeout: float | None = None) -> Any:
+    async def get(self, key: Any, default: T, *, timeout: Timeout = None) -> R | T: ...
+    async def get(self, key: Any, default: Any = None, *, timeout: Timeout = None) -> Any:
         """The record of a key; ``default`` if there is none."""
         wanted = self._declared.packed_key(key)
         is_confirmed = await self._confirm_key(timeout)
@@ -286,7 +287,7 @@ class TableReads(Query[R]):
         (record,) = await self._records([key], [wanted], [data], is_confirmed, timeout)
         return default if data is None else record
 
-    async def get_many(self, keys: Iterable[Any], *, timeout: float | None = None) -> list[R | None]:
+    async def get_many(self, keys: Iterable[Any], *, timeout: Timeout = None) -> list[R | None]:
         """The records of many keys, in the order of ``keys``; None for a key without one."""
         given = keys if isinstance(keys, str | bytes) else list(keys)
         wanted = list(self._declared.packed_keys(given))
@@ -300,7 +301,7 @@ class TableReads(Query[R]):
         keys: list[bytes],
         found: list[bytes | None],
         is_confirmed: bool,
-        timeout: float | None,
+        timeout: Timeout,
     ) -> list[R | None]:
         """A missing or unexpected row may mean that the table was created again with another key."""
         declared, is_expected = self._declared, False
@@ -314,7 +315,7 @@ class TableReads(Query[R]):
                 await self._confirm_key(timeout, in_doubt=True)
         return records
 
-    async def ttl(self, key: Any, *, timeout: float | None = None) -> float | None:
+    async def ttl(self, key: Any, *, timeout: Timeout = None) -> float | None:
         """Seconds until a record expires; math.inf if it never does, and None if there is no such record."""
         name = self._declared.layout.rows + self._declared.packed_key(key)
         is_confirmed = await self._confirm_key(timeout)
@@ -323,7 +324,7 @@ class TableReads(Query[R]):
             await self._confirm_key(timeout, in_doubt=True)
         return seconds
 
-    async def _confirm_key(self, timeout: float | None, in_doubt: bool = False) -> bool:
+    async def _confirm_key(self, timeout: Timeout, in_doubt: bool = False) -> bool:
         """With another key than the stored one, reads would find nothing. True if it has asked. Errors: TableError."""
         if asks := self._declared.confirmed is None or (in_doubt and self._declared.may_confirm_again()):
             self._declared.definition(await self._source.get(self._declared.layout.definition, timeout=timeout))

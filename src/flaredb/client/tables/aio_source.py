@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Protocol, TypeVar
 
+from flaredb.client.core.limits import Timeout
 from flaredb.client.database.aio_watch import DatabaseWatch
 from flaredb.client.database.isolation import Isolation
 from flaredb.client.txn.aio_transaction import Snapshot, Transaction
@@ -15,21 +16,19 @@ T = TypeVar("T")
 class Source(Protocol):
     """These calls of Database, which imports the tables."""
 
-    async def get(self, key: bytes, *, timeout: float | None = ...) -> bytes | None:
+    async def get(self, key: bytes, *, timeout: Timeout = ...) -> bytes | None:
         """As Database.get."""
 
-    async def get_many(self, keys: Iterable[bytes], *, timeout: float | None = ...) -> list[bytes | None]:
+    async def get_many(self, keys: Iterable[bytes], *, timeout: Timeout = ...) -> list[bytes | None]:
         """As Database.get_many."""
 
-    async def ttl(self, key: bytes, *, timeout: float | None = ...) -> float | None:
+    async def ttl(self, key: bytes, *, timeout: Timeout = ...) -> float | None:
         """As Database.ttl."""
 
-    async def count(self, start: bytes, end: bytes, *, timeout: float | None = ...) -> int:
+    async def count(self, start: bytes, end: bytes, *, timeout: Timeout = ...) -> int:
         """As Database.count."""
 
-    async def delete_range(
-        self, start: bytes, end: bytes, *, in_batches: bool = ..., timeout: float | None = ...
-    ) -> None:
+    async def delete_range(self, start: bytes, end: bytes, *, in_batches: bool = ..., timeout: Timeout = ...) -> None:
         """As Database.delete_range."""
 
     async def run_transaction(
@@ -37,11 +36,11 @@ class Source(Protocol):
         work: Callable[[Transaction], Awaitable[T]],
         *,
         isolation: Isolation | None = ...,
-        timeout: float | None = ...,
+        timeout: Timeout = ...,
     ) -> T:
         """As Database.run_transaction."""
 
-    def snapshot(self, *, timeout: float | None = ...) -> Snapshot:
+    def snapshot(self, *, timeout: Timeout = ...) -> Snapshot:
         """As Database.snapshot."""
 
     async def watch(
@@ -51,6 +50,6 @@ class Source(Protocol):
         *,
         after: str | int | Snapshot | None,
         old_values: bool,
-        timeout: float | None = ...,
+        timeout: Timeout = ...,
     ) -> DatabaseWatch:
         """As Database.watch."""

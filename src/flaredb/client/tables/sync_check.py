@@ -10,6 +10,7 @@ from zlib import crc32
 import msgspec
 
 from flaredb.client.core.errors import CodecError, TableError
+from flaredb.client.core.limits import Timeout
 from flaredb.client.tables.results import TableCheck
 from flaredb.client.tables.stored import Definition, Job, Layout, key_of, shown_key, span
 from flaredb.client.tables.sync_source import Source
@@ -23,7 +24,7 @@ Entry = tuple[bytes, bytes, float | None]
 """Key, value and time of expiry."""
 
 
-def check_table(db: Source, layout: Layout, timeout: float | None = None) -> TableCheck:
+def check_table(db: Source, layout: Layout, timeout: Timeout = None) -> TableCheck:
     """Reads one snapshot, and needs no record class. Errors: TableError if there is no such table.
 
     The entries that rows need and those that exist are summed up by buckets, so memory does not grow with the table. A

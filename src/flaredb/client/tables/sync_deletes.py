@@ -7,6 +7,7 @@ from contextlib import contextmanager, suppress
 from typing import Any, TypeVar
 
 from flaredb.client.core.errors import ClientError, ClosedError, TableError, TransactionTooLargeError
+from flaredb.client.core.limits import Timeout
 from flaredb.client.tables.bounds import Bounds
 from flaredb.client.tables.sync_reads import Index, Query, Reader, chunks
 from flaredb.client.tables.sync_rows import Rows
@@ -35,7 +36,7 @@ class RangeDeletes(Query[R]):
         skip_none: bool = False,
         everything: bool = False,
         in_batches: bool = False,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> int:
         """Remove the records that ``scan`` returns for these arguments, all or none, and return how many there were.
 
@@ -58,7 +59,7 @@ class RangeDeletes(Query[R]):
 
         return self._transact(work, timeout)
 
-    def _delete_in_batches(self, wanted: Bounds, timeout: float | None) -> int:
+    def _delete_in_batches(self, wanted: Bounds, timeout: Timeout) -> int:
         if isinstance(self._source, Transaction):
             raise ValueError("a delete in batches cannot be a part of a transaction")
         deleted, layout = 0, self._declared.layout
@@ -93,7 +94,7 @@ class RangeDeletes(Query[R]):
             raise
         return deleted
 
-    def _keys(self, reader: Reader, wanted: Bounds, timeout: float | None) -> Iterator[list[bytes]]:
+    def _keys(self, reader: Reader, wanted: Bounds, timeout: Timeout) -> Iterator[list[bytes]]:
         """Iterate over lists of the primary keys in a range."""
         index, low, high = self._range(reader, wanted, timeout)
         found: Any = reader.scan(low, high, keys_only=index is None, timeout=timeout)  # type: ignore[call-overload]
@@ -120,10 +121,10 @@ class RangeDeletes(Query[R]):
         rows.write()
         return len(doomed)
 
-    def _transact(self, work: Callable[[Transaction], T], timeout: float | None) -> T:
+    def _transact(self, work: Callable[[Transaction], T], timeout: Timeout) -> T:
         """Do ``work`` as one call of the caller's transaction, or else in one of its own."""
 
-        def alone(txn: Transaction, timeout: float | None = None) -> T:
+        def alone(txn: Transaction, timeout: Timeout = None) -> T:
             with txn.join().order.alone(), txn.join().limited(timeout):
                 return work(txn)
 

@@ -19,6 +19,7 @@ from flaredb.client.core.errors import (
     TransactionTooLargeError,
     UniqueError,
 )
+from flaredb.client.core.limits import Timeout
 from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.old_class import converted
@@ -177,7 +178,7 @@ class Jobs(Generic[R]):
         self._sweep()
         return was_there
 
-    def _sweep(self, timeout: float | None = None) -> None:
+    def _sweep(self, timeout: Timeout = None) -> None:
         """Delete the entries of dropped indexes. Nobody can write them any more, and no version is used again."""
         layout = self._layout
         stem, end = span(layout.below("index"))
@@ -255,7 +256,7 @@ class Jobs(Generic[R]):
         marked = txn.get_many([marks + key for key in keys])
         return [key for key, mark in zip(keys, marked, strict=True) if mark is None]
 
-    def drop(self, timeout: float | None) -> None:
+    def drop(self, timeout: Timeout) -> None:
         """Remove everything in one transaction. Where that is too large, the rows go first, in batches."""
 
         def step(batch: _Batch[R]) -> None:
@@ -279,7 +280,7 @@ class Jobs(Generic[R]):
 
     # ------------------------------------------------------------ batches
 
-    def _run(self, name: str, kind: str, step: Callable[[_Batch[R]], None], timeout: float | None = None) -> Job:
+    def _run(self, name: str, kind: str, step: Callable[[_Batch[R]], None], timeout: Timeout = None) -> Job:
         """Call ``step`` for batch after batch, until the job is done."""
         layout, size, attempts, total, is_begun = self._layout, self._batch, 0, None, False
         job_key = layout.below(kind, name)

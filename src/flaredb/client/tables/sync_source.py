@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Protocol, TypeVar
 
+from flaredb.client.core.limits import Timeout
 from flaredb.client.database.isolation import Isolation
 from flaredb.client.database.sync_watch import DatabaseWatch
 from flaredb.client.txn.sync_transaction import Snapshot, Transaction
@@ -15,19 +16,19 @@ T = TypeVar("T")
 class Source(Protocol):
     """These calls of Database, which imports the tables."""
 
-    def get(self, key: bytes, *, timeout: float | None = ...) -> bytes | None:
+    def get(self, key: bytes, *, timeout: Timeout = ...) -> bytes | None:
         """As Database.get."""
 
-    def get_many(self, keys: Iterable[bytes], *, timeout: float | None = ...) -> list[bytes | None]:
+    def get_many(self, keys: Iterable[bytes], *, timeout: Timeout = ...) -> list[bytes | None]:
         """As Database.get_many."""
 
-    def ttl(self, key: bytes, *, timeout: float | None = ...) -> float | None:
+    def ttl(self, key: bytes, *, timeout: Timeout = ...) -> float | None:
         """As Database.ttl."""
 
-    def count(self, start: bytes, end: bytes, *, timeout: float | None = ...) -> int:
+    def count(self, start: bytes, end: bytes, *, timeout: Timeout = ...) -> int:
         """As Database.count."""
 
-    def delete_range(self, start: bytes, end: bytes, *, in_batches: bool = ..., timeout: float | None = ...) -> None:
+    def delete_range(self, start: bytes, end: bytes, *, in_batches: bool = ..., timeout: Timeout = ...) -> None:
         """As Database.delete_range."""
 
     def run_transaction(
@@ -35,11 +36,11 @@ class Source(Protocol):
         work: Callable[[Transaction], T],
         *,
         isolation: Isolation | None = ...,
-        timeout: float | None = ...,
+        timeout: Timeout = ...,
     ) -> T:
         """As Database.run_transaction."""
 
-    def snapshot(self, *, timeout: float | None = ...) -> Snapshot:
+    def snapshot(self, *, timeout: Timeout = ...) -> Snapshot:
         """As Database.snapshot."""
 
     def watch(
@@ -49,6 +50,6 @@ class Source(Protocol):
         *,
         after: str | int | Snapshot | None,
         old_values: bool,
-        timeout: float | None = ...,
+        timeout: Timeout = ...,
     ) -> DatabaseWatch:
         """As Database.watch."""

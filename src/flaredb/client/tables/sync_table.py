@@ -6,6 +6,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, TypeVar, overload
 
+from flaredb.client.core.limits import Timeout
 from flaredb.client.tables.bounds import Bounds
 from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.records import record_type
@@ -71,7 +72,7 @@ class Table(TableWrites[R]):
         *,
         after: str | int | Snapshot | TypedSnapshot[Any, Any] | None = None,
         old_values: bool = False,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> TypedWatch[Any, R]:
         """Begin to watch the records whose key begins with ``prefix``, as Database.watch does.
 
@@ -143,14 +144,14 @@ class Table(TableWrites[R]):
         jobs = Jobs(self._source, self._declared, batch, progress)
         return jobs.rewrite(name, (lambda record: record) if change is None else change, source)
 
-    def check(self, *, timeout: float | None = None) -> TableCheck:
+    def check(self, *, timeout: Timeout = None) -> TableCheck:
         """Compare the rows with all stored indexes, at one moment. ``timeout``: seconds for each step.
 
         Errors: TableError if the table does not exist.
         """
         return check_table(self._source, self._declared.layout, timeout)
 
-    def drop(self, *, timeout: float | None = None) -> None:
+    def drop(self, *, timeout: Timeout = None) -> None:
         """Remove the rows, the indexes and the definition. A later write creates the table again.
 
         ``timeout``: seconds for each step. By default, the delete may take ten minutes.

@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from flaredb.client.core.errors import ConflictError
-from flaredb.client.core.limits import check_exact_ttl
+from flaredb.client.core.limits import Timeout, check_exact_ttl
 from flaredb.client.core.txn.write_buffer import WriteBuffer
 from flaredb.client.tables.stored import Row
 from flaredb.client.tables.sync_deletes import DELETED_AT_ONCE, Deletion, IndexWrites, RangeDeletes
@@ -44,19 +44,19 @@ class TableWrites(TableReads[R], RangeDeletes[R]):
         """A declared index. Does no I/O. Errors: ValueError if no index has that name."""
         return IndexWrites(self._source, self._declared, self._declared.index(name).name)
 
-    def insert(self, record: R, *, ttl: Ttl | None = None, timeout: float | None = None) -> None:
+    def insert(self, record: R, *, ttl: Ttl | None = None, timeout: Timeout = None) -> None:
         """Write a new record. Errors: KeyExistsError if a record with its key exists."""
         self._put([record], ttl, timeout, is_insert=True)
 
-    def put(self, record: R, *, ttl: Ttl | None = None, timeout: float | None = None) -> None:
+    def put(self, record: R, *, ttl: Ttl | None = None, timeout: Timeout = None) -> None:
         """Write a record, replacing any with the same key. Without ``ttl`` it never expires."""
         self._put([record], ttl, timeout, is_insert=False)
 
-    def put_many(self, records: Iterable[R], *, ttl: Ttl | None = None, timeout: float | None = None) -> None:
+    def put_many(self, records: Iterable[R], *, ttl: Ttl | None = None, timeout: Timeout = None) -> None:
         """Write all records, or none. If a key is given twice, its last record counts."""
         self._put(records, ttl, timeout, is_insert=False)
 
-    def update(self, key: Any, change: Callable[[R], R], *, timeout: float | None = None) -> R | None:
+    def update(self, key: Any, change: Callable[[R], R], *, timeout: Timeout = None) -> R | None:
         """Write ``change(record)`` in place of a record, and return it; None if there is none. It keeps its expiry.
 
         ``change`` is called again after a conflict, so it must have no side effects. If it changes the key, the record
@@ -68,7 +68,7 @@ class TableWrites(TableReads[R], RangeDeletes[R]):
 
         return self._write([self._declared.packed_key(key)], work, timeout)
 
-    def delete(self, key: Any, *, timeout: float | None = None) -> bool:
+    def delete(self, key: Any, *, timeout: Timeout = None) -> bool:
         """Remove a record. False if there was none."""
 
         def work(rows: Rows[R]) -> bool:
@@ -78,7 +78,7 @@ class TableWrites(TableReads[R], RangeDeletes[R]):
 
         return self._write([self._declared.packed_key(key)], work, timeout)
 
-    def delete_many(self, keys: Iterable[Any], *, timeout: float | None = None) -> int:
+    def delete_many(self, keys: Iterable[Any], *, timeout: Timeout = None) -> int:
         """Remove the records of many keys, all or none, and return how many there were."""
         stem = self._declared.layout.rows
         names = self._buffer().collect((stem + key, None) for key in self._declared.packed_keys(keys))
@@ -92,7 +92,7 @@ class TableWrites(TableReads[R], RangeDeletes[R]):
 
         return self._transact(work, timeout)
 
-    def expire(self, key: Any, ttl: Ttl | None, *, timeout: float | None = None) -> bool:
+    def expire(self, key: Any, ttl: Ttl | None, *, timeout: Timeout = None) -> bool:
         """Make a record expire after ``ttl``, or never if that is None. Returns False if there is no such record."""
         check_exact_ttl(ttl)
 
@@ -103,7 +103,7 @@ class TableWrites(TableReads[R], RangeDeletes[R]):
 
         return self._write([self._declared.packed_key(key)], work, timeout)
 
-    def _put(self, records: Iterable[R], ttl: Ttl | None, timeout: float | None, is_insert: bool) -> None:
+    def _put(self, records: Iterable[R], ttl: Ttl | None, timeout: Timeout, is_insert: bool) -> None:
         check_exact_ttl(ttl)
         declared = self._declared
         given: dict[bytes, Row] = {}
@@ -143,7 +143,7 @@ class TableWrites(TableReads[R], RangeDeletes[R]):
         """Counts what a call is given, so that it reads no more than a transaction can hold."""
         return WriteBuffer(client_of(self._source).options)
 
-    def _write(self, keys: list[bytes], work: Callable[[Rows[R]], T], timeout: float | None) -> T:
+    def _write(self, keys: list[bytes], work: Callable[[Rows[R]], T], timeout: Timeout) -> T:
         def in_transaction(txn: Transaction) -> T:
             rows = Rows(txn, self._declared)
             rows.read(keys)

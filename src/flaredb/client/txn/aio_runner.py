@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from flaredb.client.aio_scan import Pending
+from flaredb.client.core.limits import Timeout
 from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import Plan, T
 
@@ -12,13 +13,13 @@ class AsyncRunner:
 
     _core: Core
 
-    async def _run(self, plan: Plan[T], timeout: float | None = None) -> T:
+    async def _run(self, plan: Plan[T], timeout: Timeout = None) -> T:
         """The plan keeps its own deadline. ``timeout`` repeats it for a caller whose plans run in another thread."""
         raise NotImplementedError
 
-    def _begin(self, plan: Plan[T], timeout: float | None = None) -> Pending[T]:
+    def _begin(self, plan: Plan[T], timeout: Timeout = None) -> Pending[T]:
         raise NotImplementedError
 
-    async def _fetch_events(self, plan: Plan[None], _timeout: float | None) -> None:
+    async def _fetch_events(self, plan: Plan[None], _timeout: Timeout) -> None:
         """Run a plan of a watch, which goes on with plans that earlier ones have left. A timeout of None is endless."""
         await self._run(plan)

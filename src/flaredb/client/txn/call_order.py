@@ -12,6 +12,7 @@ from contextlib import AbstractAsyncContextManager, contextmanager
 from typing import TYPE_CHECKING, Any
 
 from flaredb.client.core.errors import TimeoutError, WrongLoopError
+from flaredb.client.core.limits import Timeout
 from flaredb.client.core.steps import Plan, T
 from flaredb.client.core.txn.operations import TxnOperations
 
@@ -36,7 +37,7 @@ class AsyncCallOrder:
         self._reads = 0
         self._reads_ended: asyncio.Event | None = None
 
-    async def read(self, plan: Plan[T], _timeout: float | None = None) -> T:
+    async def read(self, plan: Plan[T], _timeout: Timeout = None) -> T:
         """Run a plan that only reads."""
         if self._owner is not None and self._owner is self._current_task():
             return await self._client._run(plan)
@@ -50,7 +51,7 @@ class AsyncCallOrder:
             if not self._reads and self._reads_ended is not None:
                 self._reads_ended.set()
 
-    async def change(self, plan: Plan[T], _timeout: float | None = None) -> T:
+    async def change(self, plan: Plan[T], _timeout: Timeout = None) -> T:
         """Run a plan alone."""
         if self._owner is not None and self._owner is self._current_task():
             return await self._client._run(plan)
@@ -96,7 +97,7 @@ class SyncCallOrder:
         self._lock = threading.RLock()
         self._is_running = False
 
-    def change(self, plan: Plan[T], timeout: float | None = None) -> T:
+    def change(self, plan: Plan[T], timeout: Timeout = None) -> T:
         """Run a plan alone. Errors: WrongLoopError inside another call of the transaction; ForkError."""
         timeout = self._acquire(timeout)
         was_running = self._is_running
@@ -123,7 +124,7 @@ class SyncCallOrder:
         finally:
             self._lock.release()
 
-    def _acquire(self, timeout: float | None) -> float:
+    def _acquire(self, timeout: Timeout) -> float:
         """Returns the call's timeout. Errors: TimeoutError; ForkError in a child, which lacks the holder's thread."""
         timeout = left_s = self._operations.seconds_for(timeout)
         while not self._lock.acquire(timeout=max(0, min(left_s, LOOK_S))):

@@ -8,7 +8,7 @@ from typing import Any, Generic, Protocol, TypeVar, cast
 
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClosedError, ConflictError, shown
-from flaredb.client.core.limits import check_timeout
+from flaredb.client.core.limits import Timeout, check_timeout
 from flaredb.client.core.txn.expiry import expiry_of
 from flaredb.client.core.txn.key_errors import AGAIN
 from flaredb.client.core.txn.own_rows import NO_ROWS
@@ -57,7 +57,7 @@ class Participation(Generic[Order]):
             yield self._participants.popitem()[1]
 
     @contextmanager
-    def limited(self, timeout: float | None) -> Iterator[None]:
+    def limited(self, timeout: Timeout) -> Iterator[None]:
         """Give the calls of the block this timeout, all together. Pre: inside ``order.alone``."""
         txn = self._txn
         before = txn.timeout_ms, txn.limit

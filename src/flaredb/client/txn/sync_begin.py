@@ -6,6 +6,7 @@ from collections.abc import Callable
 from datetime import datetime
 from typing import TYPE_CHECKING, TypeVar
 
+from flaredb.client.core.limits import Timeout
 from flaredb.client.txn.sync_runner import SyncRunner
 
 if TYPE_CHECKING:
@@ -18,7 +19,7 @@ T = TypeVar("T")
 class SyncBegin(SyncRunner):
     """Begins transactions and snapshots. Subclasses run the plans."""
 
-    def transaction(self, *, pessimistic: bool = False, timeout: float | None = None) -> Transaction:
+    def transaction(self, *, pessimistic: bool = False, timeout: Timeout = None) -> Transaction:
         """A transaction for a ``with`` block. It commits at the end, and rolls back if the block raises.
 
         Its reads see one moment, that of the first read, and its own writes. Its writes are applied together, or not at
@@ -35,7 +36,7 @@ class SyncBegin(SyncRunner):
         work: Callable[[Transaction], T],
         *,
         pessimistic: bool = False,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> T:
         """Call ``work`` with a transaction, commit it, and return the result of ``work``.
 
@@ -49,7 +50,7 @@ class SyncBegin(SyncRunner):
 
         return run(self, work, pessimistic, timeout)
 
-    def snapshot(self, at: datetime | int | None = None, *, timeout: float | None = None) -> Snapshot:
+    def snapshot(self, at: datetime | int | None = None, *, timeout: Timeout = None) -> Snapshot:
         """A snapshot of the present, or of ``at``. Use it in a ``with`` block, which ends it.
 
         ``at``: a datetime (without a time zone: local time) or a timestamp, such as ``commit_ts`` of a transaction. Old

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from flaredb.client.core.limits import Timeout
 from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import Plan, T
 from flaredb.client.sync_scan import Pending
@@ -12,13 +13,13 @@ class SyncRunner:
 
     _core: Core
 
-    def _run(self, plan: Plan[T], timeout: float | None = None) -> T:
+    def _run(self, plan: Plan[T], timeout: Timeout = None) -> T:
         """The plan keeps its own deadline. ``timeout`` repeats it for a caller whose plans run in another thread."""
         raise NotImplementedError
 
-    def _begin(self, plan: Plan[T], timeout: float | None = None) -> Pending[T]:
+    def _begin(self, plan: Plan[T], timeout: Timeout = None) -> Pending[T]:
         raise NotImplementedError
 
-    def _fetch_events(self, plan: Plan[None], _timeout: float | None) -> None:
+    def _fetch_events(self, plan: Plan[None], _timeout: Timeout) -> None:
         """Run a plan of a watch, which goes on with plans that earlier ones have left. A timeout of None is endless."""
         self._run(plan)

@@ -10,7 +10,7 @@ from typing import TypeVar
 
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClientError
-from flaredb.client.core.limits import Buffer
+from flaredb.client.core.limits import Buffer, Timeout
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.outside_writes import OutsideWrites, outside_call
@@ -40,10 +40,10 @@ class _Reads(SyncReads, Paging, DictReads):
         self._client = client
         self._operations = operations
 
-    def _run(self, plan: Plan[T], timeout: float | None = None) -> T:
+    def _run(self, plan: Plan[T], timeout: Timeout = None) -> T:
         return self._client._run(plan, self._operations.seconds_for(timeout))
 
-    def _begin(self, plan: Plan[T], timeout: float | None = None) -> Pending[T]:
+    def _begin(self, plan: Plan[T], timeout: Timeout = None) -> Pending[T]:
         return self._client._begin(plan, self._operations.seconds_for(timeout))
 
     def _end_after_error(self) -> None:
@@ -61,7 +61,7 @@ class _Reads(SyncReads, Paging, DictReads):
 class Snapshot(_Reads):
     """A read-only view of the database at one moment, as ``db.snapshot()`` returns it."""
 
-    def __init__(self, client: SyncRunner, at: datetime | int | None, timeout: float | None) -> None:
+    def __init__(self, client: SyncRunner, at: datetime | int | None, timeout: Timeout) -> None:
         """See SyncBegin.snapshot."""
         core = txn_core(client._core)
         super().__init__(client, TxnOperations(core, False, timeout, past_ts=timestamp_at(at), has_cache=False))
@@ -106,10 +106,10 @@ class UncheckedReads(SyncReads, Paging, DictReads):
         self._client = txn._client
         self._operations = txn._operations.unchecked()
 
-    def _run(self, plan: Plan[T], timeout: float | None = None) -> T:
+    def _run(self, plan: Plan[T], timeout: Timeout = None) -> T:
         return self._txn._run(plan, timeout)
 
-    def _begin(self, plan: Plan[T], timeout: float | None = None) -> Pending[T]:
+    def _begin(self, plan: Plan[T], timeout: Timeout = None) -> Pending[T]:
         return self._txn._begin(plan, timeout)
 
 
@@ -129,7 +129,7 @@ class Transaction(_Reads, DictCalls, DictWrites):
         self,
         client: SyncRunner,
         pessimistic: bool,
-        timeout: float | None,
+        timeout: Timeout,
         until_ms: int | None = None,
         serializable: bool = False,
         _retries: RetryPolicy | None = None,
@@ -142,10 +142,10 @@ class Transaction(_Reads, DictCalls, DictWrites):
         self._order = SyncCallOrder(client, self._operations)
         self._participation = Participation(core, self._operations.txn, self._order)
 
-    def _run(self, plan: Plan[T], timeout: float | None = None) -> T:
+    def _run(self, plan: Plan[T], timeout: Timeout = None) -> T:
         return self._order.read(plan, timeout)
 
-    def _change(self, plan: Plan[T], timeout: float | None = None) -> T:
+    def _change(self, plan: Plan[T], timeout: Timeout = None) -> T:
         return self._order.change(plan, timeout)
 
     def join(self) -> Participation[SyncCallOrder]:
@@ -172,7 +172,7 @@ class Transaction(_Reads, DictCalls, DictWrites):
     # ------------------------------------------------------------ ways not to conflict
 
     def add(
-        self, key: Buffer, amount: int = 1, *, ttl: float | timedelta | None = None, timeout: float | None = None
+        self, key: Buffer, amount: int = 1, *, ttl: float | timedelta | None = None, timeout: Timeout = None
     ) -> None:
         """Add to a counter without reading it, so that transactions that add to it do not conflict.
 
@@ -181,7 +181,7 @@ class Transaction(_Reads, DictCalls, DictWrites):
         """
         self._order.change(self._operations.add(key, amount, ttl, timeout), timeout)
 
-    def new_id(self, *, timeout: float | None = None) -> int:
+    def new_id(self, *, timeout: Timeout = None) -> int:
         """A unique, increasing number, as from Database.new_id. It uses no key, so it causes no conflict."""
         return self._run(self._operations.new_id(timeout), timeout)
 
@@ -247,7 +247,7 @@ def run(
     client: SyncRunner,
     work: Callable[[Transaction], T],
     pessimistic: bool,
-    timeout: float | None,
+    timeout: Timeout,
     serializable: bool = False,
 ) -> T:
     """See SyncBegin.run_transaction."""

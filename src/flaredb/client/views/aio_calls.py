@@ -21,7 +21,7 @@ from flaredb.client.core.errors import (
     ValueTooLargeError,
     shown,
 )
-from flaredb.client.core.limits import check_deleted_range, check_exact_ttl, check_number
+from flaredb.client.core.limits import Timeout, check_deleted_range, check_exact_ttl, check_number, in_seconds
 from flaredb.client.core.results import REQUIRED, or_default
 from flaredb.client.pages import Page
 from flaredb.client.views.coding import STORED_NONE, Coding, RawOptions, TypedSwapResult, given
@@ -57,31 +57,29 @@ class TypedReads(AsyncTypedDictReads[K, V]):
         return self._coding.prefix
 
     @overload
-    async def get(self, key: K, *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> V | None: ...
+    async def get(self, key: K, *, timeout: Timeout = None, **raw: Unpack[RawOptions]) -> V | None: ...
     @overload
-    async def get(self, key: K, default: T, *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> V | T: ...
-    async def get(self, key: K, default: Any = None, *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> Any:
+    async def get(self, key: K, default: T, *, timeout: Timeout = None, **raw: Unpack[RawOptions]) -> V | T: ...
+    async def get(self, key: K, default: Any = None, *, timeout: Timeout = None, **raw: Unpack[RawOptions]) -> Any:
         """The value of a key; ``default`` if it has none."""
         name = self._coding.name(key)
         data = await self._calls.get(name, **given(raw, timeout))
         return default if data is None else self._coding.value(name, data)
 
     async def get_many(
-        self, keys: Iterable[K], *, timeout: float | None = None, **raw: Unpack[RawOptions]
+        self, keys: Iterable[K], *, timeout: Timeout = None, **raw: Unpack[RawOptions]
     ) -> list[V | None]:
         """The values of many keys, in the order of ``keys``; None for a key without a value."""
         asked, names = tee(self._coding.names(keys))
         found = await self._calls.get_many(asked, **given(raw, timeout))
         return [self._coding.value(name, data) for name, data in zip(names, found, strict=True)]
 
-    async def get_dict(
-        self, keys: Iterable[K], *, timeout: float | None = None, **raw: Unpack[RawOptions]
-    ) -> dict[K, V]:
+    async def get_dict(self, keys: Iterable[K], *, timeout: Timeout = None, **raw: Unpack[RawOptions]) -> dict[K, V]:
         """The pairs of those keys that have a value."""
         found = await self._calls.get_dict(self._coding.names(keys), **given(raw, timeout))
         return dict(map(self._coding.pair, found.items()))
 
-    async def ttl(self, key: K, *, timeout: float | None = None) -> float | None:
+    async def ttl(self, key: K, *, timeout: Timeout = None) -> float | None:
         """Seconds until a key expires; math.inf if it never does, None if it has no value."""
         left: float | None = await self._calls.ttl(self._coding.name(key), timeout=timeout)
         return left
@@ -92,7 +90,7 @@ class TypedReads(AsyncTypedDictReads[K, V]):
         end: K | None = None,
         *,
         prefix: K | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
         **raw: Unpack[RawOptions],
     ) -> int:
         """The number of keys in [start, end) or with a prefix, by default of all in the view."""
@@ -111,7 +109,7 @@ class TypedReads(AsyncTypedDictReads[K, V]):
         reverse: bool = False,
         keys_only: Literal[False] = False,
         limit: int | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
         **raw: Unpack[RawOptions],
     ) -> AsyncIterator[tuple[K, V]]: ...
 
@@ -127,7 +125,7 @@ class TypedReads(AsyncTypedDictReads[K, V]):
         reverse: bool = False,
         keys_only: Literal[True],
         limit: int | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
         **raw: Unpack[RawOptions],
     ) -> AsyncIterator[K]: ...
 
@@ -142,7 +140,7 @@ class TypedReads(AsyncTypedDictReads[K, V]):
         reverse: bool = False,
         keys_only: bool = False,
         limit: int | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
         **raw: Unpack[RawOptions],
     ) -> AsyncIterator[Any]:
         """Iterate over (key, value) in [start, end) and with a prefix, in the order of the keys' bytes; with
@@ -162,7 +160,7 @@ class TypedReads(AsyncTypedDictReads[K, V]):
         limit: int = 100,
         reverse: bool = False,
         after: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> Page[tuple[K, V]]:
         """Return up to ``limit`` pairs with a prefix and in [start, end), and a cursor if more follow.
 
@@ -182,10 +180,10 @@ async def _decoded(rows: AsyncIterator[Any], decode: Callable[[Any], Any]) -> As
 class _Attempts:
     """The attempts of a call that repeats compare-and-swap. Only a ``timeout`` of the call itself limits them."""
 
-    def __init__(self, calls: Any, name: bytes, timeout: float | None) -> None:
+    def __init__(self, calls: Any, name: bytes, timeout: Timeout) -> None:
         self._is_database = hasattr(calls, "_repeated")
         self._name = name
-        self._timeout = timeout
+        self._timeout = None if timeout is None else in_seconds(timeout)
         self._began_s = now_s()
         self._lost = 0
 
@@ -227,7 +225,7 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
     """
 
     async def put(
-        self, key: K, value: V, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
+        self, key: K, value: V, *, ttl: Ttl | None = None, timeout: Timeout = None, **raw: Unpack[RawOptions]
     ) -> None:
         """Write a pair."""
         await self._calls.put(*self._coding.row(key, value), ttl=ttl, timeout=timeout, **raw)
@@ -237,18 +235,18 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
         pairs: Mapping[K, V] | Iterable[tuple[K, V]],
         *,
         ttl: Ttl | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
         **raw: Unpack[RawOptions],
     ) -> None:
         """Write many pairs. On a raw client that is not atomic."""
         items: Iterable[Any] = pairs.items() if isinstance(pairs, Mapping) else pairs
         await self._calls.put_many(starmap(self._coding.row, items), ttl=ttl, timeout=timeout, **raw)
 
-    async def delete(self, key: K, *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> None:
+    async def delete(self, key: K, *, timeout: Timeout = None, **raw: Unpack[RawOptions]) -> None:
         """Remove a key."""
         await self._calls.delete(self._coding.name(key), timeout=timeout, **raw)
 
-    async def delete_many(self, keys: Iterable[K], *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> None:
+    async def delete_many(self, keys: Iterable[K], *, timeout: Timeout = None, **raw: Unpack[RawOptions]) -> None:
         """Remove many keys. On a raw client that is not atomic."""
         await self._calls.delete_many(self._coding.names(keys), timeout=timeout, **raw)
 
@@ -260,7 +258,7 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
         prefix: K | None = None,
         everything: bool = False,
         in_batches: bool = False,
-        timeout: float | None = None,
+        timeout: Timeout = None,
         **raw: Unpack[RawOptions],
     ) -> None:
         """Remove the keys of [start, end), or those with a prefix; never any outside the view.
@@ -273,12 +271,12 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
         options = dict(raw, everything=everything and not self.prefix, in_batches=in_batches, timeout=timeout)
         await self._calls.delete_range(*self._coding.range(start, end, prefix), **options)
 
-    async def expire(self, key: K, ttl: Ttl | None, *, timeout: float | None = None) -> bool:
+    async def expire(self, key: K, ttl: Ttl | None, *, timeout: Timeout = None) -> bool:
         """Make a key expire after ``ttl``, or never if that is None. Returns False if the key is missing."""
         found: bool = await self._calls.expire(self._coding.name(key), ttl, timeout=timeout)
         return found
 
-    async def persist(self, key: K, *, timeout: float | None = None) -> bool:
+    async def persist(self, key: K, *, timeout: Timeout = None) -> bool:
         """Remove a key's expiry. Returns False if the key is missing."""
         found: bool = await self._calls.persist(self._coding.name(key), timeout=timeout)
         return found
@@ -286,7 +284,7 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
     # ------------------------------------------------------------ changes of one value, each atomic
 
     async def put_if_absent(
-        self, key: K, value: V, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
+        self, key: K, value: V, *, ttl: Ttl | None = None, timeout: Timeout = None, **raw: Unpack[RawOptions]
     ) -> bool:
         """Write a pair unless the key has a value. True if it was written."""
         row = self._coding.row(key, value)
@@ -294,20 +292,20 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
         return written
 
     async def get_and_set(
-        self, key: K, value: V, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
+        self, key: K, value: V, *, ttl: Ttl | None = None, timeout: Timeout = None, **raw: Unpack[RawOptions]
     ) -> V | None:
         """Write a pair and return the previous value. If that cannot be decoded, it is kept: CodecError."""
         return await self._exchange(*self._coding.row(key, value), ttl, given(raw, timeout))
 
-    async def get_and_delete(self, key: K, *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> V | None:
+    async def get_and_delete(self, key: K, *, timeout: Timeout = None, **raw: Unpack[RawOptions]) -> V | None:
         """Remove a key and return the value that it had. If that cannot be decoded, it is kept: CodecError."""
         return await self._exchange(self._coding.name(key), None, None, given(raw, timeout))
 
     @overload
-    async def pop(self, key: K, *, timeout: float | None = None) -> V: ...
+    async def pop(self, key: K, *, timeout: Timeout = None) -> V: ...
     @overload
-    async def pop(self, key: K, default: T, *, timeout: float | None = None) -> V | T: ...
-    async def pop(self, key: K, default: Any = REQUIRED, *, timeout: float | None = None) -> Any:
+    async def pop(self, key: K, default: T, *, timeout: Timeout = None) -> V | T: ...
+    async def pop(self, key: K, default: Any = REQUIRED, *, timeout: Timeout = None) -> Any:
         """Like get_and_delete, but returns ``default`` for a missing key. Errors: KeyError if there is no default."""
         coding = self._coding.marking_none
         value = await self._exchange(coding.name(key), None, None, {"timeout": timeout}, coding)
@@ -315,7 +313,7 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
             return or_default(key, default)
         return None if value is STORED_NONE else value
 
-    async def setdefault(self, key: K, default: V, *, ttl: Ttl | None = None, timeout: float | None = None) -> V:
+    async def setdefault(self, key: K, default: V, *, ttl: Ttl | None = None, timeout: Timeout = None) -> V:
         """Write ``default`` if the key is missing, and return the key's value. ``ttl`` applies only if it writes."""
         name, data = self._coding.row(key, default)
         before = (await self._calls.compare_and_swap(name, None, data, ttl=ttl, timeout=timeout)).previous
@@ -328,7 +326,7 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
         new: V | None,
         *,
         ttl: Ttl | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
         **raw: Unpack[RawOptions],
     ) -> TypedSwapResult[V]:
         """Write ``new`` if the value is ``old``; None stands for a missing key. The result is true if it swapped.
@@ -348,7 +346,7 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
                 expected = result.previous
 
     async def update(
-        self, key: K, change: Callable[[V | None], V | None], *, ttl: Ttl | None = None, timeout: float | None = None
+        self, key: K, change: Callable[[V | None], V | None], *, ttl: Ttl | None = None, timeout: Timeout = None
     ) -> V | None:
         """Write ``change(value)`` in place of the value, and return it. None stands for no value.
 
@@ -377,7 +375,7 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
         return await attempts.in_turn(self, lambda txn: txn.update(key, lambda old: outside.run(change, old), ttl=ttl))
 
     async def increment(
-        self, key: K, by: int = 1, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
+        self, key: K, by: int = 1, *, ttl: Ttl | None = None, timeout: Timeout = None, **raw: Unpack[RawOptions]
     ) -> int:
         """Add ``by`` to a counter and return the sum. A missing key counts as 0.
 
@@ -387,13 +385,13 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
         """
         return await self._count("increment", int.__add__, key, by, given(raw, timeout, ttl=ttl))
 
-    async def add(self, key: K, amount: int = 1, *, ttl: Ttl | None = None, timeout: float | None = None) -> None:
+    async def add(self, key: K, amount: int = 1, *, ttl: Ttl | None = None, timeout: Timeout = None) -> None:
         """Add to a counter without reading it, so that transactions that add to it do not conflict. Not on raw data."""
         calls, coding = self._database_calls("add"), self._coding
         plan = calls._operations.add(coding.new_name(key), amount, ttl, timeout, coding.summing(amount))
         await calls._change(plan, timeout)
 
-    async def new_id(self, *, timeout: float | None = None) -> int:
+    async def new_id(self, *, timeout: Timeout = None) -> int:
         """A unique, increasing number, as the database gives them. Not on raw data."""
         return int(await self._database_calls("new_id").new_id(timeout=timeout))
 
@@ -403,19 +401,19 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
         return self._calls
 
     async def minimum(
-        self, key: K, number: int, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
+        self, key: K, number: int, *, ttl: Ttl | None = None, timeout: Timeout = None, **raw: Unpack[RawOptions]
     ) -> int:
         """Set a counter to the smaller of its value and ``number``, and return the result. See increment."""
         return await self._count("minimum", min, key, number, given(raw, timeout, ttl=ttl))
 
     async def maximum(
-        self, key: K, number: int, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
+        self, key: K, number: int, *, ttl: Ttl | None = None, timeout: Timeout = None, **raw: Unpack[RawOptions]
     ) -> int:
         """Set a counter to the larger of its value and ``number``, and return the result. See increment."""
         return await self._count("maximum", max, key, number, given(raw, timeout, ttl=ttl))
 
     async def append(
-        self, key: K, value: V, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
+        self, key: K, value: V, *, ttl: Ttl | None = None, timeout: Timeout = None, **raw: Unpack[RawOptions]
     ) -> int:
         """Add text, bytes or a list at the end of a value of that kind. Returns the stored length in bytes.
 

@@ -8,7 +8,7 @@ from datetime import datetime
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, overload
 
-from flaredb.client.core.limits import Buffer
+from flaredb.client.core.limits import Buffer, Timeout
 from flaredb.client.core.results import RangeChecksum, RangeSize
 from flaredb.client.views.aio_calls import TypedWrites
 from flaredb.client.views.aio_transaction import TypedSnapshot, TypedTransaction
@@ -61,7 +61,7 @@ class View(TypedWrites[K, V]):
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.prefix!r} of {self.raw!r}>"
 
-    async def ping(self, *, timeout: float | None = None) -> float:
+    async def ping(self, *, timeout: Timeout = None) -> float:
         """Read a key that need not exist, the view's prefix, and return how many seconds that took."""
         if not self.prefix:
             return float(await self.raw.ping(timeout=timeout))
@@ -82,14 +82,14 @@ class View(TypedWrites[K, V]):
         return View(self.raw, self._coding.below(prefix, codec))
 
     async def checksum(
-        self, start: K | None = None, end: K | None = None, *, prefix: K | None = None, timeout: float | None = None
+        self, start: K | None = None, end: K | None = None, *, prefix: K | None = None, timeout: Timeout = None
     ) -> RangeChecksum:
         """Checksum, number and size of the stored rows in [start, end) or with a prefix, by default of the view."""
         result: RangeChecksum = await self.raw.checksum(*self._coding.range(start, end, prefix), timeout=timeout)
         return result
 
     async def estimate_size(
-        self, start: K | None = None, end: K | None = None, *, prefix: K | None = None, timeout: float | None = None
+        self, start: K | None = None, end: K | None = None, *, prefix: K | None = None, timeout: Timeout = None
     ) -> RangeSize:
         """Estimate the rows and bytes in [start, end) or with a prefix, by default in the view. Not on raw data."""
         if not hasattr(self.raw, "estimate_size"):
@@ -105,7 +105,7 @@ class View(TypedWrites[K, V]):
         prefix: K | None = None,
         after: str | int | Snapshot | TypedSnapshot[Any, Any] | None = None,
         old_values: bool = False,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> TypedWatch[K, V]:
         """Begin to watch the keys of [start, end) or with a prefix, by default the view. Its events are decoded."""
         low, high = self._coding.range(start, end, prefix)
@@ -131,7 +131,7 @@ class View(TypedWrites[K, V]):
             self.raw, Declaration(self.prefix, name, record, key, {} if indexes is None else indexes, version, upgrades)
         )
 
-    async def tables(self, *, timeout: float | None = None) -> list[str]:
+    async def tables(self, *, timeout: Timeout = None) -> list[str]:
         """As Database.tables, for the tables that ``table`` puts below this view's prefix."""
         from flaredb.client.tables.aio_names import table_names
 
@@ -142,7 +142,7 @@ class View(TypedWrites[K, V]):
     # ------------------------------------------------------------ transactions
 
     def transaction(
-        self, *, pessimistic: bool = False, isolation: Isolation | None = None, timeout: float | None = None
+        self, *, pessimistic: bool = False, isolation: Isolation | None = None, timeout: Timeout = None
     ) -> TypedTransaction[K, V]:
         """A transaction for a ``with`` block, seen through this view. Other views can join it with ``within``."""
         txn = self._calls.transaction(pessimistic=pessimistic, timeout=timeout, **_isolation(isolation))
@@ -154,14 +154,14 @@ class View(TypedWrites[K, V]):
         *,
         pessimistic: bool = False,
         isolation: Isolation | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> T:
         """Call ``work`` with a transaction, commit it, and return the result of ``work``. Retries after a conflict."""
         options = {"pessimistic": pessimistic, "timeout": timeout, **_isolation(isolation)}
         result: T = await self._calls.run_transaction(lambda txn: work(TypedTransaction(txn, self._coding)), **options)
         return result
 
-    def snapshot(self, at: datetime | int | None = None, *, timeout: float | None = None) -> TypedSnapshot[K, V]:
+    def snapshot(self, at: datetime | int | None = None, *, timeout: Timeout = None) -> TypedSnapshot[K, V]:
         """A snapshot for a ``with`` block, of the present or of ``at``. Other views can use it with ``within``."""
         return TypedSnapshot(self.raw.snapshot(at, timeout=timeout), self._coding)
 

@@ -9,7 +9,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar
 
 from flaredb.client.core.errors import CodecError, shown
-from flaredb.client.core.limits import Buffer, as_bytes, overlap, prefix_end
+from flaredb.client.core.limits import Buffer, Timeout, as_bytes, overlap, prefix_end
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.adds import Summing, cannot_add, decimal_sum
 from flaredb.codecs import Codec, Name, codec_of
@@ -33,7 +33,7 @@ class RawOptions(TypedDict, total=False):
     idempotent: bool | None
 
 
-def given(raw: RawOptions, timeout: float | None, **more: Any) -> dict[str, Any]:
+def given(raw: RawOptions, timeout: Timeout, **more: Any) -> dict[str, Any]:
     """The arguments to pass on. Any call of a view takes ``idempotent=None``, but not every call below it does."""
     return {name: value for name, value in raw.items() if value is not None} | {"timeout": timeout} | more
 

@@ -20,7 +20,7 @@ from flaredb.client.core.errors import (
     ValueTooLargeError,
     shown,
 )
-from flaredb.client.core.limits import check_deleted_range, check_exact_ttl, check_number
+from flaredb.client.core.limits import Timeout, check_deleted_range, check_exact_ttl, check_number, in_seconds
 from flaredb.client.core.results import REQUIRED, or_default
 from flaredb.client.pages import Page
 from flaredb.client.sync_paging import read_page
@@ -57,27 +57,27 @@ class TypedReads(TypedDictReads[K, V]):
         return self._coding.prefix
 
     @overload
-    def get(self, key: K, *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> V | None: ...
+    def get(self, key: K, *, timeout: Timeout = None, **raw: Unpack[RawOptions]) -> V | None: ...
     @overload
-    def get(self, key: K, default: T, *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> V | T: ...
-    def get(self, key: K, default: Any = None, *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> Any:
+    def get(self, key: K, default: T, *, timeout: Timeout = None, **raw: Unpack[RawOptions]) -> V | T: ...
+    def get(self, key: K, default: Any = None, *, timeout: Timeout = None, **raw: Unpack[RawOptions]) -> Any:
         """The value of a key; ``default`` if it has none."""
         name = self._coding.name(key)
         data = self._calls.get(name, **given(raw, timeout))
         return default if data is None else self._coding.value(name, data)
 
-    def get_many(self, keys: Iterable[K], *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> list[V | None]:
+    def get_many(self, keys: Iterable[K], *, timeout: Timeout = None, **raw: Unpack[RawOptions]) -> list[V | None]:
         """The values of many keys, in the order of ``keys``; None for a key without a value."""
         asked, names = tee(self._coding.names(keys))
         found = self._calls.get_many(asked, **given(raw, timeout))
         return [self._coding.value(name, data) for name, data in zip(names, found, strict=True)]
 
-    def get_dict(self, keys: Iterable[K], *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> dict[K, V]:
+    def get_dict(self, keys: Iterable[K], *, timeout: Timeout = None, **raw: Unpack[RawOptions]) -> dict[K, V]:
         """The pairs of those keys that have a value."""
         found = self._calls.get_dict(self._coding.names(keys), **given(raw, timeout))
         return dict(map(self._coding.pair, found.items()))
 
-    def ttl(self, key: K, *, timeout: float | None = None) -> float | None:
+    def ttl(self, key: K, *, timeout: Timeout = None) -> float | None:
         """Seconds until a key expires; math.inf if it never does, None if it has no value."""
         left: float | None = self._calls.ttl(self._coding.name(key), timeout=timeout)
         return left
@@ -88,7 +88,7 @@ class TypedReads(TypedDictReads[K, V]):
         end: K | None = None,
         *,
         prefix: K | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
         **raw: Unpack[RawOptions],
     ) -> int:
         """The number of keys in [start, end) or with a prefix, by default of all in the view."""
@@ -107,7 +107,7 @@ class TypedReads(TypedDictReads[K, V]):
         reverse: bool = False,
         keys_only: Literal[False] = False,
         limit: int | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
         **raw: Unpack[RawOptions],
     ) -> Iterator[tuple[K, V]]: ...
 
@@ -123,7 +123,7 @@ class TypedReads(TypedDictReads[K, V]):
         reverse: bool = False,
         keys_only: Literal[True],
         limit: int | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
         **raw: Unpack[RawOptions],
     ) -> Iterator[K]: ...
 
@@ -138,7 +138,7 @@ class TypedReads(TypedDictReads[K, V]):
         reverse: bool = False,
         keys_only: bool = False,
         limit: int | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
         **raw: Unpack[RawOptions],
     ) -> Iterator[Any]:
         """Iterate over (key, value) in [start, end) and with a prefix, in the order of the keys' bytes; with
@@ -158,7 +158,7 @@ class TypedReads(TypedDictReads[K, V]):
         limit: int = 100,
         reverse: bool = False,
         after: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> Page[tuple[K, V]]:
         """Return up to ``limit`` pairs with a prefix and in [start, end), and a cursor if more follow.
 
@@ -178,10 +178,10 @@ def _decoded(rows: Iterator[Any], decode: Callable[[Any], Any]) -> Iterator[Any]
 class _Attempts:
     """The attempts of a call that repeats compare-and-swap. Only a ``timeout`` of the call itself limits them."""
 
-    def __init__(self, calls: Any, name: bytes, timeout: float | None) -> None:
+    def __init__(self, calls: Any, name: bytes, timeout: Timeout) -> None:
         self._is_database = hasattr(calls, "_repeated")
         self._name = name
-        self._timeout = timeout
+        self._timeout = None if timeout is None else in_seconds(timeout)
         self._began_s = now_s()
         self._lost = 0
 
@@ -223,7 +223,7 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
     """
 
     def put(
-        self, key: K, value: V, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
+        self, key: K, value: V, *, ttl: Ttl | None = None, timeout: Timeout = None, **raw: Unpack[RawOptions]
     ) -> None:
         """Write a pair."""
         self._calls.put(*self._coding.row(key, value), ttl=ttl, timeout=timeout, **raw)
@@ -233,18 +233,18 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
         pairs: Mapping[K, V] | Iterable[tuple[K, V]],
         *,
         ttl: Ttl | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
         **raw: Unpack[RawOptions],
     ) -> None:
         """Write many pairs. On a raw client that is not atomic."""
         items: Iterable[Any] = pairs.items() if isinstance(pairs, Mapping) else pairs
         self._calls.put_many(starmap(self._coding.row, items), ttl=ttl, timeout=timeout, **raw)
 
-    def delete(self, key: K, *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> None:
+    def delete(self, key: K, *, timeout: Timeout = None, **raw: Unpack[RawOptions]) -> None:
         """Remove a key."""
         self._calls.delete(self._coding.name(key), timeout=timeout, **raw)
 
-    def delete_many(self, keys: Iterable[K], *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> None:
+    def delete_many(self, keys: Iterable[K], *, timeout: Timeout = None, **raw: Unpack[RawOptions]) -> None:
         """Remove many keys. On a raw client that is not atomic."""
         self._calls.delete_many(self._coding.names(keys), timeout=timeout, **raw)
 
@@ -256,7 +256,7 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
         prefix: K | None = None,
         everything: bool = False,
         in_batches: bool = False,
-        timeout: float | None = None,
+        timeout: Timeout = None,
         **raw: Unpack[RawOptions],
     ) -> None:
         """Remove the keys of [start, end), or those with a prefix; never any outside the view.
@@ -269,12 +269,12 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
         options = dict(raw, everything=everything and not self.prefix, in_batches=in_batches, timeout=timeout)
         self._calls.delete_range(*self._coding.range(start, end, prefix), **options)
 
-    def expire(self, key: K, ttl: Ttl | None, *, timeout: float | None = None) -> bool:
+    def expire(self, key: K, ttl: Ttl | None, *, timeout: Timeout = None) -> bool:
         """Make a key expire after ``ttl``, or never if that is None. Returns False if the key is missing."""
         found: bool = self._calls.expire(self._coding.name(key), ttl, timeout=timeout)
         return found
 
-    def persist(self, key: K, *, timeout: float | None = None) -> bool:
+    def persist(self, key: K, *, timeout: Timeout = None) -> bool:
         """Remove a key's expiry. Returns False if the key is missing."""
         found: bool = self._calls.persist(self._coding.name(key), timeout=timeout)
         return found
@@ -282,7 +282,7 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
     # ------------------------------------------------------------ changes of one value, each atomic
 
     def put_if_absent(
-        self, key: K, value: V, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
+        self, key: K, value: V, *, ttl: Ttl | None = None, timeout: Timeout = None, **raw: Unpack[RawOptions]
     ) -> bool:
         """Write a pair unless the key has a value. True if it was written."""
         row = self._coding.row(key, value)
@@ -290,20 +290,20 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
         return written
 
     def get_and_set(
-        self, key: K, value: V, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
+        self, key: K, value: V, *, ttl: Ttl | None = None, timeout: Timeout = None, **raw: Unpack[RawOptions]
     ) -> V | None:
         """Write a pair and return the previous value. If that cannot be decoded, it is kept: CodecError."""
         return self._exchange(*self._coding.row(key, value), ttl, given(raw, timeout))
 
-    def get_and_delete(self, key: K, *, timeout: float | None = None, **raw: Unpack[RawOptions]) -> V | None:
+    def get_and_delete(self, key: K, *, timeout: Timeout = None, **raw: Unpack[RawOptions]) -> V | None:
         """Remove a key and return the value that it had. If that cannot be decoded, it is kept: CodecError."""
         return self._exchange(self._coding.name(key), None, None, given(raw, timeout))
 
     @overload
-    def pop(self, key: K, *, timeout: float | None = None) -> V: ...
+    def pop(self, key: K, *, timeout: Timeout = None) -> V: ...
     @overload
-    def pop(self, key: K, default: T, *, timeout: float | None = None) -> V | T: ...
-    def pop(self, key: K, default: Any = REQUIRED, *, timeout: float | None = None) -> Any:
+    def pop(self, key: K, default: T, *, timeout: Timeout = None) -> V | T: ...
+    def pop(self, key: K, default: Any = REQUIRED, *, timeout: Timeout = None) -> Any:
         """Like get_and_delete, but returns ``default`` for a missing key. Errors: KeyError if there is no default."""
         coding = self._coding.marking_none
         value = self._exchange(coding.name(key), None, None, {"timeout": timeout}, coding)
@@ -311,7 +311,7 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
             return or_default(key, default)
         return None if value is STORED_NONE else value
 
-    def setdefault(self, key: K, default: V, *, ttl: Ttl | None = None, timeout: float | None = None) -> V:
+    def setdefault(self, key: K, default: V, *, ttl: Ttl | None = None, timeout: Timeout = None) -> V:
         """Write ``default`` if the key is missing, and return the key's value. ``ttl`` applies only if it writes."""
         name, data = self._coding.row(key, default)
         before = (self._calls.compare_and_swap(name, None, data, ttl=ttl, timeout=timeout)).previous
@@ -324,7 +324,7 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
         new: V | None,
         *,
         ttl: Ttl | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
         **raw: Unpack[RawOptions],
     ) -> TypedSwapResult[V]:
         """Write ``new`` if the value is ``old``; None stands for a missing key. The result is true if it swapped.
@@ -344,7 +344,7 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
                 expected = result.previous
 
     def update(
-        self, key: K, change: Callable[[V | None], V | None], *, ttl: Ttl | None = None, timeout: float | None = None
+        self, key: K, change: Callable[[V | None], V | None], *, ttl: Ttl | None = None, timeout: Timeout = None
     ) -> V | None:
         """Write ``change(value)`` in place of the value, and return it. None stands for no value.
 
@@ -373,7 +373,7 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
         return attempts.in_turn(self, lambda txn: txn.update(key, lambda old: outside.run(change, old), ttl=ttl))
 
     def increment(
-        self, key: K, by: int = 1, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
+        self, key: K, by: int = 1, *, ttl: Ttl | None = None, timeout: Timeout = None, **raw: Unpack[RawOptions]
     ) -> int:
         """Add ``by`` to a counter and return the sum. A missing key counts as 0.
 
@@ -383,13 +383,13 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
         """
         return self._count("increment", int.__add__, key, by, given(raw, timeout, ttl=ttl))
 
-    def add(self, key: K, amount: int = 1, *, ttl: Ttl | None = None, timeout: float | None = None) -> None:
+    def add(self, key: K, amount: int = 1, *, ttl: Ttl | None = None, timeout: Timeout = None) -> None:
         """Add to a counter without reading it, so that transactions that add to it do not conflict. Not on raw data."""
         calls, coding = self._database_calls("add"), self._coding
         plan = calls._operations.add(coding.new_name(key), amount, ttl, timeout, coding.summing(amount))
         calls._change(plan, timeout)
 
-    def new_id(self, *, timeout: float | None = None) -> int:
+    def new_id(self, *, timeout: Timeout = None) -> int:
         """A unique, increasing number, as the database gives them. Not on raw data."""
         return int(self._database_calls("new_id").new_id(timeout=timeout))
 
@@ -399,19 +399,19 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
         return self._calls
 
     def minimum(
-        self, key: K, number: int, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
+        self, key: K, number: int, *, ttl: Ttl | None = None, timeout: Timeout = None, **raw: Unpack[RawOptions]
     ) -> int:
         """Set a counter to the smaller of its value and ``number``, and return the result. See increment."""
         return self._count("minimum", min, key, number, given(raw, timeout, ttl=ttl))
 
     def maximum(
-        self, key: K, number: int, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
+        self, key: K, number: int, *, ttl: Ttl | None = None, timeout: Timeout = None, **raw: Unpack[RawOptions]
     ) -> int:
         """Set a counter to the larger of its value and ``number``, and return the result. See increment."""
         return self._count("maximum", max, key, number, given(raw, timeout, ttl=ttl))
 
     def append(
-        self, key: K, value: V, *, ttl: Ttl | None = None, timeout: float | None = None, **raw: Unpack[RawOptions]
+        self, key: K, value: V, *, ttl: Ttl | None = None, timeout: Timeout = None, **raw: Unpack[RawOptions]
     ) -> int:
         """Add text, bytes or a list at the end of a value of that kind. Returns the stored length in bytes.
 

@@ -7,6 +7,7 @@ from types import TracebackType
 from typing import Any, Self, TypeVar
 
 from flaredb.client.core.errors import NotSupportedError
+from flaredb.client.core.limits import Timeout
 from flaredb.client.database.sync_watch import DatabaseWatch
 from flaredb.client.views.coding import Coding
 from flaredb.client.views.events import TypedCommitted, TypedEvent
@@ -46,12 +47,12 @@ class TypedWatch(Iterator[TypedEvent[K, V]]):
     def __next__(self) -> TypedEvent[K, V]:
         return TypedEvent(self.raw.__next__(), self._coding)
 
-    def next(self, timeout: float | None = None) -> TypedEvent[K, V] | None:
+    def next(self, timeout: Timeout = None) -> TypedEvent[K, V] | None:
         """The next event; None if there is none within ``timeout`` seconds."""
         event = self.raw.next(timeout)
         return None if event is None else TypedEvent(event, self._coding)
 
-    def next_transaction(self, timeout: float | None = None) -> TypedCommitted[K, V] | None:
+    def next_transaction(self, timeout: Timeout = None) -> TypedCommitted[K, V] | None:
         """All events of the next transaction; None after ``timeout`` seconds. Errors: NotSupportedError on raw data."""
         if not isinstance(self.raw, DatabaseWatch):
             raise NotSupportedError("raw data has no transactions to watch: use a database from flaredb.open()")

@@ -8,6 +8,7 @@ from typing import Any, Self, cast
 
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.limits import (
+    Timeout,
     check_deleted_range,
     check_exact_ttl,
     check_family,
@@ -17,6 +18,7 @@ from flaredb.client.core.limits import (
     check_pair,
     check_range,
     check_timeout,
+    in_seconds,
     many_keys,
 )
 from flaredb.client.core.modifying import as_number
@@ -58,7 +60,7 @@ class TxnOperations:
         self,
         core: TxnCore,
         is_pessimistic: bool,
-        timeout: float | None,
+        timeout: Timeout,
         limit: Deadline | None = None,
         past_ts: Moment | int | None = None,
         is_serializable: bool = False,
@@ -80,7 +82,7 @@ class TxnOperations:
         if is_serializable:
             self.txn.reads = ReadSet()
 
-    def for_call(self, cf: str | None, timeout: float | None) -> Self:
+    def for_call(self, cf: str | None, timeout: Timeout) -> Self:
         """The same transaction, for a call with these arguments. Errors: TypeError, ValueError."""
         if cf is not None:
             check_family(cf)
@@ -96,10 +98,10 @@ class TxnOperations:
         reading.txn = cast(TxnState, UncheckedState(self.txn))
         return reading
 
-    def seconds_for(self, timeout: float | None) -> float:
+    def seconds_for(self, timeout: Timeout) -> float:
         """How long a call with this ``timeout`` may take if it begins now."""
         txn = self.txn
-        timeout = timeout or txn.timeout_ms / 1000
+        timeout = in_seconds(timeout) if timeout else txn.timeout_ms / 1000
         return timeout if txn.limit is None else min(timeout, (txn.limit.ms - self.core.now_ms()) / 1000)
 
     def _deadline_ms(self) -> int:
@@ -112,7 +114,7 @@ class TxnOperations:
 
     # ------------------------------------------------------------ reads
 
-    def get(self, key: Any, cf: str | None = None, timeout: float | None = None) -> Plan[bytes | None]:
+    def get(self, key: Any, cf: str | None = None, timeout: Timeout = None) -> Plan[bytes | None]:
         """Read a value."""
         return self.for_call(cf, timeout)._get(check_key(key, self._options))
 
@@ -168,7 +170,7 @@ class TxnOperations:
             if expires_ms := expiry_read(self.txn, key):
                 self.txn.relies_on.setdefault(key, expires_ms)
 
-    def ttl(self, key: Any, timeout: float | None = None) -> Plan[float | None]:
+    def ttl(self, key: Any, timeout: Timeout = None) -> Plan[float | None]:
         """Read how many seconds a value has left."""
         return self.for_call(None, timeout)._ttl(check_key(key, self._options))
 
@@ -181,9 +183,7 @@ class TxnOperations:
             txn.reads.expiries.setdefault(key, expiry_read(txn, key))
         return seconds_left(txn, key)
 
-    def get_many(
-        self, keys: Iterable[Any], cf: str | None = None, timeout: float | None = None
-    ) -> Plan[list[bytes | None]]:
+    def get_many(self, keys: Iterable[Any], cf: str | None = None, timeout: Timeout = None) -> Plan[list[bytes | None]]:
         """Read values, in the order of ``keys``."""
         return self.for_call(cf, timeout)._get_many(check_keys(keys, self._options))
 
@@ -191,9 +191,7 @@ class TxnOperations:
         found = yield from self._find(keys)
         return list(map(found.get, keys))
 
-    def get_dict(
-        self, keys: Iterable[Any], cf: str | None = None, timeout: float | None = None
-    ) -> Plan[dict[bytes, bytes]]:
+    def get_dict(self, keys: Iterable[Any], cf: str | None = None, timeout: Timeout = None) -> Plan[dict[bytes, bytes]]:
         """Read the pairs that exist, in the order of ``keys``."""
         return self.for_call(cf, timeout)._get_dict(check_keys(keys, self._options))
 
@@ -279,9 +277,7 @@ class TxnOperations:
         unix_ms = self.core.offset().unix_ms
         return [(key, value, unix_ms(times[key]) / 1000 if key in times else None) for key, value in rows]
 
-    def count(
-        self, start: Any, end: Any, prefix: Any, cf: str | None = None, timeout: float | None = None
-    ) -> Plan[int]:
+    def count(self, start: Any, end: Any, prefix: Any, cf: str | None = None, timeout: Timeout = None) -> Plan[int]:
         """Count the keys of a range."""
         return self.for_call(cf, timeout)._count(*check_range(start, end, prefix, self._options))
 
@@ -318,7 +314,7 @@ class TxnOperations:
         ttl: Any = None,
         _idempotent: bool | None = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> Plan[None]:
         """Write a pair."""
         return self.for_call(cf, timeout)._write(dict([check_pair(key, value, self._options)]), from_commit(ttl))
@@ -329,7 +325,7 @@ class TxnOperations:
         ttl: Any = None,
         _idempotent: bool | None = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> Plan[None]:
         """If a key is given twice, its last value counts."""
         given, expiry = pairs.items() if isinstance(pairs, Mapping) else pairs, from_commit(ttl)
@@ -337,13 +333,13 @@ class TxnOperations:
         return self.for_call(cf, timeout)._write(self.txn.buffer.collect(checked), expiry)
 
     def delete(
-        self, key: Any, _idempotent: bool | None = None, cf: str | None = None, timeout: float | None = None
+        self, key: Any, _idempotent: bool | None = None, cf: str | None = None, timeout: Timeout = None
     ) -> Plan[None]:
         """Remove a key."""
         return self.for_call(cf, timeout)._write({check_key(key, self._options): None})
 
     def delete_many(
-        self, keys: Iterable[Any], _idempotent: bool | None = None, cf: str | None = None, timeout: float | None = None
+        self, keys: Iterable[Any], _idempotent: bool | None = None, cf: str | None = None, timeout: Timeout = None
     ) -> Plan[None]:
         """Remove many keys."""
         checked = ((check_key(key, self._options), None) for key in many_keys(keys))
@@ -382,7 +378,7 @@ class TxnOperations:
         prefix: Any,
         _idempotent: bool | None = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
         everything: bool = False,
     ) -> Plan[None]:
         """Remove the keys of a range."""
@@ -424,7 +420,7 @@ class TxnOperations:
         operand: Any,
         ttl: Any = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
     ) -> Plan[bytes | None]:
         """Result: the action's answer. Errors: RequestRefusedError if the value does not allow it."""
         return self.for_call(cf, timeout)._change(action, *check_pair(key, operand, self._options), from_commit(ttl))
@@ -436,14 +432,14 @@ class TxnOperations:
         number: int,
         ttl: Any = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
         _idempotent: bool | None = None,
     ) -> Plan[int]:
         """Change a counter, and return its value afterwards."""
         return as_number(self.change(action, key, check_number(number), ttl, cf, timeout))
 
     def add(
-        self, key: Any, amount: int, ttl: Any = None, timeout: float | None = None, summing: Summing = decimal_sum
+        self, key: Any, amount: int, ttl: Any = None, timeout: Timeout = None, summing: Summing = decimal_sum
     ) -> Plan[None]:
         """Add to a counter without reading it."""
         check_number(amount)
@@ -454,18 +450,18 @@ class TxnOperations:
         yield from self._allow(expiry, key)
         self.txn.add(key, amount, expiry, summing)
 
-    def new_id(self, timeout: float | None = None) -> Plan[int]:
+    def new_id(self, timeout: Timeout = None) -> Plan[int]:
         """Get a timestamp that nobody else gets. It is not the transaction's own."""
         self.txn.check_open()
         return self.core.timestamp(self.for_call(None, timeout)._deadline_ms())
 
     def append(
-        self, key: Any, value: Any, ttl: Any = None, cf: str | None = None, timeout: float | None = None
+        self, key: Any, value: Any, ttl: Any = None, cf: str | None = None, timeout: Timeout = None
     ) -> Plan[int]:
         """Append to a value, and return its new length."""
         return as_number(self.change(Action.APPEND, key, value, ttl, cf, timeout))
 
-    def set_ttl(self, key: Any, ttl: Any, timeout: float | None = None) -> Plan[bool]:
+    def set_ttl(self, key: Any, ttl: Any, timeout: Timeout = None) -> Plan[bool]:
         """Let a value expire after ``ttl``; None: never. Result: False if the key has no value."""
         return self.for_call(None, timeout)._set_ttl(check_key(key, self._options), from_commit(ttl))
 
@@ -503,7 +499,7 @@ class TxnOperations:
         new: Any,
         ttl: Any = None,
         cf: str | None = None,
-        timeout: float | None = None,
+        timeout: Timeout = None,
         *,
         keeps_expiry: bool = False,
     ) -> Plan[SwapResult]:

@@ -7,6 +7,7 @@ from typing import Any, Generic
 
 from flaredb.client.core.errors import ClientError, ConflictError
 from flaredb.client.core.limits import (
+    Timeout,
     check_deleted_range,
     check_family,
     check_key,
@@ -58,27 +59,27 @@ class SingleCalls:
             check_family(cf)
         return self._core
 
-    def get(self, key: Any, cf: str | None, timeout: float | None) -> Plan[bytes | None]:
+    def get(self, key: Any, cf: str | None, timeout: Timeout) -> Plan[bytes | None]:
         """Read a value."""
         return get(self.core(cf), key, timeout)
 
-    def ttl(self, key: Any, timeout: float | None) -> Plan[float | None]:
+    def ttl(self, key: Any, timeout: Timeout) -> Plan[float | None]:
         """Read how many seconds a value has left."""
         return once(self.core(), lambda txn: txn.ttl(key), timeout)
 
-    def get_many(self, keys: Iterable[Any], cf: str | None, timeout: float | None) -> Plan[list[bytes | None]]:
+    def get_many(self, keys: Iterable[Any], cf: str | None, timeout: Timeout) -> Plan[list[bytes | None]]:
         """Read values, in the order of ``keys``."""
         return once(self.core(cf), lambda txn: txn.get_many(keys), timeout)
 
-    def get_dict(self, keys: Iterable[Any], cf: str | None, timeout: float | None) -> Plan[dict[bytes, bytes]]:
+    def get_dict(self, keys: Iterable[Any], cf: str | None, timeout: Timeout) -> Plan[dict[bytes, bytes]]:
         """Read the pairs that exist."""
         return once(self.core(cf), lambda txn: txn.get_dict(keys), timeout)
 
-    def count(self, start: Any, end: Any, prefix: Any, cf: str | None, timeout: float | None) -> Plan[int]:
+    def count(self, start: Any, end: Any, prefix: Any, cf: str | None, timeout: Timeout) -> Plan[int]:
         """Count the keys of a range."""
         return once(self.core(cf), lambda txn: txn.count(start, end, prefix), timeout)
 
-    def estimate_size(self, start: Any, end: Any, prefix: Any, timeout: float | None) -> Plan[RangeSize]:
+    def estimate_size(self, start: Any, end: Any, prefix: Any, timeout: Timeout) -> Plan[RangeSize]:
         """Estimate the keys and bytes of a range."""
         core = self._core
         low, high = check_range(start, end, prefix, core.options)
@@ -90,21 +91,19 @@ class SingleCalls:
         scanning = _Scanning(self.core(cf), timeout, wanted)
         return scanning.cursor, scanning.page
 
-    def put(
-        self, key: Any, value: Any, ttl: Any, _idempotent: object, cf: str | None, timeout: float | None
-    ) -> Plan[None]:
+    def put(self, key: Any, value: Any, ttl: Any, _idempotent: object, cf: str | None, timeout: Timeout) -> Plan[None]:
         """Write a pair."""
         return put(self.core(cf), key, value, timeout, ttl)
 
-    def put_many(self, pairs: Any, ttl: Any, _idempotent: object, cf: str | None, timeout: float | None) -> Plan[None]:
+    def put_many(self, pairs: Any, ttl: Any, _idempotent: object, cf: str | None, timeout: Timeout) -> Plan[None]:
         """Write many pairs."""
         return once(self.core(cf), lambda txn: txn.put_many(pairs, ttl), timeout)
 
-    def delete(self, key: Any, _idempotent: object, cf: str | None, timeout: float | None) -> Plan[None]:
+    def delete(self, key: Any, _idempotent: object, cf: str | None, timeout: Timeout) -> Plan[None]:
         """Remove a key."""
         return delete(self.core(cf), key, timeout)
 
-    def delete_many(self, keys: Any, _idempotent: object, cf: str | None, timeout: float | None) -> Plan[None]:
+    def delete_many(self, keys: Any, _idempotent: object, cf: str | None, timeout: Timeout) -> Plan[None]:
         """Remove many keys."""
         return once(self.core(cf), lambda txn: txn.delete_many(keys), timeout)
 
@@ -115,7 +114,7 @@ class SingleCalls:
         prefix: Any,
         _idempotent: object,
         cf: str | None,
-        timeout: float | None,
+        timeout: Timeout,
         everything: bool,
     ) -> Plan[None]:
         """Remove the keys of a range."""
@@ -130,7 +129,7 @@ class SingleCalls:
         prefix: Any,
         _idempotent: object,
         cf: str | None,
-        timeout: float | None,
+        timeout: Timeout,
         everything: bool,
     ) -> Iterator[Plan[None]]:
         """Plans that remove the keys which a range has now, to be run one after the other. Each has ``timeout``."""
@@ -138,7 +137,7 @@ class SingleCalls:
         return _BatchedDelete(self.core(cf), low, high, timeout).plans()
 
     def compare_and_swap(
-        self, key: Any, old: Any, new: Any, ttl: Any, cf: str | None, timeout: float | None
+        self, key: Any, old: Any, new: Any, ttl: Any, cf: str | None, timeout: Timeout
     ) -> Plan[SwapResult]:
         """Write ``new`` if the value is ``old``."""
         core, expiry = self.core(cf), from_commit(ttl)
@@ -149,7 +148,7 @@ class SingleCalls:
         return call.change_key(mutation, Change(expected=(old,)), expiry, lambda was: SwapResult(was == old, was))
 
     def change(
-        self, action: Action, key: Any, operand: Any, ttl: Any, cf: str | None, timeout: float | None
+        self, action: Action, key: Any, operand: Any, ttl: Any, cf: str | None, timeout: Timeout
     ) -> Plan[bytes | None]:
         """Change a value, and return the action's answer."""
         core, expiry = self.core(cf), from_commit(ttl)
@@ -166,32 +165,32 @@ class SingleCalls:
         by: int,
         ttl: Any,
         cf: str | None,
-        timeout: float | None,
+        timeout: Timeout,
         _idempotent: object = None,
     ) -> Plan[int]:
         """Change a counter, and return its value afterwards."""
         return as_number(self.change(action, key, check_number(by), ttl, cf, timeout))
 
-    def add(self, key: Any, amount: int, ttl: Any, timeout: float | None, summing: Summing = decimal_sum) -> Plan[None]:
+    def add(self, key: Any, amount: int, ttl: Any, timeout: Timeout, summing: Summing = decimal_sum) -> Plan[None]:
         """Add to a counter without reading it."""
         return once(self.core(), lambda txn: txn.add(key, amount, ttl, None, summing), timeout)
 
-    def new_id(self, timeout: float | None) -> Plan[int]:
+    def new_id(self, timeout: Timeout) -> Plan[int]:
         """Get a timestamp that nobody else gets."""
         return self._core.timestamp(self._core.now_ms() + check_timeout(timeout, self._core.options))
 
-    def append(self, key: Any, value: Any, ttl: Any, cf: str | None, timeout: float | None) -> Plan[int]:
+    def append(self, key: Any, value: Any, ttl: Any, cf: str | None, timeout: Timeout) -> Plan[int]:
         """Append to a value, and return its new length."""
         return as_number(self.change(Action.APPEND, key, value, ttl, cf, timeout))
 
-    def set_ttl(self, key: Any, ttl: Any, timeout: float | None) -> Plan[bool]:
+    def set_ttl(self, key: Any, ttl: Any, timeout: Timeout) -> Plan[bool]:
         """Let a value expire after ``ttl``; None: never."""
         key, expiry = check_key(key, self._core.options), from_commit(ttl)
         call = _Call(self._core, lambda txn: txn.set_ttl(key, expiry), timeout)
         return call.change_key(Mutation(Op.PUT, key), Change(Action.EXPIRE), expiry, lambda answer: answer is not None)
 
 
-def get(core: TxnCore, key: Any, timeout: float | None) -> Plan[bytes | None]:
+def get(core: TxnCore, key: Any, timeout: Timeout) -> Plan[bytes | None]:
     """Read a value."""
     return _get(core, check_key(key, core.options), core.now_ms() + check_timeout(timeout, core.options))
 
@@ -210,27 +209,27 @@ def _get(core: TxnCore, key: bytes, deadline_ms: int) -> Plan[bytes | None]:
     return (yield from reads.get(core, view, key, deadline_ms))
 
 
-def put(core: TxnCore, key: Any, value: Any, timeout: float | None, ttl: Any = None) -> Plan[None]:
+def put(core: TxnCore, key: Any, value: Any, timeout: Timeout, ttl: Any = None) -> Plan[None]:
     """Write a pair."""
     (key, value), expiry = check_pair(key, value, core.options), from_commit(ttl)
     call = _Call(core, lambda txn: txn.put(key, value, expiry), timeout, then_locks=False)
     return call.change_key(Mutation(Op.PUT, key, value), _OVERWRITE, expiry, lambda _: None)
 
 
-def delete(core: TxnCore, key: Any, timeout: float | None) -> Plan[None]:
+def delete(core: TxnCore, key: Any, timeout: Timeout) -> Plan[None]:
     """Remove a key."""
     key = check_key(key, core.options)
     call = _Call(core, lambda txn: txn.delete(key), timeout, then_locks=False)
     return call.change_key(Mutation(Op.DELETE, key), _OVERWRITE, None, lambda _: None)
 
 
-def once(core: TxnCore, call: Call[T], timeout: float | None, retries: RetryPolicy | None = None) -> Plan[T]:
+def once(core: TxnCore, call: Call[T], timeout: Timeout, retries: RetryPolicy | None = None) -> Plan[T]:
     """Run a call that only reads or only writes. Its commit repeats what conflicts."""
     operations = TxnOperations(core, False, timeout, core.deadline(timeout), retries=retries, has_cache=False)
     return _run(operations, call(operations))
 
 
-def repeated(core: TxnCore, call: Call[T], timeout: float | None, then_locks: bool = True) -> Plan[T]:
+def repeated(core: TxnCore, call: Call[T], timeout: Timeout, then_locks: bool = True) -> Plan[T]:
     """Run a call that writes what depends on its reads, again after each conflict.
 
     ``then_locks``: attempts after the first are pessimistic, so that the callers on a hot key take turns.
@@ -243,7 +242,7 @@ class _Call(Generic[T]):
 
     __slots__ = ("_core", "_results", "_retries", "_timeout", "_work")
 
-    def __init__(self, core: TxnCore, work: Call[T], timeout: float | None, then_locks: bool = True) -> None:
+    def __init__(self, core: TxnCore, work: Call[T], timeout: Timeout, then_locks: bool = True) -> None:
         self._core, self._work, self._timeout = core, work, timeout
         self._retries = RetryPolicy(outside_call(), then_locks)
         self._retries.start(core, core.deadline(timeout))
@@ -305,7 +304,7 @@ def _run(operations: TxnOperations, plan: Plan[T], rerun: commit.Rerun | None = 
 class _Scanning:
     """A scan with a snapshot of its own, which lasts until its last page, or until nobody refers to this."""
 
-    def __init__(self, core: TxnCore, timeout: float | None, arguments: Iterable[Any]) -> None:
+    def __init__(self, core: TxnCore, timeout: Timeout, arguments: Iterable[Any]) -> None:
         """``arguments``: those of TxnOperations.cursor."""
         self._operations = TxnOperations(core, False, None, has_cache=False).for_call(None, timeout)
         self.cursor = self._operations.cursor(*arguments)
@@ -335,7 +334,7 @@ def _own_page(operations: TxnOperations, cursor: reads.TxnCursor) -> Plan[list[R
 class _BatchedDelete:
     """Deletes the keys of one scan in many transactions, so it ends even if others keep adding keys."""
 
-    def __init__(self, core: TxnCore, low: bytes, high: bytes, timeout: float | None) -> None:
+    def __init__(self, core: TxnCore, low: bytes, high: bytes, timeout: Timeout) -> None:
         self._core, self._timeout = core, timeout
         self._scanning = _Scanning(core, timeout, (low, high, None, False, True, None))
         self._keys: list[bytes] = []

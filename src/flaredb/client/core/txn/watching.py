@@ -23,7 +23,7 @@ from flaredb.client.core.errors import (
     WrongLoopError,
 )
 from flaredb.client.core.history import History
-from flaredb.client.core.limits import check_range, check_timeout
+from flaredb.client.core.limits import Timeout, check_range, check_timeout, in_seconds
 from flaredb.client.core.retry import Moved, is_denial
 from flaredb.client.core.steps import AnyOf, Group, Plan, Together, Wait
 from flaredb.client.core.txn.events import CommitEvent, Committed, encode_position, position_of
@@ -117,7 +117,7 @@ class _News:
 
 
 def new_watch(
-    core: TxnCore, start: object, end: object, prefix: object, after: object, with_old: bool, timeout: float | None
+    core: TxnCore, start: object, end: object, prefix: object, after: object, with_old: bool, timeout: Timeout
 ) -> tuple[CommitWatching, Plan[None]]:
     """A watch of a range, and the plan that begins it. Errors: TypeError, ValueError."""
     low, high = check_range(start, end, prefix, core.options)
@@ -184,9 +184,11 @@ class CommitWatching:
         """How many regions a round asks."""
         return len(self._parts)
 
-    def due_ms(self, timeout: float | None) -> int | None:
+    def due_ms(self, timeout: Timeout) -> int | None:
         """The deadline for ``fetch`` in so many seconds."""
-        return None if timeout is None or timeout >= 1 << 31 else self._core.now_ms() + int(timeout * 1000)
+        if timeout is None or (seconds := in_seconds(timeout)) >= 1 << 31:
+            return None
+        return self._core.now_ms() + int(seconds * 1000)
 
     def close(self) -> None:
         """Let garbage collection pass, until the watch is used again."""
