@@ -101,8 +101,32 @@ class Field(Struct, frozen=True, omit_defaults=True):
     """A row without this field cannot be read."""
 
     default: Any = UNSET
+    """UNSET also while classes disagree. A row then omits a field that is not required, and each reads its own."""
+
     choices: tuple[Any, ...] = ()
     """The values of an enum or Literal."""
+
+    detail: str = ""
+    """What the type "json" stands for: "time", "timedelta", "object" or "array". Empty for anything else."""
+
+    zone: str = ""
+    """Of datetimes: "aware" or "naive". Empty if that is not known yet, so that only the rows can tell."""
+
+    computed: bool = False
+    """The class gives the field its value, whatever a row has."""
+
+    validated: bool = False
+    """A class may refuse or change a value that fits all of the above, as by a constraint or ``__post_init__``."""
+
+
+class StoredUpgrade(Struct, frozen=True, omit_defaults=True):
+    """Which fields the upgrade to a version changes."""
+
+    version: int
+    sets: tuple[str, ...] = ()
+    removes: tuple[str, ...] = ()
+    whole: bool = False
+    """It is a function of the whole row. Then ``sets`` has only the fields that are new in the class, or retyped."""
 
 
 class StoredIndex(Struct, frozen=True):
@@ -138,6 +162,12 @@ class Definition(Struct, frozen=True, omit_defaults=True):
 
     fields: tuple[Field, ...] = ()
     """Of the classes of this version that have written the table."""
+
+    detailed: bool = False
+    """``fields`` have ``detail``, ``zone``, ``computed`` and ``validated``. Releases before 0.6 drop those, this flag
+    and ``upgrades`` whenever they write the definition."""
+
+    upgrades: tuple[StoredUpgrade, ...] = ()
 
     def index(self, name: str) -> StoredIndex | None:
         """The index of this name."""
@@ -242,6 +272,11 @@ class Layout:
 def encode_row(version: int, row: Row) -> bytes:
     """The stored value of a row. From version 2 on it is an array, which release 0.4 refuses to read."""
     return msgspec.json.encode(row if version == 1 else (version, row))
+
+
+def zone_of(text: str) -> str:
+    """Whether a datetime in a row is "aware" or "naive"."""
+    return "aware" if text.endswith(("Z", "z")) or "+" in text or text.count("-") > 2 else "naive"
 
 
 def span(stem: bytes) -> tuple[bytes, bytes]:
