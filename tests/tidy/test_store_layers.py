@@ -10,7 +10,7 @@ from tests.tidy.sources import PACKAGE, of_rooms, parsed
 STATE = {
     "": "config footprints messages parked rows scan_queue settings",
     "expiry": "rows timekeeping",
-    "health": "links readiness space speed stuck",
+    "health": "findings links readiness space speed stuck",
     "hibernation": "hibernated idleness schedule store_liveness",
     "index": "change_index",
     "placement": "cuts heartbeat load reports routes samples",

@@ -48,9 +48,13 @@ class EngineError(Exception):
 
 
 class EngineCorrupted(EngineError):
-    """Stored bytes fail their checks, or files are missing. The process must not serve from this directory."""
+    """Stored bytes fail their checks, or files are missing."""
 
     exit_status: ClassVar[int] = EXIT_STATE_CORRUPT
+
+
+class BadBlock(EngineCorrupted):
+    """A read has met damage. Only that read fails: the engine goes on, and returns no older row in its place."""
 
 
 class EngineLocked(EngineError):

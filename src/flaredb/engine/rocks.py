@@ -18,6 +18,8 @@ What the library does that this file works around (rocksdict 0.3.29):
   that is written to the file by `flush_wal` only.
 - Releasing an iterator deletes the files that only it needed, with the interpreter lock held. Hence
   `avoid_unnecessary_blocking_io`.
+- A compaction that meets a bad block fails all later writes, even if the block's rows are deleted, and no call removes
+  a file. Hence `avoid_damage`.
 - A `get` of one key holds that lock while it waits for the disk; one of a list releases it.
 """
 
@@ -41,6 +43,7 @@ from flaredb.engine.base import (
     CF_DEFAULT,
     KEY_SIZE_BYTES_MAX,
     STATS_KEYS,
+    BadBlock,
     EngineClosed,
     EngineCorrupted,
     EngineError,
@@ -118,7 +121,9 @@ def open_rocks(path: str | os.PathLike[str], options: RocksOptions | None = None
         make_private(directory)
         disk = file_system(directory)
         is_short = disk.usable < options.kept_bytes(disk.capacity, disk.capacity)
-        options = replace(options.for_disk(disk.capacity), is_compaction_paused=is_short)
+        options = replace(
+            options.for_disk(disk.capacity), is_compaction_paused=is_short or options.is_compaction_paused
+        )
         clear_loading(directory)
         check_files(directory)
         mark = SyncMark(directory, options.mark_every_s)
@@ -351,7 +356,7 @@ class RocksEngine(Reader):
                 left -= rows
                 if not left or not is_all:
                     return True
-        except TooManyDeleted:
+        except (TooManyDeleted, BadBlock):
             return True
         return False
 
@@ -426,9 +431,16 @@ class RocksEngine(Reader):
             how.set_bottommost_level_compaction(rd.BottommostLevelCompaction.force_optimized())
             try:
                 family.flush(True)
-                family.compact_range(start, end, how)
+                if cf not in self.room.damaged:
+                    family.compact_range(start, end, how)
             except Exception as error:
                 self._fail("purge", error)
+
+    def avoid_damage(self, reason: str) -> None:
+        """Stop compacting the column family of the file that an error names: that would fail the engine."""
+        for cf in ALL_CFS:
+            if any(table.name.lstrip("/") in reason for table in self.tables(cf)):
+                self.room.stop_compacting(cf)
 
     def approximate_size_bytes(self, cf: str, start: bytes, end: bytes | None) -> int:
         """Exact bytes of a range of up to 1,000 rows (0.3 ms) and 4 MiB, else the estimate of `rocks_size`."""
@@ -457,7 +469,7 @@ class RocksEngine(Reader):
         self._check_usable()
         return Pressure(
             self._memtables.unflushed(self._sources),
-            max(self._level0.depth(cf, family) for cf, family in self._sources.items()),
+            max(self._level0.depth(cf, family, cf in self.room.damaged) for cf, family in self._sources.items()),
             self._family_sum("rocksdb.estimate-pending-compaction-bytes"),
         )
 
@@ -512,7 +524,9 @@ class RocksEngine(Reader):
         return span_ahead(self.tables(cf), start, end, place, _PURGED_BYTES)
 
     def make_room_to_purge(self, cf: str, start: bytes, end: bytes | None) -> bool:
-        has_room = self.room.make_room_to_compact(room_to_compact(self.tables(cf), start, end))
+        has_room = cf not in self.room.damaged and self.room.make_room_to_compact(
+            room_to_compact(self.tables(cf), start, end)
+        )
         if not has_room:
             self._unlimited_until_s = time.monotonic() + _UNLIMITED_SECONDS
         return has_room

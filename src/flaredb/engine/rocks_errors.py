@@ -9,7 +9,15 @@ from contextlib import suppress
 from mmap import ACCESS_READ, mmap
 from typing import NoReturn
 
-from flaredb.engine.base import EngineCorrupted, EngineError, EngineFailed, EngineLocked, ScanPlace, TooManyDeleted
+from flaredb.engine.base import (
+    BadBlock,
+    EngineCorrupted,
+    EngineError,
+    EngineFailed,
+    EngineLocked,
+    ScanPlace,
+    TooManyDeleted,
+)
 from flaredb.engine.rocks_mark import DataLost, log_damage
 
 _DAMAGE = (
@@ -68,12 +76,12 @@ def damage_in(text: str) -> str:
 
 
 def raise_read_error(path: str, error: Exception, place: ScanPlace | None = None) -> NoReturn:
-    """Raise EngineCorrupted, EngineError or TooManyDeleted for an error of a read."""
+    """Raise BadBlock, EngineError or TooManyDeleted for an error of a read."""
     if "Too many internal keys skipped" in str(error):
         raise TooManyDeleted(place) from None
     damage = damage_in(str(error))
     if damage:
-        raise EngineCorrupted(f"{path}: stored data is damaged: {damage}") from error
+        raise BadBlock(f"{path}: stored data is damaged: {damage}") from error
     raise EngineError(f"{path}: read failed: {error}") from error
 
 

@@ -54,6 +54,8 @@ class RocksSpace:
         self._filters_bytes = int(options.memtable_filter_share * options.write_buffer_size_bytes)
         self.is_paused = options.is_compaction_paused
         """True while RocksDB may begin no compactions."""
+        self.damaged: set[str] = set()
+        """The column families that are never compacted, because they have a damaged file."""
         self._fitting_s = 0.0
         """When the ballast was last found to be not far too large."""
         self._shown_s = 0.0
@@ -180,9 +182,19 @@ class RocksSpace:
         is_paused = free_bytes < (resuming_bytes if self.is_paused else needed_bytes)
         if is_paused == self.is_paused:
             return
-        self.make_room_to_sync(FILES_BYTES)
         self.is_paused = is_paused
-        for family in self._families.values():
+        self._set_compactions()
+
+    def stop_compacting(self, cf: str) -> None:
+        """Begin no more compactions in a column family."""
+        if cf not in self.damaged:
+            self.damaged.add(cf)
+            self._set_compactions()
+
+    def _set_compactions(self) -> None:
+        self.make_room_to_sync(FILES_BYTES)
+        for cf, family in self._families.items():
+            is_paused = self.is_paused or cf in self.damaged
             with suppress(Exception):  # it is in force even if the library cannot write its file of options
                 family.set_options({"disable_auto_compactions": "true" if is_paused else "false"})
 

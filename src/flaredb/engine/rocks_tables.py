@@ -85,9 +85,11 @@ class Level0:
         self._known: dict[str, tuple[int, int]] = {}
         """By column family: the version of its set of files, and the depth."""
 
-    def depth(self, cf: str, family: Any) -> int:
+    def depth(self, cf: str, family: Any, is_damaged: bool = False) -> int:
         """``level0_depth`` of a column family, or the number of its files on level 0 if they are few."""
         count = level0_files(family)
+        if is_damaged:  # it is not compacted, so writes would wait in vain
+            return max(count - _SIDE_BY_SIDE_FILES_MAX, 0)
         if count <= _LEVEL0_FILES_FEW:
             return count
         version = family.property_int_value("rocksdb.current-super-version-number")

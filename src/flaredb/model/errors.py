@@ -62,6 +62,19 @@ class Denied(RegionError):
         self.name = name
 
 
+DAMAGED = "DATA_LOSS: "
+"""How the text of DataDamaged begins."""
+
+
+class DataDamaged(RegionError):
+    """The request needs rows that the region's only voter cannot read."""
+
+    retryable = False
+
+    def __init__(self, region_id: RegionId, store_id: StoreId, reason: str) -> None:
+        super().__init__(f"{DAMAGED}store {store_id} has the only copy of region {region_id}: {reason}")
+
+
 class NotLeader(RegionError):
     """This replica is not the region's leader. ``leader`` is None while no leader is known."""
 

@@ -179,9 +179,11 @@ class SnapshotSent:
 
 @dataclass(frozen=True, slots=True)
 class ReadFailed:
-    """A thread failed to read this store's engine: the process must stop."""
+    """A thread failed to read this store's engine. Unless the error is a BadBlock, the process must stop."""
 
     error: EngineError
+    region_id: RegionId | None = None
+    """The region whose rows somebody waits for."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -189,7 +191,7 @@ class RowsChecked:
     """A thread has read all rows of a region's view (replicas/comparison.py), or found that it cannot."""
 
     region: Region
-    is_damaged: bool
+    damage: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -432,6 +434,7 @@ INSTALLING = "snapshot is being installed"
 INSTALLED = "snapshot is installed"
 FULL = "the disk is full: this store takes no more data"
 NOT_FULL = "the disk has room again"
+DAMAGE_FOUND = "stored data is damaged"
 HEALTH_EVENTS = frozenset({FULL, NOT_FULL, SLOW, RECOVERED, STUCK, NOT_STUCK, UNHEARD, INSTALLING, INSTALLED})
 """Events of Notes after which PD should get a store heartbeat at once."""
 

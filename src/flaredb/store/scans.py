@@ -10,9 +10,10 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterable, Sequence
 from typing import Generic, NamedTuple
 
-from flaredb.engine.base import Engine, TooManyDeleted
+from flaredb.engine.base import BadBlock, Engine, TooManyDeleted
 from flaredb.model.commands import EXPIRY, TXN_HISTORY
 from flaredb.model.ids import RegionId
+from flaredb.store.health.damage import report_damage
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.messages import PurgeRange
 from flaredb.store.reads.moment import DELETED_MAX, Moment
@@ -70,6 +71,9 @@ class Job(ABC):
     @abstractmethod
     def run_slice(self, store: StoreState) -> Work:
         """Pre: there is work, which is not blocked, and the step's batch is written."""
+
+    def give_up(self) -> None:  # noqa: B027
+        """Drop the work whose slice has met a bad block, if the next slice would repeat it."""
 
     def is_blocked(self, _store: StoreState, /) -> bool:
         """True if the work has to wait for something else than the budget."""
@@ -135,7 +139,12 @@ class Runner:
         return self._owed.get(job, 0) > 0 or slices < job.urgent_slices(store)
 
     def _run_slice(self, store: StoreState, job: Job) -> Work:
-        work = job.run_slice(store)
+        try:
+            work = job.run_slice(store)
+        except BadBlock as error:
+            report_damage(store, str(error))
+            job.give_up()
+            work = Work()
         self._owed[job] = max(self._owed[job], 0) - max(work.rows, 1)
         return work
 
@@ -169,7 +178,7 @@ class RegionJob(Job, Generic[S]):
 
     @abstractmethod
     def _read(self, store: StoreState, peer: Peer | Hibernated, scan: S, start: bytes, end: bytes) -> Work:
-        """Read the first slice of [start, end), and advance the scan. Errors: TooManyDeleted."""
+        """Read the first slice of [start, end), and advance the scan. Errors: TooManyDeleted, BadBlock."""
 
     def _finish(self, store: StoreState, region_id: RegionId, scan: S) -> None:
         """Take a scan that has left the queue. It was given up if it still has ranges."""
@@ -205,6 +214,8 @@ class RegionJob(Job, Generic[S]):
             try:
                 work = self._read(store, peer, scan, *bounds)._replace(has_followers=len(peer.region.peers) > 1)
                 goes_on = bool(scan.ranges)
+            except BadBlock as error:
+                report_damage(store, str(error), region_id)
             except TooManyDeleted as error:
                 if self._purges < PURGES_MAX:
                     self._purges += 1

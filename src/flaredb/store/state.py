@@ -20,6 +20,7 @@ from flaredb.model.region import Region
 from flaredb.raft import LeaseClock
 from flaredb.store.config import StoreConfig
 from flaredb.store.expiry.timekeeping import Timekeeping
+from flaredb.store.health.findings import Findings
 from flaredb.store.health.links import Links
 from flaredb.store.health.readiness import Readiness
 from flaredb.store.health.space import StoreSpace
@@ -145,8 +146,9 @@ class StoreState:
         self.dropped = DroppedMessages()
         self.hibernation = HibernationSchedule(config, now_ms)
         self.pd_time = TimestampRequests()
+        self.damage = Findings()
         per_region = (self.syncs, self.delays, self.merges, self.dropped, self.outgoing_snapshots, self.region_views)
-        self.replicas = ReplicaTable((*per_region, self.pd_time, self.space))
+        self.replicas = ReplicaTable((*per_region, self.pd_time, self.space, self.damage))
         self.peers: Mapping[RegionId, Peer | Hibernated] = self.replicas.peers
         """Every replica of this store. This and the next two are parts of ``replicas``, for reading."""
         self.awake: Mapping[RegionId, Peer] = self.replicas.awake

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from random import Random
 from typing import Any
 
-from flaredb.engine.base import Engine, EngineError
+from flaredb.engine.base import BadBlock, Engine, EngineError
 from flaredb.model.errors import ConfigError
 from flaredb.model.exits import EXIT_STATE_CORRUPT
 from flaredb.model.ids import RegionId, StoreId
@@ -26,6 +26,7 @@ from flaredb.store.admission import (
 )
 from flaredb.store.checks import epoch_not_match
 from flaredb.store.config import StoreConfig
+from flaredb.store.health.damage import report_damage
 from flaredb.store.health.slow_disks import SlowDisks, steps_aside
 from flaredb.store.hibernation.sleep import (
     check_membership,
@@ -183,7 +184,7 @@ class Store(StoreState):
         after the inputs were collected, because leases are checked at that time (reads/rounds.py). ``wall_ms``: Unix
         time, by which rows expire; 0: the same as ``now_ms``.
 
-        A failed engine or corrupt data returns a single Fatal effect: the process must stop, and sends nothing more.
+        A failed engine, or damage that the step cannot get past, returns a single Fatal effect: the process must stop.
         """
         self.set_time(now_ms)
         self.time.advance(now_ms, wall_ms)
@@ -361,9 +362,11 @@ class Store(StoreState):
         elif isinstance(item, SnapshotSent):
             on_snapshot_sent(self, item)
         elif isinstance(item, ReadFailed):
-            raise item.error
+            if not isinstance(item.error, BadBlock):
+                raise item.error
+            report_damage(self, str(item.error), item.region_id, is_awaited=True)
         elif isinstance(item, RowsChecked):
-            on_rows_checked(self.replicas, item)
+            on_rows_checked(self, item)
         elif isinstance(item, OrderReceived):
             orders.on_order(self, item.order)
         elif isinstance(item, RegionChecked):
@@ -448,6 +451,8 @@ class Store(StoreState):
         self._next_tick_ms = self.now_ms + self.config.raftstore.raft_base_tick_interval_ms
         self._tick_stores()
         tick_replicas(self)
+        if self.damage.handovers:
+            orders.hand_over_damaged(self)
         if self.is_leaving:
             orders.hand_over(self)
         if self.now_ms >= self._next_gc_ms:

@@ -3,7 +3,6 @@ backfill of the index, and the removal of expired rows and old versions."""
 
 from __future__ import annotations
 
-from flaredb.engine.base import EngineCorrupted
 from flaredb.model.ids import RegionId
 from flaredb.store.admission import take_request
 from flaredb.store.expiry.sweeps import Sweeps
@@ -45,7 +44,7 @@ class Upkeep(Runner):
         checks = store.split_checks
         checks.fit_limits(len(store.peers))
         for peer in store.awake.values():
-            if outgrown(checks.limits, peer) and checks.start(peer.region):
+            if outgrown(checks.limits, peer) and not peer.stats.is_damaged and checks.start(peer.region):
                 peer.stats.check_begun()
         self.recounts.add(peer for peer in store.awake.values() if peer.stats.unknowns)
 
@@ -72,14 +71,7 @@ class _SplitCheckJob(RegionJob[SplitCheck]):
             scan.advance(None)
             peer.stats.allow_check(store.split_checks.limits.region_split_size_bytes)
             return Work()
-        try:
-            done = scan.read_slice(store.engine, peer.stats.mark())
-        except EngineCorrupted:
-            if scan.reason != "count":
-                raise
-            scan.advance(None)  # the comparison of replicas finds that too, and has this one replaced
-            peer.stats.count_failed(store.now_ms)
-            return Work()
+        done = scan.read_slice(store.engine, peer.stats.mark())
         if done is not None:
             scan.advance(None)
             _on_checked(store, peer, done)

@@ -61,6 +61,7 @@ MEMBERS: dict[type[errors.RegionError], tuple[str, Callable[[Any], Any]]] = {
         "raft_entry_too_large",
         lambda error: pb.RaftEntryTooLarge(region_id=error.region_id, entry_size=error.size_bytes),
     ),
+    errors.DataDamaged: ("raft_entry_too_large", lambda _error: pb.RaftEntryTooLarge()),
     errors.Denied: ("raft_entry_too_large", lambda _error: pb.RaftEntryTooLarge()),
     errors.ReadIndexNotReady: (
         "read_index_not_ready",

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from flaredb.model.errors import DENIED
+from flaredb.model.errors import DAMAGED, DENIED
 from flaredb.model.outcomes import Cause, Refusal, Rejected
 from flaredb.wire.convert import peer_from_pb, region_from_pb
 from flaredb.wire.pb import errorpb_pb2 as pb
@@ -38,7 +38,7 @@ def refusal_from_pb(error: pb.Error) -> Refusal | Rejected:
 
     Errors: ValueError for a replica with a role that the protocol does not have.
     """
-    if error.message.startswith(DENIED):
+    if error.message.startswith((DENIED, DAMAGED)):
         return Rejected(error.message)
     member = next((field.name for field, _ in error.ListFields() if field.name != "message"), "")
     refusal = Refusal(_CAUSES.get(member, Cause.OTHER_REGION_ERROR), error.message)

@@ -186,7 +186,7 @@ async def test_rows_that_cannot_be_read_end_the_snapshot(rig: SnapshotRig) -> No
     assert (rig.received, rig.on_disk()) == ([], [])
 
 
-async def test_damaged_rows_stop_the_sending_store(rig: SnapshotRig) -> None:
+async def test_damaged_rows_are_reported_to_the_sending_store(rig: SnapshotRig) -> None:
     """A snapshot reads tables that nobody may have looked at for months."""
     damage = EngineCorrupted("000015.sst: block checksum mismatch")
 
@@ -195,7 +195,8 @@ async def test_damaged_rows_stop_the_sending_store(rig: SnapshotRig) -> None:
 
     rig.send(Source(CHUNKS, {150: fail}))
     await eventually(lambda: rig.outcomes)
-    assert ReadFailed(damage) in rig.told_one
+    sent = next(each for each in rig.told_one if isinstance(each, SnapshotSent))
+    assert ReadFailed(damage, sent.region_id) in rig.told_one
 
 
 async def test_a_receiver_that_stops_leaves_nothing_and_the_sender_is_told(rig: SnapshotRig) -> None:

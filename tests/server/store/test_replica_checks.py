@@ -39,7 +39,7 @@ async def test_a_sum_that_was_lost_with_a_restart_is_refused_and_not_awaited() -
         while checks.sum_of(1, index) is None:
             await asyncio.sleep(0.01)
     await checks.stop()
-    assert told == [RowsChecked(region(1), is_damaged=False)]
+    assert told == [RowsChecked(region(1))]
     after_restart = ReplicaChecks(follower.store, lambda _input: None, _nobody, 0, {})
     with pytest.raises(RegionError, match="without a sum"):
         after_restart.sum_of(1, index)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from flaredb.engine.base import EngineCorrupted
+from flaredb.engine.base import BadBlock
 from flaredb.engine.rocks import open_rocks
 from flaredb.model.commands import PUT_EXPIRING, TxnRead, Write
 from flaredb.model.features import STORE_VERSION
@@ -196,7 +196,7 @@ def test_a_damaged_follower_is_not_stopped_by_its_backfill(monkeypatch):
 
     def damaged(self, cf, *args, **options):
         if self is node.engine and cf == "txn-latest" and options.get("limit") == 256:
-            raise EngineCorrupted("a block has a wrong checksum")
+            raise BadBlock("a block has a wrong checksum")
         return scan(self, cf, *args, **options)
 
     monkeypatch.setattr(type(node.engine), "scan", damaged)

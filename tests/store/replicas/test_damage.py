@@ -16,7 +16,7 @@ def damaged_follower():
     fill(made, 3)
     member = follower_of(made, 1)
     node = made.nodes[member.store_id]
-    made.step_node(node, [RowsChecked(made.newest(1), is_damaged=True)])
+    made.step_node(node, [RowsChecked(made.newest(1), "a bad block")])
     assert node.store.sound_region_ids() == []
     return made, member, node
 
@@ -42,15 +42,15 @@ def test_both_halves_of_a_split_are_damaged_until_they_are_read():
     left, _ = made.split(made.newest(1), b"key0001")
     made.run_until(lambda: left.id in node.store.peers)
     assert node.store.sound_region_ids() == []
-    made.step_node(node, [RowsChecked(left, is_damaged=False)])
+    made.step_node(node, [RowsChecked(left)])
     assert node.store.sound_region_ids() == [left.id]
 
 
 def test_damage_follows_the_rows_into_a_merged_region():
     made = two_regions()
     early, late, healthy = made.nodes.values()
-    made.step_node(early, [RowsChecked(LEFT, is_damaged=True)])
+    made.step_node(early, [RowsChecked(LEFT, "a bad block")])
     merge(made, 1, 2)
     merged_everywhere(made, 2)
-    made.step_node(late, [RowsChecked(LEFT, is_damaged=True), RowsChecked(made.regions[1], is_damaged=False)])
+    made.step_node(late, [RowsChecked(LEFT, "a bad block"), RowsChecked(made.regions[1])])
     assert [node.store.sound_region_ids() for node in (early, late, healthy)] == [[], [], [2]]

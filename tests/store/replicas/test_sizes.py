@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from flaredb.engine.base import CF_RAFT, EngineCorrupted
+from flaredb.engine.base import CF_RAFT, BadBlock
 from flaredb.engine.memory import MemoryEngine
 from flaredb.model.commands import DELETE, DELETE_RANGE, PUT, Write
 from flaredb.model.keys import apply_state_key
@@ -210,7 +210,7 @@ def test_a_count_that_meets_damage_stops_no_store(monkeypatch, counts):
     made = counting(monkeypatch)
 
     def damaged(*_arguments):
-        raise EngineCorrupted("a block is damaged")
+        raise BadBlock("a block is damaged")
 
     monkeypatch.setattr(split_check.SplitCheck, "read_slice", damaged)
     made.run_for(2_500)

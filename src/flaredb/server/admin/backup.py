@@ -11,13 +11,13 @@ from itertools import chain
 from typing import Any
 from zlib import crc32
 
-from flaredb.engine.base import Engine, EngineError, RangeReader
+from flaredb.engine.base import BadBlock, Engine, EngineError, RangeReader
 from flaredb.model.commands import DATA_CFS, Get, Request
 from flaredb.model.errors import RegionError
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.keys import rows_range
 from flaredb.model.limits import MIB
-from flaredb.store.messages import AdminReceived, Input, RequestsReceived
+from flaredb.store.messages import AdminReceived, Input, ReadFailed, RequestsReceived
 from flaredb.store.txn.copied_rows import open_rows
 from flaredb.store.writes.hold import HoldCommand, HoldState, HoldWrites, LedRegion, LookAtHold, ReleaseWrites
 from flaredb.wire.backup_stream import (
@@ -78,6 +78,9 @@ class BackupSession:
                             yield chunk_frame(chunk)
                         yield answer_frame(Done())
                     except EngineError as error:
+                        if isinstance(error, BadBlock):
+                            ids = {led.region.start_key: region_id for region_id, led in self._led.items()}
+                            self._submit(ReadFailed(error, ids.get(region_start)))
                         yield answer_frame(Failed(f"the rows cannot be read: {error}"))
                     self._thread.submit(self._readers.pop(region_start).close)
                 else:

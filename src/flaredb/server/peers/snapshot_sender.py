@@ -18,7 +18,7 @@ from contextlib import asynccontextmanager, suppress
 from threading import Event
 
 from flaredb.engine.base import EngineClosed, EngineError
-from flaredb.model.ids import ClusterId, StoreId
+from flaredb.model.ids import ClusterId, RegionId, StoreId
 from flaredb.model.limits import MIB
 from flaredb.model.space import TOO_FULL
 from flaredb.rpc.background import Background
@@ -172,7 +172,7 @@ class SnapshotSender:
             failure = "the store stops"
         except EngineError as error:
             failure = str(error)
-            self._submit(ReadFailed(error))
+            self._submit(ReadFailed(error, RegionId(order.envelope.region_id)))
         except Exception as error:
             # No such address, refused, connection broken: Raft is told and requests the snapshot again.
             failure = str(error) or type(error).__name__

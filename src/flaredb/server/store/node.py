@@ -18,8 +18,7 @@ from functools import partial
 from typing import Any
 
 from flaredb import __version__
-from flaredb.engine.base import Engine
-from flaredb.engine.rocks import open_rocks
+from flaredb.engine.rocks import RocksEngine, open_rocks
 from flaredb.engine.rocks_options import RocksOptions
 from flaredb.model.address import Address
 from flaredb.model.client_limits import CLIENT_LIMITS, ClientLimits
@@ -81,6 +80,7 @@ from flaredb.server.turns.limiter import Limiter
 from flaredb.store.admission import refusal_of_write
 from flaredb.store.health.report import health_of
 from flaredb.store.messages import (
+    DAMAGE_FOUND,
     HEALTH_EVENTS,
     LeadersHandedOver,
     Note,
@@ -129,7 +129,7 @@ class StoreNode:
         self._exit_process = exit_process
         self._rights = RightsTable()
         self._lost_writes = LostWrites()
-        self._engine: Engine | None = None
+        self._engine: RocksEngine | None = None
         self._is_stopping = False
         self._flush_answers: Callable[[], None] = lambda: None
         self._started_s = int(time.time())
@@ -431,6 +431,8 @@ class StoreNode:
         log_event(log, getattr(logging, note.level), note.event, **fields)
         if note.event in HEALTH_EVENTS:
             self.pd_link.beat_soon()
+        if note.event == DAMAGE_FOUND and self._engine is not None:
+            self._engine.avoid_damage(fields["reason"])
         if fields.get(LOST_ENTRIES) and self._lost_writes.is_sure(fields["region_id"], time.monotonic()):
             self._checks.leave(f"the disk has lost writes that were synced: {fields['reason']}")
 

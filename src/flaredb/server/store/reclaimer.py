@@ -9,11 +9,11 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
-from contextlib import closing, suppress
+from contextlib import closing, contextmanager
 
-from flaredb.engine.base import ALL_CFS, EngineClosed, EngineCorrupted, EngineError
+from flaredb.engine.base import ALL_CFS, BadBlock, EngineClosed, EngineError
 from flaredb.engine.rocks import RocksEngine
 from flaredb.engine.rocks_space import FILES_BYTES
 from flaredb.engine.rocks_tables import (
@@ -160,7 +160,7 @@ class Reclaimer:
         sample, lost = self._spared[:: len(self._spared) // SAMPLE_FILES_MAX + 1], 0
         for table, ends in sample:
             began_s = time.perf_counter()
-            with suppress(EngineCorrupted):
+            with self._reporting_damage():
                 lost += deleted_ends(self._engine, table) > ends
             await self._rest(began_s)
         return lost > SAMPLE_SHARE_MIN * len(sample)
@@ -217,13 +217,13 @@ class Reclaimer:
         every: list[Table] = []
         for cf in ALL_CFS:
             began_s = time.perf_counter()
-            every += self._engine.tables(cf)
+            every += [] if cf in self._engine.room.damaged else self._engine.tables(cf)
             await self._rest(began_s)
         return every
 
     async def _is_wasteful(self, table: Table) -> bool:
         began_s = time.perf_counter()
-        with suppress(EngineCorrupted):  # the checks of replicas deal with damage
+        with self._reporting_damage():
             ends = deleted_ends(self._engine, table)
             known_ends, counted_s = self._alive.get(table.name, (0, 0.0))
             is_outdated = counted_s < min(self._written_s, time.monotonic() - RECOUNT_SECONDS / self._hurry)
@@ -243,6 +243,14 @@ class Reclaimer:
             self._spared.append((table, ends))
         await self._rest(began_s)
         return False
+
+    @contextmanager
+    def _reporting_damage(self) -> Iterator[None]:
+        try:
+            yield
+        except BadBlock as error:
+            self._engine.avoid_damage(str(error))  # at once, because a compaction may follow
+            self._submit(ReadFailed(error))
 
     async def _rest(self, began_s: float) -> float:
         """Leave the loop to others for three times as long as it was used. Returns the time afterwards."""
@@ -302,7 +310,10 @@ class Reclaimer:
         needed_bytes = room_to_compact(tables, start, end)
         if needed_bytes > room_bytes > 0 and not self._engine.has_snapshots():
             # Deleted rows are not written again, unless a snapshot shows them.
-            with closing(self._engine.range_reader(*compacted_span(tables, start, end))) as rows:
+            with (
+                self._reporting_damage(),
+                closing(self._engine.range_reader(*compacted_span(tables, start, end))) as rows,
+            ):
                 counting = self._thread.submit(alive_bytes, rows, cf, room_bytes)
                 try:
                     needed_bytes = min(await asyncio.wrap_future(counting), needed_bytes)

@@ -126,13 +126,11 @@ class ReplicaChecks:
                 return
             except EngineError as error:
                 found = RowsSum(0, str(error))
-                fields = {"region_id": view.region.id, "error": found.damage}
-                log_event(log, logging.ERROR, "a replica's rows are damaged on disk", **fields)
                 self.leave(found.damage)
             finally:
                 view.reader.close()
                 self._summing = None
-            self._submit(RowsChecked(view.region, bool(found.damage)))
+            self._submit(RowsChecked(view.region, found.damage))
             self._sums[view.region.id] = (view.index, found)
             self._sums.move_to_end(view.region.id)
             while len(self._sums) > SUMS_KEPT_MAX:

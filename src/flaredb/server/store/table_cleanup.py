@@ -7,10 +7,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Collection
-from contextlib import suppress
 from dataclasses import replace
 
-from flaredb.engine.base import ALL_CFS, EngineCorrupted
+from flaredb.engine.base import ALL_CFS
 from flaredb.engine.rocks_tables import ALIVE_SHARE_MIN, Table, deleted_ends, in_runs, is_wasteful
 from flaredb.model.limits import MIB
 from flaredb.server.store.reclaimer import Reclaimer
@@ -33,7 +32,7 @@ class TableCleanup(Reclaimer):
         """Merge small files, and compact the wasteful ones of the ``examined`` column families. Errors: EngineError."""
         for cf in ALL_CFS:
             if cf in examined:
-                with suppress(EngineCorrupted):  # the checks of replicas deal with damage
+                with self._reporting_damage():
                     await self._compact_runs(await self._wasteful_runs(self._engine.tables(cf)))
             tables = self._engine.tables(cf)
             small = in_runs([table for table in tables if table.size_bytes < SMALL_BYTES], tables, RUN_BYTES_MAX)

@@ -12,11 +12,12 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from flaredb.engine.base import CF_EXPIRY, Engine, TooManyDeleted
+from flaredb.engine.base import CF_EXPIRY, BadBlock, Engine, TooManyDeleted
 from flaredb.model.commands import DROP_EXPIRED, EXPIRY, Request, Write
 from flaredb.model.ids import RegionId
 from flaredb.store.admission import take_request
 from flaredb.store.expiry.rows import encode_expiry
+from flaredb.store.health.damage import report_damage
 from flaredb.store.index.change_index import raw_key_of
 from flaredb.store.reads.moment import DELETED_MAX
 from flaredb.store.scans import Job, Work, has_rows, is_congested
@@ -60,8 +61,15 @@ class Sweeps(Job):
             )
             if (self._is_watched or store.now_ms >= self._next_look_ms) and store.time.is_known:
                 self._next_look_ms = store.now_ms + interval_ms
-                self._until_ms = store.wall_ms if store.index.due_expiries(store.wall_ms, 1) else 0
+                try:
+                    self._until_ms = store.wall_ms if store.index.due_expiries(store.wall_ms, 1) else 0
+                except BadBlock as error:
+                    report_damage(store, str(error))
         return self._until_ms > 0
+
+    def give_up(self) -> None:
+        """See Job."""
+        self._until_ms, self._kept_until = 0, b""
 
     def is_blocked(self, store: StoreState) -> bool:
         """See Job."""

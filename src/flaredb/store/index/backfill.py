@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from flaredb.engine.base import CF_EXPIRY, EngineCorrupted
+from flaredb.engine.base import CF_EXPIRY
 from flaredb.store.expiry.rows import decode_expiry
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.index.change_index import BACKFILL_ROWS
@@ -34,13 +34,9 @@ class Backfill(RegionJob[Scan]):
             self.queue.update((region_id, Scan()) for region_id, parts in missing.items() if parts)
 
     def _read(self, store: StoreState, peer: Peer | Hibernated, scan: Scan, start: bytes, end: bytes) -> Work:
-        try:
-            if store.space.is_full:
-                return self._add_expired(store, peer, scan, start, end)
-            rows = next(store.index.backfill(self._view, start, end), 0)
-        except EngineCorrupted:  # the comparison of replicas finds that too, and has this one replaced
-            scan.advance(None)
-            return Work()
+        if store.space.is_full:
+            return self._add_expired(store, peer, scan, start, end)
+        rows = next(store.index.backfill(self._view, start, end), 0)
         scan.advance(next((low for low, _ in store.index.missing_in(start, end)), None))
         return Work(2 * rows)
 

@@ -10,6 +10,7 @@ from flaredb.model.commands import ChangeMembers, Request
 from flaredb.model.orders import ChangePeers, MergeInto, RegionOrder, SplitPolicy, TransferLeader
 from flaredb.model.region import PeerRole
 from flaredb.store.admission import take_request
+from flaredb.store.health.damage import next_voters
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.hibernation.sleep import wake
 from flaredb.store.messages import SplitRequested
@@ -18,6 +19,9 @@ from flaredb.store.ranges.split import split_request
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.replication.transfer_leader import transfer_leader
 from flaredb.store.state import StoreState
+
+PAUSE_ELECTIONS = 3
+"""Election timeouts between two transfers by one replica, so that rows which none can read do not stall the region."""
 
 
 def on_order(store: StoreState, order: RegionOrder) -> None:
@@ -66,3 +70,17 @@ def hand_over(store: StoreState) -> None:
             if transfer_leader(peer, [meta for meta in others if not store.speed.avoids(meta.store_id)]) is not None:
                 transfer_leader(peer, others)
             store.touched.add(peer.region.id)
+
+
+def hand_over_damaged(store: StoreState) -> None:
+    """Let the leaders hand over that cannot read their rows (health/damage.py). Repeated at every tick."""
+    since_ms = store.now_ms - PAUSE_ELECTIONS * store.speed.election_ms
+    for region_id, term in list(store.damage.handovers.items()):
+        replica = store.peers[region_id]
+        if not replica.is_leader or replica.term != term:
+            store.damage.end_handover(region_id)
+        elif not store.damage.has_handed_over(region_id, since_ms):
+            peer = wake(store, replica)
+            store.touched.add(region_id)
+            if any(transfer_leader(peer, [voter]) is None for voter in next_voters(store, peer.region)):
+                store.damage.note_transfer(region_id, store.now_ms)

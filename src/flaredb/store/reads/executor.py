@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from flaredb.engine.base import Engine, ScanPlace, TooManyDeleted
+from flaredb.engine.base import BadBlock, Engine, ScanPlace, TooManyDeleted
 from flaredb.model.commands import DATA_CFS, BatchGet, Get, GetTtl, Request, Scan, TxnRead, TxnWrite
 from flaredb.model.errors import RegionError, ServerIsBusy
 from flaredb.model.ids import RegionId
@@ -112,7 +112,7 @@ class ReadExecutor:
         self.may_have_expired: list[tuple[Request, Any, int]] = []
         """Reads at MAX_TS with values that expire, their answers, and the earliest expiry. The caller answers them."""
         self.met_errors: list[tuple[Request, Any]] = []
-        """Short reads of versions with their answers, which may name a lock to wait for. The caller answers them."""
+        """Reads with a BadBlock, or with an answer that may name a lock to wait for. The caller answers them."""
 
     def has_work(self) -> bool:
         """True while the next step could go on with a read."""
@@ -317,6 +317,9 @@ class ReadExecutor:
         except RegionError as error:
             job.close()
             self._answer(job.request, error)
+        except BadBlock as error:
+            job.close()
+            self.met_errors.append((job.request, error))
         except TooManyDeleted as error:
             job.close()
             if job.moment.deleted_max < DELETED_MAX:

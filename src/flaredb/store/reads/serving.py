@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from flaredb.engine.base import BadBlock
 from flaredb.model.commands import Request, TxnRead
 from flaredb.model.errors import RegionError
 from flaredb.model.ids import RegionId
@@ -11,6 +12,7 @@ from flaredb.model.watch import Watch
 from flaredb.store.admission import admit, await_clock, await_timestamp
 from flaredb.store.checks import check_epoch
 from flaredb.store.expiry.timekeeping import read_depends_on_time
+from flaredb.store.health.damage import refusal_for
 from flaredb.store.reads import rounds
 from flaredb.store.reads.executor import ReadExecutor
 from flaredb.store.replicas.peer import Peer
@@ -58,8 +60,13 @@ def run_reads(store: StoreState, executor: ReadExecutor, handled: Sequence[Regio
     if executor.met_errors:
         met, executor.met_errors = executor.met_errors, []
         for request, answer in met:
-            if not read_waits(store, request, answer):
-                store.answer(request, answer)
+            try:
+                if isinstance(answer, BadBlock):
+                    store.answer(request, refusal_for(store, answer, request.region_id))
+                elif not read_waits(store, request, answer):
+                    store.answer(request, answer)
+            except BadBlock as error:
+                store.answer(request, refusal_for(store, error, request.region_id))
 
 
 def _answer_or_ask(store: StoreState, executor: ReadExecutor) -> None:
@@ -95,27 +102,30 @@ def _run(store: StoreState, executor: ReadExecutor, peer: Peer, request: Request
     except RegionError as error:
         store.answer(request, error)
         return
-    command = request.command
-    if type(command) is Watch:
-        run_watch(store, peer, request)
-        return
-    if type(command) is TxnRead:
-        if not _can_see_versions(store, peer, request, command.command):
+    try:
+        command = request.command
+        if type(command) is Watch:
+            run_watch(store, peer, request)
             return
-        store.read_times.note(ts_read(command.command))
-        if not isinstance(command.command, ScanLock) and command.command.version == MAX_TS:
-            store.expiring.set_present(command)
-            if type(command.command) is KvGet and not _may_get(store, peer, request, command.command):
+        if type(command) is TxnRead:
+            if not _can_see_versions(store, peer, request, command.command):
                 return
-        if peer.txns is not None and peer.txns.bars(request):
+            store.read_times.note(ts_read(command.command))
+            if not isinstance(command.command, ScanLock) and command.command.version == MAX_TS:
+                store.expiring.set_present(command)
+                if type(command.command) is KvGet and not _may_get(store, peer, request, command.command):
+                    return
+            if peer.txns is not None and peer.txns.bars(request):
+                return
+            if isinstance(command.command, _OF_WATCHES):
+                run_commits(store, peer, request, command.command)
+                return
+        elif not store.time.is_known and peer.stats.has_expiring and read_depends_on_time(command, store.engine):
+            await_clock(store, request)
             return
-        if isinstance(command.command, _OF_WATCHES):
-            run_commits(store, peer, request, command.command)
-            return
-    elif not store.time.is_known and peer.stats.has_expiring and read_depends_on_time(command, store.engine):
-        await_clock(store, request)
-        return
-    executor.run(peer, request)
+        executor.run(peer, request)
+    except BadBlock as error:
+        executor.met_errors.append((request, error))
 
 
 def _may_get(store: StoreState, peer: Peer, request: Request, get: KvGet) -> bool:

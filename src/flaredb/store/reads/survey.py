@@ -9,7 +9,7 @@ from collections import deque
 from contextlib import suppress
 from heapq import heappop, heappush
 
-from flaredb.engine.base import KEY_SIZE_BYTES_MAX, Engine, EngineCorrupted, TooManyDeleted
+from flaredb.engine.base import KEY_SIZE_BYTES_MAX, Engine, TooManyDeleted
 from flaredb.model.commands import TXN_LATEST
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.store.reads.empty_ranges import EmptyRanges
@@ -80,7 +80,7 @@ class Survey(Job):
         while self._due and self._left_rows > 0:
             key = self._due.popleft()
             for reverse in (False, True):
-                with suppress(TooManyDeleted, EngineCorrupted):  # whoever needs these rows finds that out
+                with suppress(TooManyDeleted):
                     self._look(key, reverse, store.wall_ms << LOGICAL_BITS)
         return Work(SLICE_ROWS - self._left_rows)
 

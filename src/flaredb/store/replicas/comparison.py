@@ -18,10 +18,10 @@ from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.keys import install_key
 from flaredb.model.region import Region
 from flaredb.raft import ProposalDropped
+from flaredb.store.health.damage import report_damage
 from flaredb.store.hibernation.sleep import wake
 from flaredb.store.messages import RowsChecked
 from flaredb.store.replicas.peer import Peer
-from flaredb.store.replicas.table import ReplicaTable
 from flaredb.store.replication.transfer_leader import transfer_to_anyone
 from flaredb.store.rows import wipe_range
 from flaredb.store.snapshots.install import await_snapshot
@@ -57,12 +57,14 @@ def start_comparison(store: StoreState, region_id: RegionId) -> int:
     return peer.last_index
 
 
-def on_rows_checked(replicas: ReplicaTable, checked: RowsChecked) -> None:
+def on_rows_checked(store: StoreState, checked: RowsChecked) -> None:
     """Mark the regions that have the damaged rows now, or clear the mark of a region that was read completely."""
     read = checked.region
-    for region in replicas.region_map.overlapping(read.start_key, read.end_key):
-        if checked.is_damaged or region.epoch.version == read.epoch.version:
-            replicas.peers[region.id].stats.rows_checked(checked.is_damaged)
+    for region in store.region_map.overlapping(read.start_key, read.end_key):
+        if checked.damage:
+            report_damage(store, checked.damage, region.id)
+        elif region.epoch.version == read.epoch.version:
+            store.peers[region.id].stats.rows_checked(is_damaged=False)
 
 
 def rebuild_replica(store: StoreState, order: RebuildReplica) -> None:

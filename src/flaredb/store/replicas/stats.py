@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import field, replace
 from typing import NamedTuple
 
-from flaredb.engine.base import CF_EXPIRY, Engine, EngineCorrupted, TooManyDeleted
+from flaredb.engine.base import CF_EXPIRY, BadBlock, Engine, EngineCorrupted, TooManyDeleted
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.cluster import KeySample
 from flaredb.model.commands import DATA_CFS
@@ -110,7 +110,11 @@ class RegionStats:
 
     def load(self, engine: Engine, region: Region, stored: StoredSize | None) -> None:
         """Start from what is on disk."""
-        self.reset(*(stored[:2] if stored else estimate_size(engine, region)), has_expiring_rows(engine, region))
+        try:
+            self.reset(*(stored[:2] if stored else estimate_size(engine, region)), has_expiring_rows(engine, region))
+        except BadBlock:  # the count meets it again, and reports it
+            self.reset(0, 0, has_expiring=True)
+            stored = None
         if stored:
             self.variance, self.unsampled = stored[2:]
         else:

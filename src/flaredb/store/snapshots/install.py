@@ -20,7 +20,7 @@ from collections import deque
 from collections.abc import Iterator
 from contextlib import suppress
 
-from flaredb.engine.base import CF_META, CF_RAFT, BulkLoad, Engine, TooManyDeleted, WriteBatch
+from flaredb.engine.base import CF_META, CF_RAFT, BadBlock, BulkLoad, Engine, TooManyDeleted, WriteBatch
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import DATA_CFS, EXPIRY
 from flaredb.model.ids import RegionId
@@ -128,7 +128,7 @@ def _has_rows(engine: Engine, region: Region) -> bool:
         return any(
             list(engine.scan(cf, start, end, limit=1, keys_only=True, deleted_max=DELETED_MAX)) for cf in DATA_CFS
         )
-    except TooManyDeleted:
+    except (TooManyDeleted, BadBlock):
         return True
 
 

@@ -15,7 +15,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from flaredb.engine.base import TooManyDeleted
+from flaredb.engine.base import BadBlock, TooManyDeleted
 from flaredb.model.commands import CHANGE_SPANS, DELETE_RANGE, PUT, TXN_CFS, Operation, TxnDelete, TxnWrite
 from flaredb.model.errors import AnswerTooLarge, RaftEntryTooLarge, RegionError, ServerIsBusy, StaleCommand
 from flaredb.model.features import Feature
@@ -23,6 +23,7 @@ from flaredb.model.limits import ENTRY_ROOM_BYTES, KIB
 from flaredb.store.admission import await_region
 from flaredb.store.checks import LeaderUnknown
 from flaredb.store.config import BUSY_BACKOFF_MS
+from flaredb.store.health.damage import refusal_for
 from flaredb.store.reads.moment import DELETED_MAX, Moment
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.replication.proposals import Proposal
@@ -127,8 +128,11 @@ def decide_txns(store: StoreState, peer: Peer) -> None:
         return
     txns.end_hurry()
     for walk in list(txns.walks):
-        if walk.part is None and not _go_on(store, peer, txns, walk):
-            _act(store, peer, txns, entry, walk, Respond(_WALKED[type(walk.command)]()))
+        try:
+            if walk.part is None and not _go_on(store, peer, txns, walk):
+                _act(store, peer, txns, entry, walk, Respond(_WALKED[type(walk.command)]()))
+        except BadBlock as error:
+            _act(store, peer, txns, entry, walk, _unreadable(store, walk, error))
     keys_left = KEYS_PER_STEP
     while txns.ready and keys_left > 0:
         pending = txns.ready.popleft()
@@ -140,7 +144,11 @@ def decide_txns(store: StoreState, peer: Peer) -> None:
                 result = asked.answer or ServerIsBusy(f"there was no {WaitReason.ROOM}", BUSY_BACKOFF_MS)
                 _act(store, peer, txns, entry, unwanted, Respond(result))
             waits_ended(store, txns)
-        _act(store, peer, txns, entry, pending, _decide(store, peer, txns, pending))
+        try:
+            outcome = _decide(store, peer, txns, pending)
+        except BadBlock as error:
+            outcome = _unreadable(store, pending, error)
+        _act(store, peer, txns, entry, pending, outcome)
         if type(pending.command) is ConditionalWrite and pending.reads_wait_from:
             queue = txns.queue_at(pending.keys[0])
             for successor, outcome in _successors(store, queue, entry) if len(queue) > 1 else ():
@@ -218,6 +226,11 @@ def _decide(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -
     if decision.reads_at:
         store.read_times.note(decision.reads_at)
     return Propose(decision.operations, size_bytes, decision.answer, decision.blocks_reads_from)
+
+
+def _unreadable(store: StoreState, pending: Pending, error: BadBlock) -> Respond:
+    request = pending.request
+    return Respond(refusal_for(store, error, request.region_id, is_awaited=request.token is not None))
 
 
 def _evaluate(store: StoreState, txns: RegionTxns, pending: Pending) -> Decision | None:
@@ -300,7 +313,10 @@ def _successors(store: StoreState, queue: list[Pending], entry: _Entry) -> Itera
 
 def _decide_deletion(store: StoreState, txns: RegionTxns, pending: Pending) -> Outcome:
     """Decide the deletion of a range. Pre: no command of the region is in the log, so none is decided on old rows."""
-    command, kept = pending.command, rows_to_keep(store, txns, pending.request)
+    try:
+        command, kept = pending.command, rows_to_keep(store, txns, pending.request)
+    except BadBlock as error:
+        return _unreadable(store, pending, error)
     if not isinstance(kept, list):
         return Respond(kept)
     operations: list[Operation] = [(DELETE_RANGE, cf, command.start, command.end) for cf in TXN_CFS]

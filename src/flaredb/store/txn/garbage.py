@@ -217,6 +217,11 @@ class GarbageCollection(RegionJob[_Collection]):
             return self._collect_keys(store, *self._due.pop())
         return Work() if self._cursor is None else self._read_index(store, self._cursor)
 
+    def give_up(self) -> None:
+        """The index cannot be read, so the next pass reads the regions."""
+        self._cursor, self._keys, self._has_skipped = None, {}, True
+        self._tracked.clear()
+
     def _propose(self, store: StoreState, peer: Peer | Hibernated, part: CollectGarbage) -> None:
         command, region = TxnWrite(part, sum(map(len, part.keys))), peer.region
         self._deletions.append(_Deletion(_state_of(peer), part, command, store.now_ms + WAIT_MS_MAX))

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from itertools import takewhile
 from typing import Any
 
+from flaredb.engine.base import BadBlock
 from flaredb.store.txn.latches import Pending
 from flaredb.store.txn.read_times import ReadTimes
 from flaredb.store.txn.value_budget import MeteredView, NoRoom, ValueBudget
@@ -32,7 +33,10 @@ def decide_successors(
     operations, successors = first.operations, list(takewhile(_can_follow, queue[1 : SUCCESSORS_MAX + 1]))
     if not successors:
         return
-    committed = _writers_since(rows, encode_key(first.keys[0]), min(each.command.start_ts for each in successors))
+    try:
+        committed = _writers_since(rows, encode_key(first.keys[0]), min(each.command.start_ts for each in successors))
+    except BadBlock:  # each is decided alone then
+        return
     committed.add(first.command.start_ts)
     for pending in successors:
         command = pending.command
@@ -44,7 +48,7 @@ def decide_successors(
         view = with_spans(MeteredView(after, budget, pending), pending.spans)
         try:
             decision = decide(command, view, times.max_ts, times.safe_point)
-        except NoRoom:
+        except (NoRoom, BadBlock):
             return
         if not decision.blocks_reads_from or decision.required_ts > times.issued_ts:
             return

@@ -6,7 +6,7 @@ begins another from the index on disk.
 
 from __future__ import annotations
 
-from flaredb.engine.base import TooManyDeleted
+from flaredb.engine.base import BadBlock, TooManyDeleted
 from flaredb.model.commands import Request
 from flaredb.model.errors import KeyNotInRegion, ServerIsBusy
 from flaredb.model.features import Feature
@@ -15,6 +15,7 @@ from flaredb.model.keys import CHANGES_PREFIX, EXPIRIES_PREFIX, plain_key_from
 from flaredb.model.region import Region
 from flaredb.store.config import BUSY_BACKOFF_MS
 from flaredb.store.feature_checks import version_unknown
+from flaredb.store.health.damage import report_damage
 from flaredb.store.messages import PurgeRange
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.scans import Job, Work
@@ -209,6 +210,8 @@ def _scan(store: StoreState, region_id: RegionId) -> None:
             feeds.scan_slice()
     except TooManyDeleted as error:
         _purge(store, store.peers[region_id].region, error)
+    except BadBlock as error:
+        report_damage(store, str(error), region_id, is_awaited=True)
     _answer_woken(store, feeds)
     if feeds.scanning:
         followed.scanning[region_id] = None

@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import Protocol
 from zlib import crc32
 
-from flaredb.engine.base import CF_EXPIRY, Engine, WriteBatch
+from flaredb.engine.base import CF_EXPIRY, BadBlock, Engine, WriteBatch
 from flaredb.model.commands import (
     CHANGE_SPANS,
     COMPARE_AND_SWAP,
@@ -231,7 +231,11 @@ class RowWriter:
             # The distance varies, or the samples could fall in step with a pattern of the writes.
             covered_bytes = SAMPLE_BYTES // 2 + crc32(key, stats.unsampled + stats.size_bytes) % SAMPLE_BYTES
         stats.unsampled -= covered_bytes
-        value = self._pending.get(cf, key)
+        try:
+            value = self._pending.get(cf, key)
+        except BadBlock:
+            stats.count_unknown()  # the count meets it again, and reports it
+            return
         if value is not None:
             stats.count_sampled(len(key) + len(value), covered_bytes / own_bytes)
 
