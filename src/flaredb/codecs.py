@@ -13,8 +13,7 @@ from typing import Any, Generic, Literal, TypeVar, cast, overload
 import msgspec
 
 from flaredb.tuples import Key, pack, unpack
-from flaredb.values.comparing import check_same
-from flaredb.values.formats import decoder, encode_json, encode_msgpack
+from flaredb.values.formats import checker, decoder, encode_json, encode_msgpack
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -52,8 +51,8 @@ def text() -> Codec[str, str]:
 def json(kind: type[V] = cast(Any, object)) -> Codec[str, V]:
     """Keys are str; values are ``kind``, as JSON: a dataclass, a Pydantic model, list[int] ...; by default any JSON.
 
-    A value that does not fit ``kind`` is an error when it is written or read, and so is writing one that would read
-    back with other content or as another class. JSON has no infinity and no NaN. It stores a dict's integer keys as
+    A value that does not fit ``kind`` is an error when it is written or read, and so is writing one that would lose
+    the data of a field. JSON has no infinity and no NaN. It stores a dict's integer keys as
     text, so ``kind`` must declare them, as in dict[int, str].
     """
     decode = decoder(msgspec.json, kind)
@@ -93,7 +92,7 @@ def codec_of(codec: Name | Codec[Any, Any]) -> Codec[Any, Any]:
 
 
 def _typed(kind: Any, encode: Callable[[Any], bytes], decode: Callable[[bytes], Any]) -> Codec[str, Any]:
-    return Codec(_encode_text, bytes.decode, encode, decode, None if kind in (object, Any) else check_same)
+    return Codec(_encode_text, bytes.decode, encode, decode, None if kind in (object, Any) else checker(kind))
 
 
 def _encode_text(given: str) -> bytes:

@@ -1,8 +1,9 @@
-"""Tables, views, queues and caches take the same values, and what they accept reads back equal."""
+"""Tables, views, queues and caches take the same values, and lose no data of what they accept."""
 
 import datetime
 import subprocess
 import sys
+from contextlib import nullcontext
 from dataclasses import dataclass, field, make_dataclass
 from decimal import Decimal
 from enum import Enum
@@ -167,20 +168,18 @@ def test_a_value_reads_back_equal(db, through, kind, value):
 @pytest.mark.parametrize(
     ("kind", "value"),
     [
-        (Deposit | Withdrawal, Withdrawal(amount=1)),
-        (Deposit, Withdrawal(amount=1)),
         (list[Line], [Reduced(1, 2)]),
-        (Invitation, Invitation()),
         (Point, {"x": 1, "y": 2}),
-        (float, 2**53 + 1),
+        (dict[str, tuple[int, Point | None]], {"a": (1, None), "b": (2, {"x": 1, "y": 2})}),
+        (Deposit, pydantic.create_model("Noted", __base__=Deposit, note=(str, "a"))(amount=1)),
         (Secret, Secret(text="password")),
         (Any, Secret(text="password")),
     ],
 )
-def test_a_value_that_would_change_is_refused(db, through, kind, value):
+def test_a_value_that_would_lose_data_is_refused(db, through, kind, value):
     if through is through_cache and not isinstance(value, pydantic.BaseModel):
-        with pytest.warns(flaredb.ConversionWarning, match="another value"):
-            through(db, kind, value)
+        with nullcontext() if kind == list[Line] else pytest.warns(flaredb.ConversionWarning, match="another value"):
+            through(db, kind, value)  # a Line says that it equals anything
         return
     with pytest.raises(TypeError if through is through_cache else flaredb.CodecError, match="another value") as raised:
         through(db, kind, value)
@@ -194,6 +193,10 @@ def test_a_value_that_would_change_is_refused(db, through, kind, value):
     [
         (list[int], (1, 2), [1, 2]),
         (State, "open", State.OPEN),
+        (set[str], ["a", "b", "a"], {"a", "b"}),
+        (float, 2**53 + 1, 2.0**53),
+        (Deposit, Withdrawal(amount=1), Deposit(amount=1)),
+        (Deposit | Withdrawal, Withdrawal(amount=1), Deposit(amount=1)),
         (Deposit, {"amount": 1}, Deposit(amount=1)),
         (dict[str, Any], {"price": Decimal("1.5")}, {"price": "1.5"}),
     ],
@@ -327,11 +330,13 @@ def test_a_subclass_without_further_fields_is_written_with_a_warning(db, through
         assert through(db, base, Described(n=1)) == base(n=1)
 
 
-def test_a_subclass_does_not_hide_a_changed_value(db):
-    with pytest.raises(flaredb.CodecError, match="another value of token"):
-        through_view(db, Invitation, type("Sent", (Invitation,), {})())
+@everywhere
+def test_a_field_that_its_class_always_computes_anew_is_written_with_a_warning(db, through):
+    with pytest.warns(flaredb.ConversionWarning, match="another value of .*token"):
+        through(db, Invitation, Invitation())
 
 
 def test_a_cached_result_is_what_the_annotation_makes_of_it(db):
-    with pytest.warns(flaredb.ConversionWarning, match="Line in place of Reduced"):
-        assert vars(through_cache(db, Line, Reduced(1, 2))) == {"price": 1}
+    short = make_dataclass("Short", [("price", int)])
+    with pytest.warns(flaredb.ConversionWarning, match="Short in place of Long"):
+        assert through_cache(db, short, make_dataclass("Long", [("percent", int)], bases=(short,))(1, 2)) == short(1)

@@ -18,7 +18,7 @@ from flaredb.errors import ClientError
 from flaredb.recipes.arguments import check_at_least, seconds_of
 from flaredb.recipes.calls import DbOrView, Key, locate
 from flaredb.recipes.threads import Db
-from flaredb.values.comparing import check_same
+from flaredb.values.comparing import warn_if_converted
 from flaredb.values.formats import encode_msgpack, has_model, to_builtin
 
 P = ParamSpec("P")
@@ -84,7 +84,7 @@ class Cached(typing.Generic[P, R]):
             data = msgspec.msgpack.encode(made, enc_hook=to_builtin)  # dicts keep their order
             result: R = self._codec.decode_value(data)  # so that the first caller gets what the others get
             if self._codec.check_value is not None:
-                check_same(made, result, self._refuses_changes)
+                (self._codec.check_value if self._refuses_changes else warn_if_converted)(made, result)
         except (TypeError, ValueError, msgspec.ValidationError) as error:
             raise TypeError(f"the result of {self._name} cannot be cached: {error}") from error
         try:

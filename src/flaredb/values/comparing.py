@@ -3,29 +3,28 @@
 from __future__ import annotations
 
 import dataclasses
-import sys
-import warnings
 from collections import deque
-from collections.abc import Hashable, Iterable, Iterator, Mapping
+from collections.abc import Hashable, Iterator, Mapping
 from datetime import date, datetime
 from decimal import Decimal
 from enum import Enum
 from functools import lru_cache
+from itertools import compress, count, islice
+from operator import ne
 from typing import Any, NamedTuple
 from uuid import UUID
 
 import msgspec
 
 from flaredb.tuples import pack
-from flaredb.values.errors import ChangedError, ConversionWarning
+from flaredb.values.errors import ConversionWarning, warn_caller
 
-_SCALARS = frozenset({str, int, float, bool, bytes, type(None)})
-_LEAVES = _SCALARS | {datetime, date, UUID, Decimal}
+LEAVES = frozenset({str, int, float, bool, bytes, type(None), datetime, date, UUID, Decimal})
 """Values of these types have no parts, so == is enough."""
 
 _BYTES = (bytes, bytearray, memoryview)
-_SETS = (set, frozenset)
-_COLLECTIONS = (list, tuple, deque, *_SETS)
+_SEQUENCES = (list, tuple, deque)
+COLLECTIONS = (*_SEQUENCES, set, frozenset)
 
 
 class Difference(NamedTuple):
@@ -34,8 +33,6 @@ class Difference(NamedTuple):
     path: str
     given: Any
     read: Any
-    is_conversion: bool = False
-    """Only its type has changed."""
 
     def __str__(self) -> str:
         """Without the values, which may be secrets."""
@@ -44,67 +41,47 @@ class Difference(NamedTuple):
         return f"it reads back with another value{where}" + (f" ({read} in place of {given})" if given != read else "")
 
 
-def check_same(given: Any, read: Any, refuses: bool = True) -> None:
-    """Warn if a part has only changed its type. Any other difference raises ChangedError if ``refuses``, or warns."""
-    if (converted := conversion(given, read) if refuses else next(differences(given, read), None)) is not None:
-        frame, level = sys._getframe(), 1
-        while frame.f_back is not None and frame.f_globals.get("__name__", "").startswith("flaredb."):
-            frame, level = frame.f_back, level + 1
-        text = f"this {type(given).__name__} is written, but {converted}: make the value and its declared type agree"
-        warnings.warn(text, ConversionWarning, stacklevel=level)
+def warn_if_converted(given: Any, read: Any) -> None:
+    """Warn if a value reads back as another."""
+    if (difference := _first_difference(given, read)) is not None:
+        warn_caller(f"this {type(given).__name__} is written, but {difference}", ConversionWarning)
 
 
-def conversion(given: Any, read: Any) -> Difference | None:
-    """The first part that has only changed its type. Errors: ChangedError for any other difference."""
-    if _are_equal_flat_records(given, read):
-        return None
-    first = None
-    for difference in differences(given, read):
-        if not difference.is_conversion:
-            raise ChangedError(str(difference))
-        first = first or difference
-    return first
+def is_same(given: Any, read: Any) -> bool:
+    """True if a value reads back as itself."""
+    return _first_difference(given, read) is None
 
 
-def differences(given: Any, read: Any, path: str = "", in_model: bool = False) -> Iterator[Difference]:
+def _first_difference(given: Any, read: Any) -> Difference | None:
+    """For speed it trusts ``==``, so it must not decide whether data is lost."""
+    try:
+        return None if given == read else next(differences(given, read, is_quick=True), None)
+    except (ValueError, TypeError, AttributeError, ArithmeticError):  # such as the == of an array
+        return next(differences(given, read), None)
+
+
+def differences(given: Any, read: Any, path: str = "", is_quick: bool = False) -> Iterator[Difference]:
     """The parts that differ, whatever a record's own ``__eq__`` says.
 
-    ``in_model``: Pydantic's serializers may make any text of a value, so text in its place is no mere conversion.
+    ``is_quick``: of each collection, look only into the first item that is unequal by ``==``.
     """
+    if given is read or (type(given) in LEAVES and given == read):
+        return
     fields, read_fields = fields_of(given), fields_of(read)
-    in_model = in_model or hasattr(type(given), "__pydantic_fields__")
     if fields is not None and read_fields is not None:
-        is_same_class = type(given) is type(read) or _class_of(given) is _class_of(read)
-        if fields.keys() != read_fields.keys() or not (is_same_class or isinstance(given, _class_of(read))):
+        if _class_of(given) is not _class_of(read) or fields.keys() != read_fields.keys():
             yield Difference(path, given, read)
         else:
-            if not is_same_class:  # a subclass without further fields
-                yield Difference(path, given, read, True)
-            yield from _in_parts(
-                zip(fields, fields.values(), map(read_fields.get, fields), strict=True), path, ".{}", in_model
-            )
-    elif fields is not None or read_fields is not None:
-        yield Difference(path, given, read, isinstance(read if read_fields is None else given, dict | list | tuple))
-        if in_model:
-            given, read = given if fields is None else fields, read if read_fields is None else read_fields
-            yield from differences(given, read, path, in_model)
-    elif isinstance(given, Mapping) and isinstance(read, Mapping) and len(given) == len(read):
-        keys = read_keys = list(given)
-        if given.keys() != read.keys():
-            keys, read_keys = sorted(given, key=_order), sorted(read, key=_order)
-            yield from differences(keys, read_keys, f"{path}.keys()", in_model)
-        parts = ((key, given[key], read[other]) for key, other in zip(keys, read_keys, strict=True))
-        yield from _in_parts(parts, path, "[{!r:.40}]", in_model)
-    elif isinstance(given, _COLLECTIONS) and isinstance(read, _COLLECTIONS) and len(given) == len(read):
-        if not any(isinstance(given, kinds) and isinstance(read, kinds) for kinds in (list, tuple, deque, _SETS)):
-            yield Difference(path, given, read, True)
-        elif (isinstance(given, _SETS) and given == read) or _are_equal_lists(given, read):
-            return
-        if isinstance(given, _SETS) or isinstance(read, _SETS):
-            given, read = sorted(given, key=_order), sorted(read, key=_order)
-        yield from _in_parts(zip(range(len(given)), given, read, strict=True), path, "[{}]", in_model)
-    elif not _is_equal(given, read):
-        yield Difference(path, given, read, _is_converted(given, read, in_model))
+            for name, part in fields.items():
+                yield from differences(part, read_fields[name], f"{path}.{name}", is_quick)
+    elif isinstance(given, Mapping) and isinstance(read, Mapping) and given.keys() == read.keys():
+        for key in islice(compress(given, map(ne, given.values(), map(read.get, given))), 1) if is_quick else given:
+            yield from differences(given[key], read[key], f"{path}[{key!r:.40}]", is_quick)
+    elif any(isinstance(given, each) and isinstance(read, each) for each in _SEQUENCES) and len(given) == len(read):
+        for at in islice(compress(count(), map(ne, given, read)), 1) if is_quick else range(len(given)):
+            yield from differences(given[at], read[at], f"{path}[{at}]", is_quick)
+    elif not is_equal(given, read):
+        yield Difference(path, given, read)
 
 
 def fields_of(value: Any) -> dict[str, Any] | None:
@@ -129,55 +106,18 @@ def field_names(kind: Any, only_compared: bool = False) -> tuple[str, ...] | Non
     return None
 
 
-def _in_parts(parts: Iterable[tuple[Any, Any, Any]], path: str, step: str, in_model: bool) -> Iterator[Difference]:
-    for name, given, read in parts:
-        if given is read or (type(given) in _LEAVES and given == read) or _are_equal_lists(given, read):
-            continue
-        yield from differences(given, read, path + step.format(name), in_model)
-
-
-def _are_equal_flat_records(given: Any, read: Any) -> bool:
-    """The usual case, in which ``differences`` would find nothing. False says nothing."""
-    kind: Any = type(given)
-    if (names := field_names(kind, True)) is None or kind is not type(read):
-        return False
-    for name in names:
-        one, other = getattr(given, name, msgspec.UNSET), getattr(read, name, msgspec.UNSET)
-        if not (one is other or (type(one) in _LEAVES and one == other) or _are_equal_lists(one, other)):
-            return False
-    return not (getattr(given, "__pydantic_extra__", None) or getattr(read, "__pydantic_extra__", None))
-
-
-def _are_equal_lists(given: Any, read: Any) -> bool:
-    return type(given) is list and _LEAVES.issuperset(map(type, given)) and given == read
-
-
 def _class_of(record: Any) -> Any:
     """Pydantic's Box[int] is a Box."""
     return getattr(record, "__pydantic_generic_metadata__", {}).get("origin") or type(record)
 
 
-def _order(item: Any) -> bytes:
-    """The same for an item and for what it is converted to."""
-    return msgspec.json.encode(item, enc_hook=str).strip(b'"')
-
-
-def _is_equal(given: Any, read: Any) -> bool:
+def is_equal(given: Any, read: Any) -> bool:
+    """Like ==, but NaN equals itself, and objects without a value count by their type."""
     if isinstance(given, datetime) and isinstance(read, datetime):
         return given == read or pack((given,)) == pack((read,))  # == is false in an hour that the zone repeats
     has_value = (
-        isinstance(given, (Hashable, Mapping, *_BYTES, *_COLLECTIONS)) and type(given).__eq__ is not object.__eq__
+        isinstance(given, (Hashable, Mapping, *_BYTES, *COLLECTIONS)) and type(given).__eq__ is not object.__eq__
     )
     if has_value or isinstance(given, Enum):
         return bool(given == read or (given != given and read != read))  # NaN
     return type(given) is type(read)  # it cannot be compared
-
-
-def _is_converted(given: Any, read: Any, in_model: bool) -> bool:
-    """True if one is the text or number that stands for the other. Bytes are not: their text is base64."""
-    for plain, other in ((given, read), (read, given)):
-        if isinstance(other, Enum) and not isinstance(plain, Enum):
-            return bool(other.value == plain)
-        if type(plain) in (str, int, float) and type(other) not in _SCALARS and not isinstance(other, _BYTES):
-            return not in_model
-    return False

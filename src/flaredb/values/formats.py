@@ -12,7 +12,8 @@ from typing import Any, get_args
 
 import msgspec
 
-from flaredb.values.comparing import conversion, field_names
+from flaredb.values.comparing import field_names, warn_if_converted
+from flaredb.values.declared import declared_type
 from flaredb.values.models import Model, is_model, model_of
 
 TIMES: tuple[Any, ...] = tuple(
@@ -31,10 +32,7 @@ def to_builtin(value: Any) -> Any:
     kind: Any = type(value)
     if not is_model(kind):
         raise TypeError(f"Encoding objects of type {kind.__name__} is unsupported")
-    model = model_of(kind)
-    plain = model.plain(value)
-    conversion(value, model.decode(msgspec.json.encode(plain)))  # also where no type is declared: think of a SecretStr
-    return plain
+    return model_of(kind).checked(value)[0]  # also where no type is declared: think of a SecretStr
 
 
 _JSON = msgspec.json.Encoder(enc_hook=to_builtin, order="deterministic")
@@ -62,7 +60,19 @@ def decoder(protocol: Any, kind: Any) -> Callable[[bytes], Any]:
             raise
         model = Model(kind)  # only Pydantic knows how to choose from a union of its models
         return lambda data: model.decode(msgspec.json.encode(protocol.decode(data)))
-    return decode
+    declared = declared_type(kind)
+    return declared.reading_own_names(protocol, decode) if declared.renamed else decode
+
+
+def checker(kind: Any) -> Callable[[Any, Any], None]:
+    """What compares a value with what it reads back as. It raises ChangedError for a loss, and warns of the rest."""
+    check_fields, encode = declared_type(kind).check_fields, msgspec.json.Encoder(enc_hook=to_builtin).encode
+
+    def check(given: Any, read: Any) -> None:
+        check_fields(given, encode)
+        warn_if_converted(given, read)
+
+    return check
 
 
 def encode_json(decode: Callable[[bytes], Any], given: Any) -> bytes:

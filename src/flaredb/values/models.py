@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from functools import cached_property, lru_cache
+from itertools import chain, repeat
 from typing import Any
 
 import msgspec
+from msgspec import UNSET
 
-from flaredb.values.comparing import differences, fields_of
+from flaredb.values.aliases import AliasReader, nodes, unwrapped, validator_of
+from flaredb.values.comparing import COLLECTIONS, LEAVES, differences, fields_of, is_equal
+from flaredb.values.errors import loss_at
 
 
 class Model:
@@ -25,7 +28,54 @@ class Model:
 
     def plain(self, value: Any) -> Any:
         """The value as plain JSON, with its sets in a fixed order. Errors: ValueError."""
-        plain = msgspec.json.decode(self._dump(value))
+        return self._sorted(value, msgspec.json.decode(self._dump(value)))
+
+    def checked(self, value: Any) -> tuple[Any, Any]:
+        """``plain``, and what it reads back as. Errors: as read_back."""
+        plain, read = self.read_back(value, self._dump(value))
+        return self._sorted(value, plain), read
+
+    def read_back(self, value: Any, data: bytes, path: str = "") -> tuple[Any, Any]:
+        """A value's JSON, decoded plainly and as this type. Errors: ValueError; ChangedError if data would be lost."""
+        plain, read = msgspec.json.decode(data), self.decode(data)
+        if (lost := self._lost(value, read, plain)) is not None:
+            raise loss_at(path + lost)
+        return plain, read
+
+    def _lost(self, given: Any, read: Any, stored: Any) -> str | None:
+        """The path of a part that neither reads back equal nor is in the JSON, or that the class read has no field for.
+
+        So validators may convert a value, but serializers may not hide it.
+        """
+        if type(given) is list and LEAVES.issuperset(map(type, given)) and given == read:
+            return None
+        given, read = unwrapped(given), unwrapped(read)
+        if parts := fields_of(given) or (isinstance(given, Mapping) and given):
+            return self._lost_field(given, parts, read, stored if isinstance(stored, dict) else {})
+        if isinstance(given, COLLECTIONS) and given and not (isinstance(given, set | frozenset) and given == read):
+            others = (chain(each if isinstance(each, COLLECTIONS) else (), repeat(UNSET)) for each in (read, stored))
+            found = enumerate(map(self._lost, given, *others))
+            return next((f"[{at}]{lost}" for at, lost in found if lost is not None), None)
+        return None if is_equal(given, read) or (stored is not UNSET and _own_json(given) == stored) else ""
+
+    def _lost_field(self, given: Any, parts: Mapping[Any, Any], read: Any, stored: dict[str, Any]) -> str | None:
+        fields = fields_of(read)
+        found = fields or (read if isinstance(read, Mapping) else {})
+        for name, part in parts.items():
+            other = found.get(name, UNSET)
+            if (type(part) in LEAVES and part == other) or (part is None and other is UNSET):
+                continue
+            if fields is not None and name not in fields and name not in self._reader.names:
+                return f".{name}"
+            key = name if type(name) is str else next(iter(_own_json({name: 0}) or [""]))
+            if (lost := self._lost(part, other, stored.get(key, UNSET))) is not None:
+                kind: Any = type(given)
+                alone = model_of(kind).stored(name, part) if is_model(kind) and kind is type(read) else UNSET
+                if alone is UNSET or alone != stored.get(key, UNSET):  # else its serializer can be reversed
+                    return f".{name}{lost}"
+        return None
+
+    def _sorted(self, value: Any, plain: Any) -> Any:
         for part, stored in _pairs(value, plain) if self._has_sets else ():
             if isinstance(part, set | frozenset) and isinstance(stored, list):
                 stored.sort(key=msgspec.json.encode)
@@ -33,15 +83,7 @@ class Model:
 
     def decode(self, data: bytes) -> Any:
         """A field that the JSON lacks is read from its alias, which may be an earlier name. Errors: ValueError."""
-        if self._aliases is None or not self._aliases.search(data):
-            return self._validate(data)
-        try:
-            value = self._validate(data)
-        except ValueError:  # this value only tells where the models are
-            value = self._validate(data, by_alias=True)
-        plain = msgspec.json.decode(data)
-        renamed = [_rename(part, stored) for part, stored in _pairs(value, plain)]
-        return self._validate(msgspec.json.encode(plain)) if any(renamed) else value
+        return self._reader.decode(data)
 
     def stored(self, name: str, value: Any) -> Any:
         """What the JSON has for this value of a field; UNSET unless that reads back as the value."""
@@ -55,7 +97,7 @@ class Model:
             plain = msgspec.json.decode(self._dump(record, include={name}))[name]
             if not any(differences(value, self._validator(name).validate_json(msgspec.json.encode(plain)))):
                 return plain
-        return msgspec.UNSET
+        return UNSET
 
     @cached_property
     def has_serializers(self) -> bool:
@@ -67,36 +109,29 @@ class Model:
         return any(name in ("set", "frozenset", "any") for name in self._in_schema("type"))
 
     @cached_property
-    def _aliases(self) -> re.Pattern[bytes] | None:
-        """Finds the aliases of fields, at any depth, in JSON."""
-        names = {path[0] for alias in self._in_schema("validation_alias") for path in _paths(alias)}
-        return re.compile(b"|".join(re.escape(msgspec.json.encode(name)) for name in names)) if names else None
+    def _reader(self) -> AliasReader:
+        self._adapter.rebuild()
+        return AliasReader(self._adapter)
 
     def _dump(self, value: Any, **options: Any) -> bytes:
         data: bytes = self._adapter.dump_json(value, by_alias=False, round_trip=True, warnings=False, **options)
         return data
 
-    def _validate(self, data: bytes, by_alias: bool = False) -> Any:
-        return self._adapter.validate_json(data, by_alias=by_alias, by_name=True)
-
     def _in_schema(self, key: str) -> Iterator[Any]:
         self._adapter.rebuild()  # a model may defer that
-        return (node[key] for node in _nodes(self._adapter.core_schema) if key in node)
+        return (node[key] for node in nodes(self._adapter.core_schema) if key in node)
 
     def _validator(self, name: str) -> Any:
         """Of one field, with the validators that the model has for it."""
         if name not in self._validators:
-            from pydantic_core import SchemaValidator
-
             schema = self._adapter.core_schema
-            node = next(node for node in _nodes(schema) if node.get("cls") is self._kind)
+            node = next(node for node in nodes(schema) if node.get("cls") is self._kind)
             config = node.get("config")
             while node["type"] not in ("model-fields", "dataclass-args"):
                 node = node["schema"]
             fields = node["fields"]
             field = fields[name] if isinstance(fields, dict) else next(each for each in fields if each["name"] == name)
-            alone = {"type": "definitions", "schema": field["schema"], "definitions": schema.get("definitions", [])}
-            self._validators[name] = SchemaValidator(alone, config)
+            self._validators[name] = validator_of(field["schema"], schema, config)
         return self._validators[name]
 
 
@@ -108,23 +143,21 @@ def is_model(kind: Any) -> bool:
     return isinstance(kind, type) and hasattr(kind, "__pydantic_fields__")
 
 
-def _nodes(schema: Any) -> Iterator[dict[str, Any]]:
-    """The schemas within one of Pydantic's core schemas, itself included."""
-    if isinstance(schema, dict):
-        if isinstance(schema.get("type"), str):
-            yield schema
-            schema = {key: part for key, part in schema.items() if key not in ("default", "metadata")}
-        schema = list(schema.values())
-    for part in schema if isinstance(schema, list | tuple) else ():
-        yield from _nodes(part)
+def _own_json(value: Any) -> Any:
+    """The JSON that a value has without any serializer of a model; UNSET if none holds its data."""
+    from pydantic_core import to_jsonable_python
+
+    try:
+        return UNSET if hasattr(value, "get_secret_value") else to_jsonable_python(value)
+    except (ValueError, TypeError):
+        return UNSET
 
 
 def _pairs(value: Any, plain: Any) -> Iterator[tuple[Any, Any]]:
     """Each part of a value that is a list or dict in JSON, together with that. A part comes before its own parts."""
     if not isinstance(plain, dict | list):
         return
-    if getattr(value, "__pydantic_root_model__", False):
-        value = value.root
+    value = unwrapped(value)
     yield value, plain
     parts: Any = ()
     if (fields := fields_of(value)) is not None:
@@ -136,29 +169,3 @@ def _pairs(value: Any, plain: Any) -> Iterator[tuple[Any, Any]]:
         parts = zip(value, plain, strict=False)
     for part, stored in parts:
         yield from _pairs(part, stored)
-
-
-def _paths(alias: Any) -> list[list[Any]]:
-    """The places in an object that an alias stands for."""
-    alias = alias.convert_to_aliases() if hasattr(alias, "convert_to_aliases") else alias
-    return (
-        [] if not alias else [[alias]] if isinstance(alias, str) else alias if isinstance(alias[0], list) else [alias]
-    )
-
-
-def _rename(record: Any, plain: Any) -> bool:
-    """Give the fields that a model's JSON lacks the values of their aliases. True if there were any."""
-    fields, found = getattr(type(record), "__pydantic_fields__", {}) if isinstance(plain, dict) else {}, {}
-    for name in [name for name in fields if name not in plain]:
-        for path in _paths(fields[name].validation_alias):
-            with suppress(LookupError, TypeError):
-                value = plain
-                for step in path:
-                    value = value[step]
-                if path[0] not in fields:  # else the value is that field's
-                    found[name] = path[0], value
-                    break
-    for name, (alias, value) in found.items():
-        plain.pop(alias, None)
-        plain[name] = value
-    return bool(found)

@@ -240,7 +240,7 @@ def holding(part):
 
 @pytest.mark.parametrize("library", ["dataclass", "msgspec", "pydantic"])
 @pytest.mark.parametrize("is_nested", [False, True])
-def test_a_default_that_may_change_is_not_read_until_it_is_saved(db, library, is_nested):
+def test_a_default_that_changes_warns_until_it_is_saved(db, library, is_nested):
     def declared(name, kind, factory):
         part, first = with_factory(library, kind, factory), make_dataclass("Part", [("id", int)])
         before = holding(first)(1, [first(1)]) if is_nested else first(1)
@@ -249,10 +249,13 @@ def test_a_default_that_may_change_is_not_read_until_it_is_saved(db, library, is
 
     for name, kind, factory in [("a", UUID, uuid4), ("b", date, date.today), ("c", int, lambda: int(time.time()))]:
         table = declared(name, kind, factory)
-        with pytest.raises(CodecError, match=f"lacks the field {'parts.' * is_nested}new, .* call rewrite"):
+        with pytest.warns(
+            flaredb.errors.TableWarning, match=f"lacks the field {'parts.' * is_nested}new, .* call rewrite"
+        ):
             table.get(1)
         table.rewrite("fill")
         assert table.get(1) == table.get(1)
+    assert "1970" in repr(declared("epoch", date, lambda: date(1970, 1, 1)).get(1))
     assert "Decimal('1')" in repr(declared("constant", list[Decimal], lambda: [Decimal(1)]).get(1))
 
 

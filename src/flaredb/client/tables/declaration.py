@@ -12,12 +12,13 @@ from typing import Any, Generic, TypeVar
 import msgspec
 from msgspec.structs import replace
 
-from flaredb.client.core.errors import CodecError, IndexNotReadyError, TableError
+from flaredb.client.core.errors import CodecError, IndexNotReadyError, TableError, TableWarning
 from flaredb.client.tables.factories import changing_default
 from flaredb.client.tables.records import RecordType, record_type, suggestion
 from flaredb.client.tables.stored import FORMAT, Column, Definition, Field, Layout, Row, StoredIndex, described, key_of
 from flaredb.client.tables.versions import Upgrades, Versions
 from flaredb.tuples import Key, pack
+from flaredb.values.errors import warn_caller
 
 R = TypeVar("R")
 
@@ -228,7 +229,7 @@ class Declaration(Generic[R]):
             raise TypeError(f"table {self.layout.name!r}: {error}") from None
 
     def row(self, record: R | None) -> Row:
-        """The row of a record. Errors: TypeError; CodecError if it would not read back equal."""
+        """The row of a record. Errors: TypeError; CodecError if data would be lost."""
         if record is None:
             raise TypeError("a record is needed, not None: a function must return the changed record")
         try:
@@ -273,7 +274,7 @@ class Declaration(Generic[R]):
             raise unfit from error
 
     def decode(self, key: bytes | None, data: bytes) -> R:
-        """The record of a stored value, the same at every read. Errors: CodecError; TableError as upgraded."""
+        """The record of a stored value. Errors: CodecError; TableError as upgraded."""
         try:
             json = data
             if self.versions.current > 1 or data.startswith(b"["):
@@ -284,8 +285,8 @@ class Declaration(Generic[R]):
                 json = msgspec.json.encode(row)
             record = self.record(key, json)
             if path := changing_default(record, json, self.records.decode):
-                why = f"lacks the field {path}, whose default_factory may give another value at each read: {_SAVE}"
-                raise self.layout.unfit(key, why)
+                why = f"lacks the field {path}, whose default_factory gives a changing value: {_SAVE}"
+                warn_caller(f"a row of table {self.layout.name!r} {why}", TableWarning)
             return record
         except CodecError as error:
             error.data = data

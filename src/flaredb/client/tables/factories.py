@@ -1,18 +1,20 @@
-"""Finds the fields that a stored row lacks, and whose ``default_factory`` would not always give the same value."""
+"""Finds the fields that a stored row lacks, and whose ``default_factory`` is seen to give a changing value."""
 
 from __future__ import annotations
 
 import dataclasses
+import time
 from collections.abc import Callable, Iterator, Mapping
-from datetime import date, time
+from datetime import date
 from functools import lru_cache
 from typing import Any, NamedTuple, get_args, get_origin, get_type_hints
 
 import msgspec
 
+from flaredb.values.comparing import differences
+
 _EMPTY = (list, tuple, set, frozenset, dict)
-_CHANGING = frozenset({"now", "utcnow", "today", "time", "time_ns", "choice", "randint", "randrange", "getrandbits"})
-"""Functions that may give the same value twice in a row, and yet another one later."""
+_DAY_S = 86_400
 
 
 class _Field(NamedTuple):
@@ -30,15 +32,21 @@ def changing_default(record: Any, data: bytes, decode: Callable[[bytes], Any]) -
     row = msgspec.json.decode(data)
     if not (made := list(_made(record, row, ""))):
         return None
-    for (path, factory, value), (_, _, again) in zip(made, _made(decode(data), row, ""), strict=False):
-        names = {getattr(factory, "__name__", ""), *getattr(getattr(factory, "__code__", None), "co_names", ())}
-        if names & _CHANGING or isinstance(value, date | time) or (value != again and repr(value) != repr(again)):
+    for (path, value), (_, again) in zip(made, _made(decode(data), row, ""), strict=False):
+        if any(differences(value, again)) or _is_present_time(value):
             return path[1:]
     return None
 
 
-def _made(value: Any, stored: Any, path: str) -> Iterator[tuple[str, Any, Any]]:
-    """Path, factory and value of each field that a factory has filled."""
+def _is_present_time(value: Any) -> bool:
+    """Two reads in a row get the same day, or the same second, from a clock."""
+    if isinstance(value, date):
+        return abs(value.toordinal() - date.fromtimestamp(time.time()).toordinal()) <= 1
+    return type(value) in (int, float) and time.time() - _DAY_S < value < time.time() + _DAY_S
+
+
+def _made(value: Any, stored: Any, path: str) -> Iterator[tuple[str, Any]]:
+    """Path and value of each field that a factory has filled."""
     if isinstance(stored, list) and isinstance(value, list | tuple):
         for item, stored_item in zip(value, stored, strict=False):
             yield from _made(item, stored_item, path)
@@ -49,8 +57,8 @@ def _made(value: Any, stored: Any, path: str) -> Iterator[tuple[str, Any, Any]]:
             if stored_name in stored:
                 if isinstance(stored[stored_name], dict | list):
                     yield from _made(getattr(value, name, None), stored[stored_name], f"{path}.{name}")
-            elif factory is not None and name not in getattr(value, "model_fields_set", ()):  # or read by an alias
-                yield f"{path}.{name}", factory, getattr(value, name, None)
+            elif factory and name not in (*stored, *getattr(value, "model_fields_set", ())):  # or read by an alias
+                yield f"{path}.{name}", getattr(value, name, None)
 
 
 @lru_cache(maxsize=1024)

@@ -17,12 +17,14 @@ from flaredb import codecs
 from flaredb.client.core.errors import CodecError
 from flaredb.client.tables.stored import TYPES, Column, Field, Row
 from flaredb.tuples import pack
-from flaredb.values.comparing import check_same, differences
+from flaredb.values.comparing import differences, is_same, warn_if_converted
+from flaredb.values.declared import declared_type
 from flaredb.values.formats import real_time, time_base, to_builtin
 from flaredb.values.models import is_model, model_of
 
 R = TypeVar("R")
 
+_ENCODE = msgspec.json.Encoder(enc_hook=to_builtin).encode
 _COLLECTIONS = (list, tuple, set, frozenset, dict)
 _SAMPLES: dict[str, tuple[Any, Any]] = {
     **dict.fromkeys(("str", "utf8", "bytes"), ("abcd", "efgh")),
@@ -73,6 +75,7 @@ class RecordType(Generic[R]):
             each.name: _Field(each.encode_name, each.type, each.default, each.default_factory) for each in info.fields
         }
         self._codec = codecs.json(kind)
+        self._declared = declared_type(kind)
         self._columns: dict[str, Column] = {}
 
     def decode(self, data: bytes) -> R:
@@ -84,28 +87,56 @@ class RecordType(Generic[R]):
         return msgspec.json.encode(self.row(record))
 
     def row(self, record: R) -> Row:
-        """The row of a record. Errors: TypeError; CodecError if it would not read back equal."""
+        """The row of a record, as its class reads it. Errors: TypeError; CodecError if data would be lost."""
         if not isinstance(record, self.kind):
             raise TypeError(f"this table takes records of {self.kind.__name__}, not {type(record).__name__}")
         try:
-            row = self._row(record)
-            read = self.decode(msgspec.json.encode(row))
-            check_same(record, read)
+            row, read = self._read_back(record)
             self._check_columns(record, read, row)
+            if is_converted := not self._reads_as(record, read):
+                row = self._as_read(read, row)
         except (ValueError, msgspec.DecodeError) as error:
             raise CodecError(
                 f"this {type(record).__name__} could not be read back, so it was not written: {error}"
             ) from error
+        if is_converted:
+            warn_if_converted(record, read)
+        return row
+
+    def _read_back(self, record: R) -> tuple[Row, R]:
+        """The row of a record as it is, and what the class makes of that. Errors: ValueError."""
+        read = self.decode(data := self._codec.encode_value(record))
+        self._declared.check_fields(record, _ENCODE)
+        return self._completed(record, data), read
+
+    def _reads_as(self, record: R, read: R) -> bool:
+        """A record's own == may leave out fields of keys and indexes."""
+        for name in self._columns:
+            if not is_same(getattr(record, name, UNSET), getattr(read, name, UNSET)):
+                return False
+        return is_same(record, read)
+
+    def _as_read(self, read: R, row: Row) -> Row:
+        """``row`` with what the class converts or computes, except in fields that it changes at every read."""
+        converted = self._row(read)
+        if converted != row:
+            again = self.seen(converted)
+            row = row | {name: value for name, value in converted.items() if again.get(name) == value}
+        self._check_columns(read, None, row)
         return row
 
     def _row(self, record: R) -> Row:
-        row: Row = msgspec.json.decode(self._codec.encode_value(record))
+        return self._completed(record, self._codec.encode_value(record))
+
+    def _completed(self, record: R, data: bytes) -> Row:
+        """With the defaults that a Struct omits."""
+        row: Row = msgspec.json.decode(data)
         for name, field in self._fields.items():
             if field.stored_name not in row and (omitted := getattr(record, name, UNSET)) is not UNSET:
                 row[field.stored_name] = self._plain(omitted)
         return row
 
-    def _check_columns(self, record: R, read: R, row: Row) -> None:
+    def _check_columns(self, record: R, read: R | None, row: Row) -> None:
         """Errors: ValueError unless a query for the record's own values would find it."""
         for name, column in self._columns.items():
             given = getattr(record, name, UNSET)
@@ -278,6 +309,9 @@ class _PydanticType(RecordType[R]):
     def decode(self, data: bytes) -> R:
         record: R = self._model.decode(data)
         return record
+
+    def _read_back(self, record: R) -> tuple[Row, R]:
+        return self._model.checked(record)
 
     def _row(self, record: R) -> Row:
         row: Row = self._model.plain(record)

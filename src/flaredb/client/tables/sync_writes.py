@@ -37,7 +37,7 @@ class TableWrites(TableReads[R], RangeDeletes[R]):
     class does not know are kept. ``timeout`` of a write: seconds for the whole call.
 
     Errors: also UniqueError and KeyExistsError, after which a transaction can continue; CodecError for a record that
-    would not read back equal, or does not fit a stored index.
+    could not be read back, would lose data, or does not fit a stored index.
     """
 
     def index(self, name: str) -> IndexWrites[R]:

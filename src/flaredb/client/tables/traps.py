@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import sys
-import warnings
 from collections.abc import Iterable
 
 from flaredb.client.core.errors import TableWarning
 from flaredb.client.tables.stored import Definition, Row, StoredIndex
+from flaredb.values.errors import warn_caller
 
 
 def warn_of_traps(table: str, declared: Iterable[StoredIndex], definition: Definition, rows: list[Row]) -> None:
@@ -35,8 +34,4 @@ def _enforces(stored: StoredIndex, declared: StoredIndex) -> bool:
 
 
 def _warn(text: str) -> None:
-    """At the line of the program that has called FlareDB."""
-    frame, level = sys._getframe(), 1
-    while frame.f_back is not None and frame.f_globals.get("__name__", "").startswith("flaredb."):
-        frame, level = frame.f_back, level + 1
-    warnings.warn(text, TableWarning, level)
+    warn_caller(text, TableWarning)

@@ -1,0 +1,106 @@
+"""What a class converts or computes is stored as the class reads it, at a cost that does not follow its size."""
+
+import sys
+from dataclasses import dataclass, make_dataclass
+from datetime import date
+from typing import Annotated, Any, TypedDict
+
+import msgspec
+import pytest
+
+from flaredb import codecs
+from flaredb.errors import ConversionWarning
+from flaredb.tuples import pack
+
+pydantic = pytest.importorskip("pydantic")
+
+
+def add_up(order):
+    order.amounts = {day: amount for day, amount in order.amounts.items() if amount}
+    order.total = sum(order.amounts.values())
+    return order
+
+
+FIELDS = [("id", int), ("amounts", dict[int, int]), ("total", int, 0)]
+
+
+class Order(pydantic.BaseModel):
+    id: int
+    amounts: dict[int, int]
+    total: int = 0
+    _add_up = pydantic.model_validator(mode="after")(add_up)
+
+
+def stored(db):
+    return msgspec.json.decode(db[pack(("table", "things", "row", 1))])
+
+
+@pytest.mark.parametrize(
+    "kind",
+    [
+        *(make("Order", FIELDS, namespace={"__post_init__": add_up}) for make in (make_dataclass, msgspec.defstruct)),
+        Order,
+    ],
+)
+def test_a_computed_field_is_stored_and_indexed_as_it_is_read(db, kind):
+    orders, order = db.table("things", kind, key="id", indexes={"total": "total"}), kind(id=1, amounts={1: 5})
+    order.amounts |= {"2": 7, 3: 0}
+    with pytest.warns(ConversionWarning, match="another value of amounts"):
+        orders.put(order)
+    assert stored(db) == {"id": 1, "amounts": {"1": 5, "2": 7}, "total": 12}
+    assert orders.index("total").count(12) == 1
+
+
+def test_a_computed_field_may_have_a_serializer(db):
+    kind = pydantic.create_model("Shown", __base__=Order, total=(Annotated[int, pydantic.PlainSerializer(str)], 0))
+    order = kind(id=1, amounts={})
+    order.amounts[1] = 5
+    with pytest.warns(ConversionWarning):
+        db.table("things", kind, key="id").put(order)
+    assert stored(db)["total"] == "5"
+
+
+def test_a_conversion_that_every_read_repeats_is_not_stored(db):
+    @dataclass
+    class Visited:
+        id: int
+        loads: int = 0
+
+        def __post_init__(self):
+            self.loads += 1
+
+    with pytest.warns(ConversionWarning):
+        db.table("things", Visited, key="id").put(Visited(1))
+    assert stored(db)["loads"] == 1
+
+
+class Entry(TypedDict):
+    tags: list[str]
+
+
+Item = msgspec.defstruct("Item", [("entry", Entry)])
+
+
+@pytest.mark.filterwarnings("ignore::flaredb.errors.ConversionWarning")
+@pytest.mark.parametrize(
+    ("kind", "item"),
+    [
+        (dict[str, Any], {"a": {"b": [1]}}),
+        (Any, {"a": date.min}),
+        (Entry, {"tags": ("a",)}),
+        (Item, Item({"tags": []})),
+    ],
+)
+def test_the_check_of_a_write_calls_no_function_for_each_item(kind, item):
+    codec = codecs.json(list[kind])
+
+    def calls(value):
+        events, read, before = [], codec.decode_value(codec.encode_value(value)), sys.getprofile()
+        sys.setprofile(lambda _frame, event, _argument: events.append(event))
+        try:
+            codec.check_value(value, read)
+        finally:
+            sys.setprofile(before)
+        return events.count("call")
+
+    assert calls([item] * 2000) < 1000
