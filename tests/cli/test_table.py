@@ -180,7 +180,7 @@ def test_a_file_that_does_not_fit_writes_nothing(rig, books, text, reason):
 def test_a_duplicate_is_named_by_its_line_and_the_import_can_go_on(rig, books, monkeypatch):
     monkeypatch.setattr(importing, "BATCH_PAIRS", 8)
     text = "isbn,title\n" + "".join(f"{number},t{3 if number == 13 else number}\n" for number in range(40))
-    assert (load(rig, text, "--dry-run").code, books.count()) == (0, 0)
+    assert (load(rig, text, "--dry-run").code, books.count()) == (1, 0)
     ran = load(rig, text + "bad line\n")
     assert ("line 15: index 'title'" in ran.err, "line 15 with --skip 15" in ran.err, books.count()) == (True, True, 13)
     assert load(rig, text, "--skip", "15").out.startswith("imported 26 rows")
@@ -216,7 +216,7 @@ def test_null_is_refused_for_a_nested_field_that_cannot_be_none(rig, db, text):
 
 def test_a_json_column_that_is_no_field_is_reported(rig, books):
     assert '"cost" is no field' in load(rig, "isbn,title,cost:json\n1,A,2\n").err
-    assert not load(rig, "isbn,title,copies:json\n1,A,2\n").err
+    assert "copies" not in load(rig, "isbn,title,copies:json\n1,A,2\n").err
 
 
 def test_negative_numbers_are_values_and_not_options(rig):

@@ -25,7 +25,7 @@ from flaredb.cli.terminal import echo
 
 COMMANDS: Places = {
     "kv": ("flaredb.cli.kv.command:kv", "read and write data"),
-    "table": ("flaredb.cli.table.command:table", "look at tables, and export and import their rows"),
+    "table": ("flaredb.cli.table.command:table", "read, correct, export and import the rows of tables"),
     "shell": ("flaredb.cli.shell.command:shell", "read and write data interactively"),
     "grow": ("flaredb.cli.grow_command:grow", "grow a database directory into a cluster of three"),
     "node": ("flaredb.cli.grow_command:node", "start the nodes that grow has made"),

@@ -136,7 +136,7 @@ def data_command(
     help: str = "",
     has_txn: bool = False,
     has_raw: bool = True,
-    creates: bool | str = False,
+    creates: bool | tuple[str, ...] = False,
     command_class: type[click.Command] = CommonCommand,
 ) -> Callable[[DataCommand], click.Command]:
     """Decorator that makes a command of an async function.
@@ -144,7 +144,7 @@ def data_command(
     The function takes a Call and the command's own parameters and returns the exit status. Its ValueErrors, which mean
     invalid arguments, are shown as usage errors. ``has_txn``: its ``db`` is the database if the options choose
     that. ``has_raw``: it has --data and --cf. ``creates``: it makes a database directory that is missing, always or if
-    the parameter of this name is given. With a parameter ``dry_run`` that is true, it opens no directory, and its
+    a parameter of these names is given. With a parameter ``dry_run`` that is true, it opens no directory, and its
     ``db`` may be None.
     """
 
@@ -165,7 +165,7 @@ def data_command(
             if caller.addresses != session.location:
                 raise click.UsageError(f"this shell stays with its cluster at {caller.addresses}: leave --pd out")
             is_dry = bool(parameters.get("dry_run")) and session.caller is None and is_directory(session.location)
-            may_create = parameters[creates] if isinstance(creates, str) else creates
+            may_create = any(map(parameters.get, creates)) if isinstance(creates, tuple) else creates
             if may_create and not is_dry and is_directory(session.location):
                 from flaredb.cli.directories import served
 

@@ -30,7 +30,7 @@ _UNDECODED = re.compile("[\udc80-\udcff]")
 Note = Callable[[str, int, str], None]
 """Is told of a doubt: its topic, the line, and a sentence."""
 
-_Rows = list[tuple[int, list[str]]]
+HeadRows = list[tuple[int, list[str]]]
 _Place = tuple[str, int]
 """A delimiter, and the index of one of the rows that it gives."""
 
@@ -55,8 +55,8 @@ class Reading:
     key_source: str = "--key-column"
     """What to check if no column has the key's name."""
 
-    on_layout: Callable[[Layout], None] | None = None
-    """Is called before the first row."""
+    layout_of: Callable[[list[str], Reading], Layout] | None = None
+    """Is called in place of find_layout, and gives columns with the same heading names of their own."""
 
     @property
     def quote(self) -> str | None:
@@ -74,6 +74,13 @@ class Layout:
     has_headings: bool = False
     is_spaced: bool = False
     """A space follows each delimiter, and is not part of the cell."""
+
+    columns: list[str] | None = None
+    """What the cells of a row are called, if not by ``names``."""
+
+
+class NoKeyColumn(BadFile):
+    """None of the first rows has the name of the key."""
 
 
 class Escaped(str):
@@ -122,8 +129,8 @@ def trimmed(row: list[str], width: int) -> list[str]:
     return row[:end]
 
 
-def find_layout(head: list[str], reading: Reading) -> Layout:
-    """The layout of a file that begins with the lines ``head``. Errors: BadFile."""
+def split_head(head: list[str], reading: Reading) -> tuple[str | None, int, dict[str, HeadRows]]:
+    """The delimiter if it is known, the number of lines before any row, and the rows by each possible delimiter."""
     sep = SEP_LINE.fullmatch(head[0]) if head else None
     named = reading.delimiter or (sep[1] if sep else None)
     lines = [line for line in head if line.strip()]
@@ -133,7 +140,12 @@ def find_layout(head: list[str], reading: Reading) -> Layout:
         _check_not_json(head)
     before = 1 if sep else 0
     marks = named or sorted(DELIMITERS, key=lambda mark: reading.prefers_tabs and mark != "\t")
-    tables = {delimiter: _rows(head, before, delimiter, reading.quote) for delimiter in marks}
+    return named, before, {delimiter: _rows(head, before, delimiter, reading.quote) for delimiter in marks}
+
+
+def find_layout(head: list[str], reading: Reading) -> Layout:
+    """The layout of a file that begins with the lines ``head``. Errors: BadFile."""
+    named, before, tables = split_head(head, reading)
     # If commas make a pair of every row, what other delimiters find further down is inside a value.
     are_pairs = not named and reading.key_field is None and all(len(row) == 2 for _, row in tables[","])
 
@@ -147,17 +159,17 @@ def find_layout(head: list[str], reading: Reading) -> Layout:
 
     if header := _likelier(first_header(True), first_header(False), tables, reading):
         delimiter, at = header
-        return _with_headings(head, tables[delimiter], at, delimiter, reading)
+        return with_headings(head, tables[delimiter], at, delimiter, reading)
     if reading.key_field is not None and all(tables.values()):
         line, row = max((rows[0] for rows in tables.values()), key=lambda first: len(first[1]))
         _check_decoded(line, row)
         flags = reading.key_source + " and --delimiter" * (len(row) == 1)
-        raise BadFile(line, f'there is no "{reading.key_field}", only {", ".join(row)[:200]}; check {flags}')
+        raise NoKeyColumn(line, f'there is no "{reading.key_field}", only {", ".join(row)[:200]}; check {flags}')
     if reading.key_field is not None:
         return Layout(named or ",", [], before)
     delimiter = named or _delimiter_of_pairs(tables, reading)
     for line, row in tables[delimiter][:1]:
-        if line > reading.skip and _may_start_with_headings(tables[delimiter]):
+        if line > reading.skip and _may_startwith_headings(tables[delimiter]):
             text = f'"{delimiter.join(row)[:80]}" is taken as data; if it is a header row, use --skip {line}'
             reading.note("headings", line, f"{text} or --key-column")
     return Layout(delimiter, ["key", "value"], before)
@@ -176,7 +188,7 @@ def _check_not_json(head: list[str]) -> None:
     raise BadFile(line, f"this is JSON: {first}use --format jsonl; if it is csv, name its --delimiter")
 
 
-def _may_start_with_headings(rows: _Rows) -> bool:
+def _may_startwith_headings(rows: HeadRows) -> bool:
     """Whether the first row is a title or two names, unless the next key differs from its key only in numbers."""
     first = rows[0][1]
     if len(rows) > 1 and re.sub(r"\d+", "0", first[0]) == re.sub(r"\d+", "0", rows[1][1][0]):
@@ -184,7 +196,7 @@ def _may_start_with_headings(rows: _Rows) -> bool:
     return len(trimmed(first, 2)) == 2 and (not first[1] or all(map(_NAME.fullmatch, first)))
 
 
-def _rows(head: list[str], before: int, delimiter: str, quote: str | None) -> _Rows:
+def _rows(head: list[str], before: int, delimiter: str, quote: str | None) -> HeadRows:
     """The rows that are not empty, each with its last line."""
     reader = csv.reader(head[before:], delimiter=delimiter, quotechar=quote, skipinitialspace=delimiter != " ")
     rows = []
@@ -195,7 +207,9 @@ def _rows(head: list[str], before: int, delimiter: str, quote: str | None) -> _R
     return rows
 
 
-def _likelier(exact: _Place | None, loose: _Place | None, tables: dict[str, _Rows], reading: Reading) -> _Place | None:
+def _likelier(
+    exact: _Place | None, loose: _Place | None, tables: dict[str, HeadRows], reading: Reading
+) -> _Place | None:
     """The header row, of the first row that has the key's name exactly and the first that has it in any case.
 
     The loose one is a title if it is narrower, and a row of labels if it is skipped and has the name in the same
@@ -209,7 +223,7 @@ def _likelier(exact: _Place | None, loose: _Place | None, tables: dict[str, _Row
     return exact if len(below) > len(above) or (line <= reading.skip and len(columns) == 1) else loose
 
 
-def _headings_at(rows: _Rows, reading: Reading, is_exact: bool) -> int | None:
+def _headings_at(rows: HeadRows, reading: Reading, is_exact: bool) -> int | None:
     for at, (_, row) in enumerate(rows):
         names = set(_names(row, reading))
         if reading.key_field is not None:
@@ -227,7 +241,8 @@ def _names(row: list[str], reading: Reading) -> list[str]:
     return [cell.strip() if reading.is_plain else unescaped(cell.strip()) for cell in row]
 
 
-def _with_headings(head: list[str], rows: _Rows, at: int, delimiter: str, reading: Reading) -> Layout:
+def with_headings(head: list[str], rows: HeadRows, at: int, delimiter: str, reading: Reading) -> Layout:
+    """The layout whose header row is ``rows[at]``. Errors: BadFile."""
     line, row = rows[at]
     if at and (above := rows[at - 1][0]) > reading.skip:
         raise BadFile(
@@ -236,9 +251,9 @@ def _with_headings(head: list[str], rows: _Rows, at: int, delimiter: str, readin
     _check_decoded(line, row)
     names = _names(trimmed(row, 0), reading)
     for name, times in Counter(names).items():
-        if name and times > 1:
+        if name and times > 1 and reading.layout_of is None:
             raise BadFile(line, f'{times} columns are named "{name}": give each its own name')
-    if reading.key_field is not None and len(keys := columns_named(reading.key_field, names)) > 1:
+    if reading.key_field is not None and len(keys := columns_named(reading.key_field, dict.fromkeys(names))) > 1:
         raise BadFile(line, ambiguous(reading.key_field, keys))
     written = head[line - 1]
     if reading.key_field is not None and reading.is_plain:
@@ -260,7 +275,7 @@ def _check_decoded(line: int, row: list[str]) -> None:
         raise BadFile(line, f"this is not valid UTF-8: {NAME_ENCODING}")
 
 
-def _delimiter_of_pairs(tables: dict[str, _Rows], reading: Reading) -> str:
+def _delimiter_of_pairs(tables: dict[str, HeadRows], reading: Reading) -> str:
     """The delimiter that makes pairs of most rows; of equally good ones, the comma."""
     pairs = {mark: [(line, row) for line, row in rows if len(trimmed(row, 2)) == 2] for mark, rows in tables.items()}
     best = max(pairs, key=lambda mark: len(pairs[mark]))

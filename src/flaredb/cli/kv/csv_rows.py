@@ -39,13 +39,12 @@ def read_rows(lines: Iterable[bytes], reading: Reading) -> Iterator[tuple[int, d
     """The last line of each data row, and its cells by heading. Errors: BadLine."""
     csv.field_size_limit(LINE_BYTES_MAX)
     head, rest = _split_head(iter(lines))
-    layout = find_layout([_masked(line[:HEAD_BYTES].decode(errors="surrogateescape")) for line in head], reading)
-    if reading.on_layout is not None:
-        reading.on_layout(layout)
+    texts = [_masked(line[:HEAD_BYTES].decode(errors="surrogateescape")) for line in head]
+    layout = (reading.layout_of or find_layout)(texts, reading)
     may_be_exported = bool(head) and reading.key_field is not None and b"\r" not in head[0]
     rows = _parsed(itertools.chain(head[layout.lines_before :], rest), layout, reading, may_be_exported)
     notation = _EXPORT_STARTS.get(head[0]) if head and reading.key_field is None else None
-    names = [name.replace(_RETURN, "\r") for name in layout.names]
+    names = [name.replace(_RETURN, "\r") for name in layout.columns or layout.names]
     has_escapes = reading.key_field is not None and not reading.is_plain
     gaps = [at for at, name in enumerate(names) if not name] if names.count("") > 1 else []
     last: Row | None = None
@@ -71,6 +70,7 @@ def _misfit(row: list[str], layout: Layout) -> str:
         return f"{reason}: remove this Markdown code fence"
     if len(row) > len(layout.names):
         more = ", or add a column to the header row" if layout.has_headings else ", or use --key-column"
+        more += ", or name all columns with --columns" * (layout.columns is not None)
         return f"{reason}: put quotes around a text with {layout.delimiter!r}{more}"
     return f"{reason}; check --delimiter" if len(row) == 1 and re.search(r"[,;\t|:= ]", row[0]) else reason
 

@@ -30,7 +30,7 @@ from flaredb.cli.kv.calls import TXN_HELP, Call, check_may_read_stdin, data_comm
 from flaredb.cli.kv.csv_layout import KIND, Note
 from flaredb.cli.kv.formats import FORMATS, TSV, Entry, format_of, format_time, read_entries, read_objects
 from flaredb.cli.kv.kinds import PLAIN, TXN, check_no_family
-from flaredb.cli.kv.lines import LINE_BYTES_MAX, BadFile, BadLine, Lines
+from flaredb.cli.kv.lines import LINE_BYTES_MAX, BadFile, BadLine, Lines, MisreadLines
 from flaredb.cli.kv.progress import Progress
 from flaredb.cli.kv.table_pairs import TablePairs
 from flaredb.cli.notation import KEY
@@ -158,7 +158,9 @@ async def import_(
         settled = (_settled(entry, usual, is_strict, no_expiry, call.cf, into_prefix) for entry in entries)
         return settled if dry_run else _noting_tokens(call.session, settled)
 
-    return await import_file(name, encoding, read, Writing(call, dry_run, skip, TablePairs(call, if_absent), if_absent))
+    return await import_file(
+        name, encoding, read, Writing(call, dry_run, skip, TablePairs(call, if_absent, dry_run), if_absent)
+    )
 
 
 def _noting_tokens(session: Session, entries: Iterator[Entry]) -> Iterator[Entry]:
@@ -206,10 +208,14 @@ async def import_file(
             except (FlareDBError, OSError) as found:
                 error = await writing.give_up() or found
                 _tell(f"{what}{', ' if isinstance(error, BadLine) else ': '}{with_timeout_option(error)}")
+                if found is not error and isinstance(found, BadLine):
+                    _tell(f"{what}, {found}")
                 if isinstance(error, BadLine) and error.line == source.unended_line:
                     _tell(_CUT_OFF)
                 if isinstance(error, BadFile):
                     _tell("nothing was written")
+                elif isinstance(error, MisreadLines) and writing.written and not writing.dry_run:
+                    _tell(f"the {noun}s up to line {writing.line_done:,} may be wrong: {writing.tables.start_again()}")
                 else:
                     _tell_reached(writing, progress, error.line if isinstance(error, BadLine) else 0)
                 return EXIT_FAILURE
@@ -219,6 +225,8 @@ async def import_file(
                 raise
             finally:
                 await writing.cancel()
+                if writing.written and (warning := writing.tables.warning()):
+                    _tell(warning)
                 if writing.expired:
                     now = format_time(int(time.time() * 1000))
                     left_out = f"{count(writing.expired, noun)} that expired before {now}, by this machine's clock"
@@ -227,7 +235,7 @@ async def import_file(
             {f"{noun}s": writing.written, "lines": source.lines_read, "seconds": round(progress.took_s, 3)},
             progress.summary(writing.written)
             + (f"; {writing.present:,} had a value already" if writing.present else "")
-            + writing.tables.summary(writing.repeated),
+            + writing.tables.summary(),
         )
     return None
 
@@ -272,12 +280,12 @@ def _noting(what: str) -> Iterator[Note]:
 def _tell_reached(writing: Writing, progress: Progress, bad_line: int = 0) -> None:
     """Say how to go on. ``bad_line``: the last line of what cannot be imported; 0 if the file is not the cause."""
     if not writing.dry_run:
-        at = writing.line_done
+        at, options = writing.line_done, writing.tables.assumed_options()
         done = f"every {writing.noun} up to line {at:,} is written" if writing.written else "nothing was written"
-        how = f"go on with --skip {at}" if at else "import it again"
+        how = f"go on with --skip {at}{options}" if at else "import it again"
         if bad_line and writing.is_done:
             lines = f"line {bad_line:,}" if bad_line == at + 1 else f"lines {at + 1:,} to {bad_line:,}"
-            how = f"correct the file and {how}, or leave out {lines} with --skip {bad_line}"
+            how = f"correct the file and {how}, or leave out {lines} with --skip {bad_line}{options}"
         _tell(f"{done}; {how}")
     _tell(progress.summary(writing.written))
 
@@ -295,9 +303,8 @@ _Place = tuple[bool, bytes]
 
 @dataclass(slots=True)
 class _Batch:
-    last_line: int
-    count: int
-    entries: dict[_Place, Entry]
+    entries: list[Entry]
+    places: set[_Place]
     has_tables: bool
     task: asyncio.Task[tuple[int, int]]
 
@@ -322,20 +329,15 @@ class Writing:
     written: int = 0
     taken: int = 0
     expired: int = 0
-    repeated: int = 0
-    """How many pairs have replaced an earlier one of their batch."""
-
-    _pairs: dict[_Place, Entry] = field(default_factory=dict)
-    _pairs_count: int = 0
+    _pairs: list[Entry] = field(default_factory=list)
     _pairs_bytes: int = 0
-    _last_line: int = 0
     _reading_s: float = 0.0
     _batches: deque[_Batch] = field(default_factory=deque)
 
     @property
     def is_done(self) -> bool:
         """Whether every pair that was added is written."""
-        return not self._pairs_count and not self._batches
+        return not self._pairs and not self._batches
 
     def timed(self, entries: Iterator[Entry]) -> Iterator[Entry]:
         """The same entries. Adds up the time that reading them takes, in which no batch makes progress."""
@@ -356,30 +358,25 @@ class Writing:
             check_pair(entry.key, entry.value, _LIMITS)
         except LimitError as error:
             raise BadLine(entry.line, str(error)) from error
-        if (earlier := self._pairs.get((entry.kind == TXN, entry.key))) is not None:
-            self.repeated += 1
-            entry = self.tables.combined(earlier, entry)
-        self._pairs[entry.kind == TXN, entry.key] = entry
-        self._pairs_count += 1
+        self._pairs.append(entry)
         self._pairs_bytes += len(entry.key) + len(entry.value)
-        self._last_line = entry.line
         self.taken += 1
-        if self._pairs_count >= BATCH_PAIRS or self._pairs_bytes >= BATCH_BYTES:
+        if len(self._pairs) >= BATCH_PAIRS or self._pairs_bytes >= BATCH_BYTES:
             await self._begin()
 
     async def end(self) -> None:
         """Write the rest and wait for all batches. Errors: those of any batch."""
-        if self._pairs_count:
+        if self._pairs:
             await self._begin()
         while self._batches:
             await self._finish_oldest()
 
-    async def give_up(self) -> BadLine | None:
+    async def give_up(self) -> Exception | None:
         """After an error, write the pairs before it as far as possible. Returns the error of an earlier line."""
         try:
             await self.end()
-        except FlareDBError as error:
-            return error if isinstance(error, BadLine) else None
+        except (FlareDBError, OSError) as error:
+            return error
         return None
 
     async def cancel(self) -> None:
@@ -390,26 +387,26 @@ class Writing:
         await asyncio.gather(*tasks, return_exceptions=True)
 
     async def _begin(self) -> None:
-        keys, has_tables = self._pairs.keys(), any(map(self.tables.takes, self._pairs.values()))
+        keys = {(entry.kind == TXN, entry.key) for entry in self._pairs}
+        has_tables = any(map(self.tables.takes, self._pairs))
         while len(self._batches) >= BATCHES_AT_ONCE or any(
-            (has_tables and item.has_tables) or not keys.isdisjoint(item.entries.keys()) for item in self._batches
+            (has_tables and item.has_tables) or not keys.isdisjoint(item.places) for item in self._batches
         ):
             await self._finish_oldest()
         task = asyncio.create_task(self._write_despite_stalls(self._pairs))
-        self._batches.append(_Batch(self._last_line, self._pairs_count, self._pairs, has_tables, task))
-        self._pairs = {}
-        self._pairs_count = self._pairs_bytes = 0
+        self._batches.append(_Batch(self._pairs, keys, has_tables, task))
+        self._pairs, self._pairs_bytes = [], 0
 
     async def _finish_oldest(self) -> None:
         batch = self._batches[0]
         try:
             await batch.task
         except BadLine as error:  # a table has refused a row, and has taken those before it
-            before = [entry.line for entry in batch.entries.values() if entry.line < error.line]
+            before = [entry.line for entry in batch.entries if entry.line < error.line]
             self.line_done, self.written = max(before, default=self.line_done), self.written + len(before)
             await self.cancel()
             self._batches.clear()
-            self._pairs_count = 0
+            self._pairs = []
             raise
         self._pop_oldest()
 
@@ -422,13 +419,13 @@ class Writing:
 
     def _pop_oldest(self) -> None:
         batch = self._batches.popleft()
-        self.line_done = batch.last_line
+        self.line_done = batch.entries[-1].line
         expired, present = batch.task.result()
         self.expired += expired
         self.present += present
-        self.written += batch.count - expired - present
+        self.written += len(batch.entries) - expired - present
 
-    async def _write_despite_stalls(self, entries: dict[_Place, Entry]) -> tuple[int, int]:
+    async def _write_despite_stalls(self, entries: list[Entry]) -> tuple[int, int]:
         """A slow pipe or a huge line blocks the event loop, while the deadlines of the batches run."""
         while True:
             before_s = self._reading_s
@@ -438,23 +435,23 @@ class Writing:
                 if self._reading_s - before_s < STALL_SHARE * (self.call.timeout_s or _LIMITS.timeout_ms / 1000):
                     raise
 
-    async def _write(self, entries: dict[_Place, Entry]) -> tuple[int, int]:
+    async def _write(self, entries: list[Entry]) -> tuple[int, int]:
         """Returns how many pairs were left out because they have expired, and because their keys have a value."""
         in_txn: dict[int | None, dict[bytes, bytes]] = defaultdict(dict)
         by_ttl: dict[int | None, dict[bytes, bytes]] = defaultdict(dict)
-        of_tables, now_s = [], time.time()
-        for entry in entries.values():
-            _, key, value, kind, expires_ms = entry
-            ttl_s = None if expires_ms is None else max(math.ceil(expires_ms / 1000 - now_s), 0)
-            if ttl_s != 0 and self.tables.takes(entry):
+        of_tables, others, now_s = [], {}, time.time()
+        live = [entry for entry in entries if entry.expires_ms is None or entry.expires_ms / 1000 > now_s]
+        for entry in live:
+            if self.tables.takes(entry):
                 of_tables.append(entry)
             else:
-                (in_txn[expires_ms] if kind == TXN and ttl_s != 0 else by_ttl[ttl_s])[key] = value
-        expired = len(by_ttl.pop(0, ()))
-        if self.dry_run:
-            return expired, 0
-        present = await (self._write_absent if self.if_absent else self._write_all)(by_ttl, in_txn)
-        return expired, present + await self.tables.write(sorted(of_tables))
+                others[entry.kind == TXN, entry.key] = entry
+        for _, key, value, kind, expires_ms in others.values():
+            ttl_s = None if expires_ms is None else math.ceil(expires_ms / 1000 - now_s)
+            (in_txn[expires_ms] if kind == TXN else by_ttl[ttl_s])[key] = value
+        write = self._write_absent if self.if_absent else self._write_all
+        present = 0 if self.dry_run else await write(by_ttl, in_txn)
+        return len(entries) - len(live), present + await self.tables.write(of_tables)
 
     async def _write_all(self, by_ttl: _ByTime, in_txn: _ByTime) -> int:
         put, options = self.call.db.put_many, {"idempotent": True, **self.call.options}
@@ -478,7 +475,7 @@ class Writing:
 
         async def put_absent(txn: Any) -> None:
             nonlocal absent
-            absent = {key for key, value in zip(keys, await txn.get_many(keys), strict=True) if value is None}
+            absent = set(keys) - await self.tables.reads.present(txn, keys)
             await _put_timed(
                 {ms: {key: pairs[key] for key in pairs.keys() & absent} for ms, pairs in in_txn.items()}, txn
             )

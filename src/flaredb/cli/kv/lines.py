@@ -36,11 +36,15 @@ class BadLine(FlareDBError):
         if len(reason) > _REASON_MAX:
             reason = f"{reason[: _REASON_MAX // 2]} ... {reason[-_REASON_MAX // 2 :]}"
         super().__init__(f"line {line:,}" + ("" if column is None else f', column "{column:.80}"') + f": {reason}")
-        self.line = line
+        self.line, self.reason, self.column = line, reason, column
 
 
 class BadFile(BadLine):
     """The encoding, delimiter or headings are wrong, so leaving out this line would not help."""
+
+
+class MisreadLines(BadLine):
+    """This line shows that earlier ones may have been misread, so going on from it would not help."""
 
 
 class Lines:

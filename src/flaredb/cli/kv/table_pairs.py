@@ -5,8 +5,10 @@ A file's index entries and unfinished jobs are not copied: entries follow from t
 
 from __future__ import annotations
 
+import sys
 from collections import defaultdict
 from functools import partial
+from operator import methodcaller
 from typing import Any
 
 import msgspec
@@ -17,6 +19,7 @@ from flaredb.cli.kv.csv_layout import Note
 from flaredb.cli.kv.formats import Entry
 from flaredb.cli.kv.kinds import TXN
 from flaredb.cli.kv.lines import BadLine
+from flaredb.cli.kv.sized_reads import SizedReads
 from flaredb.client.core.errors import CodecError, LimitError, TableError, UniqueError
 from flaredb.client.tables.aio_rows import Change
 from flaredb.client.tables.stored import Definition, Layout, Row, described, key_of, span
@@ -24,67 +27,145 @@ from flaredb.client.tables.untyped import StoredRows, StoredTable, place_of
 
 USE_TABLE_IMPORT = "`flaredb table import` loads a file of rows into a table"
 
+STORED_BYTES = 2 * 1024 * 1024
+"""A transaction takes no further lines once the rows that it replaces have this size."""
+
+_REFUSALS = (BadLine, CodecError, LimitError, RecursionError, TableError, UniqueError)
+
+
+class _TooMany(Exception):
+    """The stored rows have filled the transaction before this key."""
+
+    def __init__(self, key: bytes) -> None:
+        self.key = key
+
 
 class TablePairs:
-    """Writes one batch at a time."""
+    """Writes one batch at a time. The resulting rows do not depend on where batches end."""
 
-    def __init__(self, call: Call, if_absent: bool) -> None:
+    keeps_expiry = False
+
+    def __init__(self, call: Call, if_absent: bool, is_dry: bool = False) -> None:
+        self._is_dry = is_dry
         self._call = call
         self._if_absent = if_absent
+        self._lines_max = sys.maxsize
+        self.reads = SizedReads()
         self._given: dict[bytes, Definition] = {}
         """The definitions in the file, by the stems of their tables."""
+        self._foreign: dict[str, None] = {}
+        """The names of the tables that got rows, and whose fields the file does not define in the same way."""
         self.note: Note = lambda _topic, _line, _sentence: None
 
     def takes(self, entry: Entry, /) -> bool:
         """Whether the pair may belong to a table."""
         return entry.kind == TXN and place_of(entry.key)[0] is not None
 
-    def combined(self, _earlier: Entry, later: Entry, /) -> Entry:
-        """What to write for two lines of a batch that have the same key."""
-        return later
-
-    def summary(self, _repeated: int, /) -> str:
+    def summary(self) -> str:
         """What to add to the last message of the import."""
         return ""
+
+    def warning(self) -> str:
+        """What the application may yet refuse in the rows that were written; "" if nothing."""
+        doubts = "; ".join(self._unverified())
+        return (
+            doubts and f"not verified: {doubts}. The table's check() in the application tries all rows with its class"
+        )
+
+    def _unverified(self) -> list[str]:
+        return [f"the fields of the rows of table {name!r}, which are copied as they are" for name in self._foreign]
+
+    def assumed_options(self) -> str:
+        """The options with which the rest of the file is read like the lines so far, each after a space."""
+        return ""
+
+    def start_again(self) -> str:
+        """How to correct lines that were misread."""
+        return "import the whole file again"
 
     async def write(self, entries: list[Entry]) -> int:
         """Write pairs, which are in the order of their lines. Returns how many were left out because of --if-absent.
 
         Errors: BadLine for the first that its table refuses, after those before it are written.
         """
-        try:
-            return await self._commit(entries) if entries else 0
-        except (CodecError, LimitError, RecursionError, TableError, UniqueError) as error:
-            if len(entries) == 1:
-                raise BadLine(entries[0].line, str(error)) from error
-        half = len(entries) // 2
-        return await self.write(entries[:half]) + await self.write(entries[half:])
-
-    async def _commit(self, entries: list[Entry]) -> int:
-        work = partial(self._write_tables, entries)
-        present: int = await self._call.database.run_transaction(work, timeout=self._call.timeout_s)
+        size, present = len(entries), 0
+        while entries:
+            some = entries[: min(size, self._lines_max)]
+            try:
+                same = await self._commit(some, STORED_BYTES)
+            except _TooMany as full:
+                self._lines_max = [entry.key for entry in some].index(full.key)
+                continue
+            except _REFUSALS as error:
+                if size := len(some) // 2:
+                    continue
+                some, same = await self._with_holders(entries, error)
+                size = len(entries)
+            entries, present = entries[len(some) :], present + len(same) * self._if_absent
         return present
 
-    async def _write_tables(self, entries: list[Entry], txn: Any) -> int:
+    async def _with_holders(self, entries: list[Entry], refusal: Exception) -> tuple[list[Entry], list[Entry]]:
+        """Commit a refused first line together with the later ones that free its unique values, as in a swap.
+
+        Returns those lines, and the result of ``_commit``. Errors: BadLine.
+        """
+        size, error, layout = 1, refusal, place_of(entries[0].key)[0]
+        while isinstance(error, UniqueError) and layout is not None:
+            holder = layout.rows + (await self._transact(methodcaller("get", error.key)) or b"")
+            size = next((at + 1 for at in range(size, len(entries)) if entries[at].key == holder), 0)
+            if not size:
+                break
+            try:
+                return entries[:size], await self._commit(entries[:size], sys.maxsize)
+            except _REFUSALS as later:
+                error = later
+        if isinstance(refusal, BadLine):
+            raise refusal
+        raise BadLine(entries[0].line, str(refusal)) from refusal
+
+    def _one_per_key(self, entries: list[Entry]) -> list[Entry]:
+        """What has the same effect as the lines one after the other."""
+        found: dict[bytes, Entry] = {}
+        for entry in entries:
+            if (earlier := found.setdefault(entry.key, entry)) is not entry and not self._if_absent:
+                found[entry.key] = self._combined(earlier, entry)
+        return list(found.values())
+
+    def _combined(self, _earlier: Entry, later: Entry, /) -> Entry:
+        return later
+
+    async def _transact(self, work: Any) -> Any:
+        return await self._call.database.run_transaction(work, timeout=self._call.timeout_s)
+
+    async def _commit(self, entries: list[Entry], bytes_max: int) -> list[Entry]:
+        """Write all lines or none. With --if-absent, returns those whose key had a value."""
+        if self._is_dry:
+            return []
+        stored = await self._transact(partial(self._write_tables, self._one_per_key(entries), bytes_max))
+        return repeating(entries, stored)
+
+    async def _write_tables(self, entries: list[Entry], bytes_max: int, txn: Any) -> set[bytes]:
         layouts, by_table = {}, defaultdict(list)
         for entry in entries:
             layout, _ = place_of(entry.key)
             assert layout is not None
             layouts[layout.stem] = layout
             by_table[layout.stem].append(entry)
-        wanted = [entry.key for entry in entries if self._if_absent]
-        found = await txn.get_dict([*wanted, *(layout.definition for layout in layouts.values())])
+        present = await self.reads.present(txn, [entry.key for entry in entries if self._if_absent])
+        found = await txn.get_dict([layout.definition for layout in layouts.values()])
         for stem, own in by_table.items():
             layout = layouts[stem]
             definition = await self._definition(txn, layout, found.get(layout.definition), own)
             if definition is not None:
                 rows = [entry for entry in own if entry.key.startswith(layout.rows)]
-                await self._write_rows(txn, StoredTable(layout, definition), rows)
+                await self._write_rows(txn, StoredTable(layout, definition), rows, bytes_max)
+                if rows and (stem not in self._given or self._given[stem].fields != definition.fields):
+                    self._foreign[layout.name] = None
                 continue
             for entry in own:
-                if not (self._if_absent and entry.key in found):
+                if entry.key not in present:
                     await txn.put(entry.key, entry.value, ttl=txn.join().expiry_at(entry.expires_ms))
-        return sum(key in found for key in wanted)
+        return present
 
     async def _definition(self, txn: Any, layout: Layout, data: bytes | None, own: list[Entry]) -> Definition | None:
         """The stored definition, or else the file's, which is then stored. None if these keys are no table's."""
@@ -110,11 +191,20 @@ class TablePairs:
             self.note(f"indexes of {name}", entry.line, f"table {name} keeps its indexes, which differ from the file's")
         return stored
 
-    async def _write_rows(self, txn: Any, table: StoredTable, entries: list[Entry]) -> int:
-        """Returns how many of the rows existed."""
+    async def _write_rows(self, txn: Any, table: StoredTable, entries: list[Entry], bytes_max: int) -> set[bytes]:
+        """Returns the stored keys of the rows that existed. Errors: _TooMany; those of _REFUSALS."""
         layout, rows = table.layout, StoredRows(txn, table)
         keys = [entry.key[len(layout.rows) :] for entry in entries]
-        await rows.read(keys)
+        if not keys:
+            return set()
+        size_bytes = 0
+        for some in self.reads.steps(keys):
+            if size_bytes >= bytes_max:
+                raise _TooMany(layout.rows + some[0])
+            await rows.read(some)
+            size_bytes += self.reads.measure([rows.changes[key].data for key in some])
+        if size_bytes * 2 < STORED_BYTES:
+            self._lines_max = max(self._lines_max, 2 * len(keys))
         rows.is_copy = await self._is_copy(txn, layout, rows.definition)
         for key, entry in zip(keys, entries, strict=True):
             change = rows.changes[key]
@@ -124,9 +214,10 @@ class TablePairs:
                 if version < table.stored.version and not rows.is_copy:
                     _check_older(table, key, change, version, row)
                 rows.replace(key, version, row)
-                change.ttl = txn.join().expiry_at(entry.expires_ms)
+                if not self.keeps_expiry:
+                    change.ttl = txn.join().expiry_at(entry.expires_ms)
         await rows.write()
-        return sum(change.old is not None for change in rows.changes.values())
+        return {layout.rows + key for key, change in rows.changes.items() if change.old is not None}
 
     async def _is_copy(self, txn: Any, layout: Layout, stored: Definition) -> bool:
         """Whether the table has the very indexes that the file's rows had, and no build has passed any of its keys."""
@@ -148,6 +239,12 @@ class TablePairs:
         if version > table.stored.version:
             raise table.layout.unfit(key, f"has version {version}, but the table still has {table.stored.version}")
         return version, row
+
+
+def repeating(entries: list[Entry], stored: set[bytes]) -> list[Entry]:
+    """The entries whose key is stored, or is that of an earlier one."""
+    first = {entry.key: entry for entry in reversed(entries)}
+    return [entry for entry in entries if entry.key in stored or first[entry.key] is not entry]
 
 
 def _check_older(table: StoredTable, key: bytes, change: Change, version: int, row: Row) -> None:

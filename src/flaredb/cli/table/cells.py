@@ -5,7 +5,11 @@ from __future__ import annotations
 import binascii
 import json
 import math
-from datetime import datetime
+import shlex
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from datetime import datetime, time, timedelta, tzinfo
+from decimal import Decimal
 from typing import Any
 from uuid import UUID
 
@@ -14,7 +18,7 @@ from msgspec import UNSET
 
 from flaredb.cli.kv import exact_json
 from flaredb.cli.kv.csv_layout import Escaped
-from flaredb.cli.table.spelling import Spelling
+from flaredb.cli.table.spelling import Spelling, duration, time_of_day
 from flaredb.client.tables.stored import Field
 from flaredb.client.tables.untyped import text_of
 
@@ -23,22 +27,54 @@ AS_JSON = ":json"
 """Ends the heading of a column whose cells are stored as they are, whatever the table says of its field."""
 
 _TEXTS = ("str", "utf8", "bytes")
+_MISSING = frozenset(("na", "n/a", "#n/a", "<na>", "nan", "nat", "null", "none", "\\n"))
+"""What R, pandas, spreadsheets and databases write for a missing value, in lower case."""
+
 _TRUTHS = {word: at < 5 for at, word in enumerate(("true", "t", "yes", "y", "1", "false", "f", "no", "n", "0"))}
 
 
 class Cells:
     """Converts the cells of one file. Errors of the methods: ValueError with the rest of a sentence about the cell."""
 
-    def __init__(self, spelling: Spelling) -> None:
+    def __init__(
+        self, spelling: Spelling, nulls: Collection[str] = (), zones: Mapping[str, tzinfo] | None = None
+    ) -> None:
+        """``nulls``: each TEXT or FIELD=TEXT. ``zones``: of the times that name none, by field or by "" for all."""
         self.spelling = spelling
+        self._nulls = {*nulls, *((name.casefold(), text) for name, _, text in (each.partition("=") for each in nulls))}
+        self._zones = {name.casefold(): zone for name, zone in (zones or {}).items()}
+        self.doubt: tuple[str, str] | None = None
+        """A topic and the rest of a sentence, about a cell that was converted all the same. The caller resets it."""
+        self._decode_json = msgspec.json.Decoder(float_hook=self._float).decode
         self.has_zone: dict[str, bool] = {}
         """By field: whether its times have a zone. The two kinds do not sort together."""
+
+    def is_empty(self, field: Field, cell: str) -> bool:
+        """Whether a cell has nothing, not even an empty text."""
+        if isinstance(cell, Escaped) or (cell and not self._nulls):
+            return False
+        return not cell or not self._nulls.isdisjoint((cell.strip(), (field.name.casefold(), cell.strip())))
 
     def of_csv(self, field: Field, cell: str) -> Any:
         """The value for a cell; UNSET if the row is to lack the field."""
         is_text = field.type in _TEXTS and not field.each
-        if is_blank(cell) or not (is_text or field.type == JSON or cell.strip()):
+        if self.is_empty(field, cell) or not (is_text or field.type == JSON or cell.strip()):
             return self._empty(field, is_text)
+        try:
+            value = self._filled(field, cell)
+        except ValueError as error:
+            if field.nullable and cell.strip().lower() in _MISSING:
+                self.doubt = "missing", "is taken as no value"
+                return None
+            if (field.nullable or not field.required) and len(cell) < 20 and not any(map(str.isdigit, cell)):
+                option = shlex.quote(f"{field.name}={cell.strip()}")
+                raise ValueError(f"{error}: add --null {option} if it stands for an empty cell") from None
+            raise
+        if value in ("NA", "N/A", "#N/A", "NULL", "\\N") and not (self._nulls or field.choices):
+            self.doubt = "kept", f"is kept as text: add --null {shlex.quote(value)} if it stands for an empty cell"
+        return value
+
+    def _filled(self, field: Field, cell: str) -> Any:
         if field.each or field.type == JSON:
             try:
                 return self.of_json(field, exact_json.load(cell))
@@ -67,16 +103,29 @@ class Cells:
             if found is None and not field.nullable and isinstance(field.default, dict | list):
                 raise ValueError("is not allowed, because the field cannot be None")
             try:
-                return msgspec.json.decode(exact_json.stored(found))
+                value = self._decode_json(exact_json.stored(found))
             except ValueError as error:
                 raise ValueError(f"cannot be stored ({error})") from None
-        if found is None and field.nullable:
+            try:
+                return value if value is None and field.nullable else _detailed(field.detail, value)
+            except ValueError:
+                if field.validated and field.detail != "time":  # its class may know other forms
+                    return value
+                raise
+        if field.nullable and (found is None or (isinstance(found, float) and math.isnan(found))):
             return None
         if not field.each:
             return self._item(field, found)
         if not isinstance(found, list):
             raise ValueError("is not a list")
         return [None if item is None else self._item(field, item) for item in found]
+
+    def _float(self, text: str) -> float:
+        if not math.isfinite(number := float(text)):
+            raise ValueError("a number is too large for a float")
+        if text != repr(number) and Decimal(text) not in (Decimal(repr(number)), Decimal(f"{number:.17g}")):
+            self.doubt = "digits", f"loses digits ({number!r}); a field of the type decimal keeps them all"
+        return number
 
     def _item(self, field: Field, found: Any) -> Any:
         spelling = self.spelling
@@ -109,7 +158,8 @@ class Cells:
             case "date":
                 return spelling.day(text).isoformat()
             case "datetime":
-                return self._time(field, spelling.moment(text))
+                zone = self._zones.get(field.name.casefold(), self._zones.get(""))
+                return self._time(field, spelling.moment(text, zone))
         try:
             cell.encode()
             if field.type == "bytes":
@@ -122,15 +172,36 @@ class Cells:
     def _time(self, field: Field, moment: datetime) -> Any:
         has_zone = moment.tzinfo is not None
         if self.has_zone.setdefault(field.name, has_zone) != has_zone:
-            if has_zone:
-                raise ValueError("has a time zone, but the other times of this field have none")
-            raise ValueError("has no time zone, but the other times of this field have one: add --zone, such as UTC")
+            raise ValueError(other_zone(field.name, has_zone))
         return msgspec.to_builtins(moment)
 
 
-def is_blank(cell: str) -> bool:
-    """Whether a cell has nothing, not even an empty text."""
-    return not cell and not isinstance(cell, Escaped)
+def _detailed(detail: str, value: Any) -> Any:
+    """The value for a field of the type JSON, by what else the table says of its type. Errors: ValueError."""
+    if detail in ("time", "timedelta"):
+        with suppress(ValueError):
+            msgspec.convert(value, time if detail == "time" else timedelta)
+            return value
+        return msgspec.to_builtins((time_of_day if detail == "time" else duration)(text_of(value).strip()))
+    if not isinstance(value, {"object": dict, "array": list}.get(detail, object)):
+        raise ValueError(f"is not a JSON {detail}")
+    return value
+
+
+def fits(field: Field, value: Any) -> bool:
+    """Whether a value that is stored as it is has the type of its field."""
+    try:
+        return bool(Cells(Spelling(".")).of_json(field, exact_json.load(json.dumps(value))) == value)
+    except ValueError:
+        return False
+
+
+def other_zone(name: str, has_zone: bool) -> str:
+    """The rest of a sentence about a time that is not of the kind that its field has."""
+    if has_zone:
+        return "has a time zone, but the other times of this field have none"
+    option = shlex.quote(f"{name}=UTC")
+    return f"has no time zone, but the other times of this field have one: add --zone {option}, or another zone"
 
 
 def cell_of(field: Field, value: Any, is_key: bool = False) -> str:

@@ -14,16 +14,19 @@ COMMANDS: Places = {
     "show": (f"{_HERE}.describe:show", "print the fields and indexes of a table"),
     "get": (f"{_HERE}.read:get", "print the row that has a key"),
     "scan": (f"{_HERE}.read:scan", "print rows in the order of the key, or of an index"),
+    "put": (f"{_HERE}.write:put", "change fields of one row, or add a row"),
+    "delete": (f"{_HERE}.write:delete", "delete the row that has a key"),
     "export": (f"{_HERE}.exporting:export", "export a table to a csv or jsonl file"),
     "import": (f"{_HERE}.importing:import_", "import the rows of a csv, tsv or jsonl file"),
     "check": (f"{_HERE}.describe:check", "compare a table with its indexes"),
+    "drop": (f"{_HERE}.write:drop", "remove a table with its rows and indexes"),
 }
 
 
 @click.group(
     cls=LazyGroup,
     places=COMMANDS,
-    short_help="look at tables, and export and import their rows",
+    short_help="read, correct, export and import the rows of tables",
     context_settings={"help_option_names": ["-h", "--help"]},
 )
 def table() -> None:

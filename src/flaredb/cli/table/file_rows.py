@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from typing import Any
@@ -11,26 +12,37 @@ import msgspec
 from msgspec import UNSET
 
 from flaredb.cli.kv import csv_layout, exact_json
-from flaredb.cli.kv.csv_layout import EXPIRES, Reading, columns_named
+from flaredb.cli.kv.csv_layout import EXPIRES, Note, Reading, columns_named
 from flaredb.cli.kv.formats import Entry, read_expiry, read_records
 from flaredb.cli.kv.kinds import TXN
-from flaredb.cli.kv.lines import BadFile, BadLine, Lines
-from flaredb.cli.table.cells import AS_JSON, JSON, Cells, is_blank
+from flaredb.cli.kv.lines import BadFile, BadLine, Lines, MisreadLines
+from flaredb.cli.table import header
+from flaredb.cli.table.cells import AS_JSON, JSON, Cells, fits
 from flaredb.cli.table.opening import VERSION
+from flaredb.cli.table.spelling import Misread
 from flaredb.client.tables.records import suggestion
 from flaredb.client.tables.stored import Column, Definition, Field, Layout, Row, described, encode_row, key_of
 from flaredb.client.tables.untyped import StoredTable, fields_of
+
+START_AGAIN = "remove the table with `flaredb table drop`, and import the whole file again"
 
 
 @dataclass(frozen=True, slots=True)
 class Choices:
     """What the options say about the columns."""
 
-    key: tuple[str, ...]
-    types: dict[str, str]
-    ignored: tuple[str, ...]
-    version: int | None
-    no_expiry: bool
+    key: tuple[str, ...] = ()
+    types: dict[str, str] = dataclasses.field(default_factory=dict)
+    ignored: tuple[str, ...] = ()
+    version: int | None = None
+    no_expiry: bool = False
+    columns: list[str] | None = None
+    """The names for a file that has no header row; if empty, its columns are numbered."""
+
+    line_column: str | None = None
+    """The name of an added column, which has the number of each line plus ``line_offset``."""
+
+    line_offset: int = 0
 
 
 class FileRows:
@@ -41,9 +53,14 @@ class FileRows:
     def __init__(self, layout: Layout, table: StoredTable | None, choices: Choices, cells: Cells) -> None:
         """Errors: UsageError if the choices contradict the table."""
         self._layout = layout
-        self._choices = choices
-        self._cells = cells
+        self.choices = choices
+        self.cells = cells
+        self.is_new = table is None
+        self.note: Note = lambda _topic, _line, _sentence: None
         self._is_defined = table is not None
+        self._left_out = {VERSION, EXPIRES}
+        self._blank: list[str] = []
+        """The columns that have no heading, and no text in the first lines."""
         self._fields: dict[str, Field] = {}
         self._names: list[str] | None = None
         self._columns: dict[str, Field] = {}
@@ -52,48 +69,93 @@ class FileRows:
             return
         self.table, self._fields = table, fields_of(table.stored)
         if choices.key and [name.lower() for name in choices.key] != [column.name.lower() for column in table.key]:
-            raise click.UsageError(f"table {layout.name!r} has the key {described(table.key)}: leave --key-column out")
+            raise click.UsageError(
+                f"table {layout.name!r} has the key {described(table.key)}: leave --key-column out, or {START_AGAIN}"
+            )
         for name, field in self._fields.items():
             if choices.types.get(name, field.type) != field.type:
-                raise click.UsageError(f"the field {name} has the type {field.type}, which --type cannot change")
+                raise click.UsageError(
+                    f"the field {name} has the type {field.type}, which --type cannot change: "
+                    f"leave it out, or {START_AGAIN}"
+                )
 
     def entries(self, source: Lines, form: str, reading: Reading) -> Iterator[Entry]:
         """The stored key and value of each row, with only the fields that the file has. Errors: BadLine."""
-        is_csv = form != "jsonl"
-
-        def on_layout(found: csv_layout.Layout) -> None:
-            self._cells.spelling.prefers_point = found.delimiter == ","
-            if found.names:
-                self._match(found.lines_before, dict.fromkeys(filter(None, found.names), ""), reading, True)
-
-        first, advice = (
-            (self.table.key[0].name, "the header row") if self._is_defined else (self._choices.key[0], "--key-column")
-        )
-        reading = replace(reading, key_field=first, key_source=advice, on_layout=on_layout)
+        self.note = reading.note
+        key = [column.name for column in self.table.key] if self._is_defined else self.choices.key
+        first = next((name for name in key if name != self.choices.line_column), "")
+        advice = "the header row" if self._is_defined else "--key-column"
+        reading = replace(reading, key_field=first, key_source=advice, layout_of=self._layout_of)
         for line, cells in read_records(source, form, reading):
-            if is_csv and cells.pop("", "").strip():
-                raise BadLine(line, "a column has text but no name in the header row: give it one")
-            version = self._version(line, cells.pop(VERSION, None), is_csv)
-            expires_ms = read_expiry(line, cells.pop(EXPIRES, None))
-            if self._is_defined and version != self.table.stored.version:  # only the application knows its fields
-                columns = {name: Field(name, JSON) for name in cells}
+            yield self.entry(line, cells, form != "jsonl")
+
+    def entry(self, line: int, cells: dict[str, Any], is_csv: bool) -> Entry:
+        """The same for one row. Errors: BadLine."""
+        cells = self._with_line(line, cells, is_csv)
+        for name in self._blank:
+            if cells[name].strip():
+                advice = f"add --ignore-column {name}, or store it with --type {name}=str"
+                raise BadLine(line, f"a column has text but no name in the header row: {advice}")
+        version = self._version(line, cells.get(VERSION), is_csv)
+        expires_ms = read_expiry(line, cells.get(EXPIRES))
+        if self._is_defined and version != self.table.stored.version:  # only the application knows its fields
+            columns = {name: Field(name, JSON) for name in cells if name not in self._left_out}
+        else:
+            if list(cells) != self._names:
+                self._match(line, cells, is_csv)
+            columns = self._columns
+        row = self._row(line, columns, cells, is_csv)
+        try:
+            key = self._layout.rows + key_of(self.table.key, row)
+        except (TypeError, ValueError) as error:
+            raise BadLine(line, f"this row has no key {described(self.table.key)}: {error}") from None
+        return Entry(line, key, encode_row(version, row), TXN, None if self.choices.no_expiry else expires_ms)
+
+    def _with_line(self, line: int, cells: dict[str, Any], is_csv: bool) -> dict[str, Any]:
+        if (name := self.choices.line_column) is None:
+            return cells
+        if columns_named(name, cells):
+            raise (BadFile if is_csv else BadLine)(line, f'the file has "{name}": give --line-column another name')
+        number = str(line + self.choices.line_offset)
+        return {name: number if is_csv else exact_json.Number(number)} | cells
+
+    def _layout_of(self, head: list[str], reading: Reading) -> csv_layout.Layout:
+        """Find the columns of a csv, and their fields. Errors: BadFile."""
+        found = header.find_columns(head, reading, self.choices.columns)
+        self.cells.spelling.prefers_point = found.delimiter == ","
+        if "" in found.names:
+            self._choose_unnamed(found, csv_layout.split_head(head, reading)[2][found.delimiter])
+        if found.columns:
+            line = max(found.lines_before, 1)
+            self._match(line, self._with_line(line, dict.fromkeys(found.columns, ""), True), True)
+        return found
+
+    def _choose_unnamed(self, found: csv_layout.Layout, head: csv_layout.HeadRows) -> None:
+        """Leave out those columns without a heading that nothing asks for, and that are empty or number the rows."""
+        choices = self.choices
+        asked = {*choices.key, *choices.types, *choices.ignored, *self._fields}
+        for at, name in enumerate(found.columns or ()):
+            if found.names[at] or name in asked:
+                continue
+            text = "".join(row[at].strip() for line, row in head if line > found.lines_before and at < len(row))
+            if "" in choices.ignored:
+                self._left_out.add(name)
+            elif not text:
+                self._left_out.add(name)
+                self._blank.append(name)
+            elif not at and text.isdigit() and self._is_defined:
+                self._left_out.add(name)
+                advice = f"--type {name}=int stores it"
+                self.note("index", found.lines_before, f"the first column has no name, and is left out; {advice}")
             else:
-                if not is_csv and list(cells) != self._names:
-                    self._match(line, cells, reading, False)
-                columns = self._columns
-            row = self._row(line, columns, cells, is_csv)
-            try:
-                key = self._layout.rows + key_of(self.table.key, row)
-            except (TypeError, ValueError) as error:
-                raise BadLine(line, f"this row has no key {described(self.table.key)}: {error}") from None
-            yield Entry(line, key, encode_row(version, row), TXN, None if self._choices.no_expiry else expires_ms)
+                self.note("unnamed", found.lines_before, f'column {at + 1} has no name, and is called "{name}"')
 
     def _version(self, line: int, cell: Any, is_csv: bool) -> int:
         current = self.table.stored.version if self._is_defined else 1
         text = cell.text if isinstance(cell, exact_json.Number) else str(cell or "").strip()
         if text and not (text.isascii() and text.isdigit() and len(text) < 10 and int(text)):
             raise BadLine(line, f'"{VERSION}" is {exact_json.dump(cell)[:40]}: write a whole number')
-        version = int(text) if text else self._choices.version or (current == 1)
+        version = int(text) if text else self.choices.version or (current == 1)
         has = f"table {self._layout.name!r} has version {current}"
         if not version:
             raise BadLine(
@@ -109,29 +171,41 @@ class FileRows:
         return int(version)
 
     def _row(self, line: int, columns: dict[str, Field], cells: dict[str, Any], is_csv: bool) -> Row:
-        convert, row = self._cells.of_csv if is_csv else self._cells.of_json, {}
+        convert, row = self.cells.of_csv if is_csv else self.cells.of_json, {}
         for name, field in columns.items():
             try:
                 value = convert(field, cells[name])
-                if is_csv and field in self._key_fields and is_blank(cells[name]):
+                if is_csv and field in self._key_fields and self.cells.is_empty(field, cells[name]):
                     raise ValueError("is empty, but is a part of the key")
             except ValueError as error:
-                raise BadLine(line, f"{exact_json.dump(cells[name]):.60} {error}", column=name) from None
+                reason = f"{exact_json.dump(cells[name]):.60} {error}"
+                if self.is_new and "--" not in reason and field.type != "str":
+                    reason += "; for another --type, first remove what was written with `flaredb table drop`"
+                raise (MisreadLines if isinstance(error, Misread) else BadLine)(line, reason, name) from None
+            if self.cells.doubt is not None:
+                (topic, doubt), self.cells.doubt = self.cells.doubt, None
+                self.note(topic, line, f'{exact_json.dump(cells[name]):.60} in "{name:.80}" {doubt}')
             if value is not UNSET:
                 row[field.name] = value
+                if is_csv and name.endswith(AS_JSON) and not fits(self._fields.get(field.name, field), value):
+                    self.note(
+                        "unfit", line, f'"{name:.80}" does not have the type of its field, and is stored as it is'
+                    )
         return row
 
-    def _match(self, line: int, cells: dict[str, Any], reading: Reading, is_csv: bool) -> None:
+    def _match(self, line: int, cells: dict[str, Any], is_csv: bool) -> None:
         """Find the field for each column. Errors: BadLine."""
-        choices, bad = self._choices, BadFile if is_csv else BadLine
-        left_out = {VERSION, EXPIRES, *(name for wanted in choices.ignored for name in columns_named(wanted, cells))}
+        choices, bad = self.choices, BadFile if is_csv else BadLine
+        left_out = self._left_out | {name for wanted in choices.ignored for name in columns_named(wanted, cells)}
         names = [name for name in cells if name not in left_out]
         types = {name: kind for wanted, kind in choices.types.items() for name in columns_named(wanted, names)}
+        if choices.line_column is not None:
+            types.setdefault(choices.line_column, "int")
         if not self._is_defined:
             self._define(line, {name: cells[name] for name in names}, types, is_csv)
         if self._names is None and not self.table.stored.fields:
             text = "only FlareDB 0.4 has written this table, so just the fields of its key and indexes are checked"
-            reading.note("types", line, text)
+            self.note("types", line, text)
         self._names, self._columns = list(cells), {}
         for name in names:
             known = [each for each in columns_named(name, self._fields) if each == name or each not in names]
@@ -149,8 +223,8 @@ class FileRows:
                 )
             else:
                 field = Field(name.removesuffix(AS_JSON) if is_csv else name, JSON)
-                if self.table.stored.fields and field.name not in self._fields:
-                    reading.note("field", line, f'"{field.name}" is no field of the table, and is stored as it is')
+            if self.table.stored.fields and field.name not in self._fields:
+                self.note("field", line, f'"{field.name}" is no field of the table, and is stored as it is')
             if other := next((each for each, taken in self._columns.items() if taken.name == field.name), None):
                 raise bad(line, f'the columns "{other}" and "{name}" are both the field {field.name}')
             self._columns[name] = field
@@ -158,10 +232,11 @@ class FileRows:
 
     def _define(self, line: int, cells: dict[str, Any], types: dict[str, str], is_csv: bool) -> None:
         """Define a new table. Types are never guessed from text: 007 may be a number or a name."""
-        for wanted in (*self._choices.key, *self._choices.types):
+        keys = self.choices.key or (self.choices.line_column or "",)
+        for wanted in (*keys, *self.choices.types):
             if len(columns_named(wanted, cells)) != 1:
                 raise BadFile(line, f'there is no "{wanted}", only {", ".join(cells)[:200]}')
-        key = list(dict.fromkeys(columns_named(wanted, cells)[0] for wanted in self._choices.key))
+        key = list(dict.fromkeys(columns_named(wanted, cells)[0] for wanted in keys))
         for name, cell in cells.items():
             if name in key:
                 kind = types.get(name, "int" if isinstance(cell, exact_json.Number) else "str")

@@ -15,7 +15,7 @@ from flaredb.cli.output import Column, Facts, chosen
 from flaredb.cli.output_rows import Rows
 from flaredb.cli.table.cells import Cells
 from flaredb.cli.table.opening import VERSION, opened, table_command, tell_older
-from flaredb.cli.table.spelling import Spelling
+from flaredb.cli.table.spelling import Spelling, without_options
 from flaredb.cli.terminal import echo, visible
 from flaredb.client.tables import stored
 from flaredb.client.tables.aio_reads import Query
@@ -29,7 +29,7 @@ _NUMBERS = ("int", "float", "decimal")
 _NEGATIVE = re.compile(r"-\d+(?:\.\d+)?")
 
 
-class _TakesNegativeNumbers(CommonCommand):
+class TakesNegativeNumbers(CommonCommand):
     """A command that takes a word such as -5 for a value, unless another word is an unknown option."""
 
     def parse_args(self, context: click.Context, args: list[str]) -> list[str]:
@@ -40,16 +40,14 @@ class _TakesNegativeNumbers(CommonCommand):
         return super().parse_args(context, args)
 
 
-@table_command("get", command_class=_TakesNegativeNumbers)
+@table_command("get", command_class=TakesNegativeNumbers)
 @click.argument("name")
 @click.argument("key", metavar="VALUE...", nargs=-1, required=True)
 async def get(call: Call, name: str, key: tuple[str, ...], view: bytes | None) -> int:
     """Print the row that has a key: one VALUE for each field of the key. Exit status 3 if there is none."""
     async with call.database.snapshot(timeout=call.timeout_s) as moment:
         table = await opened(call, moment, view, name)
-        if len(key) != len(table.key):
-            raise click.UsageError(f"give one value for each field of the key {described(table.key)}")
-        found = [row async for row in Query(moment, table).scan(_values(table.key, key), limit=1)]
+        found = [row async for row in Query(moment, table).scan(key_values(table, key), limit=1)]
     if not found:
         echo(f"flaredb: table {name!r} has no row ({', '.join(key)})", err=True)
         return EXIT_NO
@@ -60,7 +58,7 @@ async def get(call: Call, name: str, key: tuple[str, ...], view: bytes | None) -
     return EXIT_DONE
 
 
-@table_command("scan", command_class=_TakesNegativeNumbers)
+@table_command("scan", command_class=TakesNegativeNumbers)
 @click.argument("name")
 @click.argument("prefix", metavar="[VALUE]...", nargs=-1)
 @click.option("--index", metavar="NAME", help="use this index instead of the key")
@@ -124,6 +122,13 @@ def _line(value: Any) -> str:
     return visible(text_of(value)).replace("\n", r"\n").replace("\t", r"\t")
 
 
+def key_values(table: StoredTable, words: Sequence[str]) -> tuple[Any, ...]:
+    """The values of a whole key. Errors: UsageError."""
+    if len(words) != len(table.key):
+        raise click.UsageError(f"give one value for each field of the key {described(table.key)}")
+    return _values(table.key, words)
+
+
 def _values(columns: tuple[stored.Column, ...], words: Sequence[str]) -> tuple[Any, ...]:
     """The values for the first columns. Errors: UsageError."""
     if len(words) > len(columns):
@@ -133,6 +138,6 @@ def _values(columns: tuple[stored.Column, ...], words: Sequence[str]) -> tuple[A
         try:
             values.append(Cells(Spelling(".")).of_json(Field(column.name, column.type), word))
         except ValueError as error:
-            reason = str(error).partition(": add --")[0]
+            reason = without_options(str(error))
             raise click.UsageError(f'"{word}" does not fit the field {column}: it {reason}') from None
     return tuple(values)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass, field
-from datetime import date, datetime, time, tzinfo
+from datetime import date, datetime, time, timedelta, tzinfo
 from decimal import Decimal
 
 _SPACES = "' \u2019\u00a0\u202f"
@@ -19,10 +19,21 @@ _NUMBERS = {
 """By the decimal mark. The first group separates thousands."""
 
 _MARKS = {".": "a decimal point", ",": "a decimal comma"}
-_ORDERS = {"dmy": "the day first", "mdy": "the month first"}
+_NAME_MARK = "add --decimal-mark . or --decimal-mark ,"
+_ORDERS = {"dmy": "the day first", "mdy": "the month first", "ymd": "the year first"}
 _MONTHS = "january february march april may june july august september october november december".split()  # noqa: SIM905
 _DATE = re.compile(r"(\d{1,4}|[a-z]{3,9})[-./ ] ?(\d{1,2}|[a-z]{3,9})[-./ ,] ?(\d{1,4})(?:(?:,? +|t)(.+))?", re.ASCII)
 _TIME = re.compile(r"(\d\d?)(:\d\d(?::\d\d(?:[.,]\d{1,6}+0*+)?)?) ?([ap]m)? ?(z|utc|[-+]\d\d(?::?\d\d)?)?", re.ASCII)
+_DURATION = re.compile(r"(?:(-?\d{1,8}) days?,? \+?)?(\d{1,8}):([0-5]\d):([0-5]\d(?:\.\d{1,6}0*)?)", re.ASCII)
+
+
+class Misread(ValueError):
+    """A cell casts doubt on how earlier ones were read."""
+
+
+def without_options(reason: str) -> str:
+    """An error's text for a command that lacks the options of an import."""
+    return reason.partition(": add --")[0]
 
 
 @dataclass(slots=True)
@@ -31,11 +42,14 @@ class Spelling:
 
     decimal_mark: str | None = None
     date_order: str | None = None
-    zone: tzinfo | None = None
-    """Of the times that name none."""
+    first_year: int | None = None
+    """The earliest year that two digits can mean."""
 
     prefers_point: bool = True
     """1.234 has a decimal point. Spreadsheets that would mean 1234 do not separate columns by commas."""
+
+    assumed: str = ""
+    """The first cell that was read by that preference."""
 
     _seen: dict[str, tuple[str, str]] = field(default_factory=dict)
     """By option: what the file's cells have shown so far, and the first such cell."""
@@ -47,91 +61,118 @@ class Spelling:
             if match := _NUMBERS[mark].fullmatch(text):
                 found[mark] = Decimal(text.replace(match[1] or "_", "").replace(mark, "."))
         if not found:
-            raise ValueError("is not a number" + (f" with {_MARKS[self.decimal_mark]}" if self.decimal_mark else ""))
+            has_other_mark = any(number.fullmatch(text) for number in _NUMBERS.values())
+            raise ValueError("is not a number" + f" with {_MARKS[mark]}" * has_other_mark)
         if "." not in text and "," not in text:
             return next(iter(found.values()))
         if len(found) > 1 and not ("." in text and self.prefers_point):
-            raise ValueError(f"may mean {found['.']} or {found[',']}: add --decimal-mark . or --decimal-mark ,")
+            raise self._two_numbers(found["."], found[","])
         mark = next(iter(found))
+        if mark == "," and self.assumed:
+            raise self._misread(f"has {_MARKS[mark]}")
         self._agree("--decimal-mark", _MARKS[mark], text)
+        if len(found) > 1:
+            self.assumed = self.assumed or text
         return found[mark]
+
+    def _two_numbers(self, with_point: object, with_comma: object) -> ValueError:
+        doubt = f"may mean {with_point} or {with_comma}"
+        return self._misread(doubt) if self.assumed else ValueError(f"{doubt}: {_NAME_MARK}")
+
+    def _misread(self, doubt: str) -> Misread:
+        return Misread(f'{doubt}, and "{self.assumed}" above was read with {_MARKS["."]}: {_NAME_MARK}')
 
     def integer(self, text: str) -> int:
         """The whole number in a cell."""
+        if self.decimal_mark is None and self.prefers_point and re.fullmatch(r"[-+]?[1-9]\d{0,2}\.\d{3}", text):
+            raise self._two_numbers(text.removesuffix(".000"), text.replace(".", ""))
         number = self.number(text)
         if "e" in text.lower():
             raise ValueError("looks like a long number that a spreadsheet has rounded: write all its digits")
         if len(text) > 600 or number != int(number):
             raise ValueError("is not a whole number" + " of at most 600 digits" * (len(text) > 600))
-        if self.decimal_mark is None and re.fullmatch(r"[-+]?[1-9]\d{0,2}\.000", text):
-            raise ValueError(
-                f"may mean {int(number)} or {text.replace('.', '')}: add --decimal-mark . or --decimal-mark ,"
-            )
         return int(number)
 
     def day(self, text: str) -> date:
         """The date in a cell, which may have the time 00:00."""
         day, rest = self._date(text)
-        if rest and _time(rest) != time():
+        if rest and time_of_day(rest) != time():
             raise ValueError("has a time, but the field takes only a date")
         return day
 
-    def moment(self, text: str) -> datetime:
-        """The date and time in a cell; midnight if it has no time."""
+    def moment(self, text: str, zone: tzinfo | None) -> datetime:
+        """The date and time in a cell; midnight if it has no time, and in ``zone`` if it names none."""
         day, rest = self._date(text)
-        found = datetime.combine(day, _time(rest) if rest else time())
-        if found.tzinfo is not None or self.zone is None:
+        found = datetime.combine(day, time_of_day(rest) if rest else time())
+        if found.tzinfo is not None or zone is None:
             return found
-        found = found.replace(tzinfo=self.zone)
+        found = found.replace(tzinfo=zone)
         if found.utcoffset() != found.replace(fold=1).utcoffset():
-            raise ValueError(f"is skipped or repeated when the clocks of {self.zone} change: add its offset")
+            raise ValueError(f"is skipped or repeated when the clocks of {zone} change: add its offset")
         return found
 
     def _date(self, text: str) -> tuple[date, str | None]:
         if not (match := _DATE.fullmatch(text.lower())):
             raise ValueError("is not a date: write one such as 2024-01-31")
         first, second, last, rest = match.groups()
-        if first.isdigit() and len(first) == 4:
-            readings = {"": (first, second, last)}
-        elif len(last) != 4:
-            raise ValueError("has no year of four digits: write a date such as 2024-01-31")
-        elif first.isdigit() and second.isdigit():
-            readings = {"dmy": (last, second, first), "mdy": (last, first, second)}
-            readings = {self.date_order: readings[self.date_order]} if self.date_order else readings
-        else:
-            readings = {"": (last, second, first) if first.isdigit() else (last, first, second)}
-        found = {order: day for order, parts in readings.items() if (day := _day(*parts))}
+        readings = self._readings(first, second, last)
+        found = {order: day for order, (year, *parts) in readings.items() if (day := _day(self._year(year), *parts))}
         if not found:
             raise ValueError(
                 "is not a day of the calendar"
                 + "".join(f" with {_ORDERS[o]}" for o in readings if o and self.date_order)
             )
-        if len(set(found.values())) > 1:
-            raise ValueError(f"may mean {found['dmy']} or {found['mdy']}: add --date-order dmy or --date-order mdy")
+        orders = " or ".join(f"--date-order {order}" for order in found) * (len(set(found.values())) > 1)
+        if self.first_year is None and any(len(year) == 2 for year, _, _ in readings.values()):
+            advice = "add --first-year 1950 if such years are from 1950 to 2049"
+            raise ValueError(f"has no year of four digits: {advice}{orders and ', and '}{orders}")
+        if orders:
+            raise ValueError(f"may mean {' or '.join(map(str, found.values()))}: add {orders}")
         order, day = next(iter(found.items()))
         if order and len(found) == 1:
             self._agree("--date-order", _ORDERS[order], text)
         return day, rest
 
+    def _readings(self, first: str, second: str, last: str) -> dict[str, tuple[str, str, str]]:
+        """Year, month and day by each order that is possible, or by "" if the form leaves no choice."""
+        orders = {"dmy": (last, second, first), "mdy": (last, first, second), "ymd": (first, second, last)}
+        if first.isdigit() and len(first) == 4:
+            return {"": orders["ymd"]}
+        digits = 4 if len(last) == 4 else 2
+        orders = {name: each for name, each in orders.items() if each[0].isdigit() and len(each[0]) == digits}
+        if first.isdigit() and second.isdigit():
+            return {name: each for name, each in orders.items() if self.date_order in (None, name)}
+        order = "mdy" if not first.isdigit() else "ymd" if self.date_order == "ymd" and len(last) < 4 else "dmy"
+        return {"": orders[order]} if order in orders else {}
+
+    def _year(self, digits: str) -> int:
+        first = self.first_year or 2000
+        return int(digits) if len(digits) == 4 else first + (int(digits) - first) % 100
+
     def _agree(self, option: str, way: str, text: str) -> None:
         earlier, example = self._seen.setdefault(option, (way, text))
         if earlier != way:
-            raise ValueError(
-                f'has {way}, but "{example[:40]}" above was read with {earlier}: '
-                f"import the whole file again with {option}, or correct it"
-            )
+            raise ValueError(f'has {way}, but "{example[:40]}" above was read with {earlier}')
 
 
-def _day(year: str, month: str, day: str) -> date | None:
+def _day(year: int, month: str, day: str) -> date | None:
     named = [number for number, name in enumerate(_MONTHS, 1) if name.startswith(month)]
     try:
-        return date(int(year), named[0] if named else int(month), int(day))
+        return date(year, named[0] if named else int(month), int(day))
     except ValueError:
         return None
 
 
-def _time(text: str) -> time:
-    match = _TIME.fullmatch(text)
+def duration(text: str) -> timedelta:
+    """The duration in a cell, as spreadsheets, Python and pandas write it. Errors: ValueError."""
+    if not (match := _DURATION.fullmatch(text)):
+        raise ValueError("is not a duration: write one such as 1:30:00 or PT1H30M")
+    return timedelta(int(match[1] or 0), float(match[4]), hours=int(match[2]), minutes=int(match[3]))
+
+
+def time_of_day(text: str) -> time:
+    """The time in a cell, or after its date. Errors: ValueError."""
+    match = _TIME.fullmatch(text.lower())
     if match and (not match[3] or 1 <= int(match[1]) <= 12):
         hour = int(match[1]) % 12 + 12 * (match[3] == "pm") if match[3] else int(match[1])
         try:
@@ -139,5 +180,5 @@ def _time(text: str) -> time:
         except ValueError:
             pass
     raise ValueError(
-        "has no valid time: write one such as 2024-01-31T14:30:00Z, with at most six digits after the seconds"
+        "has no valid time: write one such as 14:30 or 14:30:00Z, with at most six digits after the seconds"
     )

@@ -43,6 +43,13 @@ class StoredTable(Declaration[VersionedRow]):
             raise TableError(f"table {self.layout.name!r} has got a new version, or was created again, meanwhile")
         return found
 
+    def check_version(self, version: int) -> None:
+        """It can use every version."""
+
+    def upgraded(self, key: bytes | None, *_arguments: Any, **_named: Any) -> Row:
+        """Errors: CodecError, which leaves a row that can be deleted."""
+        raise self.layout.unfit(key, "can be upgraded only by the application")
+
     def with_fields(self, definition: Definition, *_arguments: Any, **_named: Any) -> Definition:
         """It knows no other fields."""
         return definition
@@ -82,6 +89,8 @@ class StoredRows(Rows[VersionedRow]):
         return self._layout.row(key, data), None
 
     async def _admit(self, *_arguments: Any, **_named: Any) -> None:
+        if all(change.new is None for change in self.changes.values()):
+            return
         for index in self.definition.indexes:
             if index.rebuilding and index.unique and not self.is_copy:
                 raise IndexNotReadyError(

@@ -1,0 +1,132 @@
+"""Writes the rows of ``table import`` and ``table put``: completes them, and checks them against the table."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+from msgspec import UNSET
+from msgspec.structs import replace
+
+from flaredb.cli.kv.calls import Call
+from flaredb.cli.kv.formats import Entry
+from flaredb.cli.kv.table_pairs import TablePairs, repeating
+from flaredb.cli.table.file_rows import START_AGAIN, FileRows
+from flaredb.cli.table.opening import VERSION
+from flaredb.cli.table.row_checks import RowChecks
+from flaredb.client.core.errors import TableError
+from flaredb.client.tables.aio_rows import Change
+from flaredb.client.tables.stored import Row, encode_row
+from flaredb.client.tables.untyped import StoredTable, fields_of
+
+_SAME_KEY = (
+    "an earlier line has the same key, so they became one row; to keep all lines, drop the table, and import the file "
+    "with a further --key-column, or with --line-column NAME"
+)
+
+
+class RowWrites(TablePairs):
+    """Completes rows from stored rows and defaults, and creates a missing table with the first of them."""
+
+    may_upgrade = True
+    """The user has said which version the rows have, so they may replace rows of an older one."""
+
+    def __init__(self, call: Call, if_absent: bool, rows: FileRows, dry_run: Any = None) -> None:
+        super().__init__(call, if_absent)
+        self._rows = rows
+        self._is_missing = rows.is_new
+        self._dry_run = dry_run
+        self._checks = None if rows.is_new else RowChecks(call, rows.table)
+        self.existing = 0
+        """How many lines had the key of a stored row, or of an earlier line."""
+
+    def takes(self, _entry: Entry) -> bool:
+        """Every entry is a row."""
+        return True
+
+    def summary(self) -> str:
+        """See TablePairs."""
+        text = f"; {self.existing:,} had the key of a stored row or an earlier line" if self.existing else ""
+        if self._rows.is_new and not self._is_missing:
+            fields = ", ".join(f"{field.name}: {field.type}" for field in self._rows.table.stored.fields)
+            text += (
+                f"; {'would create' if self._dry_run else 'created'} table {self._rows.table.layout.name!r} ({fields})"
+            )
+        return text
+
+    def _unverified(self) -> list[str]:
+        return self._checks.unverified() if self._checks else []
+
+    def assumed_options(self) -> str:
+        """See TablePairs."""
+        return " --decimal-mark ." * bool(self._rows.cells.spelling.assumed)
+
+    def start_again(self) -> str:
+        """See TablePairs."""
+        if self._rows.is_new:
+            return START_AGAIN
+        keeps = self._if_absent or self._rows.choices.line_column
+        if keeps or any(column.type in ("float", "decimal") for column in self._rows.table.key):
+            return f"delete the rows that were added, and {super().start_again()}"
+        return super().start_again()
+
+    def _combined(self, earlier: Entry, later: Entry, /) -> Entry:
+        table = self._rows.table
+        (old_version, old), (version, row) = (table.decode(None, entry.value) for entry in (earlier, later))
+        if old_version == version == table.stored.version:
+            return later._replace(value=encode_row(version, old | row))
+        return later
+
+    async def _transact(self, work: Any) -> Any:
+        return await (self._dry_run or self._call.database).run_transaction(work, timeout=self._call.timeout_s)
+
+    async def _commit(self, entries: list[Entry], bytes_max: int) -> list[Entry]:
+        table = self._rows.table
+        if self._checks is not None:
+            for entry in entries:
+                await self._checks.check(entry.line, *table.decode(None, entry.value))
+
+        async def work(txn: Any) -> set[bytes]:
+            if self._is_missing:
+                if await txn.get(table.layout.definition) is not None:
+                    raise TableError(f"table {table.layout.name!r} was created by a program meanwhile")
+                definition = msgspec.json.encode(replace(table.stored, id=txn.start_ts))
+                await txn.put_many({table.layout.definition: definition})
+            return await self._write_rows(txn, table, self._one_per_key(entries), bytes_max)
+
+        stored = await self._transact(work)
+        same = repeating(entries, stored)
+        self._is_missing = False
+        self.existing += 0 if self._if_absent else len(same)
+        for entry in same if self._rows.is_new else ():
+            self.note("same key", entry.line, _SAME_KEY)
+        return same
+
+    def _new_row(self, table: StoredTable, key: bytes, entry: Entry, change: Change) -> tuple[int, Row]:
+        version, row = super()._new_row(table, key, entry, change)
+        if version != table.stored.version:
+            return version, row
+        fields = fields_of(table.stored)
+        for column in (column for index in table.indexes.values() for column in index.columns):
+            if (column.derived or fields[column.name].computed) and column.name not in row:
+                why = f"needs a value for {column.name}, which the application computes for an index"
+                raise table.layout.unfit(key, why)
+        if change.data is not None:
+            old_version, old = table.decode(key, change.data)
+            if old | row != old and any(column.name == self._rows.choices.line_column for column in table.key):
+                why = "has other values: to add this file's lines behind the stored rows, import it with --line-offset"
+                raise table.layout.unfit(key, why)
+            if old_version == version:
+                row = old | row
+            elif not self.may_upgrade:
+                why = f"has the older version {old_version}: give all of its fields, and their version as {VERSION}"
+                raise table.layout.unfit(key, why)
+            elif lacking := [name for name in fields if name not in row]:
+                why = f"has the older version {old_version}, so all its fields are needed, but {lacking[0]} is missing"
+                raise table.layout.unfit(key, why)
+        if lacking := [name for name, field in fields.items() if field.required and name not in row]:
+            raise table.layout.unfit(key, f"needs a value for {', '.join(lacking)}")
+        row = {name: field.default for name, field in fields.items() if name in row or field.default is not UNSET} | row
+        if self._checks is not None:
+            self._checks.check_defaults(row)
+        return version, row

@@ -1,0 +1,125 @@
+"""An import's result does not depend on its batches or on failures, and a dry run foretells it."""
+
+from __future__ import annotations
+
+import random
+import re
+from dataclasses import dataclass
+
+import pytest
+
+import flaredb
+from flaredb.cli.kv import importing, sized_reads, table_pairs
+from flaredb.cli.table.row_writes import RowWrites
+from flaredb.errors import UndeterminedError
+from tests.cli.test_table import db, load  # noqa: F401
+
+
+@dataclass
+class Seat:
+    id: int
+    guest: str
+    paid: float | None = None
+    note: str = ""
+
+
+@pytest.fixture
+def seats(db):  # noqa: F811
+    def make(name="seats", *stored):
+        table = db.table(name, Seat, key="id", indexes={"guest": flaredb.Unique("guest")})
+        table.build_indexes()
+        table.put_many(stored)
+        return table
+
+    return make
+
+
+@pytest.mark.parametrize("seed", [*range(12), *(pytest.param(n, marks=pytest.mark.thorough) for n in range(12, 80))])
+def test_following_the_advice_gives_the_table_of_a_clean_run(rig, seats, monkeypatch, seed):
+    dice = random.Random(seed)
+    stored = [Seat(0, "a", note="kept"), Seat(1, "b")]
+    table, clean = seats("seats", *stored), seats("clean", *stored)
+    paid = ["1", "2.5", "", "NA"] * 4 + ["?", '"1,500"', "1.250", "1x", "1,too,wide"]
+    lines = [
+        "id,guest,paid",
+        *(f"{dice.randrange(7)},{dice.choice('abcdefghijk?')},{dice.choice(paid)}" for _ in range(14)),
+    ]
+    options, skip, commit = ["--if-absent"] * (seed % 3 == 0), "0", RowWrites._commit
+
+    async def unreliable(*arguments):
+        fate = dice.random()
+        result = await commit(*arguments) if fate > 0.05 else None
+        if fate < 0.1:
+            raise UndeterminedError("the connection broke")
+        return result
+
+    for _ in range(60):
+        text, before = "\n".join(lines) + "\n", list(table.scan())
+        with monkeypatch.context() as patch:
+            patch.setattr(importing, "BATCH_PAIRS", (1, 3, 5, 512)[seed % 4])
+            dry = load(rig, text, *options, "--skip", skip, "--dry-run", name="seats")
+            assert list(table.scan()) == before
+            patch.setattr(RowWrites, "_commit", unreliable)
+            ran = load(rig, text, *options, "--skip", skip, name="seats")
+        reason, _, advice = ran.err.partition("\n")
+        if "connection broke" not in reason:
+            assert (dry.code, dry.err.partition("\n")[0]) == (ran.code, reason)
+        if not ran.code:
+            break
+        skip = found[1] if (found := re.search(r"go on with --skip (\d+)", advice)) else "0"
+        options += ["--decimal-mark", "."] * ("--decimal-mark ." in ran.err)
+        if "--null 'paid=?'" in reason:
+            options += ["--null", "paid=?"]
+        elif "add --" not in reason and (bad := re.search(r"leave out .* with --skip (\d+)", advice)):
+            at = int(bad[1])
+            lines[at - 1], skip = dice.choice([("", bad[1]), (f"{dice.randrange(7)},new{at},3", skip)])
+    assert (ran.code, load(rig, text, *options, name="clean").code) == (0, 0), ran
+    assert (list(table.scan()), table.check().problems) == (list(clean.scan()), [])
+
+
+def test_a_line_is_written_although_a_later_one_with_its_key_is_refused(rig, seats):
+    table = seats()
+    assert "up to line 3 is written" in load(rig, "id,guest\n1,a\n2,b\n1,b\n", name="seats").err
+    assert list(table.scan()) == [Seat(1, "a"), Seat(2, "b")]
+
+
+def test_rows_that_swap_unique_values_are_not_blamed_for_a_later_line(rig, seats):
+    table = seats("seats", Seat(1, "a"), Seat(2, "b"), Seat(3, "c"))
+    assert "line 5: index" in load(rig, "id,guest\n1,b\n2,c\n3,a\n4,a\n", name="seats").err
+    assert [seat.guest for seat in table.scan()] == ["b", "c", "a"]
+
+
+def test_the_advice_keeps_or_takes_back_an_assumed_decimal_point(rig, seats):
+    seats()
+    assert "--skip 2 --decimal-mark ." in load(rig, "id,guest,paid\n1,a,1.250\nx,b,\n", name="seats").err
+    ran = load(rig, 'id,guest,paid\n1,a,1.250\n2,b,"1,5"\n', name="seats")
+    assert ("whole file again" in ran.err, "--skip" in ran.err) == (True, False)
+
+
+@pytest.mark.parametrize("text", ["id,paid\n1,2\n", f"id,guest\n1,{'x' * 9000}\n"], ids=["lacking", "long"])
+def test_a_dry_run_meets_what_the_table_refuses(rig, seats, text):
+    seats()
+    dry, ran = (load(rig, text, *options, name="seats") for options in (["--dry-run"], []))
+    assert (dry.code, dry.err.splitlines()[0]) == (1, ran.err.splitlines()[0])
+
+
+@pytest.mark.parametrize("command", ["table", "kv", "kv --if-absent"])
+def test_short_lines_for_long_rows_are_imported_a_few_at_a_time(rig, seats, monkeypatch, tmp_path, command):
+    table, file = seats("seats", *(Seat(n, f"g{n}") for n in range(60))), str(tmp_path / "short.jsonl")
+    rig.done("export", file, "--txn")
+    table.put_many(Seat(n, f"old{n}", note="x" * 1000) for n in range(60))
+    monkeypatch.setattr(table_pairs, "STORED_BYTES", 8000)
+    monkeypatch.setattr(sized_reads, "STEP_BYTES", 4000)
+    held, write = [], table_pairs.StoredRows.write
+
+    async def measured(rows):
+        held.append(sum(len(change.data) for change in rows.changes.values()))
+        await write(rows)
+
+    monkeypatch.setattr(table_pairs.StoredRows, "write", measured)
+    if command == "table":
+        assert load(rig, "id,guest\n" + "".join(f"{n},g{n}\n" for n in range(60)), name="seats").code == 0
+    else:
+        rig.done("import", file, *command.split()[1:])
+    assert max(held) < 16_000
+    assert table.index("guest").count(startswith="old" if "absent" in command else "g") == 60

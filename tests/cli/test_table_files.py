@@ -1,0 +1,94 @@
+"""``flaredb table import`` loads files as pandas, R and spreadsheets save them, or names the option that does."""
+
+from __future__ import annotations
+
+import json
+import shlex
+
+import pytest
+
+from tests.cli.test_table import done, load
+
+KEY = "--key-column id"
+DAY = f"{KEY} --type day=date"
+KG = f"{KEY} --type kg=float"
+
+
+def rows(name="t"):
+    return [json.loads(line) for line in done("export", name, "-").splitlines()]
+
+
+def imported(rig, text, options=""):
+    return load(rig, text, *shlex.split(options), name="t")
+
+
+@pytest.mark.parametrize(
+    ("text", "options", "expected", "said"),
+    [
+        (",id\n0,a\n", KEY, [{"column1": "0", "id": "a"}], 'called "column1"'),
+        (",id,,x\n0,a,1,b\n", f"{KEY} --ignore-column ''", [{"id": "a", "x": "b"}], ""),
+        (",id,,x\n,a,,b\n", KEY, [{"id": "a", "x": "b"}], ""),
+        ('"","hp"\n"Fiat",66\n', "--key-column ''", [{"column1": "Fiat", "hp": "66"}], ""),
+        ("id,x,x,x_2\na,1,2,3\nid,x,x,x_2\n", KEY, [{"id": "a", "x": "1", "x_3": "2", "x_2": "3"}], '"x_3"'),
+        ("id,id\na,b\n", "--key-column id_2", [{"id": "a", "id_2": "b"}], '"id_2"'),
+        ("id,kg\na,NA\nb,#N/A\nc,\\N\n", KG, [{"id": key, "kg": None} for key in "abc"], "taken as no value"),
+        ('{"id": "a", "kg": NaN}\n', KG, [{"id": "a", "kg": None}], ""),
+        ("id,land\nNA,NA\n", KEY, [{"id": "NA", "land": "NA"}], "--null NA"),
+        ("id,kg,x\na,-99,-99\n", f"{KG} --null -99", [{"id": "a", "kg": None, "x": ""}], ""),
+        ("a;1,5\nb;2\n", "--no-header --key-column column1 --skip 1", [{"column1": "b", "column2": "2"}], ""),
+        ("Title,,\nx,y,z\n1,2,3\n", "--line-column n --skip 1", [{"n": 3, "x": "1", "y": "2", "z": "3"}], ""),
+        ("x\na\na\n", "--line-column n", [{"n": 2, "x": "a"}, {"n": 3, "x": "a"}], ""),
+        ('{"x": 1}\n', "--line-column n", [{"n": 1, "x": 1}], ""),
+        ("5.1,a\n4.9,b\n", "--line-column n", [{"n": 2, "5.1": "4.9", "a": "b"}], "--no-header"),
+        ("id,x\na,1\na,2\n", KEY, [{"id": "a", "x": "2"}], "--line-column"),
+        ('{"id": 1, "x": [0.12345678901234567891]}\n', KEY, [{"id": 1, "x": [0.12345678901234568]}], "loses digits"),
+        ('{"id": 1, "x": [1.50, 0.10000000000000001]}\n', KEY, [{"id": 1, "x": [1.5, 0.1]}], ""),
+    ],
+)
+def test_a_file_loads(rig, text, options, expected, said):
+    ran = imported(rig, text, options)
+    assert (ran.code, said in ran.err, bool(ran.err)) == (0, True, bool(said)), ran
+    assert rows() == expected
+
+
+@pytest.mark.parametrize(
+    ("text", "options", "remedy", "expected"),
+    [
+        ("id,day\na,7/15/18\n", DAY, "--first-year 1950", ["a", "2018-07-15"]),
+        ("id,day\na,3-Feb-49\n", DAY, "--first-year 1900", ["a", "1949-02-03"]),
+        ("id,day\na,18-07-15\n", DAY, "--first-year 1950 --date-order ymd", ["a", "2018-07-15"]),
+        ("id,kg,x\na,?,?\n", KG, "--null kg=?", ["a", None, "?"]),
+        ("a,1\n", KEY, "--columns id,x", ["a", "1"]),
+        ("x\nFiat,66\n", "--key-column x", "--columns x,hp --skip 1", ["Fiat", "66"]),
+        ("x,y\na,1\n", "", "--line-column n", [2, "a", "1"]),
+        ("a;1,5\n", "--line-column n --no-header", "--delimiter ;", [1, "a", "1,5"]),
+    ],
+)
+def test_an_ambiguous_file_names_its_option(rig, text, options, remedy, expected):
+    ran = imported(rig, text, options)
+    assert (ran.code, all(option in ran.err for option in remedy.split()[::2])) == (1, True), ran
+    assert imported(rig, text, f"{options} {remedy}").code == 0
+    assert [list(row.values()) for row in rows()] == [expected]
+
+
+def test_a_table_that_exists_leaves_out_only_an_unnamed_column_of_row_numbers(rig):
+    imported(rig, "id\na\n", KEY)
+    assert "is left out" in imported(rig, ",id\n0,b\n").err
+    assert "--ignore-column" in imported(rig, ",id\nFiat,c\n").err
+    assert rows() == [{"id": "a"}, {"id": "b"}]
+    assert "--ignore-column column1" in imported(rig, ",id\n" + ",a\n" * 100 + "late,b\n").err
+
+
+def test_numbered_lines_do_not_replace_those_of_another_file(rig):
+    assert [imported(rig, "x\na\n", "--line-column n").code for _ in range(2)] == [0, 0]
+    assert "--line-offset" in imported(rig, "x\nb\n", "--line-column n").err
+    imported(rig, "x\nb\n", "--line-column n --line-offset 10")
+    assert rows() == [{"n": 2, "x": "a"}, {"n": 12, "x": "b"}]
+
+
+def test_a_wrong_type_is_corrected_by_a_drop(rig):
+    text = "id,kg\na,1\nb,1.5\n"
+    assert "table drop" in imported(rig, text, f"{KEY} --type kg=int").err
+    assert "table drop" in imported(rig, text, KG).err
+    done("drop", "t", "--yes")
+    assert (imported(rig, text, KG).code, [row["kg"] for row in rows()]) == (0, [1, 1.5])
