@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
 import time
+from datetime import timedelta
 from pathlib import Path
 
 import pytest
 
+import flaredb
 from flaredb.errors import ClientError
 from flaredb.local.waiting import wait_until
-from flaredb.testing import Cluster, MemoryClient
+from flaredb.model.keys import encode_memcomparable
+from flaredb.recipes import Lock
+from flaredb.testing import Cluster, MemoryClient, MemoryDatabase
 from flaredb.testing.cluster import ClusterError
 from flaredb.testing.memory import MemoryStore
 from tests.client.leaders import known_leader, leader_of
@@ -81,3 +87,65 @@ def test_heal_brings_everything_back() -> None:
         cluster.heal()
         db.put(b"k", b"x", timeout=20)
         assert db.get(b"k", timeout=20) == b"x"
+
+
+@pytest.mark.parametrize("kind", [MemoryClient, MemoryDatabase])
+def test_a_lock_has_one_holder_after_time_has_passed(kind) -> None:
+    with kind() as db:
+        first, second = (Lock(db.view(b"app/"), b"lock", ttl=3600) for _ in range(2))
+        first.acquire()
+        db.store.advance(60)
+        assert first.is_held
+        db.store.advance(timedelta(hours=1))
+        with second:
+            assert (first.is_held, second.is_held) == (False, True)
+        first.release()
+        with pytest.raises(ValueError, match="only moves forward"):
+            db.store.advance(-1)
+
+
+@pytest.mark.process
+def test_the_leader_of_a_key_is_looked_up_in_the_data_that_has_it(monkeypatch) -> None:
+    key, encoded = b"accounts/a", encode_memcomparable(b"accounts/a")
+    with Cluster(stores=1, split_keys=["accounts/m"]) as cluster, cluster.connect(timeout=HANG_S) as raw:
+        monkeypatch.setattr(cluster._running(), "leader_number", lambda stored, _: stored)
+        assert (cluster.leader(key), cluster.leader(key, data="database")) == (key, encoded)
+        flaredb.Database(raw).put(b"other", b"v")
+        assert (cluster.leader(key), cluster.leader(encoded), cluster.leader(key, data="raw")) == (
+            encoded,
+            encoded,
+            key,
+        )
+        raw.put(key, b"v")
+        assert cluster.leader(key) == key
+
+
+async def test_the_fixtures_in_memory_share_their_data(flaredb_memory_database, flaredb_aio_memory_database) -> None:
+    await flaredb_aio_memory_database.put(b"k", b"v")
+    assert dict(flaredb_memory_database.items()) == {b"k": b"v"}
+
+
+ASYNC_TESTS = """
+import pytest
+
+async def use(db):
+    assert await db.put_if_absent(b"k", b"v", timeout=300)
+
+@pytest.mark.asyncio
+async def test_asyncio(flaredb_aio_database):
+    await use(flaredb_aio_database)
+
+@pytest.mark.anyio
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])
+async def test_anyio(flaredb_aio_database):
+    await use(flaredb_aio_database)
+"""
+
+
+@pytest.mark.process
+@pytest.mark.thorough
+def test_the_asyncio_fixture_works_under_both_plugins_without_configuration(tmp_path: Path) -> None:
+    (tmp_path / "test_app.py").write_text(ASYNC_TESTS)
+    command = [sys.executable, "-m", "pytest", "-Werror::ResourceWarning"]
+    ran = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=HANG_S, check=False)
+    assert "2 passed in" in ran.stdout, ran.stdout + ran.stderr

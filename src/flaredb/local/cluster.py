@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -201,12 +201,15 @@ class LocalCluster:
 
         Errors: ProbeFailed if PD does not answer within ``patience_s`` seconds, in spite of retries.
         """
+        leads = {region.leader_store_id for region in self.regions(patience_s) if region.contains(key)}
+        return next((store.number for store in self.stores if store.store_id in leads), 0)
+
+    def regions(self, patience_s: float) -> Sequence[RegionView]:
+        """All regions, according to PD. Errors: as leader_number."""
         from flaredb.local.probe import Probe, asked_again
 
         with Probe(self.plan.pd_address, self.tls) as probe:
-            regions = asked_again(probe.regions, patience_s)
-        leads = {region.leader_store_id for region in regions if region.contains(key)}
-        return next((store.number for store in self.stores if store.store_id in leads), 0)
+            return asked_again(probe.regions, patience_s)
 
     def _make_pd(self, index: int) -> PdProcess:
         name = pd_name(index)

@@ -11,6 +11,7 @@ from flaredb.client.core.limits import check_exact_ttl
 from flaredb.client.core.txn.single_calls import repeated
 from flaredb.client.database.sync_database import Database
 from flaredb.client.txn.sync_transaction import Transaction
+from flaredb.client.views.joining import client_of
 from flaredb.errors import ClientError, ClusterChangedError, UndeterminedError
 from flaredb.recipes.acquisition import Acquisition, LineKeys
 from flaredb.recipes.arguments import check_at_least
@@ -75,9 +76,13 @@ class Lease:
         """True if ``take`` may have succeeded, although it has not said so."""
         return self._may_be_ours and self._renewals is None
 
+    def _new_validity(self) -> Validity:
+        store = getattr(client_of(self._db), "store", None)  # of a client in memory
+        return Validity(self._ttl, getattr(store, "now", None))
+
     def take(self) -> bool:
         """Try once to get the lease. Errors: ClientError; take again then, because it may have succeeded."""
-        validity = Validity(self._ttl)
+        validity = self._new_validity()
         before, self._may_be_ours = self._may_be_ours, True
         try:
             result = occupy(self._db, self._key, self._value, self._ttl)
@@ -97,7 +102,7 @@ class Lease:
         """Like take, in one commit: see Acquisition. Returns the lease that it has got, and its token."""
         ttl, by_key = leases[0]._ttl, {lease._key: lease for lease in leases}
         acquisition = Acquisition({lease._key: lease._value for lease in leases}, check_exact_ttl(ttl), line, counter)
-        validity, may_be_written = Validity(ttl), True
+        validity, may_be_written = leases[0]._new_validity(), True
         try:
             token = db._run(repeated(db._operations.core(), acquisition.run, None, then_locks=False))
         except ClientError as error:
@@ -114,7 +119,7 @@ class Lease:
 
     def renew(self, timeout: float | None = None) -> bool:
         """Prolong the lease. False if it has ended. Errors: ClientError."""
-        validity = Validity(self._ttl)
+        validity = self._new_validity()
         if not self._db.compare_and_swap(self._key, self._value, self._value, ttl=self._ttl, timeout=timeout):
             return False
         self._validity = validity

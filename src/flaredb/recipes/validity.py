@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from flaredb.client.clock import now_s, wall_s
 
 DRIFT = 0.01
@@ -14,7 +16,10 @@ class Validity:
     The wall clock counts too: it alone shows that a virtual machine was paused, and the cluster may have followed it.
     """
 
-    def __init__(self, ttl: float) -> None:
+    def __init__(self, ttl: float, store_clock: Callable[[], float] | None = None) -> None:
+        """``store_clock``: that of a store in memory. It ends the validity exactly, and brings no renewal forward."""
+        self._store_clock = store_clock
+        self._expiry_s = store_clock() + ttl if store_clock else 0.0
         valid_s = ttl * (1 - DRIFT)
         self._until_s, self._until_wall_s = now_s() + valid_s, wall_s() + valid_s
 
@@ -25,4 +30,6 @@ class Validity:
 
     def is_above(self, seconds: float) -> bool:
         """True if both clocks say that more than so much is left."""
+        if self._store_clock is not None and self._store_clock() >= self._expiry_s:
+            return False
         return self.left_s > seconds and self._until_wall_s - wall_s() > seconds

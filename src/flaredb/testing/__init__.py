@@ -7,11 +7,19 @@
 
     db = flaredb.testing.MemoryDatabase()      # the same calls, checks and errors, in microseconds; raw: MemoryClient
 
-With pytest the fixtures ``flaredb_database``, ``flaredb_cluster`` and ``flaredb_client`` are there by themselves.
+pytest finds fixtures for both, such as ``flaredb_database`` and ``flaredb_memory_database``.
 """
 
-from flaredb.testing.cluster import Cluster
+from flaredb.testing.cluster import Cluster, ClusterError
 from flaredb.testing.memory import AsyncMemoryClient, MemoryClient, MemoryStore
 from flaredb.testing.memory_database import AsyncMemoryDatabase, MemoryDatabase
 
-__all__ = ["AsyncMemoryClient", "AsyncMemoryDatabase", "Cluster", "MemoryClient", "MemoryDatabase", "MemoryStore"]
+__all__ = [
+    "AsyncMemoryClient",
+    "AsyncMemoryDatabase",
+    "Cluster",
+    "ClusterError",
+    "MemoryClient",
+    "MemoryDatabase",
+    "MemoryStore",
+]

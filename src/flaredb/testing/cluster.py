@@ -9,10 +9,11 @@ import tempfile
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Unpack
+from typing import TYPE_CHECKING, Any, Literal, Unpack
 
 from flaredb.local.plan import with_kind_ports
 from flaredb.model.errors import FlareDBError
+from flaredb.model.keys import decode_memcomparable, encode_memcomparable
 
 if TYPE_CHECKING:
     from flaredb.client.aio_client import Client as AsyncClient
@@ -171,12 +172,18 @@ class Cluster:
 
         return Client(self.url, **options)
 
-    def leader(self, key: bytes) -> int:
+    def leader(self, key: bytes, *, data: Literal["database", "raw"] | None = None) -> int:
         """Number of the store that leads the key's region, as PD knows it; 0 if it knows none.
+
+        A key of the database and the same raw key can lie in different regions. ``data`` says which is meant; by
+        default it is the one that has a value, or else the kind of data that the cluster holds.
 
         Errors: flaredb.local.probe.ProbeFailed if PD does not answer within PD_PATIENCE_S.
         """
-        return self._running().leader_number(key, PD_PATIENCE_S)
+        if data not in (None, "database", "raw"):
+            raise ValueError(f'data must be "database" or "raw", not {data!r}')
+        is_database = self._is_database_key(key) if data is None else data == "database"
+        return self._running().leader_number(encode_memcomparable(key) if is_database else key, PD_PATIENCE_S)
 
     def store_id(self, number: int) -> int:
         """The id that PD has given to a store."""
@@ -263,6 +270,22 @@ class Cluster:
             raise ClusterError("the cluster does not run: use it as a context manager, or call start()")
         return self._local
 
+    def _is_database_key(self, key: bytes) -> bool:
+        """Stores may be down, so they are asked only if it matters. Without their answer, the bounds decide."""
+        from flaredb.client.database.sync_database import Database
+
+        low, high = sorted((key, encode_memcomparable(key)))
+        starts = (region.meta.start_key for region in self._running().regions(PD_PATIENCE_S))
+        between = [start for start in starts if low < start <= high]
+        if not between or _is_encoded(key):
+            return False
+        with contextlib.suppress(FlareDBError), self.connect() as raw:
+            for bounds in ((key, key + b"\x00"), (None, None)):
+                for calls in (Database(raw), raw):
+                    if list(calls.scan(*bounds, keys_only=True, limit=1)):
+                        return calls is not raw
+        return all(map(_is_encoded, between))
+
     def _pd_members(self, number: int) -> list[PdProcess]:
         members = self._running().pds
         if not 0 <= number <= len(members):
@@ -307,3 +330,11 @@ class Cluster:
             wait()
         except ChildFailed as error:
             raise ClusterError(str(error)) from error
+
+
+def _is_encoded(key: bytes) -> bool:
+    try:
+        decode_memcomparable(key)
+    except ValueError:
+        return False
+    return True

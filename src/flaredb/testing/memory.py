@@ -6,12 +6,15 @@ import asyncio
 import threading
 import time
 from collections.abc import Awaitable, Callable, Generator, Iterator
+from contextlib import suppress
+from datetime import timedelta
 from types import TracebackType
 from typing import Any
 from weakref import WeakKeyDictionary
 
 from flaredb.client.aio_calls import AsyncCalls
-from flaredb.client.core.limits import ClientOptions, Timeout
+from flaredb.client.clock import wall_s
+from flaredb.client.core.limits import ClientOptions, Timeout, in_seconds
 from flaredb.client.core.operations import Operations
 from flaredb.client.core.retry import Core, has_ttl
 from flaredb.client.core.steps import (
@@ -22,9 +25,11 @@ from flaredb.client.core.steps import (
     AskTxnPd,
     AskTxnStore,
     Background,
+    GivenUp,
     Group,
     KeepVersions,
     Plan,
+    Shield,
     T,
     Together,
     Wait,
@@ -54,8 +59,29 @@ WATCH_LOOK_MS = 5
 CLOCK_LOOK_MS = 50
 """How often a watch of a database reads although nothing was written: a test may have set the clock."""
 
+ROUND_TRIP_S = 0.0001
+"""After a call, a thread waits this long for a call of another, if several use the store."""
+
 _PEER = Peer(PeerId(1), StoreId(1))
 _REGION = Region(RegionId(1), b"", b"", INITIAL_EPOCH, (_PEER,))
+
+
+def _servers_clock() -> Callable[[], float]:
+    """A clock of Unix time that freezegun and time-machine do not move, as they do not move that of servers."""
+    leap_s = round(wall_s() - time.time())
+    return (lambda: wall_s() - leap_s) if 0 < leap_s < 60 else wall_s
+
+
+_SERVERS_CLOCK = _servers_clock()
+
+
+class _Cancelled(BaseException):
+    """Thrown into the steps of a call whose caller has stopped waiting."""
+
+
+def _end(running: Generator[int, None, Any]) -> None:
+    with suppress(_Cancelled):
+        running.throw(_Cancelled())
 
 
 class _Kept:
@@ -69,18 +95,32 @@ class _Kept:
 class MemoryStore:
     """The rows of memory clients. Several clients can share one store. Thread-safe."""
 
-    def __init__(self, clock: Callable[[], float] = time.time) -> None:
+    def __init__(self, clock: Callable[[], float] = _SERVERS_CLOCK) -> None:
         """``clock`` returns the seconds by which values and locks expire; a test can pass its own, to let time pass."""
-        self._raw = MemoryRaw(_REGION, clock)
-        self._txns = MemoryTransactions(clock)
+        self._clock = clock
+        self._advanced_s = 0.0
+        self._raw = MemoryRaw(_REGION, self.now)
+        self._txns = MemoryTransactions(self.now)
+        self._requests = 0
+        self._only_thread: int | None = threading.get_ident()
         self._changed = threading.Condition()
         self._kept: list[_Kept] = []
         self._interrupted: WeakKeyDictionary[Group, list[Generator[int, None, Any]]] = WeakKeyDictionary()
         self._keeping = threading.Lock()
 
+    def now(self) -> float:
+        """The store's Unix time in seconds."""
+        return self._clock() + self._advanced_s
+
+    def advance(self, by: float | timedelta) -> None:
+        """Move the store's time forward, as if all clients had been paused. Errors: ValueError."""
+        if not 0 <= (seconds := in_seconds(by)) < float("inf"):
+            raise ValueError(f"time only moves forward, and by a finite amount: {by} is not allowed")
+        self._advanced_s += seconds
+
     def run(self, core: Core, plan: Plan[T], check_open: Callable[[], None]) -> T:
         """Run a plan and return its result. Errors: the plan's; those of ``check_open``, called when it has waited."""
-        running = self._drive(core, plan)
+        running, requests = self._drive(core, plan), self._requests
         try:
             while True:
                 wait_ms = next(running)
@@ -90,10 +130,29 @@ class MemoryStore:
         except StopIteration as stop:
             return stop.value  # type: ignore[no-any-return]
         finally:
-            running.close()
+            _end(running)
+            if self._only_thread != threading.get_ident() and self._requests != requests:
+                self._only_thread = None
+                with self._changed:
+                    self._changed.wait(ROUND_TRIP_S)
 
     async def run_async(self, core: Core, plan: Plan[T], check_open: Callable[[], None]) -> T:
-        """Like run, for an event loop: other tasks run while the plan waits for another transaction."""
+        """Like run, for an event loop. Other tasks run during every call that would have to wait for a server."""
+        requests = self._requests
+        try:
+            result = await self._complete(core, plan, check_open)
+        except Exception:
+            await self._respond(requests)
+            raise
+        await self._respond(requests)
+        return result
+
+    async def _respond(self, requests_before: int) -> None:
+        """This comes after the call's effect, which a cancellation therefore does not undo."""
+        if self._requests != requests_before:
+            await asyncio.sleep(0)
+
+    async def _complete(self, core: Core, plan: Plan[T], check_open: Callable[[], None]) -> T:
         running = self._drive(core, plan)
         try:
             while True:
@@ -102,13 +161,24 @@ class MemoryStore:
         except StopIteration as stop:
             return stop.value  # type: ignore[no-any-return]
         finally:
-            running.close()
+            _end(running)
 
     def _drive(self, core: Core, plan: Plan[object], due_ms: int | None = None) -> Generator[int, None, Any]:
         """Carry out a plan's steps. Yields how many milliseconds to wait; only transactions and watches do.
 
         ``due_ms``: when a watch returns in any case. Errors: the plan's.
         """
+        try:
+            return (yield from self._take_steps(core, plan, due_ms))
+        except _Cancelled:
+            with suppress(GivenUp, StopIteration):
+                step = plan.throw(GivenUp())
+                while isinstance(step, Background):
+                    self._kept.append(_Kept(0, self._try(core, step.plan)))
+                    step = plan.send(None)
+            raise
+
+    def _take_steps(self, core: Core, plan: Plan[object], due_ms: int | None) -> Generator[int, None, Any]:
         outcome: Any = None
         while True:
             try:
@@ -135,10 +205,14 @@ class MemoryStore:
                 else:
                     self._kept.append(_Kept(core.now_ms(), self._try(core, step.plan)))
             else:
+                self._requests += 1
                 outcome = self._outcome(core, step)
 
     def _await_any(self, core: Core, step: AnyOf) -> Generator[int, None, None]:
-        """Run a group's plans in turn. If the caller is cancelled, the group's next step goes on with them."""
+        """Run a group's plans in turn. If the caller is cancelled, the group's next step goes on with them.
+
+        A shielded plan, such as a commit, goes on in the background instead.
+        """
         earlier = self._interrupted.pop(step.group, [])
         members = earlier + [self._try(core, plan, step.due_ms) for plan in step.plans]
         try:
@@ -152,6 +226,10 @@ class MemoryStore:
                 if members[0] in earlier and step.due_ms is not None and core.now_ms() >= step.due_ms:
                     return
                 yield wait_ms
+        except _Cancelled:
+            while members and isinstance(step.group, Shield):
+                self._kept.append(_Kept(0, members.pop()))
+            raise
         finally:
             if members:
                 self._interrupted[step.group] = members
@@ -232,7 +310,7 @@ class _Ended:
 
 
 class _Begun:
-    """A plan that runs when it is waited for. It cannot be waited for again."""
+    """A plan that runs when it is waited for. It can be waited for again only if it has got its result."""
 
     has_failed = True
 
@@ -240,7 +318,10 @@ class _Begun:
         self._run = run
 
     async def result(self) -> Any:
-        return await self._run()
+        if self.has_failed:
+            self._result, self.has_failed = await self._run(), False
+            await asyncio.sleep(0)
+        return self._result
 
 
 class _OnStore:
@@ -306,4 +387,8 @@ class AsyncMemoryClient(_OnStore, AsyncCalls):
         return await self.store.run_async(self._core, plan, self._check_open)
 
     def _begin(self, plan: Plan[T], _timeout: Timeout = None) -> AsyncPending[T]:
-        return _Begun(lambda: self._run(plan))
+        async def fetch() -> T:
+            self._check_open()
+            return await self.store._complete(self._core, plan, self._check_open)
+
+        return _Begun(fetch)

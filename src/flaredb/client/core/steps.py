@@ -110,6 +110,12 @@ class Group:
             waiter(None)
 
 
+class Shield(Group):
+    """The group of a ``shielded`` plan. Once its caller has given up, nobody waits for it again."""
+
+    __slots__ = ()
+
+
 @dataclass(slots=True)
 class AnyOf:
     """Start ``plans`` as part of a group, and wait until any plan of the group has ended, or until ``due_ms``."""
@@ -170,7 +176,7 @@ Plan = Generator[Step, Any, T]
 
 def shielded(plan: Plan[T]) -> Plan[T]:
     """Run a plan that goes on if the caller gives up."""
-    group = Group()
+    group = Shield()
     yield AnyOf(group, (plan,))
     outcome: T | Exception = group.ended[0]
     if isinstance(outcome, Exception):
