@@ -286,7 +286,8 @@ ERRORS = """\
 
 ## What the Python client raises
 
-These errors are in `flaredb.errors`. All are subclasses of `ClientError`, and have these attributes:
+These errors can be imported from `flaredb` and from `flaredb.errors`.
+All are subclasses of `ClientError`, and have these attributes:
 
 | attribute | meaning |
 | --- | --- |
@@ -304,13 +305,15 @@ These errors are in `flaredb.errors`. All are subclasses of `ClientError`, and h
 | `TypeError`, `ValueError` | An argument is invalid. Nothing was sent. |
 | `flaredb.errors.ConfigError` | `open` or `connect` gets an address or option that cannot work, or a \
 [directory that cannot hold a database](directory.md#if-something-happens-to-its-files). |
-| `flaredb.recipes.LeaseLostError` | {lease_lost} |
+| `flaredb.errors.LeaseLostError` | {lease_lost} |
 
 If the servers of a directory cannot start, `open` raises `ConnectionError`.
 
 `flaredb.errors.SelfConflictWarning` is a warning: the function of `run_transaction` has
 [written outside its transaction](transactions.md#transactions), and so made that transaction fail.
 `flaredb.errors.TableWarning` says that a declared `Unique` is not enforced yet, or that a primary key has `None`.
+`flaredb.errors.UsageWarning` comes before a call that probably changes the wrong data, such as a range delete with one
+positional bound, or `open` with a host name that it takes as a directory.
 `flaredb.errors.ConversionWarning` says that a value was written, but
 [reads back as another type](client.md#text-and-objects).
 

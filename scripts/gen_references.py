@@ -63,7 +63,8 @@ def python_api() -> Iterator[str]:
         "The guides are [the database](../transactions.md), [the client](../client.md) and [errors](../errors.md). "
         "[Details](details.md) has formats and corner cases. "
         "A method that several classes share is described once, and [asyncio](#asyncio) lists only what differs. "
-        "A method with several signatures is overloaded: its result depends on its arguments."
+        "A method with several signatures is overloaded: its result depends on its arguments. "
+        "A `Timeout` is a number of seconds, a `timedelta` or `None`."
     )
     package = griffe.load("flaredb", search_paths=[ROOT / "src"], allow_inspection=False)
     listed: Listed = {}

@@ -34,7 +34,7 @@ class Order:
 
 def make_app(name: str) -> FastAPI:
     """One instance of the service; all that use the same database work together."""
-    db = aio.open(os.environ.get("FLAREDB_URL", "./shop"))
+    db = aio.open(None if os.environ.get("FLAREDB_URL") else "./shop")
     sessions = db.view("session/", "utf-8")
     orders = db.table("orders", Order, key="number", indexes={"by_customer": ("customer", "state")})
     counts = db.view("count/", codecs.json(int))

@@ -67,6 +67,7 @@ if TYPE_CHECKING:
     from flaredb.errors import IndexNotReadyError as IndexNotReadyError
     from flaredb.errors import KeyExistsError as KeyExistsError
     from flaredb.errors import KeyTooLargeError as KeyTooLargeError
+    from flaredb.errors import LeaseLostError as LeaseLostError
     from flaredb.errors import LimitError as LimitError
     from flaredb.errors import LockTimeoutError as LockTimeoutError
     from flaredb.errors import NotSupportedError as NotSupportedError
@@ -82,9 +83,11 @@ if TYPE_CHECKING:
     from flaredb.errors import TtlNotEnabledError as TtlNotEnabledError
     from flaredb.errors import UndeterminedError as UndeterminedError
     from flaredb.errors import UniqueError as UniqueError
+    from flaredb.errors import UsageWarning as UsageWarning
     from flaredb.errors import ValueTooLargeError as ValueTooLargeError
     from flaredb.errors import WatchLostError as WatchLostError
     from flaredb.errors import WrongLoopError as WrongLoopError
+    from flaredb.testing import ClusterError as ClusterError
     from flaredb.testing import MemoryDatabase as MemoryDatabase
 
 __version__ = "0.6.0"
@@ -120,6 +123,7 @@ _HOMES = {
     "TypedCommitted": "flaredb.client.views.events",
     "Codec": "flaredb.codecs",
     "MemoryDatabase": "flaredb.testing",
+    "ClusterError": "flaredb.testing",
     "BusyError": "flaredb.errors",
     "ClientError": "flaredb.errors",
     "ClosedError": "flaredb.errors",
@@ -137,6 +141,7 @@ _HOMES = {
     "IndexNotReadyError": "flaredb.errors",
     "KeyExistsError": "flaredb.errors",
     "KeyTooLargeError": "flaredb.errors",
+    "LeaseLostError": "flaredb.errors",
     "LimitError": "flaredb.errors",
     "LockTimeoutError": "flaredb.errors",
     "NotSupportedError": "flaredb.errors",
@@ -152,6 +157,7 @@ _HOMES = {
     "TtlNotEnabledError": "flaredb.errors",
     "UndeterminedError": "flaredb.errors",
     "UniqueError": "flaredb.errors",
+    "UsageWarning": "flaredb.errors",
     "ValueTooLargeError": "flaredb.errors",
     "WatchLostError": "flaredb.errors",
     "WrongLoopError": "flaredb.errors",

@@ -120,7 +120,7 @@ def test_expired_pairs_are_left_out_and_counted(rig):
     ran = rig.kv("import", "-")
     assert ("imported 0 pairs" in ran.out, "1 pair that expired" in ran.err, rig.db.get(b"e")) == (True, True, None)
     rig.stdin(line)
-    rig.done("import", "-", "--no-expiry")
+    rig.done("import", "-", "--no-expiry", "--no-txn")
     assert rig.db.ttl(b"e") == math.inf
 
 

@@ -1,6 +1,8 @@
 """Unique, increasing ids."""
 
 import asyncio
+import re
+import zlib
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -10,6 +12,7 @@ from flaredb.errors import ClosedError
 from flaredb.testing import AsyncMemoryDatabase, MemoryDatabase, MemoryStore
 from tests.client.test_txn_expiry import Clock
 from tests.patience import HANG_S
+from tests.tidy.sources import ROOT
 
 
 def test_ids_increase_also_if_the_clock_goes_back():
@@ -43,3 +46,13 @@ def test_threads_of_two_clients_get_different_ids(shared_cluster):
         last = one.new_id()
     assert all(ids == sorted(ids) for ids in taken)
     assert len({each for ids in taken for each in ids if 0 < first < each < last < 2**63}) == 400
+
+
+def test_the_hash_that_the_guide_advises_spreads_ids():
+    advice = re.search(r"`([^`]*% 16)`", (ROOT / "docs/modelling.md").read_text())[1]
+    with MemoryDatabase(MemoryStore(lambda: 1e9)) as db:
+        buckets = set()
+        for _ in range(200):
+            db.store.advance(0.002)
+            buckets.add(eval(advice, {"zlib": zlib, "id": db.new_id()}))
+    assert len(buckets) == 16

@@ -46,7 +46,11 @@ async def test_nothing_is_written_where_tikv_keeps_its_transactions(rig: Rig, pd
     pd.stores[STORE_ID].git_hash = "0123456789abcdef"
     async with aio.connect(pd.address, timeout=60) as db:
         for cf in ("lock", "write"):
-            for call in (db.put(b"k", b"v", cf=cf), db.put_many({b"k": b"v"}, cf=cf), db.delete_range(b"a", cf=cf)):
+            for call in (
+                db.put(b"k", b"v", cf=cf),
+                db.put_many({b"k": b"v"}, cf=cf),
+                db.delete_range(start=b"a", cf=cf),
+            ):
                 with pytest.raises(NotSupportedError, match="TiKV keeps its transactions"):
                     await call
             assert await db.get(b"k", cf=cf) is None

@@ -62,7 +62,7 @@ def test_ranges_stay_inside_the_prefix(db, prefix):
             view.delete_range(**wrong)
     with pytest.raises(TypeError, match="not one key"):
         view.delete_many("b")
-    view.delete_range("a/2")
+    view.delete_range(start="a/2")
     assert list(view) == ["", "a/1"]
     view.delete_range(everything=True)
     assert dict(db.scan()) == outside

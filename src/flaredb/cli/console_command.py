@@ -9,7 +9,7 @@ import click
 
 from flaredb.cli.grammar import RootCommand, Session, is_directory, pass_session
 from flaredb.cli.signals import Interrupted, StopSignals
-from flaredb.cli.terminal import echo
+from flaredb.cli.terminal import echo, warn
 
 if TYPE_CHECKING:
     from flaredb.client.directory.use import Directory
@@ -31,7 +31,7 @@ def console(session: Session, database: str | None, port: int | None) -> None:
     from flaredb.client.directory.naming import path_of
 
     if database is not None:
-        is_path = path_of(database) is not None
+        is_path = path_of(database, warn=warn) is not None
         session.urls = f"./{database}" if is_path and not is_directory(database) else database
     try:
         with StopSignals():

@@ -10,13 +10,15 @@ import os
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from itertools import pairwise
 from typing import TYPE_CHECKING, Any, ClassVar
 
 import click
 from click.core import ParameterSource
 
-from flaredb.cli.lazy import HintingGroup, LazyCommands
+from flaredb.cli.lazy import HintingGroup, LazyCommands, location_hint
 from flaredb.cli.output import FORMS, Facts, Table, show
+from flaredb.cli.terminal import warn
 from flaredb.model.errors import ConfigError
 
 if TYPE_CHECKING:
@@ -156,8 +158,15 @@ def _set_database(context: click.Context, _option: click.Parameter, value: str |
         return
     from flaredb.client.directory.naming import path_of
 
-    is_path = path_of(value) is not None
+    _note_location_option(context, "--db", value)
+    is_path = path_of(value, warn=warn) is not None
     _set_location(context, f"./{value}" if is_path and not is_directory(value) else value, is_database=True)
+
+
+def _note_location_option(context: click.Context, option: str, value: str) -> None:
+    """Warn if --pd and --db are both given: the later one wins, and also decides which data is used."""
+    if (earlier := context.meta.setdefault("flaredb.location", option)) != option and not context.resilient_parsing:
+        warn(f"{earlier} is ignored, because {option} {value} follows it: leave one of them out")
 
 
 def _set_location(context: click.Context, location: str, is_database: bool) -> None:
@@ -170,6 +179,10 @@ def _set_location(context: click.Context, location: str, is_database: bool) -> N
 def _set_urls(context: click.Context, option: click.Parameter, value: str | None) -> None:
     session = context.ensure_object(Session)
     is_from_environment = context.get_parameter_source(option.name or "") is ParameterSource.ENVIRONMENT
+    if value == "" and not context.resilient_parsing:
+        warn("--pd is empty, so a default cluster is used: name an address, or leave --pd out")
+    elif value and not is_from_environment:
+        _note_location_option(context, "--pd", value)
     if value and not (is_from_environment and session.urls):  # given before the command, as in flaredb --pd X status
         _set_location(context, value, is_directory(value))
 
@@ -298,6 +311,16 @@ class CommonCommand(click.Command):
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
         self.params += common_options(self.is_root)
+
+    def parse_args(self, context: click.Context, args: list[str]) -> list[str]:
+        """Parse as click does. If there are too many arguments, the error names the option that one may need."""
+        words = [word for before, word in pairwise(["", *args]) if before not in _OPTIONS_WITH_VALUE]
+        try:
+            return super().parse_args(context, args)
+        except click.UsageError as error:
+            if "extra argument" in error.message and (hint := location_hint(words)):
+                context.fail(f"{error.message}: {hint}")
+            raise
 
 
 class RootCommand(CommonCommand):

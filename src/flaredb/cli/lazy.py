@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import importlib
+import os
+import re
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -12,6 +14,12 @@ if TYPE_CHECKING:
 
 Places = dict[str, tuple[str, str]]
 """Name of a command -> ("module:name", short help)."""
+
+
+def location_hint(words: list[str]) -> str:
+    """What to write instead, if one of these arguments looks like a directory or an address; else ""."""
+    found = [word for word in words if re.match(r"[./~]|\w+://|\w[\w.-]*:\d{4,5}\b", word) or os.path.isdir(word)]
+    return f"to name a database, write --db {found[0]}" if found else ""
 
 
 class HintingGroup(click.Group):
@@ -27,6 +35,8 @@ class HintingGroup(click.Group):
             known = self.list_commands(context)
             near = difflib.get_close_matches(args[0], known, 1)
             hint = f"did you mean {near[0]}?" if near else self._known(context, known)
+            if any("--db" in param.opts for param in self.params) and (location := location_hint(args[:1])):
+                hint = f"{hint} Or, {location}" if near else f"{location}; {hint}"
             context.fail(f'"{args[0]}" is not known here: {hint}')
         return super().resolve_command(context, args)
 

@@ -64,3 +64,8 @@ def _console_class() -> type[Console]:
                     yield Segment(visible(segment.text), segment.style)
 
     return VisibleConsole
+
+
+def warn(text: str) -> None:
+    """Print a warning on standard error."""
+    echo(f"flaredb: warning: {text}", err=True)

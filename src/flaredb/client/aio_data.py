@@ -10,6 +10,7 @@ from flaredb.client.aio_scan import AsyncScan, Pending
 from flaredb.client.core.limits import Buffer, Timeout, scan_bounds
 from flaredb.client.core.results import Row, SwapResult
 from flaredb.client.core.steps import Plan, T
+from flaredb.client.usage import warns_of_lone_start
 from flaredb.model.modify import Action
 
 if TYPE_CHECKING:
@@ -233,6 +234,7 @@ class AsyncWrites(AsyncReads):
         """Remove many keys. This is atomic in a database or transaction, but not on raw data."""
         await self._change(self._operations.delete_many(keys, idempotent, cf, timeout), timeout)
 
+    @warns_of_lone_start
     async def delete_range(
         self,
         start: Buffer | None = None,
@@ -248,7 +250,8 @@ class AsyncWrites(AsyncReads):
         """Remove the keys of [start, end), or those with a prefix. This is atomic, except on raw data.
 
         An empty prefix, an empty ``end`` and a range without bounds raise a ValueError, because they are
-        usually a variable that was not set. To remove all keys, pass only ``everything=True``.
+        usually a variable that was not set. To remove all keys, pass only ``everything=True``. To remove all keys
+        from one on, write ``start=``: a single positional argument looks like a prefix, and gets a UsageWarning.
 
         ``in_batches``: makes a database delete the range's current keys in many transactions, each with its own
         ``timeout``. That works for any number of keys, even on TiKV, but is not atomic: after an error, call it again.

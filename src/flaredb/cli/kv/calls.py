@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from flaredb.cli.flags import SECONDS
-from flaredb.cli.grammar import ENVIRONMENT, CommonCommand, Session, data_option, is_directory, pass_session
+from flaredb.cli.grammar import DEFAULT_PD, ENVIRONMENT, CommonCommand, Session, data_option, is_directory, pass_session
 from flaredb.cli.guard import naming_timeout_option
 from flaredb.cli.kv.caller import Caller, Work
 from flaredb.cli.startup import closed_streams, loading
@@ -39,6 +39,9 @@ class Call:
 
     is_txn: bool = False
     """Whether ``db`` uses the database."""
+
+    is_data_named: bool = False
+    """Whether the command's options have chosen between the database and raw data."""
 
     @property
     def options(self) -> dict[str, Any]:
@@ -79,6 +82,7 @@ class OneCall:
     """Caller that opens a client for one command and closes it afterwards."""
 
     txn = None
+    has_written_raw = False
 
     def __init__(self, addresses: str) -> None:
         self.addresses = addresses
@@ -177,7 +181,7 @@ def data_command(
                 if caller.txn is not None:
                     return await work(Call(caller.txn, session, cf, timeout_s, db, True), **parameters)
                 if not (has_txn and (uses_database if txn is None else txn)):
-                    return await work(Call(db, session, cf, timeout_s, db), **parameters)
+                    return await work(Call(db, session, cf, timeout_s, db, False, txn is not None), **parameters)
                 if cf not in (None, "default"):
                     raise click.UsageError(NO_FAMILIES)
                 from flaredb.client.database.aio_database import Database
@@ -213,6 +217,7 @@ def unreachable(addresses: str, error: Exception) -> Unreachable:
     if is_directory(addresses):
         return Unreachable(str(error))
     text = f"{addresses.partition('?')[0]}: {error}; name PD's address with --pd or {ENVIRONMENT[0]}"
+    text += ", or a directory with --db" if addresses == DEFAULT_PD else ""
     return Unreachable(strangers_at(addresses) or text)
 
 

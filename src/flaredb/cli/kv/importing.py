@@ -33,8 +33,9 @@ from flaredb.cli.kv.kinds import PLAIN, TXN, check_no_family
 from flaredb.cli.kv.lines import LINE_BYTES_MAX, BadFile, BadLine, Lines, MisreadLines
 from flaredb.cli.kv.progress import Progress
 from flaredb.cli.kv.table_pairs import TablePairs
+from flaredb.cli.kv.write_warnings import raw_data_warning
 from flaredb.cli.notation import KEY
-from flaredb.cli.terminal import echo
+from flaredb.cli.terminal import echo, warn
 from flaredb.client.core.errors import LimitError, UndeterminedError
 from flaredb.client.core.limits import ClientOptions, check_pair
 from flaredb.model.errors import FlareDBError
@@ -148,6 +149,7 @@ async def import_(
     if prefix and key_field is None:
         _tell("--prefix has no effect without --key-column; --into-prefix applies to any file")
     chosen = chosen_format(name, form, delimiter)
+    warning = await raw_data_warning(call) if usual == PLAIN and is_txn is None and not dry_run else ""
 
     def read(source: Lines, note: Note) -> Iterator[Entry]:
         entries = (
@@ -155,12 +157,22 @@ async def import_(
             if key_field is None
             else read_objects(source, chosen, key_field, prefix, skip, delimiter, note, plain, not no_quotes)
         )
+        entries = _warning_of_raw(warning, entries) if warning else entries
         settled = (_settled(entry, usual, is_strict, no_expiry, call.cf, into_prefix) for entry in entries)
         return settled if dry_run else _noting_tokens(call.session, settled)
 
     return await import_file(
         name, encoding, read, Writing(call, dry_run, skip, TablePairs(call, if_absent, dry_run), if_absent)
     )
+
+
+def _warning_of_raw(warning: str, entries: Iterator[Entry]) -> Iterator[Entry]:
+    """Warn before the first pair for which the file does not choose the data either."""
+    for entry in entries:
+        if warning and not entry.kind:
+            warn(warning)
+            warning = ""
+        yield entry
 
 
 def _noting_tokens(session: Session, entries: Iterator[Entry]) -> Iterator[Entry]:

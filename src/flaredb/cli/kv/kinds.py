@@ -39,6 +39,7 @@ def kind_options(function: Callable[..., Any]) -> Callable[..., Any]:
             raise click.UsageError("a transaction cannot use raw data: commit it or roll it back")
         if all_kinds and is_txn is not None:
             raise click.UsageError("--all-kinds cannot be combined with --data, --txn or --no-txn")
+        call.is_data_named = all_kinds or is_txn is not None
         if is_txn is None:
             is_txn = call.is_in_transaction or (call.session.uses_database and not all_kinds)
         if is_txn or all_kinds:

@@ -12,6 +12,7 @@ from flaredb.cli.flags import SECONDS
 from flaredb.cli.grammar import CommonCommand
 from flaredb.cli.kv.calls import Call, data_command
 from flaredb.cli.kv.kinds import report_missing
+from flaredb.cli.kv.write_warnings import before_write, tables_option
 from flaredb.cli.notation import KEY, json_key
 
 _NEGATIVE = re.compile(r"-\d+")
@@ -34,17 +35,21 @@ async def ttl(call: Call, key: bytes) -> int:
 @data_command("expire", has_txn=True)
 @click.argument("key", type=KEY)
 @click.argument("after", metavar="TIME", type=SECONDS)
-async def expire(call: Call, key: bytes, after: float) -> int:
+@tables_option
+async def expire(call: Call, key: bytes, after: float, ignore_tables: bool) -> int:
     """Let a key expire after TIME, such as 90 or 10m. Exit status 3 if it has no value."""
     _check_family(call)
+    await before_write(call, [key], ignore_tables)
     return await _told(call, key, await call.db.expire(key, after, timeout=call.timeout_s))
 
 
 @data_command("persist", has_txn=True)
 @click.argument("key", type=KEY)
-async def persist(call: Call, key: bytes) -> int:
+@tables_option
+async def persist(call: Call, key: bytes, ignore_tables: bool) -> int:
     """Let a key never expire. Exit status 3 if it has no value."""
     _check_family(call)
+    await before_write(call, [key], ignore_tables)
     return await _told(call, key, await call.db.persist(key, timeout=call.timeout_s))
 
 
@@ -63,9 +68,11 @@ class _TakesNegativeNumber(CommonCommand):
 @data_command("increment", has_txn=True, creates=True, command_class=_TakesNegativeNumber)
 @click.argument("key", type=KEY)
 @click.argument("by", type=int, default=1)
-async def increment(call: Call, key: bytes, by: int) -> int:
+@tables_option
+async def increment(call: Call, key: bytes, by: int, ignore_tables: bool) -> int:
     """Add BY to a counter, by default 1, and print the sum."""
     call.session.met(key)
+    await before_write(call, [key], ignore_tables)
     total = await call.db.increment(key, by, **call.options)
     call.session.show({**json_key(key), "value": total}, str(total))
     return EXIT_DONE

@@ -5,6 +5,7 @@ from __future__ import annotations
 import operator
 import sys
 from collections.abc import Sequence
+from dataclasses import replace
 
 import click
 
@@ -12,6 +13,7 @@ from flaredb.cli.exits import EXIT_DONE, EXIT_NO
 from flaredb.cli.flags import SECONDS
 from flaredb.cli.kv.calls import Bounds, Call, check_may_read_stdin, check_strict_range, data_command, range_options
 from flaredb.cli.kv.kinds import NOUNS, PLAIN, TXN, count_some, kind_options, report_left_out, some
+from flaredb.cli.kv.write_warnings import before_write, tables_option
 from flaredb.cli.notation import KEY, VALUE, VALUE_OR_STDIN, json_key
 from flaredb.cli.terminal import echo
 from flaredb.model.errors import FlareDBError
@@ -23,12 +25,16 @@ from flaredb.model.notation import shown, shown_key
 @click.argument("value", type=VALUE_OR_STDIN)
 @click.option("--if-absent", is_flag=True, help="only if the key has no value; else exit status 3")
 @click.option("--ttl", "ttl_s", type=SECONDS, help="let the key expire after this time, such as 90 or 10m")
-async def put(call: Call, key: bytes, value: bytes | str, if_absent: bool, ttl_s: float | None) -> int:
+@tables_option
+async def put(
+    call: Call, key: bytes, value: bytes | str, if_absent: bool, ttl_s: float | None, ignore_tables: bool
+) -> int:
     """Set the value of a key. If VALUE is "-", it is read from standard input; write a real dash as b'-'."""
     call.session.met(key)
     if isinstance(value, str):
         check_may_read_stdin(call.session)
         value = _read_stdin()
+    await before_write(call, [key], ignore_tables)
     if if_absent:
         if not await call.db.put_if_absent(key, value, ttl=ttl_s, **call.options):
             echo(f"flaredb: {shown_key(key)} has a value already; nothing was written", err=True)
@@ -56,13 +62,17 @@ def _read_stdin() -> bytes:
 @click.argument("new", type=VALUE, required=False)
 @click.option("--absent", is_flag=True, help="expect no value: write cas KEY NEW --absent")
 @click.option("--delete", "is_delete", is_flag=True, help="remove the key: write cas KEY OLD --delete")
-async def cas(call: Call, key: bytes, old: bytes | None, new: bytes | None, absent: bool, is_delete: bool) -> int:
+@tables_option
+async def cas(
+    call: Call, key: bytes, old: bytes | None, new: bytes | None, absent: bool, is_delete: bool, ignore_tables: bool
+) -> int:
     """Compare and swap: write NEW only if the value is OLD, atomically.
 
     Otherwise the exit status is 3, and standard error shows the value.
     """
     old, new = _swap(old, new, absent, is_delete)
     call.session.met(key)
+    await before_write(call, [key], ignore_tables)
     result = await call.db.compare_and_swap(key, old, new, **call.options)
     if not result:
         found = "no value" if result.previous is None else shown(result.previous)
@@ -88,6 +98,7 @@ def _swap(old: bytes | None, new: bytes | None, absent: bool, is_delete: bool) -
 @click.option("--all", "everything", is_flag=True, help="delete every key")
 @click.option("--yes", is_flag=True, help="do not ask before deleting a range")
 @click.option("--in-batches", is_flag=True, help="in the database: use many transactions instead of one")
+@tables_option
 @kind_options
 async def delete(
     call: Call,
@@ -96,6 +107,7 @@ async def delete(
     everything: bool,
     yes: bool,
     in_batches: bool,
+    ignore_tables: bool,
     kinds: tuple[str, ...],
 ) -> int:
     """Delete keys, or all keys of a range. A missing key is not an error.
@@ -109,9 +121,10 @@ async def delete(
         raise click.UsageError("--in-batches cannot be used in a transaction")
     check_strict_range(bounds, "--all deletes every key")
     what = _range_text(**bounds)
+    if not (keys or yes or sys.stdin.isatty()):
+        raise click.UsageError(f"this deletes {what}: confirm it with --yes")
+    await before_write(replace(call, is_txn=TXN in kinds), keys, ignore_tables or everything, bounds)
     if not keys and not yes:
-        if not sys.stdin.isatty():
-            raise click.UsageError(f"this deletes {what}: confirm it with --yes")
         found = [some(await count_some(call, kind, bounds), NOUNS[kind]) for kind in kinds]
         click.confirm(f"Delete {what} ({' and '.join(found)})?", abort=True, err=True)
     for kind in kinds:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from flaredb.cli.kv import calls
 from flaredb.cli.kv.caller import Work
+from flaredb.cli.terminal import warn
 from flaredb.rpc.background import end_other_tasks
 
 if TYPE_CHECKING:
@@ -28,6 +29,7 @@ class ShellCaller:
     def __init__(self, addresses: str) -> None:
         self.addresses = addresses
         self.txn: Any = None
+        self.has_written_raw = False
         self.has_failed = False
         """Whether a line has failed since the transaction began. It can only be rolled back then."""
         self._loop = asyncio.new_event_loop()
@@ -75,6 +77,8 @@ class ShellCaller:
                     await connection.close()
             await end_other_tasks(STOP_DEADLINE_S / 2)
 
+        if self.txn is not None and not self.has_failed:
+            warn("the open transaction is rolled back; end it with commit to keep its writes")
         try:
             asyncio.run_coroutine_threadsafe(close(), self._loop).result(STOP_DEADLINE_S)
         finally:

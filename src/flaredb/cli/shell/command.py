@@ -6,7 +6,7 @@ import sys
 
 import click
 
-from flaredb.cli.grammar import RootCommand, Session, data_option, is_directory, pass_session
+from flaredb.cli.grammar import RAW, RootCommand, Session, data_option, is_directory, pass_session
 
 
 @click.command("shell", cls=RootCommand)
@@ -26,7 +26,8 @@ def shell(session: Session, execute: tuple[str, ...], stop_on_error: bool) -> in
     from flaredb.cli.shell.lines import Lines, read_lines, run_all
 
     # The choice becomes the default of all lines, which may have a --data of their own.
-    session.is_database, session.data, session.default_data = session.uses_database, "", ""
+    is_raw_chosen = not session.uses_database and bool(session.data or session.default_data)
+    session.is_database, session.data, session.default_data = session.uses_database, "", RAW if is_raw_chosen else ""
     if is_directory(session.location):
         from flaredb.cli.directories import served
 

@@ -153,6 +153,9 @@ def cf_index(name: str) -> int:
     return index
 
 
+_USE_CODEC = 'To store text or objects, pass codec="utf-8" or codec="json" to flaredb.open() or to view()'
+
+
 def as_bytes(given: object, what: str) -> bytes:
     """The bytes of a buffer. Errors: TypeError that says what to write instead."""
     if type(given) is bytes:
@@ -160,13 +163,15 @@ def as_bytes(given: object, what: str) -> bytes:
     if isinstance(given, bytes | bytearray | memoryview):
         return bytes(given)
     if isinstance(given, str):
-        raise TypeError(f"{what} must be bytes, not str: write b{given!r}, or {given!r}.encode()"[:300])
+        text = repr(given if len(given) <= 40 else given[:40] + "...")
+        literal = f"b{text}, or " if given.isascii() else ""
+        raise TypeError(f"{what} must be bytes, not str: write {literal}{text}.encode(). {_USE_CODEC}")
     try:
         return memoryview(given).tobytes()  # type: ignore[arg-type]
     except TypeError:
         raise TypeError(
             f"{what} must be bytes or another buffer, not {type(given).__name__}: choose an encoding, such as "
-            "str(number).encode() or json.dumps(value).encode()"
+            f"str(number).encode() or json.dumps(value).encode(). {_USE_CODEC}"
         ) from None
 
 

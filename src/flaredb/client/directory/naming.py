@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 
 from flaredb.model.errors import ConfigError
@@ -15,6 +15,10 @@ if TYPE_CHECKING:
 _WITH_PORT = re.compile(r"[^/\\]+:\d+/?(\?.*)?|[^/\\]+:\d+,[^/\\]*")
 _LIKE_HOSTS = re.compile(r"localhost|[\d.]+\.\d+|[^/]*[,:][^/]*")
 _URL_AS_PATH = re.compile(r"(flaredb|tikv|https?):/")
+_LIKE_HOST_NAME = re.compile(r"localhost|pd-?\d*|.+:\d+|([\w-]+\.)+[a-z]{2,}\.?|(\d+\.){3}\d+", re.IGNORECASE)
+_LIKE_FILE_NAME = re.compile(
+    r".*\.(\w*db|flare|data?|database|dir|kv|store|cache|sqlite|tmp|bak|old|new)", re.IGNORECASE
+)
 
 
 def is_spelled_as_path(text: str) -> bool:
@@ -22,9 +26,16 @@ def is_spelled_as_path(text: str) -> bool:
     return text.startswith(("/", ".", "~"))
 
 
-def path_of(given: object, options: ClientOptions | None = None) -> str | None:
+def _warn(text: str) -> None:
+    from flaredb.client.usage import warn  # a launch does not wait for it
+
+    warn(text)
+
+
+def path_of(given: object, options: ClientOptions | None = None, warn: Callable[[str], None] = _warn) -> str | None:
     """The path that the argument of ``flaredb.open`` names; None if it names a cluster.
 
+    ``warn`` is called for a path that was probably meant as a host.
     Errors: ConfigError for text that could be either, because a wrong guess would put data in the wrong place.
     """
     if given is None:
@@ -57,7 +68,16 @@ def path_of(given: object, options: ClientOptions | None = None) -> str | None:
         raise ConfigError(
             f"{given!r} could be a path or an address: write ./{given} for a directory, or flaredb://HOST for a cluster"
         )
+    if _may_mean_host(given):
+        warn(f"{given!r} is taken as a directory: write flaredb://HOST for a cluster, or ./{given} for a directory")
     return given
+
+
+def _may_mean_host(path: str) -> bool:
+    first = path.strip().partition("/")[0]
+    if any(first == os.environ.get(name, "").strip().rstrip("/") for name in ("FLAREDB_URL", "FLAREDB_PD")):
+        return True  # there the same text is a host
+    return bool(_LIKE_HOST_NAME.fullmatch(first)) and not _LIKE_FILE_NAME.fullmatch(first) and not os.path.isdir(first)
 
 
 def _path_in_environment(options: ClientOptions | None) -> str | None:

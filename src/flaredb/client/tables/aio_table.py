@@ -18,7 +18,7 @@ from flaredb.client.tables.records import record_type
 from flaredb.client.tables.results import Progress, TableCheck
 from flaredb.client.tables.stored import values_of
 from flaredb.client.txn.aio_transaction import Snapshot, Transaction, UncheckedReads
-from flaredb.client.views.aio_transaction import TypedSnapshot, TypedTransaction
+from flaredb.client.views.aio_transaction import TypedSnapshot, TypedTransaction, TypedUnchecked
 from flaredb.client.views.aio_watch import TypedWatch
 from flaredb.client.views.coding import Coding
 from flaredb.client.views.joining import client_of, joined
@@ -55,7 +55,9 @@ class Table(TableWrites[R]):
     @overload
     def within(self, txn: Transaction | TypedTransaction[Any, Any]) -> TableWrites[R]: ...
     @overload
-    def within(self, txn: Snapshot | TypedSnapshot[Any, Any] | UncheckedReads) -> TableReads[R]: ...
+    def within(
+        self, txn: Snapshot | TypedSnapshot[Any, Any] | UncheckedReads | TypedUnchecked[Any, Any]
+    ) -> TableReads[R]: ...
     def within(self, txn: Any) -> TableReads[R]:
         """This table as a part of a transaction or snapshot, or its reads in ``txn.unchecked``.
 

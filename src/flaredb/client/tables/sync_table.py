@@ -20,7 +20,7 @@ from flaredb.client.tables.sync_writes import TableWrites
 from flaredb.client.txn.sync_transaction import Snapshot, Transaction, UncheckedReads
 from flaredb.client.views.coding import Coding
 from flaredb.client.views.joining import client_of, joined
-from flaredb.client.views.sync_transaction import TypedSnapshot, TypedTransaction
+from flaredb.client.views.sync_transaction import TypedSnapshot, TypedTransaction, TypedUnchecked
 from flaredb.client.views.sync_watch import TypedWatch
 from flaredb.codecs import Codec
 
@@ -55,7 +55,9 @@ class Table(TableWrites[R]):
     @overload
     def within(self, txn: Transaction | TypedTransaction[Any, Any]) -> TableWrites[R]: ...
     @overload
-    def within(self, txn: Snapshot | TypedSnapshot[Any, Any] | UncheckedReads) -> TableReads[R]: ...
+    def within(
+        self, txn: Snapshot | TypedSnapshot[Any, Any] | UncheckedReads | TypedUnchecked[Any, Any]
+    ) -> TableReads[R]: ...
     def within(self, txn: Any) -> TableReads[R]:
         """This table as a part of a transaction or snapshot, or its reads in ``txn.unchecked``.
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import warnings
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
 from datetime import datetime, timedelta
@@ -13,7 +14,7 @@ from flaredb.client.aio_dict_calls import DictCalls
 from flaredb.client.aio_paging import Paging
 from flaredb.client.aio_scan import AsyncScan, Pending
 from flaredb.client.core.deadlines import Deadline
-from flaredb.client.core.errors import ClientError
+from flaredb.client.core.errors import ClientError, ForkError
 from flaredb.client.core.limits import Buffer, Timeout
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.operations import TxnOperations
@@ -29,6 +30,8 @@ T = TypeVar("T")
 
 RUN_MS = 30_000
 """The default timeout of run_transaction."""
+
+_NOT_COMMITTED = "a transaction was never committed, so its writes are lost; use with, commit() or rollback()"
 
 
 class _Reads(AsyncReads, Paging, AsyncDictReads):
@@ -143,6 +146,18 @@ class Transaction(_Reads, DictCalls, AsyncDictWrites):
         super().__init__(client, TxnOperations(core, pessimistic, timeout, limit, None, serializable, _retries))
         self._order = AsyncCallOrder(client, self._operations)
         self._participation = Participation(core, self._operations.txn, self._order)
+
+    def __del__(self) -> None:
+        joined = getattr(self, "_participation", None)
+        if joined is None:
+            return
+        operations = self._operations
+        is_forgotten = operations.is_open and not operations.txn.is_abandoned and joined.has_work
+        operations.abandon()
+        if is_forgotten:
+            with suppress(ForkError):
+                operations.core.now_ms()  # raises in a forked child, whose parent may still commit it
+                warnings.warn(_NOT_COMMITTED, ResourceWarning, 2, source=self)
 
     def _run(self, plan: Plan[T], timeout: Timeout = None) -> Awaitable[T]:
         return self._order.read(plan, timeout)

@@ -70,6 +70,11 @@ class Participation(Generic[Order]):
             txn.timeout_ms, txn.limit = before
 
     @property
+    def has_work(self) -> bool:
+        """True if the commit has writes to apply, or recipes to prepare."""
+        return not self._txn.buffer.is_empty or bool(self._participants)
+
+    @property
     def commit_bytes(self) -> int:
         """The size of what the commit writes, and of what it reads again."""
         return self._txn.commit_bytes

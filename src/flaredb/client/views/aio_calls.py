@@ -24,6 +24,7 @@ from flaredb.client.core.errors import (
 from flaredb.client.core.limits import Timeout, check_deleted_range, check_exact_ttl, check_number, in_seconds
 from flaredb.client.core.results import REQUIRED, or_default
 from flaredb.client.pages import Page
+from flaredb.client.usage import checked_pairs, warns_of_lone_start
 from flaredb.client.views.coding import STORED_NONE, Coding, RawOptions, TypedSwapResult, given
 from flaredb.client.views.dict_syntax import AsyncTypedDictReads, AsyncTypedDictWrites
 from flaredb.client.views.joining import client_of
@@ -239,7 +240,7 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
         **raw: Unpack[RawOptions],
     ) -> None:
         """Write many pairs. On a raw client that is not atomic."""
-        items: Iterable[Any] = pairs.items() if isinstance(pairs, Mapping) else pairs
+        items: Iterable[Any] = pairs.items() if isinstance(pairs, Mapping) else checked_pairs(pairs)
         await self._calls.put_many(starmap(self._coding.row, items), ttl=ttl, timeout=timeout, **raw)
 
     async def delete(self, key: K, *, timeout: Timeout = None, **raw: Unpack[RawOptions]) -> None:
@@ -250,6 +251,7 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
         """Remove many keys. On a raw client that is not atomic."""
         await self._calls.delete_many(self._coding.names(keys), timeout=timeout, **raw)
 
+    @warns_of_lone_start
     async def delete_range(
         self,
         start: K | None = None,
@@ -264,7 +266,8 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
         """Remove the keys of [start, end), or those with a prefix; never any outside the view.
 
         An empty prefix or ``end`` and a range without bounds raise a ValueError. ``everything=True`` empties the view.
-        ``in_batches``: in many transactions, as the database does it.
+        ``in_batches``: in many transactions, as the database does it. A single positional argument is ``start``, and
+        gets a UsageWarning.
         """
         low, high, stem = self._coding.bounds(start, end, prefix)
         check_deleted_range(low, high, stem, everything, client_of(self._calls).options)

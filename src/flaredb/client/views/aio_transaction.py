@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar
 from flaredb.client.views.aio_calls import Ttl, TypedReads, TypedWrites
 
 if TYPE_CHECKING:
-    from flaredb.client.txn.aio_transaction import Snapshot, Transaction
+    from flaredb.client.txn.aio_transaction import Snapshot, Transaction, UncheckedReads
     from flaredb.client.txn.call_order import AsyncCallOrder
     from flaredb.client.txn.participation import Participation
 
@@ -56,6 +56,17 @@ class TypedSnapshot(TypedReads[K, V]):
         await self._calls.__aexit__(kind, error, at)
 
 
+class TypedUnchecked(TypedReads[K, V]):
+    """The unchecked reads of a transaction as a view sees them. Other views and tables join them with ``within``."""
+
+    _calls: UncheckedReads
+
+    @property
+    def raw(self) -> UncheckedReads:
+        """The underlying reads, which work with bytes."""
+        return self._calls
+
+
 class TypedTransaction(TypedWrites[K, V]):
     """A transaction as a view sees it, from ``view.transaction()`` or ``view.within(txn)``.
 
@@ -84,9 +95,9 @@ class TypedTransaction(TypedWrites[K, V]):
         await self._calls.insert(*self._coding.row(key, value), ttl=ttl)
 
     @property
-    def unchecked(self) -> TypedReads[K, V]:
+    def unchecked(self) -> TypedUnchecked[K, V]:
         """Reads that the commit does not check; see Transaction.unchecked."""
-        return TypedReads(self._calls.unchecked, self._coding)
+        return TypedUnchecked(self._calls.unchecked, self._coding)
 
     async def get_for_update(self, key: K) -> V | None:
         """Read a key, and make sure that no other transaction changes it before this one commits."""

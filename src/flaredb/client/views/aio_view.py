@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, overload
 
 from flaredb.client.core.limits import Buffer, Timeout
 from flaredb.client.core.results import RangeChecksum, RangeSize
-from flaredb.client.views.aio_calls import TypedWrites
-from flaredb.client.views.aio_transaction import TypedSnapshot, TypedTransaction
+from flaredb.client.views.aio_calls import TypedReads, TypedWrites
+from flaredb.client.views.aio_transaction import TypedSnapshot, TypedTransaction, TypedUnchecked
 from flaredb.client.views.aio_watch import TypedWatch
 from flaredb.client.views.coding import Coding
 from flaredb.client.views.joining import client_of, joined
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from flaredb.client.tables.aio_table import Table
     from flaredb.client.tables.declaration import Indexes
     from flaredb.client.tables.versions import Upgrades
-    from flaredb.client.txn.aio_transaction import Snapshot, Transaction
+    from flaredb.client.txn.aio_transaction import Snapshot, Transaction, UncheckedReads
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -169,11 +169,18 @@ class View(TypedWrites[K, V]):
     def within(self, txn: Transaction | TypedTransaction[Any, Any]) -> TypedTransaction[K, V]: ...
     @overload
     def within(self, txn: Snapshot | TypedSnapshot[Any, Any]) -> TypedSnapshot[K, V]: ...
-    def within(self, txn: Any) -> TypedTransaction[K, V] | TypedSnapshot[K, V]:
-        """This view as a part of a transaction or snapshot. Errors: ValueError if that belongs to another database."""
-        from flaredb.client.txn.aio_transaction import Snapshot, Transaction
+    @overload
+    def within(self, txn: UncheckedReads | TypedUnchecked[Any, Any]) -> TypedUnchecked[K, V]: ...
+    def within(self, txn: Any) -> TypedReads[K, V]:
+        """This view as a part of a transaction or snapshot, or its reads in ``txn.unchecked``.
 
-        found = joined(self.raw, txn, (Transaction, Snapshot))
+        Errors: ValueError if that belongs to another database.
+        """
+        from flaredb.client.txn.aio_transaction import Snapshot, Transaction, UncheckedReads
+
+        found = joined(self.raw, txn, (Transaction, Snapshot, UncheckedReads))
+        if isinstance(found, UncheckedReads):
+            return TypedUnchecked(found, self._coding)
         if isinstance(found, Transaction):
             return TypedTransaction(found, self._coding)
         return TypedSnapshot(found, self._coding)

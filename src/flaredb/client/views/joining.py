@@ -20,7 +20,7 @@ def joined(db: Any, txn: Any, kinds: tuple[type, ...]) -> Any:
         wanted = " or ".join(kind.__name__ for kind in kinds)
         is_twin = type(found).__name__ in wanted
         other = "one that mixes asyncio and synchronous calls" if is_twin else type(txn).__name__
-        raise TypeError(f"a {wanted} is needed here, not {other}")
+        raise TypeError(f"a {wanted} is needed here, not {other}: pass the txn of `with db.transaction() as txn`")
     ours, theirs = client_of(db), client_of(found)
     if ours is not theirs and not _is_same_data(ours, theirs):
         raise ValueError(f"this {type(found).__name__.lower()} is of another database")

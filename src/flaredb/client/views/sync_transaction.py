@@ -11,7 +11,7 @@ from flaredb.client.views.sync_calls import Ttl, TypedReads, TypedWrites
 if TYPE_CHECKING:
     from flaredb.client.txn.call_order import SyncCallOrder
     from flaredb.client.txn.participation import Participation
-    from flaredb.client.txn.sync_transaction import Snapshot, Transaction
+    from flaredb.client.txn.sync_transaction import Snapshot, Transaction, UncheckedReads
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -54,6 +54,17 @@ class TypedSnapshot(TypedReads[K, V]):
         self._calls.__exit__(kind, error, at)
 
 
+class TypedUnchecked(TypedReads[K, V]):
+    """The unchecked reads of a transaction as a view sees them. Other views and tables join them with ``within``."""
+
+    _calls: UncheckedReads
+
+    @property
+    def raw(self) -> UncheckedReads:
+        """The underlying reads, which work with bytes."""
+        return self._calls
+
+
 class TypedTransaction(TypedWrites[K, V]):
     """A transaction as a view sees it, from ``view.transaction()`` or ``view.within(txn)``.
 
@@ -82,9 +93,9 @@ class TypedTransaction(TypedWrites[K, V]):
         self._calls.insert(*self._coding.row(key, value), ttl=ttl)
 
     @property
-    def unchecked(self) -> TypedReads[K, V]:
+    def unchecked(self) -> TypedUnchecked[K, V]:
         """Reads that the commit does not check; see Transaction.unchecked."""
-        return TypedReads(self._calls.unchecked, self._coding)
+        return TypedUnchecked(self._calls.unchecked, self._coding)
 
     def get_for_update(self, key: K) -> V | None:
         """Read a key, and make sure that no other transaction changes it before this one commits."""

@@ -1,0 +1,101 @@
+"""Warns before a command changes other data than its user has probably meant (ADR 107). The command goes on."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Sequence
+from contextlib import suppress
+
+import click
+
+from flaredb.cli.grammar import DATA_VARIABLE, is_directory
+from flaredb.cli.kv.calls import Bounds, Call
+from flaredb.cli.kv.kinds import LOOK_S
+from flaredb.cli.terminal import warn
+from flaredb.model.errors import FlareDBError
+
+SEARCH_S = 0.5
+"""Deadline of the search for any key of the database, which has to visit every region if there is none."""
+
+tables_option = click.option("--ignore-tables", is_flag=True, help="do not warn if a key belongs to a table")
+
+
+async def before_write(call: Call, keys: Sequence[bytes], ignore_tables: bool, bounds: Bounds | None = None) -> None:
+    """Warn of a write to ``keys`` or, if there are none, to a range."""
+    if keys and not call.session.is_database:
+        _warn_of_directory(keys[0])
+    if not call.is_txn:
+        if text := await raw_data_warning(call, keys):
+            warn(text)
+    elif not ignore_tables:
+        for name in await _tables_of(call, keys or await _ends(call, bounds or {})):
+            warn(
+                f"this changes keys of table {name!r} without checking its rows or updating its indexes; use `flaredb "
+                "table put`, `delete` or `drop`, or add --ignore-tables. `flaredb table check` finds any damage"
+            )
+
+
+async def raw_data_warning(call: Call, keys: Sequence[bytes] = ()) -> str:
+    """The warning for a write that goes to raw data only by default, or "". A shell gets it once.
+
+    Scripts get it only if the database is in use, so those of a cluster that has only raw data stay quiet.
+    """
+    session = call.session
+    if call.is_data_named or session.data or session.default_data or call.cf is not None:
+        return ""
+    if session.caller is not None:
+        if session.caller.has_written_raw:
+            return ""
+        session.caller.has_written_raw = True
+    if not (sys.stderr.isatty() or await _is_database_used(call, keys)):
+        return ""
+    return (
+        "this changes raw data, which programs that use flaredb.open do not see; choose with --data database or "
+        f"--data raw, or set {DATA_VARIABLE}"
+    )
+
+
+async def _is_database_used(call: Call, keys: Sequence[bytes]) -> bool:
+    db = call.database
+    with suppress(FlareDBError):
+        # The key comes first, because the client may have no right to scan.
+        if keys and await db.get(keys[0], timeout=_look_s(call)) is not None:
+            return True
+        timeout_s = min(SEARCH_S, _look_s(call)) if keys else _look_s(call)
+        return bool([key async for key in db.scan(keys_only=True, limit=1, timeout=timeout_s)])
+    return False
+
+
+def _warn_of_directory(key: bytes) -> None:
+    if is_directory(path := os.fsdecode(key)):
+        from flaredb.client.directory.layout import MARKER
+
+        if os.path.exists(os.path.join(path, MARKER)):
+            warn(f"{path} is taken as a key; to use the database in that directory, write --db {path}")
+
+
+async def _ends(call: Call, bounds: Bounds) -> list[bytes]:
+    """The bounds of a range, and its first and last key. A table that lies only partly in it has one of these."""
+    keys = [bound for name, bound in bounds.items() if bound and name != "end"]
+    with suppress(FlareDBError):
+        for reverse in (False, True):
+            found = call.database.scan(**bounds, reverse=reverse, keys_only=True, limit=1, timeout=_look_s(call))
+            keys += [key async for key in found]
+    return keys
+
+
+async def _tables_of(call: Call, keys: Sequence[bytes]) -> list[str]:
+    """The names of the tables that own these keys. Other keys cost no request."""
+    if not any(b"\x02table\x00" in key for key in keys):
+        return []
+    from flaredb.client.tables.untyped import place_of
+
+    names = {layout.definition: layout.name for layout, _ in map(place_of, keys) if layout is not None}
+    with suppress(FlareDBError):  # without an answer, the form of the keys decides
+        names = {key: names[key] for key in await call.database.get_dict(names, timeout=_look_s(call))}
+    return sorted(set(names.values()))
+
+
+def _look_s(call: Call) -> float:
+    return min(call.timeout_s or LOOK_S, LOOK_S)
