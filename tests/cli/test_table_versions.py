@@ -93,3 +93,20 @@ def test_kv_import_restores_a_table_in_the_middle_of_an_upgrade(rig, tmp_path):
         assert ([item.price for item in copy.index("price").scan()], copy.check().problems) == ([100, 10_000], [])
         ran = rig.kv("import", str(tmp_path / "before.jsonl"), "--into-prefix", "copy/")
         assert (ran.code, "older version 1" in ran.err, copy.check().problems) == (1, True, [])
+
+
+def test_show_and_check_say_whether_older_rows_are_left(db):
+    for command in ("show", "check"):
+        assert "left with version 1: 1 row" in done(command, "items").splitlines()
+        assert json.loads(done(command, "items", "-o", "json"))["old_rows"] == {"1": 1}
+    assert "the upgrade to version 2 sets price" in done("show", "items")
+    in_cents(db).rewrite("save")
+    assert all("no rows of earlier versions are left" in done(command, "items") for command in ("show", "check"))
+
+
+def test_rollback_lowers_the_version_unless_a_row_has_it(db):
+    ran = run("table", "rollback", "items", "1")
+    assert (ran.code, "row ('new') is saved with version 2" in ran.err) == (1, True)
+    in_cents(db).delete("new")
+    assert "has version 1 again" in done("rollback", "items", 1)
+    assert list(db.table("items", Item, key="name").scan()) == [Item("old", 3)]

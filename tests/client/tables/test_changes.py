@@ -193,7 +193,7 @@ def test_a_class_that_cannot_fill_an_index_is_refused(db):
     with pytest.raises(CodecError, match="lacks the field token"):
         short.put(Short("web", 3))
     text = make_dataclass("Text", [("token", str)], bases=(Short,))
-    with pytest.raises(CodecError, match="does not fit the field token: int"):
+    with pytest.raises(CodecError, match="does not fit the field token: int"), pytest.warns(TableWarning):
         declare(db, {}, text).put(text("web", 3, "a"))
 
 
@@ -298,6 +298,7 @@ UNCLEAR = {  # the fields before and after, their values in an old and in a new 
 }
 
 
+@pytest.mark.filterwarnings("ignore:.*stored as float, but this program declares int")
 @pytest.mark.parametrize("case", UNCLEAR)
 def test_a_rewrite_from_an_old_class_changes_nothing_if_the_form_of_a_row_is_unclear(db, case):
     *fields, old_value, new_value, convert = UNCLEAR[case]

@@ -1,10 +1,12 @@
-"""Programs of three versions, and of release 0.4, use one table: each call is right, or is refused and does nothing."""
+"""Programs of three versions and older releases use one table: each call is right, or is refused and does nothing."""
 
 from __future__ import annotations
 
 import json
-from contextlib import suppress
-from dataclasses import replace
+from collections import Counter
+from contextlib import contextmanager, suppress
+from dataclasses import asdict, dataclass, make_dataclass, replace
+from itertools import pairwise
 
 import pytest
 from hypothesis import settings
@@ -12,11 +14,14 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule, run_state_machine_as_test
 
 import flaredb
-from flaredb.errors import ConflictError, IndexNotReadyError, TableError, UniqueError
+from flaredb.errors import CodecError, ConflictError, IndexNotReadyError, TableError, UniqueError
 from flaredb.testing import MemoryDatabase
 from flaredb.tuples import pack
-from tests.client.tables.accounts import INDEXES, KINDS, account, accounts, euros_of
+from tests.cli.rig import Rig
+from tests.cli.test_table import load
+from tests.client.tables.accounts import EMAIL, INDEXES, KINDS, UPGRADES, account, accounts, euros_of
 from tests.client.tables.test_changes import Killed, kill
+from tests.client.test_guide import blocks
 from tests.integration.test_upgrade import RELEASES, environment_of
 from tests.local.directories import running
 from tests.patience import HANG_S
@@ -26,6 +31,22 @@ VERSIONS = st.sampled_from(list(KINDS))
 NUMBERS = st.integers(0, 7)
 EMAILS = st.sampled_from([f"{name}@{domain}" for name in "abcde" for domain in "xy"])
 EUROS = st.sampled_from([0, 1, 10, 100, 1000])
+DEFINITION = pack(("table", "accounts", "definition"))
+
+
+def other_branch(db):
+    return db.table("accounts", KINDS[1], key="id", version=2, upgrades={2: {"credit": lambda _: 0}})
+
+
+def faulty(db, version, number):
+    """A release whose last upgrade fails on one row."""
+
+    def failing(function):
+        return lambda row: row["typo"] if row["id"] == number else function(row)
+
+    last = failing(UPGRADES[3]) if version == 3 else UPGRADES[2] | {"balance": failing(UPGRADES[2]["balance"])}
+    upgrades = {2: UPGRADES[2]} | {version: last}
+    return db.table("accounts", KINDS[version], key="id", indexes=INDEXES[version], version=version, upgrades=upgrades)
 
 
 def paid(record):
@@ -38,12 +59,15 @@ class Deployments(RuleBasedStateMachine):
 
     def __init__(self):
         super().__init__()
-        self.db = MemoryDatabase()
+        self.patch = pytest.MonkeyPatch()
+        self.rig = Rig(self.patch)
+        self.db = MemoryDatabase(self.rig.store)
         self.programs = {version: accounts(self.db, version) for version in KINDS}
         self.started, self.rewrites, self.pending = 1, 0, None
 
     def teardown(self):
         self.db.close()
+        self.patch.undo()
 
     @initialize()
     def create(self):
@@ -55,7 +79,52 @@ class Deployments(RuleBasedStateMachine):
         self.started = min(3, self.started + 1)
 
     def _version(self):
-        return json.loads(self.db[pack(("table", "accounts", "definition"))]).get("version", 1)
+        return json.loads(self.db[DEFINITION]).get("version", 1)
+
+    def _row_versions(self):
+        rows = [json.loads(row) for _, row in self.db.scan(prefix=pack(("table", "accounts", "row")))]
+        return [row[0] if isinstance(row, list) else 1 for row in rows]
+
+    def _is_taken(self, number, email):
+        return any(email == other for key, (other, _) in self.model.items() if key != number)
+
+    @rule(number=st.integers(0, 3), deletes=st.booleans(), goes_back=st.booleans())
+    def deploy_a_failing_upgrade(self, number, deletes, goes_back):
+        if (version := self._version()) == 3 or number not in self.model:
+            return
+        table, stored = faulty(self.db, version + 1, number), list(self.db.scan())
+        assert len(table.check_upgrade().problems) == 1
+        for call in (table.build_indexes, lambda: table.rewrite("save"), lambda: table.update(number, paid)):
+            with pytest.raises(CodecError, match="typo"):
+                call()
+        assert list(self.db.scan()) == stored
+        if deletes:  # which raises the version all the same
+            table.delete(number + 1)
+            self.model.pop(number + 1, None)
+            self.started = max(self.started, version + 1)
+            assert not goes_back or table.roll_back(version)
+
+    @rule(version=st.sampled_from([1, 2]))
+    def roll_back(self, version):
+        stored = self._version()
+        if max(self._row_versions(), default=1) <= version <= stored:
+            assert self.programs[version].roll_back(version) == (version < stored)
+            assert self._version() == version
+            self.programs[version].build_indexes()
+        else:
+            with pytest.raises(TableError, match="cannot go back"):
+                self.programs[version].roll_back(version)
+
+    @rule(older=st.sampled_from([0, 0, 1]), number=NUMBERS, email=EMAILS, euros=EUROS)
+    def import_a_row(self, older, number, email, euros):
+        version = max(1, self._version() - older)
+        line = json.dumps(asdict(account(version, number, email, euros)))
+        ran = load(self.rig, line, "--row-version", str(version), name="accounts")
+        if ran.code == 0:
+            assert not self._is_taken(number, email)
+            self.model[number] = email, euros
+        else:
+            assert version < self._version() or self._is_taken(number, email) or "build_indexes()" in ran.err, ran
 
     def _call(self, version, call):
         """True if the call of a program that has started was not refused. Only an older one may be."""
@@ -64,8 +133,7 @@ class Deployments(RuleBasedStateMachine):
             with suppress(Killed):
                 call(self.programs[version], version)
         except IndexNotReadyError:
-            assert version == 3, "only its upgrade rebuilds the unique index"
-            assert stored < 3 or "email" not in self.programs[3].check().entries
+            assert stored < version == 3 or "email" not in self.programs[3].check().entries
             return False
         except TableError:
             assert version < stored
@@ -75,7 +143,7 @@ class Deployments(RuleBasedStateMachine):
 
     @rule(version=VERSIONS, number=NUMBERS, email=EMAILS, euros=EUROS)
     def put(self, version, number, email, euros):
-        is_taken = any(email == other for key, (other, _) in self.model.items() if key != number)
+        is_taken = self._is_taken(number, email)
         try:
             if self._call(version, lambda table, version: table.put(account(version, number, email, euros))):
                 assert not is_taken
@@ -139,8 +207,12 @@ class Deployments(RuleBasedStateMachine):
 
     @invariant()
     def each_program_reads_the_model_or_is_refused(self):
-        stored, checked = self._version(), self.programs[1].check()
+        stored, checked = self._version(), self.programs[self._version()].check()
         assert checked
+        assert checked.old_rows == Counter(each for each in self._row_versions() if each < stored)
+        if stored > 1:
+            with pytest.raises(TableError):
+                other_branch(self.db).count()
         for version, table in self.programs.items():
             expected = [account(version, number, *self.model[number]) for number in sorted(self.model)]
             if version < stored:
@@ -178,12 +250,36 @@ def test_a_rename_a_change_of_unit_and_a_new_field_beside_old_and_new_writers(db
     assert [(found.id, found.balance) for found in third.index("money").scan("y")] == [(2, 19_990), (3, 19_990)]
 
 
+def test_each_release_of_the_rename_in_the_guide_works_beside_the_previous_one(db):
+    (code,) = [block for block in blocks(ROOT / "docs" / "modelling.md") if '"copy-name"' in block]
+    guide = {"db": db.view("guide/"), "dataclass": dataclass, "replace": replace}
+    exec(compile(code, "modelling.md", "exec", dont_inherit=True), guide)
+    kinds = [make_dataclass("Film", [("id", int), ("name", str)]), guide["First"], guide["Second"], guide["Third"]]
+    releases = [
+        (db.table("films", kind, key="id", indexes={field: flaredb.Unique(field)}), kind, field)
+        for kind, field in zip(kinds, ["name", "name", "title", "title"], strict=True)
+    ]
+    titles = {}
+    for step, pair in enumerate(pairwise(releases)):
+        if step == 1:
+            pair[0][0].rewrite("copy-name")
+        if step == 2:
+            pair[0][0].drop_index("name")
+        for writer, kind, _ in (*pair, pair[0]):
+            writer.build_indexes()
+            written = {0: f"changed {len(titles)}", len(titles) + 1: f"new {len(titles)}"}
+            writer.put_many(kind(*each) for each in written.items())
+            titles |= written
+            for reader, _, field in pair:
+                assert {film.id: getattr(film, field) for film in reader.scan()} == titles
+                assert reader.check()
+
+
 FORMER = """
 import sys
 sys.path[:0] = sys.argv[2:]
 import flaredb
 from tests.client.tables.accounts import *
-assert flaredb.__version__ == "0.4.0"
 with flaredb.open(sys.argv[1], timeout=300) as db:
     table = accounts(db, 1)
     for line in sys.stdin:
@@ -194,16 +290,26 @@ with flaredb.open(sys.argv[1], timeout=300) as db:
 """
 
 
-@pytest.mark.process
-@pytest.mark.thorough
-def test_a_program_of_release_0_4_works_until_a_newer_version_writes(tmp_path):
-    source, shop = environment_of(RELEASES["0.4.0"], tmp_path)["PYTHONPATH"], tmp_path / "shop"
+@contextmanager
+def beside(release, tmp_path):
+    """Yields a database, and a function that evaluates an expression in a program of that release."""
+    source, shop = environment_of(RELEASES[release], tmp_path)["PYTHONPATH"], tmp_path / "shop"
     with flaredb.open(shop, timeout=HANG_S) as db, running("-c", FORMER, shop, source, ROOT) as former:
 
         def ask(code):
             print(code, file=former.stdin, flush=True)
             return former.stdout.readline().strip()
 
+        assert ask("flaredb.__version__") == release
+        yield db, ask
+        former.stdin.close()
+        assert former.wait(HANG_S) == 0
+
+
+@pytest.mark.process
+@pytest.mark.thorough
+def test_a_program_of_release_0_4_works_until_a_newer_version_writes(tmp_path):
+    with beside("0.4.0", tmp_path) as (db, ask):
         first, second = accounts(db, 1), accounts(db, 2)
         first.put(account(1, 1, "a@x", 10))
         assert ask("table.put(account(1, 2, 'b@x', table.get(1).credit + 10))") == "None"
@@ -213,6 +319,11 @@ def test_a_program_of_release_0_4_works_until_a_newer_version_writes(tmp_path):
         assert ask("[euros_of(each) for each in table.index('money').scan()]") == "[11, 20]"
         assert [found.balance for found in second.scan()] == [1100, 2000]
 
+        second.delete(9)
+        assert ask("table.count()") == "TableError"
+        second.roll_back(1)
+        assert ask("table.build_indexes(), table.index('money').count(20)") == "(None, 1)"
+
         assert ask("table.within(txn := db.transaction(isolation='snapshot')).put(account(1, 3, 'c@x', 1))") == "None"
         second.update(1, paid)
         assert ask("txn.commit()") == "ConflictError"
@@ -221,5 +332,34 @@ def test_a_program_of_release_0_4_works_until_a_newer_version_writes(tmp_path):
         second.build_indexes()
         assert [found.balance for found in second.index("money").scan()] == [1200, 2000]
         assert second.check()
-        former.stdin.close()
-        assert former.wait(HANG_S) == 0
+
+
+@pytest.mark.process
+@pytest.mark.thorough
+def test_programs_of_release_0_5_share_a_table_with_a_contract(tmp_path):
+    with beside("0.5.0", tmp_path) as (db, ask):
+        first, second = accounts(db, 1, EMAIL), accounts(db, 2, EMAIL)
+        first.put(account(1, 1, "a@x", 10))
+        assert ask("(second := accounts(db, 2, EMAIL)).build_indexes()") == "None"
+        with pytest.raises(TableError, match="version 2 has no credit"):
+            other_branch(db).get(1)
+        assert ask("second.within(txn := db.transaction(isolation='snapshot')).put(account(2, 2, 'b@x', 1))") == "None"
+        assert first.roll_back(1)
+        assert ask("txn.commit()") == "ConflictError"
+        assert ask("table.insert(account(1, 2, 'a@x', 0))") == "UniqueError"
+
+        second.build_indexes()
+        definition = db[DEFINITION]
+        assert ask("second.build_indexes(), second.put(account(2, 2, 'b@x', 2))") == "(None, None)"
+        assert db[DEFINITION] == definition
+        with pytest.raises(TableError, match=r"row \(2\) is saved with version 2"):
+            first.roll_back(1)
+
+        assert ask("accounts(db, 2).build_indexes()") == "None"
+        assert b"upgrades" not in db[DEFINITION]
+        second.update(1, paid)
+        with pytest.raises(TableError, match="sets balance and removes credit"):
+            other_branch(db).get(1)
+        assert second.rewrite("save") == 2
+        assert ask("[euros_of(each) for each in second.scan()], bool(second.check())") == "([11, 2], True)"
+        assert ask("db.tables(), second.drop(), db.count()") == "(['accounts'], None, 0)"

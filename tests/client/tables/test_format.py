@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from dataclasses import dataclass, field, replace
-from datetime import UTC, date, datetime
+from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from pathlib import Path
 from uuid import UUID
@@ -12,7 +12,7 @@ from uuid import UUID
 import pytest
 
 import flaredb
-from flaredb.errors import IndexNotReadyError, TableError, UniqueError
+from flaredb.errors import IndexNotReadyError, TableError, TableWarning, UniqueError
 from flaredb.tuples import pack
 from tests.client.tables.accounts import account, accounts
 from tests.client.tables.test_changes import one_batch
@@ -95,6 +95,42 @@ def test_a_table_of_format_2_is_read_and_its_upgrade_goes_on(db):
     table.build_indexes()
     assert [list(table.index(name).scan()) for name in ("email", "money")] == [expected] * 2
     assert table.check()
+
+
+@dataclass
+class Visit:
+    id: int
+    at: datetime
+    stay: timedelta
+    year: int = 0
+
+    def __post_init__(self):
+        self.year = self.at.year
+
+
+VISIT = Visit(1, datetime(2026, 1, 5, tzinfo=UTC), timedelta(hours=1))
+VISIT_UPGRADES = [{"stay": lambda row: row["stay"], "minutes": None}, dict]
+
+
+def visits(db, *upgrades):
+    return db.table("visits", Visit, key="id", version=len(upgrades) + 1, upgrades=dict(enumerate(upgrades, 2)))
+
+
+def test_a_stored_contract_is_enforced_and_its_version_can_be_lowered(db):
+    """VISIT was saved with version 2 by rewrite("save"), and build_indexes has raised that. The file never changes."""
+    pairs = json.loads(STORED.with_name("format-2-contract.json").read_text())
+    db.put_many({bytes.fromhex(key): value.encode() for key, value in pairs.items()})
+    stored = list(db.scan())
+    visits(db, *VISIT_UPGRADES).build_indexes()
+    assert list(db.scan()) == stored
+    with pytest.raises(TableError, match=r"2 sets stay and removes minutes, .* 3 is a function of the whole row"):
+        visits(db, {}, {}).get(1)
+    second = visits(db, VISIT_UPGRADES[0])
+    assert second.roll_back(2)
+    assert list(second.scan()) == [VISIT]
+    with pytest.warns(TableWarning, match="has aware datetimes"):
+        second.put(replace(VISIT, id=2, at=datetime(2026, 1, 5)))
+    assert second.rewrite("save") == 1
 
 
 def test_a_later_format_is_refused(db):

@@ -113,7 +113,16 @@ def test_only_the_indexes_whose_fields_change_are_built_again(db, old):
     new.build_indexes(batch=2)
     assert [item.id for item in new.index("price").scan(2000)] == [1, 2]
     assert new.check()
-    assert db.count() == 1 + 3 + 3 + 3
+    assert db.count() == 2 + 3 + 3 + 3
+
+
+def test_a_jump_over_a_version_resets_the_indexes_of_every_upgrade(db, old):
+    new = db.table("items", Cents, key="id", indexes=INDEXES, version=3, upgrades={2: TO_CENTS, 3: {}})
+    new.put(Cents(9, "z", 1999))
+    with pytest.raises(IndexNotReadyError):
+        new.index("price").count(1999)
+    new.build_indexes()
+    assert [item.id for item in new.index("price").scan(1999)] == [1, 9]
 
 
 def test_an_interrupted_build_starts_anew_after_an_upgrade(db, old):
@@ -137,8 +146,10 @@ def test_a_unique_index_admits_no_duplicate_while_an_upgrade_rebuilds_it(db, old
 
 
 def test_an_upgrade_that_makes_duplicates_does_not_drop_the_index(db, old):
+    faulty = in_cents(db, TO_CENTS | {"name": lambda _: "same"})
+    faulty.delete(9)  # raises the version without a trial
     with pytest.raises(UniqueError, match="correct the upgrade, or drop the index"):
-        in_cents(db, TO_CENTS | {"name": lambda _: "same"}).build_indexes()
+        faulty.build_indexes()
     new = in_cents(db, TO_CENTS | {"name": lambda row: row["name"].upper()})
     new.build_indexes()
     assert new.index("name").get("B") == Cents(2, "B", 2000)

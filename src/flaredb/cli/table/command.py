@@ -20,6 +20,7 @@ COMMANDS: Places = {
     "import": (f"{_HERE}.importing:import_", "import the rows of a csv, tsv or jsonl file"),
     "check": (f"{_HERE}.describe:check", "compare a table with its indexes"),
     "drop": (f"{_HERE}.write:drop", "remove a table with its rows and indexes"),
+    "rollback": (f"{_HERE}.describe:rollback", "lower the version of a table again"),
 }
 
 

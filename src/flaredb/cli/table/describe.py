@@ -1,7 +1,8 @@
-"""``flaredb table list``, ``show`` and ``check``. The last is also ``flaredb kv check-table``."""
+"""``flaredb table list``, ``show``, ``rollback`` and ``check``. The last is also ``flaredb kv check-table``."""
 
 from __future__ import annotations
 
+from collections import Counter
 from dataclasses import asdict
 
 import click
@@ -14,8 +15,9 @@ from flaredb.cli.output import Column, Table
 from flaredb.cli.table.opening import opened, table_command, view_option
 from flaredb.cli.terminal import visible
 from flaredb.client.tables import aio_check
+from flaredb.client.tables.aio_jobs import LONG_CALL_S, Jobs
 from flaredb.client.tables.aio_names import table_names
-from flaredb.client.tables.stored import Field, Layout, described, span
+from flaredb.client.tables.stored import Field, Layout, described, span, version_of
 from flaredb.client.tables.untyped import fields_of, text_of
 from flaredb.status.words import count
 
@@ -44,10 +46,19 @@ async def list_(call: Call, view: bytes | None) -> None:
 @table_command("show")
 @click.argument("name")
 async def show(call: Call, name: str, view: bytes | None) -> None:
-    """Print the version of a table, the number of its rows, its key, the types of its fields, and its indexes."""
+    """Print the version of a table, the number of its rows, its key, the types of its fields, and its indexes.
+
+    From version 2 on, it reads all rows, to say how many of each earlier version are left.
+    """
     async with call.database.snapshot(timeout=call.timeout_s) as moment:
         table = await opened(call, moment, view, name)
-        rows = await moment.count(*span(table.layout.rows))
+        versions: Counter[int] = Counter()
+        if table.stored.version == 1:
+            versions[1] = await moment.count(*span(table.layout.rows))
+        else:
+            async for _, data in moment.scan(*span(table.layout.rows)):
+                versions[version_of(data)] += 1
+    rows, old = versions.total(), {each: versions[each] for each in sorted(versions) if each < table.stored.version}
     stored, fields = table.stored, list(fields_of(table.stored).values())
     lines = [
         f"table {name!r}: {count(rows, 'row')}, version {stored.version}",
@@ -55,6 +66,8 @@ async def show(call: Call, name: str, view: bytes | None) -> None:
         *(f"field {field.name}: {_type_text(field)}" for field in fields),
         *([] if stored.fields else ["the types of other fields are stored once a program of 0.5 or later writes"]),
         *(f"index {index.name!r}: {index}{'' if index.ready else ', not complete yet'}" for index in stored.indexes),
+        *(f"the upgrade to version {upgrade.version} {upgrade}" for upgrade in stored.upgrades),
+        *_old_rows(stored.version, old),
     ]
     raw = {
         "table": name,
@@ -66,31 +79,58 @@ async def show(call: Call, name: str, view: bytes | None) -> None:
             {"name": each.name, "fields": [c.name for c in each.columns], "unique": each.unique, "ready": each.ready}
             for each in stored.indexes
         ],
+        "upgrades": stored.upgrades,
+        "old_rows": {str(version): number for version, number in old.items()},
     }
     call.session.show(msgspec.to_builtins([raw] if call.session.form == "jsonl" else raw), "\n".join(lines))
 
 
 def _type_text(field: Field) -> str:
-    text = f"one of {text_of(field.choices)}" if field.choices else field.type
+    text = f"{'list of ' * field.each}one of {text_of(field.choices)}" if field.choices else field.type_name
     default = "" if field.default is msgspec.UNSET else f", default {msgspec.json.encode(field.default).decode()}"
-    return f"{'list of ' * field.each}{text}{' or null' * field.nullable}{default}"
+    return f"{text}{' or null' * field.nullable}{default}{', computed' * field.computed}"
+
+
+def _old_rows(version: int, old: dict[int, int]) -> list[str]:
+    lines = [f"left with version {each}: {count(rows, 'row')}" for each, rows in old.items()]
+    return lines or ["no rows of earlier versions are left"] * (version > 1)
+
+
+@table_command("rollback")
+@click.argument("name")
+@click.argument("version", type=click.IntRange(min=1))
+async def rollback(call: Call, name: str, version: int, view: bytes | None) -> None:
+    """Lower the version of a table, so that the programs of that version work again.
+
+    This is refused if a row is saved with a later version. Stop the newer programs first, since their next write
+    raises the version again.
+    """
+    table = await opened(call, call.database, view, name)
+    is_lowered = await Jobs(call.database, table).roll_back(version, max(call.timeout_s or 0, LONG_CALL_S))
+    rest = "again: let its program call build_indexes()" if is_lowered else "already"
+    found = {"table": name, "version": version, "changed": is_lowered}
+    call.session.show(found, f"table {name!r} has version {version} {rest}")
 
 
 async def _check(call: Call, name: str, view: bytes | None) -> int:
     """Compare the rows of a table with its indexes. Exit status 3 if they differ.
 
     It reads one snapshot and changes nothing, so programs can keep writing. It also shows the progress of
-    unfinished index builds and rewrites.
+    unfinished index builds and rewrites, and the rows of earlier versions. Only the application's own check() can tell
+    whether its class reads the rows.
     """
     check_database_only(call)
     found = await aio_check.check_table(call.database, Layout(view or b"", name), call.timeout_s)
-    verdict = "rows and indexes agree" if found else "rows and indexes differ: drop a wrong index, and build it again"
+    table = await opened(call, call.database, view, name)
+    advice = "correct a wrong row; drop a wrong index, and build it again"
+    verdict = "rows and indexes agree" if found else f"rows and indexes differ: {advice}"
     lines = [
         f"table {name!r}: {count(found.rows, 'row')}",
         *(
             f"index {index!r}: {entries:,} {'entry' if entries == 1 else 'entries'}"
             for index, entries in found.entries.items()
         ),
+        *_old_rows(table.stored.version, found.old_rows),
         *found.unfinished,
         *found.problems,
         verdict,

@@ -305,6 +305,8 @@ class TableReads(Query[R]):
     ) -> list[R | None]:
         """A missing or unexpected row may mean that the table was created again with another key."""
         declared, is_expected = self._declared, False
+        if declared.is_behind(found):  # another program has raised the version, and may mean something else by it
+            declared.definition(await self._source.get(declared.layout.definition, timeout=timeout))
         try:
             records = [
                 None if data is None else declared.decode(key, data) for key, data in zip(keys, found, strict=True)

@@ -11,6 +11,7 @@ from flaredb.client.tables.aio_check import check_table
 from flaredb.client.tables.aio_jobs import BATCH_ROWS, Jobs
 from flaredb.client.tables.aio_reads import TableReads
 from flaredb.client.tables.aio_source import Source
+from flaredb.client.tables.aio_trial import Trial
 from flaredb.client.tables.aio_writes import TableWrites
 from flaredb.client.tables.bounds import Bounds
 from flaredb.client.tables.declaration import Declaration
@@ -99,8 +100,39 @@ class Table(TableWrites[R]):
         It continues where an interrupted call stopped, and any number of programs may call it at once. ``progress`` is
         called after each ``batch`` of rows. Errors: UniqueError, CodecError or KeyTooLargeError if rows do not fit an
         index, which is then dropped again; TableError if an index of that name has other fields.
+
+        Before it raises the table's version, it does what ``check_upgrade`` does, and raises the first error of that.
         """
         await Jobs(self._source, self._declared, batch, progress).build_indexes()
+
+    async def check_upgrade(self, *, timeout: Timeout = None) -> TableCheck:
+        """Try the upgrades, the class and the indexes that are not built yet on all rows, and change nothing.
+
+        ``timeout``: seconds for each step. Errors: TableError if the declaration contradicts the stored definition.
+        """
+        declared = self._declared
+        async with self._source.snapshot(timeout=timeout) as moment:
+            definition = declared.definition(await moment.get(declared.layout.definition), moment.ts)
+            return await Trial(moment, declared, definition).run()
+
+    async def roll_back(self, version: int, *, timeout: Timeout = None) -> bool:
+        """Lower the table's version, so that programs of that ``version`` work again. False if it has that version.
+
+        Stop the newer programs first, since their next write raises it again. Afterwards, the earlier program's
+        ``build_indexes`` completes the indexes that the upgrade had reset. This reads all rows, by default for up to
+        ten minutes. Errors: TableError if a row is saved with a later version.
+        """
+        if type(version) is not int or version < 1:
+            raise ValueError(f"version must be a whole number, at least 1, not {version!r}")
+        return await Jobs(self._source, self._declared).roll_back(version, timeout)
+
+    async def redefine(self) -> None:
+        """Replace the stored fields and upgrades by this program's, to correct a mistake, and build the indexes.
+
+        Rows that are saved with this version are not upgraded again. Errors: as build_indexes; if a row does not fit,
+        nothing changes.
+        """
+        await Jobs(self._source, self._declared).redefine()
 
     async def drop_index(self, name: str) -> bool:
         """Remove a stored index, declared or not, and its entries. False if there was none."""
@@ -133,7 +165,8 @@ class Table(TableWrites[R]):
 
         The table saves the progress under ``name``. After a crash or an error, the same call continues from there, and
         once the rewrite has finished, it does nothing. Records that are written meanwhile may or may not be passed to
-        ``change``. Without ``change``, it saves the results of upgrades and the defaults of new fields.
+        ``change``. Without ``change``, it saves the results of upgrades and the defaults of new fields, once for each
+        version.
 
         ``old``: the class to read records as, in a table without versions; its fields that the table's class lacks are
         removed. Errors: as update; with ``old``, CodecError for a row that may be of either class.
@@ -144,14 +177,15 @@ class Table(TableWrites[R]):
         if source is not None and (change is None or self._declared.versions.current > 1):
             raise TypeError("old= needs a function, and a table without versions: declare an upgrade instead")
         jobs = Jobs(self._source, self._declared, batch, progress)
-        return await jobs.rewrite(name, (lambda record: record) if change is None else change, source)
+        return await jobs.rewrite(name, change, source)
 
     async def check(self, *, timeout: Timeout = None) -> TableCheck:
-        """Compare the rows with all stored indexes, at one moment. ``timeout``: seconds for each step.
+        """Read all rows as records, and compare them with all stored indexes, at one moment.
 
-        Errors: TableError if the table does not exist.
+        A program of an earlier version than the table's compares only the stored values. ``timeout``: seconds for each
+        step. Errors: TableError if the table does not exist.
         """
-        return await check_table(self._source, self._declared.layout, timeout)
+        return await check_table(self._source, self._declared.layout, timeout, self._declared)
 
     async def drop(self, *, timeout: Timeout = None) -> None:
         """Remove the rows, the indexes and the definition. A later write creates the table again.

@@ -13,12 +13,26 @@ import msgspec
 from msgspec.structs import replace
 
 from flaredb.client.core.errors import CodecError, IndexNotReadyError, TableError, TableWarning
+from flaredb.client.tables.contract import changed_types, contradictions, misspelled
 from flaredb.client.tables.factories import changing_default
+from flaredb.client.tables.fields import declared_fields, is_outdated, observed_fields, other_names, with_class
 from flaredb.client.tables.records import RecordType, record_type, suggestion
-from flaredb.client.tables.stored import FORMAT, Column, Definition, Field, Layout, Row, StoredIndex, described, key_of
+from flaredb.client.tables.stored import (
+    FORMAT,
+    Column,
+    Definition,
+    Field,
+    Layout,
+    Row,
+    StoredIndex,
+    described,
+    key_of,
+    version_of,
+)
 from flaredb.client.tables.versions import Upgrades, Versions
 from flaredb.tuples import Key, pack
 from flaredb.values.errors import warn_caller
+from flaredb.values.models import is_model
 
 R = TypeVar("R")
 
@@ -95,7 +109,7 @@ class Declaration(Generic[R]):
     @cached_property
     def fields(self) -> tuple[Field, ...]:
         """Of the class."""
-        return self.records.stored_fields()
+        return declared_fields(self.records.kind)
 
     def _columns(self, given: Any, what: str) -> tuple[Column, ...]:
         fields = given.fields if isinstance(given, Unique) else (given,) if isinstance(given, str | Each) else given
@@ -110,34 +124,58 @@ class Declaration(Generic[R]):
     def new_definition(self, now: int, is_empty: bool = True) -> Definition:
         """The definition of a table that has none at the timestamp ``now``. Without rows, its indexes are complete."""
         indexes = tuple(replace(index, version=now, ready=is_empty) for index in self.indexes.values())
-        version = self.versions.current
-        return Definition(1 if version == 1 else FORMAT, self.key, indexes, version, now, self.fields)
+        version, upgrades = self.versions.current, tuple(self.versions.declared.values())
+        return Definition(1 if version == 1 else FORMAT, self.key, indexes, version, now, self.fields, True, upgrades)
 
     def definition(self, data: bytes | None, now: int = 0) -> Definition:
         """The stored definition at this program's version, or that of an empty table.
 
-        Errors: TableError if it has another key, or a version that this program cannot use.
+        Errors: TableError if it has another key, or a version that this program cannot use or declares otherwise.
         """
         if data is None:
             return self.new_definition(now)
         stored = self.layout.parse(data)
         if stored is not self.confirmed:
             self.confirmed = None
-            if described(stored.key) != described(self.key):
+            self._check_usable(stored)
+            if stored.version > 1 and (found := "; ".join(contradictions(stored, self.versions, self.fields))):
                 raise TableError(
-                    f"table {self.layout.name!r} has the key {described(stored.key)}, but this program declares "
-                    f"{described(self.key)}: for another key, copy the rows into a new table"
-                )
-            self.check_version(stored.version)
-            if stored.version < self.versions.oldest:
-                raise TableError(
-                    f"table {self.layout.name!r} has version {stored.version}, and this program has no upgrade to "
-                    f"version {stored.version + 1}"
+                    f"this program contradicts table {self.layout.name!r}: {found}. Declare the change as a further "
+                    "version; if the stored one is a mistake, call roll_back() or redefine()"
                 )
             self.confirmed = stored
         if stored.version < self.versions.current:
             return self.versions.definition(stored, self.new_definition(now))
         return stored
+
+    def overriding(self, data: bytes, now: int) -> Definition:
+        """Like ``definition``, with this program's fields and upgrades whatever is stored."""
+        self._check_usable(stored := self.layout.parse(data))
+        return self.versions.overriding(stored, self.new_definition(now))
+
+    def _check_usable(self, stored: Definition) -> None:
+        name, records = self.layout.name, self.records
+        if described(stored.key) != described(self.key):
+            raise TableError(
+                f"table {name!r} has the key {described(stored.key)}, but this program declares "
+                f"{described(self.key)}: for another key, copy the rows into a new table"
+            )
+        self.check_version(stored.version)
+        if stored.version < self.versions.oldest:
+            raise TableError(
+                f"table {name!r} has version {stored.version}, and this program has no upgrade to "
+                f"version {stored.version + 1}"
+            )
+        if self.versions.declared:
+            for text in misspelled(stored, self.versions, self.fields, other_names(records), is_model(records.kind)):
+                raise TableError(f"table {name!r}: {text}")
+
+    def is_behind(self, found: Iterable[bytes | None]) -> bool:
+        """True if one of these stored rows has a version whose definition this program has not seen yet."""
+        known = self.confirmed
+        if known is None or known.version == self.versions.current:
+            return False
+        return any(data is not None and version_of(data) > known.version for data in found)
 
     def may_confirm_again(self) -> bool:
         """True at most once in CONFIRM_AGAIN_S, so that look-ups of absent keys stay at one request."""
@@ -159,14 +197,23 @@ class Declaration(Generic[R]):
                 f"{self.versions.current}: a newer program has upgraded the table"
             )
 
-    def with_fields(self, definition: Definition, replaces: bool = False) -> Definition:
-        """``definition`` with the fields of the class that it lacks. ``replaces``: with today's types of all."""
+    def with_fields(
+        self, definition: Definition, rows: Sequence[Row], is_written: bool = False, replaces: bool = False
+    ) -> Definition:
+        """``definition`` with what it must know of the class, which has made ``rows``. Warns of changed types.
+
+        Each change makes open transactions fail, so the rest is added only if the definition ``is_written`` anyway.
+        ``replaces``: the types and defaults of this class count, whatever other classes have declared.
+        """
         if definition is self._complete and not replaces:
             return definition
-        stored, own = ({field.name: field for field in fields} for fields in (definition.fields, self.fields))
-        fields = tuple((stored | own if replaces else stored | own | stored).values())
-        if msgspec.json.encode(fields) != msgspec.json.encode(definition.fields):
-            return replace(definition, fields=fields)
+        for text in changed_types(definition, self.fields):
+            warn_caller(f"table {self.layout.name!r}: {text}: declare the next version, with an upgrade", TableWarning)
+        upgrades = self.versions.recorded(definition)
+        if is_written or replaces or upgrades != definition.upgrades or is_outdated(definition, self.fields):
+            new = replace(with_class(definition, observed_fields(self.records, rows), replaces), upgrades=upgrades)
+            if msgspec.json.encode(new) != msgspec.json.encode(definition):
+                return new
         self._complete = definition
         return definition
 
@@ -262,6 +309,15 @@ class Declaration(Generic[R]):
             return self.versions.row(version, row)
         except ValueError as error:
             raise self.layout.unfit(key, str(error)) from error
+
+    def as_read(self, key: bytes, version: int, stored: Row) -> Row:
+        """A stored row with the values that its record has. Errors: CodecError; TableError as upgraded."""
+        row = self.upgraded(key, version, stored)
+        record = self.record(key, msgspec.json.encode(row))
+        try:
+            return row | self.records._row(record)
+        except Exception:  # a class may read what it cannot write
+            return row
 
     def record(self, key: bytes | None, json: bytes, records: RecordType[Any] | None = None) -> R:
         """The record of an upgraded row, by default of the declared class. Errors: CodecError."""

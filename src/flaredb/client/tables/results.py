@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 
 @dataclass(frozen=True)
@@ -24,17 +24,20 @@ class Progress:
 
 @dataclass(frozen=True)
 class TableCheck:
-    """The result of comparing a table with its indexes at one moment; true if they agree."""
+    """The result of ``check`` or ``check_upgrade``, at one moment; true if there are no problems."""
 
     rows: int
     entries: dict[str, int]
-    """The number of entries of each complete index."""
+    """The number of entries of each complete index; for ``check_upgrade``, of each that would be built."""
 
     unfinished: list[str]
     """The builds and rewrites that are in progress or were interrupted. An index is compared once it is complete."""
 
     problems: list[str]
-    """Descriptions of the differences, at most 100."""
+    """Descriptions of what is wrong, at most 100."""
+
+    old_rows: dict[int, int] = field(default_factory=dict, compare=False)
+    """The number of rows of each earlier version. Once this is empty, the program needs no upgrades."""
 
     def __bool__(self) -> bool:
         return not self.problems

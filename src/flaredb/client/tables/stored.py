@@ -5,6 +5,7 @@ Entries follow from a row's JSON and the stored definition alone, so any program
 
 from __future__ import annotations
 
+import re
 from decimal import Decimal
 from enum import Enum
 from functools import lru_cache
@@ -16,7 +17,7 @@ import msgspec
 from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
-from flaredb.client.core.errors import CodecError, TableError
+from flaredb.client.core.errors import CodecError, TableError, UniqueError
 from flaredb.client.core.table_keys import COMPLEMENT
 from flaredb.client.core.table_keys import shown_key as shown_key
 from flaredb.client.core.table_keys import values_of as values_of
@@ -35,6 +36,7 @@ TYPES: dict[str, type] = {kind.__name__.lower(): kind for kind in (str, int, flo
 _OWN_PARTS = {"str": str, "int": int, "bool": bool}
 """A value of these types is the same in a row and in a key."""
 
+_VERSION = re.compile(rb"\[\s*(\d{1,20})\s*,")
 _UNVERSIONED = msgspec.json.Decoder(dict)
 _VERSIONED = msgspec.json.Decoder(tuple[int, Row])
 
@@ -118,6 +120,11 @@ class Field(Struct, frozen=True, omit_defaults=True):
     validated: bool = False
     """A class may refuse or change a value that fits all of the above, as by a constraint or ``__post_init__``."""
 
+    @property
+    def type_name(self) -> str:
+        """The type, for people."""
+        return "list of " * self.each + f"{self.zone} {self.detail or self.type}".lstrip()
+
 
 class StoredUpgrade(Struct, frozen=True, omit_defaults=True):
     """Which fields the upgrade to a version changes."""
@@ -127,6 +134,13 @@ class StoredUpgrade(Struct, frozen=True, omit_defaults=True):
     removes: tuple[str, ...] = ()
     whole: bool = False
     """It is a function of the whole row. Then ``sets`` has only the fields that are new in the class, or retyped."""
+
+    def __str__(self) -> str:
+        """Upgrades with the same text count as the same."""
+        if self.whole:
+            return "is a function of the whole row"
+        parts = (("sets", self.sets), ("removes", self.removes))
+        return " and ".join(f"{verb} {', '.join(names)}" for verb, names in parts if names) or "changes no field"
 
 
 class StoredIndex(Struct, frozen=True):
@@ -262,6 +276,16 @@ class Layout:
         except CodecError:
             return []
 
+    def duplicate(self, index: StoredIndex, entry: bytes, holder: bytes, key: bytes) -> UniqueError:
+        """The error for two rows that have the same entry."""
+        error = UniqueError(
+            f"index {index.name!r} of table {self.name!r} is unique, but the rows {shown_key(holder)} "
+            f"and {shown_key(key)} would both have {shown_key(entry[len(self.entries_of(index)) :])}",
+            key=entry,
+        )
+        error.index = index.name
+        return error
+
     def unfit(self, key: bytes | None, why: str) -> CodecError:
         """The error for a row that cannot be used. A watch does not know the key, and adds it."""
         if key is None:
@@ -272,6 +296,11 @@ class Layout:
 def encode_row(version: int, row: Row) -> bytes:
     """The stored value of a row. From version 2 on it is an array, which release 0.4 refuses to read."""
     return msgspec.json.encode(row if version == 1 else (version, row))
+
+
+def version_of(data: bytes) -> int:
+    """The version of a stored row, without decoding it."""
+    return int(found[1]) if (found := _VERSION.match(data)) else 1
 
 
 def zone_of(text: str) -> str:

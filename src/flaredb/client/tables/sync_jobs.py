@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from inspect import iscoroutinefunction
@@ -22,19 +23,28 @@ from flaredb.client.core.errors import (
 from flaredb.client.core.limits import Timeout
 from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.tables.declaration import Declaration
+from flaredb.client.tables.fields import with_class
 from flaredb.client.tables.old_class import converted
 from flaredb.client.tables.records import RecordType
 from flaredb.client.tables.results import Progress
 from flaredb.client.tables.stored import Definition, Job, Row, StoredIndex, shown_key, span
+from flaredb.client.tables.sync_definition import lower_version, store_definition
 from flaredb.client.tables.sync_rows import Rows
 from flaredb.client.tables.sync_source import Source
-from flaredb.client.txn.sync_transaction import Transaction
+from flaredb.client.tables.sync_trial import Trial
+from flaredb.client.txn.sync_transaction import Snapshot, Transaction
 from flaredb.client.views.joining import client_of
+from flaredb.model.limits import MIB
 from flaredb.tuples import unpack
 
 R = TypeVar("R")
 
 BATCH_ROWS = 200
+BATCH_BYTES = 2 * MIB
+"""A batch ends with the row that takes it to this size."""
+
+SAMPLE_ROWS = 100
+"""So many rows show ``build_indexes`` the zones of times, and the fields that the class computes."""
 
 MOVED_ROWS_MAX = 10_000
 """So many rows can join a batch because they have the new keys of its rows."""
@@ -43,7 +53,7 @@ FOLLOW_MS = 500
 """After so long without another program's progress, this one goes on with a job."""
 
 LONG_CALL_S = 600
-"""The timeout of a delete that covers a whole table."""
+"""The timeout of a delete or rollback that covers a whole table."""
 
 
 @dataclass
@@ -77,15 +87,60 @@ class Jobs(Generic[R]):
         self._progress = progress
         self._rows_done = 0
 
+    # ------------------------------------------------------------ versions
+
+    def _try_upgrade(self, adds_indexes: bool) -> None:
+        """Call this before the version is raised. Errors: those that the upgrades or the builds would meet."""
+        declared = self._declared
+        if declared.versions.current > 1:
+            with self._db.snapshot() as moment:
+                data = moment.get(self._layout.definition)
+                if data is not None and self._layout.parse(data).version < declared.versions.current:
+                    Trial(moment, declared, declared.definition(data, moment.ts), adds_indexes).require()
+
+    def roll_back(self, version: int, timeout: Timeout) -> bool:
+        """Lower the table's version. This needs no class."""
+        work, limit = partial(lower_version, self._layout, version), LONG_CALL_S if timeout is None else timeout
+        is_lowered = self._db.run_transaction(work, isolation="serializable", timeout=limit)
+        self._sweep(timeout)
+        return is_lowered
+
+    def redefine(self) -> None:
+        """Store this program's fields and upgrades in place of others, if all rows fit them."""
+        declared, layout = self._declared, self._layout
+
+        def store(txn: Transaction) -> None:
+            if (data := txn.get(layout.definition)) is not None:
+                store_definition(txn, layout, layout.parse(data), declared.overriding(data, txn.start_ts))
+
+        with self._db.snapshot() as moment:
+            if (data := moment.get(layout.definition)) is not None:
+                Trial(moment, declared, declared.overriding(data, moment.ts)).require()
+        self._db.run_transaction(store)
+        self.build_indexes()
+
+    def _sample(self) -> list[Row]:
+        """The first rows as the class reads them, if they can tell more than its annotations."""
+        declared, rows = self._declared, []
+        if any(field.validated or field.type == "datetime" for field in declared.fields):
+            with self._db.snapshot() as moment:
+                found, _ = self._next_rows(moment, Job(), SAMPLE_ROWS)
+            for key, data in found.items():
+                with suppress(CodecError):
+                    rows.append(declared.as_read(key, *self._layout.versioned_row(key, data)))
+        return rows
+
     # ------------------------------------------------------------ indexes
 
     def build_indexes(self) -> None:
         """Add and fill the declared indexes, and those that an upgrade has reset, one after the other."""
         declared = self._declared
+        self._try_upgrade(adds_indexes=True)
+        sample = self._sample()
 
         def describe(txn: Transaction) -> Definition:
             rows = self._opened(txn)
-            rows.redefine(declared.with_fields(rows.definition, replaces=True))
+            rows.redefine(declared.with_fields(rows.definition, sample, replaces=True))
             return rows.definition
 
         definition = self._db.run_transaction(describe)
@@ -135,7 +190,8 @@ class Jobs(Generic[R]):
                 self._run(name, "build", step)
         except (UniqueError, CodecError, KeyTooLargeError) as error:
             if index.rebuilding:  # programs rely on it
-                error.args = (f"index {name!r} cannot be built again; correct the upgrade, or drop the index: {error}",)
+                advice = "correct the upgrade, or drop the index, correct the rows and build it"
+                error.args = (f"index {name!r} cannot be built again; {advice}: {error}",)
                 raise
             self.drop_index(name, index.version)  # or it would go on refusing writes
             error.args = (f"index {name!r} cannot be built, and was dropped again: {error}",)
@@ -197,9 +253,14 @@ class Jobs(Generic[R]):
 
     # ------------------------------------------------------------ rows
 
-    def rewrite(self, name: str, change: Callable[[Any], R], source: RecordType[Any] | None) -> int:
+    def rewrite(self, name: str, change: Callable[[Any], R] | None, source: RecordType[Any] | None) -> int:
         """Change each row once. One that moves to a key which the job has yet to reach gets a mark."""
         declared, marks = self._declared, self._layout.below("moved", name)
+        job_key = self._layout.below("rewrite", name)
+        if change is None and (version := declared.versions.current) > 1:  # each version has its own upgrades to save
+            job_key, marks = self._layout.below("rewrite", name, version), self._layout.below("moved", (name, version))
+        change = (lambda record: record) if change is None else change
+        self._try_upgrade(adds_indexes=False)
         convert: Callable[[bytes, Row], tuple[Row, R] | None] = partial(declared.changed, change)
         if declared.versions.current > 1:  # or the first batch would miss rows that older programs add meanwhile
             self._db.run_transaction(self._opened)
@@ -216,13 +277,15 @@ class Jobs(Generic[R]):
                 rows.changes.pop(mark[len(marks) :], None)
             made = rows.update(convert, partial(self._rows_in_the_way, batch, marks, set()))
             job.rows += len(made)
+            if made and source is not None:
+                rows.redefine(with_class(rows.definition, declared.fields, replaces=True))
             rows.write()
             txn.delete_many(passed)
             txn.put_many({marks + key: b"" for key in made if job.start <= key < job.end})
             if job.is_done and source is not None:
                 rows.redefine(replace(rows.definition, fields=declared.fields))
 
-        return (self._run(name, "rewrite", step)).rows
+        return (self._run(name, "rewrite", step, job_key=job_key)).rows
 
     def _try_out(self, name: str, convert: Callable[[bytes, Row], object]) -> None:
         """Convert all rows without writing, so that a refusal does not leave some of them converted."""
@@ -280,10 +343,17 @@ class Jobs(Generic[R]):
 
     # ------------------------------------------------------------ batches
 
-    def _run(self, name: str, kind: str, step: Callable[[_Batch[R]], None], timeout: Timeout = None) -> Job:
+    def _run(
+        self,
+        name: str,
+        kind: str,
+        step: Callable[[_Batch[R]], None],
+        timeout: Timeout = None,
+        job_key: bytes | None = None,
+    ) -> Job:
         """Call ``step`` for batch after batch, until the job is done."""
         layout, size, attempts, total, is_begun = self._layout, self._batch, 0, None, False
-        job_key = layout.below(kind, name)
+        job_key = job_key or layout.below(kind, name)
         seen: Job | None = None
         table_id: int | None = None
 
@@ -306,10 +376,11 @@ class Jobs(Generic[R]):
             if job.end == Job().end:  # so that it ends, however fast rows are added
                 last = self._keys(txn, job, 1, reverse=True)
                 job.end = last[0] + b"\x00" if last else b""
-            keys = [] if job.is_done else self._keys(txn, job, size)
+            found, is_full = ({}, False) if job.is_done else self._next_rows(txn, job, size)
+            keys = list(found)
             rows = Rows(txn, self._declared)
             rows.read(keys)
-            begin, job.start = job.start, keys[-1] + b"\x00" if len(keys) == size else job.end
+            begin, job.start = job.start, keys[-1] + b"\x00" if is_full else job.end
             job.rows += len(keys)
             step(_Batch(txn, job, begin, rows))
             if job.is_done and kind != "rewrite":
@@ -338,6 +409,15 @@ class Jobs(Generic[R]):
                 return job
             if is_followed:
                 client_of(self._db)._run(_wait(FOLLOW_MS), LONG_CALL_S)
+
+    def _next_rows(self, reader: Transaction | Snapshot, job: Job, limit: int) -> tuple[dict[bytes, bytes], bool]:
+        """The stored rows of a batch by their keys, and whether more may follow."""
+        stem, found, size_bytes = self._layout.rows, {}, 0
+        for name, data in reader.scan(stem + job.start, stem + job.end, limit=limit):
+            found[name[len(stem) :]] = data
+            if (size_bytes := size_bytes + len(data)) >= BATCH_BYTES:
+                return found, True
+        return found, len(found) == limit
 
     def _keys(self, txn: Transaction, job: Job, limit: int, reverse: bool = False) -> list[bytes]:
         rows = self._layout.rows

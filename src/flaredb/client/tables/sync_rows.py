@@ -11,16 +11,15 @@ import msgspec
 
 from flaredb.client.core.errors import (
     CodecError,
-    ConflictError,
     IndexNotReadyError,
     KeyExistsError,
     NotSupportedError,
     TableError,
     TransactionError,
-    UniqueError,
 )
 from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.stored import Definition, Row, StoredIndex, encode_row, shown_key, span
+from flaredb.client.tables.sync_definition import store_definition
 from flaredb.client.tables.traps import warn_of_traps
 from flaredb.client.txn.sync_transaction import Transaction
 
@@ -40,7 +39,7 @@ class Change:
     """Of the new row and its entries."""
 
     error: CodecError | None = None
-    """Why the row cannot be upgraded. Then ``old`` is as it was stored, and can only be replaced or deleted."""
+    """Why the row cannot be decoded or upgraded. Then ``old`` is as stored, and can only be replaced or deleted."""
 
     version: int | None = None
     """Of ``new``, if that is an older one. Only complete indexes hold such a row: a build upgrades it first."""
@@ -117,10 +116,11 @@ class Rows(Generic[R]):
 
     def _upgraded(self, key: bytes, data: bytes) -> tuple[Row, CodecError | None]:
         declared = self._declared
-        version, stored = self._layout.versioned_row(key, data)
-        if version == self.definition.version:
-            return stored, None
+        stored: Row = {}
         try:
+            version, stored = self._layout.versioned_row(key, data)
+            if version == self.definition.version:
+                return stored, None
             row = declared.upgraded(key, version, stored)
             declared.record(key, msgspec.json.encode(row))  # or a faulty upgrade would be saved
         except CodecError as error:
@@ -129,16 +129,8 @@ class Rows(Generic[R]):
 
     def redefine(self, new: Definition) -> None:
         """Replace the definition that was read. Errors: ConflictError."""
-        txn, layout, old = self._txn, self._layout, self.definition
-        if new is old:
-            return
-        txn.lock(layout.definition)  # a pessimistic transaction now reads the newest one
-        if (data := txn.get(layout.definition)) is None or layout.parse(data) != old:
-            raise ConflictError(f"the definition of table {layout.name!r} has changed", key=layout.definition)
-        txn.put(layout.definition, data := msgspec.json.encode(new))
-        kept = {(index.name, index.version) for index in new.indexes}
-        txn.delete_many(layout.below("build", i.name) for i in old.indexes if (i.name, i.version) not in kept)
-        self.definition = layout.parse(data)
+        if new is not self.definition and new != self.definition:
+            self.definition = store_definition(self._txn, self._layout, self.definition, new)
 
     def put(self, key: bytes, row: Row, ttl: Any, is_insert: bool) -> None:
         """Set the change of a row that was read. Errors: KeyExistsError for an insert; CodecError."""
@@ -208,7 +200,8 @@ class Rows(Generic[R]):
                         f"{name!r}, so a class that lacks this field cannot write rows"
                     )
         warn_of_traps(name, declared.indexes.values(), self.definition, changed)
-        self.redefine(declared.with_fields(self.definition))
+        is_written = self._txn.join().has_written(self._layout.definition)
+        self.redefine(declared.with_fields(self.definition, changed, is_written))
         self.note_derived(changed[0])
 
     def note_derived(self, row: Row) -> None:
@@ -285,14 +278,7 @@ class Rows(Generic[R]):
             if holder is None or holder == key:
                 changed[entry] = key
             elif not is_older:
-                values = shown_key(entry[len(self._layout.entries_of(index)) :])
-                error = UniqueError(
-                    f"index {index.name!r} of table {self._layout.name!r} is unique, but the rows {shown_key(holder)} "
-                    f"and {shown_key(key)} would both have {values}",
-                    key=entry,
-                )
-                error.index = index.name
-                raise error
+                raise self._layout.duplicate(index, entry, holder, key)
         return changed
 
     def _apply(self, puts: dict[Any, dict[bytes, bytes]], deletes: set[bytes]) -> None:

@@ -16,6 +16,7 @@ from flaredb.client.tables.sync_check import check_table
 from flaredb.client.tables.sync_jobs import BATCH_ROWS, Jobs
 from flaredb.client.tables.sync_reads import TableReads
 from flaredb.client.tables.sync_source import Source
+from flaredb.client.tables.sync_trial import Trial
 from flaredb.client.tables.sync_writes import TableWrites
 from flaredb.client.txn.sync_transaction import Snapshot, Transaction, UncheckedReads
 from flaredb.client.views.coding import Coding
@@ -99,8 +100,39 @@ class Table(TableWrites[R]):
         It continues where an interrupted call stopped, and any number of programs may call it at once. ``progress`` is
         called after each ``batch`` of rows. Errors: UniqueError, CodecError or KeyTooLargeError if rows do not fit an
         index, which is then dropped again; TableError if an index of that name has other fields.
+
+        Before it raises the table's version, it does what ``check_upgrade`` does, and raises the first error of that.
         """
         Jobs(self._source, self._declared, batch, progress).build_indexes()
+
+    def check_upgrade(self, *, timeout: Timeout = None) -> TableCheck:
+        """Try the upgrades, the class and the indexes that are not built yet on all rows, and change nothing.
+
+        ``timeout``: seconds for each step. Errors: TableError if the declaration contradicts the stored definition.
+        """
+        declared = self._declared
+        with self._source.snapshot(timeout=timeout) as moment:
+            definition = declared.definition(moment.get(declared.layout.definition), moment.ts)
+            return Trial(moment, declared, definition).run()
+
+    def roll_back(self, version: int, *, timeout: Timeout = None) -> bool:
+        """Lower the table's version, so that programs of that ``version`` work again. False if it has that version.
+
+        Stop the newer programs first, since their next write raises it again. Afterwards, the earlier program's
+        ``build_indexes`` completes the indexes that the upgrade had reset. This reads all rows, by default for up to
+        ten minutes. Errors: TableError if a row is saved with a later version.
+        """
+        if type(version) is not int or version < 1:
+            raise ValueError(f"version must be a whole number, at least 1, not {version!r}")
+        return Jobs(self._source, self._declared).roll_back(version, timeout)
+
+    def redefine(self) -> None:
+        """Replace the stored fields and upgrades by this program's, to correct a mistake, and build the indexes.
+
+        Rows that are saved with this version are not upgraded again. Errors: as build_indexes; if a row does not fit,
+        nothing changes.
+        """
+        Jobs(self._source, self._declared).redefine()
 
     def drop_index(self, name: str) -> bool:
         """Remove a stored index, declared or not, and its entries. False if there was none."""
@@ -133,7 +165,8 @@ class Table(TableWrites[R]):
 
         The table saves the progress under ``name``. After a crash or an error, the same call continues from there, and
         once the rewrite has finished, it does nothing. Records that are written meanwhile may or may not be passed to
-        ``change``. Without ``change``, it saves the results of upgrades and the defaults of new fields.
+        ``change``. Without ``change``, it saves the results of upgrades and the defaults of new fields, once for each
+        version.
 
         ``old``: the class to read records as, in a table without versions; its fields that the table's class lacks are
         removed. Errors: as update; with ``old``, CodecError for a row that may be of either class.
@@ -144,14 +177,15 @@ class Table(TableWrites[R]):
         if source is not None and (change is None or self._declared.versions.current > 1):
             raise TypeError("old= needs a function, and a table without versions: declare an upgrade instead")
         jobs = Jobs(self._source, self._declared, batch, progress)
-        return jobs.rewrite(name, (lambda record: record) if change is None else change, source)
+        return jobs.rewrite(name, change, source)
 
     def check(self, *, timeout: Timeout = None) -> TableCheck:
-        """Compare the rows with all stored indexes, at one moment. ``timeout``: seconds for each step.
+        """Read all rows as records, and compare them with all stored indexes, at one moment.
 
-        Errors: TableError if the table does not exist.
+        A program of an earlier version than the table's compares only the stored values. ``timeout``: seconds for each
+        step. Errors: TableError if the table does not exist.
         """
-        return check_table(self._source, self._declared.layout, timeout)
+        return check_table(self._source, self._declared.layout, timeout, self._declared)
 
     def drop(self, *, timeout: Timeout = None) -> None:
         """Remove the rows, the indexes and the definition. A later write creates the table again.

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from flaredb.client.core.errors import TableWarning
+from flaredb.client.tables.contract import other_zones
 from flaredb.client.tables.stored import Definition, Row, StoredIndex
 from flaredb.values.errors import warn_caller
 
@@ -20,6 +21,8 @@ def warn_of_traps(table: str, declared: Iterable[StoredIndex], definition: Defin
                 f"index {index.name!r} of table {table!r} is declared as {index}, but that is not enforced yet: "
                 f"call {advice}build_indexes()"
             )
+    for text in other_zones(definition, rows):
+        _warn(f"table {table!r}: {text}, and the two kinds cannot be compared")
     for column in definition.key:
         if any(row.get(column.name) is None for row in rows):
             _warn(

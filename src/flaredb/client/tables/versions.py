@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from flaredb.client.tables.stored import FORMAT, Column, Definition, Row, StoredIndex
+from flaredb.client.tables.stored import Column, Definition, Row, StoredIndex, StoredUpgrade
 from flaredb.values.formats import to_builtin
 
 Upgrade = Callable[[Row], Row] | Mapping[str, Callable[[Row], Any] | None]
@@ -33,6 +33,7 @@ class Versions:
         if set(upgrades) != set(range(self.oldest + 1, version + 1)):
             raise ValueError(f"upgrades must count from 2 or later to version={version}, but has {list(upgrades)}")
         self._upgrades = dict(upgrades)
+        self.declared = {number: _described(number, upgrades[number]) for number in sorted(upgrades)}
         self._key = [column.name for column in key]
         for number, upgrade in upgrades.items():
             if isinstance(upgrade, Mapping) and upgrade.keys() & self._key:
@@ -70,14 +71,53 @@ class Versions:
                 new = replace(index, columns=columns, version=own.id)
             if new is not None:
                 indexes.append(replace(new, ready=False, rebuilding=index.ready or index.rebuilding))
-        return replace(earlier, format=FORMAT, version=self.current, indexes=tuple(indexes), fields=own.fields)
+        zones = {f.name: f.zone for f in earlier.fields if f.zone and not self.changes(earlier.version, {f.name})}
+        fields = [replace(f, zone=f.zone or zones.get(f.name, "")) if f.type == "datetime" else f for f in own.fields]
+        upgrades = list(self.recorded(earlier))
+        if earlier.fields and earlier.version == self.current - 1 and upgrades[-1].whole:
+            before = {(field.name, field.type, field.each) for field in earlier.fields}
+            names = sorted(field.name for field in fields if (field.name, field.type, field.each) not in before)
+            upgrades[-1] = replace(upgrades[-1], sets=tuple(names))
+        return replace(
+            own, key=earlier.key, id=earlier.id, indexes=tuple(indexes), fields=tuple(fields), upgrades=tuple(upgrades)
+        )
+
+    def overriding(self, stored: Definition, own: Definition) -> Definition:
+        """Like ``definition``, as if the upgrades that are stored otherwise had yet to be applied."""
+        same = {each.version for each in stored.upgrades if str(each) == str(self.declared.get(each.version))}
+        version = min([stored.version, *(number - 1 for number in self.declared.keys() - same)])
+        upgrades = tuple(each for each in stored.upgrades if each.version < min(self.oldest + 1, self.current))
+        return self.definition(replace(stored, version=version, fields=(), upgrades=upgrades), own)
+
+    def recorded(self, stored: Definition) -> tuple[StoredUpgrade, ...]:
+        """The stored upgrades, and the declared ones that they lack."""
+        known = self.declared | {each.version: each for each in stored.upgrades}
+        return tuple(known[number] for number in sorted(known))
+
+    def fields_set(self) -> dict[str, int]:
+        """The fields that upgrades are known to leave in a row, each with the last version that sets it."""
+        made: dict[str, int] = {}
+        for number, upgrade in self.declared.items():
+            made = {name: at for name, at in made.items() if not upgrade.whole and name not in upgrade.removes}
+            made |= dict.fromkeys(upgrade.sets, number)
+        return made
+
+    def changes(self, version: int, names: set[str]) -> bool:
+        """True if an upgrade of a row of this version may change one of these fields."""
+        upgrades = (self._upgrades[number] for number in range(version + 1, self.current + 1))
+        return any(names & each.keys() if isinstance(each, Mapping) else names for each in upgrades)
 
     def _may_change(self, version: int, columns: tuple[Column, ...]) -> bool:
         if any(column.derived for column in columns):  # from fields that nobody knows
             return True
-        names = {column.name for column in columns}.difference(self._key)
-        upgrades = (self._upgrades[number] for number in range(version + 1, self.current + 1))
-        return any(names & each.keys() if isinstance(each, Mapping) else names for each in upgrades)
+        return self.changes(version, {column.name for column in columns}.difference(self._key))
+
+
+def _described(version: int, upgrade: Upgrade) -> StoredUpgrade:
+    if not isinstance(upgrade, Mapping):
+        return StoredUpgrade(version, whole=True)
+    removed = {name for name, function in upgrade.items() if function is None}
+    return StoredUpgrade(version, tuple(sorted(upgrade.keys() - removed)), tuple(sorted(removed)))
 
 
 def _is_upgrade(upgrade: Any) -> bool:

@@ -1,0 +1,163 @@
+"""What a table's definition records of a class, and how it learns that from the classes of one version."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import lru_cache
+from typing import Any
+
+from msgspec import UNSET, inspect
+from msgspec.structs import asdict, replace
+
+from flaredb.client.tables.records import _SAMPLES, RecordType, _alternatives, record_type
+from flaredb.client.tables.stored import Column, Definition, Field, Row, zone_of
+from flaredb.values.models import is_model
+
+_DETAILS: dict[str, Any] = {
+    "time": inspect.TimeType,
+    "timedelta": inspect.TimeDeltaType,
+    "object": inspect.DictType | inspect.TypedDictType | inspect.DataclassType,
+    "array": inspect.CollectionType | inspect.TupleType,
+}
+_JSON_SAMPLES: dict[str, Any] = {"time": "01:00:00", "timedelta": "PT1S", "object": {}, "array": []}
+_CONSTRAINTS = ("gt", "ge", "lt", "le", "multiple_of", "min_length", "max_length", "pattern")
+_ZONES = {True: "aware", False: "naive", "AwareDatetime": "aware", "NaiveDatetime": "naive"}
+
+
+@lru_cache(maxsize=256)
+def declared_fields(kind: Any) -> tuple[Field, ...]:
+    """What a class says of its fields, without running its code."""
+    records = record_type(kind)
+    pairs = zip(records.stored_fields(), records._fields.values(), strict=True)
+    return tuple(_detailed(field, own.type, _has_validators(kind, field.name)) for field, own in pairs)
+
+
+def other_names(records: RecordType[Any]) -> dict[str, str]:
+    """The stored names of fields, by their attributes and aliases."""
+    aliases = getattr(records.kind, "__pydantic_fields__", {}).items()
+    return {name: field.stored_name for name, field in records._fields.items()} | {
+        alias: name
+        for name, field in aliases
+        for alias in getattr(field.validation_alias, "choices", [field.validation_alias])
+        if isinstance(alias, str)
+    }
+
+
+def observed_fields(records: RecordType[Any], rows: Sequence[Row]) -> tuple[Field, ...]:
+    """The declared fields, with what only records show: the zone of their times, and which the class computes."""
+    fields = declared_fields(records.kind)
+    sample = None
+    if records.has_hooks and any(field.validated for field in fields):
+        sample = rows[0] if rows else records.seen({field.name: _sample(field) for field in fields if field.required})
+
+    def observed(field: Field) -> Field:
+        if field.type == "datetime" and not field.zone and len(zones := zones_in(rows, field.name)) == 1:
+            field = replace(field, zone=zones.pop())
+        if sample and field.validated and field.type != "json" and field.name in sample:
+            column = Column(field.name, field.type, field.each, field.default)
+            field = replace(field, computed=records.derives(column, sample))
+        return field
+
+    return tuple(map(observed, fields))
+
+
+def zones_in(rows: Sequence[Row], name: str) -> set[str]:
+    """The kinds of the datetimes in a field, which may be a list."""
+    values = (row.get(name) for row in rows)
+    return {zone_of(text) for each in values for text in (each if type(each) is list else (each,)) if type(text) is str}
+
+
+def is_outdated(definition: Definition, own: tuple[Field, ...]) -> bool:
+    """True if an import that trusts the definition could make a wrong row for a class with these fields."""
+    stored = {field.name: field for field in definition.fields}
+    for field in own:
+        if (known := stored.get(field.name)) is None:
+            return True
+        both = _common(known, field)
+        if (both if definition.detailed else replace(both, validated=known.validated)) != known:
+            return True
+    return False
+
+
+def with_class(definition: Definition, own: tuple[Field, ...], replaces: bool) -> Definition:
+    """The definition with the fields of a class. Unless it ``replaces`` them, what other classes need stays."""
+    fields = {field.name: field for field in definition.fields}
+    for field in own:
+        known = fields.get(field.name, field)
+        first, second = (field, known) if replaces else (_common(known, field), field)
+        if known.type == field.type:
+            first = replace(first, zone=first.zone or second.zone, detail=field.detail)
+        fields[field.name] = replace(first, computed=first.computed or field.computed)
+    defaults = {(f.name, f.type, f.each): f.default for f in own if replaces and f.default is not UNSET}
+
+    def current(c: Column) -> Column:
+        return c if c.derived else replace(c, default=defaults.get((c.name, c.type, c.each), c.default))
+
+    indexes = tuple(replace(index, columns=tuple(map(current, index.columns))) for index in definition.indexes)
+    return replace(definition, fields=tuple(fields.values()), indexes=indexes, detailed=True)
+
+
+def _common(stored: Field, own: Field) -> Field:
+    """Each property moves in one direction only, so programs that take turns do not keep changing the definition."""
+    takes_less = (
+        (stored.type, stored.each) != (own.type, own.each)
+        or stored.nullable > own.nullable
+        or bool(own.choices and not (stored.choices and set(stored.choices) <= set(own.choices)))
+    )
+    return replace(
+        stored,
+        default=stored.default if stored.default == own.default else UNSET,
+        required=stored.required or own.required,
+        validated=stored.validated or own.validated or takes_less,
+    )
+
+
+def _detailed(field: Field, annotation: Any, has_validators: bool) -> Field:
+    infos = []
+    with suppress(Exception):  # a type that only Pydantic understands
+        infos = _alternatives(annotation if isinstance(annotation, inspect.Type) else inspect.type_info(annotation))
+    items = [item for info in infos for item in _alternatives(asdict(info)["item_type"])] if field.each else infos
+    zone = detail = ""
+    if field.type == "json":
+        detail = next((name for name, kind in _DETAILS.items() if {isinstance(i, kind) for i in infos} == {True}), "")
+        is_plain = detail in ("time", "timedelta") and all(getattr(info, "tz", None) is None for info in infos)
+        has_validators |= not is_plain and infos != [inspect.AnyType()]
+    elif field.type == "datetime" and len(items) == 1:
+        said = asdict(items[0])
+        zone = _ZONES.get(said["cls"].__name__ if "cls" in said else said.get("tz"), "")
+    has_validators |= any(getattr(info, name, None) is not None for info in infos + items for name in _CONSTRAINTS)
+    has_validators |= not zone and not field.choices and any(hasattr(info, "cls") for info in items)
+    return replace(field, detail=detail, zone=zone, validated=has_validators)
+
+
+def _has_validators(kind: Any, name: str) -> bool:
+    if hasattr(kind, "__post_init__") or not is_model(kind):
+        return hasattr(kind, "__post_init__")
+    found, field = kind.__pydantic_decorators__, kind.__pydantic_fields__[name]
+    config = getattr(kind, "model_config", None) or getattr(kind, "__pydantic_config__", {})
+    return bool(
+        found.model_validators
+        or found.root_validators
+        or getattr(kind, "__pydantic_post_init__", None)
+        or getattr(kind, "__pydantic_custom_init__", False)
+        or any(option.startswith("str_") for option in config)
+        or any({name, "*"} & set(each.info.fields) for each in (found.field_validators | found.validators).values())
+        or field.metadata
+        or _is_annotated(field.annotation)
+    )
+
+
+def _is_annotated(annotation: Any) -> bool:
+    """True also for a ``type`` alias, which may hide constraints."""
+    is_own = hasattr(annotation, "__metadata__") or hasattr(annotation, "__value__")
+    return is_own or any(map(_is_annotated, getattr(annotation, "__args__", ())))
+
+
+def _sample(field: Field) -> Any:
+    """A value for a table that has no rows yet."""
+    if field.type == "json":
+        return _JSON_SAMPLES.get(field.detail)
+    value = (field.choices or _SAMPLES[field.type])[0]
+    value = value.removesuffix("Z") if field.zone == "naive" else value
+    return [value] if field.each else value

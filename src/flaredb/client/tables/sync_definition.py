@@ -1,0 +1,64 @@
+"""Generated from tables/aio_definition.py by scripts/gen_sync_calls.py: change that file and run the script."""
+
+from __future__ import annotations
+
+import msgspec
+from msgspec.structs import replace
+
+from flaredb.client.core.errors import ConflictError, TableError
+from flaredb.client.tables.stored import FORMAT, Definition, Layout, StoredIndex, shown_key, span, version_of
+from flaredb.client.txn.sync_transaction import Transaction
+from flaredb.tuples import unpack
+
+
+def store_definition(txn: Transaction, layout: Layout, old: Definition, new: Definition) -> Definition:
+    """Replace the definition that was read, and keep it if the version rises. Errors: ConflictError."""
+    txn.lock(layout.definition)  # a pessimistic transaction now reads the newest one
+    if (data := txn.get(layout.definition)) is None or layout.parse(data) != old:
+        raise ConflictError(f"the definition of table {layout.name!r} has changed", key=layout.definition)
+    if new.version > old.version:
+        txn.put(layout.below("earlier", old.version), data)
+    txn.put(layout.definition, data := msgspec.json.encode(new))
+    kept = {(index.name, index.version) for index in new.indexes}
+    txn.delete_many(layout.below("build", i.name) for i in old.indexes if (i.name, i.version) not in kept)
+    return layout.parse(data)
+
+
+def lower_version(layout: Layout, version: int, txn: Transaction) -> bool:
+    """Give a table an earlier version again; False if it has that one. Errors: TableError if a row has a later one.
+
+    Pre: ``txn`` is serializable. It depends on all rows, and every write on the definition, so only one commits.
+    """
+    data, saved = txn.get_many([layout.definition, layout.below("earlier", version)])
+    if data is None:
+        raise TableError(f"there is no table {layout.name!r}")
+    stored, is_empty = layout.parse(data), True
+    if stored.version < version:
+        raise TableError(f"table {layout.name!r} has version {stored.version}, so it cannot go back to {version}")
+    if stored.version == version:
+        return False
+    for name, row in txn.scan(*span(layout.rows)):
+        is_empty = False
+        if version_of(row) > version:
+            raise TableError(
+                f"table {layout.name!r} cannot go back to version {version}: row {shown_key(name[len(layout.rows) :])} "
+                f"is saved with version {version_of(row)}. Delete such rows, or undo the change by a further upgrade"
+            )
+    if saved is not None and (earlier := layout.parse(saved)).id == stored.id:
+        indexes = [_restored(index, stored, txn.start_ts, is_empty) for index in earlier.indexes]
+    else:  # A build saves all rows, so a complete index that has earlier rows is itself an earlier one.
+        upgrades = tuple(each for each in stored.upgrades if each.version <= version)
+        earlier = Definition(1 if version == 1 else FORMAT, stored.key, (), version, stored.id, upgrades=upgrades)
+        indexes = [index for index in stored.indexes if index.ready and not is_empty]
+    store_definition(txn, layout, stored, replace(earlier, indexes=tuple(indexes)))
+    txn.delete_many(layout.below("earlier", number) for number in range(version, stored.version))
+    jobs = txn.scan(*span(layout.below("rewrite")), keys_only=True)
+    txn.delete_many([job for job in jobs if unpack(job[len(layout.stem) :])[2:] > (version,)])
+    return True
+
+
+def _restored(index: StoredIndex, stored: Definition, now: int, is_empty: bool) -> StoredIndex:
+    """An earlier index starts anew unless writers have maintained it all along."""
+    if (kept := stored.index(index.name)) is not None and kept.version == index.version:
+        return index
+    return replace(index, version=now, ready=is_empty, rebuilding=not is_empty and (index.ready or index.rebuilding))
