@@ -47,10 +47,8 @@ class AliasReader:
             key: {name: _paths(name, field.get("validation_alias")) for name, field in fields.items()}
             for key, fields in self._fields.items()
         }
-        self.names = {path[0] for each in self._aliases.values() for paths in each.values() for path in paths}
-        """The aliases at any depth."""
-
-        self._pattern = re.compile(b"|".join(re.escape(msgspec.json.encode(name)) for name in self.names))
+        self._names = {path[0] for each in self._aliases.values() for paths in each.values() for path in paths}
+        self._pattern = re.compile(b"|".join(re.escape(msgspec.json.encode(name)) for name in self._names))
         self._has_code = any(
             "validation_alias" in inner or "schema_ref" in inner
             for node in every
@@ -61,7 +59,7 @@ class AliasReader:
 
     def decode(self, data: bytes) -> Any:
         """A field that the JSON lacks is read from its alias, which may be an earlier name. Errors: the class's."""
-        if not self.names or not (self._has_code or self._pattern.search(data)):
+        if not self._names or not (self._has_code or self._pattern.search(data)):
             return self._adapter.validate_json(data, by_alias=False, by_name=True)
         plain = msgspec.json.decode(data)
         objects = self._named(self._adapter.core_schema, plain)

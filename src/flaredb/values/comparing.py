@@ -43,21 +43,35 @@ class Difference(NamedTuple):
 
 def warn_if_converted(given: Any, read: Any) -> None:
     """Warn if a value reads back as another."""
-    if (difference := _first_difference(given, read)) is not None:
-        warn_caller(f"this {type(given).__name__} is written, but {difference}", ConversionWarning)
+    if found := conversions(given, read):
+        warn_of(given, found)
 
 
-def is_same(given: Any, read: Any) -> bool:
-    """True if a value reads back as itself."""
-    return _first_difference(given, read) is None
+def warn_of(given: Any, found: dict[str, Difference]) -> None:
+    """Warn of the first of a value's ``conversions``."""
+    warn_caller(f"this {type(given).__name__} is written, but {next(iter(found.values()))}", ConversionWarning)
 
 
-def _first_difference(given: Any, read: Any) -> Difference | None:
-    """For speed it trusts ``==``, so it must not decide whether data is lost."""
+def conversions(given: Any, read: Any) -> dict[str, Difference]:
+    """One difference for each field of a record that reads back as another value, and under "" for the value itself.
+
+    For speed it trusts the ``==`` of the parts, so it must not decide whether data is lost.
+    """
+    kind: Any = type(read)
+    found, names = {}, field_names(kind, True)
+    if (names is None or type(given) is not kind) and (difference := _first_difference(given, read, "")):
+        found[""] = difference
+    for name in names if names and isinstance(given, kind) else ():
+        if difference := _first_difference(getattr(given, name, None), getattr(read, name, None), name):
+            found[name] = difference
+    return found
+
+
+def _first_difference(given: Any, read: Any, path: str) -> Difference | None:
     try:
-        return None if given == read else next(differences(given, read, is_quick=True), None)
+        return None if given == read else next(differences(given, read, path, is_quick=True), None)
     except (ValueError, TypeError, AttributeError, ArithmeticError):  # such as the == of an array
-        return next(differences(given, read), None)
+        return next(differences(given, read, path), None)
 
 
 def differences(given: Any, read: Any, path: str = "", is_quick: bool = False) -> Iterator[Difference]:

@@ -12,7 +12,7 @@ from typing import Any
 import msgspec
 from msgspec import UNSET, inspect
 
-from flaredb.values.comparing import fields_of
+from flaredb.values.comparing import field_names, fields_of
 from flaredb.values.errors import loss_at
 from flaredb.values.models import Model, is_model, model_of
 
@@ -40,20 +40,25 @@ class DeclaredType:
         self._flat_class = self._root.cls if self._nested.get(id(self._root)) == [] else None
 
     def check_fields(self, value: Any, encode: Callable[[Any], bytes]) -> None:
-        """Errors: ChangedError if any part has a field that its declared class lacks. ``encode``: as JSON."""
+        """Errors: ChangedError if any part has a field that its declared class lacks. ``encode``: as JSON.
+
+        A dict in place of a class is that class's input, from which it may pick, and so is an object for a TypedDict.
+        """
         if type(value) is self._flat_class:
             return
         if self._model is not None:
             self._model.read_back(value, encode(value))
         for info, values, path in self._records(self._root, [value], ""):
-            if set(map(type, values)) == {info.cls}:
-                continue
-            others = [each for each in values if type(each) is not info.cls and each is not None and each is not UNSET]
-            if isinstance(info, inspect.CustomType):
-                for other in others:
-                    model_of(info.cls).read_back(other, encode(other), path)
-            elif (name := _unknown_field(info, others)) is not None:
-                raise loss_at(f"{path}.{name}")
+            if isinstance(info, inspect.TypedDictType):
+                _check_names(info, _only(values, dict), path)
+            elif kinds := set(filter(field_names, set(map(type, values)) - {info.cls})):
+                if isinstance(info, inspect.CustomType):
+                    for other in _only(values, tuple(kinds)):
+                        model_of(info.cls).read_back(other, encode(other), path)
+                elif wider := tuple(
+                    kind for kind in kinds if not _names(info).issuperset(field_names(kind) or ()) or is_model(kind)
+                ):
+                    _check_names(info, [fields_of(each) or {} for each in _only(values, wider)], path)
 
     @cached_property
     def renamed(self) -> list[inspect.Field]:
@@ -200,17 +205,11 @@ def _tag(value: Any, name: str) -> Any:
     return stored.get(name) if isinstance(stored, dict) else next(iter(stored), None) if type(stored) is list else None
 
 
-def _unknown_field(info: Any, values: list[Any]) -> Any:
-    """The name or position of a field that has data in one of the values, and that the record type lacks."""
-    if _is_array(info):
-        length = len(info.fields) + (getattr(info, "tag", None) is not None)
-        return length if any(len(each) > length for each in _only(list(map(_stored_form, values)), _ARRAYS)) else None
-    known = {
-        getattr(info, "tag_field", None),
-        *(name for each in info.fields for name in (each.name, each.encode_name)),
-    }
-    objects = _objects(values)
-    for name in sorted(set().union(*objects) - known, key=str):
+def _names(info: Any) -> set[Any]:
+    return {getattr(info, "tag_field", None), *(name for each in info.fields for name in (each.name, each.encode_name))}
+
+
+def _check_names(info: Any, objects: list[dict[Any, Any]], path: str) -> None:
+    for name in sorted(set().union(*objects) - _names(info), key=str):
         if any(each.get(name) is not None and each[name] is not UNSET for each in objects):
-            return name
-    return None
+            raise loss_at(f"{path}.{name}")

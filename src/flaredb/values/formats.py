@@ -75,7 +75,7 @@ def checker(kind: Any) -> Callable[[Any, Any], None]:
     return check
 
 
-def encode_json(decode: Callable[[bytes], Any], given: Any) -> bytes:
+def encode_json(decode: Callable[[bytes], Any] | None, given: Any) -> bytes:
     """JSON, with dicts and sets in a fixed order. Errors: TypeError and ValueError for what it cannot hold."""
     try:
         data = _JSON.encode(given)
@@ -84,7 +84,7 @@ def encode_json(decode: Callable[[bytes], Any], given: Any) -> bytes:
     if not data:
         data = msgspec.json.encode(_ordered(given), enc_hook=to_builtin)
         with suppress(msgspec.ValidationError):  # the view reports that
-            if _count_number_keys(_plain(decode(data))) < _count_number_keys(_plain(given)):
+            if decode and _count_number_keys(_plain(decode(data))) < _count_number_keys(_plain(given)):
                 raise TypeError(
                     "JSON would give the number keys of a dict back as text: declare them in the codec's type, as in "
                     "codecs.json(dict[int, str]), or use msgpack"

@@ -56,7 +56,9 @@ class Model:
             others = (chain(each if isinstance(each, COLLECTIONS) else (), repeat(UNSET)) for each in (read, stored))
             found = enumerate(map(self._lost, given, *others))
             return next((f"[{at}]{lost}" for at, lost in found if lost is not None), None)
-        return None if is_equal(given, read) or (stored is not UNSET and _own_json(given) == stored) else ""
+        return (
+            None if is_equal(given, read) or ((own := _own_json(given)) is not UNSET and own in (stored, read)) else ""
+        )
 
     def _lost_field(self, given: Any, parts: Mapping[Any, Any], read: Any, stored: dict[str, Any]) -> str | None:
         fields = fields_of(read)
@@ -65,10 +67,10 @@ class Model:
             other = found.get(name, UNSET)
             if (type(part) in LEAVES and part == other) or (part is None and other is UNSET):
                 continue
-            if fields is not None and name not in fields and name not in self._reader.names:
+            if fields is not None and name not in fields and given is not parts:
                 return f".{name}"
             key = name if type(name) is str else next(iter(_own_json({name: 0}) or [""]))
-            if (lost := self._lost(part, other, stored.get(key, UNSET))) is not None:
+            if (lost := self._lost(part, found.get(key, other), stored.get(key, UNSET))) is not None:
                 kind: Any = type(given)
                 alone = model_of(kind).stored(name, part) if is_model(kind) and kind is type(read) else UNSET
                 if alone is UNSET or alone != stored.get(key, UNSET):  # else its serializer can be reversed

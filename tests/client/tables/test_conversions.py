@@ -104,3 +104,10 @@ def test_the_check_of_a_write_calls_no_function_for_each_item(kind, item):
         return events.count("call")
 
     assert calls([item] * 2000) < 1000
+
+
+def test_a_dict_in_place_of_a_class_keeps_the_keys_that_the_class_does_not_read(db):
+    kind = make_dataclass("Whole", [("id", int), ("part", make_dataclass("Part", [("a", int)]))])
+    with pytest.warns(ConversionWarning, match="Part in place of dict"):
+        db.table("things", kind, key="id").put(kind(1, {"a": 1, "b": 2}))
+    assert stored(db)["part"] == {"a": 1, "b": 2}

@@ -17,9 +17,9 @@ from flaredb import codecs
 from flaredb.client.core.errors import CodecError
 from flaredb.client.tables.stored import TYPES, Column, Field, Row
 from flaredb.tuples import pack
-from flaredb.values.comparing import differences, is_same, warn_if_converted
+from flaredb.values.comparing import conversions, differences, warn_of
 from flaredb.values.declared import declared_type
-from flaredb.values.formats import real_time, time_base, to_builtin
+from flaredb.values.formats import encode_json, real_time, time_base, to_builtin
 from flaredb.values.models import is_model, model_of
 
 R = TypeVar("R")
@@ -92,15 +92,18 @@ class RecordType(Generic[R]):
             raise TypeError(f"this table takes records of {self.kind.__name__}, not {type(record).__name__}")
         try:
             row, read = self._read_back(record)
-            self._check_columns(record, read, row)
-            if is_converted := not self._reads_as(record, read):
-                row = self._as_read(read, row)
+            found = conversions(record, read)
+            columns = [name for name in self._columns if getattr(record, name, UNSET) != getattr(read, name, UNSET)]
+            self._check_columns(record, self._columns if self._has_serializers else columns, row)
+            if found or columns:
+                row = self._as_read(read, self._fields.keys() & {*found, *columns}, row)
+                self._check_columns(read, columns, row)
         except (ValueError, msgspec.DecodeError) as error:
             raise CodecError(
                 f"this {type(record).__name__} could not be read back, so it was not written: {error}"
             ) from error
-        if is_converted:
-            warn_if_converted(record, read)
+        if found:
+            warn_of(record, found)
         return row
 
     def _read_back(self, record: R) -> tuple[Row, R]:
@@ -109,21 +112,28 @@ class RecordType(Generic[R]):
         self._declared.check_fields(record, _ENCODE)
         return self._completed(record, data), read
 
-    def _reads_as(self, record: R, read: R) -> bool:
-        """A record's own == may leave out fields of keys and indexes."""
-        for name in self._columns:
-            if not is_same(getattr(record, name, UNSET), getattr(read, name, UNSET)):
-                return False
-        return is_same(record, read)
-
-    def _as_read(self, read: R, row: Row) -> Row:
-        """``row`` with what the class converts or computes, except in fields that it changes at every read."""
-        converted = self._row(read)
-        if converted != row:
-            again = self.seen(converted)
-            row = row | {name: value for name, value in converted.items() if again.get(name) == value}
-        self._check_columns(read, None, row)
+    def _as_read(self, read: R, names: set[str], row: Row) -> Row:
+        """``row`` with what the class has made of some fields, except those that it would change again at a read."""
+        with suppress(ValueError, TypeError):  # what was read cannot be written, so the row stays as it was given
+            changed = self._changed_fields(read, names, row)
+            if not self.has_hooks:  # a newer class may know the rest of a dict that was given for an object
+                changed = {name: value for name, value in changed.items() if not has_more(row.get(name), value)}
+            if changed:
+                again = self.decode(msgspec.json.encode(row | changed))
+                for name in names:
+                    if conversions(getattr(read, name, None), getattr(again, name, None)):
+                        changed.pop(self._fields[name].stored_name, None)
+            return row | changed
         return row
+
+    def _changed_fields(self, read: R, names: set[str], row: Row) -> Row:
+        """Those of the named fields whose JSON is not the one in ``row``."""
+        values = {self._fields[name].stored_name: getattr(read, name, UNSET) for name in names}
+        return {
+            name: msgspec.json.decode(encode_json(None, value))
+            for name, value in values.items()
+            if _ENCODE(value) != _ENCODE(row.get(name))
+        }
 
     def _row(self, record: R) -> Row:
         return self._completed(record, self._codec.encode_value(record))
@@ -136,17 +146,21 @@ class RecordType(Generic[R]):
                 row[field.stored_name] = self._plain(omitted)
         return row
 
-    def _check_columns(self, record: R, read: R | None, row: Row) -> None:
+    def _check_columns(self, record: R, names: Iterable[str], row: Row) -> None:
         """Errors: ValueError unless a query for the record's own values would find it."""
-        for name, column in self._columns.items():
-            given = getattr(record, name, UNSET)
-            if column.name in row and (self._has_serializers or given != getattr(read, name, UNSET)):
+        for name in names:
+            column, given = self._columns[name], getattr(record, name, UNSET)
+            if column.name in row:
                 try:
                     stored = {pack((part,)) for part in column.parts(row)}
                 except TypeError:  # the key or the index reports that
                     continue
-                if stored != {pack((self.part(column, item),)) for item in (given or () if column.each else [given])}:
-                    raise ValueError(f"its JSON has another value of {name} than a query would look for")
+                with suppress(TypeError):
+                    if stored == {
+                        pack((self.part(column, item),)) for item in (given or () if column.each else [given])
+                    }:
+                        continue
+                raise ValueError(f"its JSON has another value of {name} than a query would look for")
 
     def value_in(self, record: R, column: Column) -> Any:
         """What a record has in the field of a column."""
@@ -312,6 +326,9 @@ class _PydanticType(RecordType[R]):
 
     def _read_back(self, record: R) -> tuple[Row, R]:
         return self._model.checked(record)
+
+    def _changed_fields(self, read: R, names: set[str], row: Row) -> Row:
+        return {name: value for name, value in self._row(read).items() if name in names and value != row.get(name)}
 
     def _row(self, record: R) -> Row:
         row: Row = self._model.plain(record)
