@@ -253,7 +253,7 @@ class SelfConflictWarning(RuntimeWarning):
 
 
 class TableWarning(RuntimeWarning):
-    """A write to a table is likely a mistake: a declared unique index is not enforced yet, or a key has None."""
+    """A use of a table is likely a mistake, such as a key with None, or a unique index that is not enforced yet."""
 
 
 def partial_write(cause: ClientError, what_was_done: str) -> PartialWriteError:

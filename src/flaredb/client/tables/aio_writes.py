@@ -87,7 +87,7 @@ class TableWrites(TableReads[R], RangeDeletes[R]):
         async def work(txn: Transaction) -> int:
             with Deletion(txn).all_or_none() as deletion:
                 for at in range(0, len(wanted), DELETED_AT_ONCE):
-                    deletion.rows += await self._delete(txn, wanted[at : at + DELETED_AT_ONCE])
+                    await self._delete_all(txn, wanted[at : at + DELETED_AT_ONCE], deletion)
             return deletion.rows
 
         return await self._transact(work, timeout)

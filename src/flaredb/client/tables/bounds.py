@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime
+from functools import cached_property
 from typing import Any
 
 from flaredb.client.core.limits import prefix_end
@@ -52,6 +53,22 @@ class Bounds:
             highs.append(prefix_end(lows[-1]))
         self.low = max(lows)
         self.high = max(self.low, min(highs))
+        self._columns, self._end = columns, () if end is None else parts
+
+    @cached_property
+    def none_below_end(self) -> dict[tuple[bytes, bytes], str]:
+        """The parts of the range that are before ``end`` only because None sorts first, each with its warning."""
+        found, first_open = {}, len(self._columns) - len(self.open_columns)
+        for at in range(first_open, len(self._end)):
+            low, high = span(pack((*self._end[:at], None)))
+            if self.low < low and high <= self.high:
+                keep = "skip_none=True" if at == first_open else "the fields before it as the prefix and skip_none=True"
+                found[low, high] = (
+                    f"this delete also removes records of table {self._table!r} that have None in the field "
+                    f"{self._columns[at].name}, since None sorts first: pass {keep} to keep them, or skip_none=False "
+                    "to remove them"
+                )
+        return found
 
     def _note_time(self, stem: bytes, column: Column, bound: datetime) -> None:
         given, stored, other = ("naive", "aware", _AWARE) if bound.utcoffset() is None else ("aware", "naive", _NAIVE)

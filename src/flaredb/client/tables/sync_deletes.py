@@ -4,21 +4,23 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 from typing import Any, TypeVar
 
-from flaredb.client.core.errors import ClientError, ClosedError, TableError, TransactionTooLargeError
+from flaredb.client.core.errors import ClientError, ClosedError, TableError, TableWarning, TransactionTooLargeError
 from flaredb.client.core.limits import Timeout
 from flaredb.client.tables.bounds import Bounds
-from flaredb.client.tables.sync_reads import Index, Query, Reader, chunks
+from flaredb.client.tables.sync_reads import BYTES_AT_ONCE, Index, Query, Reader, chunks
 from flaredb.client.tables.sync_rows import Rows
 from flaredb.client.tables.sync_source import Source
 from flaredb.client.txn.sync_transaction import Transaction
+from flaredb.values.errors import warn_caller
 
 R = TypeVar("R")
 T = TypeVar("T")
 
 DELETED_AT_ONCE = 1024
-"""So many rows are in memory, to find their index entries."""
+"""At most so many rows are in memory, to find their index entries; fewer if they exceed BYTES_AT_ONCE."""
 
 
 class RangeDeletes(Query[R]):
@@ -33,7 +35,7 @@ class RangeDeletes(Query[R]):
         start: Any = None,
         end: Any = None,
         startswith: str | bytes | None = None,
-        skip_none: bool = False,
+        skip_none: bool | None = None,
         everything: bool = False,
         in_batches: bool = False,
         timeout: Timeout = None,
@@ -42,8 +44,13 @@ class RangeDeletes(Query[R]):
 
         To remove all records, pass ``everything=True``. ``in_batches``: use many transactions, each with ``timeout``,
         for more than one can hold. Records that others add meanwhile then stay. Errors: TransactionTooLargeError.
+
+        None sorts before ``end``. Pass ``skip_none=True`` to keep such records, or ``skip_none=False`` to remove them.
+        Without either they are removed after a TableWarning.
         """
-        wanted = Bounds(self._declared, self._columns, prefix, start, end, startswith, skip_none)
+        wanted = Bounds(self._declared, self._columns, prefix, start, end, startswith, bool(skip_none))
+        if skip_none is not None:
+            wanted.none_below_end.clear()
         if bool(everything) != (prefix == () and start in (None, ()) and end is None and not startswith):
             raise ValueError(
                 f"table {self._declared.layout.name!r}: delete_range needs a range or else everything=True"
@@ -54,7 +61,7 @@ class RangeDeletes(Query[R]):
         def work(txn: Transaction) -> int:
             with Deletion(txn).all_or_none() as deletion:
                 for keys in self._keys(txn, wanted, None):
-                    deletion.rows += self._delete(txn, keys, wanted)
+                    self._delete_all(txn, keys, deletion, wanted)
             return deletion.rows
 
         return self._transact(work, timeout)
@@ -68,16 +75,18 @@ class RangeDeletes(Query[R]):
             data = reader.get(layout.definition)
             return None if data is None else layout.parse(data).id
 
-        def batch(txn: Transaction, keys: list[bytes]) -> int:
+        def batch(txn: Transaction, keys: list[bytes]) -> tuple[int, list[bytes]]:
             # Release 0.4 removes the id when it changes an index. Rows may also be left without a definition.
             if first_id is not None and table_id(txn) not in (0, first_id):
                 raise TableError(f"table {layout.name!r} was dropped during the delete")
-            return self._delete(txn, keys, wanted)
+            return self._delete_some(txn, keys, wanted)
 
         def delete(keys: list[bytes]) -> None:
             nonlocal deleted
             try:
-                deleted += self._transact(lambda txn: batch(txn, keys), timeout)
+                while keys:
+                    rows, keys = self._transact(partial(batch, keys=keys), timeout)
+                    deleted += rows
             except TransactionTooLargeError:
                 if len(keys) == 1:
                     raise
@@ -97,15 +106,33 @@ class RangeDeletes(Query[R]):
     def _keys(self, reader: Reader, wanted: Bounds, timeout: Timeout) -> Iterator[list[bytes]]:
         """Iterate over lists of the primary keys in a range."""
         index, low, high = self._range(reader, wanted, timeout)
+        stem = low.removesuffix(wanted.low)
+        for (first, last), warning in wanted.none_below_end.items():
+            for _ in reader.scan(stem + first, stem + last, keys_only=True, limit=1, timeout=timeout):
+                warn_caller(warning, TableWarning)
         found: Any = reader.scan(low, high, keys_only=index is None, timeout=timeout)  # type: ignore[call-overload]
         begin = len(self._declared.layout.rows)
         for chunk in chunks(found, lambda _: DELETED_AT_ONCE):
             yield [each[begin:] if index is None else each[1] for each in chunk]
 
-    def _delete(self, txn: Transaction, keys: list[bytes], wanted: Bounds | None = None) -> int:
-        """Remove the rows that exist and, since they were found, have not left the range of the index."""
+    def _delete_all(
+        self, txn: Transaction, keys: list[bytes], deletion: Deletion, wanted: Bounds | None = None
+    ) -> None:
+        while keys:
+            rows, keys = self._delete_some(txn, keys, wanted)
+            deletion.rows += rows
+
+    def _delete_some(self, txn: Transaction, keys: list[bytes], wanted: Bounds | None) -> tuple[int, list[bytes]]:
+        """Remove rows that exist and, since they were found, have not left the range of the index.
+
+        Returns their number, and the keys that are left for another batch.
+        """
         rows, layout = Rows(txn, self._declared), self._declared.layout
-        rows.read(keys)
+        left: set[bytes] = set()
+        if len(keys) > 1:
+            names = [layout.definition, *(layout.rows + key for key in keys)]
+            left = txn._run(txn._operations.prefetch_some(names, BYTES_AT_ONCE))
+        rows.read(key for key in keys if layout.rows + key not in left)
         doomed = {key: change for key, change in rows.changes.items() if change.old is not None}
         if wanted is not None and self._index is not None:
             index = self._declared.ready_index(rows.definition, self._index)
@@ -119,7 +146,7 @@ class RangeDeletes(Query[R]):
         for change in doomed.values():
             change.new = None
         rows.write()
-        return len(doomed)
+        return len(doomed), [key for key in keys if layout.rows + key in left]
 
     def _transact(self, work: Callable[[Transaction], T], timeout: Timeout) -> T:
         """Do ``work`` as one call of the caller's transaction, or else in one of its own."""

@@ -87,7 +87,7 @@ class TableWrites(TableReads[R], RangeDeletes[R]):
         def work(txn: Transaction) -> int:
             with Deletion(txn).all_or_none() as deletion:
                 for at in range(0, len(wanted), DELETED_AT_ONCE):
-                    deletion.rows += self._delete(txn, wanted[at : at + DELETED_AT_ONCE])
+                    self._delete_all(txn, wanted[at : at + DELETED_AT_ONCE], deletion)
             return deletion.rows
 
         return self._transact(work, timeout)

@@ -56,6 +56,22 @@ def get_many(
     return found
 
 
+def prefetch_some(
+    core: TxnCore, cache: ReadCache | None, view: ReadView, keys: list[bytes], enough_bytes: int, deadline: Deadline
+) -> Plan[set[bytes]]:
+    """Fetch pages of values into the cache until they have ``enough_bytes``. Result: the keys that are left."""
+    missing = [key for key in keys if cache is None or cache.get(key) is None]
+    fetched = yield from reads.get_many(core, view, missing, deadline, enough_bytes)
+    size_bytes = sum(map(len, fetched.values()))
+    known = list(fetched) if size_bytes >= enough_bytes else missing
+    if cache is not None:
+        if size_bytes >= enough_bytes:
+            cache.clear()  # or it could overflow half way
+        for key in known:
+            cache.add(key, fetched.get(key), view.expiries.get(key, 0))
+    return set(missing).difference(known)
+
+
 def prefetch_scan(
     core: TxnCore, txn: TxnState, view: ReadView, key: bytes, scan: Scan, deadline: Deadline
 ) -> Plan[None]:

@@ -126,6 +126,12 @@ class TxnOperations:
             yield from cached_reads.prefetch_scan(self.core, self.txn, view, key, scan, deadline)
         return (yield from self._get(key))
 
+    def prefetch_some(self, keys: list[bytes], enough_bytes: int) -> Plan[set[bytes]]:
+        """See cached_reads. The transaction does not depend on these values until it reads them."""
+        self.txn.check_open()
+        view = yield from self._view((deadline := self._deadline()).ms)
+        return (yield from cached_reads.prefetch_some(self.core, self.txn.cache, view, keys, enough_bytes, deadline))
+
     def _get(self, key: bytes) -> Plan[bytes | None]:
         value = yield from self._get_before_add(key)
         return add.to(key, value) if self.txn.buffer.adds and (add := self.txn.buffer.add_to(key)) else value

@@ -80,32 +80,45 @@ def get(
         yield from look_past(core, [answer.error.lock], view.ts, view.seen, waits, deadline_ms)
 
 
-def get_many(core: TxnCore, view: ReadView, keys: list[bytes], deadline: Deadline | int) -> Plan[dict[bytes, bytes]]:
-    """Read the pairs that exist. As in a scan, each page is progress, unless ``deadline`` is a fixed time."""
+def get_many(
+    core: TxnCore, view: ReadView, keys: list[bytes], deadline: Deadline | int, enough_bytes: int = 0
+) -> Plan[dict[bytes, bytes]]:
+    """Read the pairs that exist. As in a scan, each page is progress, unless ``deadline`` is a fixed time.
+
+    ``enough_bytes``: ask for no further page once the values have that size.
+    """
     if not keys:
         return {}
     for key in [key for key in keys if key in core.read_leases] if core.read_leases else ():
         if (known := leased(core, key, view.ts)) is not None:
-            others = yield from get_many(core, view, [each for each in keys if each != key], deadline)
+            others = yield from get_many(core, view, [each for each in keys if each != key], deadline, enough_bytes)
             return others | {key: known.value}
     due = Deadline(core.now_ms, deadline - core.now_ms(), True) if isinstance(deadline, int) else deadline
     parts = yield from cut(core, list(zip(sorted(set(keys)))), due.ms)
     found: dict[bytes, bytes] = {}
     at_once = min(len(parts), core.options.batches_at_once)
-    yield from run_parts(core, parts, partial(_get_items, core, view, found, at_once, due), due.ms)
+    yield from run_parts(core, parts, partial(_get_items, core, view, found, at_once, due, enough_bytes), due.ms)
     return found
 
 
 def _get_items(
-    core: TxnCore, view: ReadView, found: dict[bytes, bytes], at_once: int, due: Deadline, items: Items
+    core: TxnCore,
+    view: ReadView,
+    found: dict[bytes, bytes],
+    at_once: int,
+    due: Deadline,
+    enough_bytes: int,
+    items: Items,
 ) -> Plan[None]:
     """A part of get_many. As a closure it would refer to itself, and keep ``found`` until a garbage collection."""
     while True:
         left, due_ms = [key for (key,) in items if key not in found], due.ms
         try:
-            yield from _get_part(core, view, left, found, at_once, due)
+            yield from _get_part(core, view, left, found, at_once, due, enough_bytes)
         except Moved:  # not left to run_parts, whose deadline does not move
-            yield from run_by_region(core, items, partial(_get_items, core, view, found, at_once, due), due.ms)
+            yield from run_by_region(
+                core, items, partial(_get_items, core, view, found, at_once, due, enough_bytes), due.ms
+            )
         except TimeoutError:
             if due_ms <= core.now_ms() < due.ms:
                 continue  # it may have waited at its store behind the parts that have made progress
@@ -121,11 +134,17 @@ def leased(core: TxnCore, key: bytes, ts: int) -> KnownValue | None:
 
 
 def _get_part(
-    core: TxnCore, view: ReadView, keys: list[bytes], found: dict[bytes, bytes], at_once: int, deadline: Deadline
+    core: TxnCore,
+    view: ReadView,
+    keys: list[bytes],
+    found: dict[bytes, bytes],
+    at_once: int,
+    deadline: Deadline,
+    enough_bytes: int,
 ) -> Plan[None]:
     """Add the pairs of one region to ``found``. ``at_once``: how many such plans share the read window."""
     extended = deadline.follows_progress
-    if len(keys) == 1:  # a get costs the store half of what a batch of one costs
+    if len(keys) == 1 and not enough_bytes:  # a get costs the store half of what a batch of one costs
         if (value := (yield from get(core, view, keys[0], deadline.ms, extended=extended))) is not None:
             found[keys[0]] = value
             if len(value) >= BYTES_MIN:
@@ -136,7 +155,7 @@ def _get_part(
     def share_bytes() -> int:
         return max(core.read_window.size_bytes // at_once, BYTES_MIN)
 
-    while keys:
+    while keys and not (enough_bytes and sum(map(len, found.values())) >= enough_bytes):
         asked, keys, began_ms, page_bytes = keys[:count], keys[count:], core.now_ms(), share_bytes()
 
         def make(keys: list[bytes] = asked, page_bytes: int = page_bytes) -> KvBatchGet:
