@@ -139,7 +139,7 @@ class IoThread:
                 loop.run_once(events)
                 if self._closing is None and (self._is_closing or (is_done is not None and is_done())):
                     self._closing = loop.create_task(self._close())
-        except DescriptorsClosedError:
+        except (DescriptorsClosedError, MemoryError):
             pass
         finally:
             if self._pid == os.getpid() and (is_done is not None or not sys.is_finalizing()):

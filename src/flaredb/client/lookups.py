@@ -92,7 +92,7 @@ class Lookups:
     async def _ask_pd(self, lookup: _Lookup) -> None:
         try:
             routes = await self._find_routes(lookup.step)
-        except FlareDBError as error:
+        except (FlareDBError, MemoryError) as error:
             failure = self._failure = not_sent(error)
             lookup.finish(failure)
             # The waiting lookups would fail at the same PD.

@@ -174,6 +174,8 @@ class PollLoop(asyncio.AbstractEventLoop):
         except DescriptorsClosedError:
             raise
         except Exception as error:  # what was left out is done the next time
+            if isinstance(error, MemoryError) and not self._is_closed:
+                raise  # the callback may have dropped a call, which only the thread's end would answer
             self.call_exception_handler({"message": "a callback of the client failed", "exception": error})
         finally:
             _set_running_loop(outer)

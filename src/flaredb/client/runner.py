@@ -44,7 +44,7 @@ WAIT_S = 1.0
 """Longest wait without a look at whether the process has forked, or the thread has ended."""
 
 _BLOCKED = "the deadline passed while the client's I/O thread was blocked, probably by a __del__ method that runs there"
-_ENDED = "the program has closed the client's descriptors, or an exception has ended its I/O thread"
+_ENDED = "the program has closed the client's descriptors, or a MemoryError or the like has ended its I/O thread"
 _UNKNOWN = "the outcome of this call is unknown"
 
 

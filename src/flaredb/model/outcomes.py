@@ -109,6 +109,9 @@ Failure = Refusal | Rejected | ResponseLost | NotSent
 FAILURES = frozenset((Refusal, Rejected, ResponseLost, NotSent))
 """The types of Failure. An outcome of any other type is a command's result."""
 
+OUT_OF_MEMORY = "the client is out of memory"
+"""Part of the reason of NotSent and ResponseLost if a MemoryError has ended their connection."""
+
 LIMITED = "an operator has limited client "
 """How the reason of a ServerIsBusy begins if a limit is its cause."""
 

@@ -153,6 +153,7 @@ class Stream:
             error.is_unsent |= self.is_request_incomplete
         self.has_ended = True
         self.unsent.clear()
+        self.part = bytearray()
         connection, self.connection = self.connection, None
         if connection is not None:
             connection.remove(self, reset)

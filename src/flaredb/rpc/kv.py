@@ -16,7 +16,7 @@ from typing import Any
 
 from google.protobuf.message import DecodeError
 
-from flaredb.model.outcomes import NO_ROOM_FOR_WATCH, NotSent, Rejected, ResponseLost
+from flaredb.model.outcomes import NO_ROOM_FOR_WATCH, OUT_OF_MEMORY, NotSent, Rejected, ResponseLost
 from flaredb.rpc.background import before_waiting
 from flaredb.rpc.channels import Channel, open_channel
 from flaredb.rpc.connection import Stream
@@ -369,6 +369,7 @@ class KvLink:
             return
         self._has_ended = True
         self._channel = None
+        self._downloads.clear()
         self._links.forget(self)
         sent, unsent = self.sent(), self.unsent()
         self._sent.clear()
@@ -399,25 +400,28 @@ class KvLink:
         channel, stream, pending, sent = self._channel, self._stream, self._pending, self._sent
         if channel is None or self.pulse.is_silent:
             return
-        if self._pending_unary or self._pending_watches:
-            plain = len(self._unary) - len(self._watches)
-            self._start_unary(channel, self._pending_unary, self._settings.unary_max - plain)
-            self._start_unary(channel, self._pending_watches, len(self._pending_watches))
-        if self._pending_uploads:
-            self._start_uploads(channel)
-        if stream is None:
-            return
-        if len(pending) == 1 and not (sent or stream.unsent or pending[0].is_given_up()):  # a lone caller
-            number = self._next_id % SHORT_IDS  # ids need only differ from those without an answer
-            self._next_id = number + 1
-            call = sent[number] = pending.popleft()
-            stream.send(frame_of_one(call.method.entry_head, call.request, number))
-            return
-        while pending and not stream.unsent and len(sent) < self._settings.unanswered_max:
-            if self._should_wait():
+        try:
+            if self._pending_unary or self._pending_watches:
+                plain = len(self._unary) - len(self._watches)
+                self._start_unary(channel, self._pending_unary, self._settings.unary_max - plain)
+                self._start_unary(channel, self._pending_watches, len(self._pending_watches))
+            if self._pending_uploads:
+                self._start_uploads(channel)
+            if stream is None:
                 return
-            if data := self._next_frame():
-                stream.send(data)
+            if len(pending) == 1 and not (sent or stream.unsent or pending[0].is_given_up()):  # a lone caller
+                number = self._next_id % SHORT_IDS  # ids need only differ from those without an answer
+                self._next_id = number + 1
+                call = sent[number] = pending.popleft()
+                stream.send(frame_of_one(call.method.entry_head, call.request, number))
+                return
+            while pending and not stream.unsent and len(sent) < self._settings.unanswered_max:
+                if self._should_wait():
+                    return
+                if data := self._next_frame():
+                    stream.send(data)
+        except MemoryError:  # a frame may be cut off
+            self.end(OUT_OF_MEMORY)
 
     def _should_wait(self) -> bool:
         """Whether the next frame should wait a moment for more requests, while answers are outstanding.
@@ -459,8 +463,8 @@ class KvLink:
             if call.is_given_up():
                 call.answered(NotSent("nobody waited for it any more"))
                 continue
-            entries.append(entry(call.method.entry_head, call.request))
             sent[self._next_id] = call
+            entries.append(entry(call.method.entry_head, call.request))
             self._next_id += 1
             bytes_left -= len(call.request)
         return frame(entries, range(first, self._next_id)) if entries else b""
@@ -512,10 +516,11 @@ class KvLink:
 
     def _call_unary(self, channel: Channel, call: KvCall) -> Stream:
         responses: list[bytes] = []
+        stream: Stream | None = None
         chosen = self._watches.choose(channel) if call.method.waits else channel
 
         def on_end(error: RpcError | None) -> None:
-            if stream not in self._unary:
+            if stream is None or stream not in self._unary:
                 return
             self._take_unary(stream)
             if error is None and len(responses) == 1:
@@ -535,9 +540,18 @@ class KvLink:
             call.answered(outcome_of_status(error, call.method.name, self._name()))
 
         timeout_s = max(0.001, (call.due_ms + 1 - self._links.now_ms()) / 1000)  # timers of uvloop may be 1 ms early
-        stream = chosen.begin(
-            call.method.path, responses.append, on_end, call.request, timeout=timeout_s, is_extended=call.is_extended
-        )
+        try:
+            stream = chosen.begin(
+                call.method.path,
+                responses.append,
+                on_end,
+                call.request,
+                timeout=timeout_s,
+                is_extended=call.is_extended,
+            )
+        except MemoryError:
+            self._sent[-1] = call  # it may have left, and the link's end answers it so
+            raise
         self._unary[stream] = call
         if call.method.waits:
             self._watches.add(stream, chosen)

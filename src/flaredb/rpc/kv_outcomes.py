@@ -8,7 +8,7 @@ from typing import Any
 
 from google.protobuf.message import DecodeError
 
-from flaredb.model.outcomes import Cause, NotSent, Rejected, ResponseLost
+from flaredb.model.outcomes import OUT_OF_MEMORY, Cause, NotSent, Rejected, ResponseLost
 from flaredb.rpc.errors import RpcError
 from flaredb.wire.http2 import Status
 
@@ -44,6 +44,8 @@ def decoded(decode: Callable[[bytes], Any], data: bytes) -> Any:
     except (DecodeError, ValueError, LookupError, TypeError, struct.error) as error:
         # The store has answered, so a write may have been carried out, but the result cannot be read.
         return ResponseLost(f"the answer cannot be read: {error}")
+    except MemoryError:
+        return ResponseLost(OUT_OF_MEMORY)
 
 
 def outcome_of_status(error: RpcError, name: str, store: str) -> NotSent | Rejected | ResponseLost:

@@ -16,6 +16,7 @@ from contextlib import suppress
 from typing import Any
 
 from flaredb.model.address import Address
+from flaredb.model.outcomes import OUT_OF_MEMORY
 from flaredb.rpc import tcp
 from flaredb.rpc.connection import GREETING, Connection
 from flaredb.rpc.descriptors import close_own, own
@@ -112,6 +113,9 @@ class Line:
                 data = self._socket.recv(READ_BYTES)
             except BlockingIOError:
                 return
+            except MemoryError:
+                self.close(OUT_OF_MEMORY)
+                return
             except OSError as error:
                 if error.errno is None:
                     raise  # a signal handler's TimeoutError
@@ -129,6 +133,8 @@ class Line:
                     self._decrypt(data)
             except ConnectionFault as fault:
                 self.close(f"the server breaks the protocol: {fault.text}")
+            except MemoryError:
+                self.close(OUT_OF_MEMORY)
             except BaseException:
                 # What was read is lost, so the connection cannot go on.
                 self._loop.call_soon(self.close, "a response could not be processed")
@@ -187,7 +193,10 @@ class Line:
         del self._unsent[:count]
         if not self._unsent and not self._is_closed:
             self._loop.remove_writer(self._fd)
-            self.connection.unblock()
+            try:
+                self.connection.unblock()
+            except MemoryError:  # frames may be lost
+                self.close(OUT_OF_MEMORY)
 
     def _send(self, data: bytes | bytearray) -> int:
         """How many bytes are done with. A broken connection is closed later, after its last responses were read."""

@@ -41,6 +41,7 @@ from flaredb.model.errors import DENIED, TTL_FAMILY
 from flaredb.model.outcomes import (
     FAILURES,
     LIMITED,
+    OUT_OF_MEMORY,
     Cause,
     Failure,
     NotSent,
@@ -247,6 +248,8 @@ class Core:
             if not self.options.idempotent:
                 cure += ", or write with idempotent=True if it may be applied twice"
             raise self._at_deadline(_undetermined(key, region_id, history, text, cure), history, deadline_ms)
+        if tries_before and OUT_OF_MEMORY in text:  # the first time, another call may have been the cause
+            raise self._given_up(key, region_id, history) if history.of_write else MemoryError(text)
         if rule.ends and isinstance(outcome, Refusal):
             raise _fatal(cause, outcome, key, region_id)
         if cause is Cause.SERVER_IS_BUSY and text.startswith(LIMITED):
