@@ -303,6 +303,11 @@ async def dead_letter(db):
     return failed
 
 
+async def waiting_job(db):
+    jobs = await queue(db)
+    return jobs, await jobs.put(b"unwanted")
+
+
 async def put_job(jobs, _timeout):
     await jobs.put(b"more")
 
@@ -329,8 +334,10 @@ KINDS |= {
     "Queue.put": Kind(queue, put_job, gives_way=True),
     "Queue.claim": Kind(queue, claim, commits=2, is_quiet=True, is_undone=True, gives_way=True),
     "Queue.revive": Kind(dead_letter, lambda it, _: it._queue.revive(it.id)),
+    "Queue.discard": Kind(dead_letter, lambda it, _: it._queue.discard(it.id)),
+    "Queue.cancel": Kind(waiting_job, lambda it, _: it[0].cancel(it[1])),
     "Job.done": Kind(job, lambda it, _: it.done()),
-    "Job.retry": Kind(job, lambda it, _: it.retry()),
+    "Job.retry": Kind(job, lambda it, _: it.retry(reason="no response")),
     "Job.extend": Kind(job, lambda it, _: it.extend(2 * HOUR)),
 }
 

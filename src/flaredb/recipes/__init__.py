@@ -13,6 +13,7 @@ from flaredb.recipes.election import Election
 from flaredb.recipes.errors import LeaseLostError
 from flaredb.recipes.lock import Lock
 from flaredb.recipes.queue import Job, Queue
+from flaredb.recipes.queue_stats import QueueStats
 from flaredb.recipes.rate_limiter import RateLimiter
 from flaredb.recipes.semaphore import Semaphore
 
@@ -24,6 +25,7 @@ __all__ = [
     "LeaseLostError",
     "Lock",
     "Queue",
+    "QueueStats",
     "RateLimiter",
     "Semaphore",
 ]

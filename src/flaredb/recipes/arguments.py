@@ -18,3 +18,11 @@ def seconds_of(time: float | timedelta) -> float:
     if not isinstance(time, timedelta | SupportsFloat):
         raise TypeError(f"a time must be a number of seconds or a timedelta, not {type(time).__name__}")
     return time.total_seconds() if isinstance(time, timedelta) else time
+
+
+def encoded_name(name: str) -> bytes:
+    """A name as UTF-8. Errors: TypeError."""
+    if not hasattr(name, "encode"):
+        remedy = "name.decode()" if isinstance(name, bytes) else "str(name)"
+        raise TypeError(f"the name must be text, not {type(name).__name__}: pass {remedy}")
+    return name.encode()

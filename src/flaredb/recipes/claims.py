@@ -12,3 +12,4 @@ class Claim(NamedTuple):
     data: bytes
     tries: int
     owner: bytes
+    reason: str | None = None

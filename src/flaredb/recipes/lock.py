@@ -9,7 +9,7 @@ from types import TracebackType
 from flaredb.client.clock import now_s
 from flaredb.client.database.sync_database import Database
 from flaredb.recipes.acquisition import LineKeys
-from flaredb.recipes.arguments import seconds_of
+from flaredb.recipes.arguments import encoded_name, seconds_of
 from flaredb.recipes.calls import DbOrView, Key, Txn, locate
 from flaredb.recipes.errors import LeaseLostError
 from flaredb.recipes.lease import Lease
@@ -32,7 +32,7 @@ class Lock:
         """``name`` is what ``holder`` returns to others."""
         self._db, self._key = locate(db, key, "the key")
         self._ttl = seconds_of(ttl)
-        self._name = name.encode()
+        self._name = encoded_name(name)
         self._lease = Lease(self._db, self._key, self._ttl, self._name)
         self._user: object = None
         """The caller that has asked for ``_lease``."""
@@ -72,12 +72,12 @@ class Lock:
         """
         self._lease.require(txn)
 
-    def acquire(self, timeout: float | None = None) -> int | None:
+    def acquire(self, timeout: float | timedelta | None = None) -> int | None:
         """Wait for the lock. Returns its token, or None after ``timeout`` seconds. Errors: ClientError.
 
         If the cluster does not answer, it can take longer, by the timeout of the client.
         """
-        return self._acquire(timeout, None)
+        return self._acquire(None if timeout is None else seconds_of(timeout), None)
 
     def _acquire(self, timeout: float | None, stop: Event | None) -> int | None:
         due_s = None if timeout is None else now_s() + timeout

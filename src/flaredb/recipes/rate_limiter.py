@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from datetime import timedelta
 
-from flaredb.recipes.arguments import check_at_least, seconds_of
+from flaredb.recipes.arguments import check_at_least, encoded_name, seconds_of
 from flaredb.recipes.calls import DbOrView, Key, locate
 
 
@@ -22,13 +22,16 @@ class RateLimiter:
 
     def allow(self, name: str) -> bool:
         """Count one call, and return whether it is within this window's ``limit``."""
-        tries = self._db.increment(self._prefix + name.encode(), ttl=self._per, idempotent=False)
+        tries = self._db.increment(self._key(name), ttl=self._per, idempotent=False)
         return tries <= self._limit
 
     def wait(self, name: str) -> float:
         """Seconds until the next call will be allowed; 0 if it would be allowed now."""
-        key = self._prefix + name.encode()
+        key = self._key(name)
         if int(self._db.get(key) or 0) < self._limit:
             return 0.0
         left = self._db.ttl(key)
         return 0.0 if left is None or left == math.inf else left
+
+    def _key(self, name: str) -> bytes:
+        return self._prefix + encoded_name(name)

@@ -61,8 +61,12 @@ class RawJobs:
             self._hint_if_used(job_id, 0)
 
     def finish(self, job_id: bytes, owner: bytes) -> None:
+        """The job may have become a dead letter meanwhile."""
+        self._remove(job_id, owner, self._prefix + b"dead/" + job_id)
+
+    def _remove(self, job_id: bytes, owner: bytes, *more_keys: bytes) -> None:
         """The claim goes last, so that nobody claims what is done."""
-        self._db.delete(self._jobs + job_id, idempotent=True)
+        self._db.delete_many([self._jobs + job_id, *more_keys], idempotent=True)
         with suppress(ClientError):  # the job is done, and these keys expire
             self._db.delete(self._prefix + b"tries/" + job_id, idempotent=True)
             vacate(self._db, self._claims + job_id, owner)
@@ -181,7 +185,7 @@ class RawJobs:
             claims.append(Claim(job_id, data, tries, owner))
             return True
         self._db.put(self._prefix + b"dead/" + job_id, data, idempotent=True)
-        self.finish(job_id, owner)
+        self._remove(job_id, owner)
         return False
 
     def _ids(self, behind: bytes, limit: int) -> list[bytes]:

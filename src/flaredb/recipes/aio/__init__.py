@@ -8,6 +8,7 @@ from flaredb.recipes.aio.queue import Job, Queue
 from flaredb.recipes.aio.rate_limiter import RateLimiter
 from flaredb.recipes.aio.semaphore import Semaphore
 from flaredb.recipes.errors import LeaseLostError
+from flaredb.recipes.queue_stats import QueueStats
 
 __all__ = [
     "Cache",
@@ -17,6 +18,7 @@ __all__ = [
     "LeaseLostError",
     "Lock",
     "Queue",
+    "QueueStats",
     "RateLimiter",
     "Semaphore",
 ]

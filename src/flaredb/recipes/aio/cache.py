@@ -2,24 +2,25 @@
 
 from __future__ import annotations
 
-import contextlib
 import functools
 import logging
 import typing
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from datetime import timedelta
-from hashlib import sha256
 from typing import Any, ParamSpec, TypeVar
 
 import msgspec
 
 from flaredb import codecs
+from flaredb.client.tables.aio_table import Table
+from flaredb.client.views.aio_view import View
 from flaredb.errors import ClientError
 from flaredb.recipes.aio.calls import DbOrView, Key, locate
 from flaredb.recipes.aio.tasks import Db
 from flaredb.recipes.arguments import check_at_least, seconds_of
+from flaredb.recipes.cache_keys import CacheKeys
 from flaredb.values.comparing import warn_if_converted
-from flaredb.values.formats import encode_msgpack, has_model, to_builtin
+from flaredb.values.formats import has_model, to_builtin
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -39,31 +40,47 @@ class Cache:
     annotation says how to decode the result. Without one, a tuple becomes a list and a dataclass a dict, even at the
     first call. If the cluster does not answer within ``timeout`` seconds, the function is called.
 
-    Functions of the same module and name share their results. For a function defined inside another, the numbers, texts
-    and bytes that it takes from there count as arguments; other values do not.
+    The key is the function's module and name, its arguments with their defaults, and what it has captured from an
+    enclosing function. ``ignore`` names captured variables on which the result does not depend.
     """
 
-    def __init__(self, db: DbOrView, prefix: Key, *, ttl: float | timedelta, timeout: float = 0.5) -> None:
+    def __init__(
+        self,
+        db: DbOrView,
+        prefix: Key,
+        *,
+        ttl: float | timedelta,
+        timeout: float | timedelta = 0.5,
+        ignore: Collection[str] = (),
+    ) -> None:
         ttl = seconds_of(ttl)
         check_at_least(1, ttl=ttl)
         self._db, self._prefix = locate(db, prefix, "the prefix")
         self._ttl = ttl
         self._timeout = timeout
+        self._ignore = frozenset([ignore] if isinstance(ignore, str) else ignore)
 
     def __call__(self, function: Callable[P, Awaitable[R]]) -> Cached[P, R]:
-        return Cached(function, self._db, self._prefix, self._ttl, self._timeout)
+        return Cached(function, self._db, self._prefix, self._ttl, self._timeout, self._ignore)
 
 
 class Cached(typing.Generic[P, R]):
     """A function whose results are kept."""
 
-    def __init__(self, function: Callable[P, Awaitable[R]], db: Db, prefix: bytes, ttl: float, timeout: float) -> None:
+    def __init__(
+        self,
+        function: Callable[P, Awaitable[R]],
+        db: Db,
+        prefix: bytes,
+        ttl: float,
+        timeout: float | timedelta,
+        ignore: Collection[str] = (),
+    ) -> None:
         functools.update_wrapper(self, function)
         self._function = function
         self._db = db
         self._name = f"{function.__module__}.{function.__qualname__}"
-        self._stem = prefix + f"{self._name}/".encode()
-        self._constants = _constants_of(function)
+        self._keys = CacheKeys(function, prefix, ignore, functools.partial(_stand_in, db))
         self._ttl = ttl
         self._timeout = timeout
         self._failure: type[ClientError] | None = None
@@ -72,7 +89,7 @@ class Cached(typing.Generic[P, R]):
         self._refuses_changes = has_model(kind)  # for other results, programs rely on the annotation's conversion
 
     async def __call__(self, *args: P.args, **named: P.kwargs) -> R:
-        key = self._key(args, named)
+        key = b"".join(self._keys.of(args, named))
         try:
             found = await self._db.get(key, timeout=self._timeout)
             if found is not None:
@@ -101,23 +118,20 @@ class Cached(typing.Generic[P, R]):
         raise TypeError(f"{self._name} is a method, and cannot be cached: let it call a cached function")
 
     async def forget(self, *args: P.args, **named: P.kwargs) -> None:
-        """Compute the result for these arguments again at the next call. Errors: ClientError."""
-        await self._db.delete(self._key(args, named), idempotent=True)
-
-    def _key(self, args: Any, named: Any) -> bytes:
-        try:
-            data = encode_msgpack((args, named, *self._constants))
-        except (TypeError, ValueError) as error:
-            wanted = "they must be what MessagePack can hold"
-            raise TypeError(f"{self._name} cannot be cached for these arguments: {wanted}") from error
-        return self._stem + sha256(data).hexdigest().encode()
+        """Compute the result for these arguments again, however the next call spells them. Errors: ClientError."""
+        key, state = self._keys.of(args, named)
+        keys = {key, self._keys.former(args, named)}
+        if state:
+            async for variant in self._db.scan(prefix=key, keys_only=True):
+                keys.add(variant)
+        await self._db.delete_many(keys, idempotent=True)
 
 
-def _constants_of(function: Callable[..., Any]) -> list[Any]:
-    """What a function takes from the one around it, as far as it is a number or text."""
-    found = []
-    for cell in getattr(function, "__closure__", None) or ():
-        with contextlib.suppress(ValueError):  # not set yet
-            if isinstance(cell.cell_contents, int | float | str | bytes):
-                found.append(cell.cell_contents)
-    return found
+def _stand_in(db: Db, value: Any) -> Any:
+    """What tells FlareDB's own objects apart, in every process that uses ``db``."""
+    kind = type(value)
+    if issubclass(kind, View):
+        return "view", value.raw, value.prefix
+    if issubclass(kind, Table):
+        return "table", value._source, value._declared.layout.definition
+    return ("database",) if value is db else value._function if kind is Cached else value

@@ -1,7 +1,8 @@
 """A queue's jobs in a database (ADR 59).
 
 Its keys: job/ID data; due/PLACE, one for each job, where PLACE is the timestamp from which on it can be claimed, a
-number and its id; state/ID its place, tries and worker, from its first claim on; dead/ID data; head/PLACE; checked.
+number and its id; state/ID its place, tries and worker, from its first claim on; dead/ID data; head/PLACE; checked;
+reason/ID the number of its last failed try, and why that failed. Whoever changes a job writes or deletes its state.
 
 Invariant: no key of due/ is before the head. So workers need not pass the deleted keys of finished jobs. The head moves
 by a serializable transaction, and whoever adds an earlier place than a job has requires that the head is not past it.
@@ -27,6 +28,7 @@ from flaredb.recipes.aio.calls import Alarm, seconds_until
 from flaredb.recipes.aio.tasks import whole
 from flaredb.recipes.claims import Claim
 from flaredb.recipes.errors import LeaseLostError
+from flaredb.recipes.queue_stats import QueueStats
 
 SECOND = 1000 << LOGICAL_BITS
 """In timestamps."""
@@ -64,6 +66,10 @@ CHECK_S = 60
 MISSING_S = 3600
 """How long a place waits for its job, which a copy in key order brings later."""
 
+ID_ERROR_S = 1
+"""An id begins with the time at which its job should be due. The search for its place starts this much earlier."""
+
+DEADLINE_PASSED = "its worker did not finish before the deadline"
 PIN_S = 120
 TS_DIGITS, ID_AT = 16, 24
 
@@ -76,6 +82,9 @@ class _State(NamedTuple):
 
     def encoded(self) -> bytes:
         return b"%b %d %b" % self
+
+    def is_running(self, ts: int) -> bool:
+        return bool(self.owner) and _ts_of(self.place) > ts
 
 
 class _Offer(NamedTuple):
@@ -95,6 +104,11 @@ def _state_in(value: bytes | None) -> _State:
     return _State(place, int(tries), owner)
 
 
+def _reason_in(value: bytes | None) -> tuple[int, str | None]:
+    tries, _, text = (value or b"0").partition(b" ")
+    return int(tries), text.decode() if value else None
+
+
 def _place(ts: int, job_id: bytes = b"", number: int = 0) -> bytes:
     """Without an id it is before those of all jobs with this timestamp."""
     return b"%016x%08x%b" % (ts, number, job_id)
@@ -109,15 +123,18 @@ def _ts_of(place: bytes) -> int:
 
 
 class _Arrivals:
-    """The jobs that one transaction puts. They get their places when it commits, however long it was open."""
+    """The jobs that a transaction puts or retries. They get their places at its commit, however long it was open."""
 
     def __init__(self, jobs: DatabaseJobs) -> None:
         self._jobs = jobs
         self.delays: dict[bytes, float] = {}
         """In seconds, by the job's id."""
+        self.tries: dict[bytes, int] = {}
+        """Of those that are retried."""
 
     async def prepare(self, txn: Transaction) -> None:
-        await self._jobs.line_up(txn, self.delays)
+        if self.delays:
+            await self._jobs.line_up(txn, self.delays, self.tries)
 
 
 class _Search:
@@ -148,6 +165,7 @@ class DatabaseJobs:
         self._job, self._due, self._state, self._dead, self._head = (
             prefix + name for name in (b"job/", b"due/", b"state/", b"dead/", b"head/")
         )
+        self._reason = prefix + b"reason/"
         self._checked = prefix + b"checked"
         self._check_s = 0.0
         """When to look behind the head again."""
@@ -185,7 +203,7 @@ class DatabaseJobs:
 
     async def put_in(self, txn: Transaction, data: bytes, delay: float) -> bytes:
         """See Queue."""
-        job_id = b"%016x%b" % (time.time_ns(), secrets.token_hex(8).encode())
+        job_id = b"%016x%b" % (time.time_ns() + int(delay * 10**9), secrets.token_hex(8).encode())
         await self._add(txn, job_id, data, delay)
         return job_id
 
@@ -195,6 +213,7 @@ class DatabaseJobs:
         async def work(txn: Transaction) -> None:
             data = await txn.get_and_delete(self._dead + job_id)
             if data is not None:
+                await txn.delete_many([self._state + job_id, self._reason + job_id])
                 await self._add(txn, job_id, data)
 
         await self._db.run_transaction(work, timeout=self._timeout)
@@ -202,17 +221,25 @@ class DatabaseJobs:
     async def _add(self, txn: Transaction, job_id: bytes, data: bytes, delay: float = 0) -> None:
         async with txn.join().order.alone():
             await txn.put(self._job + job_id, data)
-            txn.join().add(self._due, _Arrivals(self)).delays[job_id] = delay
+            self._arrivals(txn).delays[job_id] = delay
 
-    async def line_up(self, txn: Transaction, delays: dict[bytes, float]) -> None:
-        """Give new jobs their places. Pre: the commit follows."""
+    def _arrivals(self, txn: Transaction) -> _Arrivals:
+        return txn.join().add(self._due, _Arrivals(self))
+
+    async def line_up(self, txn: Transaction, delays: dict[bytes, float], tries: dict[bytes, int]) -> None:
+        """Give new and retried jobs their places. Pre: the commit follows."""
         now_ts = txn.start_ts if txn.join().is_one_call else await self._db.new_id()
         due = {job_id: now_ts + math.ceil(delay * SECOND) for job_id, delay in delays.items()}
         first = _place(min(due.values()))
         if txn.join().commit_bytes > SLOW_COMMIT_BYTES:
             await self._db.put(self._due + first, b"pin", ttl=PIN_S)
         places = [_place(ts, job_id, number) for number, (job_id, ts) in enumerate(due.items())]
-        await txn.put_many({self._due + place: b"job" for place in places})
+        states = {
+            self._state + job_id: _State(place, tries[job_id], b"").encoded()
+            for job_id, place in zip(due, places, strict=True)
+            if job_id in tries
+        }
+        await txn.put_many({self._due + place: b"job" for place in places} | states)
         self._require_ahead(txn, first)
 
     def _require_ahead(self, txn: Transaction, place: bytes) -> None:
@@ -226,7 +253,7 @@ class DatabaseJobs:
     # ------------------------------------------------ claimed jobs
 
     async def finish(self, job_id: bytes, owner: bytes) -> None:
-        """Its work is done, so it goes even if another worker has it now."""
+        """Its work is done, so it goes even if another worker has it now, or if it has become a dead letter."""
 
         async def work(txn: Transaction) -> None:
             txn.join().make_one_call()
@@ -234,25 +261,50 @@ class DatabaseJobs:
                 state = _state_in(await txn.get(self._state + job_id))
             else:
                 txn.join().assume_value(self._state + job_id, state.encoded())
-            await self._remove(txn, job_id, state.place)
+            if not state.place:
+                await txn.delete(self._dead + job_id)
+                if await txn.get(self._job + job_id) is not None:  # it was revived
+                    state = state._replace(place=await self._find_place(job_id))
+            await self._remove(txn, job_id, state.place, with_reason=state.tries > 1 or state.owner != owner)
 
         await self._db.run_transaction(work, timeout=self._timeout)
 
     async def finish_in(self, txn: Transaction, job_id: bytes, owner: bytes) -> None:
         """Whoever else claims or finishes the job writes its state too, so only one of them commits."""
-        key = self._state + job_id
         async with txn.join().order.alone():
-            state = _state_in(await txn.get_for_update(key))
-            if state.owner == owner:
-                await self._remove(txn, job_id, state.place)
-                return
+            state = await self._own_state(txn, job_id, owner)
+            await self._remove(txn, job_id, state.place, with_reason=state.tries > 1)
+
+    async def _own_state(self, txn: Transaction, job_id: bytes, owner: bytes) -> _State:
+        key = self._state + job_id
+        if (state := _state_in(await txn.get_for_update(key))).owner == owner:
+            return state
         if not txn.join().has_written(key) and _state_in(await self._db.get(key)).owner == owner:
             raise ConflictError("this transaction began before the job was claimed: run it again", key=key)
         raise LeaseLostError(f"the job {job_id.decode()} is done, was given back, or has gone to another worker")
 
-    async def give_back(self, job_id: bytes, owner: bytes, after: float) -> None:
+    async def give_back(self, job_id: bytes, owner: bytes, after: float, reason: str | None = None) -> None:
         """See Queue."""
-        await self._reschedule(job_id, owner, after, b"")
+        await self._reschedule(job_id, owner, after, b"", reason=reason)
+
+    async def give_back_in(
+        self, txn: Transaction, job_id: bytes, owner: bytes, after: float, reason: str | None
+    ) -> None:
+        """See Queue."""
+        async with txn.join().order.alone():
+            state = await self._own_state(txn, job_id, owner)
+            await self._note(txn, job_id, state.tries, reason)
+            await txn.delete_many([self._due + state.place, self._state + job_id])
+            arrivals = self._arrivals(txn)
+            arrivals.delays[job_id], arrivals.tries[job_id] = after, state.tries
+
+    async def note_failure(self, claim: Claim, reason: str) -> None:
+        """Keep the reason, and leave the job claimed for another deadline."""
+        await self._reschedule(claim.id, claim.owner, self._deadline, claim.owner, reason=reason)
+
+    async def _note(self, txn: Transaction, job_id: bytes, tries: int, reason: str | None) -> None:
+        if reason is not None:
+            await txn.put(self._reason + job_id, b"%d %b" % (tries, reason.encode(errors="backslashreplace")))
 
     async def extend(self, job_id: bytes, owner: bytes, deadline: float) -> bool:
         """See Queue."""
@@ -263,15 +315,22 @@ class DatabaseJobs:
         await self._reschedule(claim.id, claim.owner, 0, b"", more_tries=-1)
 
     async def _reschedule(
-        self, job_id: bytes, owner: bytes, after: float, new_owner: bytes, more_tries: int = 0
+        self,
+        job_id: bytes,
+        owner: bytes,
+        after: float,
+        new_owner: bytes,
+        more_tries: int = 0,
+        reason: str | None = None,
     ) -> bool:
         self._claimed.pop(owner, None)
 
         async def work(txn: Transaction) -> bool:
             txn.join().make_one_call()
             state = _state_in(await txn.get(self._state + job_id))
-            if state.owner != owner or _ts_of(state.place) <= txn.start_ts:
+            if state.owner != owner or (new_owner and not state.is_running(txn.start_ts)):
                 return False
+            await self._note(txn, job_id, state.tries, reason)
             place = _place(_later(txn.start_ts, after), job_id)
             await self._move(txn, state.place, _State(place, state.tries + more_tries, new_owner))
             if place < state.place:
@@ -284,8 +343,74 @@ class DatabaseJobs:
         await txn.delete(self._due + place)
         await txn.put_many({self._due + state.place: b"job", self._state + place[ID_AT:]: state.encoded()})
 
-    async def _remove(self, txn: Transaction, job_id: bytes, place: bytes) -> None:
-        await txn.delete_many([self._job + job_id, self._state + job_id, *([self._due + place] if place else [])])
+    async def _remove(self, txn: Transaction, job_id: bytes, place: bytes, with_reason: bool = True) -> None:
+        keys = [self._job + job_id, self._state + job_id, *([self._due + place] if place else [])]
+        await txn.delete_many([*keys, self._reason + job_id] if with_reason else keys)
+
+    # ------------------------------------------------ operating
+
+    async def cancel(self, job_id: bytes) -> bool:
+        """See Queue."""
+
+        async def work(txn: Transaction) -> bool:
+            return await self.cancel_in(txn, job_id)
+
+        return await self._db.run_transaction(work, timeout=self._timeout)
+
+    async def cancel_in(self, txn: Transaction, job_id: bytes) -> bool:
+        """See Queue."""
+        async with txn.join().order.alone():
+            state = _state_in(await txn.get_for_update(self._state + job_id))
+            if state.is_running(txn.start_ts) or await txn.get_for_update(self._job + job_id) is None:
+                return False
+            arriving = self._arrivals(txn).delays
+            await self._remove(
+                txn, job_id, b"" if job_id in arriving else state.place or await self._find_place(job_id)
+            )
+            arriving.pop(job_id, None)
+            return True
+
+    async def _find_place(self, job_id: bytes) -> bytes:
+        """The place of a job without a state; b"" if it has none. Only a write of its state can change that."""
+        async with self._db.snapshot() as now:
+            due_in_s = (int(job_id[:TS_DIGITS], 16) - time.time_ns()) / 10**9
+            likely = self._due + _place(max(0, _later(now.ts, due_in_s - ID_ERROR_S)))
+            for low, high, reverse in (likely, prefix_end(self._due), False), (self._due, likely, True):
+                async for key in now.scan(low, high, reverse=reverse, keys_only=True):
+                    if key.endswith(job_id):
+                        return key.removeprefix(self._due)
+        return b""
+
+    async def discard(self, job_id: bytes) -> bool:
+        """See Queue."""
+
+        async def work(txn: Transaction) -> bool:
+            if is_dead := await txn.get(self._dead + job_id) is not None:
+                await txn.delete_many([self._dead + job_id, self._reason + job_id])
+            return is_dead
+
+        return await self._db.run_transaction(work, timeout=self._timeout)
+
+    async def reason(self, job_id: bytes) -> str | None:
+        """A worker of 0.5 leaves the reason behind when it finishes a job."""
+        reason, *others = await self._db.get_many([stem + job_id for stem in (self._reason, self._state, self._dead)])
+        return None if others == [None, None] else _reason_in(reason)[1]
+
+    async def stats(self) -> QueueStats:
+        """See Queue."""
+        async with self._db.snapshot() as now:
+            low, middle, high = self._due, self._due + _place(now.ts + 1), prefix_end(self._due)
+            jobs, later = await now.count(prefix=self._job), await now.count(middle, high)
+            if later and later + await now.count(low, middle) != jobs:  # there are pins, or places without a job
+                later = sum([listed == b"job" async for _, listed in now.scan(middle, high)])
+            running = sum([_state_in(state).is_running(now.ts) async for _, state in now.scan(prefix=self._state)])
+            age_s = 0.0
+            if ready := max(0, jobs - later):
+                async for key, listed in now.scan(low, middle):
+                    if listed != b"pin":
+                        age_s = round((now.ts - _ts_of(key.removeprefix(self._due))) / SECOND, 3)
+                        break
+            return QueueStats(ready, max(0, later - running), running, await now.count(prefix=self._dead), age_s)
 
     # ------------------------------------------------ claiming
 
@@ -434,13 +559,17 @@ class DatabaseJobs:
                 await self._postpone(txn, place, listed)
                 return False
             tries = known.tries + 1
+            failed_try, reason = _reason_in(await txn.get(self._reason + job_id) if known.tries else None)
+            if known.owner and failed_try != known.tries:
+                reason = DEADLINE_PASSED
+                await self._note(txn, job_id, known.tries, reason)
             if tries > self._tries_max:
-                await self._remove(txn, job_id, place)
+                await self._remove(txn, job_id, place, with_reason=False)
                 await txn.put(self._dead + job_id, data)
                 return False
             later = _place(_later(txn.start_ts, self._deadline), job_id)
             await self._move(txn, place, _State(later, tries, owner))
-        claims.append(Claim(job_id, data, tries, owner))
+        claims.append(Claim(job_id, data, tries, owner, reason))
         self._pace = self._pace + 1 if len(data) <= AHEAD_BYTES_MAX else 0
         self._ahead = ahead or self._ahead
         if len(self._claimed) >= CLAIMED_MAX:

@@ -13,7 +13,7 @@ from flaredb.recipes.aio.calls import DbOrView, Key, Txn, locate
 from flaredb.recipes.aio.lease import Lease
 from flaredb.recipes.aio.line import Line
 from flaredb.recipes.aio.tasks import Event, caller_id, is_set_within, whole
-from flaredb.recipes.arguments import seconds_of
+from flaredb.recipes.arguments import encoded_name, seconds_of
 from flaredb.recipes.errors import LeaseLostError
 from flaredb.recipes.tokens import least_raw_token
 
@@ -32,7 +32,7 @@ class Lock:
         """``name`` is what ``holder`` returns to others."""
         self._db, self._key = locate(db, key, "the key")
         self._ttl = seconds_of(ttl)
-        self._name = name.encode()
+        self._name = encoded_name(name)
         self._lease = Lease(self._db, self._key, self._ttl, self._name)
         self._user: object = None
         """The caller that has asked for ``_lease``."""
@@ -72,12 +72,12 @@ class Lock:
         """
         self._lease.require(txn)
 
-    async def acquire(self, timeout: float | None = None) -> int | None:
+    async def acquire(self, timeout: float | timedelta | None = None) -> int | None:
         """Wait for the lock. Returns its token, or None after ``timeout`` seconds. Errors: ClientError.
 
         If the cluster does not answer, it can take longer, by the timeout of the client.
         """
-        return await self._acquire(timeout, None)
+        return await self._acquire(None if timeout is None else seconds_of(timeout), None)
 
     async def _acquire(self, timeout: float | None, stop: Event | None) -> int | None:
         due_s = None if timeout is None else now_s() + timeout

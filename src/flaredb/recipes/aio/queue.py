@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import traceback
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 from datetime import timedelta
@@ -21,6 +22,7 @@ from flaredb.recipes.aio.raw_jobs import RawJobs
 from flaredb.recipes.aio.tasks import Counted, Db, whole
 from flaredb.recipes.arguments import check_at_least, seconds_of
 from flaredb.recipes.claims import Claim
+from flaredb.recipes.queue_stats import QueueStats
 
 if TYPE_CHECKING:
     from typing_extensions import TypeVar
@@ -32,6 +34,17 @@ else:
     V = TypeVar("V")
 
 DELAY_S_MAX = 10 * 365 * 24 * 3600
+REASON_CHARS_MAX = 4_000
+
+
+def _reason_text(reason: str | BaseException) -> str:
+    """A long one keeps both of its ends, because a traceback has the error last."""
+    if isinstance(reason, BaseException):
+        reason = "".join(traceback.format_exception_only(reason)).rstrip()
+    if not isinstance(reason, str):
+        raise TypeError(f"reason must be text or an exception, not {type(reason).__name__}")
+    half = REASON_CHARS_MAX // 2
+    return reason if len(reason) <= REASON_CHARS_MAX else f"{reason[: half - 5]} ... {reason[-half:]}"
 
 
 @dataclass
@@ -45,18 +58,26 @@ class Job(Generic[V]):
 
     _queue: Queue[V] = field(repr=False)
     _owner: bytes = field(repr=False)
+    reason: str | None = field(default=None, repr=False)
+    """Why an earlier attempt failed, as for ``Queue.reason``."""
 
     async def done(self, *, txn: Txn | None = None) -> None:
-        """Remove the job: its work is done.
+        """Remove the job, even if it has become a dead letter meanwhile: its work is done.
 
         With ``txn`` it is removed by that transaction's commit, and of all transactions that do so only one commits.
         Errors then: LeaseLostError if the job has gone to another worker, was given back, or is done.
         """
         await self._queue.finish(self.id, self._owner, txn=txn)
 
-    async def retry(self, after: float | timedelta = 0) -> None:
-        """Give the job back. Another worker can claim it after ``after`` seconds."""
-        await self._queue.give_back(self.id, self._owner, after)
+    async def retry(
+        self, after: float | timedelta = 0, *, reason: str | BaseException | None = None, txn: Txn | None = None
+    ) -> None:
+        """Give the job back. Another worker can claim it after ``after`` seconds.
+
+        ``reason``: why it has failed; up to 4,000 characters are kept. With ``txn`` it is given back by that
+        transaction's commit, with the errors of ``done``. Both need a database: TypeError on raw data.
+        """
+        await self._queue.give_back(self.id, self._owner, after, reason=reason, txn=txn)
 
     async def extend(self, deadline: float | timedelta) -> bool:
         """Keep the job for ``deadline`` seconds from now. False if the claim has expired: another may work on it."""
@@ -149,7 +170,7 @@ class Queue(Counted, Generic[V]):
         assert isinstance(self._jobs, DatabaseJobs)
         return await self._jobs.put_in(joined, stored, delay)
 
-    async def claim(self, timeout: float | None = None) -> Job[V] | None:
+    async def claim(self, timeout: float | timedelta | None = None) -> Job[V] | None:
         """Wait for a job and claim it; None after ``timeout`` seconds. Jobs come roughly in the order they became due.
 
         Errors: CodecError for a job that does not decode. That counts as an attempt, and the next call gets the next
@@ -157,12 +178,15 @@ class Queue(Counted, Generic[V]):
         """
         claims: list[Claim] = []
         try:
-            await self._jobs.claim(claims, None if timeout is None else now_s() + timeout)
+            await self._jobs.claim(claims, None if timeout is None else now_s() + seconds_of(timeout))
             for claim in claims:
                 data = self._decoded(self._prefix + b"job/" + claim.id, claim.data)
-                return Job(claim.id, data, claim.tries, self, claim.owner)
+                return Job(claim.id, data, claim.tries, self, claim.owner, claim.reason)
             return None
-        except CodecError:
+        except CodecError as error:
+            if isinstance(self._jobs, DatabaseJobs):
+                with contextlib.suppress(ClientError):
+                    await self._jobs.note_failure(claims[0], _reason_text(error))
             raise
         except BaseException:  # such as a cancellation: nobody will work on it
             for claim in claims:
@@ -185,12 +209,45 @@ class Queue(Counted, Generic[V]):
 
     async def revive(self, job_id: bytes) -> None:
         """Put a dead letter back into the queue."""
+        job_id = as_bytes(job_id, "the job's id")
         await whole(self._jobs.revive(job_id))
+
+    async def discard(self, job_id: bytes) -> bool:
+        """Delete a dead letter. False if there is none with this id. Errors: TypeError on raw data."""
+        jobs, job_id = self._in_database("discard"), as_bytes(job_id, "the job's id")
+        return await whole(jobs.discard(job_id))
+
+    async def cancel(self, job_id: bytes, *, txn: Txn | None = None) -> bool:
+        """Remove a job that is ready or delayed. False if it is running, done or dead.
+
+        With ``txn`` it is removed by that transaction's commit, which fails if a worker has claimed the job meanwhile.
+        Errors: TypeError on raw data.
+        """
+        jobs, job_id = self._in_database("cancel"), as_bytes(job_id, "the job's id")
+        if txn is None:
+            return await whole(jobs.cancel(job_id))
+        return await jobs.cancel_in(transaction_of(self._db, txn), job_id)
+
+    async def reason(self, job_id: bytes) -> str | None:
+        """Why a job or dead letter last failed: what ``retry`` was given, a missed deadline, or a CodecError.
+
+        None if no reason is known, or the job is gone. Errors: TypeError on raw data.
+        """
+        return await self._in_database("reason").reason(as_bytes(job_id, "the job's id"))
+
+    async def stats(self) -> QueueStats:
+        """The numbers of jobs, and the age of the oldest. The stores read all keys. Errors: TypeError on raw data."""
+        return await self._in_database("stats").stats()
+
+    def _in_database(self, what: str) -> DatabaseJobs:
+        if not isinstance(self._jobs, DatabaseJobs):
+            raise TypeError(f"a queue on raw data has no {what}: give it a database from open(), not connect()")
+        return self._jobs
 
     # ------------------------------------------------ what jobs call
 
     async def finish(self, job_id: bytes, owner: bytes, *, txn: Txn | None = None) -> None:
-        """Remove a job."""
+        """What ``Job.done`` calls. Use that instead."""
         if txn is None:
             await whole(self._jobs.finish(job_id, owner))
             return
@@ -198,14 +255,30 @@ class Queue(Counted, Generic[V]):
         assert isinstance(self._jobs, DatabaseJobs)
         await self._jobs.finish_in(joined, job_id, owner)
 
-    async def give_back(self, job_id: bytes, owner: bytes, after: float | timedelta) -> None:
-        """End a claim at once, or after ``after`` seconds."""
+    async def give_back(
+        self,
+        job_id: bytes,
+        owner: bytes,
+        after: float | timedelta,
+        *,
+        reason: str | BaseException | None = None,
+        txn: Txn | None = None,
+    ) -> None:
+        """What ``Job.retry`` calls. Use that instead."""
         after = seconds_of(after)
         check_at_least(0, after=after)
-        await whole(self._jobs.give_back(job_id, owner, after))
+        after = min(after, DELAY_S_MAX)  # an exponential backoff would outgrow timestamps
+        text = None if reason is None else _reason_text(reason)
+        if txn is not None:
+            await self._in_database("txn").give_back_in(transaction_of(self._db, txn), job_id, owner, after, text)
+        elif text is not None:
+            jobs = self._in_database("reason")
+            await whole(jobs.give_back(job_id, owner, after, text))
+        else:
+            await whole(self._jobs.give_back(job_id, owner, after))
 
     async def extend(self, job_id: bytes, owner: bytes, deadline: float | timedelta) -> bool:
-        """Prolong a claim. False if it has expired."""
+        """What ``Job.extend`` calls. Use that instead."""
         deadline = seconds_of(deadline)
         if not deadline > 0:
             raise ValueError(f"deadline must be above 0, not {deadline}")

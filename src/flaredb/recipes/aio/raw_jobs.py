@@ -69,8 +69,12 @@ class RawJobs:
             await self._hint_if_used(job_id, 0)
 
     async def finish(self, job_id: bytes, owner: bytes) -> None:
+        """The job may have become a dead letter meanwhile."""
+        await self._remove(job_id, owner, self._prefix + b"dead/" + job_id)
+
+    async def _remove(self, job_id: bytes, owner: bytes, *more_keys: bytes) -> None:
         """The claim goes last, so that nobody claims what is done."""
-        await self._db.delete(self._jobs + job_id, idempotent=True)
+        await self._db.delete_many([self._jobs + job_id, *more_keys], idempotent=True)
         with suppress(ClientError):  # the job is done, and these keys expire
             await self._db.delete(self._prefix + b"tries/" + job_id, idempotent=True)
             await vacate(self._db, self._claims + job_id, owner)
@@ -189,7 +193,7 @@ class RawJobs:
             claims.append(Claim(job_id, data, tries, owner))
             return True
         await self._db.put(self._prefix + b"dead/" + job_id, data, idempotent=True)
-        await self.finish(job_id, owner)
+        await self._remove(job_id, owner)
         return False
 
     async def _ids(self, behind: bytes, limit: int) -> list[bytes]:

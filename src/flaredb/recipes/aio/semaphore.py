@@ -45,8 +45,9 @@ class Semaphore:
         """Let a transaction commit only if this object holds its slot until then; see Lock.require."""
         (self._lease or Lease(self._db, self._key, self._ttl)).require(txn)
 
-    async def acquire(self, timeout: float | None = None) -> bool:
+    async def acquire(self, timeout: float | timedelta | None = None) -> bool:
         """Wait for a slot. Returns False after ``timeout`` seconds. Errors: ClientError."""
+        timeout = None if timeout is None else seconds_of(timeout)
         leases = [Lease(self._db, place, self._ttl) for place in self._places]
 
         async def attempt(line: LineKeys | None) -> Lease | None:
