@@ -141,3 +141,26 @@ def test_an_update_keeps_a_value_whose_field_has_got_an_alias(db, is_struct):  #
     old.put(before(1, 7))
     new.update(1, lambda found: found)
     assert (old.get(1).net_price, new.get(1).net_price) == (7, 7)
+
+
+def test_an_alias_does_not_take_the_data_of_another_member_of_a_union():
+    named = pydantic.create_model("Named", cost=(int, 0))
+    for other, value in ((named, named(cost=7)), (dict[str, str], {"cost": "7"})):
+        whole = pydantic.create_model("Whole", part=(priced(Plain, "cost", ...) | other, ...))
+        assert read(whole, whole.model_construct(part=value).model_dump()).part == value
+    whole = pydantic.create_model("Whole", __base__=Init, part=(priced(Init) | dict[str, int], ...))
+    assert read(whole, {"part": {"net_price": 7}}).part == {"net_price": 7}
+
+
+@every_base
+def test_a_value_is_found_in_embedded_json(base):
+    whole = pydantic.create_model("Whole", part=(pydantic.Json[priced(base)] | None, None))
+    assert read(whole, {"part": '{"net_price": 7}'}).part.net_price == 7
+
+
+def test_a_view_reads_a_dataclass_by_its_alias_too():
+    @pydantic.dataclasses.dataclass
+    class Data:
+        price: int = pydantic.Field(0, alias="cost")
+
+    assert [read(Data, {name: 7}).price for name in ("price", "cost")] == [7, 7]

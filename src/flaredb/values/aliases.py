@@ -8,9 +8,11 @@ behind such code are verified after reading, and are given under their aliases i
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from copy import deepcopy
+from functools import partial
+from hashlib import blake2b
 from typing import Any, NamedTuple
 
 import msgspec
@@ -21,6 +23,21 @@ Path = tuple[Any, ...]
 
 _FUNCTIONS = ("function-wrap", "function-before", "function-plain")
 _OBJECTS = ("model-fields", "dataclass-args", "typed-dict")
+
+CHOICES_MAX = 256
+"""Choices from unions are remembered, or each level of nested unions would double the work."""
+
+
+class _Embedded:
+    """The content of a ``Json[...]`` field, which is stored as text."""
+
+    def __init__(self, text: str) -> None:
+        self.root = msgspec.json.decode(text)
+
+
+_ENCODE: Callable[[Any], bytes] = partial(
+    msgspec.json.encode, enc_hook=lambda embedded: _ENCODE(embedded.root).decode()
+)
 
 
 class _Object(NamedTuple):
@@ -55,7 +72,9 @@ class AliasReader:
             if node["type"] in _FUNCTIONS or node.get("custom_init")
             for inner in nodes(node)
         )
+        self._nesting = (dict, list, str) if any(node["type"] == "json" for node in every) else (dict, list)
         self._validators: dict[int, Any] = {}
+        self._choices: dict[tuple[int, bool, bytes], Any] = {}
 
     def decode(self, data: bytes) -> Any:
         """A field that the JSON lacks is read from its alias, which may be an earlier name. Errors: the class's."""
@@ -93,7 +112,7 @@ class AliasReader:
             behind = behind or kind in _FUNCTIONS or node.get("custom_init", False)
             if kind in ("model", "dataclass", "typed-dict"):  # a before validator of its own comes after this node
                 is_class_behind = behind
-            if (inner := self._inner(node, plain)) is None:
+            if (inner := self._inner(node, plain, behind)) is None:
                 break
             node = inner
         parts: Any = ()
@@ -102,7 +121,7 @@ class AliasReader:
             if fields:
                 yield _Object(plain, path, self._aliases[id(node)], config, is_class_behind)
             rest = node.get("values_schema") or node.get("extras_schema")
-            parts = [(name, fields.get(name, rest)) for name, part in plain.items() if type(part) in (dict, list)]
+            parts = [(name, fields.get(name, rest)) for name, part in plain.items() if type(part) in self._nesting]
         elif isinstance(plain, list) and (
             items := node.get("items_schema") or node.get("arguments_schema") or node.get("fields")
         ):
@@ -110,21 +129,23 @@ class AliasReader:
             parts = [
                 (at, items[min(at, len(items) - 1)])
                 for at, part in enumerate(plain)
-                if items and type(part) in (dict, list)
+                if items and type(part) in self._nesting
             ]
         for step, part in parts:
             if part is not None:
-                yield from self._objects(
-                    part if "type" in part else part["schema"], plain[step], (*path, step), config, behind
-                )
+                schema = part if "type" in part else part["schema"]
+                if type(plain[step]) is str and _is_json(schema):
+                    with suppress(msgspec.DecodeError):  # Pydantic reports that
+                        plain[step] = _Embedded(plain[step])
+                yield from self._objects(schema, unwrapped(plain[step]), (*path, step), config, behind)
 
-    def _inner(self, node: Schema, plain: Any) -> Any:
+    def _inner(self, node: Schema, plain: Any, behind: bool) -> Any:
         """The schema to which a node passes its whole input, if any."""
         match node["type"]:
             case "definition-ref":
                 return self._definitions[node["schema_ref"]]
             case "union" | "tagged-union":
-                return self._chosen(node, plain)
+                return self._chosen(node, plain, behind)
             case "function-plain":
                 return node.get("serialization", {}).get("schema")
             case "chain":
@@ -133,21 +154,41 @@ class AliasReader:
                 return node["arguments_schema"]
         return node.get("schema") or node.get("json_schema") or node.get("lax_schema")
 
-    def _chosen(self, union: Schema, plain: Any) -> Schema | None:
-        """The member of a union that is valid, and knows most of the stored fields."""
+    def _chosen(self, union: Schema, plain: Any, behind: bool) -> Any:
+        """The member of a union that reads ``plain``; None if that has no records."""
+        if isinstance(tags := union.get("discriminator"), str | list):
+            for path in _paths("", tags):
+                if isinstance(tag := _at(plain, path), str | int) and tag in union["choices"]:
+                    return union["choices"][tag]
+        key = id(union), behind, blake2b(data := _ENCODE(plain)).digest()
+        if (member := self._choices.get(key, UNSET)) is UNSET:
+            if len(self._choices) >= CHOICES_MAX:
+                self._choices.clear()
+            member = self._choices[key] = self._best_member(union, data, behind)
+        return member
+
+    def _best_member(self, union: Schema, data: bytes, behind: bool) -> Any:
+        """Of the valid members, the one that knows most of the stored fields, by name rather than by alias."""
         choices = union["choices"].values() if isinstance(union["choices"], dict) else union["choices"]
-        ranked = []
-        for choice in choices:
-            member, copy = choice[0] if isinstance(choice, tuple) else choice, deepcopy(plain)
+        plain, ranked = msgspec.json.decode(data), []
+        for at, choice in enumerate(choices):
+            member, copy = choice[0] if isinstance(choice, tuple) else choice, msgspec.json.decode(data)
             objects = self._named(member, copy)
+            if not objects and (value := self._tried(member, plain, [])) is not UNSET:  # such as a plain dict
+                with suppress(Exception):  # behind code Pydantic gets Python's objects, and chooses differently
+                    if value == (
+                        self._validator(union).validate_python(copy) if behind else self._tried(union, plain, [])
+                    ):
+                        return None
             known = sum(len(each.plain.keys() & each.aliases.keys()) for each in objects)
-            ranked.append((-known, len(ranked), member, copy, objects))
-        for _, _, member, copy, objects in sorted(ranked):
-            for form in ("names", "aliases"):
-                with suppress(Exception):
-                    _validate(self._validator(member), copy, objects, form)
-                    return member  # type: ignore[no-any-return]
-        return None
+            ranked.append((-known, copy != plain, at, member, copy, objects))
+        return next((each[3] for each in sorted(ranked) if self._tried(*each[3:]) is not UNSET), None)
+
+    def _tried(self, schema: Schema, plain: Any, objects: list[_Object]) -> Any:
+        for form in ("names", "aliases") if objects else ("names",):
+            with suppress(Exception):
+                return _validate(self._validator(schema), plain, objects, form)
+        return UNSET
 
     def _validator(self, schema: Schema) -> Any:
         if id(schema) not in self._validators:
@@ -178,6 +219,10 @@ def _fields(node: Schema) -> dict[str, Schema]:
     return fields if isinstance(fields, dict) else {field["name"]: field for field in fields}
 
 
+def _is_json(node: Schema) -> bool:
+    return node["type"] == "json" or ("schema" in node and _is_json(node["schema"]))
+
+
 def _paths(name: str, alias: Any) -> list[list[Any]]:
     if not alias or alias == name:
         return []
@@ -202,7 +247,7 @@ def _at(value: Any, path: Any) -> Any:
 
 def unwrapped(value: Any) -> Any:
     """The content of a RootModel; any other value as it is."""
-    return value.root if getattr(type(value), "__pydantic_root_model__", False) else value
+    return value.root if type(value) is _Embedded or getattr(type(value), "__pydantic_root_model__", False) else value
 
 
 def _use_names(record: _Object) -> _Object:
@@ -229,10 +274,9 @@ def _needs_aliases(record: _Object) -> bool:
 
 def _validate(validator: Any, plain: Any, objects: list[_Object], form: str) -> Any:
     """``form``: the values are given under their "names", their "aliases", or "both" where a class ignores extras."""
-    data = msgspec.json.encode(plain)
     if form == "names":
-        return validator.validate_json(data, by_alias=False, by_name=True)
-    copy = msgspec.json.decode(data)
+        return validator.validate_json(_ENCODE(plain), by_alias=False, by_name=True)
+    copy = deepcopy(plain)
     for record in filter(_needs_aliases, reversed(objects)):
         target = _at(copy, record.path)
         moved = {name: target.pop(name) for name, paths in record.aliases.items() if paths and name in target}
@@ -243,7 +287,7 @@ def _validate(validator: Any, plain: Any, objects: list[_Object], form: str) -> 
             _place(target, record.aliases[name][0], value, name)
         if form == "both" and record.config.get("extra_fields_behavior") in (None, "ignore"):
             target.update({name: value for name, value in moved.items() if name not in roots})
-    return validator.validate_json(msgspec.json.encode(copy))
+    return validator.validate_json(_ENCODE(copy))
 
 
 def _place(target: Any, path: list[Any], value: Any, name: str) -> None:
@@ -266,7 +310,7 @@ def _missed(value: Any, records: list[_Object]) -> tuple[int, int]:
     for record in records:
         read = _at(value, record.path)
         given, extra = getattr(read, "__pydantic_fields_set__", None), getattr(read, "__pydantic_extra__", None) or ()
-        for name, stored in record.plain.items():
+        for name, stored in zip(record.plain, map(unwrapped, record.plain.values()), strict=True):
             if not record.aliases.get(name):
                 continue
             if given is not None and (name not in given or name in extra):

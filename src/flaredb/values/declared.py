@@ -62,7 +62,7 @@ class DeclaredType:
 
     @cached_property
     def renamed(self) -> list[inspect.Field]:
-        """The fields of Structs that are stored under another name than their own."""
+        """The fields that have a second name, under which they may have been stored."""
         return [field for info in self._types for field in _renamed(info)]
 
     def reading_own_names(self, protocol: Any, decode: Callable[[bytes], Any]) -> Callable[[bytes], Any]:
@@ -149,8 +149,14 @@ def _within(info: Any, seen: set[int]) -> Iterator[Any]:
 
 
 def _renamed(info: Any) -> list[inspect.Field]:
-    stored = {getattr(info, "tag_field", None), *(field.encode_name for field in getattr(info, "fields", ()))}
-    return [field for field in getattr(info, "fields", ()) if field.name not in stored]
+    """As fields whose ``name`` is the one to fall back to. For a dataclass of Pydantic that is the alias."""
+    fields, models = list(getattr(info, "fields", ())), getattr(getattr(info, "cls", None), "__pydantic_fields__", {})
+    stored = {getattr(info, "tag_field", None), *(field.encode_name for field in fields)}
+    for field in fields[:] if models else ():
+        alias = getattr(models.get(field.name), "validation_alias", None)
+        names = [name for name in getattr(alias, "choices", [alias]) if isinstance(name, str)]
+        fields += [msgspec.structs.replace(field, name=name) for name in names]
+    return [field for field in fields if field.name not in stored]
 
 
 def _only(values: list[Any], kinds: Any) -> list[Any]:

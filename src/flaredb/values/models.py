@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from functools import cached_property, lru_cache
 from itertools import chain, repeat
@@ -53,12 +53,19 @@ class Model:
         if parts := fields_of(given) or (isinstance(given, Mapping) and given):
             return self._lost_field(given, parts, read, stored if isinstance(stored, dict) else {})
         if isinstance(given, COLLECTIONS) and given and not (isinstance(given, set | frozenset) and given == read):
-            others = (chain(each if isinstance(each, COLLECTIONS) else (), repeat(UNSET)) for each in (read, stored))
-            found = enumerate(map(self._lost, given, *others))
-            return next((f"[{at}]{lost}" for at, lost in found if lost is not None), None)
+            return self._lost_item(given, *(each if isinstance(each, COLLECTIONS) else () for each in (read, stored)))
         return (
             None if is_equal(given, read) or ((own := _own_json(given)) is not UNSET and own in (stored, read)) else ""
         )
+
+    def _lost_item(self, given: Any, read: Any, stored: Any) -> str | None:
+        """A validator may have moved or removed items."""
+        in_place = read if len(read) == len(given) else repeat(UNSET)
+        for at, (item, other, plain) in enumerate(zip(given, in_place, chain(stored, repeat(UNSET)), strict=False)):
+            lost = self._lost(item, other, plain)
+            if lost is not None and (plain is UNSET or all(any(differences(item, each)) for each in read)):
+                return f"[{at}]{lost}"
+        return None
 
     def _lost_field(self, given: Any, parts: Mapping[Any, Any], read: Any, stored: dict[str, Any]) -> str | None:
         fields = fields_of(read)
@@ -137,7 +144,7 @@ class Model:
         return self._validators[name]
 
 
-model_of = lru_cache(maxsize=1024)(Model)
+model_of: Callable[[Any], Model] = lru_cache(maxsize=1024)(Model)
 
 
 def is_model(kind: Any) -> bool:

@@ -111,3 +111,12 @@ def test_a_dict_in_place_of_a_class_keeps_the_keys_that_the_class_does_not_read(
     with pytest.warns(ConversionWarning, match="Part in place of dict"):
         db.table("things", kind, key="id").put(kind(1, {"a": 1, "b": 2}))
     assert stored(db)["part"] == {"a": 1, "b": 2}
+
+
+def test_a_validator_may_sort_items_of_different_classes(db):
+    first, second = pydantic.create_model("A", a=(int, ...)), pydantic.create_model("B", b=(int, ...))
+    items = Annotated[list[first | second], pydantic.AfterValidator(lambda given: sorted(given, key=repr))]
+    kind = pydantic.create_model("Sorted", id=(int, 1), items=(items, ...))
+    with pytest.warns(ConversionWarning):
+        db.table("things", kind, key="id").put(kind.model_construct(items=[second(b=2), first(a=1)]))
+    assert stored(db)["items"] == [{"a": 1}, {"b": 2}]
