@@ -311,11 +311,12 @@ If the servers of a directory cannot start, `open` raises `ConnectionError`.
 
 `flaredb.errors.SelfConflictWarning` is a warning: the function of `run_transaction` has
 [written outside its transaction](transactions.md#transactions), and so made that transaction fail.
-`flaredb.errors.TableWarning` says that a declared `Unique` is not enforced yet, or that a primary key has `None`.
+`flaredb.errors.TableWarning` says that a declared `Unique` is not enforced yet, that a primary key has `None`,
+that a row gets a changing default, or that a range delete takes rows with `None`.
 `flaredb.errors.UsageWarning` comes before a call that probably changes the wrong data, such as a range delete with one
 positional bound, or `open` with a host name that it takes as a directory.
 `flaredb.errors.ConversionWarning` says that a value was written, but
-[reads back as another type](client.md#text-and-objects).
+[its class converts a part of it](reference/details.md#what-a-codec-refuses).
 
 ## What stores answer
 

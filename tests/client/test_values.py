@@ -340,3 +340,10 @@ def test_a_cached_result_is_what_the_annotation_makes_of_it(db):
     short = make_dataclass("Short", [("price", int)])
     with pytest.warns(flaredb.ConversionWarning, match="Short in place of Long"):
         assert through_cache(db, short, make_dataclass("Long", [("percent", int)], bases=(short,))(1, 2)) == short(1)
+
+
+def test_a_loss_is_found_at_the_end_of_a_long_value(db):
+    with pytest.raises(flaredb.CodecError, match="another value of percent"):
+        through_view(db, list[Line], [*map(Line, range(500)), Reduced(1, 2)])
+    with pytest.warns(flaredb.ConversionWarning):
+        through_view(db, dict[str, list[int]], {str(number): (1,) for number in range(500)})

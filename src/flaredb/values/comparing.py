@@ -22,6 +22,9 @@ from flaredb.values.errors import ConversionWarning, warn_caller
 LEAVES = frozenset({str, int, float, bool, bytes, type(None), datetime, date, UUID, Decimal})
 """Values of these types have no parts, so == is enough."""
 
+SAMPLE_ITEMS = 100
+"""Comparing all dataclasses of a list costs as much as encoding them, which a mere warning is not worth."""
+
 _BYTES = (bytes, bytearray, memoryview)
 _SEQUENCES = (list, tuple, deque)
 COLLECTIONS = (*_SEQUENCES, set, frozenset)
@@ -42,8 +45,8 @@ class Difference(NamedTuple):
 
 
 def warn_if_converted(given: Any, read: Any) -> None:
-    """Warn if a value reads back as another."""
-    if found := conversions(given, read):
+    """Warn if a value reads back as another. Of a long list or dict at its top, only the first items count."""
+    if found := conversions(given, read, SAMPLE_ITEMS):
         warn_of(given, found)
 
 
@@ -52,22 +55,28 @@ def warn_of(given: Any, found: dict[str, Difference]) -> None:
     warn_caller(f"this {type(given).__name__} is written, but {next(iter(found.values()))}", ConversionWarning)
 
 
-def conversions(given: Any, read: Any) -> dict[str, Difference]:
+def conversions(given: Any, read: Any, items_max: int = 0) -> dict[str, Difference]:
     """One difference for each field of a record that reads back as another value, and under "" for the value itself.
 
     For speed it trusts the ``==`` of the parts, so it must not decide whether data is lost.
     """
     kind: Any = type(read)
     found, names = {}, field_names(kind, True)
-    if (names is None or type(given) is not kind) and (difference := _first_difference(given, read, "")):
+    if (names is None or type(given) is not kind) and (difference := _first_difference(given, read, "", items_max)):
         found[""] = difference
     for name in names if names and isinstance(given, kind) else ():
-        if difference := _first_difference(getattr(given, name, None), getattr(read, name, None), name):
+        if difference := _first_difference(getattr(given, name, None), getattr(read, name, None), name, items_max):
             found[name] = difference
     return found
 
 
-def _first_difference(given: Any, read: Any, path: str) -> Difference | None:
+def _first_difference(given: Any, read: Any, path: str, items_max: int) -> Difference | None:
+    if type(given) is type(read) and type(given) in (list, tuple, dict) and 0 < items_max < len(given) == len(read):
+        if type(given) is dict:
+            given = dict(islice(given.items(), items_max))
+            read = {key: read[key] for key in given.keys() & read.keys()}
+        else:
+            given, read = given[:items_max], read[:items_max]
     try:
         return None if given == read else next(differences(given, read, path, is_quick=True), None)
     except (ValueError, TypeError, AttributeError, ArithmeticError):  # such as the == of an array
