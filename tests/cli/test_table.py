@@ -216,7 +216,7 @@ def test_null_is_refused_for_a_nested_field_that_cannot_be_none(rig, db, text):
 
 def test_a_json_column_that_is_no_field_is_reported(rig, books):
     assert '"cost" is no field' in load(rig, "isbn,title,cost:json\n1,A,2\n").err
-    assert "copies" not in load(rig, "isbn,title,copies:json\n1,A,2\n").err
+    assert not load(rig, "isbn,title,copies:json\n1,A,2\n").err
 
 
 def test_negative_numbers_are_values_and_not_options(rig):

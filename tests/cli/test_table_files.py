@@ -32,7 +32,7 @@ def imported(rig, text, options=""):
         ("id,x,x,x_2\na,1,2,3\nid,x,x,x_2\n", KEY, [{"id": "a", "x": "1", "x_3": "2", "x_2": "3"}], '"x_3"'),
         ("id,id\na,b\n", "--key-column id_2", [{"id": "a", "id_2": "b"}], '"id_2"'),
         ("id,kg\na,NA\nb,#N/A\nc,\\N\n", KG, [{"id": key, "kg": None} for key in "abc"], "taken as no value"),
-        ('{"id": "a", "kg": NaN}\n', KG, [{"id": "a", "kg": None}], ""),
+        ('{"id": "a", "kg": NaN}\n', KG, [{"id": "a", "kg": None}], "taken as no value"),
         ("id,land\nNA,NA\n", KEY, [{"id": "NA", "land": "NA"}], "--null NA"),
         ("id,kg,x\na,-99,-99\n", f"{KG} --null -99", [{"id": "a", "kg": None, "x": ""}], ""),
         ("a;1,5\nb;2\n", "--no-header --key-column column1 --skip 1", [{"column1": "b", "column2": "2"}], ""),

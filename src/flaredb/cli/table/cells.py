@@ -5,6 +5,7 @@ from __future__ import annotations
 import binascii
 import json
 import math
+import re
 import shlex
 from collections.abc import Collection, Mapping
 from contextlib import suppress
@@ -29,6 +30,9 @@ AS_JSON = ":json"
 _TEXTS = ("str", "utf8", "bytes")
 _MISSING = frozenset(("na", "n/a", "#n/a", "<na>", "nan", "nat", "null", "none", "\\n"))
 """What R, pandas, spreadsheets and databases write for a missing value, in lower case."""
+
+_MARK = re.compile(r"\D{1,20}|#DIV/0!|0000-00-00[ 0:]*")
+"""What else may stand for one."""
 
 _TRUTHS = {word: at < 5 for at, word in enumerate(("true", "t", "yes", "y", "1", "false", "f", "no", "n", "0"))}
 
@@ -63,10 +67,7 @@ class Cells:
         try:
             value = self._filled(field, cell)
         except ValueError as error:
-            if field.nullable and cell.strip().lower() in _MISSING:
-                self.doubt = "missing", "is taken as no value"
-                return None
-            if (field.nullable or not field.required) and len(cell) < 20 and not any(map(str.isdigit, cell)):
+            if (field.nullable or not field.required) and _MARK.fullmatch(cell.strip()):
                 option = shlex.quote(f"{field.name}={cell.strip()}")
                 raise ValueError(f"{error}: add --null {option} if it stands for an empty cell") from None
             raise
@@ -79,7 +80,7 @@ class Cells:
             try:
                 return self.of_json(field, exact_json.load(cell))
             except json.JSONDecodeError as error:
-                if field.each:
+                if field.each and not _is_missing(field, cell):
                     raise ValueError('is not a list: write JSON, such as ["a", "b"]') from None
                 if cell.lstrip().startswith(("[", "{")):
                     raise ValueError(f"is not valid JSON ({error.msg})") from None
@@ -98,6 +99,15 @@ class Cells:
 
     def of_json(self, field: Field, found: Any) -> Any:
         """The value for what exact_json has read."""
+        try:
+            return self._value(field, found)
+        except ValueError:
+            if not _is_missing(field, found):
+                raise
+        self.doubt = "missing", "is taken as no value"
+        return None
+
+    def _value(self, field: Field, found: Any) -> Any:
         if field.type == JSON:
             # Without such a default, null may be how a custom type is stored.
             if found is None and not field.nullable and isinstance(field.default, dict | list):
@@ -106,19 +116,34 @@ class Cells:
                 value = self._decode_json(exact_json.stored(found))
             except ValueError as error:
                 raise ValueError(f"cannot be stored ({error})") from None
-            try:
-                return value if value is None and field.nullable else _detailed(field.detail, value)
-            except ValueError:
-                if field.validated and field.detail != "time":  # its class may know other forms
-                    return value
-                raise
-        if field.nullable and (found is None or (isinstance(found, float) and math.isnan(found))):
+            return value if value is None and field.nullable else self._detailed(field, value)
+        if found is None and field.nullable:
             return None
         if not field.each:
             return self._item(field, found)
         if not isinstance(found, list):
             raise ValueError("is not a list")
         return [None if item is None else self._item(field, item) for item in found]
+
+    def _detailed(self, field: Field, value: Any) -> Any:
+        """The value for a field of the type JSON, by what else the table says of its type."""
+        try:
+            if field.detail in ("time", "timedelta"):
+                with suppress(ValueError):
+                    msgspec.convert(value, time if field.detail == "time" else timedelta)
+                    return value
+                if field.detail == "timedelta" and type(value) in (int, float) and abs(value) < 1e13:
+                    self.doubt = "seconds", "is taken as seconds"
+                    return msgspec.to_builtins(timedelta(seconds=value))
+                read = time_of_day if field.detail == "time" else duration
+                return msgspec.to_builtins(read(text_of(value).strip()))
+            if not isinstance(value, {"object": dict, "array": list}.get(field.detail, object)):
+                raise ValueError(f"is not a JSON {field.detail}")
+        except ValueError:
+            if not field.validated or _is_missing(field, value):
+                raise
+            self.doubt = "form", f"is no {field.detail}, so its row cannot be read unless the class converts it"
+        return value
 
     def _float(self, text: str) -> float:
         if not math.isfinite(number := float(text)):
@@ -176,16 +201,8 @@ class Cells:
         return msgspec.to_builtins(moment)
 
 
-def _detailed(detail: str, value: Any) -> Any:
-    """The value for a field of the type JSON, by what else the table says of its type. Errors: ValueError."""
-    if detail in ("time", "timedelta"):
-        with suppress(ValueError):
-            msgspec.convert(value, time if detail == "time" else timedelta)
-            return value
-        return msgspec.to_builtins((time_of_day if detail == "time" else duration)(text_of(value).strip()))
-    if not isinstance(value, {"object": dict, "array": list}.get(detail, object)):
-        raise ValueError(f"is not a JSON {detail}")
-    return value
+def _is_missing(field: Field, found: Any) -> bool:
+    return field.nullable and isinstance(found, str | float) and str(found).strip().lower() in _MISSING
 
 
 def fits(field: Field, value: Any) -> bool:

@@ -58,6 +58,7 @@ class FileRows:
         self.is_new = table is None
         self.note: Note = lambda _topic, _line, _sentence: None
         self._is_defined = table is not None
+        self._has_rows = False
         self._left_out = {VERSION, EXPIRES}
         self._blank: list[str] = []
         """The columns that have no heading, and no text in the first lines."""
@@ -88,6 +89,7 @@ class FileRows:
         reading = replace(reading, key_field=first, key_source=advice, layout_of=self._layout_of)
         for line, cells in read_records(source, form, reading):
             yield self.entry(line, cells, form != "jsonl")
+            self._has_rows = True
 
     def entry(self, line: int, cells: dict[str, Any], is_csv: bool) -> Entry:
         """The same for one row. Errors: BadLine."""
@@ -179,7 +181,7 @@ class FileRows:
                     raise ValueError("is empty, but is a part of the key")
             except ValueError as error:
                 reason = f"{exact_json.dump(cells[name]):.60} {error}"
-                if self.is_new and "--" not in reason and field.type != "str":
+                if self.is_new and self._has_rows and "--" not in reason and field.type != "str":
                     reason += "; for another --type, first remove what was written with `flaredb table drop`"
                 raise (MisreadLines if isinstance(error, Misread) else BadLine)(line, reason, name) from None
             if self.cells.doubt is not None:
@@ -249,5 +251,7 @@ class FileRows:
                 kind = types.get(name, "str" if is_csv else JSON)
                 self._fields[name] = Field(name, kind, nullable=kind != "str")
         columns = tuple(Column(name, self._fields[name].type) for name in key)
-        self.table = StoredTable(self._layout, Definition(1, columns, (), fields=tuple(self._fields.values())))
+        self.table = StoredTable(
+            self._layout, Definition(1, columns, (), fields=tuple(self._fields.values()), detailed=True)
+        )
         self._is_defined = True

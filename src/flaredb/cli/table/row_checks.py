@@ -20,7 +20,7 @@ SAMPLE_ROWS = 100
 
 _NO_DETAILS = (
     "the validators, computed fields and defaults of the table's class, if it has one, which are unknown until a "
-    "program of 0.6 or later writes"
+    "program of 0.6 or later calls build_indexes()"
 )
 
 
@@ -71,8 +71,6 @@ class RowChecks:
             return "the values of {}, which the class may refuse or change"
         if field.type == JSON and not self._table.stored.detailed and not (value is None and field.nullable):
             return "the values of {}, whose type is not stored"
-        if field.detail in ("object", "array") and value not in (None, field.default):
-            return "what is nested in {}"
         if field.each and isinstance(value, list) and None in value:
             return "whether the items of {} may be null"
         return ""

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import date, datetime, time, timedelta, tzinfo
 from decimal import Decimal
+
+import msgspec
 
 _SPACES = "' \u2019\u00a0\u202f"
 _NUMBERS = {
@@ -164,7 +167,11 @@ def _day(year: int, month: str, day: str) -> date | None:
 
 
 def duration(text: str) -> timedelta:
-    """The duration in a cell, as spreadsheets, Python and pandas write it. Errors: ValueError."""
+    """The duration in a cell, as spreadsheets, Python, pandas and Pydantic write it. Errors: ValueError."""
+    if match := re.fullmatch(r"(-?)P(\d{1,6})Y(.*)", text):
+        with suppress(ValueError, OverflowError):
+            length = timedelta(365 * int(match[2])) + msgspec.convert(f"P{match[3] or '0D'}", timedelta)
+            return -length if match[1] else length
     if not (match := _DURATION.fullmatch(text)):
         raise ValueError("is not a duration: write one such as 1:30:00 or PT1H30M")
     return timedelta(int(match[1] or 0), float(match[4]), hours=int(match[2]), minutes=int(match[3]))
