@@ -59,10 +59,13 @@ groups:
           summary: "{{ $value }} regions have a replica that does not answer."
 
       - alert: FlareDBReplicaDamaged
-        expr: increase(flaredb_replica_checks_total{result=~"rebuilt|unreadable|unclear"}[1h]) > 0
+        expr: >-
+          flaredb_damaged_stores{state="damaged"} > 0
+          or time() - (flaredb_damage_timestamp_seconds > 0) < 3600
+          or increase(flaredb_replica_checks_total{result=~"rebuilt|unreadable|unclear"}[1h]) > 0
         labels: {severity: critical}
         annotations:
-          summary: "A replica differed from the others, or could not be read. The log of {{ $labels.instance }} names its store: look at that disk."
+          summary: "A replica differed from the others, or could not be read. flaredb status or the log of {{ $labels.instance }} names its store: look at that disk."
 
       - alert: FlareDBStoresDisagree
         expr: increase(flaredb_raft_messages_refused_total[10m]) > 0

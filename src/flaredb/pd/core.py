@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING
 
 from flaredb.engine.base import EngineError
 from flaredb.model.clocks import ClusterClock
+from flaredb.model.damage import Damage
 from flaredb.model.ids import ClusterId
 from flaredb.model.restores import Restore
 from flaredb.model.timestamps import LOGICAL_BITS
@@ -132,6 +133,11 @@ class PdCore:
     def policies(self) -> Policies:
         """The policies by name."""
         return self._handlers.policies.all
+
+    @property
+    def damage(self) -> list[Damage]:
+        """The stores that are damaged, or were lately."""
+        return list(self._handlers.damage.records.values())
 
     @property
     def rivals(self) -> list[Rival]:

@@ -19,6 +19,7 @@ from flaredb.pd import initial_layout as layout
 from flaredb.pd.cluster import lookups
 from flaredb.pd.cluster.backups import BackupSchedule
 from flaredb.pd.cluster.config import PdConfig
+from flaredb.pd.cluster.damage import DamagedStores
 from flaredb.pd.cluster.gc import LIFE_MS_MIN, GcSafePoints
 from flaredb.pd.cluster.heat import Heat, Traffic
 from flaredb.pd.cluster.ids import IdAllocator
@@ -60,6 +61,7 @@ from flaredb.pd.cluster.messages import (
     RaiseTimestamps,
     ReportBackup,
     ReportBatchSplit,
+    ReportDamage,
     ReportRegion,
     ReportStore,
     ScanRegions,
@@ -149,6 +151,7 @@ class Handlers:
         self.time = Timekeeper(clock, self.stores, self.gc, last_ms, config.is_started_by_clients)
         self.version_gaps = VersionGaps(state)
         self.restores = Restores(state)
+        self.damage = DamagedStores(state, self.stores, self.regions, self.settings)
         self.policies = PdPolicies(state)
         self.backups = BackupSchedule(state, self.settings, lambda: self.tso.offset, self.time, self._forget_backup)
         self.notes: list[Note] = []
@@ -242,6 +245,7 @@ class Handlers:
             ExchangePolicies: lambda call: self.policies.exchange(
                 call.said, self._now_ms, has_heard_all=self.ids.is_sure
             ),
+            ReportDamage: lambda call: self.damage.report(call.report, self._wall_ms),
             ReportBackup: self._report_backup,
             **self.backups.table(),
             AskBatchSplit: self._ask_batch_split,
@@ -372,6 +376,7 @@ class Handlers:
         if self._cluster is None and len(self.stores.up_ids()) >= self._layout.initial_stores:
             self._place_initial_regions()
         if is_new:
+            self.damage.pass_on_settings(request.store.id)
             waits_for = {"waits_for": self.waits_for} if self.waits_for else {}
             self._note("store joined", store_id=request.store.id, address=request.store.address, **waits_for)
 
@@ -430,6 +435,7 @@ class Handlers:
         self._check_claimed()
         record = self.stores.report(request.stats, self._now_ms, self._wall_ms, request.process)
         self.time.hear_heartbeat(request.stats)
+        self.damage.hear_heartbeat(record.meta.id, self._now_ms, self._wall_ms)
         self.scheduling.on_store(request.stats)
         if not Features(record.meta.version).has(Feature.POLICIES):
             self.policies.hear_store(self._now_ms, has_heard_all=self.ids.is_sure)

@@ -66,14 +66,15 @@ def claim_format(directory: str | os.PathLike[str], at_least: int = PLAIN_FORMAT
     make_room_to_start(directory)
     try:
         make_private(os.fspath(directory))
-        _write(Path(directory, VERSION_FILE), f"format {number}\nFlareDB {__version__}\n")
+        write_durably(Path(directory, VERSION_FILE), f"format {number}\nFlareDB {__version__}\n")
     except OSError as error:
         raise_open_error(os.fspath(directory), error)
     return number
 
 
-def _write(path: Path, text: str) -> None:
-    if path.exists() and path.read_text(encoding="utf-8") == text:
+def write_durably(path: Path, text: str) -> None:
+    """Replace a file as a whole. Errors: OSError."""
+    if path.exists() and path.read_bytes() == text.encode():
         return
     unfinished = path.with_suffix(".new")
     with unfinished.open("w", encoding="utf-8") as file:

@@ -4,18 +4,13 @@ from __future__ import annotations
 
 from flaredb.model.exits import EXIT_ENGINE_FAILED, EXIT_STATE_CORRUPT
 
-REPLACED_ADVICE = (
-    "Start the process again: it sets the damaged directory aside and joins as a new store, because all regions have a "
-    "majority without it"
-)
-
 
 def store_advice(exit_status: int, reason: str) -> str:
     """Return what to do after a store ended with this status; empty if the reason says enough."""
     if exit_status == EXIT_STATE_CORRUPT:
         return (
-            "Acknowledged writes may be gone, so do not serve from this directory. Keep it for inspection and start a "
-            "new store on an empty directory: regions that have a majority of their replicas elsewhere are copied to it"
+            "Keep this directory, and start the process again: the store is replaced as soon as the other stores are "
+            "known to have all its data. If it exits again, see flaredb status, and docs/recovery.md, Files are damaged"
         )
     return _after_failure(reason) if exit_status == EXIT_ENGINE_FAILED else ""
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import StrEnum
 
+from flaredb.model.damage import Damage
 from flaredb.model.holds import Hold
 
 
@@ -216,3 +217,5 @@ class ClusterFacts:
     holds: tuple[Hold, ...] = ()
     policy_conflicts: tuple[tuple[str, tuple[int, ...]], ...] = ()
     """The names of PD's policies that stores refuse, each with those stores."""
+
+    damage: tuple[Damage, ...] = ()

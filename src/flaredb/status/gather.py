@@ -12,6 +12,7 @@ from flaredb.model.address import Address
 from flaredb.model.keys import format_key
 from flaredb.model.labels import HOST_LABEL, ZONE_LABEL, label_value
 from flaredb.model.pd_errors import NO_LEADER
+from flaredb.status.damage import still_damaged
 from flaredb.status.facts import BackupFacts, ClusterFacts, Move, PdMemberFacts, Reach, RegionFacts, StoreFacts
 from flaredb.status.operator_line import ended_at_s, parse_operator, stalled_s
 from flaredb.status.pd_answers import (
@@ -110,9 +111,12 @@ def facts_of(
     moving = {move.region_id for move in moves}
     is_new = _age_s(pd, now_s) < JUST_STARTED_S
     ended = pd.ended_operators(int(now_s) - HISTORY_S)
+    damage = pd.damage()
+    # A damaged replica is not sound, but it still votes.
+    voting = {store_id: held[store_id] for store_id in held.keys() - still_damaged(damage)}
     return ClusterFacts(
         stores=tuple(sorted((store_of(item, reach, now_s) for item in listed), key=lambda store: store.id)),
-        regions=tuple(region_of(item, {} if item.id in moving else held) for item in regions),
+        regions=tuple(region_of(item, {} if item.id in moving else voting) for item in regions),
         moves=moves,
         has_just_started=is_new,
         unowned=unowned_keys(regions),
@@ -130,6 +134,7 @@ def facts_of(
         halted=schedule.is_halted,
         gc_holders=pd.gc_holders() if any(item.is_full or item.space for item in listed) else (),
         policy_conflicts=pd.policy_conflicts(),
+        damage=damage,
     )
 
 

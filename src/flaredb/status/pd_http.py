@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 from urllib.parse import quote
 
 from flaredb.model.address import Address
+from flaredb.model.damage import Damage
 from flaredb.model.errors import ConfigError, FlareDBError
 from flaredb.model.holds import Hold
 from flaredb.model.pd_errors import NO_LEADER
@@ -165,6 +166,13 @@ class Pd:
         """What keeps garbage collection and the continuous backup behind; nothing if PD does not say."""
         try:
             return self._read("/holds", answers.decode_holds)
+        except PdRefused:
+            return ()
+
+    def damage(self) -> tuple[Damage, ...]:
+        """The stores that are damaged, or were lately; none if PD does not say."""
+        try:
+            return self._read("/stores/damage", lambda raw: tuple(Damage(*(x[f] for f in Damage._fields)) for x in raw))
         except PdRefused:
             return ()
 

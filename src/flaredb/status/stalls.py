@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import replace
 from typing import NamedTuple
 
+from flaredb.status.damage import still_damaged
 from flaredb.status.facts import ClusterFacts, Reach, RegionFacts, StoreFacts
 from flaredb.status.words import ago, named, some_regions
 
@@ -47,8 +48,8 @@ def blocked_regions(facts: ClusterFacts, gone: Collection[int]) -> list[RegionFa
 
 
 def with_weak_replicas(facts: ClusterFacts, gone: Collection[int]) -> ClusterFacts:
-    """The facts, with slow, full and stuck replicas counted as lagging: they cannot stand in for one that fails."""
-    slow = {store.id for store in facts.stores if store.is_slow or store.is_full}
+    """The facts, with slow, full, damaged and stuck replicas counted as lagging: they cannot replace one that fails."""
+    slow = {store.id for store in facts.stores if store.is_slow or store.is_full} | still_damaged(facts.damage)
     stuck = _stuck_stores(facts, gone)
     if not slow and not stuck:
         return facts

@@ -11,6 +11,7 @@ from flaredb.model.labels import HOST_LABEL, ZONE_LABEL
 from flaredb.model.pd_errors import NO_LEADER
 from flaredb.status.backups import backup_note, backup_sentence, log_note, restore_notes, restore_troubles
 from flaredb.status.clocks import SET_CLOCK, clock_note, clock_troubles, offset_note
+from flaredb.status.damage import damage_advice, damage_found, damage_troubles, still_damaged
 from flaredb.status.facts import ClusterFacts, Reach, RegionFacts, StoreFacts
 from flaredb.status.failure_domains import Survival, survival
 from flaredb.status.first_release import FULL_STOP, first_release_trouble
@@ -135,6 +136,8 @@ def advice(facts: ClusterFacts, verdict: Verdict) -> str:
         return f"{restart_advice(verdict.gone)}; {last_resort(verdict.gone)}"
     if stalled := stalls(facts, verdict.gone):
         return stalled[0].advice
+    if damaged := [each for each in facts.damage if not each.healed_ms]:
+        return damage_advice(damaged[0])
     if not verdict.gone and (absent := missing(facts.pd_members)):
         return restart_pd(absent)
     if facts.wrong_clocks and not verdict.gone:
@@ -287,6 +290,7 @@ def _level(facts: ClusterFacts, counts: RegionCounts, gone: frozenset[int]) -> t
         troubles.append(f"a replica of {count(counts.lagging, 'region')} {verb}")
     if absent := missing(facts.pd_members):
         troubles.append(f"{count(len(absent), 'member')} of PD {'does' if len(absent) == 1 else 'do'} not answer")
+    troubles += damage_troubles(facts.damage)
     troubles += clock_troubles(facts.wrong_clocks)
     troubles += late_work(facts.holds)
     troubles += restore_troubles(facts.backups)
@@ -294,7 +298,7 @@ def _level(facts: ClusterFacts, counts: RegionCounts, gone: frozenset[int]) -> t
     if troubles:
         serve = (
             ""
-            if counts.without_leader or any(store.is_full for store in facts.stores)
+            if counts.without_leader or still_damaged(facts.damage) or any(store.is_full for store in facts.stores)
             else "; every region is available"
         )
         text = ", and ".join(filter(None, (", ".join(troubles[:-1]), troubles[-1])))
@@ -465,6 +469,7 @@ def _notes(facts: ClusterFacts, gone: Collection[int]) -> Iterable[str]:
         yield clock_note(facts.wrong_clocks)
     if facts.timestamps_ahead_s:
         yield offset_note(facts.timestamps_ahead_s)
+    yield from (f"{damage_found(each)}: {damage_advice(each)}." for each in facts.damage)
     yield from stall_notes(facts, gone)
     if gone and any(spare(region, gone) < 0 for region in facts.regions):
         yield f"Bring the missing stores back; {last_resort(gone)}."

@@ -543,8 +543,12 @@ class Store(StoreState):
         for peer in handled:
             if peer.idle.ticks:
                 peer.idle.end()
-            if step.handle(peer):
-                self.touched.add(peer.region.id)
+            try:
+                if step.handle(peer):
+                    self.touched.add(peer.region.id)
+            except BadBlock:
+                self.damage.note_failed(peer.region.id)
+                raise
             if peer.unsynced:
                 self.syncs.await_readys(peer.region.id)
         size_bytes = batch.size_bytes

@@ -120,6 +120,15 @@ class RebuildReplica(msgspec.Struct, tag="rebuild-replica", frozen=True):
     reason: str
 
 
+class ReadReplica(msgspec.Struct, tag="read-replica", frozen=True):
+    """Read all rows of a replica, for a store that wants to give up its own. Result: whether they are readable, or
+    None while that is not known."""
+
+    region_id: int
+    version: int
+    for_store_id: int
+
+
 class AskSum(msgspec.Struct, tag="ask-sum", frozen=True):
     """The sum of the replica's rows as of a COMPARE entry. Result: RowsSum, or None while it is not known.
 
@@ -157,7 +166,7 @@ class RowsSum(msgspec.Struct, frozen=True):
 
 
 RowsCommand = ReadRows | WriteRows | WriteFamilies | DeleteRows
-Command = ListReplicas | ForceSoleMember | CreateRegion | RebuildReplica | AskSum | Compact | RowsCommand
+Command = ListReplicas | ForceSoleMember | CreateRegion | RebuildReplica | AskSum | ReadReplica | Compact | RowsCommand
 
 
 class ReplicaState(msgspec.Struct, frozen=True):
@@ -186,6 +195,7 @@ RESULTS: dict[type, Any] = {
     CreateRegion: ReplicaState,
     RebuildReplica: None,
     AskSum: RowsSum | None,
+    ReadReplica: bool | None,
     Compact: Compaction,
     ReadRows: list[tuple[bytes, bytes]],
     WriteRows: None,

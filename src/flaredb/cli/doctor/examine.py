@@ -22,6 +22,7 @@ from flaredb.model.errors import DENIED, ConfigError, FlareDBError
 from flaredb.model.pd_errors import NO_LEADER
 from flaredb.security.tls import Tls
 from flaredb.status.backups import log_note
+from flaredb.status.damage import damage_advice, damage_found
 from flaredb.status.facts import ClusterFacts, Reach
 from flaredb.status.gather import gather, list_stores
 from flaredb.status.pd_answers import (
@@ -62,6 +63,8 @@ def examine(config: Path | None, data_dir: Path | None, urls: str) -> Iterator[F
             yield warning("pd", verdict.pd_sentence, restart_pd(absent)) if absent else ok("pd", verdict.pd_sentence)
         if full := full_members(facts.pd_members):
             yield problem("disk", full, MAKE_ROOM_FOR_PD)
+        for damage in facts.damage:
+            yield (warning if damage.healed_ms else problem)("disk", damage_found(damage), damage_advice(damage))
         if facts.backups.log_error:
             yield warning("backup", log_note(facts.backups), "remove the cause within an hour, to avoid a gap")
     except (PdUnreachable, PdRefused) as error:

@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.clocks import ClockReport
 from flaredb.model.cluster import NO_PROCESS, NodeState, RegionHeartbeat, StoreMeta, StoreProcess, StoreStats
+from flaredb.model.damage import DamageReport
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.region import Region
 from flaredb.model.restores import Restore
@@ -332,6 +333,13 @@ class ExchangePolicies:
 
 
 @dataclass(frozen=True, slots=True)
+class ReportDamage:
+    """Answer: what the store has to wait for until it may be replaced, or ""."""
+
+    report: DamageReport
+
+
+@dataclass(frozen=True, slots=True)
 class GetVersionGaps:
     """Answer: a list of VersionGap."""
 
@@ -453,6 +461,7 @@ Call = (
     | RaiseTimestamps
     | ChangePolicy
     | ExchangePolicies
+    | ReportDamage
     | GetVersionGaps
     | SetVersionGaps
     | NoteRestore

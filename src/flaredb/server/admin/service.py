@@ -24,6 +24,7 @@ from flaredb.wire.admin import (
     AskSum,
     Compact,
     Compaction,
+    ReadReplica,
     ReadRows,
     RowsCommand,
     RowsSum,
@@ -48,6 +49,7 @@ class AdminService:
         sum_of: SumOf,
         referrals: Referrals | None = None,
         compact: Callable[[bool], Compaction] | None = None,
+        is_readable: Callable[[ReadReplica], bool | None] = lambda _: False,
     ) -> None:
         """``sum_of`` gives the sum of a replica's rows as of a log entry, once it is known. Errors: RegionError."""
         self._submit = submit
@@ -56,6 +58,7 @@ class AdminService:
         self._sum_of = sum_of
         self._referrals = referrals
         self._compact = compact
+        self._is_readable = is_readable
         self._coroutines = Coroutines()
 
     def routes(self) -> dict[str, Route]:
@@ -88,9 +91,12 @@ class AdminService:
                 reply.fail(Status.FAILED_PRECONDITION, "its engine has no files")
             else:
                 reply.answer(encode(self._compact(command.begin)))
-        elif isinstance(command, AskSum):
+        elif isinstance(command, AskSum | ReadReplica):
             try:
-                reply.answer(encode(self._sum_of(command.region_id, command.index)))
+                if isinstance(command, AskSum):
+                    reply.answer(encode(self._sum_of(command.region_id, command.index)))
+                else:
+                    reply.answer(encode(self._is_readable(command)))
             except RegionError as error:
                 reply.fail(Status.FAILED_PRECONDITION, str(error))
         else:

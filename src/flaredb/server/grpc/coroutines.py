@@ -49,8 +49,8 @@ class Coroutines:
     def __init__(self) -> None:
         self._background = Background(log)
 
-    def unary(self, handle: UnaryCoroutine, request: type[Message]) -> Route:
-        """Make the route of a method with one request and one response."""
+    def unary(self, handle: UnaryCoroutine, request: type[Message] | None) -> Route:
+        """Make the route of a method with one request and one response. None: both are bytes."""
         return Route("unary", partial(self._serve, handle, request))
 
     def stream(self, handle: StreamCoroutine, request: type[Message] | None) -> Route:
@@ -61,14 +61,14 @@ class Coroutines:
         """Cancel all open calls."""
         await self._background.stop()
 
-    def _serve(self, handle: UnaryCoroutine, request: type[Message], data: bytes, stream: Stream) -> None:
+    def _serve(self, handle: UnaryCoroutine, request: type[Message] | None, data: bytes, stream: Stream) -> None:
         stream.handler = UnaryHandler(self._background.run("a call", _answer(handle, request, data, stream)))
 
 
-async def _answer(handle: UnaryCoroutine, request: type[Message], data: bytes, stream: Stream) -> None:
+async def _answer(handle: UnaryCoroutine, request: type[Message] | None, data: bytes, stream: Stream) -> None:
     with _Ending(stream):
-        response = await handle(read_request(request, data), stream)
-        stream.answer(response.SerializeToString())
+        response: Any = await handle(data if request is None else read_request(request, data), stream)
+        stream.answer(response if request is None else response.SerializeToString())
 
 
 class UnaryHandler:

@@ -49,6 +49,7 @@ from flaredb.server.observe.histogram import Timeline
 from flaredb.server.observe.logs import log_event
 from flaredb.server.observe.peer_counters import SnapshotCounters
 from flaredb.server.pd.backup_worker import BackupWorker
+from flaredb.server.pd.damage_service import damage_routes
 from flaredb.server.pd.etcd_service import MEMBER_LIST, EtcdService
 from flaredb.server.pd.forwarding import Forwarding
 from flaredb.server.pd.gc_worker import GcWorker, finish_old_txns
@@ -239,6 +240,7 @@ class PdNode:
             **EtcdService(self.loop, me.group_id).routes(coroutines),
             **self._members.routes(),
             **self._policies.routes(),
+            **damage_routes(self.loop, coroutines),
         }
         local = {path: routes[path] for path in (MEMBER_LIST, *(PD_METHODS[name].path for name in LOCAL))}
         routes = {

@@ -135,8 +135,8 @@ class StorageSettings(Section, frozen=True, kw_only=True):
     """Longest key; longer ones are refused."""
 
     replace_damaged: bool = True
-    """If files of the data directory are damaged, and every region has a majority without this store, the store sets
-    its data aside at the next start and joins as a new store, which gets its data from the others."""
+    """A store with damaged files exits once the other stores have all its data and PD agrees. Its next start sets the
+    files aside, or deletes them if it needs the room, and joins as a new store."""
 
     accept_older_copy: bool = False
     """Set this for one start to serve although PD says that the data directory is an older copy. Writes acknowledged

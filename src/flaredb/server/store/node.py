@@ -18,6 +18,7 @@ from functools import partial
 from typing import Any
 
 from flaredb import __version__
+from flaredb.engine.base import BadBlock, EngineCorrupted
 from flaredb.engine.rocks import RocksEngine, open_rocks
 from flaredb.engine.rocks_options import RocksOptions
 from flaredb.model.address import Address
@@ -33,9 +34,9 @@ from flaredb.rpc.admin import StoreAdmin
 from flaredb.rpc.pd import PdClient, PdStoreDuplicate
 from flaredb.security.rights import Right
 from flaredb.server.admin.service import AdminService
-from flaredb.server.data_format import FEATURE_FORMATS, RIGHTS_FORMAT, claim_format
+from flaredb.server.data_format import FEATURE_FORMATS, RIGHTS_FORMAT, check_format, claim_format
 from flaredb.server.descriptors import Descriptors, share_descriptors
-from flaredb.server.exit_advice import REPLACED_ADVICE, store_advice
+from flaredb.server.exit_advice import store_advice
 from flaredb.server.grpc.limits import Limits
 from flaredb.server.grpc.server import Http2Server
 from flaredb.server.kv.health import HealthService
@@ -59,9 +60,9 @@ from flaredb.server.settings.memory import warn_of_excess
 from flaredb.server.settings.settings import StoreSettings
 from flaredb.server.store.blocked import on_blocked
 from flaredb.server.store.cpu_meter import CpuMeter
-from flaredb.server.store.damaged import LostWrites, mark_damaged, needed_by, set_aside
 from flaredb.server.store.identity import find_pd
 from flaredb.server.store.loop import LoopSettings, StoreLoop, monotonic_ms
+from flaredb.server.store.lost_writes import LostWrites
 from flaredb.server.store.metrics import round_trip_metric, store_metrics
 from flaredb.server.store.pd_link import AsyncioDriver
 from flaredb.server.store.pd_members import remember_members
@@ -69,6 +70,7 @@ from flaredb.server.store.policies import StorePolicies
 from flaredb.server.store.prefetch import Prefetcher
 from flaredb.server.store.purger import Purger
 from flaredb.server.store.reclaimer import Reclaimer
+from flaredb.server.store.replacement import Replacement
 from flaredb.server.store.replica_checks import ReplicaChecks
 from flaredb.server.store.snapshots import StoreSnapshots, snapshot_limits
 from flaredb.server.store.status_port import CONNECTIONS_MAX as STATUS_CONNECTIONS_MAX
@@ -78,6 +80,7 @@ from flaredb.server.syncer import INLINE_SYNC_SECONDS_MAX, Syncer, measure_sync_
 from flaredb.server.turns.gate import Gate
 from flaredb.server.turns.limiter import Limiter
 from flaredb.store.admission import refusal_of_write
+from flaredb.store.health.damage import stall_replicas, stalled_replicas
 from flaredb.store.health.report import health_of
 from flaredb.store.messages import (
     DAMAGE_FOUND,
@@ -86,6 +89,7 @@ from flaredb.store.messages import (
     Note,
     PurgeRange,
     RaftReceived,
+    ReadFailed,
     SendSnapshot,
     ShutdownStarted,
     StoreReached,
@@ -96,11 +100,12 @@ from flaredb.store.pd_link.link import LinkSettings, PdEffect, PdLink
 from flaredb.store.pd_link.registration import claim_store_id
 from flaredb.store.placement.split_sizes import with_split_sizes
 from flaredb.store.replicas.bootstrap import read_store_ident
+from flaredb.store.replicas.comparison import REBUILT
 from flaredb.store.replication.incoming import LOST_ENTRIES
 from flaredb.store.replication.leadership import awaits_new_leaders
 from flaredb.store.store import Store
 from flaredb.wire.envelopes import Beat, Flat, RaftEnvelope
-from flaredb.wire.records import load_record
+from flaredb.wire.records import StateCorrupted, load_record
 
 EXIT_EXPELLED = 1
 """Exit status if PD refuses this process, for example because its data directory is a copy."""
@@ -108,7 +113,6 @@ EXIT_EXPELLED = 1
 SHUTDOWN_GRACE_SECONDS = 2.0
 SNAPSHOT_STALL_SECONDS = 3.0
 HAND_OVER_LOOK_SECONDS = 0.05
-NEEDED_LOOK_SECONDS = 60.0
 
 log = logging.getLogger(__name__)
 
@@ -143,12 +147,26 @@ class StoreNode:
         settings = self.settings
         warn_of_excess(settings.memory_usage_limit_bytes)
         self._descriptors = share_descriptors(settings.rocksdb.max_open_files)
-        set_aside(settings.storage.data_dir)
-        data_format = claim_format(settings.storage.data_dir)
-        engine = self._engine = open_rocks(settings.storage.data_dir, _rocks_options(settings, self._descriptors))
-        self._closers.append(engine.close)
         hosts = (settings.server.addr, settings.peer_addr, settings.server.status_addr)
         self._security = settings.security.load(Address.given(address).host for address in hosts)
+        self._replacement = Replacement(settings, self._security.outgoing)
+        with suppress(StateCorrupted):  # a damaged VERSION is damage like any other
+            check_format(settings.storage.data_dir)
+        await self._replacement.prepare_directory()
+        try:
+            await self._open()
+        except (EngineCorrupted, StateCorrupted) as error:
+            await self._replacement.fail_start(str(error))
+            raise
+
+    async def _open(self) -> None:
+        settings, known_damage = self.settings, self._replacement.health.damage
+        data_format = claim_format(settings.storage.data_dir)
+        options = replace(_rocks_options(settings, self._descriptors), is_compaction_paused=bool(known_damage))
+        engine = self._engine = open_rocks(settings.storage.data_dir, options)
+        self._closers.append(engine.close)
+        for reason in known_damage:
+            engine.avoid_damage(reason)
         ident = read_store_ident(engine)
         client = self._pd_client = PdClient(
             list(settings.pd_addresses),
@@ -162,6 +180,7 @@ class StoreNode:
         cluster_id = client.cluster_id
         driver = AsyncioDriver()
         known = self.store_id = ident[1] if ident else await claim_store_id(client, driver, engine, cluster_id)
+        self._replacement.identify(cluster_id, known)
         generation = self._generation = Generation(
             engine,
             random.SystemRandom().getrandbits(62) + 1,
@@ -175,6 +194,7 @@ class StoreNode:
         snapshots = self._snapshots = _open_snapshots(settings, self.counters)
         now_ms = monotonic_ms()
         store = Store(settings.core, self.store_id, engine, random.Random(), now_ms, snapshots.files)
+        stall_replicas(store, self._replacement.health.stalled_regions)
         store.time.clock.machine = machine_id()
         store.first_uses.announce_to(self._raise_format, frozenset(FEATURE_FORMATS) - generation.used)
         self._closers.append(store.close)
@@ -197,7 +217,6 @@ class StoreNode:
             self._connect_to_store,
             settings.raftstore.consistency_check_period_ms / 1000,
             self.counters.replica_checks,
-            self._leave_damaged if settings.storage.replace_damaged else None,
         )
         self._closers.append(self._checks.stop)
         self.policies = StorePolicies(engine, client, known, has_tls=bool(self._security.tls))
@@ -236,6 +255,8 @@ class StoreNode:
             generation.take_back()
             raise
         self.loop.start()
+        self._replacement.start(client, self._leave_damaged)
+        self._closers.append(self._replacement.stop)
         self._checks.start()
         self._reclaimer.start()
         meter = CpuMeter(lambda: self.loop.idle_poll.polled_s)
@@ -327,7 +348,13 @@ class StoreNode:
         limits = Limits(all_unsent_bytes_max=self.settings.server.max_answers_size_bytes)
         assert self._engine is not None
         admin = AdminService(
-            self.loop.submit, self._engine, self.store_id, self._checks.sum_of, referrals, self._reclaimer.compact
+            self.loop.submit,
+            self._engine,
+            self.store_id,
+            self._checks.sum_of,
+            referrals,
+            self._reclaimer.compact,
+            is_readable=self._checks.is_readable,
         )
         routes = {**service.routes(), **service.routes_for_pd(self._engine), **health.routes(), **admin.routes()}
         server = Http2Server(routes, service.submit_gathered, limits, connections)
@@ -433,8 +460,11 @@ class StoreNode:
             self.pd_link.beat_soon()
         if note.event == DAMAGE_FOUND and self._engine is not None:
             self._engine.avoid_damage(fields["reason"])
+            self._replacement.note_damage(fields["reason"])
+        elif note.event == REBUILT:
+            self._replacement.note_repair(self._pd_client, f"region {fields['region_id']}: {fields['reason']}")
         if fields.get(LOST_ENTRIES) and self._lost_writes.is_sure(fields["region_id"], time.monotonic()):
-            self._checks.leave(f"the disk has lost writes that were synced: {fields['reason']}")
+            self.loop.submit(ReadFailed(BadBlock("the disk has lost writes that were synced")))
 
     def answers_given(self) -> None:
         self._flush_answers()
@@ -443,20 +473,15 @@ class StoreNode:
         """End the process at once. Everything acknowledged is on disk, and nothing more may be sent."""
         self.exit_status = exit_status
         advice = store_advice(exit_status, reason)
-        if exit_status == EXIT_STATE_CORRUPT and self.settings.storage.replace_damaged:
-            if needed_by(self.loop.store) is None:
-                mark_damaged(self.settings.storage.data_dir, reason)
-                advice = REPLACED_ADVICE
+        if exit_status == EXIT_STATE_CORRUPT:
+            self._replacement.note_stop(reason, stalled_replicas(self.loop.store))
         log_event(log, logging.CRITICAL, "store stops", reason=reason, exit_status=exit_status, advice=advice)
         for handler in logging.getLogger().handlers:
             handler.flush()
         self._exit_process(exit_status)
 
     async def _leave_damaged(self, reason: str) -> None:
-        """Hand over and stop, so that the next start replaces this store, once all regions can do without it."""
-        while (region_id := needed_by(self.loop.store)) is not None:
-            log_event(log, logging.ERROR, "a damaged store is still needed", region_id=region_id, reason=reason)
-            await asyncio.sleep(NEEDED_LOOK_SECONDS)
+        """Hand over and stop, so that the next start replaces this store."""
         await self.hand_over()
         self.fatal(reason, EXIT_STATE_CORRUPT)
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import OrderedDict
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from random import Random
 from typing import Any
@@ -30,8 +30,9 @@ from flaredb.server.peers.snapshot_limits import Pace
 from flaredb.store.messages import AdminReceived, Input, RowsChecked
 from flaredb.store.replicas.comparison import StartComparison, differing_stores
 from flaredb.store.replicas.region_views import RegionView, RegionViews
+from flaredb.store.scans import has_rows
 from flaredb.store.store import Store
-from flaredb.wire.admin import AskSum, RebuildReplica, RowsSum
+from flaredb.wire.admin import AskSum, ReadReplica, RebuildReplica, RowsSum
 from flaredb.wire.snapshots import encode_chunk
 
 READ_BYTES_PER_SECOND = 16 * MIB
@@ -43,6 +44,7 @@ SUM_PATIENCE_S = 600.0
 """How long to wait for the sums of the other replicas, beyond what it takes to read this region and others."""
 
 REBUILD_PATIENCE_S = 60.0
+READ_VALID_S = 6 * 3600.0
 SUMS_KEPT_MAX = 64
 PERIOD_SHARES = 100
 """How often in a period to look for a region that is due."""
@@ -60,18 +62,15 @@ class ReplicaChecks:
         connect: Callable[[StoreId], Awaitable[StoreAdmin]],
         period_s: float,
         counts: dict[str, int],
-        on_damage: Callable[[str], Coroutine[Any, Any, None]] | None = None,
     ) -> None:
-        """``connect`` opens a connection to a store. ``counts`` counts the results of ``_compare``.
-
-        ``on_damage`` is called once, with the reason, when rows here cannot be read or are lost.
-        """
+        """``connect`` opens a connection to a store. ``counts`` counts the results of ``_compare``."""
         self._store = store
         self._submit = submit
         self._connect = connect
         self._period_s = period_s
         self._counts = counts
-        self._on_damage = on_damage
+        self._read_s: dict[ReadReplica, float | None] = {}
+        """When a replica was read for a damaged store; None while it is being read."""
         self._sums: OrderedDict[RegionId, tuple[int, RowsSum]] = OrderedDict()
         """The newest sum of each region: the index of its entry, and the sum."""
         self._summing: RegionView | None = None
@@ -92,11 +91,36 @@ class ReplicaChecks:
         await self._background.stop()
         self._thread.shutdown(cancel_futures=True)
 
-    def leave(self, reason: str) -> None:
-        """Have this store replaced, because its disk is damaged or has lost writes. Further calls do nothing."""
-        if self._on_damage is not None:
-            self._background.run("leaving a damaged store", self._on_damage(reason))
-            self._on_damage = None
+    def is_readable(self, question: ReadReplica) -> bool | None:
+        """Whether a replica could be read lately; None while it is being read. Errors: RegionNotFound."""
+        replica = self._store.peers.get(RegionId(question.region_id))
+        if replica is None or not has_rows(replica) or replica.region.epoch.version != question.version:
+            raise RegionNotFound(RegionId(question.region_id), self._store.store_id)
+        if replica.stats.is_damaged:
+            return False
+        since_s = asyncio.get_running_loop().time() - READ_VALID_S
+        read_s = self._read_s.get(question, since_s)
+        if read_s is not None and read_s <= since_s:
+            self._read_s = {each: at_s for each, at_s in self._read_s.items() if at_s is None or at_s > since_s}
+            read_s = self._read_s[question] = None
+            self._background.run("reading a replica", self._read_through(question, replica.region))
+        return None if read_s is None else True
+
+    async def _read_through(self, question: ReadReplica, region: Region) -> None:
+        loop = asyncio.get_running_loop()
+        reader = self._store.engine.range_reader(region.start_key, region.end_key or None)
+        try:
+            for cf in DATA_CFS:
+                count = 1
+                while rows := await loop.run_in_executor(self._thread, reader.take, cf, count):
+                    size_bytes = sum(len(key) + len(value) for key, value in rows)
+                    count = min(count * MIB // (size_bytes + 1) + 1, 2 * count, PAGE_ROWS)
+            self._read_s[question] = loop.time()
+        except EngineError as error:
+            self._submit(RowsChecked(region, str(error)))
+            del self._read_s[question]
+        finally:
+            self._thread.submit(reader.close)
 
     def sum_of(self, region_id: int, index: int) -> RowsSum | None:
         """The sum as of that entry; None if it is not known yet. Errors: RegionError if it never will be."""
@@ -126,7 +150,6 @@ class ReplicaChecks:
                 return
             except EngineError as error:
                 found = RowsSum(0, str(error))
-                self.leave(found.damage)
             finally:
                 view.reader.close()
                 self._summing = None
@@ -202,7 +225,7 @@ class ReplicaChecks:
                 if not sums[peer.store_id].damage:
                     await self._rebuild(peer, RebuildReplica(region.id, peer.id, reason))
         if any(found.damage for found in sums.values()):
-            return "unreadable"  # its store replaces itself: new rows would not mend the file (damaged.py)
+            return "unreadable"  # its store replaces itself: new rows would not mend the file (replacement.py)
         return "rebuilt" if differing else "equal"
 
     async def _collect(self, peer: Peer, question: AskSum, sums: dict[StoreId, RowsSum]) -> None:

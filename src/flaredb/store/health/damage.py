@@ -6,12 +6,15 @@ but going round them reaches one that can.
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 from flaredb.engine.base import BadBlock
 from flaredb.model.errors import DataDamaged, ReadIndexNotReady, RegionError
 from flaredb.model.ids import RegionId
 from flaredb.model.region import Peer as PeerMeta
 from flaredb.model.region import PeerRole, Region
 from flaredb.store.messages import DAMAGE_FOUND
+from flaredb.store.snapshots.install import await_snapshot
 from flaredb.store.state import StoreState
 
 
@@ -39,6 +42,22 @@ def refusal_for(store: StoreState, error: BadBlock, region_id: RegionId, *, is_a
     if replica is None or next_voters(store, replica.region):
         return ReadIndexNotReady(region_id, f"store {store.store_id} hands over to another replica: {error}")
     return DataDamaged(region_id, store.store_id, str(error))
+
+
+def stalled_replicas(store: StoreState) -> list[RegionId]:
+    """The replicas that need a snapshot before they can apply their logs. Pre: the process is ending."""
+    return [
+        region_id
+        for region_id, peer in store.awake.items()
+        if region_id == store.damage.failed_region or (peer.install is not None and peer.install.file is None)
+    ]
+
+
+def stall_replicas(store: StoreState, region_ids: Collection[int]) -> None:
+    """Let these replicas vote and keep their rows, but apply nothing until a snapshot comes. Pre: no step has run."""
+    for peer in store.awake.values():
+        if peer.region.id in region_ids and peer.install is None and next_voters(store, peer.region):
+            await_snapshot(peer)
 
 
 def next_voters(store: StoreState, region: Region) -> list[PeerMeta]:

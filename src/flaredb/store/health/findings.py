@@ -14,6 +14,8 @@ class Findings:
         self.reasons: list[str] = []
         self.handovers: dict[RegionId, int] = {}
         """Regions whose leader here is to hand over, with its term."""
+        self.failed_region: RegionId | None = None
+        """The region whose log the last step could not apply."""
         self._handed_ms: dict[RegionId, int] = {}
 
     def add(self, reason: str) -> bool:
@@ -22,6 +24,10 @@ class Findings:
         if is_new:
             self.reasons.append(reason)
         return is_new
+
+    def note_failed(self, region_id: RegionId) -> None:
+        """Note the region at which a step has failed."""
+        self.failed_region = region_id
 
     def want_handover(self, region_id: RegionId, term: int) -> None:
         """Let the leader of this term hand over."""

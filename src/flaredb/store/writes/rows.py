@@ -29,6 +29,7 @@ from flaredb.model.commands import (
     CasResult,
     Operation,
 )
+from flaredb.model.errors import DataDamaged
 from flaredb.model.modify import Action, Modified, modify
 from flaredb.model.region import Region
 from flaredb.store.expiry.rows import decode_expiry, encode_expiry
@@ -50,7 +51,10 @@ LARGE_BYTES = SAMPLE_BYTES // 2
 _VANISHING = bytes([versions.DELETE])
 """A version begins with its kind, and those that expire come after this one."""
 
-Result = CasResult | Modified | None
+_READING_FIRST = (COMPARE_AND_SWAP, SWAP_EXPIRING, MODIFY, DROP_EXPIRED)
+"""These read their rows before they write any."""
+
+Result = CasResult | Modified | DataDamaged | None
 """The answer to one operation."""
 
 
@@ -109,7 +113,13 @@ class RowWriter:
         for at, operation in enumerate(operations):
             if operation[0] != PUT:
                 stats.unsampled = unsampled
-                outcomes[at] = self._apply_other(target, operation)
+                try:
+                    outcomes[at] = self._apply_other(target, operation)
+                except BadBlock as error:
+                    if len(target.region.peers) > 1 or operation[0] not in _READING_FIRST:
+                        raise  # other replicas apply it, or a part of it is staged
+                    stats.count_unknown()  # the count meets it again, and reports it
+                    outcomes[at] = DataDamaged(target.region.id, target.region.peers[0].store_id, str(error))
                 noted = self._pending.keys
                 unsampled = stats.unsampled
                 has_expiring = stats.has_expiring
@@ -185,7 +195,10 @@ class RowWriter:
 
     def _set_expiry(self, target: Target, key: bytes, expiry_ms: int) -> None:
         """Set when a key of the first family expires; 0: never."""
-        known = self._pending.get(EXPIRY, key) if target.stats.has_expiring else None
+        try:
+            known = self._pending.get(EXPIRY, key) if target.stats.has_expiring else None
+        except BadBlock:  # whatever is there gets replaced
+            known = encode_expiry(0)
         if self._index is not None:
             if known is not None:
                 self._index.cancel_expiry(key, decode_expiry(known), self._wall_ms, self._batch)

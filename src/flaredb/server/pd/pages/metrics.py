@@ -37,6 +37,7 @@ def member_metrics(is_leader: bool, connections_refused: int, is_slow: bool, is_
 def cluster_metrics(core: PdCore, now_ms: int, health: dict[str, int], orders: dict[str, int]) -> list[Metric]:
     """What the leader knows. ``health``: 1 for each member that answers. ``orders`` to stores are by outcome."""
     metadata: dict[str, float] = {"id": core.last_id, "cluster_id": core.cluster_id}
+    healed = sum(bool(each.healed_ms) for each in core.damage)
     moves: list[Sample] = [
         ({"type": desc, "event": event}, count) for (desc, event), count in core.scheduling.controller.events.items()
     ]
@@ -93,6 +94,18 @@ def cluster_metrics(core: PdCore, now_ms: int, health: dict[str, int], orders: d
             "gauge",
             "Replicas that were removed from their region but not yet deleted",
             _stranded(core),
+        ),
+        gauge(
+            "flaredb_damaged_stores",
+            "Stores that have damaged data (damaged), or had some in the last week (healed)",
+            {"damaged": len(core.damage) - healed, "healed": healed},
+            label="state",
+        ),
+        plain(
+            "flaredb_damage_timestamp_seconds",
+            "gauge",
+            "Unix time at which the last of these stores found its damage; 0 if there is none",
+            max((each.found_ms for each in core.damage), default=0) / 1_000,
         ),
         plain("flaredb_pd_held_calls", "gauge", "Calls that PD has not responded to yet", core.held_calls),
     ]

@@ -44,6 +44,7 @@ class StorePages:
         """Fixed names before those with a variable in their place."""
         yield web.get(f"{API}/stores", self.all)
         yield web.get(f"{API}/stores/check", self.check)
+        yield web.get(f"{API}/stores/damage", self.damage)
         yield web.get(f"{API}/stores/limit", self.limits)
         yield web.post(f"{API}/stores/limit", self.limit_all)
         yield web.delete(f"{API}/stores/remove-tombstone", self.forget_tombstones)
@@ -72,6 +73,10 @@ class StorePages:
         if not names or not names <= set(STATE_NAMES):
             raise BadRequest(f"state is one of {', '.join(STATE_NAMES)}")
         return _list([status for status in await self._ask(GetStoreStatus()) if status.state_name.lower() in names])
+
+    async def damage(self, _request: web.Request) -> web.Response:
+        """The stores that are damaged, or were lately."""
+        return json_answer([each._asdict() for each in self._api.core.damage])
 
     async def labels(self, _request: web.Request) -> web.Response:
         """All labels that stores have."""

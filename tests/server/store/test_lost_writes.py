@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from flaredb.model.ids import RegionId
-from flaredb.server.store.damaged import SURE_S, LostWrites
+from flaredb.server.store.lost_writes import SURE_S, LostWrites
 
 
 def test_one_message_is_no_proof_and_a_stream_of_them_is() -> None:

@@ -1,0 +1,32 @@
+"""What a damaged store tells PD, and what PD keeps of it (ADR 103)."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+REPORT_DAMAGE = "/flaredb.PdDamage/Report"
+"""The request is a DamageReport as a record. The response is what the store has to wait for; "": it has the turn."""
+
+
+class DamageReport(NamedTuple):
+    """A store repeats it every few seconds, for as long as it is damaged."""
+
+    cluster_id: int
+    store_id: int
+    reason: str
+    obstacle: str
+    """Why the store cannot be replaced now; "": it asks for the turn."""
+    is_repaired: bool = False
+    """A replica was rebuilt, and nothing else is to be done."""
+
+
+class Damage(NamedTuple):
+    """PD's record of a damaged store. Times are Unix milliseconds."""
+
+    store_id: int
+    address: str
+    reason: str
+    found_ms: int
+    obstacle: str
+    """Why the store is not being replaced; "": it has the turn."""
+    healed_ms: int = 0

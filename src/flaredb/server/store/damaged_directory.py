@@ -1,0 +1,112 @@
+"""What a data directory records of its damage, and how its files make way for a new store (ADR 103)."""
+
+from __future__ import annotations
+
+import fcntl
+import logging
+import os
+import re
+import shutil
+import time
+from contextlib import suppress
+from pathlib import Path
+from zlib import crc32
+
+import msgspec
+
+from flaredb.engine.ballast import Ballast, file_system
+from flaredb.model.errors import ConfigError
+from flaredb.server.data_format import write_durably
+from flaredb.server.observe.logs import log_event
+
+HEALTH_FILE = "HEALTH"
+MARK = "DAMAGED"
+"""The files are given up. Release 0.5 writes and obeys this mark too."""
+
+ASIDE = "damaged-"
+FREE_SHARE_MIN = 0.3
+"""The old files are kept if this share of the disk stays free even with twice as many new ones."""
+
+_OWN = re.compile(
+    r"\d+\.(sst|log|dbtmp)|(MANIFEST|OPTIONS)-\d+(\.dbtmp)?|LOG(\.old\.\d+)?|rocksdict-config\.json"
+    r"|CURRENT|IDENTITY|SYNCED|VERSION|snap|loading"
+)
+"""Anything else, such as lost+found, certificates or a log file, stays where it is."""
+
+log = logging.getLogger(__name__)
+
+
+class Health(msgspec.Struct):
+    """The file HEALTH: JSON, and its CRC-32 on a second line. It can be read even if the engine does not open."""
+
+    cluster_id: int = 0
+    store_id: int = 0
+    damage: list[str] = []
+    stopped_by: str = ""
+    """The damage that has ended the last process."""
+    stalled_regions: list[int] = []
+    """Regions whose log that process could not apply."""
+    format: int = 1
+
+
+def read_health(data_dir: str) -> Health:
+    """The record; an empty one if the file is missing or damaged."""
+    with suppress(OSError, ValueError, msgspec.MsgspecError):
+        text, checksum = Path(data_dir, HEALTH_FILE).read_bytes().splitlines()
+        if crc32(text) == int(checksum):
+            return msgspec.json.decode(text, type=Health)
+    return Health()
+
+
+def write_health(data_dir: str, health: Health) -> None:
+    """Save the record. If the disk refuses it, the next process meets the damage again."""
+    text = msgspec.json.encode(health)
+    with suppress(OSError):
+        write_durably(Path(data_dir, HEALTH_FILE), f"{text.decode()}\n{crc32(text)}\n")
+
+
+def set_aside(data_dir: str, *, is_allowed: bool = False) -> None:
+    """Move the store's files into a subdirectory, or delete them if the new store needs their room.
+
+    Without ``is_allowed``, it only finishes what an earlier process has decided. Errors: ConfigError.
+    """
+    directory = Path(data_dir)
+    if not is_allowed and not os.path.exists(directory / MARK):
+        return
+    try:
+        with (directory / "LOCK").open("a") as lock:
+            fcntl.lockf(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)  # as the engine does
+            Ballast(directory).shrink(0)
+            if is_allowed:
+                write_durably(directory / MARK, "")
+            _clear(directory)
+    except OSError as error:
+        raise ConfigError(f"storage.data-dir: the damaged files in {data_dir} cannot be set aside: {error}") from error
+
+
+def _clear(directory: Path) -> None:
+    """The mark goes last, so the next start finishes an interrupted run."""
+    mark, disk = directory / MARK, file_system(directory)
+    target = directory / f"{ASIDE}{time.strftime('%Y%m%dT%H%M%S', time.gmtime(mark.stat().st_mtime))}"
+    target.mkdir(mode=0o700, exist_ok=True)
+    for name in filter(_OWN.fullmatch, os.listdir(directory)):
+        os.replace(directory / name, target / name)
+    size_bytes = sum(file.stat().st_size for file in target.iterdir())
+    # The mark of 0.5 is not empty. That release has not read the other replicas, so its files are always kept.
+    if mark.stat().st_size or disk.free - 2 * size_bytes >= FREE_SHARE_MIN * disk.capacity:
+        log_event(log, logging.WARNING, "a damaged data directory was set aside", file=str(target))
+    else:
+        shutil.rmtree(target)
+        log_event(log, logging.WARNING, "damaged files were deleted to make room", size_bytes=size_bytes)
+    (directory / HEALTH_FILE).unlink(missing_ok=True)
+    _sync(directory)
+    mark.unlink()
+    _sync(directory)
+
+
+def _sync(directory: Path) -> None:
+    handle = os.open(directory, os.O_RDONLY)
+    try:
+        os.fsync(handle)
+    finally:
+        os.close(handle)
