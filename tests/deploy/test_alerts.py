@@ -81,6 +81,8 @@ CASES = {
     "healthy": (HEALTHY, ""),
     **{name: (changed("tikv1", dict([fault])), name) for name, fault in OF_STORES.items()},
     **{name: (changed("pd1", dict([fault])), name) for name, fault in OF_PD.items()},
+    "a damaged store": (changed("pd1", {'flaredb_damaged_stores{state="damaged"}': 1}), "ReplicaDamaged"),
+    "damage has just healed": (changed("pd1", {"flaredb_damage_timestamp_seconds": 60}), "ReplicaDamaged"),
     "a disk below a fifth": (changed("tikv1", {AVAILABLE: 150}), "DiskLow"),
     "a disk near its reserve": (changed("tikv1", {"flaredb_disk_reserve_bytes": 400}), "DiskLow"),
     "a disk below a tenth": (changed("tikv1", {AVAILABLE: 90}), "DiskLow DiskFull"),

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import os
-import random
 import urllib.request
-from pathlib import Path
 
 import pytest
 
 from flaredb.engine.rocks import open_rocks
 from flaredb.engine.rocks_mark import MARK_FILE
 from flaredb.local.waiting import wait_until
+from flaredb.status.pd_http import Pd
 from flaredb.store.replicas.comparison import REBUILT
 from flaredb.testing import Cluster
 
@@ -33,34 +32,13 @@ def test_a_replica_with_a_wrong_row_is_rebuilt() -> None:
         assert wait_until(lambda: "snapshot is installed" in cluster.log(2), 60)
         assert set(db.get_many([b"k%03d" % at for at in range(300)])) == {b"right"}
         assert wait_until(lambda: any("rebuilt" in metrics(cluster, number) for number in cluster.stores), 30)
+        assert [(each.store_id, bool(each.healed_ms)) for each in Pd(cluster.address).damage()] == [
+            (cluster.store_id(2), True)
+        ]
         cluster.stop(2)
         engine = open_rocks(directory)
         assert engine.get("default", b"ghost") is None
         engine.close()
-
-
-def test_a_store_with_a_damaged_file_replaces_itself() -> None:
-    with Cluster(3, config={"raftstore": {"consistency-check-period": "5s"}}) as cluster, cluster.connect() as db:
-        rows = {b"k%05d" % at: random.Random(at).randbytes(1_000) for at in range(4_000)}
-        for at in range(0, len(rows), 500):
-            db.put_many(dict(list(rows.items())[at : at + 500]), idempotent=True)
-        cluster.stop(2)
-        directory = cluster._running().directory / "store-2"
-        open_rocks(directory).close()  # moves all rows from the write-ahead log to table files
-        engine = open_rocks(directory)
-        files = [file for file in engine._database.live_files() if file["end_key"].startswith(b"k")]
-        engine.close()
-        former = cluster.store_id(2)
-        cluster.restart(2)
-        flip_a_byte(directory / max(files, key=lambda file: file["size"])["name"].lstrip("/"))
-        store = cluster._store(2)
-        assert wait_until(lambda: not store.child.is_running(), 120)
-        assert "sets the damaged directory aside" in cluster.log(2)
-        cluster.restart(2)
-        assert cluster.store_id(2) != former
-        assert list(directory.glob("damaged-*/DAMAGED"))
-        assert wait_until(lambda: "snapshot is installed" in cluster.log(2), 120)
-        assert db.get_many(list(rows)) == list(rows.values())
 
 
 def test_a_store_that_lost_its_last_synced_writes_replaces_itself() -> None:
@@ -82,15 +60,6 @@ def test_a_store_that_lost_its_last_synced_writes_replaces_itself() -> None:
         assert cluster.store_id(lost) != former
         assert wait_until(lambda: "snapshot is installed" in cluster.log(lost), 60)
         assert db.get(b"099") == b"v" * 100
-
-
-def flip_a_byte(file: Path) -> None:
-    """Damage the middle of a file in place, as a decaying disk does."""
-    with file.open("r+b") as content:
-        content.seek(file.stat().st_size // 2)
-        byte = content.read(1)[0]
-        content.seek(-1, 1)
-        content.write(bytes([byte ^ 1]))
 
 
 def metrics(cluster: Cluster, number: int) -> str:

@@ -51,6 +51,7 @@ def json_view(facts: ClusterFacts | None, verdict: Verdict) -> dict[str, Any]:
         "stores": [] if facts is None else [_store(store, verdict, warnings) for store in facts.stores],
         "wrong_clocks": [] if facts is None else [asdict(clock) for clock in facts.wrong_clocks],
         "timestamps_ahead_seconds": 0 if facts is None else facts.timestamps_ahead_s,
+        "damage": [] if facts is None else [each._asdict() for each in facts.damage],
     }
 
 

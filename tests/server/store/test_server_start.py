@@ -101,7 +101,7 @@ async def test_store_on_a_damaged_region_ends_with_one_line_and_65(tmp_path: Pat
         )
         _, stderr = await process.communicate()
         assert process.returncode == 65
-        assert_one_line_that_names(stderr.decode(), data, "damaged", "_Region record", "start a new store on an empty")
+        assert_one_line_that_names(stderr.decode(), data, "damaged", "_Region record", "Keep this directory")
     finally:
         await pd.stop()
 

@@ -25,7 +25,7 @@ MARK = "DAMAGED"
 
 ASIDE = "damaged-"
 FREE_SHARE_MIN = 0.3
-"""The old files are kept if this share of the disk stays free even with twice as many new ones."""
+"""The old files are kept if this share of the disk, or nearly all free space, is left beside twice as many new ones."""
 
 _OWN = re.compile(
     r"\d+\.(sst|log|dbtmp)|(MANIFEST|OPTIONS)-\d+(\.dbtmp)?|LOG(\.old\.\d+)?|rocksdict-config\.json"
@@ -93,7 +93,7 @@ def _clear(directory: Path) -> None:
         os.replace(directory / name, target / name)
     size_bytes = sum(file.stat().st_size for file in target.iterdir())
     # The mark of 0.5 is not empty. That release has not read the other replicas, so its files are always kept.
-    if mark.stat().st_size or disk.free - 2 * size_bytes >= FREE_SHARE_MIN * disk.capacity:
+    if mark.stat().st_size or disk.free - 2 * size_bytes >= min(FREE_SHARE_MIN * disk.capacity, 0.95 * disk.free):
         log_event(log, logging.WARNING, "a damaged data directory was set aside", file=str(target))
     else:
         shutil.rmtree(target)

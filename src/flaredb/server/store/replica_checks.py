@@ -212,6 +212,8 @@ class ReplicaChecks:
         voters = sum(peer.role != PeerRole.LEARNER for peer in region.peers)
         differing = differing_stores(checksums, voters)
         if differing is None:
+            if any(found.damage for found in sums.values()):
+                return "unreadable"
             if len(sums) < voters:
                 return "unfinished"
             fields = {"region_id": region.id, "checksums": {str(store): checksums[store] for store in checksums}}
