@@ -23,6 +23,7 @@ services:
       pd --name pd1 --data-dir /data --insecure --initial-stores 3
       --client-urls http://172.31.79.11:2379 --peer-urls http://172.31.79.11:2380
       --initial-cluster pd1=http://172.31.79.11:2380,pd2=http://172.31.79.12:2380,pd3=http://172.31.79.13:2380
+      --join http://172.31.79.11:2379,http://172.31.79.12:2379,http://172.31.79.13:2379
     volumes: ["pd1:/data", "backups:/backups"]
     env_file: [{path: pd.env, required: false}]
     networks: {default: {ipv4_address: 172.31.79.11}}
@@ -33,6 +34,7 @@ services:
       pd --name pd2 --data-dir /data --insecure --initial-stores 3
       --client-urls http://172.31.79.12:2379 --peer-urls http://172.31.79.12:2380
       --initial-cluster pd1=http://172.31.79.11:2380,pd2=http://172.31.79.12:2380,pd3=http://172.31.79.13:2380
+      --join http://172.31.79.11:2379,http://172.31.79.12:2379,http://172.31.79.13:2379
     volumes: ["pd2:/data", "backups:/backups"]
     env_file: [{path: pd.env, required: false}]
     networks: {default: {ipv4_address: 172.31.79.12}}
@@ -43,6 +45,7 @@ services:
       pd --name pd3 --data-dir /data --insecure --initial-stores 3
       --client-urls http://172.31.79.13:2379 --peer-urls http://172.31.79.13:2380
       --initial-cluster pd1=http://172.31.79.11:2380,pd2=http://172.31.79.12:2380,pd3=http://172.31.79.13:2380
+      --join http://172.31.79.11:2379,http://172.31.79.12:2379,http://172.31.79.13:2379
     volumes: ["pd3:/data", "backups:/backups"]
     env_file: [{path: pd.env, required: false}]
     networks: {default: {ipv4_address: 172.31.79.13}}
@@ -117,7 +120,7 @@ configs:
       apiVersion: 1
       providers: [{name: FlareDB, options: {path: /etc/grafana/dashboards}}]
 
-volumes: {prometheus:, grafana:, backups:, pd1:, pd2:, pd3:, store1:, store2:, store3:}
+volumes: {prometheus: {}, grafana: {}, backups: {}, pd1: {}, pd2: {}, pd3: {}, store1: {}, store2: {}, store3: {}}
 
 networks:
   default:

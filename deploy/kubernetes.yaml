@@ -77,6 +77,7 @@ spec:
             - --peer-urls=https://0.0.0.0:2380
             - --advertise-peer-urls=https://$(POD).pd.flaredb.svc:2380
             - --initial-cluster=pd-0=https://pd-0.pd.flaredb.svc:2380,pd-1=https://pd-1.pd.flaredb.svc:2380,pd-2=https://pd-2.pd.flaredb.svc:2380
+            - --join=https://pd-0.pd.flaredb.svc:2379,https://pd-1.pd.flaredb.svc:2379,https://pd-2.pd.flaredb.svc:2379
             - --cacert=/certs/ca.crt
             - --cert=/certs/node.crt
             - --key=/certs/node.key

@@ -56,16 +56,24 @@ class Containers:
         path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
         self._environment = {**os.environ, "PATH": path, **environment}
         self._directory = directory
-        self._processes: list[subprocess.Popen[bytes]] = []
+        self._processes: dict[str, subprocess.Popen[bytes]] = {}
 
-    def start(self) -> None:
-        """Start all, without waiting."""
-        for container in self.containers:
+    def start(self, *containers: Container) -> None:
+        """Start these or all, without waiting."""
+        for container in containers or self.containers:
             data = self._directory / container.address
-            arguments = [re.sub("/data$", str(data), argument) for argument in container.arguments]
+            (data / "lost+found").mkdir(parents=True)
+            command = ["flaredb", *(re.sub("/data$", str(data), argument) for argument in container.arguments)]
             with open(f"{data}.log", "wb") as log:
-                command = ["flaredb", *arguments]
-                self._processes.append(subprocess.Popen(command, env=self._environment, stdout=log, stderr=log))
+                self._processes[container.address] = subprocess.Popen(
+                    command, env=self._environment, stdout=log, stderr=log
+                )
+
+    def lose_volume(self, container: Container) -> None:
+        """Kill its process, and delete its data."""
+        self._processes[container.address].kill()
+        self._processes[container.address].wait()
+        shutil.rmtree(self._directory / container.address)
 
     def run(self, command: str) -> int:
         """Exit status of a shell command."""
@@ -73,9 +81,9 @@ class Containers:
 
     def close(self) -> None:
         """Stop all, the stores first."""
-        for process in reversed(self._processes):
+        for process in reversed(self._processes.values()):
             process.terminate()
-        for process in self._processes:
+        for process in self._processes.values():
             process.wait(HANG_S)
 
 
@@ -148,11 +156,30 @@ def test_the_command_line_accepts_every_flag() -> None:
 
 @pytest.mark.process
 @pytest.mark.thorough
-def test_commands_and_health_checks(containers: Containers) -> None:
+def test_commands_health_checks_and_lost_volumes(containers: Containers, tmp_path: Path) -> None:
     assert wait_until(lambda: containers.run("flaredb status") == 0, HANG_S)
     for container in containers.containers:
         assert containers.run(container.is_healthy) == 0, container
     assert containers.run("flaredb kv put hello world") == 0
+
+    member, store = containers.containers[2], containers.containers[-1]
+    name = pd.make_context("pd", member.arguments[1:]).params["name"]
+    removal = f"flaredb ctl member delete name {name}"
+    assert f"ctl member delete name {name} --yes" in (ROOT / "docs/containers.md").read_text(encoding="utf-8")
+    containers.lose_volume(member)
+    containers.lose_volume(store)
+    containers.start(store)
+    if name == "pd3":  # the new process may start before or after the removal
+        assert wait_until(lambda: containers.run(f"{removal} --yes") == 0, HANG_S)
+        containers.start(member)
+    else:
+        assert containers.run(f"flaredb kv get hello --data database --timeout {HANG_S}") == 3  # PD has a leader
+        containers.start(member)
+        assert wait_until(lambda: removal in (tmp_path / f"{member.address}.log").read_text(encoding="utf-8"), HANG_S)
+        assert containers.run(f"{removal} --yes") == 0
+    is_back = f"({member.is_healthy}) && ({store.is_healthy}) && flaredb status"
+    assert wait_until(lambda: containers.run(f"sleep 1; {is_back}") == 0, HANG_S)
+    assert containers.run("flaredb ctl member | grep -cw well | grep 3 && flaredb kv get hello | grep world") == 0
 
 
 def test_prometheus_in_compose_asks_every_process() -> None:
@@ -171,9 +198,12 @@ def test_the_image_is_made_of_files_that_exist() -> None:
     assert not [name for name in copied if not (ROOT / name).exists()]
 
 
-@pytest.mark.skipif(shutil.which("docker-compose") is None, reason="docker-compose is not installed")
-def test_docker_compose_accepts_its_file() -> None:
-    subprocess.run(["docker-compose", "-f", DEPLOY / "compose.yaml", "config", "--quiet"], check=True)
+@pytest.mark.parametrize("program", ["docker-compose", "docker-compose-2"])
+def test_docker_compose_accepts_its_file(program: str) -> None:
+    """Version 2 has another parser of YAML than later ones."""
+    if shutil.which(program) is None:
+        pytest.skip(f"{program} is not installed")
+    subprocess.run([program, "--profile=monitoring", "-f", DEPLOY / "compose.yaml", "config", "--quiet"], check=True)
 
 
 @pytest.mark.process

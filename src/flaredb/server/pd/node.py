@@ -54,7 +54,7 @@ from flaredb.server.pd.etcd_service import MEMBER_LIST, EtcdService
 from flaredb.server.pd.forwarding import Forwarding
 from flaredb.server.pd.gc_worker import GcWorker, finish_old_txns
 from flaredb.server.pd.group_links import GroupLinks
-from flaredb.server.pd.joining import join
+from flaredb.server.pd.joining import is_replacement, join
 from flaredb.server.pd.keyspace_service import keyspace_routes
 from flaredb.server.pd.kind_urls import RAW, TXN, routes_for_kind
 from flaredb.server.pd.loop import LOOK_SECONDS, PdLoop
@@ -347,13 +347,14 @@ async def _local_member(settings: PdSettings, engine: Engine, tls: Tls) -> Local
     me = read_local_member(engine)
     if me is not None:
         return me
-    if settings.join:
+    initial = settings.initial_members
+    own_id = initial_ids(initial, settings.initial_cluster_token).get(settings.name)
+    if settings.join and (own_id is None or await is_replacement(settings.join_addresses, settings.name, own_id, tls)):
         if has_unreplicated_rows(engine):
             raise ConfigError(f"join: {engine.path} holds the data of another PD; choose an empty data-dir")
         me = await join(settings.join_addresses, settings.name, f"http://{settings.fixed_peer_address}", tls)
         begin_joining(engine, me)
         return me
-    initial = settings.initial_members
     if len(initial) > 1:
         return begin_with(engine, initial, settings.initial_cluster_token, settings.name)
     return begin_alone(engine, random.SystemRandom())

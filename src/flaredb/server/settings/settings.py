@@ -307,7 +307,7 @@ class PdSettings(Section, frozen=True, kw_only=True):
 
     join: str = ""
     """Client URLs of a running PD that this member is to join, separated by commas. It has no effect once the data
-    directory has data."""
+    directory has data. Together with initial-cluster, it is used only to replace a member that has lost its data."""
 
     initial_cluster_token: Text = "pd-cluster"
     """Distinguishes groups whose members have the same names and URLs."""
@@ -464,10 +464,6 @@ class PdSettings(Section, frozen=True, kw_only=True):
             raise ConfigError(
                 f"election-interval = {self.election_interval_ms} ms must be at least four times tick-interval = "
                 f"{self.tick_interval_ms} ms: otherwise one late heartbeat would cause an election"
-            )
-        if self.join and self.initial_cluster:
-            raise ConfigError(
-                "join and initial-cluster exclude each other: a member either joins a running PD or starts a new one"
             )
         if self.join:
             check_listener("peer-urls", self.peer_address, self.advertised_peer_address)
