@@ -1,4 +1,4 @@
-"""The engine on RocksDB. Only this file and rocks_setup.py import rocksdict.
+"""The engine on RocksDB.
 
 What the library does that this file works around (rocksdict 0.3.29):
 

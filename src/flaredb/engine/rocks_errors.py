@@ -75,6 +75,13 @@ def damage_in(text: str) -> str:
     return text if "Corruption" in text else ""
 
 
+def is_lack_of_resources(text: str) -> bool:
+    """Whether an error says nothing about the state of a file."""
+    return any(
+        os.strerror(code) in text for code in (errno.EACCES, errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ENOSPC)
+    )
+
+
 def raise_read_error(path: str, error: Exception, place: ScanPlace | None = None) -> NoReturn:
     """Raise BadBlock, EngineError or TooManyDeleted for an error of a read."""
     if "Too many internal keys skipped" in str(error):

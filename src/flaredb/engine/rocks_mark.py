@@ -18,6 +18,8 @@ import zlib
 from contextlib import suppress
 from mmap import mmap
 
+from flaredb.engine.rocks_log import BLOCK_BYTES, checked_size
+
 MARK_FILE = "SYNCED"
 MARK_EVERY_S = 1.0
 """Maximum age of the mark. Losing only writes newer than the mark goes undetected."""
@@ -25,7 +27,6 @@ MARK_EVERY_S = 1.0
 _MARK = struct.Struct(">QQQI")
 _CRC = struct.Struct(">I")
 _CURRENT, _MANIFEST = "CURRENT", "MANIFEST-"
-_BLOCK_BYTES = 32 * 1024
 _HEADER_BYTES = 7
 _ZERO_KIND = 0
 _KINDS = range(1, 5)
@@ -137,7 +138,7 @@ def _sync_directory(path: str) -> None:
 
 
 def _only_zeros_from(data: bytes | mmap, start: int) -> bool:
-    return not any(data[at : at + _BLOCK_BYTES].strip(b"\0") for at in range(start, len(data), _BLOCK_BYTES))
+    return not any(data[at : at + BLOCK_BYTES].strip(b"\0") for at in range(start, len(data), BLOCK_BYTES))
 
 
 def _manifest_number(directory: str) -> int:
@@ -158,7 +159,7 @@ def log_damage(data: bytes | mmap) -> str | None:
     """
     at = 0
     while at + _HEADER_BYTES <= len(data):
-        left_bytes = _BLOCK_BYTES - at % _BLOCK_BYTES
+        left_bytes = BLOCK_BYTES - at % BLOCK_BYTES
         if left_bytes < _HEADER_BYTES:
             at += left_bytes
             continue
@@ -167,5 +168,7 @@ def log_damage(data: bytes | mmap) -> str | None:
             return f"has zeros at {at}, and records behind them" if not _only_zeros_from(data, at) else None
         if kind not in _KINDS:
             return f"has a record of the unknown kind {kind} at {at}"
+        if at + _HEADER_BYTES + size_bytes > len(data) and checked_size(data, at) is not None:
+            return f"has a record with a wrong size at {at}"  # the library takes it for an interrupted write
         at += _HEADER_BYTES + size_bytes
     return None

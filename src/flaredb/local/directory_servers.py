@@ -25,6 +25,8 @@ from flaredb.local.directory_lifetime import STOP_S, Lifetime, end, open_log
 from flaredb.local.renewal import renewing_certificates
 from flaredb.local.waiting import wait_until
 from flaredb.model.errors import ConfigError, FlareDBError
+from flaredb.model.exits import EXIT_STATE_CORRUPT
+from flaredb.wire.records import StateCorrupted
 
 HERE = Path()
 PARTS = (Path(layout.PD), Path(layout.STORE))
@@ -67,7 +69,7 @@ def main() -> NoReturn:
         gc.freeze()
         gc.enable()
         status = serve(lifetime)
-    except (FlareDBError, EngineError, OSError) as error:
+    except (FlareDBError, EngineError, StateCorrupted, OSError) as error:
         end(1, _explained(error) if all(map(os.path.exists, certificates)) else BUSY)  # the next start makes new ones
     end(status)
 
@@ -109,7 +111,10 @@ def _check_whole() -> None:
         raise FlareDBError("the database has grown into a cluster: open it again")
     for part in PARTS:
         if marker.has_served and not (part / "CURRENT").exists():
-            raise FlareDBError(f"the data in {part}/ is missing: put it back, or restore a backup into a new directory")
+            other_way = f", or {layout.salvage_advice(Path.cwd())}" if os.path.isdir(layout.STORE) else ""
+            raise FlareDBError(
+                f"the data in {part}/ is missing: put it back, or restore a backup into a new directory{other_way}"
+            )
 
 
 def _check_mount() -> None:
@@ -157,8 +162,10 @@ def _is_engine_free(part: Path) -> bool:
 
 
 def _explained(error: Exception) -> str:
-    """The error in one line, with the cure if a file cannot be written."""
+    """The error in one line, with the cure if a file is damaged or cannot be written."""
     text = " ".join(str(error).split())
+    if getattr(error, "exit_status", 0) == EXIT_STATE_CORRUPT:
+        return f"{text}; {layout.salvage_advice(Path.cwd())}"
     for refusal in (errno.EACCES, errno.EPERM, errno.EROFS):
         if os.strerror(refusal) in text:
             return str(layout.unusable(Path.cwd(), OSError(refusal, text)))

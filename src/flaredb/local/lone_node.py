@@ -49,12 +49,13 @@ async def _serve(settings: PdSettings, lifetime: Lifetime) -> int:
     loop, stop = asyncio.get_running_loop(), asyncio.Event()
     async with contextlib.AsyncExitStack() as started:
         pd = PdNode(settings, is_started_by_clients=True)
+        pd.damage_advice = layout.salvage_advice(Path.cwd())
         started.push_async_callback(pd.stop)
         await pd.start()
         backups = DirectoryBackups(pd)
         await backups.prepare()
         store = StoreNode(_store_settings(pd.address))
-        store.shutdown_grace_s = GRACE_S
+        store.shutdown_grace_s, store.damage_advice = GRACE_S, pd.damage_advice
         started.push_async_callback(store.stop)
         await store.start()
         while not all(store.ready().values()):

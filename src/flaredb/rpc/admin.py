@@ -11,7 +11,7 @@ from flaredb.rpc.channels import open_channel
 from flaredb.rpc.errors import RpcError
 from flaredb.rpc.pulse import HEALTH_CHECK
 from flaredb.security.tls import NO_TLS, Tls
-from flaredb.wire.admin import CALL_PATH, Command, decode_result, encode
+from flaredb.wire.admin import CALL_PATH, CHECK_PATH, Check, Command, decode_result, encode
 from flaredb.wire.http2 import Status
 
 TIMEOUT_S = 10.0
@@ -52,17 +52,18 @@ class StoreAdmin:
         """End the connection."""
         await self._channel.close()
 
-    async def call(self, command: Command, timeout_s: float | None = TIMEOUT_S) -> Any:
+    async def call(self, command: Command | Check, timeout_s: float | None = TIMEOUT_S) -> Any:
         """Send a command; returns its result. Errors: StoreUnreachable, CommandRefused."""
+        path = CHECK_PATH if isinstance(command, Check) else CALL_PATH
         try:
-            data = await self._channel.unary_unary(CALL_PATH)(encode(command), timeout=timeout_s, wait_for_ready=True)
+            data = await self._channel.unary_unary(path)(encode(command), timeout=timeout_s, wait_for_ready=True)
             return decode_result(command, data)
         except RpcError as error:
             raise self._explain(error) from error
         except ValueError as error:
             raise CommandRefused(f"store at {self._address}: {error}") from error
 
-    async def transfer(self, command: Command) -> Any:
+    async def transfer(self, command: Command | Check) -> Any:
         """Like ``call``, for rows: it may take any time while bytes flow, or the store responds to health checks.
 
         The store itself ends a write whose replication makes no progress.

@@ -16,6 +16,9 @@ SERVICE = "flaredb.Admin"
 CALL_PATH = f"/{SERVICE}/Call"
 """One command, one result."""
 
+CHECK_PATH = f"/{SERVICE}/Check"
+"""The same for CheckFiles and CompareReplicas. Not in version 0.5."""
+
 NO_COMMAND = f"the request is no command of {SERVICE}"
 """How every version refuses a command that it does not know."""
 
@@ -146,6 +149,24 @@ class Compact(msgspec.Struct, tag="compact", frozen=True):
     """Begin one, unless one runs."""
 
 
+class CheckFiles(msgspec.Struct, tag="check-files", frozen=True):
+    """Read all files of a store or of a member of PD from its disk. Result: CheckedFiles."""
+
+
+class CompareReplicas(msgspec.Struct, tag="compare-replicas", frozen=True):
+    """Compare the replicas of a region that is led here. Result: a word of server/store/replica_checks.py."""
+
+    region_id: int
+
+
+class CheckedFiles(msgspec.Struct, frozen=True):
+    """The table files that were read, and what is wrong with any file."""
+
+    tables: int
+    size_bytes: int
+    damage: list[str]
+
+
 class Compaction(msgspec.Struct, frozen=True):
     """The state of a store's files."""
 
@@ -166,6 +187,7 @@ class RowsSum(msgspec.Struct, frozen=True):
 
 
 RowsCommand = ReadRows | WriteRows | WriteFamilies | DeleteRows
+Check = CheckFiles | CompareReplicas
 Command = ListReplicas | ForceSoleMember | CreateRegion | RebuildReplica | AskSum | ReadReplica | Compact | RowsCommand
 
 
@@ -197,6 +219,8 @@ RESULTS: dict[type, Any] = {
     AskSum: RowsSum | None,
     ReadReplica: bool | None,
     Compact: Compaction,
+    CheckFiles: CheckedFiles,
+    CompareReplicas: str,
     ReadRows: list[tuple[bytes, bytes]],
     WriteRows: None,
     WriteFamilies: None,
@@ -204,6 +228,7 @@ RESULTS: dict[type, Any] = {
 }
 """The type of the result of each command."""
 
+decode_check = msgspec.msgpack.Decoder(Check).decode
 _decode_command = msgspec.msgpack.Decoder(Command).decode
 encode = msgspec.msgpack.Encoder().encode
 """Encode a command or a result."""
@@ -217,7 +242,7 @@ def decode_command(data: bytes) -> Command:
         raise ValueError(f"{NO_COMMAND}: {error}") from error
 
 
-def decode_result(command: Command, data: bytes) -> Any:
+def decode_result(command: Command | Check, data: bytes) -> Any:
     """Errors: ValueError."""
     try:
         return msgspec.msgpack.decode(data, type=RESULTS[type(command)])

@@ -23,6 +23,7 @@ _HERE = "flaredb.cli.ctl"
         "client": (f"{_HERE}.client:client", "clients: show the busiest, limit, unlimit"),
         "hold": (f"{_HERE}.hold:hold", "what delays garbage collection or the backup: show, end"),
         "why": (f"{_HERE}.why:why", "why something is or is not happening"),
+        "check": (f"{_HERE}.check:check", "look for damage in all data now"),
         "compact": (f"{_HERE}.compact:compact", "give back the disk space of deleted rows now"),
         "unsafe": (f"{_HERE}.unsafe:unsafe", "give up stores that are lost for good, and what only they had"),
         "cluster": (f"{_HERE}.cluster:cluster", "the cluster's id and size"),

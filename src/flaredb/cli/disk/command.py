@@ -16,6 +16,7 @@ _HERE = "flaredb.cli.disk"
         "get": (f"{_HERE}.rows:get", "the value of a key, as this store had it"),
         "scan": (f"{_HERE}.rows:scan", "the pairs of a range, as this store had them"),
         "export": (f"{_HERE}.exporting:export", "write the pairs of a range to a file for kv import"),
+        "salvage": (f"{_HERE}.salvage:salvage", "copy what is readable of a damaged database directory"),
         "tombstone": (f"{_HERE}.regions:tombstone", "delete a replica that keeps the store from starting"),
     },
     context_settings={"help_option_names": ["-h", "--help"]},

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import click
 
-from flaredb.cli.disk.directory import directory_argument, open_store
+from flaredb.cli.disk.contents import Contents
+from flaredb.cli.disk.directory import directory_argument, read_store
 from flaredb.cli.disk.rows import key_range
 from flaredb.cli.exits import EXIT_DONE, EXIT_FAILURE
 from flaredb.cli.grammar import PrintingCommand, Session, pass_session
@@ -17,18 +18,16 @@ from flaredb.cli.kv.exporting import open_target
 from flaredb.cli.kv.formats import FORMATS, PairWriter, format_of
 from flaredb.cli.kv.kinds import PLAIN, TXN, check_no_family
 from flaredb.cli.terminal import echo
-from flaredb.engine.base import CF_DEFAULT, CF_EXPIRY, Engine
+from flaredb.engine.base import CF_DEFAULT, CF_EXPIRY
+from flaredb.engine.rocks_salvage import SalvageReader
 from flaredb.model.commands import CLIENT_CFS, DATA_CFS
+from flaredb.model.exits import EXIT_STATE_CORRUPT
 from flaredb.model.keys import format_key, format_range
-from flaredb.model.region import Region, ranges_overlap
+from flaredb.model.region import ranges_overlap
 from flaredb.status.words import count
-from flaredb.store.expiry.rows import decode_expiry
-from flaredb.store.offline import read_replicas
-from flaredb.store.salvage.committed import Found, committed_values
-from flaredb.store.salvage.log_tail import Touched, replay
-from flaredb.store.salvage.overlay import Overlay
+from flaredb.store.salvage.committed import Found
+from flaredb.store.salvage.log_tail import Touched
 from flaredb.txn.rows import encode_key
-from flaredb.txn.spans import Spans
 
 NAMED_MAX = 10
 """A line names this many keys or ranges, and counts the others."""
@@ -62,19 +61,19 @@ def export(
     """Write the pairs of a range in DIR to a csv or jsonl file, which flaredb kv import reads.
 
     The file has the database's committed keys and the raw data, with their expiry times. Standard error names what this
-    directory lacks or cannot decide.
+    directory lacks or cannot decide. If files are damaged, FILE has what is readable, and the exit status is 65.
     """
     if is_txn:
         check_no_family(cf)
     if undecided and Path(undecided).resolve() == Path(name).resolve():
         raise click.UsageError("--undecided needs a file of its own")
-    with open_store(directory) as engine, contextlib.ExitStack() as files:
+    with read_store(directory) as reader, contextlib.ExitStack() as files:
 
         def writer_of(file: str, has_kinds: bool, has_expiry: bool) -> PairWriter:
             chosen = "jsonl" if file == "-" and form is None else format_of(file, form)
             return PairWriter(files.enter_context(open_target(file, force)), chosen, False, has_kinds, has_expiry)
 
-        data = _Data(engine, bounds, certain_only)
+        data = _Data(reader, bounds, certain_only)
         has_txn = any(found.value is not None or found.doubt for found in data.transactional())
         family = None if is_txn else cf or CF_DEFAULT
         has_expiry = family == CF_DEFAULT and data.has_rows(CF_EXPIRY)
@@ -92,35 +91,31 @@ def export(
             if not cf and other != family and data.has_rows(other):
                 advice = "leave --txn out" if other == CF_DEFAULT else f"use --cf {other}"
                 _tell(f"not exported: raw keys in the column family {other}; {advice}")
+        data.tell_unreadable()
     if "-" not in (name, undecided):
         caveat = f"; may be incomplete: see {count(data.doubts, 'doubt')} on standard error" if data.doubts else ""
         session.show({"pairs": pairs, "doubts": data.doubts}, f"exported {pairs:,} pairs{caveat}")
+    if data.doubts and (reader.gaps or reader.damage):
+        return EXIT_STATE_CORRUPT
     return EXIT_FAILURE if strict and data.doubts else EXIT_DONE
 
 
 class _Data:
     """The rows of a range after the logs are applied. It reports each doubt when it meets it."""
 
-    def __init__(self, engine: Engine, bounds: Bounds, is_certain_only: bool) -> None:
+    def __init__(self, reader: SalvageReader, bounds: Bounds, is_certain_only: bool) -> None:
         self.doubts = 0
-        self._rows = Overlay(engine)
+        self._contents = Contents(reader, is_certain_only)
         self._start, self._end = key_range(bounds)
-        self._whole: list[Region] = []
-        spans: list[Spans | None] = []
-        # All replicas, because a transaction's primary key can be outside of the range.
-        for replica in read_replicas(engine):
+        for replica in self._contents.replicas:
             region, place = replica.region, f"region {replica.region_id}"
             is_wanted = region is None or self._overlaps(region.start_key, region.end_key)
-            if region is None or replica.damage or replica.is_installing:
+            if (tail := self._contents.tails.get(replica.region_id)) is None:
                 if is_wanted:
                     self._doubt(
                         f"{place}: rows may be missing or old: {replica.damage or 'a snapshot was being installed'}"
                     )
-                spans.append(replica.spans)
                 continue
-            self._whole.append(region)
-            tail = replay(engine, replica, self._rows, is_certain_only)
-            spans.append(tail.spans)
             if tail.damage:
                 self._doubt(f"{place}: {tail.damage}")
             if changes := _changes(tail.unsure):
@@ -130,26 +125,24 @@ class _Data:
                 )
             if changes := _changes(tail.blocked):
                 self._doubt(f"{place}: writes after an unapplied split or merge in its log are left out: {changes}")
-        self._spans = Spans([span for some in spans if some is not None for span in some.all()])
-        if gaps := [format_range(*gap) for gap in self._gaps() if self._overlaps(*gap)]:
+        if gaps := [format_range(*gap) for gap in self._contents.uncovered() if self._overlaps(*gap)]:
             self._doubt(
                 f"this directory has no complete replica of {_listed(gaps)}: export those keys from another store"
             )
 
     def has_rows(self, cf: str) -> bool:
         """Whether a plain column family has a row in the range."""
-        return any(self._rows.scan(cf, self._start, self._end, limit=1, keys_only=True))
+        return any(self._contents.rows.scan(cf, self._start, self._end, limit=1, keys_only=True))
 
     def transactional(self) -> Iterator[Found]:
         """The transactional keys of the range."""
-        return committed_values(self._rows, self._spans, self._whole, self._start, self._end)
+        return self._contents.transactional(self._start, self._end)
 
     def write_plain(self, writer: PairWriter, cf: str, has_expiry: bool) -> int:
         """Returns the number of pairs. Expired ones are among them, with their times: the import judges those."""
         pairs = 0
-        for key, value in self._rows.scan(cf, self._start, self._end):
-            expiry = self._rows.get(CF_EXPIRY, key) if has_expiry else None
-            writer.write(key, value, PLAIN, None if expiry is None else decode_expiry(expiry))
+        for key, value, expires_ms in self._contents.raw(cf, self._start, self._end):
+            writer.write(key, value, PLAIN, expires_ms if has_expiry else None)
             pairs += 1
         return pairs
 
@@ -172,6 +165,11 @@ class _Data:
             _tell(f"{count(doubts, 'database key')} undecided: the export has the state before{advice}")
         return pairs
 
+    def tell_unreadable(self) -> None:
+        """Name the keys that damaged files have cost."""
+        for data, start, end, cause in sorted(set(self._contents.unreadable())):
+            self._doubt(f"{data} rows of {format_range(start, end)} may be missing or old: {cause}")
+
     def _doubt(self, sentence: str) -> None:
         self.doubts += 1
         _tell(sentence)
@@ -180,16 +178,6 @@ class _Data:
         """Whether a region's range can have wanted rows, of either kind."""
         encoded = encode_key(self._start), encode_key(self._end) if self._end else b""
         return ranges_overlap(start, end, self._start, self._end or b"") or ranges_overlap(start, end, *encoded)
-
-    def _gaps(self) -> Iterator[tuple[bytes, bytes]]:
-        reached = b""
-        for region in sorted(self._whole, key=lambda region: region.start_key):
-            if region.start_key > reached:
-                yield reached, region.start_key
-            if not region.end_key:
-                return
-            reached = max(reached, region.end_key)
-        yield reached, b""
 
 
 def _changes(touched: Touched) -> str:

@@ -90,6 +90,13 @@ def unusable(path: str | Path, error: Exception) -> ConfigError:
     return ConfigError(f"{path} cannot hold a database, which needs a directory that it can write to: {reason}")
 
 
+def salvage_advice(directory: Path) -> str:
+    """What to do about damage."""
+    from shlex import quote
+
+    return f"close the database, and copy what is readable with: flaredb disk salvage {quote(str(directory))} NEW"
+
+
 def _sync_parents(directory: Path) -> None:
     """A power cut must not take the name of a new directory, or of one that was just made above it."""
     device = directory.stat().st_dev

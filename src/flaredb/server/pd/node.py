@@ -19,6 +19,7 @@ from flaredb.engine.rocks import RocksEngine, open_rocks
 from flaredb.engine.rocks_options import RocksOptions
 from flaredb.model.address import Address
 from flaredb.model.errors import ConfigError
+from flaredb.model.exits import EXIT_STATE_CORRUPT
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd_member.config import GroupConfig
 from flaredb.pd_member.member import PdMember
@@ -34,6 +35,7 @@ from flaredb.pd_member.start import (
 )
 from flaredb.security.rights import Right
 from flaredb.security.tls import Tls
+from flaredb.server.admin.checking import CheckService
 from flaredb.server.data_format import claim_format
 from flaredb.server.descriptors import share_descriptors
 from flaredb.server.exit_advice import pd_advice
@@ -74,7 +76,7 @@ from flaredb.server.store.loop import monotonic_ms
 from flaredb.server.store.reclaimer import Reclaimer
 from flaredb.server.store.snapshots import StoreSnapshots
 from flaredb.server.syncer import Syncer
-from flaredb.store.messages import LeadersHandedOver
+from flaredb.store.messages import DAMAGE_FOUND, LeadersHandedOver
 from flaredb.store.pd_link.generation import Generation
 from flaredb.wire.pd_members import LocalMember, MemberRecord
 from flaredb.wire.services import PD_METHODS
@@ -131,6 +133,8 @@ class PdNode:
         self.address = ""
         self._kind_urls: dict[str, str] = {}
         self.exit_status = 0
+        self.damage_advice = ""
+        """What to do about damage, if this is the PD of a database directory."""
         self._exit_process = exit_process
         self._closers: list[Callable[[], Any]] = []
 
@@ -169,6 +173,8 @@ class PdNode:
         )
         self._closers.append(links.stop)
         self.loop.links = links
+        self._checking = CheckService(engine, lambda reason: log_event(log, logging.ERROR, DAMAGE_FOUND, reason=reason))
+        self._closers.append(self._checking.stop)
         self._open_port(me, MemberGeneration(self.loop, engine, generation))
         address = read_address(settings.peer_address, "peer-urls")
         peer_address = links.listen(
@@ -246,6 +252,7 @@ class PdNode:
         routes = {
             **forwarding.routes(routes),
             **local,
+            **self._checking.routes(),
             **keyspace_routes(),
             **meta_storage_routes(),
             **health.routes(),
@@ -321,6 +328,8 @@ class PdNode:
 
     def _fatal(self, reason: str, exit_status: int) -> None:
         advice = pd_advice(exit_status, reason)
+        if exit_status == EXIT_STATE_CORRUPT:
+            advice = self.damage_advice or advice
         log_event(log, logging.CRITICAL, "PD stops", reason=reason, exit_status=exit_status, advice=advice)
         for handler in logging.getLogger().handlers:
             handler.flush()

@@ -33,6 +33,7 @@ from flaredb.raft import MessageType
 from flaredb.rpc.admin import StoreAdmin
 from flaredb.rpc.pd import PdClient, PdStoreDuplicate
 from flaredb.security.rights import Right
+from flaredb.server.admin.checking import CheckService
 from flaredb.server.admin.service import AdminService
 from flaredb.server.data_format import FEATURE_FORMATS, RIGHTS_FORMAT, check_format, claim_format
 from flaredb.server.descriptors import Descriptors, share_descriptors
@@ -130,6 +131,8 @@ class StoreNode:
         self.exit_status = 0
         self.shutdown_grace_s = SHUTDOWN_GRACE_SECONDS
         """How long a stop lets connected clients finish their calls."""
+        self.damage_advice = ""
+        """What to do about damage, if no other store can take this one's place."""
         self._exit_process = exit_process
         self._rights = RightsTable()
         self._lost_writes = LostWrites()
@@ -149,7 +152,7 @@ class StoreNode:
         self._descriptors = share_descriptors(settings.rocksdb.max_open_files)
         hosts = (settings.server.addr, settings.peer_addr, settings.server.status_addr)
         self._security = settings.security.load(Address.given(address).host for address in hosts)
-        self._replacement = Replacement(settings, self._security.outgoing)
+        self._replacement = Replacement(settings, self._security.outgoing, self.damage_advice)
         with suppress(StateCorrupted):  # a damaged VERSION is damage like any other
             check_format(settings.storage.data_dir)
         await self._replacement.prepare_directory()
@@ -357,6 +360,11 @@ class StoreNode:
             is_readable=self._checks.is_readable,
         )
         routes = {**service.routes(), **service.routes_for_pd(self._engine), **health.routes(), **admin.routes()}
+        checking = CheckService(
+            self._engine, lambda reason: self.loop.submit(ReadFailed(BadBlock(reason))), self._checks.compare_now
+        )
+        self._closers.append(checking.stop)
+        routes |= checking.routes()
         server = Http2Server(routes, service.submit_gathered, limits, connections)
         self.loop.store.clients = server.held
         self._flush_answers = server.flush
@@ -474,6 +482,7 @@ class StoreNode:
         self.exit_status = exit_status
         advice = store_advice(exit_status, reason)
         if exit_status == EXIT_STATE_CORRUPT:
+            advice = self.damage_advice or advice
             self._replacement.note_stop(reason, stalled_replicas(self.loop.store))
         log_event(log, logging.CRITICAL, "store stops", reason=reason, exit_status=exit_status, advice=advice)
         for handler in logging.getLogger().handlers:

@@ -36,12 +36,12 @@ log = logging.getLogger(__name__)
 class Replacement:
     """Use it on the event loop's thread only."""
 
-    def __init__(self, settings: StoreSettings, tls: Tls) -> None:
+    def __init__(self, settings: StoreSettings, tls: Tls, advice: str = "") -> None:
         self._settings = settings
         self._tls = tls
         self._directory = settings.storage.data_dir
         self._may_replace = settings.storage.replace_damaged
-        self._obstacle = CHECKING if self._may_replace else TURNED_OFF
+        self._obstacle = CHECKING if self._may_replace else f"it has the only copy: {advice}" if advice else TURNED_OFF
         self._logged = ""
         self._is_damaged = asyncio.Event()
         self._background = Background(log)

@@ -171,6 +171,15 @@ class ReplicaChecks:
 
     # ------------------------------------------------------------ comparisons
 
+    async def compare_now(self, region_id: int) -> str:
+        """As ``_compare``, out of turn."""
+        replica = self._store.peers.get(RegionId(region_id))
+        if replica is None:
+            raise RegionNotFound(RegionId(region_id), self._store.store_id)
+        result = await self._compare(replica.region)
+        add(self._counts, result)
+        return result
+
     async def _compare_in_turn(self) -> None:
         loop = asyncio.get_running_loop()
         while True:
@@ -228,7 +237,7 @@ class ReplicaChecks:
                     await self._rebuild(peer, RebuildReplica(region.id, peer.id, reason))
         if any(found.damage for found in sums.values()):
             return "unreadable"  # its store replaces itself: new rows would not mend the file (replacement.py)
-        return "rebuilt" if differing else "equal"
+        return "rebuilt" if differing else "equal" if len(sums) >= voters else "unfinished"
 
     async def _collect(self, peer: Peer, question: AskSum, sums: dict[StoreId, RowsSum]) -> None:
         """Ask a store for its sum until it knows it. A store that does not answer is left out."""

@@ -1,1 +1,1 @@
-"""Reads users' data from the engine of a stopped store, without changing it: for ``flaredb disk export``."""
+"""Reads users' data from the engine of a stopped store for ``flaredb disk export`` and ``salvage``."""

@@ -21,7 +21,7 @@ from flaredb.txn.fate import Fate, State, fate_of
 from flaredb.txn.rows import LONG_KINDS, Lock, decode_key, decode_lock, decode_version, encode_key, expiry_of, value_key
 from flaredb.txn.span_rows import changed_families, rows_without_spans
 from flaredb.txn.spans import Spans
-from flaredb.txn.versions import value_of
+from flaredb.txn.versions import latest_version, value_of
 from flaredb.txn.view import View
 
 
@@ -43,7 +43,7 @@ class Found(NamedTuple):
     """Unix times at which the two values expire."""
 
 
-_LOST = "its value is missing from this directory"
+LOST = "its value is missing from this directory"
 
 
 def committed_values(
@@ -70,7 +70,10 @@ def committed_values(
         stored = {cf: row for _, cf, row in group}
         found = _latest(rows, encoded, stored.get(TXN_LATEST))
         if TXN_LOCK in stored and (lock := decode_lock(stored[TXN_LOCK])).op != Op.LOCK:
-            found = _with_lock(rows, found, lock, fate_of(lock, rows_of))
+            fate = fate_of(lock, rows_of)
+            # Damage can bring back a lock that was removed long ago.
+            if not 0 < fate.commit_ts <= latest_version(rows, encoded).commit_ts:
+                found = _with_lock(rows, found, lock, fate)
         yield found
 
 
@@ -78,7 +81,7 @@ def _latest(rows: View, encoded: bytes, row: bytes | None) -> Found:
     if row is None or row[0] not in LONG_KINDS:
         return Found(decode_key(encoded), value_of(rows, encoded, row), expires_ms=expiry_of(row) or None)
     value = _long_value(rows, encoded, decode_version(row).start_ts)
-    return Found(decode_key(encoded), value, _LOST if value is None else "", expires_ms=expiry_of(row) or None)
+    return Found(decode_key(encoded), value, LOST if value is None else "", expires_ms=expiry_of(row) or None)
 
 
 def _long_value(rows: View, encoded: bytes, start_ts: int) -> bytes | None:
@@ -94,7 +97,7 @@ def _with_lock(rows: View, before: Found, lock: Lock, fate: Fate) -> Found:
         value = _long_value(rows, encode_key(before.key), lock.start_ts) if lock.value is None else lock.value
     if fate.state is State.COMMITTED:
         return Found(
-            before.key, value, _LOST if value is None and not is_delete else "", expires_ms=lock.expires_ms or None
+            before.key, value, LOST if value is None and not is_delete else "", expires_ms=lock.expires_ms or None
         )
     why = "had not committed as far as this store knew"
     if fate.missing:

@@ -1,0 +1,75 @@
+"""The calls of ``flaredb ctl check``, which take long. They end when their caller goes away."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Awaitable, Callable
+
+from flaredb.engine.base import ALL_CFS, EngineError
+from flaredb.engine.rocks import RocksEngine
+from flaredb.model.errors import FlareDBError
+from flaredb.rpc.background import Background
+from flaredb.security.rights import Right
+from flaredb.server.grpc.call import Route, Status
+from flaredb.server.grpc.coroutines import UnaryHandler
+from flaredb.server.grpc.stream import Stream
+from flaredb.wire.admin import CHECK_PATH, NO_COMMAND, CheckedFiles, CheckFiles, decode_check, encode
+
+log = logging.getLogger(__name__)
+
+
+class CheckService:
+    """Of a store or of a member of PD. Use it on the event loop's thread only."""
+
+    def __init__(
+        self,
+        engine: RocksEngine,
+        on_damage: Callable[[str], object],
+        compare: Callable[[int], Awaitable[str]] | None = None,
+    ) -> None:
+        self._engine = engine
+        self._on_damage = on_damage
+        self._compare = compare
+        self._background = Background(log)
+
+    def routes(self) -> dict[str, Route]:
+        """The routes by path."""
+        return {CHECK_PATH: Route("unary", self._call, needed=Right.OPERATOR)}
+
+    async def stop(self) -> None:
+        """End all calls."""
+        await self._background.stop()
+
+    def _call(self, data: bytes, stream: Stream) -> None:
+        stream.handler = UnaryHandler(self._background.run("a check", self._answer(data, stream)))
+
+    async def _answer(self, data: bytes, stream: Stream) -> None:
+        try:
+            command = decode_check(data)
+            if isinstance(command, CheckFiles):
+                stream.answer(encode(await self._check_files()))
+            elif self._compare is not None:
+                stream.answer(encode(await self._compare(command.region_id)))
+            else:
+                stream.fail(Status.INVALID_ARGUMENT, NO_COMMAND)
+        except (FlareDBError, EngineError, OSError, ValueError) as error:
+            stream.fail(Status.FAILED_PRECONDITION, str(error))
+
+    async def _check_files(self) -> CheckedFiles:
+        """A file that a compaction replaces meanwhile needs no check: the compaction has read it."""
+        from flaredb.engine.rocks_verify import damage_of_logs, damage_of_table
+
+        engine = self._engine
+        tables = [table for cf in ALL_CFS for table in engine.tables(cf)]
+        found = await asyncio.to_thread(lambda: list(damage_of_logs(engine.path)))
+        for table in tables:
+            began_s = time.monotonic()
+            damage = await asyncio.to_thread(damage_of_table, engine.path, table)
+            if damage and any(table.name == live.name for live in engine.tables(table.cf)):
+                found.append(damage)
+            await asyncio.sleep(time.monotonic() - began_s)  # requests get at least half of the time
+        for damage in found:
+            self._on_damage(f"{engine.path}: stored data is damaged: {damage}")
+        return CheckedFiles(len(tables), sum(table.size_bytes for table in tables), found)
