@@ -72,7 +72,8 @@ class DataDamaged(RegionError):
     retryable = False
 
     def __init__(self, region_id: RegionId, store_id: StoreId, reason: str) -> None:
-        super().__init__(f"{DAMAGED}store {store_id} has the only copy of region {region_id}: {reason}")
+        advice = "restore a backup, or copy what is readable of a directory with: flaredb disk salvage DIR NEW"
+        super().__init__(f"{DAMAGED}store {store_id} has the only copy of region {region_id}: {reason}; {advice}")
 
 
 class NotLeader(RegionError):
