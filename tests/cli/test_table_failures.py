@@ -9,7 +9,7 @@ from dataclasses import dataclass
 import pytest
 
 import flaredb
-from flaredb.cli.kv import importing, sized_reads, table_pairs
+from flaredb.cli.kv import importing, table_pairs
 from flaredb.cli.table.row_writes import RowWrites
 from flaredb.errors import UndeterminedError
 from tests.cli.test_table import db, load  # noqa: F401
@@ -107,9 +107,7 @@ def test_a_dry_run_meets_what_the_table_refuses(rig, seats, text):
 def test_short_lines_for_long_rows_are_imported_a_few_at_a_time(rig, seats, monkeypatch, tmp_path, command):
     table, file = seats("seats", *(Seat(n, f"g{n}") for n in range(60))), str(tmp_path / "short.jsonl")
     rig.done("export", file, "--txn")
-    table.put_many(Seat(n, f"old{n}", note="x" * 1000) for n in range(60))
-    monkeypatch.setattr(table_pairs, "STORED_BYTES", 8000)
-    monkeypatch.setattr(sized_reads, "STEP_BYTES", 4000)
+    table.put_many(Seat(n, f"old{n}", note="x" * 200_000 * (n > 10)) for n in range(60))
     held, write = [], table_pairs.StoredRows.write
 
     async def measured(rows):
@@ -118,8 +116,8 @@ def test_short_lines_for_long_rows_are_imported_a_few_at_a_time(rig, seats, monk
 
     monkeypatch.setattr(table_pairs.StoredRows, "write", measured)
     if command == "table":
-        assert load(rig, "id,guest\n" + "".join(f"{n},g{n}\n" for n in range(60)), name="seats").code == 0
+        assert load(rig, "id,guest\n" + "".join(f"{n},g{n}\n" for n in reversed(range(60))), name="seats").code == 0
     else:
         rig.done("import", file, *command.split()[1:])
-    assert max(held) < 16_000
+    assert max(held) < 5_000_000
     assert table.index("guest").count(startswith="old" if "absent" in command else "g") == 60

@@ -32,7 +32,7 @@ from flaredb.cli.kv.formats import FORMATS, TSV, Entry, format_of, format_time, 
 from flaredb.cli.kv.kinds import PLAIN, TXN, check_no_family
 from flaredb.cli.kv.lines import LINE_BYTES_MAX, BadFile, BadLine, Lines, MisreadLines
 from flaredb.cli.kv.progress import Progress
-from flaredb.cli.kv.table_pairs import TablePairs
+from flaredb.cli.kv.table_pairs import TablePairs, present_keys
 from flaredb.cli.kv.write_warnings import raw_data_warning
 from flaredb.cli.notation import KEY
 from flaredb.cli.terminal import echo, warn
@@ -487,7 +487,7 @@ class Writing:
 
         async def put_absent(txn: Any) -> None:
             nonlocal absent
-            absent = set(keys) - await self.tables.reads.present(txn, keys)
+            absent = set(keys) - await present_keys(txn, keys)
             await _put_timed(
                 {ms: {key: pairs[key] for key in pairs.keys() & absent} for ms, pairs in in_txn.items()}, txn
             )

@@ -19,25 +19,19 @@ from flaredb.cli.kv.csv_layout import Note
 from flaredb.cli.kv.formats import Entry
 from flaredb.cli.kv.kinds import TXN
 from flaredb.cli.kv.lines import BadLine
-from flaredb.cli.kv.sized_reads import SizedReads
 from flaredb.client.core.errors import CodecError, LimitError, TableError, UniqueError
+from flaredb.client.tables.aio_reads import BYTES_AT_ONCE
 from flaredb.client.tables.aio_rows import Change
 from flaredb.client.tables.stored import Definition, Layout, Row, described, key_of, span
 from flaredb.client.tables.untyped import StoredRows, StoredTable, place_of
 
 USE_TABLE_IMPORT = "`flaredb table import` loads a file of rows into a table"
 
-STORED_BYTES = 2 * 1024 * 1024
-"""A transaction takes no further lines once the rows that it replaces have this size."""
-
 _REFUSALS = (BadLine, CodecError, LimitError, RecursionError, TableError, UniqueError)
 
 
 class _TooMany(Exception):
-    """The stored rows have filled the transaction before this key."""
-
-    def __init__(self, key: bytes) -> None:
-        self.key = key
+    """The stored rows of these lines are too large for one transaction; ``_lines_max`` was lowered."""
 
 
 class TablePairs:
@@ -50,7 +44,6 @@ class TablePairs:
         self._call = call
         self._if_absent = if_absent
         self._lines_max = sys.maxsize
-        self.reads = SizedReads()
         self._given: dict[bytes, Definition] = {}
         """The definitions in the file, by the stems of their tables."""
         self._foreign: dict[str, None] = {}
@@ -92,9 +85,8 @@ class TablePairs:
         while entries:
             some = entries[: min(size, self._lines_max)]
             try:
-                same = await self._commit(some, STORED_BYTES)
-            except _TooMany as full:
-                self._lines_max = [entry.key for entry in some].index(full.key)
+                same = await self._commit(some, BYTES_AT_ONCE)
+            except _TooMany:
                 continue
             except _REFUSALS as error:
                 if size := len(some) // 2:
@@ -151,14 +143,18 @@ class TablePairs:
             assert layout is not None
             layouts[layout.stem] = layout
             by_table[layout.stem].append(entry)
-        present = await self.reads.present(txn, [entry.key for entry in entries if self._if_absent])
         found = await txn.get_dict([layout.definition for layout in layouts.values()])
+        present: set[bytes] = set()
         for stem, own in by_table.items():
             layout = layouts[stem]
+            if self._if_absent:  # the rows of a stored table are read below
+                is_table = _parsed(layout, found.get(layout.definition)) is not None
+                others = [entry.key for entry in own if not (is_table and entry.key.startswith(layout.rows))]
+                present |= await present_keys(txn, others)
             definition = await self._definition(txn, layout, found.get(layout.definition), own)
             if definition is not None:
                 rows = [entry for entry in own if entry.key.startswith(layout.rows)]
-                await self._write_rows(txn, StoredTable(layout, definition), rows, bytes_max)
+                present |= await self._write_rows(txn, StoredTable(layout, definition), rows, bytes_max)
                 if rows and (stem not in self._given or self._given[stem].fields != definition.fields):
                     self._foreign[layout.name] = None
                 continue
@@ -197,13 +193,12 @@ class TablePairs:
         keys = [entry.key[len(layout.rows) :] for entry in entries]
         if not keys:
             return set()
-        size_bytes = 0
-        for some in self.reads.steps(keys):
-            if size_bytes >= bytes_max:
-                raise _TooMany(layout.rows + some[0])
-            await rows.read(some)
-            size_bytes += self.reads.measure([rows.changes[key].data for key in some])
-        if size_bytes * 2 < STORED_BYTES:
+        names = {entry.key for entry in entries}
+        if len(keys) > 1 and (left := names & await _prefetch(txn, [layout.definition, *names], bytes_max)):
+            self._lines_max = max(1, len(names - left) * 3 // 4)
+            raise _TooMany
+        await rows.read(keys)
+        if sum(len(change.data or b"") for change in rows.changes.values()) * 2 < BYTES_AT_ONCE:
             self._lines_max = max(self._lines_max, 2 * len(keys))
         rows.is_copy = await self._is_copy(txn, layout, rows.definition)
         for key, entry in zip(keys, entries, strict=True):
@@ -239,6 +234,22 @@ class TablePairs:
         if version > table.stored.version:
             raise table.layout.unfit(key, f"has version {version}, but the table still has {table.stored.version}")
         return version, row
+
+
+async def _prefetch(txn: Any, keys: list[bytes], bytes_max: int) -> set[bytes]:
+    """Fetch values until they have this size. Returns the keys that are left."""
+    left: set[bytes] = await txn._run(txn._operations.prefetch_some(keys, bytes_max))
+    return left
+
+
+async def present_keys(txn: Any, keys: list[bytes]) -> set[bytes]:
+    """The keys that have a value. Only some of the values are in memory at a time."""
+    found: set[bytes] = set()
+    while keys:
+        left = await _prefetch(txn, keys, BYTES_AT_ONCE)
+        found.update(await txn.get_dict([key for key in keys if key not in left]))
+        keys = list(left)
+    return found
 
 
 def repeating(entries: list[Entry], stored: set[bytes]) -> list[Entry]:
