@@ -314,12 +314,16 @@ def test_ctrl_c_tells_how_far_an_import_came(
     file = tmp_path / "pairs.csv"
     file.write_bytes(numbered(5_000))
     put_many = AsyncMemoryClient.put_many
+    has_written = asyncio.Event()
 
     async def interrupted(self: AsyncMemoryClient, pairs: dict[bytes, bytes], **options: Any) -> None:
         if b"k01000" in pairs:
+            await has_written.wait()
             signal.raise_signal(signal.SIGINT)
             await asyncio.sleep(10)  # it may be noticed a moment later
         await put_many(self, pairs, **options)
+        if b"k00001" in pairs:
+            has_written.set()
 
     monkeypatch.setattr(AsyncMemoryClient, "put_many", interrupted)
     ran = rig.kv("import", str(file))

@@ -41,7 +41,7 @@ def _types(_context: click.Context, _option: click.Parameter, given: tuple[str, 
 
 
 def _zones(_context: click.Context, _option: click.Parameter, given: tuple[str, ...]) -> dict[str, tzinfo]:
-    zones = {}
+    zones: dict[str, tzinfo] = {}
     for column, _, name in (each.rpartition("=") for each in given):
         try:
             zones[column] = UTC if name.upper() == "UTC" else ZoneInfo(name)
