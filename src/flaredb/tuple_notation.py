@@ -12,7 +12,7 @@ from datetime import date, datetime
 from itertools import accumulate
 from uuid import UUID
 
-from flaredb.tuples import Key, pack, unpack
+from flaredb.tuples import Key, completed, pack, unpack, unpack_leading
 
 _MADE_OF_TEXT: dict[str, Callable[[str], object]] = {
     "UUID": UUID,
@@ -36,6 +36,22 @@ def format_tuple_key(key: bytes) -> str | None:
     """
     found = _guess(key)
     return None if found is None else found[2]
+
+
+def format_cut_key(key: bytes) -> str | None:
+    """A key that ends inside a tuple with a name in it, as a region's bound may: ``b'issues/'+('web', 256...)``.
+
+    None for other keys. The dots keep commands from taking it for a key.
+    """
+    found = re.search(rb"[\x00-\x1f]", key)
+    at = found.start() if found else len(key)
+    parts, rest = unpack_leading(key[at:])
+    last = completed(rest)
+    with suppress(ValueError):
+        has_name = any(isinstance(part, str) and part and part.isprintable() for part in parts + last)
+        if rest and has_name and key[:at].decode().isprintable():
+            return f"{key[:at]!r}+({', '.join([*map(_format, parts), ''.join(map(_format, last))])}...)"
+    return None
 
 
 def part_ends(key: bytes) -> list[int]:

@@ -7,6 +7,7 @@ datetimes are stored as nested tuples of a tag and an integer: see docs/modellin
 from __future__ import annotations
 
 import struct
+from contextlib import suppress
 from datetime import UTC, date, datetime, timedelta, timezone
 from enum import Enum
 from typing import Any
@@ -48,6 +49,24 @@ def unpack(data: bytes) -> Key:
     except (ValueError, OverflowError) as error:
         raise ValueError(f"the key is not a tuple: {error}") from None
     return tuple(parts)
+
+
+def unpack_leading(data: bytes) -> tuple[Key, bytes]:
+    """The complete parts with which any bytes begin, and the bytes after them."""
+    parts, at = [], 0
+    with suppress(ValueError, OverflowError):
+        while at < len(data):
+            part, at = _unpack_part(data, at, 0)
+            parts.append(part)
+    return tuple(parts), data[at:]
+
+
+def completed(rest: bytes) -> Key:
+    """A tuple of the lowest part that begins with the bytes of an incomplete one; empty if they tell too little."""
+    if rest.startswith(b"\x02"):
+        return (rest[1:].decode(errors="ignore"),)
+    parts = unpack_leading(rest + bytes(16))[0][:1] if len(rest) > 1 else ()
+    return () if parts and isinstance(parts[0], tuple) else parts
 
 
 def prefix_range(prefix: Key) -> tuple[bytes, bytes]:

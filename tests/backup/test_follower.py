@@ -256,7 +256,7 @@ async def test_it_names_the_lock_that_it_waits_for(cluster, tmp_path, monkeypatc
         ts = await raw._run(core.timestamp(deadline_ms))
         prewrite = Prewrite([Mutation(Op.PUT, b"held", b"")], b"held", ts, 3_600_000)
         await raw._run(core.call_with_retry(b"held", lambda _: prewrite, deadline_ms))
-        await scene.until(lambda: scene.error == f"transaction {ts} holds a lock on key b'held'")
+        await scene.until(lambda: scene.error == f"transaction {ts} holds a lock on key held")
         await finish_old_locks(raw, ts)
         await scene.saved()
         await scene.until(lambda: not scene.error)

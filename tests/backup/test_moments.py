@@ -201,7 +201,7 @@ def test_an_interrupted_restore_is_repeated(shop, db, tmp_path, monkeypatch):
     words = ("restore", tmp_path, "--as-of", log.save()[0], *PREFIX, "--into-prefix", "then/")
     with monkeypatch.context() as patch:
         patch.setattr(ClusterRows, "write", write)
-        assert "incomplete: [b'then/', b'then0')" in shop.backup(*words, code=1)
+        assert "incomplete: [then/, then0)" in shop.backup(*words, code=1)
     shop.backup(*words, "--replace")
     assert dict(db.scan(prefix=b"then/")) == {b"then/1": b"1", b"then/2": LONG}
 

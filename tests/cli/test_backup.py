@@ -61,7 +61,7 @@ def test_nothing_is_replaced_by_an_empty_backup(restore: Callable[..., Ran]) -> 
 
 
 def test_a_restore_says_what_the_backup_lacks(restore: Callable[..., Ran]) -> None:
-    lack = "has only [b'user/', b'user0')"
+    lack = "has only [user/, user0)"
     for arguments in ((), ("--start", "user/")):
         ran = restore("2", *arguments)
         assert (ran.code, f"backup 2 {lack}" in ran.err, f"the backup {lack}" in ran.out) == (0, True, True)

@@ -144,10 +144,10 @@ def test_objects_that_do_not_fit(rig: Rig, tmp_path: Path) -> None:
     assert (ran.code, 'line 2: there is no "id", only name' in ran.err) == (1, True)
     rig.db.put(b"2", b'{"other": 1}')
     ran = rig.kv("export", str(tmp_path / "x.csv"), "--objects")
-    assert (ran.code, "b'2' has other fields than the first object" in ran.err) == (1, True)
+    assert (ran.code, "2 has other fields than the first object" in ran.err) == (1, True)
     rig.db.put(b"0", b"text")
     ran = rig.kv("export", "-", "--objects")
-    assert (ran.code, "the value of b'0' is not a JSON object" in ran.err) == (1, True)
+    assert (ran.code, "the value of 0 is not a JSON object" in ran.err) == (1, True)
 
 
 def test_a_dry_run_writes_nothing(rig: Rig) -> None:

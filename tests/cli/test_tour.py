@@ -96,7 +96,7 @@ def test_load_read_scan_and_verify_agree_with_the_source() -> None:
     count = f"{len(unicode_names()):,}"
     text = printed.getvalue()
     assert f"{count} names of Unicode characters written" in text
-    assert "6,000 rows across the region border at b'L', in order" in text
+    assert "6,000 rows across the region border at L, in order" in text
     assert f"{count} keys by scan and in batches" in text
     assert [title for title, _ in on_tour.report.durations_s] == ["load", "read back", "scan", "verify"]
 
@@ -116,9 +116,9 @@ def add_one(client: DictClient) -> None:
 @pytest.mark.parametrize(
     ("damage", "words"),
     [
-        (lose_one, "b'LATIN SMALL LETTER E WITH ACUTE' is missing"),
+        (lose_one, "'LATIN SMALL LETTER E WITH ACUTE' is missing"),
         (change_one, r"has the value b'e', written was b'\\xc3\\xa9'"),
-        (add_one, "b'LATIN SMALL LETTER FLARE' was never written"),
+        (add_one, "'LATIN SMALL LETTER FLARE' was never written"),
     ],
 )
 def test_every_kind_of_loss_is_found(damage: Any, words: str) -> None:
@@ -183,8 +183,8 @@ def test_table_names_leaders_and_replicas() -> None:
     Console(file=printed, width=100).print(regions_table(regions, {2: 17_648}, names))
     rows = [line.split() for line in printed.getvalue().splitlines() if line.strip()]
     assert rows[0] == ["region", "from", "key", "to", "key", "keys", "leader", "replicas"]
-    assert rows[2] == ["2", "-inf", "b'L'", "17,648", "store-1", "store-1,", "store-2,", "store-3"]
-    assert rows[3] == ["4", "b'L'", "+inf", "0", "none", "store-1,", "store-2,", "store-3"]
+    assert rows[2] == ["2", "-inf", "raw", "'L'", "17,648", "store-1", "store-1,", "store-2,", "store-3"]
+    assert rows[3] == ["4", "raw", "'L'", "+inf", "0", "none", "store-1,", "store-2,", "store-3"]
 
 
 def test_plain_lines_without_a_terminal() -> None:

@@ -60,4 +60,12 @@ def test_a_tuple_key_is_one_word_of_the_shell():
 
 
 def test_the_console_shows_the_bounds_of_regions_as_tuples():
-    assert (key_label(KEYS[0]), key_label(encode_memcomparable(KEYS[0]))) == (SHOWN[0], f"{SHOWN[0]} (txn)")
+    assert (key_label(KEYS[0]), key_label(encode_memcomparable(KEYS[0]))) == (f"raw {SHOWN[0]}", SHOWN[0])
+
+
+def test_people_see_a_table_and_scripts_its_stored_key(rig) -> None:
+    stored, described = "b''+('table', 'issues', 'row', 7)", "table 'issues' (7)"
+    rig.done("put", stored, "x")
+    assert described in rig.kv("scan", "-o", "table").out
+    assert f"{stored}\tx" in rig.kv("scan", "-o", "tsv").out
+    assert "is taken as text" in rig.kv("get", described).err

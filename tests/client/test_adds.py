@@ -166,7 +166,7 @@ def test_a_commit_that_cannot_add_writes_nothing(db, pessimistic, value, told):
     txn.put(b"row", b"")
     txn.add(b"a")
     txn.add(b"n")
-    with pytest.raises(RequestRefusedError, match=f"cannot add 1 to key b'n'.*{told}") as raised:
+    with pytest.raises(RequestRefusedError, match=f"cannot add 1 to key n.*{told}") as raised:
         txn.commit()
     assert raised.value.key == b"n"
     assert dict(db.items()) == {b"n": value}

@@ -90,7 +90,7 @@ def test_delete_range_says_how_far_it_came() -> None:
             script.now_ms += 500
             step = plan.send(NotSent("PD is away", Cause.PD_UNREACHABLE) if isinstance(step, AskPd) else None)
 
-    with pytest.raises(PartialWriteError, match="applied from b'a' up to b'm', then failed") as caught:
+    with pytest.raises(PartialWriteError, match="applied from a up to m, then failed") as caught:
         go_on(step)
     assert caught.value.key == b"m"
 

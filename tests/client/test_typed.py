@@ -89,7 +89,7 @@ def test_updates_see_what_others_wrote() -> None:
 def test_what_does_not_decode_is_told_with_its_key() -> None:
     with TypedClient(MemoryClient(), codecs.json(Order)) as db:
         db.raw.put(b"o", b'{"item": 3}')
-        with pytest.raises(CodecError, match=r"key b'o' does not decode: Expected `str`") as caught:
+        with pytest.raises(CodecError, match=r"key o does not decode: Expected `str`") as caught:
             db.get("o")
         assert caught.value.key == b"o"
         with pytest.raises(TypeError, match="this codec takes str"):

@@ -105,7 +105,7 @@ def test_demo_serves_an_unmodified_client_and_leaves_nothing(tmp_path: Path) -> 
             assert client.scan(b"", None, 10) == [(b"A", b"1"), (b"Z", b"2"), (b"hello", b"world")]
         with Probe(facts["pd"]) as probe:
             regions = probe.regions()
-        assert [region.range_text for region in regions] == ["[-inf, b'L')", "[b'L', +inf)"]
+        assert [region.range_text for region in regions] == ["[-inf, raw 'L')", "[raw 'L', +inf)"]
         assert all(len(region.meta.peers) == 3 for region in regions)
         process.send_signal(signal.SIGINT)
         assert process.wait(HANG_S) == 0

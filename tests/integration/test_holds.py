@@ -126,7 +126,7 @@ def test_a_lock_that_stops_the_backup(tmp_path):
         assert wait_until(lambda: pd.backups().saved_until_s, HANG_S)
         txn = Committer(client)
         assert txn.prewrite(b"held", b"held")
-        assert wait_until(lambda: "key b'held'" in str(pd.holds()), HANG_S)
+        assert wait_until(lambda: "key held" in str(pd.holds()), HANG_S)
         said = run("status", "--pd", cluster.address).out
         assert "are rolled back" in flaredb(cluster, *re.search("run: flaredb (ctl hold end .*)", said)[1].split())
         assert wait_until(lambda: pd.backups().saved_until_s * 1000 > txn.start_ts >> 18, HANG_S)

@@ -257,7 +257,7 @@ def test_split_into_several_and_at_encoded_keys(cluster: Cluster, calls: Calls) 
 
 def test_keys_that_do_not_fit_are_refused_with_a_reason(cluster: Cluster, calls: Calls) -> None:
     border = split(cluster, calls, b"L")
-    assert "begins at the key b'L' already" in border.region_error.message
+    assert "begins at the key raw 'L' already" in border.region_error.message
     outside = split(cluster, calls, b"M", b"A")
     assert outside.region_error.HasField("key_not_in_region") or "A" in outside.region_error.message
 

@@ -190,7 +190,7 @@ def fake() -> Iterator[FakeCluster]:
 def test_cluster_that_serves_takes_a_write_in_every_region(fake: FakeCluster) -> None:
     with Probe(fake.address) as probe:
         regions = probe.check_serving()
-    assert [region.range_text for region in regions] == ["[-inf, b'm')", "[b'm', +inf)"]
+    assert [region.range_text for region in regions] == ["[-inf, raw 'm')", "[raw 'm', +inf)"]
     assert fake.calls == [
         ("put", PROBE_KEY_SUFFIX),
         ("delete", PROBE_KEY_SUFFIX),
@@ -203,7 +203,7 @@ NOT_SERVING = [
     ("no region", [], "knows no region"),
     ("a gap", [(b"", b"m", 1), (b"n", b"", 1)], "do not cover every key"),
     ("no end", [(b"", b"m", 1)], "do not cover every key"),
-    ("no leader", [(b"", b"m", 1), (b"m", b"", 0)], r"region 2 \[b'm', \+inf\) has no leader yet"),
+    ("no leader", [(b"", b"m", 1), (b"m", b"", 0)], r"region 2 \[raw 'm', \+inf\) has no leader yet"),
 ]
 
 

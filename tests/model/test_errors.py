@@ -35,7 +35,7 @@ REGION = Region(RegionId(7), b"a", b"", RegionEpoch(5, 3), (Peer(PeerId(11), Sto
         (NotLeader(RegionId(7), None), ["region 7", "no leader is known yet"]),
         (RegionNotFound(RegionId(7), StoreId(2)), ["region 7", "store 2"]),
         (RegionNotFound(RegionId(7), StoreId(2), "it was moved"), ["region 7", "store 2", "it was moved"]),
-        (KeyNotInRegion(b"\x00A", REGION), [r"b'\x00A'", "region 7", "[b'a', +inf)"]),
+        (KeyNotInRegion(b"\x00A", REGION), [r"b'\x00A'", "region 7", "[raw 'a', +inf)"]),
         (EpochNotMatch(RegionId(7), 4, [REGION]), ["region 7", "version 5", "the request has 4"]),
         (EpochNotMatch(RegionId(7), 4, []), ["region 7", "the request has 4"]),
         (StoreNotMatch(StoreId(1), StoreId(2)), ["this is store 2", "for store 1"]),

@@ -38,25 +38,25 @@ def test_ranges_that_tile_the_space_are_accepted_in_any_order(split_keys: set[by
         (
             "two share keys",
             [_region(1, b"", b"n"), _region(2, b"m", b"")],
-            ["region 1 [-inf, b'n')", "overlaps", "region 2 [b'm', +inf)"],
+            ["region 1 [-inf, raw 'n')", "overlaps", "region 2 [raw 'm', +inf)"],
         ),
         (
             "one inside another",
             [_region(1, b"", b""), _region(2, b"m", b"n")],
-            ["region 1 [-inf, +inf)", "overlaps", "region 2 [b'm', b'n')"],
+            ["region 1 [-inf, +inf)", "overlaps", "region 2 [raw 'm', raw 'n')"],
         ),
         (
             "the same range twice",
             [_region(1, b"", b"m"), _region(2, b"", b"m"), _region(3, b"m", b"")],
-            ["region 1 [-inf, b'm')", "overlaps", "region 2 [-inf, b'm')"],
+            ["region 1 [-inf, raw 'm')", "overlaps", "region 2 [-inf, raw 'm')"],
         ),
         (
             "keys between two",
             [_region(1, b"", b"m"), _region(2, b"m\x00", b"")],
-            ["gap between", "region 1 [-inf, b'm')", r"region 2 [b'm\x00', +inf)"],
+            ["gap between", "region 1 [-inf, raw 'm')", r"region 2 [raw b'm\x00', +inf)"],
         ),
-        ("keys before the first", [_region(1, b"a", b"")], ["gap before", "region 1 [b'a', +inf)"]),
-        ("keys after the last", [_region(1, b"", b"z")], ["gap after", "region 1 [-inf, b'z')"]),
+        ("keys before the first", [_region(1, b"a", b"")], ["gap before", "region 1 [raw 'a', +inf)"]),
+        ("keys after the last", [_region(1, b"", b"z")], ["gap after", "region 1 [-inf, raw 'z')"]),
         (
             "a replica on an unknown store",
             [_region(1, b"", b"", (1, 2, 9))],
@@ -72,7 +72,7 @@ def test_ranges_that_tile_the_space_are_accepted_in_any_order(split_keys: set[by
         (
             "a peer id used twice",
             [_region(1, b"", b"m"), _region(2, b"m", b"", first_peer=102)],
-            ["peer id 102 is used twice", "region 2 [b'm', +inf)"],
+            ["peer id 102 is used twice", "region 2 [raw 'm', +inf)"],
         ),
     ],
 )
@@ -89,7 +89,9 @@ def test_ranges_with_gaps_can_still_be_checked_for_overlaps() -> None:
     """A store holds only some regions of the cluster."""
     apart = [_region(3, b"x", b""), _region(1, b"a", b"b")]
     check_no_overlap(apart)
-    with pytest.raises(ConfigError, match=r"region 1 \[b'a', b'b'\) overlaps region 2 \[b'a\\x00', b'c'\)"):
+    with pytest.raises(
+        ConfigError, match=r"region 1 \[raw 'a', raw 'b'\) overlaps region 2 \[raw b'a\\x00', raw 'c'\)"
+    ):
         check_no_overlap([*apart, _region(2, b"a\x00", b"c")])
 
 

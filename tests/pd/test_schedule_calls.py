@@ -294,7 +294,7 @@ REFUSED = [
     (TransferPeerOp(ONE, StoreId(4), StoreId(1)), "region 1: store 4 holds no replica of it"),
     (SplitRegionOp(ONE, SplitPolicy.USEKEY), "the policy usekey needs keys"),
     (SplitRegionOp(ONE, SplitPolicy.SCAN, (b"b",)), "the policy usekey needs keys"),
-    (SplitRegionOp(ONE, SplitPolicy.USEKEY, (b"z",)), "the key b'z' does not lie inside it"),
+    (SplitRegionOp(ONE, SplitPolicy.USEKEY, (b"z",)), "the key raw 'z' does not lie inside it"),
 ]
 
 

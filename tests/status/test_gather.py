@@ -172,9 +172,9 @@ def bounds(*pairs: tuple[bytes, bytes]) -> list[dict[str, str]]:
     [
         (bounds((b"", b"")), ""),
         (bounds((b"m", b""), (b"", b"m")), ""),
-        (bounds((b"", b"c"), (b"m", b"")), "from b'c' to b'm'"),
-        (bounds((b"c", b"")), "from b'' to b'c'"),
-        (bounds((b"", b"c"), (b"c", b"m")), "from b'm' on"),
+        (bounds((b"", b"c"), (b"m", b"")), "from raw 'c' to raw 'm'"),
+        (bounds((b"c", b"")), "from -inf to raw 'c'"),
+        (bounds((b"", b"c"), (b"c", b"m")), "from raw 'm' on"),
         ([{"id": 7}], ""),
         ([], ""),
     ],

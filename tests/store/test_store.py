@@ -519,9 +519,12 @@ def test_writes_lost_with_an_old_leadership_do_not_hide_those_of_the_next(cluste
 @pytest.mark.parametrize(
     ("regions", "complaint"),
     [
-        ([region(1, b"", b"n"), region(2, b"m", b"")], "region 1 [-inf, b'n') overlaps region 2 [b'm', +inf)"),
-        ([region(1, b"", b"k"), region(2, b"m", b"")], "gap between region 1 [-inf, b'k') and region 2 [b'm', +inf)"),
-        ([region(1, b"", b"m")], "gap after region 1 [-inf, b'm')"),
+        ([region(1, b"", b"n"), region(2, b"m", b"")], "region 1 [-inf, raw 'n') overlaps region 2 [raw 'm', +inf)"),
+        (
+            [region(1, b"", b"k"), region(2, b"m", b"")],
+            "gap between region 1 [-inf, raw 'k') and region 2 [raw 'm', +inf)",
+        ),
+        ([region(1, b"", b"m")], "gap after region 1 [-inf, raw 'm')"),
     ],
 )
 def test_a_layout_that_cannot_work_is_refused_at_start(regions: list[Region], complaint: str) -> None:

@@ -182,7 +182,7 @@ REFUSED: list[tuple[str, Message, str]] = [
     ("ttls that do not fit", pb.RawBatchPutRequest(pairs=[pb.KvPair()] * 3, ttls=[0, 1]), "2 ttls do not fit 3 pairs"),
     ("a ttl in a swap in another family", pb.RawCASRequest(key=b"k", ttl=1, cf="write"), "can have a ttl"),
     ("the ttl of another family", pb.RawGetKeyTTLRequest(key=b"k", cf="lock"), "can have a ttl"),
-    ("an empty range to delete", pb.RawDeleteRangeRequest(start_key=b"a", end_key=b"a"), r"\[b'a', b'a'\) is empty"),
+    ("an empty range to delete", pb.RawDeleteRangeRequest(start_key=b"a", end_key=b"a"), r"\[a, a\) is empty"),
     ("an inverted range to delete", pb.RawDeleteRangeRequest(start_key=b"b", end_key=b"a"), "start must be below"),
     ("an inverted range to scan", pb.RawBatchScanRequest(ranges=[R(start_key=b"b", end_key=b"a")]), "range 0.*below"),
     (

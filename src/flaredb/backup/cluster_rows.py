@@ -14,7 +14,7 @@ from flaredb.backup.outcomes import Row
 from flaredb.backup.selection import WRITE_ORDER, Write
 from flaredb.model.errors import FlareDBError
 from flaredb.model.ids import StoreId
-from flaredb.model.keys import format_range
+from flaredb.model.notation import readable_range
 from flaredb.model.pd_errors import PdDenied
 from flaredb.model.region import Peer, Region
 from flaredb.rpc.admin import CommandDenied, CommandRefused, StoreAdmin, StoreUnreachable
@@ -130,7 +130,7 @@ class ClusterRows:
                 return place
         route = await self.pd.get_region(key)
         if route is None or route.leader is None:
-            raise StoreUnreachable(f"no leader is known for {format_range(key, b'')}")
+            raise StoreUnreachable(f"no leader is known for {readable_range(key, b'', bound=True)}")
         place = _Place(route.region, route.leader)
         self._places = [place, *(other for other in self._places[:15] if other != place)]
         return place

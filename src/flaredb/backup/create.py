@@ -40,7 +40,8 @@ from flaredb.backup.windows import end_of_log
 from flaredb.model.cluster import StoreMeta
 from flaredb.model.commands import DATA_CFS, TXN_CFS, TXN_LATEST, TXN_LOCK
 from flaredb.model.errors import FlareDBError
-from flaredb.model.keys import format_range, rows_range
+from flaredb.model.keys import rows_range
+from flaredb.model.notation import readable_range
 from flaredb.model.region import Region
 from flaredb.model.timestamps import NO_OFFSET, Offset
 from flaredb.model.version_gaps import VersionGap
@@ -327,7 +328,7 @@ def _check_cover(parts: Sequence[_Part], options: Options, reasons: Sequence[str
         if parts and at == last:
             return
     hint = f" ({'; '.join(reasons)})" if reasons else ""
-    raise BackupFailed(f"no store leads the region from {format_range(at, b'')} on, or two do{hint}")
+    raise BackupFailed(f"no store leads the region from {readable_range(at, b'', bound=True)} on, or two do{hint}")
 
 
 # ------------------------------------------------------------ the rows
@@ -383,7 +384,9 @@ class _Copy:
         while missing := await asyncio.to_thread(inquiry.search, sections):
             views = [view for view in moment.views if view[1].contains(missing[0])]
             if len(views) != 1:
-                raise BackupFailed(f"no store leads the region from {format_range(missing[0], b'')} on, or two do")
+                raise BackupFailed(
+                    f"no store leads the region from {readable_range(missing[0], b'', bound=True)} on, or two do"
+                )
             stream, region = views[0]
             with Spool() as spool:
                 async for chunk in self._paced(stream, Read(region.start_key, region.end_key)):

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from flaredb.backup.as_of import shown_time
 from flaredb.backup.manifest import Manifest
-from flaredb.model.keys import format_range
+from flaredb.model.notation import readable_range
 from flaredb.model.timestamps import Offset
 from flaredb.model.version_gaps import VersionGap
 
@@ -31,7 +31,7 @@ def gaps_after_restore(manifest: Manifest, start: bytes, end: bytes, as_of: int,
     return [*collected, *gaps_in(manifest.version_gaps, start, end), removed]
 
 
-def shown_gap(gap: VersionGap, offset: Offset) -> str:
+def shown_gap(gap: VersionGap, offset: Offset, show_range: Callable[[bytes, bytes], str] = readable_range) -> str:
     """Keys and times, for people."""
-    keys = format_range(bytes.fromhex(gap.start_key), bytes.fromhex(gap.end_key))
+    keys = show_range(bytes.fromhex(gap.start_key), bytes.fromhex(gap.end_key))
     return f"{keys} {f'from {shown_time(gap.since, offset)}' if gap.since else 'up'} to {shown_time(gap.until, offset)}"

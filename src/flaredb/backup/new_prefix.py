@@ -7,8 +7,8 @@ from typing import NamedTuple
 
 from flaredb.backup.selection import Write
 from flaredb.model.commands import TXN_CFS, TXN_LATEST
-from flaredb.model.keys import format_key, format_range
 from flaredb.model.limits import KEY_SIZE_BYTES_MAX
+from flaredb.model.notation import readable_key, readable_range
 from flaredb.txn.rows import decode_key, encode_key, has_value, split_key
 
 
@@ -40,11 +40,11 @@ class NewPrefix(NamedTuple):
             new = self._key(old)
             if len(new) > KEY_SIZE_BYTES_MAX:
                 return (
-                    f"the key {format_key(old[:60])}... would have {len(new):,} bytes, and at most "
+                    f"the key {readable_key(old[:60])}... would have {len(new):,} bytes, and at most "
                     f"{KEY_SIZE_BYTES_MAX:,} are allowed: choose a shorter prefix"
                 )
             if self.new_end and new >= self.new_end:
-                return f"the key {format_key(new)} would be outside {format_range(self.new, self.new_end)}"
+                return f"the key {readable_key(new)} would be outside {readable_range(self.new, self.new_end)}"
         return ""
 
     def moved(self, keys: Iterable[Write], ts: int) -> Iterator[Write]:

@@ -34,7 +34,8 @@ from flaredb.client.database.aio_database import Database
 from flaredb.model.commands import CLIENT_CFS, DATA_CFS, PUT, TXN_CFS, TXN_HISTORY, TXN_LATEST, TXN_LOCK
 from flaredb.model.errors import FlareDBError
 from flaredb.model.features import Feature, Features
-from flaredb.model.keys import format_key, format_range, rows_range
+from flaredb.model.keys import rows_range
+from flaredb.model.notation import readable_key, readable_range
 from flaredb.model.restores import Restore
 from flaredb.model.timestamps import LOGICAL_BITS, SMALL_OFFSET_MS
 from flaredb.model.version_gaps import VersionGap
@@ -131,7 +132,7 @@ async def _restore(pd: PdClient, storage: Storage, manifest: Manifest, changes: 
     if end and start >= end:
         now_ms = time.time_ns() // 1_000_000
         other = await asyncio.to_thread(other_backup, storage, options.start, options.end, KINDS, options.as_of, now_ms)
-        raise CannotRestore(f"the backup has nothing of {format_range(options.start, options.end)}. {other}")
+        raise CannotRestore(f"the backup has nothing of {readable_range(options.start, options.end)}. {other}")
     unknown = set(manifest.families) - set(DATA_CFS)
     if unknown:
         raise CannotRestore(f"the backup has column families that this version does not know: {', '.join(unknown)}")
@@ -230,8 +231,9 @@ def _check_new_keys(
 
 def _incomplete(start: bytes, end: bytes, was_emptied: bool) -> str:
     return (
-        f"the restore is incomplete: {format_range(start, end)} {'was emptied, and ' if was_emptied else ''}has only a "
-        "part of the backup. Keep clients away from it, remove the cause (for a full disk, add space or delete other "
+        f"the restore is incomplete: {readable_range(start, end)} {'was emptied, and ' if was_emptied else ''}has "
+        "only a part of the backup. Keep clients away from it, remove the cause (for a full disk, add space or "
+        "delete other "
         "data), and run the command again with --replace"
     )
 
@@ -261,7 +263,7 @@ async def _check_live_rows(
         what = f"{lacking[0]} row"
         cure = f'. To discard it, delete it first with "flaredb kv delete --{"no-txn" if RAW in lacking else "txn"}"'
     source = "the continuous backup" if options.replay else f"backup {manifest.id}"
-    lack = f"{source} has no live {what} of {format_range(start, end)}"
+    lack = f"{source} has no live {what} of {readable_range(start, end)}"
     if as_of:
         lack += f" as of {shown_time(as_of, manifest.timestamp_offset)} (--as-of restores only the database)"
     if options.replay and TRANSACTIONAL in lacking:
@@ -387,7 +389,7 @@ async def _find_outcomes(
         if found := lacking - len(inquiry.open):
             options.warn(f"the backup lacks the outcome of {found} of its transactions: the cluster's records decide")
     if inquiry.open:
-        keys = ", ".join(format_key(key) for key, _ in list(inquiry.open.values())[:10])
+        keys = ", ".join(readable_key(key) for key, _ in list(inquiry.open.values())[:10])
         lack = (
             f"backup {manifest.id} lacks the outcome of {len(inquiry.open)} of its transactions (keys such as {keys})"
         )
@@ -464,7 +466,7 @@ async def _check_empty(rows: ClusterRows, start: bytes, end: bytes, as_of: int) 
     if cf is not None or await has_txn_values(rows, start, end):
         kind = "of transactions" if cf is None else f"column family {DATA_CFS[cf]}"
         raise CannotRestore(
-            f"{format_range(start, end)} already has rows ({kind}): restore to an empty range with --into-prefix or "
+            f"{readable_range(start, end)} already has rows ({kind}): restore to an empty range with --into-prefix or "
             "--db, or delete those rows with --replace, which also repeats an unfinished restore"
         )
 

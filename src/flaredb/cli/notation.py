@@ -8,12 +8,18 @@ Input may be ``b'a\\x00'``, ``b'a/'+('tuple', 1)``, ``hex:6100`` or ``b64:YQA=``
 from __future__ import annotations
 
 import re
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
-from flaredb.model.keys import format_key, is_tuple_key, parse_key, parse_key_list
-from flaredb.model.notation import MARKS
+from flaredb.cli.output import chosen
+from flaredb.cli.terminal import echo
+from flaredb.model.keys import format_bounds, format_key, format_range, is_tuple_key, parse_key, parse_key_list
+from flaredb.model.notation import MARKS, is_description, readable_key, readable_range, shown_key
+
+if TYPE_CHECKING:
+    from flaredb.cli.grammar import Session
+    from flaredb.cli.output import Table
 
 _CONTROL = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 """Control characters except tab and newline."""
@@ -38,6 +44,32 @@ def json_row(key: bytes, value: bytes) -> dict[str, str]:
     return {**json_key(key), "value": in_file(value), "value_hex": value.hex()}
 
 
+def key_cell(form: str, key: bytes) -> str:
+    """A key in a form of output. TSV has it as commands read it."""
+    return readable_key(key, alone=True) if chosen(form) == "table" else shown_key(key)
+
+
+def bound_cells(form: str, start: bytes, end: bytes) -> tuple[str, str]:
+    """The bounds of a region in a form of output. TSV has them as they are stored."""
+    if chosen(form) != "table":
+        return format_bounds(start, end)
+    low, high = (readable_key(key, alone=True, bound=True) if key else "" for key in (start, end))
+    return low or "-inf", high or "+inf"
+
+
+def range_cell(form: str, start: bytes, end: bytes, bound: bool = False) -> str:
+    """A range in a form of output."""
+    return readable_range(start, end, bound=bound) if chosen(form) == "table" else format_range(start, end)
+
+
+def bounds_note(session: Session, table: Table) -> str:
+    """For a list of regions: how to name its bounds, if commands would take them for keys of the other kind."""
+    bounds = {cell for row in table.rows for cell in row[1:3]} - {"-inf", "+inf"}
+    if chosen(session.form) != "table" or session.uses_database or all(cell.startswith("raw ") for cell in bounds):
+        return ""
+    return 'bounds without "raw" are keys of the database: give them to commands with --data database'
+
+
 class BytesType(click.ParamType):  # type: ignore[type-arg]
     """A key or a value in any notation; with ``many``, several separated by commas.
 
@@ -53,6 +85,9 @@ class BytesType(click.ParamType):  # type: ignore[type-arg]
         """The bytes."""
         if not isinstance(value, str) or (value == "-" and self._or_stdin):
             return value
+        if self.name == "key" and is_description(value) and not value.startswith(MARKS):
+            advice = "-o tsv prints keys as commands read them, and flaredb table finds rows by their values"
+            echo(f'flaredb: warning: "{value}" is taken as text, not as the key that it describes; {advice}', err=True)
         try:
             return parse_key_list(value) if self._many else parse_key(value)
         except ValueError as error:

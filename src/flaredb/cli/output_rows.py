@@ -20,14 +20,14 @@ HEAD_ROWS = 50
 class Rows:
     """Prints rows in the chosen form. As a context manager it completes the output, also after an error.
 
-    ``count`` is the number of rows added.
+    ``count`` is the number of rows added, and ``form`` the chosen form.
     """
 
     def __init__(self, form: str, columns: Sequence[Column]) -> None:
         """``form`` is one of the FORMS of cli/output.py, or "" for the default."""
         self.count = 0
         self._columns = columns
-        self._form = chosen(form)
+        self.form = chosen(form)
         self._held: list[Sequence[str]] = []
         self._widths: list[int] = []
         self._cell_len: Callable[[str], int] = len
@@ -35,11 +35,11 @@ class Rows:
     def add(self, cells: Sequence[str], raw: Any) -> None:
         """Add a row: ``cells`` for tables and tsv, ``raw`` for JSON. Errors: BrokenPipeError if the reader is gone."""
         self.count += 1
-        if self._form == "jsonl":
+        if self.form == "jsonl":
             echo(json.dumps(raw, ensure_ascii=False))
-        elif self._form == "json":
+        elif self.form == "json":
             _write(("[\n  " if self.count == 1 else ",\n  ") + visible(json.dumps(raw, ensure_ascii=False)))
-        elif self._form == "tsv":
+        elif self.form == "tsv":
             if self.count == 1:
                 echo(self._tsv_heading())
             _write(tsv_line(cells) + "\n")
@@ -56,9 +56,9 @@ class Rows:
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
         if isinstance(error, BrokenPipeError):
             return
-        if self._form == "json":
+        if self.form == "json":
             _write("\n]\n" if self.count else "[]\n")
-        elif self._form == "tsv" and not self.count:
+        elif self.form == "tsv" and not self.count:
             echo(self._tsv_heading())
         elif self._held:
             self._print_head()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from flaredb.model.keys import format_bounds
+from flaredb.cli.notation import bound_cells
 
 if TYPE_CHECKING:
     from rich.table import Table
@@ -19,6 +19,7 @@ def regions_table(
     """Regions in key order. ``key_counts`` by region id, ``store_names`` by store id."""
     from rich import box
     from rich.table import Table
+    from rich.text import Text
 
     table = Table(box=box.SIMPLE_HEAD, pad_edge=False)
     for heading in ("region", "from key", "to key"):
@@ -30,7 +31,7 @@ def regions_table(
         stores = [store_names.get(peer.store_id, f"store {peer.store_id}") for peer in region.meta.peers]
         table.add_row(
             str(region.id),
-            *format_bounds(region.meta.start_key, region.meta.end_key),
+            *map(Text, bound_cells("table", region.meta.start_key, region.meta.end_key)),
             f"{key_counts.get(region.id, 0):,}",
             store_names.get(region.leader_store_id, "none"),
             ", ".join(sorted(stores)),

@@ -16,7 +16,7 @@ from typing import Any, TypeVar
 from flaredb.local.waiting import pause
 from flaredb.model.address import Address
 from flaredb.model.errors import FlareDBError
-from flaredb.model.keys import format_range
+from flaredb.model.notation import readable_range
 from flaredb.rpc.blocking import BlockingChannel
 from flaredb.rpc.errors import RpcError
 from flaredb.security.dialling import http_connection
@@ -60,7 +60,7 @@ class RegionView:
     @property
     def range_text(self) -> str:
         """The bounds as people read them."""
-        return format_range(self.meta.start_key, self.meta.end_key)
+        return readable_range(self.meta.start_key, self.meta.end_key, bound=True)
 
     def contains(self, key: bytes) -> bool:
         """True if ``key`` lies in the region."""

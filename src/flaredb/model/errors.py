@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from flaredb.model.ids import PeerId, RegionId, StoreId
+from flaredb.model.notation import readable_key, readable_range
 
 if TYPE_CHECKING:
     from flaredb.model.region import Peer, Region
@@ -98,10 +99,9 @@ class KeyNotInRegion(RegionError):
     """The key lies outside the region that the request names."""
 
     def __init__(self, key: bytes, region: Region) -> None:
-        from flaredb.model.keys import format_key, format_range  # the launch of a directory does not wait for it
 
-        bounds = format_range(region.start_key, region.end_key)
-        super().__init__(f"key {format_key(key)} is not in region {region.id} {bounds}")
+        bounds = readable_range(region.start_key, region.end_key, bound=True)
+        super().__init__(f"key {readable_key(key, bound=True)} is not in region {region.id} {bounds}")
         self.key = key
         self.region_id = region.id
         self.start_key = region.start_key

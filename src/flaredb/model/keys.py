@@ -254,7 +254,7 @@ def split_point(key: bytes, behind_encoded: bool = True) -> bytes:
 
 
 def format_key(key: bytes) -> str:
-    """The key as a Python bytes literal: the notation in logs, errors and tables."""
+    """The key as a Python bytes literal: the notation in logs and JSON."""
     return repr(bytes(key))
 
 
@@ -351,11 +351,11 @@ def parse_key_list(text: str) -> tuple[bytes, ...]:
 
 
 def format_bounds(start_key: bytes, end_key: bytes) -> tuple[str, str]:
-    """Start and end of a range for people; open ends are -inf and +inf."""
+    """Start and end of a range in TSV; open ends are -inf and +inf."""
     return format_key(start_key) if start_key else "-inf", format_key(end_key) if end_key else "+inf"
 
 
 def format_range(start_key: bytes, end_key: bytes) -> str:
-    """[start, end) for people, as ``format_bounds`` writes them."""
+    """[start, end) in TSV, as ``format_bounds`` writes them."""
     start, end = format_bounds(start_key, end_key)
     return f"[{start}, {end})"

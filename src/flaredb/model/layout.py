@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Sequence
 
 from flaredb.model.errors import ConfigError
 from flaredb.model.ids import PeerId, RegionId, StoreId
-from flaredb.model.keys import format_range
+from flaredb.model.notation import readable_range
 from flaredb.model.region import Region
 
 
@@ -67,4 +67,4 @@ def _check_peers(region: Region, store_ids: Collection[StoreId]) -> None:
 
 
 def _name(region: Region) -> str:
-    return f"region {region.id} {format_range(region.start_key, region.end_key)}"
+    return f"region {region.id} {readable_range(region.start_key, region.end_key, bound=True)}"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from flaredb.model.keys import format_range
+from flaredb.model.notation import readable_range
 
 
 class Restore(NamedTuple):
@@ -27,7 +27,7 @@ class Restore(NamedTuple):
     def shown_range(self) -> str:
         """Its keys, for people."""
         start, end = bytes.fromhex(self.start_key), bytes.fromhex(self.end_key)
-        return format_range(start, end) if start or end else "all keys"
+        return readable_range(start, end) if start or end else "all keys"
 
     def covers(self, other: Restore) -> bool:
         """True if it replaces everything that the other may have changed."""

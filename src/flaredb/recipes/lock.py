@@ -8,6 +8,7 @@ from types import TracebackType
 
 from flaredb.client.clock import now_s
 from flaredb.client.database.sync_database import Database
+from flaredb.model.notation import readable_key
 from flaredb.recipes.acquisition import LineKeys
 from flaredb.recipes.arguments import encoded_name, seconds_of
 from flaredb.recipes.calls import DbOrView, Key, Txn, locate
@@ -157,5 +158,5 @@ class Lock:
             self.release()
         if not was_held and error is None:
             raise LeaseLostError(
-                f"the lock {self._key!r} was lost before its block ended: others may have had it meanwhile"
+                f"the lock {readable_key(self._key)} was lost before its block ended: others may have had it meanwhile"
             )

@@ -9,8 +9,8 @@ import types
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from flaredb.model.address import Address
-from flaredb.model.keys import format_key
 from flaredb.model.labels import HOST_LABEL, ZONE_LABEL, label_value
+from flaredb.model.notation import readable_key
 from flaredb.model.pd_errors import NO_LEADER
 from flaredb.status.damage import still_damaged
 from flaredb.status.facts import BackupFacts, ClusterFacts, Move, PdMemberFacts, Reach, RegionFacts, StoreFacts
@@ -73,8 +73,12 @@ def unowned_keys(regions: Iterable[Region]) -> str:
             break
         end = end_key or None
     else:
-        return "" if end is None or not bounds else f"from {format_key(end)} on"
-    return "" if end is None else f"from {format_key(end)} to {format_key(start_key)}"
+        return "" if end is None or not bounds else f"from {readable_key(end, bound=True)} on"
+    return (
+        ""
+        if end is None
+        else f"from {readable_key(end, bound=True) if end else '-inf'} to {readable_key(start_key, bound=True)}"
+    )
 
 
 def list_stores(pd: Pd) -> list[Store]:

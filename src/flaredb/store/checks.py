@@ -35,7 +35,8 @@ from flaredb.model.errors import (
     StoreNotMatch,
 )
 from flaredb.model.ids import StoreId
-from flaredb.model.keys import format_key, plain_key_from, split_point
+from flaredb.model.keys import plain_key_from, split_point
+from flaredb.model.notation import readable_key
 from flaredb.model.region import MergeRole, Region
 from flaredb.model.watch import Watch
 from flaredb.store.footprints import Footprint, footprint_of
@@ -224,14 +225,20 @@ def check_split_keys(region: Region, keys: Sequence[bytes], behind_encoded: bool
         if not region.contains(key):
             raise KeyNotInRegion(key, region)
         if key != split_point(key):
-            raise InvalidSplitKeys(region.id, f"{format_key(key)} would separate the rows of a transactional key")
+            raise InvalidSplitKeys(
+                region.id, f"{readable_key(key, bound=True)} would separate the rows of a transactional key"
+            )
         if key != split_point(key, behind_encoded):
-            raise InvalidSplitKeys(region.id, f"stores of FlareDB 0.2 cannot split at {format_key(key)}; upgrade all")
+            raise InvalidSplitKeys(
+                region.id, f"stores of FlareDB 0.2 cannot split at {readable_key(key, bound=True)}; upgrade all"
+            )
         if key == region.start_key:
-            raise InvalidSplitKeys(region.id, f"it begins at the key {format_key(key)} already")
+            raise InvalidSplitKeys(region.id, f"it begins at the key {readable_key(key, bound=True)} already")
     for left, right in pairwise(keys):
         if left >= right:
-            raise InvalidSplitKeys(region.id, f"split keys must ascend, but {format_key(right)} follows a key not less")
+            raise InvalidSplitKeys(
+                region.id, f"split keys must ascend, but {readable_key(right, bound=True)} follows a key not less"
+            )
 
 
 _KEY_CHECKS: dict[type, Callable[[Region, Any], None]] = {

@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from flaredb.model.commands import Operation
+from flaredb.model.notation import readable_key
 from flaredb.txn.answers import (
     Abort,
     AlreadyExist,
@@ -50,13 +51,13 @@ def _lock_key(
     if lock is not None and lock.start_ts != start_ts:
         return Locked(lock.info(key))
     if lock is not None and not lock.is_pessimistic:
-        return Abort(f"transaction {start_ts} has prewritten key {key!r}, and can lock it no more")
+        return Abort(f"transaction {start_ts} has prewritten key {readable_key(key)}, and can lock it no more")
     row = view.get("txn-latest", encoded)
     conflict_ts = 0
     if lock is None:
         latest = ABSENT if row is None else decode_version(row)
         if is_rolled_back(view, encoded, start_ts):
-            return Abort(f"transaction {start_ts} was rolled back on key {key!r}. Begin it again")
+            return Abort(f"transaction {start_ts} was rolled back on key {readable_key(key)}. Begin it again")
         if latest.start_ts == start_ts:
             return Abort(f"transaction {start_ts} was committed at {latest.commit_ts}, and can lock nothing any more")
         if latest.newest_ts > for_update_ts:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from flaredb.model.commands import Operation
+from flaredb.model.notation import readable_key
 from flaredb.txn.answers import (
     Abort,
     AlreadyExist,
@@ -127,7 +128,9 @@ class _Prewriting:
         if not lock.is_pessimistic:
             return None
         if action == _OPTIMISTIC:
-            return Abort(f"key {key!r} has a pessimistic lock of transaction {command.start_ts}, which is optimistic")
+            return Abort(
+                f"key {readable_key(key)} has a pessimistic lock of transaction {command.start_ts}, which is optimistic"
+            )
         if lock.for_update_ts != command.for_update_ts_constraints.get(index, lock.for_update_ts):
             return self._lock_lost(key)
         return self._check_assertion(mutation, latest, is_checked=False)
@@ -193,8 +196,9 @@ class _Prewriting:
 
     def _lock_lost(self, key: bytes) -> Abort:
         return Abort(
-            f"pessimistic lock not found: transaction {self._command.start_ts} has lost the one on {key!r}, because it "
-            "lived for too long without a heartbeat, or another transaction has written the key since. Begin it again"
+            f"pessimistic lock not found: transaction {self._command.start_ts} has lost the one on "
+            f"{readable_key(key)}, because it lived for too long without a heartbeat, or another transaction has "
+            "written the key since. Begin it again"
         )
 
     # --- effects ---

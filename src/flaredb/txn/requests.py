@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from flaredb.model.modify import Action
+from flaredb.model.notation import readable_key
 from flaredb.txn.answers import Abort
 from flaredb.txn.commands import MAX_TS, PASSED_BY_GC, ConditionalWrite, Mutation, Op, PessimisticLock, Prewrite
 from flaredb.txn.terms import CHECKED_ROWS_MAX, RANGES_MAX
@@ -24,7 +25,9 @@ def check_prewrite(command: Prewrite, safe_point: int) -> Abort | None:
             return Abort("CheckNotExists needs an optimistic transaction; lock the key with the assertion NotExist")
     for mutation in mutations:
         if mutation.op not in _PREWRITTEN:
-            return Abort(f"a prewrite cannot have the operation {Op(mutation.op).name} for key {mutation.key!r}")
+            return Abort(
+                f"a prewrite cannot have the operation {Op(mutation.op).name} for key {readable_key(mutation.key)}"
+            )
     if command.use_async_commit or command.try_one_pc:
         refusal = _check_commit_in_one_step(command)
         if refusal is not None:
@@ -50,10 +53,12 @@ def check_conditional_write(command: ConditionalWrite, safe_point: int) -> Abort
     mutations, terms = command.mutations, command.terms
     for at, mutation in enumerate(mutations):
         if mutation.op not in (Op.PUT, Op.DELETE, Op.LOCK) or terms.ttls_ms.get(at, 0) < 0:
-            return Abort(f"a conditional write cannot have this operation or ttl for key {mutation.key!r}")
+            return Abort(f"a conditional write cannot have this operation or ttl for key {readable_key(mutation.key)}")
         if (change := terms.changes.get(at)) is not None:
             if change.action not in (None, Action.REMOVE) and mutation.op != Op.PUT:
-                return Abort(f"the change of key {mutation.key!r} can add data, so its operation must be a put")
+                return Abort(
+                    f"the change of key {readable_key(mutation.key)} can add data, so its operation must be a put"
+                )
             is_simple = change.expected is None and change.action in (None, Action.INCREMENT)
             if not is_simple and not terms.wants_result:
                 return Abort("a change that can read a long value must be alone, and ask for its result")

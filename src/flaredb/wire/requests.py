@@ -35,8 +35,8 @@ from flaredb.model.commands import (
 )
 from flaredb.model.errors import TTL_FAMILY, FlareDBError, InvalidRequest
 from flaredb.model.ids import PeerId, RegionId, StoreId
-from flaredb.model.keys import format_key, format_range
 from flaredb.model.limits import KEY_SIZE_BYTES_MAX
+from flaredb.model.notation import readable_key, readable_range
 from flaredb.wire.long_writes import add_part
 from flaredb.wire.pb import kvrpcpb_pb2 as pb
 
@@ -61,7 +61,7 @@ class RequestRules:
         for key in keys:
             if len(key) > self.key_size_bytes_max:
                 raise InvalidRequest(
-                    f"key {format_key(key[:16])}... is too long: {len(key)} bytes, at most "
+                    f"key {readable_key(key[:16])}... is too long: {len(key)} bytes, at most "
                     f"{self.key_size_bytes_max} are allowed (storage.max-key-size)"
                 )
 
@@ -267,7 +267,7 @@ def read_delete_range(request: pb.RawDeleteRangeRequest, rules: RequestRules) ->
     rules.check_keys((start, end))
     cf = _cf(request.cf)
     if end and start >= end:
-        raise InvalidRequest(f"the range {format_range(start, end)} is empty; its start must be below its end")
+        raise InvalidRequest(f"the range {readable_range(start, end)} is empty; its start must be below its end")
     return Write([(DELETE_RANGE, cf, start, end)], len(start) + len(end))
 
 
@@ -366,7 +366,7 @@ def _ranges(ranges: Iterable[pb.KeyRange], reverse: bool) -> list[tuple[bytes, b
         if end and (start <= end if reverse else start >= end):
             order = "above" if reverse else "below"
             raise InvalidRequest(
-                f"range {index}, {format_key(start)} to {format_key(end)}, is invalid: "
+                f"range {index}, {readable_key(start)} to {readable_key(end)}, is invalid: "
                 f"its start must be {order} its end{' in a reverse scan' if reverse else ''}"
             )
         out.append((start, end))

@@ -15,7 +15,8 @@ import msgspec
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import TxnDelete, TxnRead, TxnWrite
 from flaredb.model.errors import InvalidRequest
-from flaredb.model.keys import encode_memcomparable, format_range
+from flaredb.model.keys import encode_memcomparable
+from flaredb.model.notation import readable_range
 from flaredb.txn import answers as a
 from flaredb.txn import commands as c
 from flaredb.txn.read_leases import STABLE_KEY_BYTES_MAX, STABLE_KEYS_MAX
@@ -321,7 +322,7 @@ def read_pessimistic_lock(request: pb.PessimisticLockRequest, rules: RequestRule
 def _read_lock_range(request: pb.PessimisticLockRequest) -> TxnWrite:
     start, end = request.mutations[0].key, request.mutations[0].value
     if end and start >= end:
-        raise InvalidRequest(f"the range {format_range(start, end)} is empty; its start must be below its end")
+        raise InvalidRequest(f"the range {readable_range(start, end)} is empty; its start must be below its end")
     if max(len(start), len(end), len(request.primary_lock)) > RANGE_KEY_BYTES_MAX:
         raise InvalidRequest(f"the keys of a range lock can have {RANGE_KEY_BYTES_MAX} bytes at most")
     command = c.LockRange(
@@ -426,7 +427,7 @@ def read_delete_range(request: pb.DeleteRangeRequest, _rules: RequestRules) -> T
     """The deletion of all versions in [start, end), without a transaction."""
     start, end = request.start_key, request.end_key
     if end and start >= end:
-        raise InvalidRequest(f"the range {format_range(start, end)} is empty; its start must be below its end")
+        raise InvalidRequest(f"the range {readable_range(start, end)} is empty; its start must be below its end")
     if request.notify_only:
         return Immediate(None)
     return TxnDelete(

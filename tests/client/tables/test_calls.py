@@ -213,9 +213,7 @@ def test_errors_name_the_table_and_the_row(db):
     prices = db.view("shop/").table("prices", kind, key="amount", indexes={"name": "name"})
     one = Decimal("1.5")
     prices.put(kind(one, "a"))
-    with pytest.raises(
-        flaredb.KeyTooLargeError, match=r"key \('xxx.* in index 'name' of table 'prices' under b'shop/'"
-    ):
+    with pytest.raises(flaredb.KeyTooLargeError, match=r"key \('xxx.* in index 'name' of table 'prices' under shop/"):
         prices.put(kind(one, "x" * 9000))
     with pytest.raises(flaredb.CodecError, match=r"row \(Decimal\('1.5'\)\) of table 'prices': .* value of name"):
         prices.put(kind(one, b"a"))
@@ -226,7 +224,7 @@ def test_errors_name_the_table_and_the_row(db):
         (
             lambda table: table.index("name").count(startswith="a"),
             one + 1,
-            r"\('a'\) in index 'name' of table 'prices'",
+            r"\('a'\.\.\.\) in index 'name' of table 'prices'",
         ),
     ):
         txn = db.transaction()

@@ -121,9 +121,9 @@ def test_refusals_are_logged_but_not_all(rig):
 
 def test_a_change_below_a_wider_grant_says_what_remains(rig):
     assert not rig.try_rights("grant", "wide", "--prefix", "w/", "--prefix", "w/a/").err
-    assert "may still read b'w/a/', by its grant of b'w/'" in rig.try_rights("revoke", "wide", "--prefix", "w/a/").err
+    assert "may still read w/a/, by its grant of w/" in rig.try_rights("revoke", "wide", "--prefix", "w/a/").err
     rig.rights("grant", "wide", "--prefix", "w/", "--write")
-    assert "write b'w/a/', by its grant of b'w/'" in rig.try_rights("grant", "wide", "--prefix", "w/a/").err
+    assert "write w/a/, by its grant of w/" in rig.try_rights("grant", "wide", "--prefix", "w/a/").err
     assert not rig.try_rights("revoke", "wide", "--prefix", "w/", "--prefix", "w/a/").err
 
 

@@ -15,7 +15,7 @@ def test_ping(rig, kind):
     client = getattr(rig, kind)("a")
     assert client.ping() > 0
     assert client.view("a/", "json").ping() > 0
-    with pytest.raises(RequestRefusedError, match="may not read key b'b/"):
+    with pytest.raises(RequestRefusedError, match="may not read key b/"):
         client.view("b/").ping()
 
 

@@ -293,7 +293,7 @@ async def test_list_of_regions_that_cannot_be_ends_the_process(
     tmp_path: Path, pd: FakePd, caplog: pytest.LogCaptureFixture
 ) -> None:
     pd.regions = [region(10, b"", b"n"), region(20, b"m", b"")]
-    told = "region 10 [-inf, b'n') overlaps region 20 [b'm', +inf)"
+    told = "region 10 [-inf, raw 'n') overlaps region 20 [raw 'm', +inf)"
     exits: list[int] = []
     async with running(settings_for(tmp_path, pd), exits) as node:
         await eventually(lambda: exits)

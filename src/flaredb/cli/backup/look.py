@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -21,6 +22,7 @@ from flaredb.backup.windows import base_of
 from flaredb.cli.backup.running import shown_range, shown_size
 from flaredb.cli.grammar import CommonCommand, Session, pass_session
 from flaredb.cli.kv.progress import Progress
+from flaredb.cli.notation import range_cell
 from flaredb.cli.output import Column, Facts, Table, chosen
 
 
@@ -55,7 +57,7 @@ def list_backups(session: Session, place: str) -> None:
                 backup_id,
                 manifest.created_at,
                 str(manifest.cluster_id),
-                shown_range(manifest),
+                shown_range(manifest, session.form),
                 f"{manifest.rows:,}",
                 shown_size(manifest.size_bytes),
             ]
@@ -93,7 +95,7 @@ def show(session: Session, place: str, backup_id: str) -> None:
         ("id", manifest.id),
         ("created", manifest.created_at),
         ("cluster", str(manifest.cluster_id)),
-        ("range", shown_range(manifest)),
+        ("range", shown_range(manifest, session.form)),
         ("regions", str(len(manifest.regions))),
         ("rows", f"{manifest.rows:,}"),
         ("size", shown_size(manifest.size_bytes)),
@@ -101,7 +103,10 @@ def show(session: Session, place: str, backup_id: str) -> None:
         ("versions since", _since(manifest)),
         ("flaredb", manifest.flaredb),
         *((f"rows in {name}", f"{rows:,}") for name, rows in families.items()),
-        *(("versions missing", shown_gap(gap, manifest.timestamp_offset)) for gap in manifest.version_gaps),
+        *(
+            ("versions missing", shown_gap(gap, manifest.timestamp_offset, partial(range_cell, session.form)))
+            for gap in manifest.version_gaps
+        ),
     ]
     session.show({**_summary(manifest), "families": families}, Facts(facts))
 

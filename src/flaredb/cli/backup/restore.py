@@ -25,8 +25,8 @@ from flaredb.cli.kv.calls import Bounds, range_options
 from flaredb.cli.kv.progress import Progress
 from flaredb.cli.notation import PREFIX, TuplePrefix
 from flaredb.client.core.limits import prefix_end
-from flaredb.model.keys import format_range
 from flaredb.model.limits import KEY_SIZE_BYTES_MAX
+from flaredb.model.notation import readable_range
 from flaredb.status.pd_http import PdRefused
 
 
@@ -165,7 +165,7 @@ def _new_prefix(start: bytes, end: bytes, new: bytes | None, replaces: bool) -> 
     found = NewPrefix(start, bytes(new), end, new + b"\xff" if has_whole_parts else prefix_end(new))
     if replaces and start != new and holds(found.new, found.new_end, start):
         raise click.UsageError(
-            f"--replace would delete {format_range(found.new, found.new_end)}, which includes the original keys: "
+            f"--replace would delete {readable_range(found.new, found.new_end)}, which includes the original keys: "
             "choose another --into-prefix, or delete them first"
         )
     return found

@@ -11,10 +11,10 @@ from typing import Any
 from flaredb.backup.manifest import Manifest
 from flaredb.cli.grammar import Session
 from flaredb.cli.kv.calls import Bounds, check_strict_range
+from flaredb.cli.notation import range_cell
 from flaredb.cli.terminal import echo
 from flaredb.client.core.limits import prefix_end
 from flaredb.model.errors import FlareDBError
-from flaredb.model.keys import format_range
 from flaredb.model.limits import MIB
 from flaredb.rpc.pd import PdClient, PdClientTimes
 
@@ -78,10 +78,10 @@ def range_of(manifest: Manifest) -> tuple[bytes, bytes]:
     return bytes.fromhex(manifest.start_key), bytes.fromhex(manifest.end_key)
 
 
-def shown_range(manifest: Manifest) -> str:
-    """What a backup is of, for people."""
+def shown_range(manifest: Manifest, form: str = "table") -> str:
+    """What a backup is of, in a form of output."""
     start, end = range_of(manifest)
-    return format_range(start, end) if start or end else "everything"
+    return range_cell(form, start, end) if start or end else "everything"
 
 
 def shown_size(size_bytes: int) -> str:

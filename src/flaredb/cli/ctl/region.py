@@ -6,9 +6,8 @@ import click
 
 from flaredb.cli.ctl.operator import split_region
 from flaredb.cli.grammar import ID, CommonGroup, Session, data_option, pass_session
-from flaredb.cli.notation import KEY
+from flaredb.cli.notation import KEY, bound_cells, bounds_note
 from flaredb.cli.output import Column, Facts, Table
-from flaredb.model.keys import format_bounds
 from flaredb.status.pd_answers import (
     Region,
     encode_regions,
@@ -48,7 +47,7 @@ def show_region(session: Session, region_id: int | None) -> None:
     answer = session.pd.region(region_id)
     if not answer:
         raise PdRefused(404, f"region {region_id} does not exist: list the regions with flaredb ctl region")
-    session.show(answer.raw, _facts(answer))
+    session.show(answer.raw, _facts(session.form, answer))
 
 
 @region.command("key")
@@ -60,7 +59,7 @@ def region_of_key(session: Session, form: str | None, key: str) -> None:
     """The region that holds a key."""
     read: bytes = KEY.convert(f"hex:{key}" if form == "hex" else key, None, click.get_current_context())
     answer = session.pd.region_of(read if form else session.stored_key(read))
-    session.show(answer.raw, _facts(answer))
+    session.show(answer.raw, _facts(session.form, answer))
 
 
 @region.command("keys")
@@ -120,7 +119,7 @@ def range_holes(session: Session) -> None:
     """Ranges that no region is known to hold."""
     answer = session.pd.get("/regions/range-holes") or []
     table = Table([Column("from key"), Column("to key")], note="" if answer else "the regions cover every key")
-    table.rows = [[*format_bounds(bytes.fromhex(start), bytes.fromhex(end))] for start, end in answer]
+    table.rows = [[*bound_cells(session.form, bytes.fromhex(start), bytes.fromhex(end))] for start, end in answer]
     session.show(answer, table)
 
 
@@ -154,13 +153,12 @@ def _show_list(session: Session, regions: list[Region]) -> None:
             Column("epoch", True),
             Column("state"),
         ],
-        note="" if regions else "no such region",
     )
     for item in regions:
         table.rows.append(
             [
                 str(item.id),
-                *format_bounds(item.start_key, item.end_key),
+                *bound_cells(session.form, item.start_key, item.end_key),
                 str(item.leader_store_id or "none"),
                 " ".join(_stores(item)),
                 str(item.size_mib),
@@ -169,15 +167,16 @@ def _show_list(session: Session, regions: list[Region]) -> None:
                 _state(item),
             ]
         )
+    table.note = bounds_note(session, table) if regions else "no such region"
     session.show(encode_regions(regions), table)
 
 
-def _facts(item: Region) -> Facts:
+def _facts(form: str, item: Region) -> Facts:
     down = {peer.id: seconds for peer, seconds in item.down.items()}
     pending = {peer.id for peer in item.pending}
     pairs = [
         ("region", str(item.id)),
-        *zip(("from key", "to key"), format_bounds(item.start_key, item.end_key), strict=True),
+        *zip(("from key", "to key"), bound_cells(form, item.start_key, item.end_key), strict=True),
         ("epoch", f"version {item.version}, conf_ver {item.conf_ver}"),
         ("leader", f"store {item.leader_store_id}" if item.leader_store_id else "none is known"),
     ]

@@ -9,9 +9,10 @@ import click
 
 from flaredb.cli.grammar import CommonGroup, Session, pass_session
 from flaredb.cli.notation import KEY
-from flaredb.cli.output import Column, Table
+from flaredb.cli.output import Column, Table, chosen
 from flaredb.cli.terminal import echo
 from flaredb.model.keys import format_key
+from flaredb.model.notation import readable_key
 from flaredb.status.pd_http import PdRefused, PdUnreachable
 from flaredb.status.words import named
 
@@ -44,22 +45,24 @@ def show_rights(session: Session) -> None:
         table = Table([*table.columns, Column("held by")])
         for side in (*conflicts, answer):
             holder = "PD" if side is answer else named("store", side["stores"])
-            table.rows += [[*row, holder] for row in _rows(side) or [["", "", "", _enforced(side)]]]
+            table.rows += [[*row, holder] for row in _rows(session.form, side) or [["", "", "", _enforced(side)]]]
         table.note = "these rights conflict: choose one side with flaredb ctl rights settle"
     else:
-        table.rows += _rows(answer)
+        table.rows += _rows(session.form, answer)
         if late := answer.get("unconfirmed_stores"):
             table.note = f"other rights may be in force at {named('store', late)}, from which PD has no confirmation"
     nothing = f"nothing is granted{' to this client' * ('name' in answer)}; rights are {_state(answer['enabled'])}"
     session.show(answer, table if table.rows else "; ".join(filter(None, (nothing, table.note))))
 
 
-def _rows(side: dict[str, Any]) -> list[list[str]]:
+def _rows(form: str, side: dict[str, Any]) -> list[list[str]]:
     rows = []
     for grant in side["grants"]:
         for each in grant["prefixes"]:
             right = "read, write" if each["write"] else "read"
-            rows.append([grant["name"], format_key(bytes.fromhex(each["prefix"])), right, _enforced(side)])
+            prefix = bytes.fromhex(each["prefix"])
+            cell = readable_key(prefix, alone=True) if chosen(form) == "table" else format_key(prefix)
+            rows.append([grant["name"], cell, right, _enforced(side)])
         if grant["gc"]:
             rows.append([grant["name"], "", "gc", _enforced(side)])
     return rows
@@ -110,8 +113,10 @@ def _warn_of_wider_grants(session: Session, name: str, prefixes: tuple[bytes, ..
         for prefix in prefixes:
             for is_read_only, wider in held:
                 if prefix.startswith(wider) and not (only_writing and is_read_only):
-                    right = f"{'read' if is_read_only else 'read and write'} {format_key(prefix)}"
-                    echo(f'flaredb: warning: "{name}" may still {right}, by its grant of {format_key(wider)}', err=True)
+                    right = f"{'read' if is_read_only else 'read and write'} {readable_key(prefix)}"
+                    echo(
+                        f'flaredb: warning: "{name}" may still {right}, by its grant of {readable_key(wider)}', err=True
+                    )
                     break
 
 

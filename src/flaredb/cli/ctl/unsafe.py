@@ -11,12 +11,12 @@ import click
 
 from flaredb.cli.ctl.recovery_plan import Plan, Replica, make_plan
 from flaredb.cli.grammar import ID, CommonGroup, Session, pass_session
+from flaredb.cli.notation import bound_cells
 from flaredb.cli.output import Column, Table
 from flaredb.cli.terminal import echo
 from flaredb.local import waiting
 from flaredb.model.errors import FlareDBError
 from flaredb.model.ids import PeerId, RegionId, StoreId
-from flaredb.model.keys import format_bounds
 from flaredb.model.region import Peer, Region, RegionEpoch
 from flaredb.rpc.admin import CommandRefused, StoreAdmin
 from flaredb.rpc.pd import PdClient
@@ -57,7 +57,7 @@ def remove_failed_stores(session: Session, store_ids: tuple[int, ...], dry_run: 
     addresses = _left_addresses(session, lost)
     plan = make_plan(asyncio.run(_ask_all(addresses, session.pd.tls)))
     known = session.pd.regions()
-    session.show(_plan_raw(plan, lost), _plan_table(plan, lost, known))
+    session.show(_plan_raw(plan, lost), _plan_table(session.form, plan, lost, known))
     if dry_run:
         return
     if not yes:
@@ -131,7 +131,7 @@ def _region_id(state: ReplicaState) -> int:
 # ------------------------------------------------------------ the plan, shown
 
 
-def _plan_table(plan: Plan, lost: Sequence[StoreId], known: Sequence[pd_answers.Region]) -> Table:
+def _plan_table(form: str, plan: Plan, lost: Sequence[StoreId], known: Sequence[pd_answers.Region]) -> Table:
     columns = [
         Column("region", True),
         Column("from key", may_shrink=True),
@@ -148,15 +148,15 @@ def _plan_table(plan: Plan, lost: Sequence[StoreId], known: Sequence[pd_answers.
             loss = f"many writes: this replica was behind when PD last heard of it, and {_stores(lost)} had the rest"
         row = [f"store {replica.store_id}", str(replica.state.last_index), loss]
         table.rows.append(
-            [str(replica.region.id), *format_bounds(replica.region.start_key, replica.region.end_key), *row]
+            [str(replica.region.id), *bound_cells(form, replica.region.start_key, replica.region.end_key), *row]
         )
     for start, end in plan.holes:
-        table.rows.append(["new", *format_bounds(start, end), "none", "", "ALL rows: no replica is left"])
+        table.rows.append(["new", *bound_cells(form, start, end), "none", "", "ALL rows: no replica is left"])
     for replica in plan.conflicts:
         loss = f"nothing now: it is left alone, because a newer region holds a part of it; {_export_advice(replica)}"
         row = [f"store {replica.store_id}", str(replica.state.last_index), loss]
         table.rows.append(
-            [str(replica.region.id), *format_bounds(replica.region.start_key, replica.region.end_key), *row]
+            [str(replica.region.id), *bound_cells(form, replica.region.start_key, replica.region.end_key), *row]
         )
     table.note = f"{plan.healthy} regions keep their majority and lose nothing."
     return table

@@ -8,9 +8,9 @@ import click
 
 from flaredb.cli.disk.directory import directory_argument, open_store
 from flaredb.cli.grammar import ID, PrintingCommand, Session, pass_session
+from flaredb.cli.notation import bound_cells
 from flaredb.cli.output import Column, Table
 from flaredb.model.ids import PeerId, RegionId
-from flaredb.model.keys import format_bounds
 from flaredb.store.offline import DiskReplica, bury_replica, read_replicas
 from flaredb.store.replicas.bootstrap import read_store_ident
 
@@ -34,19 +34,19 @@ def regions(session: Session, directory: Path) -> None:
         Column("applied", True),
         Column("state", may_wrap=True),
     ]
-    table = Table(columns, [_row(replica) for replica in replicas])
+    table = Table(columns, [_row(session.form, replica) for replica in replicas])
     table.note = f"store {ident[1]} of cluster {ident[0]}"
     raw = {"cluster_id": ident[0], "store_id": ident[1], "regions": [_raw(replica) for replica in replicas]}
     session.show(raw, table)
 
 
-def _row(replica: DiskReplica) -> list[str]:
+def _row(form: str, replica: DiskReplica) -> list[str]:
     region = replica.region
     if region is None:
         return [str(replica.region_id), *[""] * 6, replica.damage]
     return [
         str(region.id),
-        *format_bounds(region.start_key, region.end_key),
+        *bound_cells(form, region.start_key, region.end_key),
         ",".join(str(peer.store_id) for peer in region.peers),
         str(replica.term),
         str(replica.last_index),

@@ -10,14 +10,14 @@ from flaredb.cli.disk.directory import directory_argument, open_store
 from flaredb.cli.exits import EXIT_DONE, EXIT_NO
 from flaredb.cli.grammar import PrintingCommand, Session, pass_session
 from flaredb.cli.kv.calls import Bounds, range_options
-from flaredb.cli.notation import KEY, json_row
+from flaredb.cli.notation import KEY, json_row, key_cell
 from flaredb.cli.output import Column
 from flaredb.cli.output_rows import Rows
 from flaredb.cli.terminal import echo
 from flaredb.client.core.limits import prefix_end
 from flaredb.engine.base import CF_DEFAULT
 from flaredb.model.commands import DATA_CFS
-from flaredb.model.notation import shown, shown_key
+from flaredb.model.notation import readable_key, shown
 
 _PAIR = [Column("key"), Column("value")]
 _FAMILY = click.option("--cf", type=click.Choice(DATA_CFS), default=CF_DEFAULT, help="column family, if not default")
@@ -33,7 +33,7 @@ def get(session: Session, directory: Path, key: bytes, cf: str) -> int:
     with open_store(directory) as engine:
         value = engine.get(cf, key)
     if value is None:
-        echo(f"flaredb: {shown_key(key)} has no value here", err=True)
+        echo(f"flaredb: {readable_key(key)} has no value here", err=True)
         return EXIT_NO
     session.show(json_row(key, value), shown(value))
     return EXIT_DONE
@@ -49,7 +49,7 @@ def scan(session: Session, directory: Path, bounds: Bounds, limit: int | None, c
     """Print the raw keys and values of a range in DIR, in key order. For the database, use export."""
     with open_store(directory) as engine, Rows(session.form, _PAIR) as rows:
         for key, value in engine.scan(cf, *key_range(bounds), limit=limit):
-            rows.add([shown_key(key), shown(value)], json_row(key, value))
+            rows.add([key_cell(rows.form, key), shown(value)], json_row(key, value))
 
 
 def key_range(bounds: Bounds) -> tuple[bytes, bytes | None]:

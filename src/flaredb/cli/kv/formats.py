@@ -38,7 +38,8 @@ from flaredb.cli.kv.kinds import PLAIN, TXN
 from flaredb.cli.kv.lines import NAME_ENCODING, BadLine
 from flaredb.cli.notation import in_file
 from flaredb.model.errors import FlareDBError
-from flaredb.model.keys import format_key, parse_key
+from flaredb.model.keys import parse_key
+from flaredb.model.notation import readable_key
 
 FORMATS = ("csv", "jsonl")
 TSV = "tsv"
@@ -268,7 +269,7 @@ class ObjectWriter:
         if self._names is None:
             self.write_headings(list(fields))
         if fields.keys() != set(self._names or ()):
-            raise FlareDBError(f"{format_key(key)} has other fields than the first object: export to jsonl")
+            raise FlareDBError(f"{readable_key(key)} has other fields than the first object: export to jsonl")
         texts = {name: _text(fields[name]) for name in self._names or ()}
         self.write_cells(list(texts.values()))
         return texts
@@ -303,9 +304,9 @@ def _object_of(key: bytes, value: bytes) -> dict[str, Any]:
     except (json.JSONDecodeError, UnicodeDecodeError):
         fields = None
     except ValueError as error:
-        raise FlareDBError(f"in the value of {format_key(key)}, {error}; or export it without --objects") from error
+        raise FlareDBError(f"in the value of {readable_key(key)}, {error}; or export it without --objects") from error
     if not isinstance(fields, dict):
-        raise FlareDBError(f"the value of {format_key(key)} is not a JSON object: export it without --objects")
+        raise FlareDBError(f"the value of {readable_key(key)} is not a JSON object: export it without --objects")
     return fields
 
 

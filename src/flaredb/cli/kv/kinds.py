@@ -14,7 +14,7 @@ from flaredb.cli.guard import with_timeout_option
 from flaredb.cli.kv.calls import NO_FAMILIES, TXN_HELP, Bounds, Call
 from flaredb.cli.terminal import echo
 from flaredb.model.errors import FlareDBError
-from flaredb.model.notation import shown_key
+from flaredb.model.notation import readable_key
 
 PLAIN = "plain"
 TXN = "txn"
@@ -126,9 +126,9 @@ async def report_missing(call: Call, keys: Sequence[bytes]) -> None:
         with contextlib.suppress(FlareDBError):  # TiKV may have no other kind
             elsewhere = set(await _present(brief, kind, keys))
     for key in keys:
-        echo(f"flaredb: {shown_key(key)} has no value", err=True)
+        echo(f"flaredb: {readable_key(key)} has no value", err=True)
         if key in elsewhere:
-            echo(f"flaredb: {shown_key(key)} exists as a {NOUNS[kind]}; {advice}", err=True)
+            echo(f"flaredb: {readable_key(key)} exists as a {NOUNS[kind]}; {advice}", err=True)
 
 
 async def report_empty(call: Call, is_txn: bool, bounds: Bounds) -> None:

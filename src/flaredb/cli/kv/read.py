@@ -17,10 +17,10 @@ from flaredb.cli.kv.kinds import (
     report_missing,
     scanning,
 )
-from flaredb.cli.notation import KEY, json_key, json_row
+from flaredb.cli.notation import KEY, json_key, json_row, key_cell
 from flaredb.cli.output import Column
 from flaredb.cli.terminal import echo
-from flaredb.model.notation import shown, shown_key
+from flaredb.model.notation import shown
 
 
 @data_command("get", has_txn=True)
@@ -62,7 +62,7 @@ async def _get_many(call: Call, keys: tuple[bytes, ...]) -> int:
             if value is None:
                 missing.append(key)
             else:
-                rows.add([shown_key(key), shown(value)], json_row(key, value))
+                rows.add([key_cell(rows.form, key), shown(value)], json_row(key, value))
     return await _missing(call, missing)
 
 
@@ -89,12 +89,12 @@ async def scan(call: Call, bounds: Bounds, limit: int | None, reverse: bool, key
             keys = call.db.scan(**bounds, reverse=reverse, limit=limit, keys_only=True, **call.options)
             async for key in keys:
                 call.session.met(key)
-                rows.add([shown_key(key)], json_key(key))
+                rows.add([key_cell(rows.form, key)], json_key(key))
         else:
             pairs = call.db.scan(**bounds, reverse=reverse, limit=limit, **call.options)
             async for key, value in pairs:
                 call.session.met(key)
-                rows.add([shown_key(key), shown(value)], json_row(key, value))
+                rows.add([key_cell(rows.form, key), shown(value)], json_row(key, value))
     if key is None:
         await report_empty(call, call.is_txn, bounds)
 

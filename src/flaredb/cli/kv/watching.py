@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from flaredb.cli.kv.calls import Bounds, Call, data_command, range_options
-from flaredb.cli.notation import in_file, json_key
+from flaredb.cli.notation import in_file, json_key, key_cell
 from flaredb.cli.output import chosen, tsv_line
 from flaredb.cli.terminal import echo
-from flaredb.model.notation import shown, shown_key
+from flaredb.model.notation import shown
 
 if TYPE_CHECKING:
     from flaredb.client.core.watching import Event
@@ -31,7 +31,8 @@ async def watch(call: Call, bounds: Bounds, after: str | None, old_values: bool,
     """
     if call.cf not in (None, "default"):
         raise click.UsageError("only the column family default can be watched: leave --cf out")
-    is_json = chosen(call.session.form) in ("json", "jsonl")
+    form = chosen(call.session.form)
+    is_json = form in ("json", "jsonl")
     if call.is_in_transaction:
         raise click.UsageError("a transaction cannot do this command: commit it or roll it back")
     watched: Any = await call.db.watch(**bounds, after=after, old_values=old_values, timeout=call.timeout_s)
@@ -39,7 +40,7 @@ async def watch(call: Call, bounds: Bounds, after: str | None, old_values: bool,
     try:
         async for event in watched:
             call.session.met(event.key)
-            echo(_json_line(event, old_values) if is_json else _line(event, old_values))
+            echo(_json_line(event, old_values) if is_json else _line(event, old_values, form))
             count += 1
             if count == limit:
                 break
@@ -56,8 +57,8 @@ def _kind(event: Event) -> str:
     return "expired" if event.expired else "deleted"
 
 
-def _line(event: Event, old_values: bool) -> str:
-    cells = [_kind(event), shown_key(event.key), "" if event.value is None else shown(event.value)]
+def _line(event: Event, old_values: bool, form: str) -> str:
+    cells = [_kind(event), key_cell(form, event.key), "" if event.value is None else shown(event.value)]
     if old_values:
         cells.append("" if event.old_value is None else shown(event.old_value))
     return tsv_line(cells).rstrip("\t")

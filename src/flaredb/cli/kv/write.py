@@ -17,7 +17,7 @@ from flaredb.cli.kv.write_warnings import before_write, tables_option
 from flaredb.cli.notation import KEY, VALUE, VALUE_OR_STDIN, json_key
 from flaredb.cli.terminal import echo
 from flaredb.model.errors import FlareDBError
-from flaredb.model.notation import shown, shown_key
+from flaredb.model.notation import readable_key, shown
 
 
 @data_command("put", has_txn=True, creates=True)
@@ -37,7 +37,7 @@ async def put(
     await before_write(call, [key], ignore_tables)
     if if_absent:
         if not await call.db.put_if_absent(key, value, ttl=ttl_s, **call.options):
-            echo(f"flaredb: {shown_key(key)} has a value already; nothing was written", err=True)
+            echo(f"flaredb: {readable_key(key)} has a value already; nothing was written", err=True)
             return EXIT_NO
     else:
         await call.db.put(key, value, ttl=ttl_s, **call.options)
@@ -76,7 +76,7 @@ async def cas(
     result = await call.db.compare_and_swap(key, old, new, **call.options)
     if not result:
         found = "no value" if result.previous is None else shown(result.previous)
-        echo(f"flaredb: {shown_key(key)} has {found}; nothing was written", err=True)
+        echo(f"flaredb: {readable_key(key)} has {found}; nothing was written", err=True)
         return EXIT_NO
     call.session.show({**json_key(key), "written": True}, "OK")
     return EXIT_DONE
@@ -164,7 +164,7 @@ async def _delete_atomically(call: Call, bounds: Bounds, everything: bool) -> No
 
 def _range_text(prefix: bytes | None, start: bytes | None, end: bytes | None) -> str:
     if prefix is not None:
-        return f"every key that starts with {shown_key(prefix)}"
-    bounds = [f"from {shown_key(start)} on"] if start else []
-    bounds += [f"below {shown_key(end)}"] if end else []
+        return f"every key that starts with {readable_key(prefix)}"
+    bounds = [f"from {readable_key(start)} on"] if start else []
+    bounds += [f"below {readable_key(end)}"] if end else []
     return f"every key {', '.join(bounds)}".rstrip()

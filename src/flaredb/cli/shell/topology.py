@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import click
 
 from flaredb.cli.grammar import PrintingCommand, Session, data_option, pass_session
-from flaredb.cli.notation import KEY, json_key
+from flaredb.cli.notation import KEY, bound_cells, bounds_note, json_key, key_cell, range_cell
 from flaredb.cli.output import Column, Facts, Table
 from flaredb.cli.shell.caller import caller_of
 from flaredb.model.errors import FlareDBError
-from flaredb.model.keys import format_bounds, format_key, format_range
-from flaredb.model.notation import shown_key
+from flaredb.model.keys import format_key
+from flaredb.model.notation import readable_key
 
 if TYPE_CHECKING:
     from flaredb.model.cluster import RegionRoute, StoreMeta
@@ -44,13 +44,13 @@ def where(session: Session, key: bytes) -> None:
 
     cluster: _Cluster = caller_of(session).ask_pd(find)
     if not cluster.routes:
-        raise FlareDBError(f"PD knows no region that has {shown_key(key)}: has a store joined?")
+        raise FlareDBError(f"PD knows no region that has {readable_key(key)}: has a store joined?")
     (route,) = cluster.routes
     region, leader = route.region, route.leader.store_id if route.leader else 0
     others = [peer.store_id for peer in region.peers if peer.store_id != leader]
     pairs = [
-        ("key", shown_key(key)),
-        ("region", f"{region.id} {format_range(region.start_key, region.end_key)}"),
+        ("key", key_cell(session.form, key)),
+        ("region", f"{region.id} {range_cell(session.form, region.start_key, region.end_key, bound=True)}"),
         ("leader", f"store {leader} at {cluster.address(leader)}" if leader else "none is known"),
         ("others", ", ".join(f"store {store_id} at {cluster.address(store_id)}" for store_id in others) or "none"),
         ("epoch", f"{region.epoch.version}.{region.epoch.conf_ver}"),
@@ -91,14 +91,16 @@ def regions(session: Session, start: bytes, limit: int) -> None:
         table.rows.append(
             [
                 str(region.id),
-                *format_bounds(region.start_key, region.end_key),
+                *bound_cells(session.form, region.start_key, region.end_key),
                 str(route.leader.store_id) if route.leader else "none",
                 " ".join(str(store_id) for store_id in sorted(peer.store_id for peer in region.peers)),
                 f"{region.epoch.version}.{region.epoch.conf_ver}",
             ]
         )
+    table.note = bounds_note(session, table)
     if len(cluster.routes) > limit:
-        table.note = f"there are more: --limit, or --start {table.rows[-1][2]}"
+        end = format_key(cluster.routes[limit - 1].region.end_key)
+        table.note = f"there are more: --limit, or --start {end}\n{table.note}".rstrip()
     session.show([_region_json(route) for route in cluster.routes[:limit]], table)
 
 

@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from flaredb.cli.bench.report import millis
+from flaredb.cli.notation import bound_cells
 from flaredb.cli.output import Column
 from flaredb.cli.output import Table as Rows
 from flaredb.cli.status.view import LEVEL_STYLES, size
-from flaredb.model.keys import format_bounds
 from flaredb.status.clients import printable
 from flaredb.status.facts import StoreFacts
 from flaredb.status.json_view import json_of_view, rates_json
@@ -220,7 +220,7 @@ def _region_table(view: View, most: int) -> Table:
         state = _region_state(item, view)
         table.add_row(
             str(item.id),
-            format_bounds(item.start_key, item.end_key)[0],
+            Text(bound_cells("table", item.start_key, b"")[0]),
             str(item.leader_store_id or "none"),
             " ".join(map(str, item.store_ids)),
             f"{item.keys:,}",

@@ -14,7 +14,7 @@ from flaredb.local.ports import PortPicker
 from flaredb.local.probe import ProbeFailed, RangeChecksum, RegionView, asked_again
 from flaredb.local.waiting import pause
 from flaredb.model.errors import FlareDBError
-from flaredb.model.keys import format_key
+from flaredb.model.notation import readable_key
 from flaredb.status.pd_http import Pd, PdRefused, PdUnreachable
 
 MOVE_DEADLINE_S = 60.0
@@ -75,7 +75,7 @@ def _follow(tour: Tour) -> None:
     for region in _until(tour.probe.regions):
         key = next(key for key in sorted(tour.expected) if region.contains(key))
         if tour.client.get(key) != tour.expected[key]:
-            raise MovesFailed(f"region {region.id} lost {format_key(key)} when its leader moved")
+            raise MovesFailed(f"region {region.id} lost {readable_key(key)} when its leader moved")
 
 
 def compare(tour: Tour, before: list[Fingerprint]) -> None:

@@ -20,7 +20,7 @@ from flaredb.cli.tour.state import Tour, TourFailed
 from flaredb.local.cluster import LocalCluster, StoreProcess
 from flaredb.local.probe import Probe, ProbeFailed, RegionView, applied_index, asked_again
 from flaredb.local.waiting import wait_until
-from flaredb.model.keys import format_key
+from flaredb.model.notation import readable_key
 
 BATCH_PUT_PAIRS = 500
 BATCH_GET_KEYS = 1_000
@@ -116,8 +116,8 @@ def scan_border(tour: Tour) -> None:
         middle = sum(key < border for key in keys) if border else len(keys) // 2
         wanted = keys[max(0, middle - KEYS_ON_EACH_SIDE) : middle + KEYS_ON_EACH_SIDE]
         rows = [row for page in scan_all(tour.client, wanted[0], wanted[-1] + b"\x00") for row in page]
-        _compare(f"scan from {format_key(wanted[0])}", rows, [(key, tour.expected[key]) for key in wanted])
-        across = f"across the region border at {format_key(border)}" if border else "in the only region"
+        _compare(f"scan from {readable_key(wanted[0])}", rows, [(key, tour.expected[key]) for key in wanted])
+        across = f"across the region border at {readable_key(border)}" if border else "in the only region"
         part.say(f"{len(rows):,} rows {across}, in order, none missing or twice")
 
 
@@ -285,7 +285,7 @@ def _compare_all(tour: Tour, client: RawClient, label: str) -> None:
         some = keys[at : at + BATCH_GET_KEYS]
         got = client.batch_get(some)
         wanted = [(key, tour.expected[key]) for key in sorted(some)]
-        _compare(f"batch from {format_key(some[0])}", sorted(got), wanted)
+        _compare(f"batch from {readable_key(some[0])}", sorted(got), wanted)
 
 
 def _compare(what: str, got: Sequence[tuple[bytes, bytes]], expected: Sequence[tuple[bytes, bytes]]) -> None:
@@ -300,10 +300,10 @@ def first_difference(got: Sequence[tuple[bytes, bytes]], expected: Sequence[tupl
     values: Mapping[bytes, bytes] = dict(got)
     for key, value in expected:
         if key not in values:
-            return f"{format_key(key)} is missing ({len(got)} rows instead of {len(expected)})"
+            return f"{readable_key(key)} is missing ({len(got)} rows instead of {len(expected)})"
         if values[key] != value:
-            return f"{format_key(key)} has the value {values[key]!r}, written was {value!r}"
+            return f"{readable_key(key)} has the value {values[key]!r}, written was {value!r}"
     extra = values.keys() - dict(expected).keys()
     if extra:
-        return f"{format_key(min(extra))} was never written ({len(got)} rows instead of {len(expected)})"
+        return f"{readable_key(min(extra))} was never written ({len(got)} rows instead of {len(expected)})"
     return "the rows are right, but not in order or not once each"

@@ -266,14 +266,9 @@ def partial_write(cause: ClientError, what_was_done: str) -> PartialWriteError:
 
 
 def shown(key: bytes) -> str:
-    """A key for an error's text, shortened. That of a table is shown by its values and the table's name."""
+    """``readable_key``, which is loaded when an error first needs it."""
     if sys.is_finalizing():  # every import fails
         return repr(key[:KEY_BYTES_SHOWN])
-    from flaredb.model.keys import format_key  # the launch of a directory does not wait for it
+    from flaredb.model.notation import readable_key  # the launch of a directory does not wait for it
 
-    if (at := key.find(b"\x02table\x00\x02")) >= 0:
-        from flaredb.client.core.table_keys import shown_in_table
-
-        if text := shown_in_table(key, at):
-            return text
-    return format_key(key) if len(key) <= KEY_BYTES_SHOWN else f"{format_key(key[:KEY_BYTES_SHOWN])}..."
+    return readable_key(key)

@@ -18,9 +18,9 @@ from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
 from flaredb.client.core.errors import CodecError, TableError, UniqueError
-from flaredb.client.core.table_keys import COMPLEMENT
-from flaredb.client.core.table_keys import shown_key as shown_key
-from flaredb.client.core.table_keys import values_of as values_of
+from flaredb.model.table_keys import COMPLEMENT
+from flaredb.model.table_keys import shown_key as shown_key
+from flaredb.model.table_keys import values_of as values_of
 from flaredb.tuples import pack, pack_part
 from flaredb.values.formats import TIMES
 
@@ -222,6 +222,7 @@ class Layout:
         if not isinstance(name, str) or not name:
             raise ValueError(f"the name of a table must be text that is not empty, not {name!r}")
         self.name = name
+        self.prefix = prefix
         self.stem = prefix + pack(("table", name))
         self.definition = self.below("definition")
         self.rows = self.below("row")

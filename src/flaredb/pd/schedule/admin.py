@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from flaredb.model.cluster import StoreState
 from flaredb.model.ids import PeerId, RegionId, StoreId
-from flaredb.model.keys import format_key
+from flaredb.model.notation import readable_key
 from flaredb.model.orders import SplitPolicy
 from flaredb.model.region import PeerRole
 from flaredb.pd.cluster.live_settings import KEPT_LEARNERS_MAX
@@ -148,7 +148,7 @@ def _split(view: View, record: RegionRecord, policy: SplitPolicy, keys: tuple[by
         raise BuildError(f"one operator splits at {KEYS_PER_ORDER_MAX} keys at most; SplitRegions takes more")
     for key in ordered:
         if key == record.region.start_key or not record.region.contains(key):
-            raise BuildError(f"the key {format_key(key)} does not lie inside it")
+            raise BuildError(f"the key {readable_key(key, bound=True)} does not lie inside it")
     return split_operator(record, policy, ordered)
 
 

@@ -13,6 +13,7 @@ from flaredb.client.database.aio_database import Database
 from flaredb.client.txn.aio_transaction import Transaction
 from flaredb.client.views.joining import client_of
 from flaredb.errors import ClientError, ClusterChangedError, UndeterminedError
+from flaredb.model.notation import readable_key
 from flaredb.recipes.acquisition import Acquisition, LineKeys
 from flaredb.recipes.aio.calls import Txn, occupy, transaction_of, vacate
 from flaredb.recipes.aio.tasks import Background, Db, Event, check_client, is_set_within
@@ -198,4 +199,6 @@ class Lease:
 
     def _check_held(self) -> None:
         if not self.is_held:
-            raise LeaseLostError(f"the transaction requires {self._key!r}, which is not held: it writes nothing")
+            raise LeaseLostError(
+                f"the transaction requires {readable_key(self._key)}, which is not held: it writes nothing"
+            )

@@ -8,6 +8,7 @@ from types import TracebackType
 
 from flaredb.client.clock import now_s
 from flaredb.client.database.aio_database import Database
+from flaredb.model.notation import readable_key
 from flaredb.recipes.acquisition import LineKeys
 from flaredb.recipes.aio.calls import DbOrView, Key, Txn, locate
 from flaredb.recipes.aio.lease import Lease
@@ -159,5 +160,5 @@ class Lock:
             await self.release()
         if not was_held and error is None:
             raise LeaseLostError(
-                f"the lock {self._key!r} was lost before its block ended: others may have had it meanwhile"
+                f"the lock {readable_key(self._key)} was lost before its block ended: others may have had it meanwhile"
             )

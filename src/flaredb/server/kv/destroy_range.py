@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from google.protobuf.message import DecodeError
 
-from flaredb.model.keys import format_range
+from flaredb.model.notation import readable_range
 from flaredb.server.grpc.call import Reply, Status
 from flaredb.server.kv.context import ServiceContext
 from flaredb.wire.pb import kvrpcpb_pb2 as pb
@@ -27,7 +27,7 @@ def destroy_range(context: ServiceContext, data: bytes, reply: Reply) -> None:
 
     def answer(error: str) -> None:
         if not reply.is_over:
-            text = error and f"the range {format_range(start, end)} {error}"
+            text = error and f"the range {readable_range(start, end)} {error}"
             reply.answer(pb.UnsafeDestroyRangeResponse(error=text).SerializeToString())
 
     if context.guard is not None and (denied := context.guard.refusal_of_destroy(start, end, reply.client.caller)):  # type: ignore[union-attr]

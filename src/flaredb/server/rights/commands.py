@@ -11,7 +11,8 @@ from typing import Any
 
 from flaredb.model import commands as m
 from flaredb.model.grants import Access
-from flaredb.model.keys import decode_memcomparable, format_key, format_range, plain_key_from
+from flaredb.model.keys import decode_memcomparable, plain_key_from
+from flaredb.model.notation import readable_key, readable_range
 from flaredb.model.watch import Watch
 from flaredb.txn import commands as c
 from flaredb.txn.commits import AwaitCommits, ReadCommits
@@ -19,41 +20,29 @@ from flaredb.txn.read_leases import lease_request
 from flaredb.txn.terms import Checks, Terms
 from flaredb.wire.long_writes import keys_written
 
-SHOWN_BYTES_MAX = 128
-
 Rule = Callable[[Any, Access], None]
-
-
-def shown(key: bytes) -> str:
-    """A key as a refusal names it."""
-    return format_key(key[:SHOWN_BYTES_MAX]) + "..." * (len(key) > SHOWN_BYTES_MAX)
-
-
-def shown_range(start: bytes, end: bytes) -> str:
-    """A range as a refusal names it."""
-    return format_range(start[:SHOWN_BYTES_MAX], end[:SHOWN_BYTES_MAX])
 
 
 def _read(access: Access, keys: Iterable[bytes]) -> None:
     if (key := access.readable.first_missing(keys)) is not None:
-        raise access.denied(f"read key {shown(key)}")
+        raise access.denied(f"read key {readable_key(key)}")
 
 
 def _write(access: Access, keys: Iterable[bytes]) -> None:
     if (key := access.writable.first_missing(keys)) is not None:
-        raise access.denied(f"write key {shown(key)}")
+        raise access.denied(f"write key {readable_key(key)}")
 
 
 def read_range(access: Access, start: bytes, end: bytes) -> None:
     """Errors: Denied unless all of [start, end) may be read."""
     if not access.readable.covers(start, end):
-        raise access.denied(f"read all keys of {shown_range(start, end)}")
+        raise access.denied(f"read all keys of {readable_range(start, end)}")
 
 
 def write_range(access: Access, start: bytes, end: bytes) -> None:
     """Errors: Denied unless all of [start, end) may be written."""
     if not access.writable.covers(start, end):
-        raise access.denied(f"write all keys of {shown_range(start, end)}")
+        raise access.denied(f"write all keys of {readable_range(start, end)}")
 
 
 def _raw_write(write: m.Write, access: Access) -> None:
@@ -81,7 +70,7 @@ def _split(split: m.Split, access: Access) -> None:
             with suppress(ValueError):
                 if access.writable.has(decode_memcomparable(key)):
                     continue
-            raise access.denied(f"split a region at key {shown(key)}")
+            raise access.denied(f"split a region at {readable_key(key, bound=True)}")
 
 
 def _get(get: c.KvGet, access: Access) -> None:

@@ -14,7 +14,7 @@ from operator import itemgetter
 from typing import NamedTuple
 
 from flaredb.model.commands import DATA_CFS, TXN_LATEST, TXN_LOCK
-from flaredb.model.keys import format_key
+from flaredb.model.notation import readable_key
 from flaredb.model.region import Region
 from flaredb.txn.commands import Op
 from flaredb.txn.fate import Fate, State, fate_of
@@ -101,6 +101,6 @@ def _with_lock(rows: View, before: Found, lock: Lock, fate: Fate) -> Found:
         )
     why = "had not committed as far as this store knew"
     if fate.missing:
-        why = f"is decided by {format_key(fate.missing[0])}, which is not in this directory"
+        why = f"is decided by {readable_key(fate.missing[0])}, which is not in this directory"
     doubt = f"transaction {lock.start_ts}, which would {'delete' if is_delete else 'write'} it, {why}"
     return before._replace(doubt=doubt, undecided=value, undecided_expires_ms=lock.expires_ms or None)

@@ -7,6 +7,8 @@ import json
 import random
 import ssl
 import sys
+from dataclasses import make_dataclass
+from decimal import Decimal
 from pathlib import Path
 
 import pytest
@@ -102,6 +104,33 @@ async def test_a_table_is_shown_as_rows_and_columns() -> None:
         assert first == {"version": 1, "cells": ["web", "1", None, "open", "2026-01-05T01:00:00Z", '["a"]', "0"]}
         assert (second["cells"][2], third) == ("\\u202e" + "x" * 159 + "…", None)
         assert "table" not in await read(show="keys", prefix="app/")
+        assert (await read(show="tables", prefix=link["name"]))["rows"] == [link]
+
+
+async def test_rows_are_found_by_key_or_index() -> None:
+    async def read(**request):
+        request |= {"show": "keys", "prefix": "b''+('table', 'prices', 'row')"}
+        status, body = await reader.Reader(client).answer(json.dumps(request).encode())
+        assert status == 200, body
+        return json.loads(body)
+
+    async def found(**request):
+        return [int(row["cells"][0]) for row in (await read(**request))["table"]["rows"]]
+
+    price = make_dataclass("Price", [("id", int), ("name", str), ("amount", Decimal | None)])
+    async with AsyncMemoryClient() as client:
+        table = Database(client).table("prices", price, key="id", indexes={"name": ("name", "amount")})
+        await table.put_many([price(at, "tea" if at % 2 else "teak", Decimal(-at) or None) for at in range(70)])
+        assert await found(values=["7"]) == [7]
+        assert await found(index="name", values=["tea", "-7.0"]) == [7]
+        assert await found(index="name", values=["tea", "-8"]) == []
+        assert await found(index="name", values=["teak", "null"]) == [0]
+        first = await read(index="name", values=["te"])
+        assert (first["rows"][0]["label"], len(first["rows"]), first["later"]) == ("table 'prices' (69)", 50, True)
+        assert await found(index="name", values=["te"], after=first["rows"][-1]["entry"]) == list(range(40, 0, -2))
+        assert "id needs a value of type int" in (await read(values=["x"]))["problem"]
+        assert "more values" in (await read(values=["1", "2"]))["problem"]
+        assert "does not exist" in (await read(index="gone"))["problem"]
 
 
 @pytest.mark.process

@@ -96,6 +96,11 @@ async def test_a_directory_is_browsed_with_the_keyboard(browser: Browser, tmp_pa
         slugs = "[...document.querySelectorAll('#keys td:nth-child(3)')].map(cell => cell.textContent)"
         assert await browser.run(slugs) == [MARKUP, "null"]
         assert await browser.run("[document.images.length, document.documentElement.scrollWidth]") == [0, 390]
+        await browser.until("document.querySelector('#tables [aria-current=true]')?.textContent == 'issues'")
+        await browser.click("#fields input")
+        for key in (*"web", "Tab", "2", "Enter"):
+            await browser.press(key)
+        await browser.until(f"{slugs}.join() == 'null'")
 
         await tab_to(browser, "Cluster")
         await browser.until("document.querySelector('#stores tbody button')")

@@ -51,7 +51,7 @@ async def test_the_busiest_client_is_named(page: Browser) -> None:
 @pytest.mark.thorough
 async def test_a_region_is_found_explained_and_split(page: Browser) -> None:
     assert await page.run("document.querySelectorAll('#stores tbody tr').length") == 3
-    assert await page.run("document.querySelector('#labels span:last-child').textContent") == HOSTILE
+    assert await page.run("document.querySelector('#labels span:last-child').textContent") == f"raw '{HOSTILE}'"
     assert await page.run("document.images.length") == 0
     assert await page.run("/^FlareDB .* cluster [0-9]+ at 127/.test(document.querySelector('h1').textContent)")
 
@@ -60,7 +60,7 @@ async def test_a_region_is_found_explained_and_split(page: Browser) -> None:
         await page.press(key)
     await page.press("Enter")
     await page.until("document.querySelector('#chosen').textContent.includes('is healthy')")
-    assert await page.run("document.querySelector('#chosen dd').textContent") == HOSTILE
+    assert await page.run("document.querySelector('#chosen dd').textContent") == f"raw '{HOSTILE}'"
 
     await page.click("#chosen .buttons button:nth-child(1)")
     await page.until("document.querySelector('#question').open")

@@ -26,7 +26,11 @@ def test_a_row_for_each_region() -> None:
     records[1].pending_peers = (records[1].region.peers[1],)
     records[1].down_peers = (DownPeer(records[1].region.peers[2], 9),)
     found = key_space(records, [(b"", [0.0] * 60)], 60)
-    assert [(row["start"], row["end"]) for row in found["rows"]] == [("", "00001"), ("00001", "00002"), ("00002", "")]
+    assert [(row["start"], row["end"]) for row in found["rows"]] == [
+        ("", "raw '00001'"),
+        ("raw '00001'", "raw '00002'"),
+        ("raw '00002'", ""),
+    ]
     middle = found["rows"][1]
     assert (middle["first_id"], middle["regions"], middle["reads_per_s"]) == (2, 1, 2.0)
     assert middle["replicas"] == {
@@ -61,10 +65,10 @@ def test_no_regions() -> None:
 @pytest.mark.parametrize(
     ("key", "label"),
     [
-        (b"user:1", "user:1"),
-        (b"\x00\xff", r"b'\x00\xff'"),
-        (encode_memcomparable(b"user:1"), "user:1 (txn)"),
-        (b"k" * 500, "k" * 200 + "…"),
+        (b"user:1", "raw 'user:1'"),
+        (b"\x00\xff", r"raw b'\x00\xff'"),
+        (encode_memcomparable(b"user:1"), "user:1"),
+        (b"k" * 500, "raw '" + "k" * 195 + "…"),
     ],
 )
 def test_keys_are_readable(key: bytes, label: str) -> None:
@@ -76,7 +80,7 @@ def test_one_region_has_rows_for_its_busy_parts_and_more_of_them_after_a_zoom() 
     rows = key_space([record(0, 1)], history, 2)["rows"]
     assert len(rows) == DIVIDED_ROWS_MAX
     assert sum(row["heat"][0] for row in rows) == 1_299
-    assert [(row["start"], row["end"]) for row in rows if row["heat"][0] > 100] == [("077", "078")]
+    assert [(row["start"], row["end"]) for row in rows if row["heat"][0] > 100] == [("raw '077'", "raw '078'")]
     zoomed = key_space([record(0, 1)], history[10:12], 2, b"012")["rows"]
-    assert [(row["start"], row["end"]) for row in zoomed] == [("010", "011"), ("011", "012")]
+    assert [(row["start"], row["end"]) for row in zoomed] == [("raw '010'", "raw '011'"), ("raw '011'", "raw '012'")]
     assert len(key_space([record(0, 1)], history, 1)["rows"]) == 1

@@ -36,7 +36,7 @@ def test_slow_requests_name_their_keys(cluster):
         def are_named():
             db.put(b"users/7", bytes(1 << 16))
             raw.put(b"logs/1", bytes(1 << 16))
-            return {"users/7 (txn)", "logs/1"} <= {call["key"] for call in data(cluster, "slow")}
+            return {"users/7", "raw 'logs/1'"} <= {call["key"] for call in data(cluster, "slow")}
 
         assert wait_until(are_named, HANG_S)
 
@@ -52,7 +52,7 @@ async def test_a_hot_key_has_a_row_of_its_own(cluster, tmp_path):
             for _ in range(10):
                 await db.get(b"users/%03d" % rng.choice((500, rng.randrange(1_000))))
             await asyncio.sleep(0.2)
-    assert max(rows, key=lambda row: sum(row["heat"]))["start"] == "users/500 (txn)"
+    assert max(rows, key=lambda row: sum(row["heat"]))["start"] == "users/500"
     async with running_browser(tmp_path / "profile") as page:
         await page.look_like(1280, 1100)
         await page.open(f"http://{cluster.address}/")
@@ -61,5 +61,5 @@ async def test_a_hot_key_has_a_row_of_its_own(cluster, tmp_path):
         await page.run("document.querySelector('#asked').value = 'users/500'")
         await page.click("#asked")
         await page.press("Enter")
-        await page.until("document.querySelector('#chosen dd')?.textContent == 'users/500 (txn)'")
+        await page.until("document.querySelector('#chosen dd')?.textContent == 'users/500'")
         assert page.errors == []

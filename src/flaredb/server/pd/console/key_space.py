@@ -10,8 +10,7 @@ from collections.abc import Sequence
 from itertools import pairwise
 from typing import Any
 
-from flaredb.model.keys import decode_memcomparable
-from flaredb.model.notation import shown_key
+from flaredb.model.notation import readable_key
 from flaredb.pd.cluster.heat import REPORT_MINUTES_MAX, REPORT_SECONDS
 from flaredb.pd.cluster.region_tree import RegionRecord
 
@@ -74,11 +73,8 @@ def _keys(start: bytes, end: bytes) -> dict[str, str]:
 
 
 def key_label(key: bytes) -> str:
-    """A region's bound for people. Transactional keys are shown as the client knows them."""
-    try:
-        text = f"{shown_key(decode_memcomparable(key))} (txn)"
-    except ValueError:
-        text = shown_key(key)
+    """A region's bound for people, shortened."""
+    text = readable_key(key, alone=True, bound=True)
     return text if len(text) <= KEY_CHARACTERS_MAX else f"{text[:KEY_CHARACTERS_MAX]}…"
 
 

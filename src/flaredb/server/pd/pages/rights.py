@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from flaredb.model.features import Feature, Features
 from flaredb.model.grants import RIGHTS, Access, Grant, Rights
 from flaredb.model.keys import format_key
-from flaredb.model.notation import shown
+from flaredb.model.notation import readable_key, shown
 from flaredb.pd.cluster.messages import PdError, PdErrorKind
 from flaredb.pd.cluster.policies import UNSURE
 from flaredb.security.rights import ANONYMOUS, Owner
@@ -120,8 +120,8 @@ class RightsPages:
                 raise _refused(f'nothing is granted to "{name}"')
             for prefix in prefixes:
                 if prefix not in known.prefixes:
-                    has = ", ".join(map(format_key, sorted(known.prefixes))) or "none"
-                    raise _refused(f'"{name}" has no grant of the prefix {format_key(prefix)}; it has {has}')
+                    has = ", ".join(map(readable_key, sorted(known.prefixes))) or "none"
+                    raise _refused(f'"{name}" has no grant of the prefix {readable_key(prefix)}; it has {has}')
             kept = {prefix: write for prefix, write in known.prefixes.items() if prefix not in prefixes}
             left = Grant(kept, known.may_collect and not ends_collecting)
             if (prefixes or ends_collecting) and left != Grant():

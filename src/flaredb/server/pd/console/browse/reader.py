@@ -18,9 +18,10 @@ from flaredb.client.core.errors import NotSupportedError, RequestRefusedError
 from flaredb.client.database.aio_database import Database
 from flaredb.client.tables.aio_names import table_names
 from flaredb.client.tables.stored import Layout
+from flaredb.client.tables.untyped import place_of
 from flaredb.model.errors import FlareDBError
 from flaredb.model.keys import parse_key
-from flaredb.model.notation import shown_key
+from flaredb.model.notation import readable_key, shown_key
 from flaredb.server.pd.console.browse.prefixes import common_prefix, name_of, next_level, range_of
 from flaredb.server.pd.console.browse.table_page import TablePage
 from flaredb.server.pd.console.browse.values import cell, part_of, preview
@@ -54,6 +55,10 @@ class Request(msgspec.Struct, forbid_unknown_fields=True):
 
     backward: bool = False
     """The page of keys before ``after``; without that, the last page."""
+
+    index: str = ""
+    values: list[str] = []
+    """For a prefix of a table's rows: the first fields of its key, or of ``index``, in the rows to find."""
 
     key: str = ""
     form: Literal["", "text", "json", "hex"] = ""
@@ -95,15 +100,25 @@ class Reader:
 
     async def _keys(self, request: Request) -> dict[str, Any]:
         start, end = range_of(request.prefix)
+        table = None if request.raw else await TablePage.of(self._database, start)
+        if table is not None and (request.index or request.values):
+            try:
+                start, end = table.range_of(request.index, request.values)
+            except ValueError as error:
+                return {"rows": [], "earlier": False, "later": False, "table": table.shown([]), "problem": str(error)}
         after = None if request.after is None else parse_key(request.after)
         scan = self._data(request.raw).scan(
             start, end, start_after=after, reverse=request.backward, keys_only=True, limit=PAGE_KEYS + 1
         )
         found = [key async for key in scan]
         keys = sorted(found[:PAGE_KEYS])
-        rows = {key: _named(shown_key(key), key) for key in keys}
-        table = None if request.raw else await TablePage.of(self._database, start)
-        async for key, value, ttl_s in self._values(request.raw, keys):
+        places = {key: key for key in keys}
+        is_indexed = table is not None and bool(request.index)
+        if table is not None and is_indexed:
+            entries = await self._database.get_dict(keys)
+            places = {entry: table.layout.rows + entries[entry] for entry in keys if entry in entries}
+        rows: dict[bytes, dict[str, Any]] = {key: {"label": _label(key), "name": _name(key)} for key in places.values()}
+        async for key, value, ttl_s in self._values(request.raw, list(rows), 1 if is_indexed else VALUES_AT_ONCE):
             if key in rows:
                 rows[key] |= {"value": preview(value), "size": len(value), "ttl_s": ttl_s}
                 if table is not None:
@@ -111,26 +126,31 @@ class Reader:
         behind, ahead = after is not None, len(found) > PAGE_KEYS
         earlier, later = (ahead, behind) if request.backward else (behind, ahead)
         elsewhere = False
-        if not keys and not behind:
+        if not keys and not behind and table is None:
             with suppress(RequestRefusedError):
                 elsewhere = bool(await self._scan(not request.raw, start, end, 1))
-        page = {"rows": list(rows.values()), "earlier": earlier, "later": later, "other_kind_has_keys": elsewhere}
-        return page if table is None else page | {"table": table.shown(keys)}
+        listed = [rows[key] | ({"entry": _name(place)} if is_indexed else {}) for place, key in places.items()]
+        page = {"rows": listed, "earlier": earlier, "later": later, "other_kind_has_keys": elsewhere}
+        return page if table is None else page | {"table": table.shown(list(places.values()))}
 
     async def _tables(self, request: Request) -> dict[str, Any]:
-        """The tables of the view whose prefix this is."""
+        """The tables of the view whose prefix this is, or to which the table of this prefix belongs."""
         view = parse_key(request.prefix)
+        if (layout := place_of(view)[0]) is not None:
+            view = layout.prefix
         async with asyncio.timeout(PREFIXES_S):
             names = await table_names(self._database, view, None)
         prefixes = {name: Layout(view, name).rows for name in names[:TABLES_MAX]}
         rows = [{"label": cell(name), "name": shown_key(prefix)} for name, prefix in prefixes.items()]
         return {"rows": rows, "later": len(names) > TABLES_MAX}
 
-    async def _values(self, raw: bool, keys: list[bytes]) -> AsyncIterator[tuple[bytes, bytes, float | None]]:
-        """Rows from the first key to the last with their seconds to live, until PAGE_VALUE_BYTES are fetched."""
+    async def _values(
+        self, raw: bool, keys: list[bytes], at_once: int
+    ) -> AsyncIterator[tuple[bytes, bytes, float | None]]:
+        """Rows with their seconds to live, up to PAGE_VALUE_BYTES. Keys that are read at once must be neighbours."""
         at, fetched, largest = 0, 0, PAGE_VALUE_BYTES
         while at < len(keys) and fetched < PAGE_VALUE_BYTES:
-            batch = keys[at : at + (VALUES_AT_ONCE if largest * VALUES_AT_ONCE < PAGE_VALUE_BYTES else 1)]
+            batch = keys[at : at + (at_once if largest * at_once < PAGE_VALUE_BYTES else 1)]
             rows = await self._rows(raw, batch)
             sizes = [len(value) for _, value, _ in rows]
             at, fetched, largest = at + len(batch), fetched + sum(sizes), max(sizes, default=0)
@@ -156,8 +176,8 @@ class Reader:
         key = parse_key(request.key)
         for _, value, ttl_s in await self._rows(request.raw, [key]):
             part = part_of(value, request.form, request.part)
-            return {"key": shown_key(key), "size": len(value), "ttl_s": ttl_s, **part}
-        return {"key": shown_key(key)}
+            return {"key": readable_key(key, alone=True), "size": len(value), "ttl_s": ttl_s, **part}
+        return {"key": readable_key(key, alone=True)}
 
     async def _prefixes(self, request: Request) -> dict[str, Any]:
         """The size of a prefix and of those one level below it. It skips from one to the next, whatever they hold."""
@@ -179,7 +199,7 @@ class Reader:
                     before = max(before, common_prefix(key, last), key=len)
             name = name_of(before, key)
             low, start = range_of(name)
-            rows.append({"label": _cut(name), "name": name, **await self._size(raw, low, start)})
+            rows.append({"label": _label(before), "name": name, **await self._size(raw, low, start)})
             if not start:
                 break
         return {"total": total, "rows": rows, "later": False}
@@ -196,12 +216,13 @@ class Reader:
         return {"keys": await self._data(request.raw).count(*range_of(request.prefix), timeout=2 * ANSWER_S)}
 
 
-def _named(label: str, key: bytes) -> dict[str, Any]:
-    """What is shown of a key, and the text by which the page asks for it."""
-    return {"label": _cut(label), "name": label if len(label) <= LABEL_CHARACTERS else f"hex:{key.hex()}"}
+def _name(key: bytes) -> str:
+    """The text by which the page asks for a key."""
+    name = shown_key(key)
+    return name if len(name) <= LABEL_CHARACTERS else f"hex:{key.hex()}"
 
 
-def _cut(label: str) -> str:
+def _label(key: bytes) -> str:
     """Without its middle if it is long, because neighbouring keys differ at their ends."""
-    kept = LABEL_CHARACTERS // 4
+    label, kept = readable_key(key, alone=True), LABEL_CHARACTERS // 4
     return label if len(label) <= LABEL_CHARACTERS else f"{label[:kept]}…{label[-kept:]}"

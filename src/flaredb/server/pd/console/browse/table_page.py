@@ -1,4 +1,4 @@
-"""Shows a page of keys as the rows and columns of a table."""
+"""Finds the rows of a table, and shows a page of them in columns."""
 
 from __future__ import annotations
 
@@ -6,20 +6,27 @@ from contextlib import suppress
 from itertools import islice
 from typing import Any
 
+import msgspec
+
 from flaredb.client.core.errors import CodecError, RequestRefusedError, TableError
 from flaredb.client.database.aio_database import Database
-from flaredb.client.tables.stored import Definition, Layout
+from flaredb.client.tables.stored import TYPES, Column, Definition, Layout, span
 from flaredb.client.tables.untyped import column_names, place_of, text_of
+from flaredb.model.notation import shown_key
 from flaredb.server.pd.console.browse.values import cell
+from flaredb.tuples import pack
 
 COLUMNS_MAX = 50
+
+_TEXTS = ("str", "utf8")
+_EXAMPLES = {"date": "2025-01-31", "datetime": "2025-01-31T12:00:00Z", "bool": "true"}
 
 
 class TablePage:
     """Collects the cells of one page."""
 
     def __init__(self, layout: Layout, definition: Definition) -> None:
-        self._layout = layout
+        self.layout = layout
         self._definition = definition
         self._rows: dict[bytes, tuple[int, dict[str, str | None]]] = {}
 
@@ -32,10 +39,27 @@ class TablePage:
                 return cls(layout, layout.parse(data))
         return None
 
+    def range_of(self, index_name: str, texts: list[str]) -> tuple[bytes, bytes]:
+        """Where the rows, or the entries of an index, have these values in their first fields.
+
+        The last value may be the beginning of a text. Errors: ValueError.
+        """
+        stem, columns = self.layout.rows, self._definition.key
+        if index_name:
+            index = next((each for each in self._definition.indexes if each.name == index_name), None)
+            if index is None or not index.ready:
+                raise ValueError(f"The index {cell(index_name)} {'is not built yet' if index else 'does not exist'}.")
+            stem, columns = self.layout.entries_of(index), index.columns
+        if len(texts) > len(columns):
+            raise ValueError("There are more values than fields.")
+        parts = tuple(map(_part, columns, texts))
+        is_text = bool(parts) and columns[len(parts) - 1].type in _TEXTS
+        return span(stem + pack(parts)[: -1 if is_text else None])
+
     def add(self, key: bytes, value: bytes) -> None:
         """Add a row. A value that is none gets no cells."""
         with suppress(CodecError, RecursionError):
-            version, row = self._layout.versioned_row(key.removeprefix(self._layout.rows), value)
+            version, row = self.layout.versioned_row(key.removeprefix(self.layout.rows), value)
             names = islice((name for name in column_names(self._definition, [row]) if name in row), COLUMNS_MAX + 1)
             self._rows[key] = version, {name: None if row[name] is None else cell(text_of(row[name])) for name in names}
 
@@ -47,9 +71,33 @@ class TablePage:
             for found in map(self._rows.get, keys)
         ]
         return {
-            "name": cell(self._layout.name),
+            "name": cell(self.layout.name),
             "version": self._definition.version,
             "columns": [cell(name) for name in names[:COLUMNS_MAX]],
             "has_more_columns": len(names) > COLUMNS_MAX,
             "rows": rows,
+            "view": shown_key(view) if (view := self.layout.prefix) else "",
+            "prefix": shown_key(self.layout.rows),
+            "lookups": [
+                _lookup("", self._definition.key),
+                *(_lookup(index.name, index.columns) for index in self._definition.indexes),
+            ],
         }
+
+
+def _lookup(index: str, columns: tuple[Column, ...]) -> dict[str, Any]:
+    fields = [{"name": cell(column.name), "type": cell(column.type)} for column in columns]
+    return {"index": index, "label": f"index {cell(index)}" if index else "key", "fields": fields}
+
+
+def _part(column: Column, text: str) -> Any:
+    """The part of a key for a value as its cell shows it. Errors: ValueError."""
+    try:
+        if column.type in _TEXTS:
+            return column.part(text)
+        kind: Any = TYPES.get(column.type, bytes)
+        return None if text == "null" else column.part(msgspec.convert(text.strip(), kind, strict=False))
+    except (TypeError, ValueError):
+        example = f", such as {_EXAMPLES[column.type]}" if column.type in _EXAMPLES else ""
+        needed = f"{cell(column.name)} needs a value of type {cell(column.type)}{example}"
+        raise ValueError(f'The field {needed}, not "{cell(text)}".') from None

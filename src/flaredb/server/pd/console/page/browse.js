@@ -2,7 +2,7 @@
 // Keys and values arrive as finished text, so nothing here decodes or parses them.
 
 import { browse } from "./data.js";
-import { byId, element, size } from "./show.js";
+import { byId, element, showList, size } from "./show.js";
 
 const part = (id, selector) => byId(id).querySelector(selector);
 const state = () => Object.fromEntries(new URLSearchParams(location.hash.slice(1)));
@@ -96,8 +96,9 @@ function loader(id, show, clear) {
   };
 }
 
-function showKeys({ rows, earlier, later, other_kind_has_keys, table }) {
+function showKeys({ rows, earlier, later, other_kind_has_keys, table, problem }) {
   const { prefix, raw } = state();
+  showLookup(table);
   const heading = (text, className = "") => element("th", { className }, ...inOrder(text));
   const headings = table
     ? [...table.columns, ...(table.version > 1 ? ["Version"] : [])].map((name) => heading(name))
@@ -109,12 +110,15 @@ function showKeys({ rows, earlier, later, other_kind_has_keys, table }) {
   const page = (after, backward) => ({ after, backward });
   showPager("keys", [
     (earlier || (later && !rows.length)) && page(),
-    earlier && rows.length && page(rows[0].name, "1"),
-    later && rows.length && page(rows.at(-1).name),
+    earlier && rows.length && page(rows[0].entry ?? rows[0].name, "1"),
+    later && rows.length && page(rows.at(-1).entry ?? rows.at(-1).name),
     later && page("", "1"),
   ]);
   const note = part("keys", ".note");
-  if (!rows.length) {
+  if (table && !rows.length) {
+    const isWhole = byId("all-rows").hidden;
+    note.append(problem ?? (earlier || later ? "There are no more rows." : isWhole ? "The table is empty." : "No row matches."));
+  } else if (!rows.length) {
     const none = prefix ? "No key starts with this prefix." : raw ? "There is no raw data." : "The database is empty.";
     note.append(earlier || later ? "There are no more keys." : none);
   }
@@ -128,6 +132,45 @@ function showKeys({ rows, earlier, later, other_kind_has_keys, table }) {
     const text = raw ? "The database has keys here." : "There is raw data here.";
     note.append(" ", element("a", { href: addressOfPrefix(prefix, raw ? "" : "1") }, text));
   }
+}
+
+/** The values to find in a table. The address has them as v0, v1 and so on, and leaves empty ones out. */
+function wantedValues(view = state()) {
+  const places = Object.keys(view).filter((name) => /^v\d\d?$/.test(name)).map((name) => Number(name.slice(1)));
+  return Array.from({ length: Math.max(-1, ...places) + 1 }, (_, at) => view[`v${at}`] ?? "");
+}
+
+/** Show the form that finds rows by the table's key or by one of its indexes. */
+function showLookup(table) {
+  Object.assign(byId("lookup"), { table, hidden: !table });
+  showPrefix();
+  if (!table) {
+    return;
+  }
+  const values = wantedValues();
+  const { index, fields } = table.lookups.find((each) => each.index === state().index) ?? table.lookups[0];
+  byId("index").replaceChildren(...table.lookups.map((each) => element("option", { value: each.index }, each.label)));
+  byId("index").value = index;
+  const input = (field) => element("input", { className: "data", placeholder: field.type, autocomplete: "off", autocapitalize: "off", spellcheck: false });
+  showList(byId("fields"), fields, JSON.stringify, (field) => element("label", {}, field.name, " ", input(field)));
+  byId("fields").querySelectorAll("input").forEach((each, at) => (each.value = values[at] ?? ""));
+  const isWhole = state().prefix === table.prefix && !state().index && !values.length;
+  Object.assign(byId("all-rows"), { href: addressOfPrefix(table.prefix), hidden: isWhole });
+}
+
+function findRows(values) {
+  const named = Object.fromEntries(values.map((value, at) => [`v${at}`, value]));
+  go(address({ prefix: byId("lookup").table.prefix, index: byId("index").value, ...named }, {}));
+}
+
+/** A table has its name in the heading, so the search field keeps the prefix of its view. The size is of all rows. */
+function showPrefix() {
+  const [{ prefix = "" }, { table }] = [state(), byId("lookup")];
+  const text = prefix === table?.prefix ? table.view : prefix;
+  if (document.activeElement !== byId("prefix") || text !== byId("prefix").defaultValue) {
+    Object.assign(byId("prefix"), { value: text, defaultValue: text });
+  }
+  byId("sizes").hidden = Boolean(table && wantedValues().length);
 }
 
 function keyRow(row) {
@@ -162,8 +205,10 @@ function tableRow(row, record, table) {
 }
 
 function showTables({ rows, later }) {
-  const links = rows.map((row) => element("a", { href: addressOfPrefix(row.name, "") }, ...inOrder(row.label)));
-  part("tables", ".links").replaceChildren(...links.flatMap((link) => [link, " "]));
+  showList(part("tables", ".links"), rows, (row) => row.name, (row) => {
+    const link = element("a", { href: addressOfPrefix(row.name, "") }, ...inOrder(row.label));
+    return Object.assign(link, { show: () => link.setAttribute("aria-current", row.name === state().prefix) });
+  });
   part("tables", ".note").textContent = later ? "flaredb table list shows the others." : "";
   byId("tables").hidden = !rows.length;
 }
@@ -258,14 +303,14 @@ function show(again = false) {
   const view = state();
   const [raw, prefix] = [Boolean(view.raw), view.prefix ?? ""];
   press("kind", raw ? "1" : "");
-  byId("prefix").value = prefix;
+  showPrefix();
   Object.assign(byId("all"), { href: addressOfPrefix(""), hidden: !prefix });
   for (const link of document.querySelectorAll("a[href]")) {
     if (link.changes) {
       lead(link, link.changes);
     }
   }
-  loadKeys({ show: "keys", raw, prefix, after: view.after, backward: Boolean(view.backward) }, again);
+  loadKeys({ show: "keys", raw, prefix, index: view.index, values: wantedValues(), after: view.after, backward: Boolean(view.backward) }, again);
   loadTables(raw ? null : { show: "tables", prefix }, again);
   loadSizes({ show: "prefixes", raw, prefix, after: view.sizes_after }, again);
   loadValue(view.key ? { show: "value", raw, key: view.key, form: view.form, part: Number(view.part) || 0 } : null);
@@ -294,6 +339,11 @@ for (const button of byId("kind").children) {
 for (const button of byId("form").children) {
   button.onclick = () => (location.hash = address({ form: button.value, part: "" }));
 }
+byId("index").onchange = () => findRows([]);
+byId("lookup").onsubmit = (event) => {
+  event.preventDefault();
+  findRows([...byId("fields").querySelectorAll("input")].map((input) => input.value));
+};
 byId("count").onclick = count;
 byId("close").onclick = () => byId("value").close();
 byId("value").onclose = () => {
