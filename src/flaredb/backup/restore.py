@@ -233,8 +233,7 @@ def _incomplete(start: bytes, end: bytes, was_emptied: bool) -> str:
     return (
         f"the restore is incomplete: {readable_range(start, end)} {'was emptied, and ' if was_emptied else ''}has "
         "only a part of the backup. Keep clients away from it, remove the cause (for a full disk, add space or "
-        "delete other "
-        "data), and run the command again with --replace"
+        "delete other data), and run the command again with --replace"
     )
 
 

@@ -41,8 +41,8 @@ def shown_in_table(key: bytes, alone: bool) -> str | None:
         parts, rest = unpack(key[:-1]), b""
     index = ""
     match parts + completed(rest) if len(parts) < 4 and "row" not in parts[2:] else parts:
-        case ("table",) if not is_end:
-            return "table ..."
+        case ("table",):
+            return "end of " * is_end + "table ..."
         case ("table", str(name)):
             return f"{'end of ' * is_end}table {name!r}{'...' * bool(rest)}"
         case ("table", str(name), "row", *values) if len(parts) > 2:

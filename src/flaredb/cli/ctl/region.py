@@ -144,8 +144,8 @@ def _show_list(session: Session, regions: list[Region]) -> None:
     table = Table(
         [
             Column("region", True),
-            Column("from key", may_shrink=True),
-            Column("to key", may_shrink=True),
+            Column("from key", may_wrap=True),
+            Column("to key", may_wrap=True),
             Column("leader", True),
             Column("stores"),
             Column("MiB", True),

@@ -26,8 +26,8 @@ def regions(session: Session, directory: Path) -> None:
         replicas = read_replicas(engine)
     columns = [
         Column("region", True),
-        Column("from key", may_shrink=True),
-        Column("to key", may_shrink=True),
+        Column("from key", may_wrap=True),
+        Column("to key", may_wrap=True),
         Column("members on"),
         Column("term", True),
         Column("last entry", True),

@@ -79,8 +79,8 @@ def regions(session: Session, start: bytes, limit: int) -> None:
     table = Table(
         [
             Column("region", True),
-            Column("from key", may_shrink=True),
-            Column("to key", may_shrink=True),
+            Column("from key", may_wrap=True),
+            Column("to key", may_wrap=True),
             Column("leader", True),
             Column("stores"),
             Column("epoch"),

@@ -25,6 +25,7 @@ from flaredb.model.notation import readable_key, shown_key
 from flaredb.server.pd.console.browse.prefixes import common_prefix, name_of, next_level, range_of
 from flaredb.server.pd.console.browse.table_page import TablePage
 from flaredb.server.pd.console.browse.values import cell, part_of, preview
+from flaredb.tuples import unpack_leading
 
 ANSWER_S = 10.0
 READS_AT_ONCE = 3
@@ -115,12 +116,12 @@ class Reader:
         places = {key: key for key in keys}
         is_indexed = table is not None and bool(request.index)
         if table is not None and is_indexed:
-            entries = await self._database.get_dict(keys)
+            entries = {entry: key async for entry, key, _ in self._values(False, keys, VALUES_AT_ONCE)}
             places = {entry: table.layout.rows + entries[entry] for entry in keys if entry in entries}
         rows: dict[bytes, dict[str, Any]] = {key: {"label": _label(key), "name": _name(key)} for key in places.values()}
         async for key, value, ttl_s in self._values(request.raw, list(rows), 1 if is_indexed else VALUES_AT_ONCE):
             if key in rows:
-                rows[key] |= {"value": preview(value), "size": len(value), "ttl_s": ttl_s}
+                rows[key] |= {"value": _preview(key, value), "size": len(value), "ttl_s": ttl_s}
                 if table is not None:
                     table.add(key, value)
         behind, ahead = after is not None, len(found) > PAGE_KEYS
@@ -214,6 +215,13 @@ class Reader:
 
     async def _count(self, request: Request) -> dict[str, Any]:
         return {"keys": await self._data(request.raw).count(*range_of(request.prefix), timeout=2 * ANSWER_S)}
+
+
+def _preview(key: bytes, value: bytes) -> str:
+    """The value of an index's entry is the key of a row."""
+    layout, part = place_of(key)
+    is_entry = part == "index" and len(value) <= LABEL_CHARACTERS and not unpack_leading(value)[1]
+    return _label(layout.rows + value) if layout is not None and is_entry else preview(value)
 
 
 def _name(key: bytes) -> str:

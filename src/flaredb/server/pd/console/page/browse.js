@@ -117,7 +117,8 @@ function showKeys({ rows, earlier, later, other_kind_has_keys, table, problem })
   const note = part("keys", ".note");
   if (table && !rows.length) {
     const isWhole = byId("all-rows").hidden;
-    note.append(problem ?? (earlier || later ? "There are no more rows." : isWhole ? "The table is empty." : "No row matches."));
+    const none = earlier || later ? "There are no more rows." : isWhole ? "The table is empty." : "No row matches.";
+    note.append(problem ?? none, wantedValues().includes("") ? " Fill in the fields from the first one on." : "");
   } else if (!rows.length) {
     const none = prefix ? "No key starts with this prefix." : raw ? "There is no raw data." : "The database is empty.";
     note.append(earlier || later ? "There are no more keys." : none);
