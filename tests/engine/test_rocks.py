@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 import random
 import subprocess
 import sys
+import time
 from collections.abc import Callable, Iterable
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -421,6 +424,23 @@ def test_a_large_range_is_deleted_from_another_memtable_than_its_rows_are_in(tmp
     assert rows_beside((b"000100", b"020000")) == 1
     assert len(list(engine.scan(CF_DEFAULT, b"", None))) == 5_100
     engine.close()
+
+
+async def test_rows_of_a_deleted_range_fail_no_scan_and_leave_the_files_after_their_snapshot(tmp_path):
+    with closing(open_rocks(tmp_path / "db")) as engine:
+        put_all(engine, {b"%06d" % i: b"row" for i in range(2_000)})
+        with closing(engine.snapshot()):
+            batch = engine.batch()
+            batch.delete_range(CF_DEFAULT, b"000001", b"001999")
+            engine.write(batch)
+            engine.purge(CF_DEFAULT, b"", None)
+            assert len(list(engine.scan(CF_DEFAULT, b"", None, deleted_max=100))) == 2
+            assert sum(table.entries for table in engine.tables(CF_DEFAULT)) >= 2_000
+            put_all(engine, {b"later": b"row"})
+        end_s = time.monotonic() + 60
+        while sum(table.entries for table in engine.tables(CF_DEFAULT)) > 3:
+            assert time.monotonic() < end_s
+            await asyncio.sleep(0.01)
 
 
 def test_stats_see_the_write_ahead_log(tmp_path):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from flaredb.model.cluster import StoreStats
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.gc import BARRIERS_MAX, FOREVER_S
 from flaredb.pd.cluster.messages import (
@@ -18,13 +19,14 @@ from flaredb.pd.cluster.messages import (
     GetGcSafePoint,
     GetGcState,
     PdError,
+    ReportStore,
     SetGcBarrier,
     TakeTimestamps,
     UpdateGcSafePoint,
 )
 from flaredb.pd.cluster.messages import UpdateServiceSafePoint as Claim
 from flaredb.pd.cluster.settings import ScheduleConfig
-from tests.pd.helpers import WALL_MS, Driver
+from tests.pd.helpers import WALL_MS, Driver, cluster_of
 
 
 @pytest.fixture
@@ -154,3 +156,11 @@ def test_garbage_collection_can_be_switched_off() -> None:
     driver = Driver(PdConfig(schedule=ScheduleConfig(gc_life_time_ms=0)))
     driver.ask(TakeTimestamps(1))
     assert driver.ask(BeginGc()) is None
+
+
+def test_a_rebuilt_pd_takes_the_highest_safe_point_of_its_stores_unless_it_lies_in_the_future() -> None:
+    driver = cluster_of(3)
+    for store_id, safe_point in enumerate((30, 20, (WALL_MS + 60_000) << 18), 1):
+        driver.ask(ReportStore(StoreStats(store_id, safe_point=safe_point)))
+    assert isinstance(driver.ask(SetGcBarrier(b"watch", 29, 60)), PdError)
+    assert driver.restart(power_cut=True).ask(GetGcState()) == GcState(30, 30, ())

@@ -15,6 +15,7 @@ from .conditional_mutants import CONDITIONAL_MUTANTS
 from .database_mutants import DATABASE_MUTANTS
 from .expiry_mutants import EXPIRY_MUTANTS
 from .feature_mutants import FEATURE_MUTANTS
+from .index_mutants import INDEX_MUTANTS
 from .link_mutants import LINK_MUTANTS
 from .merge_mutants import MERGE_MUTANTS
 from .mutants import MUTANTS, Mutant
@@ -25,6 +26,7 @@ from .watch_mutants import WATCH_MUTANTS
 
 ALL = MUTANTS + TXN_MUTANTS + BACKUP_MUTANTS + EXPIRY_MUTANTS + CLOCK_MUTANTS + MERGE_MUTANTS + LINK_MUTANTS
 ALL += DATABASE_MUTANTS + WATCH_MUTANTS + FEATURE_MUTANTS + ADD_MUTANTS + RANGE_MUTANTS + CONDITIONAL_MUTANTS
+ALL += INDEX_MUTANTS
 CONTROL_SECONDS = 10
 """Length of a run without the bug. The seeds of test_fresh_seeds.py, which are longer, also run without it."""
 

@@ -21,7 +21,7 @@ STATE = {
     "snapshots": "install outgoing",
     "txn": (
         "expiring heartbeats latches lease_demand pd_time pushes read_times region_txns single_gets spans "
-        "value_budget wait_graph"
+        "safe_point value_budget wait_graph"
     ),
     "watches": "feeds followed gaps history queue range_index spans",
     "writes": "delays first_uses flow long_write queue",

@@ -33,9 +33,10 @@ from flaredb.raft import Entry, EntryType, HardState, Message, MessageType
 from flaredb.raft.types import ConfState, Snapshot, SnapshotMetadata
 from flaredb.store.index import change_index
 from flaredb.store.txn import spans as stored_spans
+from flaredb.store.txn.safe_point import collection_mark
 from flaredb.txn import effects, rows, span_changes
 from flaredb.txn.change_index import rows_of_writes
-from flaredb.txn.commands import Op, RangeMode
+from flaredb.txn.commands import CollectGarbage, Op, RangeMode
 from flaredb.txn.spans import TOMBSTONE, Span
 from flaredb.wire import (
     entries,
@@ -224,9 +225,13 @@ def data_directory() -> dict[str, Sample]:
         "apply state": keys.apply_state_key(region_id),
         "log entry": keys.log_key(region_id, 9),
         "gaps": keys.gaps_key(region_id),
+        "copy of the generation": keys.GENERATION_COPY_KEY,
+        "safe point": keys.SAFE_POINT_KEY,
+        "index cleanup": keys.CLEANUP_KEY,
+        "collection mark": collection_mark(CollectGarbage(9, [b"k"]))[2],
         "unindexed ranges": keys.UNINDEXED_KEY,
         "indexed change": next(rows_of_writes([(PUT, TXN_LATEST, b"k", rows.encode_version(1, 9 << 28, 8, 9))], 0))[0],
-        "indexed raw expiry": change_index._expiry_row_key(9, b"k"),
+        "indexed raw expiry": change_index.expiry_row_key(9, b"k"),
         "spans": keys.spans_key(region_id),
         "one span": stored_spans._row_key(region_id, SPAN),
     }
@@ -250,6 +255,11 @@ def data_directory() -> dict[str, Sample]:
             partial(load_record, kind=history.HistoryState),
         ),
         "unindexed ranges": (dump_record([(b"a", b"")]), partial(load_record, kind=list[tuple[bytes, bytes]])),
+        "index cleanup": (
+            dump_record(change_index.CleanupState(((b"a", b"b"),), (), b"c", ((b"d", b""),), (), 9)),
+            partial(load_record, kind=change_index.CleanupState),
+        ),
+        "region of a snapshot": (states.encode_snapshot_region(REGION, 9), states.decode_snapshot_safe_point),
         "install": (states.encode_install("7-8"), states.decode_install),
         "log entry": (states.encode_log_entry(Entry(EntryType.EntryConfChangeV2, 4, 9, b"data")), None),
         **{f"key of {name}": (key, None) for name, key in store_keys.items()},

@@ -55,6 +55,7 @@ STATS = st.builds(
     LARGE,
     LARGE,
     disk_id=LARGE,
+    safe_point=LARGE,
     advancing_snap_count=st.integers(0, 3),
 )
 ROUTES = st.builds(

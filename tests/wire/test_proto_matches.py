@@ -90,6 +90,7 @@ OWN = {
     "pdpb.StoreStats 1210 reserve uint64",
     "pdpb.StoreStats 1211 is_full bool",
     "pdpb.StoreStats 1212 disk_id uint64",
+    "pdpb.StoreStats 1230 gc_safe_point uint64",
     "pdpb.AskBatchSplitRequest 1001 bounds repeated:uint64",
     "pdpb.SplitRegionsRequest 1001 may_merge bool",
     "pdpb.RegionHeartbeatResponse 1001 merge_into metapb.Region",

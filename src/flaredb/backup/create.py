@@ -130,6 +130,8 @@ class _Moment:
     """All regions, also those outside the backup's range."""
     held_ms: int = 0
     timestamp: int = 0
+    safe_point: int = 0
+    """The highest of the stores, which a rebuilt PD may not know yet."""
     versions_until: int = 0
     created_at: str = ""
     """What the clock showed at ``versions_until``."""
@@ -186,7 +188,7 @@ async def _uninterrupted(work: Callable[..., _T], *arguments: object) -> _T:
 async def _copy_moment(pd: PdClient, copy: _Copy, moment: _Moment, backup_id: str, options: Options) -> Manifest:
     await pd.min_ts()  # finds PD's current leader
     gaps = await asyncio.to_thread(options.read_gaps, await pd.leader())  # first: PD drops those below its safe point
-    versions_since = await pd.gc_safe_point()
+    versions_since = max(await pd.gc_safe_point(), moment.safe_point)
     regions, outcomes = await copy.run(moment, pd.cluster_id)
     is_base = moment.log_since >= max(versions_since, 1)  # unless the log has stopped long ago
     return Manifest(
@@ -281,6 +283,7 @@ async def _try_moment(pd: PdClient, streams: Sequence[StoreBackup], options: Opt
         if isinstance(denial, BackupDenied):
             raise denial
     for stream, answer in held:
+        moment.safe_point = max(moment.safe_point, answer.safe_point)
         for led in answer.led:
             region = decode_region(led.region)
             moment.views.append((stream, region))

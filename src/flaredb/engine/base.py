@@ -187,6 +187,8 @@ class Reader(Protocol):
         `end` None means no upper bound. At most `limit` rows. With `keys_only` every value is b"".
         With `deleted_max` the call and the iterator raise TooManyDeleted if they meet more consecutive deleted rows
         than that; without it they may take long. An engine may ignore it if deleted rows cost it nothing.
+        Rows under a range deletion do not count. RocksDB skips them at once, except within the deletion's own memtable,
+        or in a file that was compacted while a snapshot kept them. It rewrites that file after the snapshot.
         The scan shows the state at the moment of this call. Pass a limit if one is known, because an engine may read
         ahead. Finish or drop the iterator before the engine is closed; advancing it later raises `EngineClosed`.
         """

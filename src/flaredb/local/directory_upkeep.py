@@ -97,7 +97,8 @@ class DirectoryUpkeep:
         before, garbage, began_s = self._saved, self._store.upkeep.garbage, time.monotonic()
 
         def is_done() -> bool:
-            return garbage.progress.safe_point >= safe_point and not garbage.progress.region_id
+            has_ended = garbage.progress.safe_point >= safe_point and not garbage.progress.region_id
+            return has_ended and not self._store.upkeep.cleanup.poll(self._store)
 
         while not is_done() and time.monotonic() < max(began_s, self._ended_s) + COLLECT_S:
             await _wait_for(is_done)

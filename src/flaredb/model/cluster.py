@@ -170,6 +170,9 @@ class StoreStats:
     cpu: CpuLoad | None = None
     """None: it does not say, as before FlareDB 0.4."""
 
+    safe_point: int = 0
+    """The highest GC safe point that it knows; 0 if it does not say, as before FlareDB 0.6."""
+
 
 @dataclass(frozen=True, slots=True)
 class DownPeer:

@@ -11,10 +11,12 @@ expire (store/expiry/rows.py); ``txn-lock``, ``txn-latest`` and ``txn-history`` 
            04 region_id:u64be                   tombstone: this store had a replica that was removed
            05 region_id:u64be                   snapshot being installed: the region's rows are not whole
            06                                   generation of the data directory (StoreProcess)
+           06 01                                the same; it differs once a release before 0.6 has run
            07 store_id:u64be                    last known peer address of another store
            0b                                   last known members of PD
            0c                                   millisecond of a recent timestamp; absent if none was ahead of the clock
            0d                                   how far garbage collection has got; only in a database directory
+           0d 01                                highest GC safe point that this store knows (store/txn/safe_point.py)
            0e                                   policies, as PD last told them (wire/policies.py)
            0f                                   index of changes and expiries (store/index/change_index.py)
     raft   region_id:u64be 01                   hard state
@@ -47,16 +49,20 @@ _INSTALL_PREFIX = b"\x05"
 INSTALLS_START = _INSTALL_PREFIX
 INSTALLS_END = b"\x06"
 GENERATION_KEY = b"\x06"
+GENERATION_COPY_KEY = b"\x06\x01"
 _ADDRESS_PREFIX = b"\x07"
 ADDRESSES_START = _ADDRESS_PREFIX
 ADDRESSES_END = b"\x08"
 PD_MEMBERS_KEY = b"\x0b"
 TIMESTAMP_KEY = b"\x0c"
 GC_PROGRESS_KEY = b"\x0d"
+SAFE_POINT_KEY = b"\x0d\x01"
 POLICIES_KEY = b"\x0e"
 UNINDEXED_KEY = b"\x0f\x00"
+CLEANUP_KEY = b"\x0f\x00\x01"
 CHANGES_PREFIX = b"\x0f\x01"
 EXPIRIES_PREFIX = b"\x0f\x02"
+INDEX_END = b"\x0f\x03"
 
 _HARD_STATE_SUFFIX = b"\x01"
 _APPLY_STATE_SUFFIX = b"\x02"

@@ -436,6 +436,7 @@ class Handlers:
         record = self.stores.report(request.stats, self._now_ms, self._wall_ms, request.process)
         self.time.hear_heartbeat(request.stats)
         self.damage.hear_heartbeat(record.meta.id, self._now_ms, self._wall_ms)
+        self.gc.catch_up(request.stats.safe_point, self.time.time_ms)
         self.scheduling.on_store(request.stats)
         if not Features(record.meta.version).has(Feature.POLICIES):
             self.policies.hear_store(self._now_ms, has_heard_all=self.ids.is_sure)

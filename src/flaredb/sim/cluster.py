@@ -21,6 +21,7 @@ from flaredb.sim.expiring import ExpiringClient, ExpiryHistory
 from flaredb.sim.fast_clocks import FastClock
 from flaredb.sim.gc_worker import SimGcWorker
 from flaredb.sim.history import History
+from flaredb.sim.indexes import IndexChecks, LongTtlClient
 from flaredb.sim.invariants import Invariants
 from flaredb.sim.meetings import Meetings
 from flaredb.sim.mover import Mover
@@ -45,6 +46,7 @@ from flaredb.sim.world import MS, Violation, World
 from flaredb.sim.zones import Zones
 from flaredb.store.messages import Fatal, RaftReceived, RequestsReceived, StoreReached, StoreUnreached
 from flaredb.store.store import Store
+from flaredb.store.txn.latches import Pending
 from flaredb.txn.doubts import InDoubt
 from flaredb.wire.frames import decode_envelopes
 
@@ -81,6 +83,7 @@ class SimCluster:
         self.database_watchers = DatabaseWatchers(self)
         self.range_clients = RangeClients(self)
         self.spans = SpanChecks(self)
+        self.indexes = IndexChecks(self)
         self.watchers: list[SimWatcher] = []
         workload = options.workload
         self.keys = sorted(
@@ -153,6 +156,8 @@ class SimCluster:
             Meetings(self, f"m{number}").start()
         for number in range(workload.fast_clocks):
             FastClock(self, f"fast{number}").start()
+        if workload.long_ttls:
+            LongTtlClient(self).start()
         if workload.collects_garbage:
             self.gc.start()
         self.watchers += [SimWatcher(self, f"w{number}") for number in range(workload.watchers)]
@@ -163,7 +168,12 @@ class SimCluster:
         """Create the core of a store that starts."""
         rng = self.world.rng(f"{node.name}/core/{node.incarnation}")
         store = Store(self.options.store, node.store_id, node.disk.engine, rng, node.clock.now_ms(), node.files)
-        store.parts.check_txns = lambda txns: decide_again(node.disk.engine, txns)
+
+        def check_txns(txns: list[Pending]) -> None:
+            decide_again(node.disk.engine, txns)
+            self.indexes.before_apply(store, txns)
+
+        store.parts.check_txns = check_txns
         store.time.clock.machine = machine_of(node.name)
         node.files.sweep(store.snapshot_names)
         return store
@@ -187,6 +197,7 @@ class SimCluster:
             self._admissions[node] = Admission(node)
         assert node.store is not None
         self.invariants.after_start(node, node.store)
+        self.indexes.check(node)
 
     def on_fatal(self, node: StoreNode, effect: Fatal) -> None:
         """Called when a store stops itself. That is correct after a disk failure, and a violation otherwise."""

@@ -20,6 +20,7 @@ from flaredb.sim.disk import DiskSpeed
 from flaredb.sim.links import LinkSpeed, draw_links
 from flaredb.sim.network import Weather, draw_weather
 from flaredb.sim.optimisations import OPTIMISATIONS, draw_optimisations
+from flaredb.sim.sizes import SIZES, draw_sizes
 from flaredb.sim.world import MS
 from flaredb.store.config import StoreConfig
 
@@ -205,6 +206,9 @@ class Workload:
     ranges: int = 0
     """Clients of a database that delete and protect ranges (range_clients.py)."""
 
+    long_ttls: bool = False
+    """A client writes and deletes values that expire in a year (indexes.py)."""
+
     continuous_backup: bool = False
     """The database is backed up continuously, and random moments are restored (continuous_backup.py)."""
 
@@ -255,6 +259,9 @@ class SimOptions:
 
     optimisations: dict[str, bool] = field(default_factory=lambda: dict.fromkeys(OPTIMISATIONS, True))
     """Which of them are on (optimisations.py). One that is off overrides ``store``."""
+
+    sizes: dict[str, int] = field(default_factory=lambda: dict.fromkeys(SIZES, 0))
+    """Of slices and pages (sizes.py); 0: the real one."""
 
     sickness: int = 0
     """After the run, check service during this sickness (Sickness); 0: none."""
@@ -374,6 +381,8 @@ def draw(seed: int, seconds: int = 60, optimisations: dict[str, bool] | None = N
     options.admission = seed >= 1_000 and seed % 100 >= 70 and not options.faults.upgrade_ms
     if seed >= 1_000 and Random(f"{seed}/has slow links").random() < 1 / 4:
         options.links, options.slow_links = draw_links(Random(f"{seed}/links")), True
+    if seed >= 1_000:
+        options.sizes, options.workload.long_ttls = draw_sizes(seed), options.workload.transactional > 0
     return options
 
 

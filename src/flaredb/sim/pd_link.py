@@ -96,6 +96,7 @@ class SimLink:
             used_size_bytes=node.disk.engine.used_bytes,
             region_count=len(node.store.peers),
             health=health_of(node.store),
+            safe_point=node.store.read_times.safe_point,
             cpu=node.store.load.report(),
         )
         return with_split_sizes(stats, node.store)

@@ -19,6 +19,7 @@ from flaredb.sim.nemesis import Nemesis
 from flaredb.sim.optimisations import patched
 from flaredb.sim.options import Sickness, SimOptions
 from flaredb.sim.sickness import SickRun
+from flaredb.sim.sizes import resized
 from flaredb.sim.slow_links import SlowLinksRun
 from flaredb.sim.transactions import check_transactions
 from flaredb.sim.uneven_disks import UnevenRun
@@ -97,7 +98,7 @@ def run(options: SimOptions, sink: Sink | None = None) -> Report:
     nemesis = Nemesis(cluster)
     try:
         with _seldom_collected():
-            with patched(options.optimisations):
+            with patched(options.optimisations), resized(options.sizes):
                 _run_phases(cluster, nemesis)
             if options.sickness:
                 SickRun(options.seed, Sickness(options.sickness), sink).run()
@@ -179,6 +180,8 @@ def _run_phases(cluster: SimCluster, nemesis: Nemesis) -> None:
     cluster.history.check()
     cluster.expiry.check()
     cluster.range_clients.check_collected()
+    for node in cluster.stores:
+        cluster.indexes.check(node)
 
 
 def _form(cluster: SimCluster) -> None:

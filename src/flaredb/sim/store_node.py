@@ -203,6 +203,7 @@ class StoreNode(Process):
             self.cluster.invariants.after_step(self, store, effects)
             self.cluster.upgrades.after_step(self, store)
             self.cluster.spans.after_step(self, store)
+            self.cluster.indexes.after_step(self, store)
             self.cluster.wall_clocks.check_store(self.name, store)
         if self._perform_all(store, effects):
             self._plan_next(store)

@@ -38,6 +38,7 @@ from flaredb.store.replication.conf_change import propose_change
 from flaredb.store.state import StoreState, undetermined
 from flaredb.store.txn.admission import collect_deletion, collect_txn
 from flaredb.store.txn.latches import WaitReason
+from flaredb.store.txn.safe_point import stage_safe_point
 from flaredb.store.txn.waiting import expire_waits
 from flaredb.store.watches.gap_times import date_gaps
 from flaredb.store.writes.full_disks import check_space
@@ -83,11 +84,20 @@ def _is_early(store: StoreState, command: TxnRead | TxnWrite) -> bool:
     return not store.read_times.is_issued(REQUIRED_TS[type(asked)](asked), command.signed_ts)
 
 
+def on_safe_point(store: StoreState, safe_point: int) -> None:
+    """Take PD's GC safe point. That of a rebuilt PD may be lower than the store's."""
+    if safe_point > store.read_times.safe_point:
+        stage_safe_point(store.read_times, safe_point, batch := store.engine.batch())
+        store.engine.write(batch)
+        store.syncs.want()
+    store.read_times.learn_safe_point(safe_point)
+
+
 def on_timestamp(store: StoreState, granted: TimestampGranted) -> None:
     """Go on with the requests that waited for a timestamp of PD. Those that are still ahead of it fail."""
     pd_time = store.pd_time
     store.read_times.learn(granted.ts, store.now_ms, granted.signing_key, granted.spare)
-    store.read_times.learn_safe_point(granted.safe_point)
+    on_safe_point(store, granted.safe_point)
     pd_time.note_answer(granted.number)
     store.single_gets.drop_answered()
     date_gaps(store, granted)

@@ -179,8 +179,8 @@ class Applier:
         operations = write.take(self._operations_max)
         self._operations_left -= len(operations)
         peer.parts.first_uses.check_operations(operations)
-        self.may_uncover |= note_write(peer, operations, self._batch)
         write.results += self.rows.apply(peer, operations, write.wall_ms)
+        self.may_uncover |= note_write(peer, operations, self._batch)
         if not write.is_over:
             return
         peer.long_write = None
@@ -243,11 +243,11 @@ class Applier:
         if proposal is not None and proposal.txns and peer.parts.check_txns is not None:
             peer.parts.check_txns(proposal.txns)
         peer.parts.first_uses.check_operations(operations)
-        self.may_uncover |= note_write(peer, operations, self._batch)
         if peer.history is None:
             outcomes = self.rows.apply(peer, operations, wall_ms)
         else:
             outcomes = self._apply_recorded(peer, peer.history, operations, wall_ms)
+        self.may_uncover |= note_write(peer, operations, self._batch)
         if proposal is None:
             return
         if proposal.txns is not None:

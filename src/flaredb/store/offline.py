@@ -8,6 +8,7 @@ from flaredb.engine.base import CF_META, CF_RAFT, Engine
 from flaredb.model.cluster import NO_STORE
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.keys import (
+    CLEANUP_KEY,
     REGION_STATES_END,
     REGION_STATES_START,
     apply_state_key,
@@ -97,5 +98,6 @@ def bury_replica(engine: Engine, replica: DiskReplica, peer_id: PeerId) -> None:
     """
     batch = engine.batch()
     stage_removal(replica.region or empty_region(replica.region_id), peer_id, (0, 0), batch)
+    batch.delete(CF_META, CLEANUP_KEY)  # so the next start prunes the whole index
     engine.write(batch)
     engine.sync()

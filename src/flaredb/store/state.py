@@ -56,6 +56,7 @@ from flaredb.store.txn.lease_demand import LeaseDemand
 from flaredb.store.txn.pd_time import TimestampRequests
 from flaredb.store.txn.pushes import PushedCommits
 from flaredb.store.txn.read_times import ReadTimes
+from flaredb.store.txn.safe_point import load_safe_point
 from flaredb.store.txn.single_gets import SingleGets
 from flaredb.store.txn.value_budget import ValueBudget
 from flaredb.store.txn.wait_graph import WaitGraph
@@ -163,7 +164,7 @@ class StoreState:
         self.load = LoadWindow(self.awake, self.peers)
         self.watches = Watches()
         self.followed = Followed(Moment(engine, DELETED_MAX), start_id)
-        self.read_times = ReadTimes()
+        self.read_times = ReadTimes(load_safe_point(engine))
         self.expiring = Expiring(self.read_times, self.pd_time)
         self.txn_heartbeats = Heartbeats()
         self.pushed_commits = PushedCommits()
@@ -196,6 +197,7 @@ class StoreState:
             self.read_counts,
             self.first_uses,
             self.index,
+            self.read_times,
         )
         self._answers: list[tuple[Any, Any]] = []
         self._effects: list[Effect] = []

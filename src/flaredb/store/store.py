@@ -21,6 +21,7 @@ from flaredb.store.admission import (
     expire,
     expire_parked,
     may_expire,
+    on_safe_point,
     on_timestamp,
     take_request,
 )
@@ -374,7 +375,7 @@ class Store(StoreState):
         elif isinstance(item, ClusterVersionHeard):
             self.features.learn(item.version)
         elif isinstance(item, SafePointRaised):
-            self.read_times.learn_safe_point(item.safe_point)
+            on_safe_point(self, item.safe_point)
         elif isinstance(item, ClockHeard):
             update_partners(self)
             self.time.on_heard(self.now_ms, item)

@@ -1,5 +1,5 @@
 """The background jobs of a store: split checks, recounts, scans for watches, the survey of deleted keys, the
-backfill of the index, and the removal of expired rows and old versions."""
+backfill and cleanup of the index, and the removal of expired rows and old versions."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from flaredb.store.admission import take_request
 from flaredb.store.expiry.sweeps import Sweeps
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.index.backfill import Backfill
+from flaredb.store.index.cleanup import Cleanup
 from flaredb.store.ranges.piece_sizes import tell_pieces
 from flaredb.store.ranges.split import split_request, wanted_by_check
 from flaredb.store.ranges.split_check import CheckDone, SplitCheck, outgrown
@@ -30,6 +31,7 @@ class Upkeep(Runner):
         engine, next_look_ms = store.engine, store.now_ms + store.config.sweep_interval_ms
         self.survey = Survey(engine, known)
         self.garbage = GarbageCollection(engine)
+        self.cleanup = Cleanup(engine)
         self.recounts = Recounts(engine, next_look_ms)
         self._region_jobs = (
             _SplitCheckJob(store),
@@ -37,7 +39,7 @@ class Upkeep(Runner):
             self.recounts,
             Backfill(engine, next_look_ms),
         )
-        super().__init__([*self._region_jobs, Sweeps(engine, next_look_ms), self.survey, FeedScans()])
+        super().__init__([*self._region_jobs, Sweeps(engine, next_look_ms), self.survey, FeedScans(), self.cleanup])
 
     def check_sizes(self, store: StoreState) -> None:
         """Queue the awake regions that have outgrown their limits, or whose size is unknown."""

@@ -24,6 +24,7 @@ from flaredb.txn.rows import (
     SUFFIX_BYTES,
     expiry_of,
     has_value,
+    is_expiring_row,
     is_rollback_key,
     is_version_key,
     parse_history_key,
@@ -41,7 +42,7 @@ FAR_EXPIRY_MS = 600_000
 
 _TIMES = struct.Struct(">QQ")
 _NO_TS = bytes(8)
-_LOCK, _EXPIRING = bytes([LOCK]), bytes([PUT_EXPIRING])
+_LOCK, _DELETE = bytes([LOCK]), bytes([DELETE])
 
 IndexRow = tuple[bytes, bytes | None]
 """Key and value; None: the row is to be deleted."""
@@ -73,6 +74,7 @@ def rows_of_writes(operations: Sequence[Operation], floor_ts: int) -> Iterator[I
     A commit puts the version that it replaces into the history right after its own (effects.py).
     """
     commit_ts = period = b""
+    newest = None
     for at, operation in enumerate(operations):
         if operation[1] == TXN_LATEST and operation[0] == PUT and operation[3]:
             _, _, encoded, row = operation
@@ -85,19 +87,33 @@ def rows_of_writes(operations: Sequence[Operation], floor_ts: int) -> Iterator[I
             if commit_ts != _NO_TS:
                 yield period + encoded + row[1:17], HAS_GARBAGE if replaces or is_gone else b""
             if row[0] >= PUT_EXPIRING:
-                yield _expiry_key(encoded, expiry_of(row), floor_ts), HAS_GARBAGE
+                yield expiry_index_key(encoded, expiry_of(row), floor_ts), HAS_GARBAGE
         elif operation[1] == TXN_HISTORY and operation[0] == PUT:
             _, _, key, row = operation
             # A delete may be that of a range, which was never written as the key's newest version.
             if not (at and _replaces(newer := operations[at - 1], operation)) or row[0] == DELETE:
                 yield from rows_of_stored(TXN_HISTORY, [(key, row)], floor_ts)
+                if is_expiring_row(TXN_HISTORY, key, row):  # a range delete has replaced it, and a later put says when
+                    newest = _last_puts(operations) if newest is None else newest
+                    put_at, until_ts = newest.get(encoded := key[:-SUFFIX_BYTES], (-1, 0))
+                    if put_at > at and expiry_of(row) > (until_ts >> LOGICAL_BITS) + FAR_EXPIRY_MS:
+                        yield expiry_index_key(encoded, expiry_of(row), floor_ts), None
             elif (
                 row[0] >= PUT_EXPIRING
                 and newer[0] == PUT
                 and (expires_ms := expiry_of(row)) != expiry_of(newer[3] or None)
             ):
                 if expires_ms > (int.from_bytes(commit_ts, "big") >> LOGICAL_BITS) + FAR_EXPIRY_MS:
-                    yield _expiry_key(key[:-SUFFIX_BYTES], expires_ms, floor_ts), None
+                    yield expiry_index_key(key[:-SUFFIX_BYTES], expires_ms, floor_ts), None
+
+
+def _last_puts(operations: Sequence[Operation]) -> dict[bytes, tuple[int, int]]:
+    """By key: the place and the commit_ts of its last put into txn-latest."""
+    return {
+        each[2]: (at, int.from_bytes(each[3][1:9], "big"))
+        for at, each in enumerate(operations)
+        if each[0] == PUT and each[1] == TXN_LATEST
+    }
 
 
 def _replaces(newer: Operation, older: Operation) -> bool:
@@ -112,11 +128,13 @@ def _replaces(newer: Operation, older: Operation) -> bool:
 
 
 def rows_of_stored(cf: int, rows: Iterable[tuple[bytes, bytes]], floor_ts: int) -> Iterator[IndexRow]:
-    """The rows for versions and records whose origin is not known. Newest versions below ``floor_ts`` need none."""
+    """The rows for versions and records whose origin is not known. Live values below ``floor_ts`` need none."""
     if cf == TXN_LATEST:
         floor = max(floor_ts, 1).to_bytes(8, "big")
-        for encoded, row in [each for each in rows if each[1][1:9] >= floor or each[1][:1] >= _EXPIRING]:
+        for encoded, row in [each for each in rows if each[1][1:9] >= floor or each[1][:1] >= _DELETE]:
             yield from _rows_of_version(encoded, row, floor_ts, is_listed=row[1:9] >= floor)
+            if is_late_garbage(row):
+                yield _row_key(encoded, int.from_bytes(row[17:25], "big"), MAX_TS, floor_ts), HAS_GARBAGE
     elif cf == TXN_HISTORY:
         for key, row in rows:
             if is_rollback_key(key):
@@ -128,15 +146,21 @@ def rows_of_stored(cf: int, rows: Iterable[tuple[bytes, bytes]], floor_ts: int) 
                 yield from _rows_of_version(key[:-SUFFIX_BYTES], row, floor_ts, is_listed=True)
 
 
+def is_late_garbage(latest: bytes) -> bool:
+    """Whether a row of txn-latest had no value when it was last restored or locked. It can go only from then on."""
+    return latest[17:25] > latest[1:9] and not has_value(latest, int.from_bytes(latest[17:25], "big"))
+
+
 def _rows_of_version(encoded: bytes, row: bytes, floor_ts: int, is_listed: bool) -> Iterator[IndexRow]:
     if is_listed:
         ts, start_ts = int.from_bytes(row[1:9], "big"), int.from_bytes(row[9:17], "big")
         yield _row_key(encoded, ts, MAX_TS if row[:1] == _LOCK else start_ts, floor_ts), HAS_GARBAGE
     if expires_ms := expiry_of(row or None):
-        yield _expiry_key(encoded, expires_ms, floor_ts), HAS_GARBAGE
+        yield expiry_index_key(encoded, expires_ms, floor_ts), HAS_GARBAGE
 
 
-def _expiry_key(encoded: bytes, expires_ms: int, floor_ts: int) -> bytes:
+def expiry_index_key(encoded: bytes, expires_ms: int, floor_ts: int) -> bytes:
+    """The row for the expiry of a version."""
     return _row_key(encoded, min(expires_ms << LOGICAL_BITS, MAX_TS), 0, floor_ts)
 
 

@@ -127,8 +127,10 @@ def _old_versions(encoded: bytes, row: bytes | None, old: Rows, is_all: bool, sa
     """The newest of them. A read at the safe point sees it, unless it has no value then or txn-latest is as old."""
     if not is_all or latest.commit_ts > safe_point:
         kept = next((row_key for row_key, old_row in reversed(old) if old_row[0] != LOCK), None)
+    if kept is None and old and latest.kind == DELETE and latest.newest_ts > safe_point:
+        kept = old[-1][0]
     for row_key, old_row in old:
-        # A newer delete is found by this row only, so it stays although it has no value.
+        # A delete that cannot go yet is found by this row only, so it stays although it has no value.
         if row_key == kept and (not is_all or has_value(old_row, safe_point) or latest.kind == DELETE):
             continue
         operations.append((DELETE_ROW, TXN_HISTORY, row_key))

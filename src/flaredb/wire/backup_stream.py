@@ -61,6 +61,9 @@ class Held(msgspec.Struct, tag="held", frozen=True):
     process: int = 0
     """A random number of the store's process; 0 before 0.5."""
 
+    safe_point: int = 0
+    """Versions that only older reads need may be missing from the view; 0 before 0.6."""
+
 
 class Released(msgspec.Struct, tag="released", frozen=True):
     """Writes go on, and the view is that of the moment."""

@@ -76,6 +76,12 @@ class _Region(_PlainRegion, array_like=True):
     """(role, other region, the source's version, conf_ver, start and end, index)."""
 
 
+class _SnapshotRegion(_Region, array_like=True):
+    """A region as a snapshot describes it. Releases before 0.6 ignore the last field."""
+
+    safe_point: _Count = 0
+
+
 class Tombstone(msgspec.Struct, array_like=True, frozen=True):
     """A replica that was removed from this store. No replica of the region with this id or a lower one comes back."""
 
@@ -130,7 +136,7 @@ def encode_region(region: Region) -> bytes:
 
 def decode_region(data: bytes) -> Region:
     """Errors: StateCorrupted."""
-    record = load_record(data, _Region)
+    record = load_record(data, _SnapshotRegion)
     try:
         peers = tuple(Peer(PeerId(peer), StoreId(store), PeerRole(role)) for peer, store, role in record.peers)
         merge = _merge(*record.merge) if record.merge is not None else None
@@ -140,6 +146,19 @@ def decode_region(data: bytes) -> Region:
         raise StateCorrupted(f"region record {record.id}: a member without an id or a store")
     epoch = RegionEpoch(version=record.version, conf_ver=record.conf_ver)
     return Region(RegionId(record.id), record.start_key, record.end_key, epoch, peers, merge)
+
+
+def encode_snapshot_region(region: Region, safe_point: int) -> bytes:
+    """What ``decode_region`` reads, with the GC safe point of the store that sends the snapshot."""
+    data = encode_region(region)
+    record = load_record(data, _SnapshotRegion)
+    record.safe_point = safe_point
+    return dump_record(record) if safe_point else data
+
+
+def decode_snapshot_safe_point(data: bytes) -> int:
+    """Errors: StateCorrupted."""
+    return load_record(data, _SnapshotRegion).safe_point
 
 
 def _merge(role: int, region_id: int, version: int, conf_ver: int, start: bytes, end: bytes, index: int) -> Merge:

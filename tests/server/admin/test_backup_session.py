@@ -11,6 +11,8 @@ from flaredb.engine.memory import MemoryEngine
 from flaredb.model.ids import StoreId
 from flaredb.server.admin.backup import BackupSession
 from flaredb.store.messages import AdminReceived, RequestsReceived
+from flaredb.store.txn.read_times import ReadTimes
+from flaredb.store.txn.safe_point import stage_safe_point
 from flaredb.store.writes.hold import HoldState, HoldWrites, LedRegion, LookAtHold, ReleaseWrites
 from flaredb.wire.backup_stream import Failed, Held, Hold, Release, Released
 from tests.store.harness import region
@@ -25,7 +27,8 @@ class Core:
         self.asked: list[str] = []
         self._terms = terms
         self._was_held = was_held
-        self.session = BackupSession(self.submit, MemoryEngine(), StoreId(1))
+        self.engine = MemoryEngine()
+        self.session = BackupSession(self.submit, self.engine, StoreId(1))
 
     def submit(self, item: Any) -> None:
         if isinstance(item, RequestsReceived):
@@ -69,3 +72,10 @@ def test_a_view_that_may_lack_writes_is_refused(terms: list[int], was_held: bool
     _, answer = Core(terms, was_held).run()
     assert isinstance(answer, Failed)
     assert reason in answer.reason
+
+
+def test_a_view_comes_with_the_safe_point_of_its_rows() -> None:
+    core = Core([3, 3])
+    stage_safe_point(ReadTimes(), 40, batch := core.engine.batch())
+    core.engine.write(batch)
+    assert core.run()[0].safe_point == 40

@@ -95,6 +95,17 @@ def test_young_garbage_and_expiries_that_came_without_an_index_are_collected(way
     assert left == {"txn-latest": 1, "txn-history": 0, "default": 0}
 
 
+@pytest.mark.parametrize("way", WAYS)
+def test_a_backfill_reads_the_history_beyond_its_first_slice(way, monkeypatch):
+    monkeypatch.setattr("flaredb.store.index.change_index.BACKFILL_ROWS", 3)
+    rig = Movable(HOUR_MS)
+    ts = rig.take_ts()
+    for _ in range(6):
+        put(rig, [b"a", b"b"])
+    way(rig)
+    assert events(rig, ts) == [b"a", b"b"] * 6
+
+
 def test_a_split_and_a_merge_leave_the_index_as_it_is():
     rig = started()
     ts = rig.take_ts()

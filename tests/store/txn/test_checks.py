@@ -70,7 +70,7 @@ def test_a_long_check_does_not_scan_between_its_keys(ranges, monkeypatch):
 def test_there_is_no_verdict_below_the_safe_point():
     rig = Rig()
     ts = rig.take_ts()
-    rig.leader.store.read_times.learn_safe_point(ts + 1)
+    rig.leader.store.read_times.raise_safe_point(ts + 1)
     answer = rig.do(check(ts))
     assert ("GC safe point" in answer.error.text, answer.verdicts) == (True, b"")
 

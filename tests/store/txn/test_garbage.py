@@ -37,8 +37,9 @@ def test_a_read_below_the_safe_point_is_refused() -> None:
     assert isinstance(rig.read(ts=old).error, Abort)
 
 
-def test_a_new_leader_asks_for_the_safe_point_before_it_answers_a_read() -> None:
-    """It may not know yet how far the leader before it has removed old versions."""
+def test_a_new_leader_asks_for_the_safe_point_before_it_answers_a_read(monkeypatch) -> None:
+    """The entries of a leader of 0.5 do not say how far it has removed old versions."""
+    monkeypatch.setattr("flaredb.store.watches.applying.marked_safe_point", lambda _: 0)
     rig = Rig()
     old = rig.put(KEY, value=b"old")
     rig.put(KEY, value=b"new")

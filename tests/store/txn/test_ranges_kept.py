@@ -75,7 +75,7 @@ def test_a_snapshot_without_spans_replaces_those_of_a_replica():
     stale, node = rig.leader.store.peers[1].spans, follower_of(rig)
     rig.do(write(ResolveLock({ts: rig.take_ts()})))
     rig.do(TxnDelete(b"", b""))
-    rig.leader.store.read_times.safe_point = rig.take_ts()
+    rig.leader.store.read_times.learn_safe_point(rig.take_ts())
     rig.run_until(lambda: rig.leader.store.peers[1].spans is None and node.store.peers[1].spans is None)
     batch = node.engine.batch()
     node.store.peers[1].spans = stage_spans(1, None, stale, batch)

@@ -156,7 +156,7 @@ class GcSafePoints:
 
     def _leave_to_client(self, target: int, wall_ms: int, holder: str) -> None:
         """Also for a target that the safe point has passed: that client wants to keep more. 0 only asks."""
-        if target >> LOGICAL_BITS > max(self._tso.physical_ms, self.offset.physical_ms(wall_ms)):
+        if self._is_future(target, wall_ms):
             # Timestamps stay above the safe point, so they would leap, and values would expire early.
             raise _invalid(f"safe point {target} lies in the future; take it from PD's timestamps")
         if target:
@@ -164,6 +164,9 @@ class GcSafePoints:
         if target and self._client_until_ms != wall_ms + CLIENT_TURN_MS:
             self._client_until_ms = wall_ms + CLIENT_TURN_MS
             self._write()
+
+    def _is_future(self, ts: int, wall_ms: int) -> bool:
+        return ts >> LOGICAL_BITS > max(self._tso.physical_ms, self.offset.physical_ms(wall_ms))
 
     def _end_turn_of_client(self) -> None:
         self._client_until_ms = 0
@@ -178,6 +181,12 @@ class GcSafePoints:
         self._save(self._txn, max(self._gc, min(target, self._txn)), self._barriers)
         self._requested = max(self._requested, self._gc)
         self.error = ""
+
+    def catch_up(self, safe_point: int, wall_ms: int) -> None:
+        """Take a store's safe point. It is higher only if PD was rebuilt, and has forgotten its own earlier rounds."""
+        if safe_point > self._gc and not self._is_future(safe_point, wall_ms):
+            self._save(max(self._txn, safe_point), safe_point, self._barriers)
+            self._requested = max(self._requested, safe_point)
 
     def fail(self, error: str, wall_ms: int) -> None:
         """Note why a round has failed."""

@@ -19,6 +19,7 @@ from flaredb.model.keys import rows_range
 from flaredb.model.limits import MIB
 from flaredb.store.messages import AdminReceived, Input, ReadFailed, RequestsReceived
 from flaredb.store.txn.copied_rows import open_rows
+from flaredb.store.txn.safe_point import load_safe_point
 from flaredb.store.writes.hold import HoldCommand, HoldState, HoldWrites, LedRegion, LookAtHold, ReleaseWrites
 from flaredb.wire.backup_stream import (
     Answer,
@@ -123,7 +124,9 @@ class BackupSession:
             self._readers[led.region.start_key] = open_rows(self._engine, led.region)
         self._led = {led.region.id: led for led in state.led}
         return Held(
-            [Led(encode_region(led.region), led.term, led.index) for led in state.led], _process_number(os.getpid())
+            [Led(encode_region(led.region), led.term, led.index) for led in state.led],
+            _process_number(os.getpid()),
+            load_safe_point(self._engine),
         )
 
     async def _release(self) -> Answer:

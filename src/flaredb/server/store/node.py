@@ -553,6 +553,7 @@ class StoreNode:
             sending_snap_count=self._snapshots.sender.count,
             receiving_snap_count=self._snapshots.receiver.count,
             advancing_snap_count=self._snapshots.receiver.advancing_count,
+            safe_point=self.loop.store.read_times.safe_point,
             applying_snap_count=self.loop.store.applying_snapshots,
             is_stopping=self._is_stopping,
             interval_start_s=now_s - heartbeat_s,  # PD learns from it how often to expect a heartbeat

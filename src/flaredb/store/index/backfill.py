@@ -7,6 +7,7 @@ from flaredb.store.expiry.rows import decode_expiry
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.index.change_index import BACKFILL_ROWS
 from flaredb.store.replicas.peer import Peer
+from flaredb.store.replication.raft_storage import INITIAL_INDEX
 from flaredb.store.scan_queue import Scan
 from flaredb.store.scans import RegionJob, Work
 from flaredb.store.state import StoreState
@@ -14,6 +15,7 @@ from flaredb.store.state import StoreState
 
 def find_unindexed(store: StoreState) -> None:
     """Note the regions that an earlier release has changed last. Pre: the store has just loaded them."""
+    store.index.take_over(any(peer.applied_index > INITIAL_INDEX for peer in store.peers.values()))
     peers = [peer for peer in store.awake.values() if peer.is_initialised and not peer.storage.apply_state.is_indexed]
     if peers:
         batch = store.engine.batch()

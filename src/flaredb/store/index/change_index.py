@@ -1,6 +1,7 @@
 """Keeps a store's index up to date: the rows of txn/change_index.py, and those for raw rows that expire.
 
     meta   0f 00                                the key ranges whose rows are not in the index yet
+           0f 00 01                             what cleanup.py has yet to do
            0f 02 expiry_ms:u64be key            a raw row may expire then
 
 Index rows are written in the batch of the change. They are local: no log entry, snapshot or checksum has them. Rows
@@ -11,34 +12,56 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
+import msgspec
+
 from flaredb.engine.base import CF_META, Engine, WriteBatch
-from flaredb.model.commands import DATA_CFS, EXPIRY, EXPIRY_BYTES, PUT, TXN_HISTORY, TXN_LATEST, Operation
-from flaredb.model.keys import EXPIRIES_PREFIX, UNINDEXED_KEY
+from flaredb.model.commands import DATA_CFS, DELETE_RANGE, EXPIRY, EXPIRY_BYTES, PUT, TXN_HISTORY, TXN_LATEST, Operation
+from flaredb.model.keys import CLEANUP_KEY, EXPIRIES_PREFIX, INDEX_END, UNINDEXED_KEY
 from flaredb.store.expiry.rows import decode_expiry, encode_expiry
-from flaredb.txn.change_index import FAR_EXPIRY_MS, IndexRow, rows_of_stored, rows_of_writes
-from flaredb.txn.garbage import read_rows
-from flaredb.txn.spans import END, Interval, outside
+from flaredb.txn.change_index import FAR_EXPIRY_MS, IndexRow, expiry_index_key, rows_of_stored, rows_of_writes
+from flaredb.txn.garbage import Rows, read_rows
+from flaredb.txn.rows import SUFFIX_BYTES, decode_version, expiry_of, is_expiring_row
+from flaredb.txn.spans import END, Interval, joined, outside
 from flaredb.txn.view import View
 from flaredb.wire.records import dump_record, load_record
 
 BACKFILL_ROWS = 256
 """Rows of each column family in a slice of the backfill."""
 
+RANGES_MAX = 16
+BOUND_BYTES = 48
+"""The cleanup joins further ranges, and shortens the bounds of stale ones, so that its record stays small."""
 
-def _expiry_row_key(expiry_ms: int, key: bytes = b"") -> bytes:
+
+class CleanupState(msgspec.Struct, array_like=True):
+    """What cleanup.py has yet to do."""
+
+    stale: tuple[Interval, ...] = ()
+    """Where keys may have lost an expiry that still has its row. Both bounds are prefixes, and are included."""
+    pruning: tuple[Interval, ...] = ()
+    cursor: bytes = b""
+    """The same for the pass under way, and how far that has read the index."""
+    unsearched: tuple[Interval, ...] = ()
+    found: tuple[Interval, ...] = ()
+    """Where the search for leftovers has yet to look, and where it has found some. An empty end is no bound."""
+    searched_ts: int = 0
+    """It looks there again once garbage collection has passed this safe point, because only a leader removes them."""
+
+
+def expiry_row_key(expiry_ms: int, key: bytes = b"") -> bytes:
     """The index row of a raw key that expires."""
     return EXPIRIES_PREFIX + encode_expiry(expiry_ms) + key
 
 
 def raw_key_of(row_key: bytes) -> bytes:
-    """The key that ``_expiry_row_key`` was given."""
+    """The key that ``expiry_row_key`` was given."""
     return row_key[len(EXPIRIES_PREFIX) + EXPIRY_BYTES :]
 
 
 class ChangeIndex:
     """Invariant: outside ``missing``, every change and expiry at ``collected_ts`` or later has its row."""
 
-    __slots__ = ("_engine", "_expiries_from", "collected_ts", "missing")
+    __slots__ = ("_engine", "_expiries_from", "cleanup", "collected_ts", "missing")
 
     def __init__(self, engine: Engine) -> None:
         """Errors: StateCorrupted."""
@@ -51,6 +74,8 @@ class ChangeIndex:
         """The safe point of the last garbage collection, which deletes the rows of all earlier periods."""
         self._expiries_from = EXPIRIES_PREFIX
         """No row of a raw expiry lies before this one."""
+        data = engine.get(CF_META, CLEANUP_KEY)
+        self.cleanup = CleanupState() if data is None else load_record(data, CleanupState)
 
     def raise_floor(self, safe_point: int) -> None:
         """From now on, write no row into a period before that of the safe point."""
@@ -58,18 +83,20 @@ class ChangeIndex:
 
     # ------------------------------------------------ writes
 
-    def note_write(self, operations: Sequence[Operation], is_restored: bool, batch: WriteBatch) -> None:
-        """Stage the rows for the transactional operations of a log entry."""
-        if not is_restored:
+    def note_write(self, operations: Sequence[Operation], gap: Interval | None, batch: WriteBatch) -> None:
+        """Stage the rows for the transactional operations of a log entry. ``gap``: what it changes without versions."""
+        if gap is None:
             _stage(rows_of_writes(operations, self.collected_ts), batch)
             return
+        if operations[0][0] != DELETE_RANGE:  # a restore does not read what it replaces
+            self.add_stale(*gap, batch)
         for cf in (TXN_LATEST, TXN_HISTORY):
             rows = [(each[2], each[3]) for each in operations if each[0] == PUT and each[1] == cf]
             _stage(rows_of_stored(cf, rows, self.collected_ts), batch)
 
     def note_expiry(self, key: bytes, expiry_ms: int, batch: WriteBatch) -> None:
         """Stage the row for a raw key that expires."""
-        row_key = _expiry_row_key(expiry_ms, key)
+        row_key = expiry_row_key(expiry_ms, key)
         batch.put(CF_META, row_key, b"")
         if row_key < self._expiries_from:
             self._expiries_from = row_key
@@ -77,11 +104,18 @@ class ChangeIndex:
     def cancel_expiry(self, key: bytes, expiry_ms: int, wall_ms: int, batch: WriteBatch) -> None:
         """Take an expiry that was replaced or removed. ``wall_ms`` is 0 if the time is not known."""
         if expiry_ms > wall_ms + FAR_EXPIRY_MS:
-            batch.delete(CF_META, _expiry_row_key(expiry_ms, key))
+            batch.delete(CF_META, expiry_row_key(expiry_ms, key))
+
+    def note_deleted(self, cf: int, key: bytes, row: bytes, batch: WriteBatch) -> None:
+        """Take a row of ``expiry`` or ``txn-latest`` that is deleted with its range."""
+        if cf == EXPIRY:
+            batch.delete(CF_META, expiry_row_key(decode_expiry(row), key))
+        elif expires_ms := expiry_of(row):
+            batch.delete(CF_META, expiry_index_key(key, expires_ms, self.collected_ts))
 
     def due_expiries(self, wall_ms: int, limit: int, start: bytes = b"") -> list[bytes]:
         """The first rows of raw expiries up to a time; with ``start``, from that row on."""
-        end = _expiry_row_key(wall_ms + 1)
+        end = expiry_row_key(wall_ms + 1)
         due = [row_key for row_key, _ in self._engine.scan(CF_META, start or self._expiries_from, end, limit=limit)]
         if not start:
             self._expiries_from = due[0] if due else max(self._expiries_from, end)
@@ -91,6 +125,51 @@ class ChangeIndex:
         """Stage the deletion of the rows of raw expiries before ``end``."""
         batch.delete_range(CF_META, self._expiries_from, end)
         self._expiries_from = end
+
+    # ------------------------------------------------ the cleanup
+
+    def take_over(self, is_used: bool) -> None:
+        """Have the cleanup look at everything if a used store lacks its record, as after an upgrade."""
+        if self._engine.get(CF_META, CLEANUP_KEY) is None:
+            if is_used:
+                self.cleanup = CleanupState(stale=((b"", END[:BOUND_BYTES]),), unsearched=((b"", b""),))
+            self._write_cleanup(self._engine.batch())
+
+    def add_stale(self, start: bytes, end: bytes, batch: WriteBatch) -> None:
+        """Stage that keys of a range may have rows for expiries that will not happen. An empty end is no bound."""
+        stale = joined([*self.cleanup.stale, (start[:BOUND_BYTES], (end or END)[:BOUND_BYTES])], RANGES_MAX)
+        if stale != self.cleanup.stale:
+            self.cleanup.stale = stale
+            batch.put(CF_META, CLEANUP_KEY, dump_record(self.cleanup))
+
+    def begin_pruning(self, has_rows: bool) -> None:
+        """Give the stale ranges to a new pass, if there is anything to read. Its first slice saves that."""
+        state = self.cleanup
+        state.stale, state.pruning, state.cursor = (), state.stale if has_rows else (), b""
+
+    def prune(self, row_keys: list[bytes], cursor: bytes) -> None:
+        """Delete rows, and move the pass on."""
+        self.cleanup.cursor = cursor
+        if cursor == INDEX_END:
+            self.cleanup.pruning = ()
+        _stage(((row_key, None) for row_key in row_keys), batch := self._engine.batch())
+        self._write_cleanup(batch)
+
+    def add_leftovers(self, latest: Rows, next_start: bytes | None) -> None:
+        """Add the rows for dead versions, and move the search on; with None to its next range."""
+        state = self.cleanup
+        if overdue := [key for key, row in latest if decode_version(row).newest_ts <= self.collected_ts]:
+            state.found = joined([*state.found, (overdue[0], overdue[-1] + b"\x00")], RANGES_MAX)
+        rest = () if next_start is None else ((next_start, state.unsearched[0][1]),)
+        state.unsearched = rest + state.unsearched[1:]
+        if not state.unsearched:
+            state.unsearched, state.found, state.searched_ts = state.found, (), self.collected_ts
+        _stage(rows_of_stored(TXN_LATEST, latest, self.collected_ts), batch := self._engine.batch())
+        self._write_cleanup(batch)
+
+    def _write_cleanup(self, batch: WriteBatch) -> None:
+        batch.put(CF_META, CLEANUP_KEY, dump_record(self.cleanup))
+        self._engine.write(batch)
 
     # ------------------------------------------------ the backfill
 
@@ -124,6 +203,10 @@ class ChangeIndex:
         batch = self._engine.batch()
         for cf in (TXN_LATEST, TXN_HISTORY):
             _stage(rows_of_stored(cf, [row for row in found[cf] if row[0] < end], self.collected_ts), batch)
+        if replaced := [
+            key[:-SUFFIX_BYTES] for key, row in found[TXN_HISTORY] if is_expiring_row(TXN_HISTORY, key, row)
+        ]:
+            self.add_stale(replaced[0], replaced[-1], batch)
         for key, expiry in found[EXPIRY]:
             self.note_expiry(key, decode_expiry(expiry), batch)
         self._stage_missing([part for each in self.missing for part in outside(*each, [(start, end)])], batch)

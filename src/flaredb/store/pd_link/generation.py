@@ -9,7 +9,7 @@ from __future__ import annotations
 from flaredb.engine.base import CF_META, Engine
 from flaredb.model.cluster import StoreProcess
 from flaredb.model.features import Feature
-from flaredb.model.keys import GENERATION_KEY
+from flaredb.model.keys import CLEANUP_KEY, GENERATION_COPY_KEY, GENERATION_KEY
 from flaredb.wire.records import dump_record, load_record
 
 SYNCS_TO_BE_DURABLE = 2
@@ -33,6 +33,10 @@ class Generation:
         self.used: frozenset[Feature] = frozenset()
         data = engine.get(CF_META, GENERATION_KEY)
         self._found = load_record(data, int) if data is not None else 0
+        if engine.get(CF_META, GENERATION_COPY_KEY) != data:  # an earlier release has run, which notes no stale ranges
+            batch = engine.batch()
+            batch.delete(CF_META, CLEANUP_KEY)
+            engine.write(batch)
         self._durable = self._written = self._found + 1
         if is_accepted:
             self._durable = self._written = self._written + ACCEPTED_STEP
@@ -70,5 +74,6 @@ class Generation:
 
     def _write(self) -> None:
         batch = self._engine.batch()
-        batch.put(CF_META, GENERATION_KEY, dump_record(self._written))
+        for key in (GENERATION_KEY, GENERATION_COPY_KEY):
+            batch.put(CF_META, key, dump_record(self._written))
         self._engine.write(batch)

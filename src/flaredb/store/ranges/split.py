@@ -240,6 +240,7 @@ def apply_split(
             write_initial_state(region, batch)
         elif creations[region.id] is Creation.BY_SNAPSHOT:
             wipe_range(region.start_key, region.end_key, batch)
+            peer.parts.index.add_stale(region.start_key, region.end_key, batch)
     not_created = {region_id: how for region_id, how in creations.items() if how is not Creation.BY_SPLIT}
     write_region(results[-1], batch)
     peer.set_region(results[-1])

@@ -112,6 +112,8 @@ def stage_destruction(peer: Peer, batch: WriteBatch) -> None:
     Post: ``finish_destruction`` must follow once the batch is written.
     """
     stage_removal(peer.region, peer.meta.id, _committed(peer), batch)
+    if peer.region.peers:
+        peer.parts.index.add_stale(peer.region.start_key, peer.region.end_key, batch)
     if peer.removal.merged_into is not None:
         tombstone = encode_merged_tombstone(peer.meta.id, peer.region, *peer.removal.merged_into)
         batch.put(CF_META, tombstone_key(peer.region.id), tombstone)

@@ -32,6 +32,7 @@ from flaredb.store.replication.proposals import Proposals
 from flaredb.store.replication.raft_storage import RaftStorage
 from flaredb.store.snapshots.outgoing import OutgoingSnapshots
 from flaredb.store.txn.latches import Pending
+from flaredb.store.txn.read_times import ReadTimes
 from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.store.txn.spans import load_spans
 from flaredb.store.watches.feeds import RegionFeeds
@@ -93,6 +94,7 @@ class PeerParts:
     counts: ReadCounts
     first_uses: FirstUses
     index: ChangeIndex
+    read_times: ReadTimes
     check_txns: Callable[[list[Pending]], None] | None = None
     """Called for the commands of transactions in an entry that this store decided, just before they are applied. The
     simulator decides them again."""

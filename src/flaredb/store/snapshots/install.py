@@ -33,10 +33,11 @@ from flaredb.store.reads.slices import DELETED_MAX
 from flaredb.store.replicas.bootstrap import write_region
 from flaredb.store.replicas.peer import Install, Peer
 from flaredb.store.rows import wipe_range
+from flaredb.store.txn.safe_point import stage_safe_point
 from flaredb.store.writes.first_uses import FirstUses
 from flaredb.wire.records import StateCorrupted
 from flaredb.wire.snapshots import RECORD_ROWS, decode_chunk, is_row_of
-from flaredb.wire.states import decode_install, decode_region, encode_install
+from flaredb.wire.states import decode_install, decode_region, decode_snapshot_safe_point, encode_install
 
 _BUFFERED_BYTES_MAX = 16 << 20
 """What the engine may write of a snapshot at once."""
@@ -110,9 +111,12 @@ def begin_install(peer: Peer, snapshot: Snapshot, engine: Engine, batch: WriteBa
     peer.storage.install(snapshot.metadata.index, snapshot.metadata.term, batch)
     if before.peers:
         wipe_range(before.start_key, before.end_key, batch)
+        peer.parts.index.add_stale(before.start_key, before.end_key, batch)
     if before.peers or replaced or _has_rows(engine, after):
         wipe_range(after.start_key, after.end_key, batch)
+        peer.parts.index.add_stale(after.start_key, after.end_key, batch)
     write_region(after, batch)
+    stage_safe_point(peer.parts.read_times, decode_snapshot_safe_point(snapshot.data), batch)
     batch.put(CF_META, install_key(after.id), encode_install(file.name))
     peer.parts.index.add_missing([(after.start_key, after.end_key)], batch)
     peer.set_region(after)

@@ -28,10 +28,11 @@ from flaredb.model.region import Region
 from flaredb.raft import ConfState, Snapshot, SnapshotMetadata
 from flaredb.store.config import StoreConfig
 from flaredb.store.replication.roles import conf_state_of
+from flaredb.store.txn.safe_point import load_safe_point
 from flaredb.store.txn.spans import FRAGMENTED
 from flaredb.wire.records import load_record
 from flaredb.wire.snapshots import CHUNK_ROWS_BYTES, FRAGMENT_ROWS, HISTORY_ROWS, SPANS_ROWS, encode_chunk
-from flaredb.wire.states import ApplyState, decode_log_entry, decode_region, encode_region
+from flaredb.wire.states import ApplyState, decode_log_entry, decode_region, encode_snapshot_region
 
 PAGE_ROWS_MAX = 128
 """Rows taken from the engine at a time; fewer where they are large, so that a page holds about one chunk."""
@@ -146,7 +147,7 @@ class OutgoingSnapshots:
         records = self._engine.multi_get(CF_RAFT, [key(region_id) for key in (history_state_key, gaps_key, spans_key)])
         history = self._engine.range_reader(*history_range(region_id)) if any(records) else None
         self._prepared[key] = RegionSnapshot(reader, history, self.sizes.get(region_id, 0), records[-1]), region
-        return Snapshot(encode_region(region), metadata)
+        return Snapshot(encode_snapshot_region(region, load_safe_point(self._engine)), metadata)
 
     def start_sending(self, region_id: RegionId, to: int) -> RegionSnapshot | None:
         """The rows for a MsgSnapshot that is about to be sent, or None if they are gone. ``finished`` must follow."""

@@ -11,6 +11,7 @@ Deciding a command has one of three outcomes: Propose, Respond or WaitFor. Only 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from operator import attrgetter
 from typing import Any
 
 from msgspec import Struct
@@ -36,13 +37,15 @@ from flaredb.store.txn.latches import Pending, WaitReason, Walk
 from flaredb.store.txn.leasing import add_leases
 from flaredb.store.txn.referring import referral, rows_to_keep
 from flaredb.store.txn.region_txns import RegionTxns
+from flaredb.store.txn.safe_point import collection_mark
 from flaredb.store.txn.value_budget import UNCHARGED_BYTES, MeteredView, NoRoom
 from flaredb.store.txn.waiting import add_waited_time, await_lock, command_waits, lock_in_way
 from flaredb.store.writes.full_disks import check_space
 from flaredb.store.writes.write import OPERATION_OVERHEAD_BYTES, propose_entry
-from flaredb.txn.answers import PessimisticRollbackAnswer, PrewriteAnswer, ResolveLockAnswer
+from flaredb.txn.answers import GarbageAnswer, PessimisticRollbackAnswer, PrewriteAnswer, ResolveLockAnswer
 from flaredb.txn.commands import (
     CheckTxnStatus,
+    CollectGarbage,
     ConditionalWrite,
     LockRange,
     PessimisticLock,
@@ -112,6 +115,8 @@ class _Entry(Struct):
     size_bytes_max: int
     size_bytes: int = 0
     commands: list[Pending] = []
+    collection: CollectGarbage | None = None
+    """Of those that remove garbage, the one with the highest safe point."""
 
 
 def decide_txns(store: StoreState, peer: Peer) -> None:
@@ -365,6 +370,10 @@ def _act(store: StoreState, peer: Peer, txns: RegionTxns, entry: _Entry, pending
             _propose(store, peer, txns, entry)
         else:
             asked.answer = outcome.answer
+            if type(outcome.answer) is GarbageAnswer:
+                entry.collection = max(
+                    entry.collection or pending.command, pending.command, key=attrgetter("safe_point")
+                )
     elif isinstance(outcome, Respond):
         if pending.walk is not None and outcome.result == _WALKED[type(pending.command)]():
             txns.drop(pending)  # the locks of this part went meanwhile, and the walk goes on
@@ -398,6 +407,9 @@ def _propose(store: StoreState, peer: Peer, txns: RegionTxns, entry: _Entry) -> 
     operations = fragmenting(peer.spans) if may_fragment else []
     for pending in batch:
         operations += pending.operations
+    if entry.collection is not None:
+        operations.append(collection_mark(entry.collection))
+        entry.collection = None
     version = peer.region.epoch.version
     if not propose_entry(peer, store.outbox, encode_write(version, operations)):
         for pending in batch:

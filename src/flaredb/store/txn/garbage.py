@@ -145,7 +145,7 @@ class GarbageCollection(RegionJob[_Collection]):
 
     def poll(self, store: StoreState) -> bool:
         """See Job."""
-        if store.read_times.safe_point > self._safe_point:
+        if store.read_times.pd_safe_point > self._safe_point:
             self._next_look_ms = 0
         if not self._is_running():
             RegionJob.poll(self, store)
@@ -188,8 +188,8 @@ class GarbageCollection(RegionJob[_Collection]):
 
         A pass is never begun again before its end, or the last regions of a large store would not get their turn.
         """
-        if store.read_times.safe_point > self._safe_point:
-            self._safe_point, self._queued, self._cursor = store.read_times.safe_point, set(), self._kept_from
+        if store.read_times.pd_safe_point > self._safe_point:
+            self._safe_point, self._queued, self._cursor = store.read_times.pd_safe_point, set(), self._kept_from
             self._has_skipped = False
             store.index.raise_floor(self._safe_point)
         if self._safe_point:

@@ -16,9 +16,9 @@ from flaredb.model.timestamps import LOGICAL_BITS
 class ReadTimes:
     """The largest timestamp of any read, and what is known of PD's. Invariant: ``max_ts <= issued_ts``."""
 
-    __slots__ = ("_has_spares", "_offset_ms", "_signing_key", "issued_ts", "max_ts", "safe_point")
+    __slots__ = ("_has_spares", "_offset_ms", "_signing_key", "issued_ts", "max_ts", "pd_safe_point", "safe_point")
 
-    def __init__(self) -> None:
+    def __init__(self, safe_point: int = 0) -> None:
         self.max_ts = 0
         self.issued_ts = 0
         """All timestamps that PD issues from now on are above this one."""
@@ -26,12 +26,18 @@ class ReadTimes:
         self._has_spares = False
         self._offset_ms: int | None = None
         """PD's milliseconds less the store's; None: PD has not been asked yet."""
-        self.safe_point = 0
-        """PD's GC safe point, as far as it is known here. Leaders remove versions that only older reads need."""
+        self.safe_point = safe_point
+        """Older versions may be gone, so older reads, watches and locks are refused. It is on disk (safe_point.py)."""
+        self.pd_safe_point = 0
+        """The highest that PD has told this process; at most ``safe_point``. Garbage collection goes up to it."""
+
+    def raise_safe_point(self, safe_point: int) -> None:
+        """Take a higher safe point, which the caller stages."""
+        self.safe_point = safe_point
 
     def learn_safe_point(self, safe_point: int) -> None:
         """Take a safe point that PD has told."""
-        self.safe_point = max(self.safe_point, safe_point)
+        self.pd_safe_point = max(self.pd_safe_point, safe_point)
 
     def learn(self, ts: int, now_ms: int, signing_key: bytes = b"", spare: int = 0) -> None:
         """Take a timestamp that PD has just given, and the key of the leader that gave it."""

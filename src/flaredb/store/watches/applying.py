@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from flaredb.engine.base import WriteBatch
-from flaredb.model.commands import CHANGE_SPANS, DELETE, Operation
+from flaredb.model.commands import CHANGE_SPANS, DELETE, TXN_HISTORY, Operation
 from flaredb.model.region import Region
 from flaredb.store.replicas.peer import Peer, Replica
+from flaredb.store.txn.safe_point import marked_safe_point, stage_safe_point
 from flaredb.store.txn.spans import stage_part, stage_spans
 from flaredb.store.watches.gaps import UNKNOWN_TS, gap_in, stage_gap, stage_gaps
 from flaredb.store.watches.history import Changed
@@ -18,11 +19,16 @@ from flaredb.txn.spans import Spans, rounded
 
 
 def note_write(peer: Peer, operations: Sequence[Operation], batch: WriteBatch) -> bool:
-    """Take operations that are being applied. True if they may uncover rows that a tombstone has hidden."""
+    """Take operations that are being applied. True if they may uncover rows that a tombstone has hidden.
+
+    Pre: their rows are staged, or a range deletion among them would remove the index rows of later puts.
+    """
     if not operations:
         return False
+    if operations[-1][1] == TXN_HISTORY and operations[-1][0] == DELETE:
+        stage_safe_point(peer.parts.read_times, marked_safe_point(operations[-1]), batch)
     gap = gap_in(operations)
-    peer.parts.index.note_write(operations, gap is not None, batch)
+    peer.parts.index.note_write(operations, gap, batch)
     may_uncover = gap is not None and peer.spans is not None and any(peer.spans.tombstones.find(*rounded(*gap)))
     if peer.spans is not None or operations[0][0] == CHANGE_SPANS:
         _change_spans(peer, operations, gap, batch)

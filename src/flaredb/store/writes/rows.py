@@ -7,6 +7,7 @@ result everywhere.
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Protocol
 from zlib import crc32
 
@@ -47,6 +48,9 @@ OPERATION_BYTES = 1024
 
 LARGE_BYTES = SAMPLE_BYTES // 2
 """Every operation of this size is looked up."""
+
+LISTED_ROWS_MAX = 64
+"""The keys of a deleted range leave the index at once if they are so few, and else in the background."""
 
 _VANISHING = bytes([versions.DELETE])
 """A version begins with its kind, and those that expire come after this one."""
@@ -255,9 +259,20 @@ class RowWriter:
     def _delete_range(self, target: Target, cf: int, start: bytes, end: bytes) -> None:
         bound = end or target.region.end_key or None
         for family in (cf, EXPIRY) if target.stats.has_expiring and not cf else (cf,):
+            if self._index is not None and family in (EXPIRY, TXN_LATEST):
+                self._unindex(self._index, family, start, bound)
             self._batch.delete_range(DATA_CFS[family], start, bound)
             self._pending.delete_range(family, start, bound)
         target.stats.count_unknown()
+
+    def _unindex(self, index: ChangeIndex, cf: int, start: bytes, end: bytes | None) -> None:
+        with suppress(BadBlock):  # damaged rows can be deleted too
+            if (keys := self._pending.keys_of(cf, start, end, LISTED_ROWS_MAX)) is not None:
+                for key in keys:
+                    if row := self._pending.get(cf, key):
+                        index.note_deleted(cf, key, row, self._batch)
+                return
+        index.add_stale(start, end or b"", self._batch)
 
     def _compare_and_swap(
         self, target: Target, cf: int, key: bytes, expected: bytes | None, value: bytes | None, ttl_ms: int = 0

@@ -1,0 +1,67 @@
+"""Known bugs of a store's safe point and of its index of changes, inserted as mutant.py does it."""
+
+from dataclasses import replace
+
+from msgspec import structs
+
+from flaredb.sim.options import Workload
+from flaredb.store import admission
+from flaredb.store.index import change_index, cleanup
+from flaredb.store.snapshots import install
+from flaredb.store.watches import applying
+
+from .mutant import Mutant
+from .shapes import with_faults
+
+
+def _shape(collects_garbage):
+    def shape(options):
+        load = Workload(writers=0, once=0, pinned=0, transactional=1, long_ttls=True, collects_garbage=collects_garbage)
+        pd = replace(options.pd, schedule=structs.replace(options.pd.schedule, gc_life_time_ms=500))
+        calm = replace(options, weather=type(options.weather)(), disk=type(options.disk)(), pd=pd, workload=load)
+        store = options.store.changed(sweep_interval_ms=100, region_split_size_bytes=0, region_max_size_bytes=0)
+        small = replace(calm, store=store, sizes=dict.fromkeys(options.sizes, 2), pd_members=1, splits_min=0)
+        return with_faults(order_ms=200, crash_ms=3_000)(replace(small, stores=4, store_heartbeat_ms=2_000))
+
+    return shape
+
+
+KEPT, COLLECTED = _shape(False), _shape(True)
+
+
+def _safe_point_only_in_memory():
+    return [(admission, "stage_safe_point", lambda times, safe_point, _: times.raise_safe_point(safe_point))]
+
+
+def _backfill_skips_old_versions():
+    true = change_index.read_rows
+
+    def read_rows(view, cf, *bounds):
+        rows, is_all = true(view, cf, *bounds)
+        return rows, is_all or cf == "txn-history"
+
+    return [(change_index, "read_rows", read_rows)]
+
+
+def _returning(owner, name, result):
+    return lambda: [(owner, name, lambda *_: result)]
+
+
+_FIRST_SEEDS = {"a snapshot without its safe point": 4}
+
+INDEX_MUTANTS = tuple(
+    Mutant(name, patches, 8, told, shape, seconds=8, first_seed=_FIRST_SEEDS.get(name, 0))
+    for name, patches, told, shape in (
+        ("a safe point that is only in memory", _safe_point_only_in_memory, "lacks|has safe point", COLLECTED),
+        ("a log entry without its safe point", _returning(applying, "marked_safe_point", 0), "has safe", COLLECTED),
+        (
+            "a snapshot without its safe point",
+            _returning(install, "decode_snapshot_safe_point", 0),
+            "has safe",
+            COLLECTED,
+        ),
+        ("a backfill that skips old versions", _backfill_skips_old_versions, "lacks", KEPT),
+        ("pruning that keeps deleted keys", _returning(cleanup, "_is_stale", False), "keeps an expiry", COLLECTED),
+        ("pruning that removes live keys", _returning(cleanup, "_is_stale", True), "lacks", COLLECTED),
+    )
+)
