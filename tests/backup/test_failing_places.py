@@ -127,7 +127,8 @@ def test_all_spellings_of_a_chunk_have_the_same_rows():
 
 
 def test_backups_of_the_same_millisecond_get_different_ids(storage, monkeypatch):
-    monkeypatch.setattr("flaredb.backup.markers.new_id", iter("112").__next__)
+    ids = iter("112")
+    monkeypatch.setattr("flaredb.backup.markers.new_id", lambda at_s=None: "0" if at_s else next(ids))
     markers = [BackupMarker(storage), BackupMarker(storage)]
     for marker in markers:
         marker.set()

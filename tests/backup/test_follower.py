@@ -51,6 +51,7 @@ class Scene(ThreadHost):
     def __init__(self, cluster, db, path):
         self.cluster, self.db, self.place = cluster, db, Place(path)
         self.record, self.error, self.followers = LogRecord(), "", []
+        self.is_behind = False
 
     def report(self, report):
         yield from self.call(lambda: None)
@@ -59,9 +60,14 @@ class Scene(ThreadHost):
             add_base(self.place, report.written_ts, report.log)
         return self.record
 
+    def fork_if_behind(self):
+        if is_behind := self.is_behind:
+            self.record, self.is_behind = LogRecord(), False
+        return is_behind
+
     def start(self, pace=PACE, with_ranges=True):
         client = self.cluster.aio_connect()
-        self.follower = Follower(txn_core(client._core), self.place, self, pace, with_ranges)
+        self.follower = Follower(txn_core(client._core), self.place, self, pace, with_ranges, self.fork_if_behind)
         run = client._run(self.follower.run())
         self.followers.append((client, asyncio.ensure_future(run)))
 
@@ -246,6 +252,13 @@ async def test_a_log_that_cannot_go_on_is_followed_by_another(cluster, tmp_path,
         *earlier, last = find_windows(scene.place)
         assert all(window.until < last.since for window in earlier)
         assert bool(scene.record.earlier_ts) == (mishap is not lose_the_bases), "PD tells only of what is there"
+
+
+async def test_after_a_pause_it_looks_for_a_fork(cluster, tmp_path, monkeypatch):
+    async with following(cluster, tmp_path) as (scene, _):
+        first, scene.is_behind = scene.record.log, True
+        monkeypatch.setattr(follower, "PAUSE_MS_MAX", 0)
+        await scene.until(lambda: scene.record.log not in ("", first))
 
 
 async def test_it_names_the_lock_that_it_waits_for(cluster, tmp_path, monkeypatch):

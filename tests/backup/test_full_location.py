@@ -4,6 +4,7 @@ import os
 
 import pytest
 
+from flaredb.backup.histories import History
 from flaredb.backup.log_upkeep import LogUpkeep, Pace
 from flaredb.backup.manifest import backup_ids, chunk_name, known_chunks, write_manifest
 from flaredb.backup.storage import DirectoryStorage, StorageError
@@ -50,7 +51,7 @@ def test_pruning_without_a_new_backup_keeps_the_last_good_one(tmp_path, damaged,
         if name in damaged:
             storage.put(chunk_name(chunk.sha256), b"")
     add_chunk(storage, ROWS[:1])  # of a backup that was killed
-    keep_last_good(storage, (7, "", ""), 1)
+    keep_last_good(storage, (History(7, 0), "", ""), 1)
     assert (backup_ids(storage), len(known_chunks(storage))) == ([*kept], len(kept))
 
 

@@ -1,12 +1,14 @@
-"""A backup that is interrupted leaves no marker, which would keep pruning from freeing space for a week."""
+"""A backup that is interrupted leaves no marker, which would keep pruning from freeing space for an hour."""
 
 import asyncio
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 
 import pytest
 
-from flaredb.backup import create
+from flaredb.backup import create, markers
 from flaredb.backup.manifest import RUNNING
 from flaredb.backup.storage import StorageError, open_storage
 from tests.patience import HANG_S
@@ -50,3 +52,24 @@ async def test_while_the_removal_of_its_marker_waits_for_a_thread(tmp_path, monk
 
     monkeypatch.setattr(create, "_catch_moment", fail)
     assert await interrupt(storage, reached, goes_on) == []
+
+
+def test_a_marker_ends_an_hour_after_its_last_renewal(tmp_path, monkeypatch):
+    storage, now_s, pruning = open_storage(str(tmp_path)), [time.time()], markers.PRUNING + "9"
+    monkeypatch.setattr(markers, "time", SimpleNamespace(time=lambda: now_s[0]))
+    storage.put(pruning, b"")
+    marker = markers.BackupMarker(storage)
+    marker.set()
+    for _ in range(30):
+        now_s[0] += markers.RENEW_S
+        marker.renew()
+        assert len(markers.running_backups(storage, pruning)) == 2
+    assert marker.is_set()
+    now_s[0] += 3_601
+    assert not markers.running_backups(storage, pruning)
+    for _ in range(3):
+        now_s[0] += markers.RENEW_S
+        marker.renew()
+    assert not marker.is_set(), "a process that was only suspended may have lost chunks"
+    marker.remove(pytest.fail)
+    assert [*storage.names(RUNNING)] == [pruning]

@@ -318,8 +318,7 @@ def test_the_cluster_is_not_guessed(tmp_path):
     storage = DirectoryStorage(tmp_path)
     add_window(storage, 7, ["10:00"], "12:00")
     add_window(storage, 8, ["11:30"], "14:00")
-    assert choose(storage, Moment("time", at("11:00"))).manifest.cluster_id == 7
-    for moment in (Moment("latest"), Moment("time", at("11:45"))):
+    for moment in (Moment("latest"), Moment("time", at("11:00")), Moment("time", at("11:45"))):
         with pytest.raises(CannotRestore, match="--cluster 7 or --cluster 8"):
             choose(storage, moment)
         assert choose(storage, moment, cluster_id=7).replay.window.cluster_id == 7

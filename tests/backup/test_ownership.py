@@ -1,14 +1,18 @@
 """Who may write to a backup location."""
 
+import errno
 import os
 import shutil
+from unittest.mock import Mock
 
 import pytest
 
 from flaredb.backup.ownership import OwnedStorage
 from flaredb.backup.storage import DirectoryStorage, StorageError
+from flaredb.local import directory_timeline
 from flaredb.local.directory_timeline import timeline_of
 from flaredb.wire.pd_states import BackupWriter
+from tests.backup.bucket import Bucket
 from tests.backup.logs import LOG, add_base, add_segments, ts
 
 FORMAT_1 = b'{"format":1,"timeline":"original"}\n'
@@ -19,7 +23,7 @@ def writing(place, timeline="original", cluster_id=7, **known):
 
 
 def test_a_copy_is_refused_until_the_location_is_handed_over(tmp_path):
-    original, copy = writing(tmp_path), writing(tmp_path, "copy", has_used_place=True)
+    original, copy = writing(tmp_path), writing(tmp_path, "copy", has_used_place=True, is_copy=True)
     add_base(original, 1)
     assert (tmp_path / "owners/7").read_bytes() == FORMAT_1
     add_base(writing(tmp_path, "", cluster_id=8), 2, "8-1")
@@ -76,6 +80,80 @@ def test_a_timeline_survives_a_rename_but_no_copy(tmp_path):
     known = timeline_of(str(tmp_path / "a"), "")
     moved = (tmp_path / "a").rename(tmp_path / "b")
     moved.chmod(0o700)
-    (moved / "file").touch()
+    born_ns = moved.stat().st_mtime_ns
+    while moved.stat().st_mtime_ns == born_ns:  # the kernel's clock ticks only every few milliseconds
+        (moved / "file").touch()
+        (moved / "file").unlink()
     assert timeline_of(str(moved), known) == known
     assert timeline_of(str(shutil.copytree(moved, tmp_path / "a")), known) != known
+
+
+@pytest.mark.parametrize(("birth", "is_same"), [("5.000000123", True), ("5.000000000", False), ("", False)])
+def test_only_an_exact_birth_time_outweighs_another_inode(tmp_path, monkeypatch, birth, is_same):
+    monkeypatch.setattr(directory_timeline, "_linux_birth", lambda _path: birth)
+    assert (timeline_of(str(tmp_path), f"0-{birth}") == f"0-{birth}") == is_same
+
+
+def owning(storage, timeline="original", **known):
+    return OwnedStorage(storage, "place", BackupWriter(7, timeline, **known))
+
+
+def test_the_owner_is_as_young_as_the_newest_backup(tmp_path):
+    bucket = Bucket()
+    for storage in (writing(tmp_path), owning(bucket.storage)):
+        add_base(storage, 1)
+    os.utime(tmp_path / "owners/7", (0, 0))
+    for each in (writing(tmp_path), storage):
+        add_base(each, 2)
+    assert (tmp_path / "owners/7").stat().st_mtime >= max(each.stat().st_mtime for each in tmp_path.glob("backups/*"))
+    assert [*bucket.objects][-1] == "owners/7"
+
+
+@pytest.mark.parametrize("rule", ["delete files", "delete objects", "archive objects"])
+@pytest.mark.parametrize("is_running", [False, True])
+def test_after_a_rule_has_taken_everything_only_the_original_goes_on(tmp_path, rule, is_running):
+    bucket = Bucket()
+    storage = DirectoryStorage(tmp_path) if rule == "delete files" else bucket.storage
+    add_base(running := owning(storage), 1)
+    bucket.archive()
+    for name in [*storage.names("")] if rule.startswith("delete") else ():
+        storage.delete(name)
+    with pytest.raises(StorageError, match="another copy"):
+        add_base(owning(storage, "copy", has_used_place=True, is_copy=True), 2)
+    add_base(running if is_running else owning(storage, has_used_place=True), 3)
+    assert storage.get("owners/7") == FORMAT_1
+
+
+def test_a_copy_that_lacks_a_backup_does_not_adopt_the_location(tmp_path):
+    for timestamp in (1, 2):
+        add_base(DirectoryStorage(tmp_path), timestamp, branch=0)
+    with pytest.raises(StorageError, match=r"another copy.*set backup-place again"):
+        add_base(writing(tmp_path, "old", is_copy=True, branch=0, claims=(1,)), 3)
+    add_base(writing(tmp_path, "moved", is_copy=True, branch=0, claims=(1, 2)), 3)
+
+
+@pytest.mark.parametrize("kind", ["directory", "directory without links", "bucket"])
+def test_of_two_claimants_one_wins(tmp_path, monkeypatch, kind):
+    storage = Bucket().storage if kind == "bucket" else DirectoryStorage(tmp_path)
+    if kind == "directory without links":
+        monkeypatch.setattr(os, "link", Mock(side_effect=OSError(errno.EPERM, "no links")))
+
+    def get_and_be_overtaken(name):
+        del storage.get
+        try:
+            return storage.get(name)
+        finally:
+            add_base(owning(storage), 1)
+
+    storage.get = get_and_be_overtaken
+    with pytest.raises(StorageError, match="another copy"):
+        add_base(owning(storage, "copy"), 2)
+    assert storage.get("owners/7") == FORMAT_1
+    assert not [*tmp_path.glob("owners/.*")]
+
+
+def test_a_server_without_conditional_writes_can_be_claimed():
+    bucket = Bucket()
+    bucket.has_conditions = False
+    add_base(owning(bucket.storage), 1)
+    assert bucket.objects["owners/7"] == FORMAT_1

@@ -11,9 +11,9 @@ from types import SimpleNamespace
 import pytest
 
 import flaredb
-from flaredb.backup import markers, restore_marker
+from flaredb.backup import markers
 from flaredb.backup.cluster_rows import ClusterRows
-from flaredb.backup.restore_marker import RestoreMarker
+from flaredb.backup.markers import RestoreMarker
 from flaredb.backup.storage import DirectoryStorage, StorageError
 from flaredb.local.waiting import wait_until
 from flaredb.recipes import Lock
@@ -41,7 +41,7 @@ def kill_restore(shop, *words):
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(ClusterRows, "write", write)
-        patch.setattr(RestoreMarker, "_remove", lambda _self: None)
+        patch.setattr(RestoreMarker, "remove", lambda _self: None)
         assert "killed" in shop.backup("restore", *words, code=1)
 
 
@@ -56,6 +56,10 @@ def test_an_unfinished_restore_shows_until_it_is_repeated(shop, old):
     assert not [*old.glob("all/running/*")]
     shop.backup("restore", old / "all", code=1)
     assert "restore" not in status(shop), "one that was refused has not begun"
+
+
+def test_a_restore_into_another_cluster_says_what_it_has_left_out(shop, old):
+    assert "rights, limits and backups are off" in shop.backup("restore", old / "all")
 
 
 def test_an_unfinished_restore_is_abandoned(shop, old, tmp_path):
@@ -92,8 +96,7 @@ def test_pd_refuses_a_bad_record(cluster, restore):
 def test_the_marker_lasts_only_while_it_is_renewed(tmp_path, monkeypatch):
     storage, now_s, own = DirectoryStorage(tmp_path), [time.time()], markers.PRUNING + "9"
     storage.put(own, b"")
-    for module in (markers, restore_marker):
-        monkeypatch.setattr(module, "time", SimpleNamespace(time=lambda: now_s[0]))
+    monkeypatch.setattr(markers, "time", SimpleNamespace(time=lambda: now_s[0]))
 
     async def after_two_hours(patience_s):
         async with RestoreMarker(storage):
@@ -102,7 +105,7 @@ def test_the_marker_lasts_only_while_it_is_renewed(tmp_path, monkeypatch):
             return await asyncio.to_thread(wait_until, lambda: markers.running_backups(storage, own), patience_s)
 
     assert not asyncio.run(after_two_hours(0.01))
-    monkeypatch.setattr(restore_marker, "RENEW_S", 0.01)
+    monkeypatch.setattr(markers, "RENEW_S", 0.01)
     assert asyncio.run(after_two_hours(HANG_S))
 
 

@@ -132,3 +132,9 @@ def test_a_log_is_joined_and_pruned_in_a_bucket(bucket):
     assert upkeep.run(logs.LOG, logs.ts(32))
     assert len(list_segments(storage)) == 4
     assert logs.all_changes(storage, *find_windows(storage)) == logs.changes_of(13, 32)
+
+
+def test_the_first_claim_stays(storage):
+    for data in (b"first", b"second"):
+        storage.put_if_absent("owners/7", data)
+    assert storage.get("owners/7") == b"first"

@@ -7,6 +7,7 @@ import time
 import pytest
 
 from flaredb.backup.manifest import find_backup
+from flaredb.backup.plan import read_plan
 from flaredb.backup.segments import list_segments
 from flaredb.backup.storage import DirectoryStorage
 from flaredb.backup.windows import find_windows
@@ -16,7 +17,7 @@ from tests.cli.rig import run
 from tests.local.directories import hook_servers, opened, wrapped_python
 from tests.patience import HANG_S
 
-pytestmark = [pytest.mark.process, pytest.mark.thorough]
+pytestmark = [pytest.mark.process, pytest.mark.thorough, pytest.mark.filterwarnings("ignore:the backups of")]
 
 A_DAY_LATER = """
 import time
@@ -88,9 +89,14 @@ def test_copies_at_the_same_log_index_share_no_rows(tmp_path):
         with opened(directory) as db:
             db.put(b"key", directory.name.encode())
             assert command(directory, "backup", "create", place).code == 0
-        regions += find_backup(DirectoryStorage(place), "").regions
+        regions += read_plan(DirectoryStorage(place)).newest().regions
         shutil.rmtree(place / "owners")
     assert regions[0].chunks != regions[1].chunks
+    with opened(second):
+        assert "--branch 0 or" in command(second, "backup", "restore", place, "--replace").err
+        assert "has forked" in command(second, "status").out
+        assert command(second, "ctl", "config", "set", "backup-place", "").code == 0
+        assert "has forked" not in command(second, "status").out
 
 
 def test_an_upgraded_directory_claims_its_location_before_a_backup_is_due(tmp_path, monkeypatch):
@@ -103,3 +109,17 @@ def test_an_upgraded_directory_claims_its_location_before_a_backup_is_due(tmp_pa
     shutil.rmtree(place / "owners")
     put(shop, b"upgraded")
     assert "another copy" in command(shutil.copytree(shop, tmp_path / "copy"), "backup", "create", place).err
+
+
+def test_a_moved_directory_is_loud_until_the_location_is_handed_over(tmp_path):
+    shop, moved, place = tmp_path / "shop", tmp_path / "moved", tmp_path / "safe"
+    put(shop, b"first")
+    assert command(shop, "ctl", "config", "set", "backup-place", place).code == 0
+    with opened(shutil.copytree(shop, moved)) as db:
+        with pytest.warns(RuntimeWarning, match=r"need attention.*delete .*/owners/"):
+            db.put(b"key", b"second")
+        assert (command(moved, "status").code, command(moved, "doctor").code) == (1, 2)
+        next(place.glob("owners/*")).unlink()
+        assert command(moved, "ctl", "config", "set", "backup-place", place).code == 0
+        assert wait_until(lambda: command(moved, "status").code == 0, HANG_S)
+    assert not (moved / "run/backup-trouble").exists()

@@ -14,13 +14,14 @@ from flaredb.pd.cluster.messages import (
     GetVersionGaps,
     PdError,
     RaiseTimestamps,
+    ReportHistory,
     ReportLog,
     SetTimeline,
     SetVersionGaps,
 )
 from flaredb.pd.cluster.schedule_messages import SetScheduleConfig
 from flaredb.pd.cluster.version_gaps import GAPS_MAX
-from flaredb.wire.pd_states import LogReport
+from flaredb.wire.pd_states import CLAIMS_MAX, HistoryReport, LogReport
 from tests.pd.helpers import Driver, cluster_of
 
 PLACE = "s3://backups/cluster"
@@ -152,6 +153,36 @@ def test_a_copy_or_an_emptied_place_counts_on_no_backup(call):
     assert driver.core.backups.log.saved_ts == 0
     driver = driver.restart()
     assert (driver.core.backups.log.saved_ts, next_at(driver)) == (0, "now")
+
+
+def test_a_fork_begins_one_branch_and_is_shown_until_it_is_acknowledged():
+    driver = scheduled("2026-12-23T18:00", window="7d")
+    driver.ask(ReportLog(LogReport("one", "", 9, 8, has_base=True)))
+    driver.ask(ReportHistory(HistoryReport(0, PLACE, 0)))
+    forked = driver.core.backups.writer(7, 0)
+    assert (bool(forked.branch), forked.log, next_at(driver)) == (True, "", "now")
+    driver = driver.restart()
+    assert driver.core.backups.forked_place == PLACE
+    driver.ask(ConfirmPlace(PLACE, is_empty=False))
+    driver.ask(ReportHistory(HistoryReport(0, PLACE, 0)))  # another process has found the same
+    assert (driver.core.backups.writer(7, 0).branch, driver.core.backups.forked_place) == (forked.branch, "")
+
+
+def test_only_the_last_claims_are_kept():
+    driver = scheduled("2026-12-23T18:00")
+    for timestamp in range(1, CLAIMS_MAX + 2):
+        driver.ask(ReportHistory(HistoryReport(timestamp)))
+    assert driver.restart().core.backups.writer(7, 0).claims == tuple(range(2, CLAIMS_MAX + 2))
+
+
+def test_a_copy_counts_as_refused_until_it_has_written():
+    driver = scheduled("2026-12-23T18:00", window="7d")
+    for call in (SetTimeline("original"), ReportLog(LogReport("one", "", 9, 8)), SetTimeline("copy")):
+        driver.ask(call)
+    assert driver.core.backups.error(7).endswith("/owners/7")
+    assert driver.core.backups.writer(7, 0).claimed_ts == 9
+    driver.ask(ReportLog(LogReport("one", "one", 10, 9)))
+    assert not driver.core.backups.error(7)
 
 
 def test_a_clock_that_was_wrong_does_not_end_backups() -> None:

@@ -56,10 +56,16 @@ def test_it_says_what_a_disaster_would_lose(facts, lost):
 def test_a_continuous_backup_in_trouble_is_a_note(trouble, note):
     verdict = judge(cluster(backups=BackupFacts(HOUR_S, "/b", is_known=True, window_s=HOUR_S, **trouble)))
     assert note in verdict.notes[0]
-    assert verdict.level == Level.HEALTHY
+    assert verdict.level == (Level.DEGRADED if "log_error" in trouble else Level.HEALTHY)
 
 
-def test_a_failure_is_a_note_and_the_cluster_stays_healthy() -> None:
+def test_a_failure_degrades_the_cluster() -> None:
     verdict = judge(cluster(backups=BackupFacts(None, "/b", 600, error="no space left")))
     assert verdict.notes == ("The last backup to /b failed: no space left.",)
-    assert verdict.level == Level.HEALTHY
+    assert verdict.sentence.startswith("Degraded: backups fail")
+
+
+def test_a_fork_degrades_the_cluster() -> None:
+    verdict = judge(cluster(backups=BackupFacts(forked_place="/b")))
+    assert verdict.level == Level.DEGRADED
+    assert verdict.notes[0].startswith("The history in /b has forked")

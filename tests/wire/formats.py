@@ -318,7 +318,7 @@ def pd_directory() -> dict[str, Sample]:
         ),
         "version gaps": (dump_record([VersionGap("61", "62", 5, 6)]), partial(load_record, kind=list[VersionGap])),
         "timeline": (
-            dump_record(full(pd_states.TimelineRecord("12-34.5", "/b"))),
+            dump_record(full(pd_states.TimelineRecord("12-34.5", "/b", True, 5, (6, 7), "/c"))),
             partial(load_record, kind=pd_states.TimelineRecord),
         ),
         "layout": (dump_record(pd_states.LayoutRecord(3, (b"m",))), partial(load_record, kind=pd_states.LayoutRecord)),

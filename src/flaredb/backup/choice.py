@@ -8,12 +8,13 @@ from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Literal, NamedTuple
 
+from flaredb.backup.histories import UNKNOWN_BRANCH, History
 from flaredb.backup.manifest import BackupDamaged, Manifest, find_backup, read_manifest
 from flaredb.backup.plan import RestorePlan, read_plan
 from flaredb.backup.replay import Replay
 from flaredb.backup.restore import CannotRestore
 from flaredb.backup.segments import list_segments, read_content
-from flaredb.backup.storage import FileMissing, Storage
+from flaredb.backup.storage import OWNERS, FileMissing, Storage
 from flaredb.backup.windows import Window, offset_of, unbroken
 from flaredb.model.timestamps import LOGICAL_BITS, NO_OFFSET, SMALL_OFFSET_MS, Offset
 
@@ -42,25 +43,31 @@ class Choice(NamedTuple):
     raw: Manifest | None = None
 
 
-def choose(storage: Storage, moment: Moment | None, backup_id: str = "", cluster_id: int = 0) -> Choice:
-    """Without a moment, the newest backup. ``backup_id`` and ``cluster_id`` limit the choice, if they are given.
+def choose(
+    storage: Storage, moment: Moment | None, backup_id: str = "", cluster_id: int = 0, branch: int | None = None
+) -> Choice:
+    """Without a moment, the newest backup. The other arguments limit the choice, and must leave one history.
 
     Errors: CannotRestore, BackupDamaged, StorageError.
     """
+    named = find_backup(storage, backup_id) if backup_id else None
+    if named and moment is None and not cluster_id and branch is None:
+        return Choice(named)
+    plan = _one_history(storage, read_plan(storage), backup_id, cluster_id, branch)
+    windows = plan.windows
     if moment is None:
-        return Choice(_newest(storage, backup_id, cluster_id))
-    plan = read_plan(storage)
-    windows = [each for each in plan.windows if cluster_id in (0, each.cluster_id)]
+        _check_no_copy([] if named else windows)
+        return Choice(named or plan.newest())
     try:
-        newest = _newest(storage, backup_id, cluster_id)
+        newest = named or plan.newest()
     except BackupDamaged:
-        if backup_id or moment.kind == "latest" or not windows:
+        if moment.kind == "latest" or not windows:
             raise
         newest = plan.backups[windows[-1].bases[-1].id]  # no window needs the damaged one
     if backup_id:
         windows = [each._replace(bases=[base]) for each in windows for base in each.bases if base.id == backup_id]
     if moment.kind == "latest":
-        return _latest(storage, plan, windows, newest, backup_id, cluster_id)
+        return _latest(storage, plan, windows, newest, backup_id)
     found = [choice for window in windows if (choice := _in_window(storage, window, moment))]
     try:
         alone = Choice(newest, moment.timestamp(newest.timestamp_offset))
@@ -69,12 +76,11 @@ def choose(storage: Storage, moment: Moment | None, backup_id: str = "", cluster
             raise CannotRestore(f"{error}. Choose a later moment, or an earlier backup") from None
     else:
         # Between two windows versions may have been destroyed, which a backup does not always know.
-        is_later = all(each.until < alone.as_of for each in windows if each.cluster_id == newest.cluster_id)
+        is_later = all(each.until < alone.as_of for each in windows)
         if not windows or (_has_versions(newest, alone.as_of) and (backup_id or is_later)):
             found.insert(0, alone)
     if not found:
-        raise CannotRestore(_outside(storage, plan, windows, moment, cluster_id))
-    _check_one_cluster([each.manifest.cluster_id for each in found], "that moment")
+        raise CannotRestore(_outside(storage, plan, windows, moment))
     _check_no_copy([each.replay.window for each in found if each.replay])
     return found[-1]
 
@@ -98,23 +104,55 @@ def exact_time(ts: int, offset: Offset, margin_ms: int = 0) -> str:
     return moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
-def _newest(storage: Storage, backup_id: str, cluster_id: int) -> Manifest:
-    if not cluster_id:
-        return find_backup(storage, backup_id)
-    manifests = [find_backup(storage, backup_id)] if backup_id else read_plan(storage).backups.values()
-    if not (own := [each for each in manifests if each.cluster_id == cluster_id]):
-        raise CannotRestore(f'no such backup is of cluster {cluster_id}: see "flaredb backup list"')
-    return max(own, key=lambda each: each.timestamp)
+def shown_histories(storage: Storage, plan: RestorePlan) -> list[str]:
+    """A line for each history: the options that choose it, and what it has. Errors: StorageError."""
+    lines = []
+    for history in sorted(set(plan.histories.values())):
+        own = plan._replace(damaged={}).of(history)
+        newest = own.newest()
+        line = f"{_options(plan, history)}: newest backup {newest.id}, rows: {newest.rows:,}"
+        if own.windows:
+            line += f"; log until {span_of(storage, own.windows[-1])[1]}"
+        if history.branch == UNKNOWN_BRANCH:
+            line += "; made by a release before 0.6, on either side of the fork"
+        elif history.branch:
+            line += f"; a fork, begun at {exact_time(history.branch, newest.timestamp_offset)}"
+        lines.append(line)
+    return lines
 
 
-def _latest(
-    storage: Storage, plan: RestorePlan, windows: Sequence[Window], newest: Manifest, backup_id: str, cluster_id: int
-) -> Choice:
+def _options(plan: RestorePlan, history: History) -> str:
+    has_fork = any(each != history and each.cluster_id == history.cluster_id for each in plan.histories.values())
+    return f"--cluster {history.cluster_id}" + f" --branch {history.branch}" * has_fork
+
+
+def _one_history(
+    storage: Storage, plan: RestorePlan, backup_id: str, cluster_id: int, branch: int | None
+) -> RestorePlan:
+    """The part of the plan that the user has named. Errors: CannotRestore, which lists the histories."""
+    if not plan.backups:
+        return plan
+    found = {
+        each
+        for each_id, each in plan.histories.items()
+        if backup_id in ("", each_id) and cluster_id in (0, each.cluster_id) and branch in (None, each.branch)
+    }
+    options = " or ".join(_options(plan, each) for each in sorted(found))
+    if not found:
+        wanted = [f"cluster {cluster_id}"] * bool(cluster_id) + [f"branch {branch}"] * (branch is not None)
+        problem = f"no such backup is of {', '.join(wanted) or 'this location'}"
+    elif len(found) > 1:
+        problem = f"this location has more than one history, so nothing was changed: choose {options}, or name a backup"
+    elif plan.damaged and not (backup_id or cluster_id) and len([*storage.names(OWNERS)]) > 1:
+        problem = f"{plan.damaged[max(plan.damaged)]}. It may be another cluster's: confirm {options}, or name a backup"
+    else:
+        return plan.of(found.pop())
+    raise CannotRestore("\n  ".join([problem, *shown_histories(storage, plan)]))
+
+
+def _latest(storage: Storage, plan: RestorePlan, windows: Sequence[Window], newest: Manifest, backup_id: str) -> Choice:
     """The end of the last window, unless a backup of all data is newer. Raw data is that of the newest."""
-    whole = [newest] if backup_id else [*plan.newest_of_all_data().values()]
-    whole = [each for each in whole if cluster_id in (0, each.cluster_id)] or [newest]
-    last = max(whole, key=lambda each: each.timestamp)
-    _check_one_cluster([last.cluster_id, *(each.cluster_id for each in windows or whole)], "a latest moment")
+    last = newest if backup_id else next(iter(plan.newest_of_all_data().values()), newest)
     if not windows:
         return Choice(last)
     _check_no_copy(windows)
@@ -175,16 +213,8 @@ def _has_versions(manifest: Manifest, ts: int) -> bool:
     return manifest.versions_since is not None and manifest.versions_since <= ts <= manifest.versions_until
 
 
-def _check_one_cluster(cluster_ids: Sequence[int], what: str) -> None:
-    if len(ids := sorted(set(cluster_ids))) > 1:
-        raise CannotRestore(
-            f"the backups of several clusters have {what}: choose {' or '.join(f'--cluster {each}' for each in ids)}. "
-            '"flaredb backup list" shows what each has'
-        )
-
-
 def _check_no_copy(windows: Sequence[Window]) -> None:
-    """Errors: CannotRestore if another of these windows ran beside the last. Pre: they are of one cluster id."""
+    """Errors: CannotRestore if another of these windows ran beside the last: a fork from before 0.6."""
     for other in windows[:-1]:
         last = windows[-1]
         if other.until - max(other.since, last.since) > OVERLAP_MS_MAX << LOGICAL_BITS:
@@ -195,7 +225,7 @@ def _check_no_copy(windows: Sequence[Window]) -> None:
             )
 
 
-def _outside(storage: Storage, plan: RestorePlan, windows: Sequence[Window], moment: Moment, cluster_id: int) -> str:
+def _outside(storage: Storage, plan: RestorePlan, windows: Sequence[Window], moment: Moment) -> str:
     """Names the nearest moments that can be restored."""
     wanted = exact_time(moment.ts, NO_OFFSET)
     spans = [span_of(storage, window) for window in windows]
@@ -207,6 +237,6 @@ def _outside(storage: Storage, plan: RestorePlan, windows: Sequence[Window], mom
         with suppress(ValueError):
             ts = moment.timestamp(manifest.timestamp_offset)
             is_whole = not any(gap.since <= ts <= gap.until for gap in manifest.version_gaps)
-            if cluster_id in (0, manifest.cluster_id) and _has_versions(manifest, ts) and is_whole:
+            if _has_versions(manifest, ts) and is_whole:
                 return f"{text}. Backup {manifest.id} has old versions from that moment: name it to use them"
     return text

@@ -33,6 +33,7 @@ from flaredb.backup.markers import BackupMarker
 from flaredb.backup.outcomes import Inquiry, holds
 from flaredb.backup.reuse import EarlierBackups
 from flaredb.backup.sections import Spool, stored_sections
+from flaredb.backup.segments import began_before
 from flaredb.backup.selection import Selection
 from flaredb.backup.storage import LocationFull, Storage, StorageError
 from flaredb.backup.upkeep import discard_chunks
@@ -103,6 +104,9 @@ class Options:
     log: str = ""
     is_extra: bool = False
     """See Manifest. Pre: that log has begun."""
+
+    claim: Callable[[str, int], int | None] = lambda _leader, _timestamp: None
+    """Called like ``read_gaps`` with the backup's timestamp, just before it is published. Returns its branch."""
 
 
 @dataclass(slots=True)
@@ -191,6 +195,10 @@ async def _copy_moment(pd: PdClient, copy: _Copy, moment: _Moment, backup_id: st
     versions_since = max(await pd.gc_safe_point(), moment.safe_point)
     regions, outcomes = await copy.run(moment, pd.cluster_id)
     is_base = moment.log_since >= max(versions_since, 1)  # unless the log has stopped long ago
+    await pd.min_ts()
+    branch = await asyncio.to_thread(options.claim, await pd.leader(), moment.timestamp)
+    if branch and began_before(options.log, branch):  # that log stays with the former branch
+        is_base = False
     return Manifest(
         backup_id,
         pd.cluster_id,
@@ -210,6 +218,7 @@ async def _copy_moment(pd: PdClient, copy: _Copy, moment: _Moment, backup_id: st
         log=options.log if is_base else "",
         log_since=moment.log_since if is_base else 0,
         is_extra=options.is_extra,
+        branch=branch,
         version_gaps=gaps_of_backup(gaps_in(gaps, options.start, options.end), versions_since, moment.versions_until),
     )
 

@@ -36,6 +36,9 @@ FLUSH_LOOK_MS = 100
 STALLED_MS = 10_000
 """If the log stands still this far behind, PD is told why."""
 
+PAUSE_MS_MAX = 60_000
+"""After a longer pause the follower looks for a fork: its machine may have been resumed from an image of its memory."""
+
 JOINED_UPKEEPS = 12
 """An empty segment is extended for so many periods of upkeep. Only whole segments are pruned."""
 
@@ -75,8 +78,20 @@ class _Log:
 class Follower:
     """Keeps a log going, or begins a new one."""
 
-    def __init__(self, core: TxnCore, storage: Storage, host: Host, pace: Pace, with_ranges: bool) -> None:
-        """``with_ranges``: a range delete is stored as one record, which 0.4 cannot read, instead of key by key."""
+    def __init__(
+        self,
+        core: TxnCore,
+        storage: Storage,
+        host: Host,
+        pace: Pace,
+        with_ranges: bool,
+        fork_if_behind: Callable[[], bool] = lambda: False,
+    ) -> None:
+        """``with_ranges``: a range delete is stored as one record, which 0.4 cannot read, instead of key by key.
+
+        ``fork_if_behind`` blocks, and returns True if it has found a fork (histories.py). PD knows no log then.
+        """
+        self._fork_if_behind, self._attempt_ts = fork_if_behind, 0
         self._core, self._storage, self._host, self._pace = core, storage, host, pace
         self._with_ranges = with_ranges
         self._bases = KnownBases(storage)
@@ -121,7 +136,7 @@ class Follower:
     def _attempt(self) -> Plan[None]:
         """Go on with the log that PD knows, or begin one. Returns when another follower has begun one."""
         record = yield from self._host.report(LogReport(error=self._error))
-        now_ts = yield from self._timestamp()
+        self._attempt_ts = now_ts = yield from self._timestamp()
         goes_on = record.log not in ("", self._ended)
         if goes_on and physical_ms(now_ts) - physical_ms(record.written_ts) < self._pace.hold_ms:
             yield from self._barrier.hold(record.written_ts, is_old=True)
@@ -136,6 +151,8 @@ class Follower:
                 return
             if log.until > later.claimed_ts:  # a copy of this cluster has written it
                 log = None
+        if log is None and (yield from self._host.call(self._fork_if_behind)):
+            return
         self._log = log
         self._resumed_ts = self._resumed_ts or (log.until if log else 0)
         after = (0, behind(log.until)) if log else None
@@ -215,6 +232,9 @@ class Follower:
 
     def _write(self, log: _Log, pending: _Pending, until: int, give_up_ms: int) -> Plan[bool]:
         """Store the changes up to ``until``, and tell PD. Result: False if that knows another log."""
+        if physical_ms(until) - physical_ms(max(log.until, self._attempt_ts)) > PAUSE_MS_MAX:
+            if (yield from self._insist(partial(self._host.call, self._fork_if_behind), give_up_ms)):
+                return False
         count, pieces, changes, ranges = pending.cut(until)
         empty = pending.empty
         longest_ms = JOINED_UPKEEPS * self._pace.upkeep_ms

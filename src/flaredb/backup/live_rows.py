@@ -7,11 +7,13 @@ from contextlib import suppress
 from dataclasses import replace
 
 from flaredb.backup.contents import is_key
+from flaredb.backup.histories import histories_of
 from flaredb.backup.manifest import BackupDamaged, Manifest, RegionBackup, backup_ids, read_manifest
 from flaredb.backup.outcomes import Inquiry, Outcomes
 from flaredb.backup.sections import stored_sections
 from flaredb.backup.selection import Selection
 from flaredb.backup.storage import FileMissing, Storage
+from flaredb.backup.windows import base_of
 from flaredb.model.commands import TXN_LATEST
 from flaredb.model.keys import rows_range
 from flaredb.model.timestamps import LOGICAL_BITS
@@ -45,14 +47,16 @@ def has_live_row(selection: Selection, kind: str, outcomes: Outcomes, as_of: int
     return any(is_key(cf, value, now_ms << LOGICAL_BITS) for rows in keys for cf, _, value in rows)
 
 
-def other_backup(storage: Storage, start: bytes, end: bytes, kinds: tuple[str, ...], as_of: int, now_ms: int) -> str:
+def other_backup(
+    storage: Storage, tried: Manifest, start: bytes, end: bytes, kinds: tuple[str, ...], as_of: int, now_ms: int
+) -> str:
     """A sentence that names the newest backup with a live row of one of ``kinds`` in [start, end).
 
-    Errors: StorageError.
+    It prefers the history of ``tried``, and says so if it names another. Errors: StorageError.
     """
     manifests = list(_readable(storage))
-    if len({manifest.cluster_id for manifest in manifests}) == 1:  # ids show the clocks of several machines
-        manifests.sort(key=lambda manifest: manifest.timestamp)
+    histories = histories_of(map(base_of, [tried, *manifests]))
+    manifests.sort(key=lambda each: (histories[each.id] == histories[tried.id], each.timestamp))
     for moment in (as_of, 0) if as_of else (0,):
         for manifest in reversed(manifests):
             if moment and not (manifest.versions_since or 0) <= moment <= manifest.versions_until:
@@ -60,7 +64,8 @@ def other_backup(storage: Storage, start: bytes, end: bytes, kinds: tuple[str, .
             with suppress(BackupDamaged, FileMissing):
                 if _has_any(storage, manifest, start, end, kinds, moment, now_ms):
                     how = " at another moment" if moment != as_of else ""
-                    return f"The newest backup that has some{how} is {manifest.id}"
+                    whose = "" if histories[manifest.id] == histories[tried.id] else ", of another cluster or branch"
+                    return f"The newest backup that has some{how} is {manifest.id}{whose}"
     return "No backup here has any"
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from itertools import groupby
 
+from flaredb.backup.histories import History, histories_of
 from flaredb.backup.manifest import BackupDamaged
 from flaredb.backup.markers import PRUNING, running_backups, unique_name
 from flaredb.backup.segments import (
@@ -20,7 +21,7 @@ from flaredb.backup.segments import (
     write_segment,
 )
 from flaredb.backup.storage import FileMissing, Storage
-from flaredb.backup.windows import KnownBases, Window, windows_of
+from flaredb.backup.windows import Base, KnownBases, Window, windows_of
 from flaredb.model.limits import MIB
 from flaredb.model.timestamps import LOGICAL_BITS, NO_OFFSET, Offset
 
@@ -66,10 +67,12 @@ class LogUpkeep:
 
         ``offset``: the window is measured by the clock, so a leap of timestamps makes it neither shorter nor longer.
         """
-        cluster = f"{LOGS}{log.partition('-')[0]}-"
-        names = [name for name in self._storage.names(LOGS) if name.startswith(cluster)]
+        bases = self._bases.read()
+        if not (own := [each.id for each in bases if each.log == log]):
+            return False
+        names = self._files_of(histories_of(bases)[own[-1]], bases)
         segments = segments_among(names)
-        windows = windows_of(self._bases.read(), segments)
+        windows = windows_of(bases, segments)
         current = next((each for each in windows if each.log == log and each.until >= until), None)
         if current is None:
             return False
@@ -88,11 +91,19 @@ class LogUpkeep:
         """Note that the last run of a directory has joined the periods before this timestamp."""
         self._joined_until = self._joined_until or until - until % (self._pace.upkeep_ms << LOGICAL_BITS)
 
-    def prune(self, cluster_id: int, oldest_ts: int) -> None:
+    def prune(self, cluster_id: int, oldest_ts: int, branch: int = 0) -> None:
         """Prune logs that no longer grow. The end of the last window stays, however old. Errors: StorageError."""
-        names = [name for name in self._storage.names(LOGS) if name.startswith(f"{LOGS}{cluster_id}-")]
-        if windows := windows_of(self._bases.read(), segments_among(names)):
+        bases = self._bases.read()
+        names = self._files_of(History(cluster_id, branch), bases)
+        if windows := windows_of(bases, segments_among(names)):
             self._prune(names, windows, min(oldest_ts, windows[-1].until))
+
+    def _files_of(self, history: History, bases: list[Base]) -> list[str]:
+        """Those of the cluster's logs, but for the logs that only other branches have bases of."""
+        histories = histories_of(bases)
+        foreign = {each.log for each in bases} - {each.log for each in bases if histories[each.id] == history}
+        names = (name for name in self._storage.names(LOGS) if name.startswith(f"{LOGS}{history.cluster_id}-"))
+        return [name for name in names if name.split("/")[1] not in foreign]
 
     def _join(self, window: Window, until: int) -> None:
         period = self._pace.upkeep_ms << LOGICAL_BITS

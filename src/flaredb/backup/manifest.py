@@ -34,8 +34,6 @@ FORMAT_EXPIRING = 2
 MANIFESTS = "backups/"
 CHUNKS = "chunks/"
 RUNNING = "running/"
-NEWEST_AMONG = 50
-"""Ids show the clocks of several machines, so PD's timestamps decide which of the last so many backups is newest."""
 
 _START_OF_BASE = " "
 """Another spelling of the empty key. FlareDB 0.3 restores such a backup, but its pruning takes it for one of another
@@ -50,6 +48,10 @@ class BackupDamaged(FlareDBError):
     """A file of a backup is missing or does not have its content; the text names it."""
 
     exit_status = 65
+
+
+class FileArchived(BackupDamaged, StorageError):
+    """A lifecycle rule has moved the file to where it cannot be read. As with damage, waiting does not help."""
 
 
 class Chunk(msgspec.Struct, frozen=True):
@@ -165,6 +167,9 @@ class Manifest(msgspec.Struct, frozen=True):
     is_extra: bool = False
     """It was made only because that log needed a base, so it does not count among the backups to keep."""
 
+    branch: int | None = None
+    """See histories.py. None: the program or PD was older than 0.6, so PD has not noted this backup."""
+
     @property
     def rows(self) -> int:
         """Number of keys in all column families."""
@@ -224,17 +229,19 @@ def ids_of(names: Iterable[str]) -> list[str]:
 
 
 def find_backup(storage: Storage, backup_id: str) -> Manifest:
-    """The backup with that id, or the newest for "". Errors: StorageError, BackupDamaged."""
+    """The backup with that id, or for "" the newest of the only history here. Errors: StorageError, BackupDamaged."""
     ids = backup_ids(storage)
     if not ids:
         raise StorageError("there is no backup here")
     if backup_id and backup_id not in ids:
         raise StorageError(f"there is no backup {backup_id} here; the newest is {ids[-1]}")
     found = read_manifest(storage, backup_id or ids[-1])
-    for other_id in () if backup_id else ids[-NEWEST_AMONG:-1]:
+    for other_id in () if backup_id else ids[:-1]:
         with suppress(BackupDamaged, FileMissing):
             other = read_manifest(storage, other_id)
-            if other.cluster_id == found.cluster_id and other.timestamp > found.timestamp:
+            if (other.cluster_id, other.branch or 0) != (found.cluster_id, found.branch or 0):
+                raise StorageError(f"backups {other.id} and {found.id} are of different histories: name a backup")
+            if other.timestamp > found.timestamp:  # ids show the clocks of several machines
                 found = other
     return found
 

@@ -22,10 +22,10 @@ from flaredb.backup.gaps import gaps_after_restore, gaps_in, shown_gap
 from flaredb.backup.last_changes import LastChanges
 from flaredb.backup.live_rows import KINDS, RAW, TRANSACTIONAL, has_live_row, known_outcomes, other_backup, regions_of
 from flaredb.backup.manifest import BackupDamaged, Chunk, Manifest, backup_ids, read_chunk
+from flaredb.backup.markers import RestoreMarker
 from flaredb.backup.new_prefix import NewPrefix
 from flaredb.backup.outcomes import Inquiry, Outcomes, Row, WrittenKeys
 from flaredb.backup.replay import Replay, Replayed
-from flaredb.backup.restore_marker import RestoreMarker
 from flaredb.backup.sections import stored_sections
 from flaredb.backup.selection import Selection, Write, batches
 from flaredb.backup.storage import Storage
@@ -68,6 +68,8 @@ class Told:
     size_bytes: int = 0
     expired: int = 0
     """Keys that no reader sees because their time is over."""
+
+    is_of_other_cluster: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,7 +133,9 @@ async def _restore(pd: PdClient, storage: Storage, manifest: Manifest, changes: 
     end = min(ends, default=b"")
     if end and start >= end:
         now_ms = time.time_ns() // 1_000_000
-        other = await asyncio.to_thread(other_backup, storage, options.start, options.end, KINDS, options.as_of, now_ms)
+        other = await asyncio.to_thread(
+            other_backup, storage, manifest, options.start, options.end, KINDS, options.as_of, now_ms
+        )
         raise CannotRestore(f"the backup has nothing of {readable_range(options.start, options.end)}. {other}")
     unknown = set(manifest.families) - set(DATA_CFS)
     if unknown:
@@ -197,7 +201,7 @@ async def _restore(pd: PdClient, storage: Storage, manifest: Manifest, changes: 
                 await _note_gaps(pd, None if is_foreign or replay or options.new_prefix else manifest, *target, options)
             record = record._replace(has_raw=not options.as_of)
             marker.replaces(await asyncio.to_thread(options.note, await pd.leader(), record, True))
-    told.expired = selection.expired
+    told.expired, told.is_of_other_cluster = selection.expired, manifest.cluster_id != pd.cluster_id
     return told
 
 
@@ -268,7 +272,9 @@ async def _check_live_rows(
     if options.replay and TRANSACTIONAL in lacking:
         other = "Check the range, or choose another moment"
     else:
-        other = await asyncio.to_thread(other_backup, storage, options.start, options.end, lacking, as_of, now_ms)
+        other = await asyncio.to_thread(
+            other_backup, storage, manifest, options.start, options.end, lacking, as_of, now_ms
+        )
     if options.replaces:
         raise CannotRestore(f"{lack}: --replace would only delete, so nothing was changed. {other}{cure}")
     options.warn(f"{lack}. {other}")

@@ -7,6 +7,7 @@ from collections.abc import Callable
 
 from flaredb.backup.manifest import (
     BackupDamaged,
+    FileArchived,
     RegionBackup,
     backup_ids,
     chunk_name,
@@ -42,8 +43,8 @@ class EarlierBackups:
         for backup_id in reversed(backup_ids(self._storage)):
             try:
                 manifest = read_manifest(self._storage, backup_id)
-            except FileMissing:
-                continue  # pruned meanwhile
+            except (FileMissing, FileArchived):
+                continue  # pruned meanwhile, or old
             except StorageError as error:
                 self._warn(f"{error}. This backup does not reuse it")
                 continue
@@ -68,10 +69,10 @@ class EarlierBackups:
             if not isinstance(self._storage, Ageing) or self._storage.renew(chunk_name(digest)):
                 read_rows(self._storage, digest)
                 return True
-        except BackupDamaged:
-            self.damaged.add(digest)
         except StorageError:
             pass  # no sign of damage, but writing it again is safe
+        except BackupDamaged:
+            self.damaged.add(digest)
         return False
 
     def spell(self, data: bytes) -> tuple[str, bytes]:

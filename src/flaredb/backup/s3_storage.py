@@ -12,7 +12,7 @@ from functools import partial
 from typing import Any
 from urllib.parse import urlsplit
 
-from flaredb.backup.manifest import CHUNKS
+from flaredb.backup.manifest import CHUNKS, FileArchived
 from flaredb.backup.storage import FileMissing, StorageError, retried
 from flaredb.model.errors import ConfigError
 from flaredb.txn.times import upload_ms
@@ -71,6 +71,28 @@ class S3Storage:
         too_short = sum(1_000 * silent_s < upload_ms(len(data)) for silent_s, _ in ATTEMPTS)
         self._call("put_object", name, min(too_short, len(self._clients) - 1), Body=data)
 
+    def put_if_absent(self, name: str, data: bytes) -> None:
+        from botocore.exceptions import ClientError, ParamValidationError
+
+        key = self._prefix + name
+
+        def send(client: Any) -> None:
+            put = partial(client.put_object, Bucket=self._bucket, Key=key, Body=data)
+            try:
+                put(IfNoneMatch="*")
+            except ParamValidationError:  # an old boto3
+                put()
+            except ClientError as error:
+                if _code_of(error) == "NotImplemented":
+                    put()
+                elif _code_of(error) != "PreconditionFailed":
+                    raise
+
+        self._request(key, send)
+
+    def is_mounted(self) -> bool:
+        return True
+
     def get(self, name: str) -> bytes:
         key = self._prefix + name
         data: bytes = self._request(key, lambda client: client.get_object(Bucket=self._bucket, Key=key)["Body"].read())
@@ -121,10 +143,22 @@ class S3Storage:
             try:
                 return retried(partial(send, client), broke_off) if client is self._clients[-1] else send(client)
             except (BotoCoreError, ClientError, HTTPError) as error:
-                code = error.response.get("Error", {}).get("Code") if isinstance(error, ClientError) else ""
-                is_missing = code in ("NoSuchKey", "404")
-                if is_missing or client is self._clients[-1]:
-                    raise (missing if is_missing else StorageError)(
-                        f"s3://{self._bucket}/{subject}: {error}"
-                    ) from error
+                code, text = _code_of(error), f"s3://{self._bucket}/{subject}"
+                if code == "InvalidObjectState":
+                    raise FileArchived(f"{text} is archived, and must be retrieved before it can be read") from error
+                if code in ("NoSuchKey", "404"):
+                    raise missing(f"{text}: {error}") from error
+                if client is self._clients[-1]:
+                    raise StorageError(f"{text}: {error}{_advice(error)}") from error
         raise AssertionError("the last client returns or raises")
+
+
+def _code_of(error: Exception) -> str:
+    return str((getattr(error, "response", None) or {}).get("Error", {}).get("Code", ""))
+
+
+def _advice(error: Exception) -> str:
+    signs = ("x-amz-checksum", "x-amz-sdk-checksum", "trailer", "aws-chunked", "sha256mismatch", "missingcontentlength")
+    if "Object Lock" in str(error) or not any(sign in str(error).lower() for sign in signs):
+        return ""
+    return ". If this server lacks S3's newer checksums, set AWS_REQUEST_CHECKSUM_CALCULATION=when_required"

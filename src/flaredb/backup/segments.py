@@ -86,6 +86,11 @@ def new_log_id(cluster_id: int, ts: int) -> str:
     return f"{cluster_id}-{ts:020d}"
 
 
+def began_before(log: str, ts: int) -> bool:
+    """Whether a log that ``new_log_id`` has named is older than a timestamp."""
+    return log.partition("-")[2] < f"{ts:020d}"
+
+
 def segments_among(names: Iterable[str]) -> list[Segment]:
     """The segments among files, by log and time."""
     found = (match for name in names if (match := _SEGMENT.fullmatch(name)))

@@ -86,6 +86,18 @@ class Ageing(Protocol):
         ...
 
 
+class Location(Storage, Ageing, Protocol):
+    """A directory or a bucket, with what it takes to own it (ownership.py)."""
+
+    def put_if_absent(self, name: str, data: bytes) -> None:
+        """Like ``put``, but a file that exists stays as it is. Of several callers at once, one writes it."""
+        ...
+
+    def is_mounted(self) -> bool:
+        """False if it may only look empty because its volume is missing."""
+        ...
+
+
 def retried(attempt: Callable[[], T], is_transient: Callable[[Exception], bool]) -> T:
     """The result of ``attempt``, which is repeated for some seconds while its errors are transient."""
     for pause_s in RETRY_PAUSES_S:
@@ -98,7 +110,7 @@ def retried(attempt: Callable[[], T], is_transient: Callable[[Exception], bool])
     return attempt()
 
 
-def open_storage(place: str) -> Storage:
+def open_storage(place: str) -> Location:
     """The storage that ``place`` names: a directory, or s3://bucket/prefix. Errors: ConfigError, StorageError."""
     if place.startswith("s3://"):
         from flaredb.backup.s3_storage import S3Storage
@@ -118,7 +130,13 @@ class DirectoryStorage:
     def put(self, name: str, data: bytes) -> None:
         self._do(name, "written", lambda path: self._put(path, data, RESERVE_SHARES.get(name.partition("/")[0], 0)))
 
-    def _put(self, path: Path, data: bytes, reserve_share: float) -> None:
+    def put_if_absent(self, name: str, data: bytes) -> None:
+        self._do(name, "written", lambda path: self._put(path, data, 0, replaces=False))
+
+    def is_mounted(self) -> bool:
+        return any(self._do(folder, "read", Path.is_dir) for folder in (OWNERS, "backups"))
+
+    def _put(self, path: Path, data: bytes, reserve_share: float, replaces: bool = True) -> None:
         missing = [*takewhile(lambda directory: not directory.exists(), path.parents)]
         existing = path.parents[len(missing)]
         if reserve_share:
@@ -130,7 +148,7 @@ class DirectoryStorage:
             with suppress(FileExistsError):
                 directory.mkdir(mode=0o700 if directory == path.parent else 0o777)
                 _give(directory, owner)
-        _write(path, data, owner)
+        _write(path, data, owner, replaces)
         for new in (path, *missing):
             _sync_directory(new.parent)
 
@@ -193,7 +211,7 @@ def _give(path: str | Path, owner: os.stat_result | None) -> None:
             os.lchown(path, owner.st_uid, owner.st_gid)
 
 
-def _write(path: Path, data: bytes, owner: os.stat_result | None) -> None:
+def _write(path: Path, data: bytes, owner: os.stat_result | None, replaces: bool) -> None:
     handle, unfinished = tempfile.mkstemp(prefix=".part-", dir=path.parent)
     try:
         with os.fdopen(handle, "wb") as file:
@@ -201,11 +219,22 @@ def _write(path: Path, data: bytes, owner: os.stat_result | None) -> None:
             file.write(data)
             file.flush()
             os.fsync(file.fileno())
-        os.replace(unfinished, path)
+        (os.replace if replaces else _rename_if_absent)(unfinished, path)
     except BaseException:
         with suppress(OSError):
             os.unlink(unfinished)
         raise
+
+
+def _rename_if_absent(source: str, target: Path) -> None:
+    with suppress(FileExistsError):
+        try:
+            os.link(source, target)
+        except OSError:  # without hard links, an empty file reserves the name
+            target.touch(0o600, exist_ok=False)
+            os.replace(source, target)
+            return
+    os.unlink(source)
 
 
 def _sync_directory(path: Path) -> None:

@@ -20,9 +20,8 @@ def try_place(place: str, cluster_id: int = 0, timeline: str = "", is_used: bool
 
     One that ``is_used`` must exist. Returns True if it has no backups. Errors: ConfigError, StorageError.
     """
-    storage = open_storage(place)
-    if cluster_id:
-        storage = OwnedStorage(storage, place, BackupWriter(cluster_id, timeline, is_used))
+    location = open_storage(place)
+    storage = OwnedStorage(location, place, BackupWriter(cluster_id, timeline, is_used)) if cluster_id else location
     is_empty = not backup_ids(storage)
     name = f"trials/{new_id()}"
     storage.put(name, b"")

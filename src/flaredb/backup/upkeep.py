@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from itertools import pairwise
 
 from flaredb.backup.as_of import shown_time
+from flaredb.backup.histories import History, histories_of
 from flaredb.backup.manifest import (
     MANIFESTS,
     BackupDamaged,
@@ -82,7 +83,7 @@ def keep_newest(
 ) -> list[str]:
     """Delete old backups, and the chunks that no other needs. Returns the ids deleted.
 
-    Of the backups of the same cluster and range as ``newest``, the newest ``count`` stay, and the newest ``count`` that
+    Of the backups of the same history and range as ``newest``, the newest ``count`` stay, and the newest ``count`` that
     have rows. So neither an empty backup nor one of other keys takes the place of one that may be needed. The bases of
     a continuous backup stay as long as its segments do (log_upkeep.py), and extra ones do not count.
 
@@ -92,14 +93,17 @@ def keep_newest(
     Errors: StorageError, also for a listing that is seen to be incomplete.
     """
     chunks: dict[str, set[str]] = {}
-    alike, damaged = [], list[str]()
-    bases, extra = [], set()
+    of_range, damaged = [], list[str]()
+    listed, extra = [], set()
     for manifest in _manifests(storage, _fresh_ids(storage), damaged.append):
         chunks[manifest.id] = {sys.intern(chunk.sha256) for chunk in all_chunks(manifest)}
-        if _source(manifest) == _source(newest):
-            alike.append((manifest.timestamp, manifest.id, manifest.rows))
-            bases += [base_of(manifest)] if manifest.log else []
+        listed.append(base_of(manifest))
+        if (manifest.start_key, manifest.end_key) == (newest.start_key, newest.end_key):
+            of_range.append((manifest.timestamp, manifest.id, manifest.rows))
             extra |= {manifest.id} if manifest.is_extra else set()
+    histories = histories_of([*listed, base_of(newest)])
+    alike = [each for each in of_range if histories[each[1]] == histories[newest.id]]
+    bases = [each for each in listed if each.log]
     if newest.id not in chunks and not damaged:
         raise StorageError(f"the listing of {MANIFESTS} lacks backup {newest.id}")
     alike.sort()  # by PD's timestamps: an id shows the clock of whichever machine made the backup
@@ -120,14 +124,18 @@ def keep_newest(
 
 
 def keep_last_good(
-    storage: Storage, source: tuple[int, str, str], count: int, warn: Callable[[str], None] = lambda _text: None
+    storage: Storage, source: tuple[History, str, str], count: int, warn: Callable[[str], None] = lambda _text: None
 ) -> list[str]:
     """``keep_newest`` without a new backup: the newest one of ``source`` that proves to be whole stays in any case.
 
-    ``source``: the cluster's id, and the range as in a manifest. Errors: StorageError.
+    ``source``: the history, and the range as in a manifest. Errors: StorageError.
     """
-    listed = _manifests(storage, _fresh_ids(storage), lambda _text: None)
-    alike = sorted((bool(each.rows), each.timestamp, each.id) for each in listed if _source(each) == source)
+    manifests = _manifests(storage, _fresh_ids(storage), lambda _text: None)
+    listed = [(base_of(each), bool(each.rows), (each.start_key, each.end_key)) for each in manifests]
+    histories = histories_of(each for each, _, _ in listed)
+    alike = sorted(
+        (has_rows, each.timestamp, each.id) for each, has_rows, keys in listed if (histories[each.id], *keys) == source
+    )
     for *_, backup_id in reversed(alike) if len(alike) > count else ():
         if not verify(storage, manifest := read_manifest(storage, backup_id)):
             return keep_newest(storage, manifest, count, warn)
@@ -183,11 +191,6 @@ def _fresh_ids(storage: Storage) -> set[str]:
         return set(ids_of(listing_with(storage, probe)))
     finally:
         storage.delete(probe)
-
-
-def _source(manifest: Manifest) -> tuple[int, str, str]:
-    """What a backup is of: the cluster, and the range of keys."""
-    return manifest.cluster_id, manifest.start_key, manifest.end_key
 
 
 def _manifests(storage: Storage, ids: Iterable[str], on_damage: Callable[[str], None]) -> Iterator[Manifest]:

@@ -25,6 +25,7 @@ class Base(NamedTuple):
     id: str
     log: str
     cluster_id: int
+    branch: int | None = None
 
     def lies_in(self, since: int, until: int) -> bool:
         """True if segments of its log that cover (since, until] make a window with it."""
@@ -68,7 +69,7 @@ class Window(NamedTuple):
 def base_of(manifest: Manifest) -> Base:
     """What windows need to know of a backup. Its ``log`` is "" if it is the base of none."""
     since = manifest.log_since or manifest.versions_until
-    return Base(since, manifest.timestamp, manifest.id, manifest.log, manifest.cluster_id)
+    return Base(since, manifest.timestamp, manifest.id, manifest.log, manifest.cluster_id, manifest.branch)
 
 
 def end_of_log(storage: Storage, log: str) -> int:

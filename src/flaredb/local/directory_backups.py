@@ -6,9 +6,11 @@ import asyncio
 import logging
 import time
 from contextlib import suppress
+from pathlib import Path
 
 from flaredb.client.directory import layout
 from flaredb.local.directory_timeline import timeline_of
+from flaredb.model.backup_advice import REMEDY, fork_note
 from flaredb.model.errors import ConfigError
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.pd.cluster.messages import DeleteGcBarrier, EndBackup, PdError, SetGcBarrier, SetTimeline
@@ -31,6 +33,10 @@ FAILING_S = 1.2
 FULL_RATE_BYTES = 1 << 40
 LOOK_S = 0.01
 BARRIER_LOOK_S = 0.25
+TROUBLE_LOOK_S = 1.0
+LATE_MS = 10_000
+"""Programs are warned of a failing log once it is so far behind, or when the servers stop."""
+
 UNFINISHED = "the servers stopped before it was complete; keep the database open until it is"
 
 log = logging.getLogger(__name__)
@@ -44,6 +50,7 @@ class DirectoryBackups:
         self._schedule = pd.loop.core.backups
         self._background = Background(log)
         self._has_barrier = False
+        self._trouble: str | None = None
 
     async def prepare(self) -> None:
         """Find out whether this is a copy, and keep the versions that the log lacks. Call it before any collection."""
@@ -62,11 +69,13 @@ class DirectoryBackups:
             with suppress(PdError):  # they are gone
                 await self._loop.call(SetGcBarrier(BARRIER, ts, pause_s + BARRIER_S, "the continuous backup"))
                 self._has_barrier = True
+        self._publish_trouble()
 
     def start(self) -> None:
         """Pre: the store serves."""
         self._worker.start()
         self._background.run("barrier of the backup", self._watch_barrier())
+        self._background.run("warnings of backups", self._watch_trouble())
 
     @property
     def finish_s(self) -> float:
@@ -87,6 +96,7 @@ class DirectoryBackups:
                 if (schedule.next_ms(now_ms) or 0) <= now_ms:  # so that not every short run tries it
                     log_event(log, logging.ERROR, "a backup failed", error=UNFINISHED)
                     await self._loop.call(EndBackup(schedule.place, UNFINISHED, schedule.running_log))
+        self._publish_trouble(is_stopping=True)
         await self.stop()
         await self._release_barrier()
 
@@ -119,6 +129,31 @@ class DirectoryBackups:
         self._worker.tell_follower("finish")
         while self._worker.is_following:
             await asyncio.sleep(LOOK_S)
+
+    async def _watch_trouble(self) -> None:
+        while True:
+            await asyncio.sleep(TROUBLE_LOOK_S)
+            self._publish_trouble()
+
+    def _publish_trouble(self, is_stopping: bool = False) -> None:
+        """Keep the file from which programs take their warning. It outlasts the servers, for brief programs."""
+        schedule, text = self._schedule, ""
+        behind_ms = self._loop.core.tso.physical_ms - (schedule.log.record.written_ts >> LOGICAL_BITS)
+        is_late = schedule.window_ms and not schedule.log.lock_ts and (is_stopping or behind_ms > LATE_MS)
+        if error := (schedule.log.error if is_late else "") or schedule.error(self._loop.cluster_id):
+            text = f"The last backup to {schedule.place} failed: {error.rstrip('.')}. Remedy: {REMEDY}."
+        elif schedule.forked_place:
+            text = fork_note(schedule.forked_place)
+        elif schedule.window_ms and not schedule.running_log:
+            return  # what the last run has found holds until the log gets on
+        if text != self._trouble:
+            file = Path(layout.BACKUP_TROUBLE)
+            with suppress(OSError):
+                if text:
+                    file.write_text(text, encoding="utf-8", errors="replace")
+                else:
+                    file.unlink(missing_ok=True)
+                self._trouble = text
 
     async def _watch_barrier(self) -> None:
         while self._has_barrier:

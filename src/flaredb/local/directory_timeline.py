@@ -14,11 +14,15 @@ _STATX = struct.Struct("=I76xqI164x")
 def timeline_of(path: str, known: str) -> str:
     """INODE-BIRTH of a folder, which a rename keeps and a copy does not; ``known`` if that names the same folder.
 
-    Inodes alone repeat, on another disk or after a deletion. Errors: OSError.
+    Inodes alone repeat, on another disk or after a deletion, and some file systems change them at every mount. So an
+    exact birth time decides alone on Linux, where a copy cannot be given one. Errors: OSError.
     """
     found = os.stat(path)
-    birth = str(getattr(found, "st_birthtime", "")) or _linux_birth(path)
+    linux_birth = _linux_birth(path)
+    birth = str(getattr(found, "st_birthtime", "")) or linux_birth
     known_inode, _, known_birth = known.partition("-")
+    if linux_birth == known_birth and linux_birth.partition(".")[2].strip("0"):
+        return known
     is_same = known_inode == str(found.st_ino) and (birth == known_birth or "" in (birth, known_birth))
     return known if is_same else f"{found.st_ino}-{birth}"
 

@@ -153,7 +153,7 @@ class Handlers:
         self.restores = Restores(state)
         self.damage = DamagedStores(state, self.stores, self.regions, self.settings)
         self.policies = PdPolicies(state)
-        self.backups = BackupSchedule(state, self.settings, lambda: self.tso.offset, self.time, self._forget_backup)
+        self.backups = BackupSchedule(state, self.settings, lambda: self.tso, self.time, self._forget_backup)
         self.notes: list[Note] = []
         """Log lines since the last ``take_notes``."""
 

@@ -54,6 +54,12 @@ def backup_note(facts: BackupFacts) -> str:
     return f"The last backup to {facts.place} failed: {facts.error.rstrip('.')}." if facts.error else ""
 
 
+def backup_troubles(facts: BackupFacts, is_log_held: bool) -> list[str]:
+    """For the verdict's sentence. ``is_log_held``: a hold tells of the log's trouble."""
+    troubles = ["backups fail"] if facts.error or (facts.log_error and not is_log_held) else []
+    return troubles + ["the history of backups has forked"] * bool(facts.forked_place)
+
+
 def restore_troubles(facts: BackupFacts) -> list[str]:
     """For the verdict's sentence."""
     number = len(facts.unfinished_restores)

@@ -155,6 +155,9 @@ class BackupFacts:
     unfinished_restores: tuple[str, ...] = ()
     """The keys and the source of each."""
 
+    forked_place: str = ""
+    """The location with backups that the cluster does not know, until an operator has acknowledged that."""
+
 
 @dataclass(frozen=True, slots=True)
 class WrongClock:

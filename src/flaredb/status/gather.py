@@ -289,6 +289,7 @@ def _backups(pd: Pd, now_s: float, cluster_s: float) -> BackupFacts:
         log_error=found.log_error,
         log_lacks_base=found.log_lacks_base,
         unfinished_restores=tuple(f"{each.shown_range} from {each.source}" for each in found.restores),
+        forked_place=found.forked_place,
     )
 
 

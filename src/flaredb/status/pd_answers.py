@@ -328,13 +328,15 @@ class Backups(NamedTuple):
     log_error: str = ""
     log_lacks_base: bool = False
     restores: tuple[Restore, ...] = ()
+    forked_place: str = ""
 
 
 def decode_backups(raw: Json) -> Backups:
     """The answer to /backups."""
     log = [raw[name] for name in ("window_seconds", "saved_until", "log_error", "log_lacks_base") if name in raw]
     found = Backups(raw["place"], raw["newest_at"], raw["next_at"], raw["running_since"], raw["error"], *log)
-    return found._replace(restores=tuple(Restore(*each) for each in raw.get("restores", ())))
+    restores = tuple(Restore(*each) for each in raw.get("restores", ()))
+    return found._replace(restores=restores, forked_place=raw.get("forked_place", ""))
 
 
 class Clocks(NamedTuple):

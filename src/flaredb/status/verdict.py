@@ -6,10 +6,18 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 from enum import IntEnum
 
+from flaredb.model.backup_advice import fork_note
 from flaredb.model.holds import BACKUP
 from flaredb.model.labels import HOST_LABEL, ZONE_LABEL
 from flaredb.model.pd_errors import NO_LEADER
-from flaredb.status.backups import backup_note, backup_sentence, log_note, restore_notes, restore_troubles
+from flaredb.status.backups import (
+    backup_note,
+    backup_sentence,
+    backup_troubles,
+    log_note,
+    restore_notes,
+    restore_troubles,
+)
 from flaredb.status.clocks import SET_CLOCK, clock_note, clock_troubles, offset_note
 from flaredb.status.damage import damage_advice, damage_found, damage_troubles, still_damaged
 from flaredb.status.facts import ClusterFacts, Reach, RegionFacts, StoreFacts
@@ -149,6 +157,8 @@ def advice(facts: ClusterFacts, verdict: Verdict) -> str:
     if any(store.reach != Reach.GONE for store in awaited):
         return f"{CHECK_SILENT}; {start}"
     late = " ".join(hold_notes([hold for hold in facts.holds if hold.is_late]))
+    if not late and backup_troubles(facts.backups, _is_log_held(facts)):
+        late = "see the findings about backups"
     return start or late or " ".join(policy_notes(facts)) or "wait, then run flaredb status again to see the progress"
 
 
@@ -293,6 +303,7 @@ def _level(facts: ClusterFacts, counts: RegionCounts, gone: frozenset[int]) -> t
     troubles += damage_troubles(facts.damage)
     troubles += clock_troubles(facts.wrong_clocks)
     troubles += late_work(facts.holds)
+    troubles += backup_troubles(facts.backups, _is_log_held(facts))
     troubles += restore_troubles(facts.backups)
     troubles += policy_troubles(facts)
     if troubles:
@@ -307,6 +318,10 @@ def _level(facts: ClusterFacts, counts: RegionCounts, gone: frozenset[int]) -> t
     return Level.HEALTHY, (
         f"Healthy: {count(len(facts.stores), 'store')}, {count(counts.all, 'region')} with {replicas} each."
     )
+
+
+def _is_log_held(facts: ClusterFacts) -> bool:
+    return any(hold.work == BACKUP and is_named(hold) for hold in facts.holds)
 
 
 def _missing_stores(facts: ClusterFacts, gone: Collection[int]) -> str:
@@ -507,8 +522,8 @@ def _notes(facts: ClusterFacts, gone: Collection[int]) -> Iterable[str]:
     versions = {store.version for store in facts.stores if store.version}
     if len(versions) > 1:
         yield f"Stores run different versions: {', '.join(sorted(versions))}."
-    is_log_held = any(hold.work == BACKUP and is_named(hold) for hold in facts.holds)
-    yield from filter(None, (backup_note(facts.backups), "" if is_log_held else log_note(facts.backups)))
+    of_log = "" if _is_log_held(facts) else log_note(facts.backups)
+    yield from filter(None, (fork_note(facts.backups.forked_place), backup_note(facts.backups), of_log))
     yield from restore_notes(facts.backups)
     yield from hold_notes(facts.holds)
     yield from policy_notes(facts)

@@ -80,6 +80,20 @@ class LogReport(msgspec.Struct, frozen=True):
     """With ``error``: the start_ts of the transaction whose lock the log waits for; 0: there is none."""
 
 
+CLAIMS_MAX = 200
+
+
+class HistoryReport(msgspec.Struct, frozen=True):
+    """What a process that writes backups tells PD (ADR 106)."""
+
+    claim: int = 0
+    """The timestamp of a backup whose manifest it is about to write."""
+
+    forked_place: str = ""
+    branch: int = 0
+    """That location has more of this branch than PD knows."""
+
+
 class TimelineRecord(msgspec.Struct, array_like=True, frozen=True):
     """Which copy of a cluster this is, and where its backups must be found (ADR 90). 0.4 ignores it."""
 
@@ -87,10 +101,19 @@ class TimelineRecord(msgspec.Struct, array_like=True, frozen=True):
     """Empty unless the cluster has been a database directory."""
 
     used_place: str = ""
+    is_copy: bool = False
+    """The timeline has changed, and has not written to PD's location since. 0.5 ignores the fields from here on."""
+
+    branch: int = 0
+    claims: tuple[int, ...] = ()
+    """The timestamps of the last CLAIMS_MAX backups, in whichever location."""
+
+    forked_place: str = ""
+    """Where a fork was found that no operator has acknowledged yet."""
 
 
 class BackupWriter(msgspec.Struct, frozen=True):
-    """What PD tells a process that writes backups. All but the first two fields are about PD's own location."""
+    """What PD tells a process that writes backups."""
 
     cluster_id: int = 0
     timeline: str = ""
@@ -101,6 +124,11 @@ class BackupWriter(msgspec.Struct, frozen=True):
 
     window_since: int = 0
     """The oldest timestamp that the continuous backup must keep; 0: all."""
+
+    is_copy: bool = False
+    branch: int | None = None
+    claims: tuple[int, ...] = ()
+    """See TimelineRecord. Without a branch, backups are not compared with the claims."""
 
 
 class ServiceClaim(msgspec.Struct, array_like=True, frozen=True):

@@ -8,12 +8,13 @@ import click
 
 from flaredb import __version__
 from flaredb.backup.create import Options, Told, create_backup
+from flaredb.backup.histories import History
 from flaredb.backup.log_upkeep import LogUpkeep, Pace
 from flaredb.backup.manifest import Manifest, backup_ids, known_chunks
 from flaredb.backup.storage import LocationFull, Storage, StorageError, open_storage
 from flaredb.backup.upkeep import keep_last_good, keep_newest
 from flaredb.cli.backup.gaps import ask_members, read_gaps
-from flaredb.cli.backup.location import owned
+from flaredb.cli.backup.location import OwnBranch, owned
 from flaredb.cli.backup.running import bounds_of, run_with_pd, shown_size, warn
 from flaredb.cli.grammar import CommonCommand, Session, pass_session
 from flaredb.cli.kv.calls import Bounds, range_options
@@ -59,7 +60,13 @@ def create(
     cluster_id, leader = run_with_pd(session, _cluster_and_leader)
     storage, writer = owned(location, place, session.pd, leader)
     backup_ids(storage)  # a location that has vanished, or is another's, fails here
-    prune_before = partial(_prune_before, storage, (cluster_id, low.hex(), high.hex()), writer.window_since)
+    own = OwnBranch(storage, place, session.pd, leader, warn)
+    own.fork_if_behind()
+
+    def prune_before(count: int) -> list[str]:
+        source = History(cluster_id, own.branch or 0), low.hex(), high.hex()
+        return _prune_before(storage, source, writer.window_since, count)
+
     restores = ask_members(session.pd, leader, lambda members: members.backups().restores) or ()
     gone: list[str] = []
     with Progress("backed up", "row") as progress:
@@ -68,9 +75,9 @@ def create(
             progress.tell(told.rows, size=shown_size(told.size_bytes))  # long values are copied after their rows
 
         options = Options(
-            low, high, rate_bytes, __version__, tell, warn, partial(read_gaps, session.pd), base_of, extra
+            low, high, rate_bytes, __version__, tell, warn, partial(read_gaps, session.pd), base_of, extra, own.claim
         )
-        attempt = partial(run_with_pd, session, lambda pd: create_backup(pd, storage, options))
+        attempt = partial(run_with_pd, session, lambda pd: create_backup(pd, storage, options), tidies_up=True)
         try:
             manifest: Manifest = attempt()
         except LocationFull:
@@ -108,11 +115,11 @@ async def _cluster_and_leader(pd: PdClient) -> tuple[int, str]:
     return pd.cluster_id, await pd.leader()
 
 
-def _prune_before(storage: Storage, source: tuple[int, str, str], window_since: int, keep: int) -> list[str]:
+def _prune_before(storage: Storage, source: tuple[History, str, str], window_since: int, keep: int) -> list[str]:
     """Prune although the backup has failed."""
     try:
         if window_since:
-            LogUpkeep(storage, Pace()).prune(source[0], window_since)
+            LogUpkeep(storage, Pace()).prune(source[0].cluster_id, window_since, source[0].branch)
         gone = keep_last_good(storage, source, keep, warn)
     except StorageError as error:
         warn(f"deleting old backups has stopped: {error}")

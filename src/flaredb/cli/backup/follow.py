@@ -20,7 +20,7 @@ import msgspec
 from flaredb.backup.follower import Follower
 from flaredb.backup.log_upkeep import Pace
 from flaredb.backup.storage import StorageError, open_storage
-from flaredb.cli.backup.location import owned
+from flaredb.cli.backup.location import OwnBranch, owned
 from flaredb.client.aio_client import Client
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.steps import AnyOf, Group, Plan
@@ -66,8 +66,16 @@ async def follow(place: str, address: str, pace: Pace, with_ranges: bool) -> Non
     """Never returns. Errors: ConfigError."""
     storage, _ = owned(open_storage(place), place, Pd(address), address)
     pace = replace(pace, idle_ms=BUCKET_IDLE_MS) if place.startswith("s3://") else pace
+    own = OwnBranch(storage, place, Pd(address), address, lambda _text: None)  # PD logs it
+
+    def fork_if_behind() -> bool:
+        try:
+            return own.fork_if_behind()
+        except (PdRefused, PdUnreachable) as error:
+            raise StorageError(str(error)) from error
+
     async with Client(address, options=ClientOptions(watch_wait_ms=WATCH_WAIT_MS)) as client:
-        follower = Follower(txn_core(client._core), storage, ThreadHost(Pd(address)), pace, with_ranges)
+        follower = Follower(txn_core(client._core), storage, ThreadHost(Pd(address)), pace, with_ranges, fork_if_behind)
         loop = asyncio.get_running_loop()
 
         async def finish() -> None:

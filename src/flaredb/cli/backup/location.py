@@ -3,22 +3,68 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Callable
 
 import msgspec
 
+from flaredb.backup.histories import ForkCheck
 from flaredb.backup.ownership import OwnedStorage
-from flaredb.backup.storage import Storage
+from flaredb.backup.storage import Location, Storage
 from flaredb.cli.backup.gaps import ask_members
+from flaredb.model.backup_advice import fork_note
+from flaredb.status.clients import printable
 from flaredb.status.pd_http import Pd
-from flaredb.wire.pd_states import BackupWriter
+from flaredb.wire.pd_states import BackupWriter, HistoryReport
 
 
-def owned(storage: Storage, place: str, pd: Pd, leader: str) -> tuple[Storage, BackupWriter]:
+def owned(storage: Location, place: str, pd: Pd, leader: str) -> tuple[Storage, BackupWriter]:
     """The storage with the check of its owner, unless PD is older than 0.5. Errors: PdUnreachable, PdRefused."""
-    said = ask_members(pd, leader, lambda members: members.get("/backups")) or {}
-    writer = msgspec.convert(said.get("writer", {}), BackupWriter)
+    own_place, writer = _place_and_writer(pd, leader)
     if not writer.cluster_id:
         return storage, writer
-    if not said["place"] or os.path.realpath(said["place"]) != os.path.realpath(place):
+    if not own_place or os.path.realpath(own_place) != os.path.realpath(place):
         writer = BackupWriter(writer.cluster_id, writer.timeline)
     return OwnedStorage(storage, place, writer), writer
+
+
+def _place_and_writer(pd: Pd, leader: str) -> tuple[str, BackupWriter]:
+    said = ask_members(pd, leader, lambda members: members.get("/backups")) or {}
+    return said.get("place", ""), msgspec.convert(said.get("writer", {}), BackupWriter)
+
+
+class OwnBranch:
+    """Keeps a cluster from writing into a history that is not its own (backup/histories.py).
+
+    Errors of all methods: StorageError, PdUnreachable, PdRefused.
+    """
+
+    def __init__(self, storage: Storage, place: str, pd: Pd, leader: str, warn: Callable[[str], None]) -> None:
+        self._check, self._pd, self._leader, self._warn = ForkCheck(storage), pd, leader, warn
+        self._place = printable(place if "://" in place else os.path.abspath(place))
+        self.branch: int | None = None
+        """What PD said last. None: it is older than 0.6."""
+
+    def fork_if_behind(self) -> bool:
+        """Have PD begin another branch if the location has more of the present one than PD knows. True if so."""
+        writer = self._ask()
+        if writer.branch is None or not self._check.is_behind(writer, self._ask):
+            return False
+        if has_forked := self._tell(HistoryReport(0, self._place, writer.branch)):
+            self._warn(fork_note(self._place))
+        self._ask()
+        return has_forked
+
+    def claim(self, leader: str, timestamp: int) -> int | None:
+        """Tell PD of a backup that is about to be published. Returns its branch."""
+        self._leader = leader
+        self.fork_if_behind()
+        return self.branch if self.branch is not None and self._tell(HistoryReport(timestamp)) else None
+
+    def _ask(self) -> BackupWriter:
+        writer = _place_and_writer(self._pd, self._leader)[1]
+        self.branch = writer.branch
+        return writer
+
+    def _tell(self, report: HistoryReport) -> bool:
+        body = msgspec.structs.asdict(report)
+        return ask_members(self._pd, self._leader, lambda members: members.post("/backups/history", body)) is not None

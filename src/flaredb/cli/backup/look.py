@@ -11,15 +11,15 @@ import click
 from msgspec.structs import replace
 
 from flaredb.backup.as_of import shown_time
-from flaredb.backup.choice import has_hole_after, span_of
+from flaredb.backup.choice import has_hole_after, shown_histories, span_of
 from flaredb.backup.gaps import shown_gap
 from flaredb.backup.manifest import BackupDamaged, Chunk, Manifest, backup_ids, find_backup
-from flaredb.backup.plan import read_plan
+from flaredb.backup.plan import RestorePlan, read_plan
 from flaredb.backup.storage import DirectoryStorage, Storage, open_storage
 from flaredb.backup.upkeep import verify as verify_backup
 from flaredb.backup.upkeep import verify_logs
 from flaredb.backup.windows import base_of
-from flaredb.cli.backup.running import shown_range, shown_size
+from flaredb.cli.backup.running import shown_range, shown_size, warn
 from flaredb.cli.grammar import CommonCommand, Session, pass_session
 from flaredb.cli.kv.progress import Progress
 from flaredb.cli.notation import range_cell
@@ -62,20 +62,30 @@ def list_backups(session: Session, place: str) -> None:
                 shown_size(manifest.size_bytes),
             ]
         )
-        raw.append(_summary(manifest))
+        raw.append(_summary(manifest) | {"branch": plan.histories[backup_id].branch})
         if span := span_by_id.get(backup_id):
             raw[-1] |= {"window_from": span[0], "window_to": span[1]}
-    if spans and chosen(session.form) == "tsv":
+    branches = {backup_id: str(each.branch) for backup_id, each in plan.histories.items()}
+    has_fork = any(each.branch for each in plan.histories.values())
+    if (spans or has_fork) and chosen(session.form) == "tsv":
         table.columns = [*table.columns, Column("window from"), Column("window to")]
         table.rows = [[*row, *span_by_id.get(row[0], ("", ""))] for row in table.rows]
     elif spans:
-        lines = [f"Window of cluster {window.cluster_id}: {since} to {until}" for window, (since, until) in spans]
+        lines = [
+            f"Window of cluster {window.cluster_id}"
+            + f", branch {branches[window.bases[0].id]}" * has_fork
+            + f": {since} to {until}"
+            for window, (since, until) in spans
+        ]
         table.note = "\n".join(
             [
                 *lines,
                 "The database can be restored to any moment in a window. Raw data is only in the periodic backups.",
             ]
         )
+    if has_fork:
+        table.columns = [*table.columns, Column("branch", True)]
+        table.rows = [[*row, branches.get(row[0], "")] for row in table.rows]
     is_missing = isinstance(storage, DirectoryStorage) and not Path(place).exists()
     session.show(raw, table if raw else "there is no backup here yet" + ": the directory does not exist" * is_missing)
 
@@ -86,7 +96,8 @@ def list_backups(session: Session, place: str) -> None:
 @pass_session
 def show(session: Session, place: str, backup_id: str) -> None:
     """Show one backup, by default the newest."""
-    manifest = find_backup(open_storage(place), backup_id)
+    storage = open_storage(place)
+    manifest = find_backup(storage, backup_id) if backup_id else _newest(storage, read_plan(storage))
     families: dict[str, int] = {}
     for region in manifest.regions:
         for chunk in region.chunks:
@@ -109,6 +120,13 @@ def show(session: Session, place: str, backup_id: str) -> None:
         ),
     ]
     session.show({**_summary(manifest), "families": families}, Facts(facts))
+
+
+def _newest(storage: Storage, plan: RestorePlan) -> Manifest:
+    if len(set(plan.histories.values())) > 1:
+        lines = shown_histories(storage, plan)
+        warn("\n  ".join(["this location has more than one history, and a restore must name one:", *lines]))
+    return plan.newest()
 
 
 def _since(manifest: Manifest) -> str:
@@ -141,11 +159,13 @@ def verify(session: Session, place: str, backup_id: str) -> None:
     """Verify the checksums of a backup, by default the newest. Needs no cluster. Exit status 65 if it is damaged.
 
     Without ID it also verifies everything that "restore --as-of" offers: the log and the base backups of all windows,
-    and the newest backup of all data. With ID it verifies the log after that backup.
+    and the newest backups of every cluster and branch. With ID it verifies the log after that backup.
     """
     storage = open_storage(place)
-    manifest = find_backup(storage, backup_id)
     plan = None if backup_id else read_plan(storage)
+    manifest = _newest(storage, plan) if plan else find_backup(storage, backup_id)
+    if plan and plan.archived:
+        warn(f"archived backups are not verified; the newest of them is {max(plan.archived)}")
     others = [each for each in plan.needed() if each.id != manifest.id] if plan else []
     rows, seen = 0, set[str]()
 
@@ -160,7 +180,8 @@ def verify(session: Session, place: str, backup_id: str) -> None:
     find_backup(storage, manifest.id)
     wrong = []
     if plan and plan.has_log:  # a damaged manifest may be that of a base
-        wrong = [*plan.damaged.values(), *verify_logs(storage)] or [
+        damage = [text for each, text in plan.damaged.items() if each not in plan.archived]
+        wrong = [*damage, *verify_logs(storage)] or [
             f"log/{each.log} lacks the changes that follow backup {each.id}"  # pruning never deletes those
             for each in plan.newest_of_all_data().values()
             if has_hole_after(storage, each.log, base_of(each).since)

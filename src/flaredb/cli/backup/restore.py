@@ -14,10 +14,11 @@ from flaredb.backup.live_rows import KINDS, other_backup
 from flaredb.backup.manifest import BackupDamaged, Manifest
 from flaredb.backup.new_prefix import NewPrefix
 from flaredb.backup.outcomes import holds
+from flaredb.backup.plan import read_plan
 from flaredb.backup.restore import CannotRestore, Options, Told, restore_backup
 from flaredb.backup.storage import Storage, open_storage
 from flaredb.backup.times import timestamp_of
-from flaredb.backup.windows import base_of, find_windows
+from flaredb.backup.windows import base_of
 from flaredb.cli.backup.gaps import is_logged, note_restore, set_gaps
 from flaredb.cli.backup.running import bounds_of, range_of, run_with_pd, shown_range, shown_size, warn
 from flaredb.cli.grammar import CommonCommand, Session, pass_session
@@ -70,6 +71,9 @@ class _Moment(click.ParamType[Moment]):
 @click.option(
     "--cluster", type=click.IntRange(min=1), metavar="ID", help="the cluster to restore, if several share PLACE"
 )
+@click.option(
+    "--branch", type=click.IntRange(min=0), metavar="ID", help="the branch to restore, if the history has forked"
+)
 @click.option("--replace", is_flag=True, help="first delete what the range holds now")
 @click.option(
     "--undecided",
@@ -85,13 +89,15 @@ def restore(
     as_of: Moment | None,
     into_prefix: bytes | None,
     cluster: int | None,
+    branch: int | None,
     replace: bool,
     undecided: Literal["commit", "rollback"] | None,
 ) -> None:
     """Write a backup, by default the newest, into the cluster, or with --db into a directory.
 
     The range must be empty, unless you give --replace. Keep clients away from it until the command ends, because the
-    rows appear one after the other. Other ranges can stay in use.
+    rows appear one after the other. Other ranges can stay in use. If PLACE has several clusters, or a fork of one, the
+    command lists them, and needs --cluster, --branch or an ID.
 
     --as-of restores the database as it was at any moment in a window of the continuous backup ("backup list" shows
     them), or in the gc-life-time before a periodic backup (10 minutes by default; see "backup show"). It leaves raw
@@ -101,13 +107,13 @@ def restore(
     low, high = bounds_of(bounds)
     new_prefix = _new_prefix(low, high, into_prefix, replace)
     storage = open_storage(place)
-    manifest, as_of_ts, replay, raw_source = choice = choose(storage, as_of, backup_id, cluster or 0)
+    manifest, as_of_ts, replay, raw_source = choice = choose(storage, as_of, backup_id, cluster or 0, branch)
     if as_of is None and not backup_id:
         _tell_of_window(storage, manifest)
     if as_of and as_of.kind == "latest" and (replay or not backup_id):
         _check_end_of_log(storage, choice, replace)
     if replace and manifest.is_empty and not replay:
-        other = other_backup(storage, low, high, KINDS, as_of_ts, time.time_ns() // 1_000_000)
+        other = other_backup(storage, manifest, low, high, KINDS, as_of_ts, time.time_ns() // 1_000_000)
         raise CannotRestore(f"backup {manifest.id} is empty: --replace would only delete. {other}")
     lack = "" if replay else _lack(manifest, low, high)
     if lack:
@@ -133,7 +139,12 @@ def restore(
         summary = progress.summary(told.rows)
     raw = {"id": manifest.id, "rows": told.rows, "bytes": told.size_bytes, "seconds": round(progress.took_s, 3)}
     sentence = f"{manifest.id}: {summary}, {shown_size(told.size_bytes)}"
-    raw["expired"] = told.expired
+    raw |= {"expired": told.expired, "not_restored": ["rights", "limits", "settings"]}
+    if told.is_of_other_cluster and session.form != "json":
+        warn(
+            "rights, limits of clients and settings such as backup-place were not restored, because a backup has only "
+            'data. In a new database, rights, limits and backups are off until you set them with "flaredb ctl"'
+        )
     if told.expired:
         sentence += f"; left out {told.expired:,} that had expired"
     if replay:
@@ -186,7 +197,8 @@ def _check_end_of_log(storage: Storage, choice: Choice, replace: bool) -> None:
 
 
 def _tell_of_window(storage: Storage, manifest: Manifest) -> None:
-    later = [each for each in find_windows(storage) if each.cluster_id == manifest.cluster_id]
+    plan = read_plan(storage)
+    later = plan.of(plan.histories[manifest.id]).windows if manifest.id in plan.backups else []
     if later and later[-1].until > manifest.timestamp:
         warn(
             f"backup {manifest.id} is of {manifest.created_at}. The continuous backup extends to "

@@ -18,10 +18,12 @@ from flaredb.cli.doctor.subject import Subject, load_subject
 from flaredb.cli.grammar import DEFAULT_PD
 from flaredb.engine.ballast import file_system_type
 from flaredb.model.address import Address
+from flaredb.model.backup_advice import REMEDY, fork_note
 from flaredb.model.errors import DENIED, ConfigError, FlareDBError
+from flaredb.model.holds import Cause
 from flaredb.model.pd_errors import NO_LEADER
 from flaredb.security.tls import Tls
-from flaredb.status.backups import log_note
+from flaredb.status.backups import backup_note, log_note
 from flaredb.status.damage import damage_advice, damage_found
 from flaredb.status.facts import ClusterFacts, Reach
 from flaredb.status.gather import gather, list_stores
@@ -65,8 +67,7 @@ def examine(config: Path | None, data_dir: Path | None, urls: str) -> Iterator[F
             yield problem("disk", full, MAKE_ROOM_FOR_PD)
         for damage in facts.damage:
             yield (warning if damage.healed_ms else problem)("disk", damage_found(damage), damage_advice(damage))
-        if facts.backups.log_error:
-            yield warning("backup", log_note(facts.backups), "remove the cause within an hour, to avoid a gap")
+        yield from _backups(facts)
     except (PdUnreachable, PdRefused) as error:
         failure = error
     yield from _versions()
@@ -96,6 +97,19 @@ def examine(config: Path | None, data_dir: Path | None, urls: str) -> Iterator[F
         yield from _members(stores, pd, verdict.counts.without_majority > 0, silent)
         pages = ask_stores({at.id: at.status_address for at in stores if at.id not in verdict.gone}, "/metrics", pd.tls)
         yield from judge_round_trips({store_id: page.text for store_id, page in pages.items()}, facts)
+
+
+def _backups(facts: ClusterFacts) -> Iterator[Finding]:
+    backups = facts.backups
+    if backups.forked_place:
+        what, _, cure = fork_note(backups.forked_place).rpartition(". ")
+        yield problem("backup", what, cure)
+    if backups.error:
+        yield problem("backup", backup_note(backups), REMEDY)
+    if backups.log_error:
+        only_waits = any(hold.cause == Cause.LOCK and not hold.is_late for hold in facts.holds)
+        judged = warning if only_waits else problem
+        yield judged("backup", log_note(backups), "remove the cause within an hour, to avoid a gap")
 
 
 def _certificates(subject: Subject | None, stores: list[Store], pd: Pd) -> Iterator[Finding]:

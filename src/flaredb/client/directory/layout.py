@@ -4,7 +4,7 @@ flaredb.json    marks the directory; see Marker
 pd/, store/     the data directories of PD and the store
 certs/          certificates, new at every start of the servers
 servers.log     their log
-run/            locks (locks.py), and the address at which they serve
+run/            locks (locks.py), the address at which they serve, and BACKUP_TROUBLE
 """
 
 from __future__ import annotations
@@ -23,6 +23,9 @@ MARKER = "flaredb.json"
 PD, STORE, CERTS, RUN, LOG = "pd", "store", "certs", "run", "servers.log"
 CLIENT_FILES = {"ca": "ca.crt", "cert": "client.operator.crt", "key": "client.operator.key"}
 """The files in CERTS for clients, by option."""
+
+BACKUP_TROUBLE = f"{RUN}/backup-trouble"
+"""The servers keep a warning for programs in this file while backups fail."""
 
 IDENTITY = f"{STORE}/IDENTITY"
 """The engine writes this file once. Another file in its place means that the data was replaced."""

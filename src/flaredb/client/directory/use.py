@@ -19,6 +19,7 @@ from urllib.parse import quote
 from flaredb.client.clock import now_s
 from flaredb.client.core.errors import ClusterChangedError, ConnectionError
 from flaredb.client.directory import layout
+from flaredb.client.directory.backup_warning import warn_of_backups
 from flaredb.client.directory.descriptors import Descriptor
 from flaredb.client.directory.launch import BUSY, Launch, reap
 from flaredb.client.directory.locks import USERS, Locks
@@ -38,6 +39,7 @@ START_S = 120.0
 NOTICE_S = 10.0
 """Within this time, servers notice that their certificates are gone. Those of FlareDB 0.3 never do."""
 
+BACKUP_LOOK_S = 1.0
 STOP_S = 80.0
 RETRY_S_MIN, RETRY_S_MAX = 1.0, 30.0
 """Pause before servers that could not be started are tried again."""
@@ -72,7 +74,7 @@ class Directory:
         self._group = 0
         self._is_closed = False
         self._failure = ""
-        self._retry_at_s = 0.0
+        self._retry_at_s = self._backup_look_s = 0.0
         self._retry_s = RETRY_S_MIN
 
     def client_options(self, options: ClientOptions) -> ClientOptions:
@@ -96,10 +98,16 @@ class Directory:
         named = "&".join(f"{name}={quote(path)}" for name, path in self.certificates.items())
         return f"flaredb://{','.join(self.cluster) or self._address}/?{named}"
 
-    def check_in_place(self) -> None:
-        """Errors: ClusterChangedError, from now on, unless the path still leads to the data that was opened."""
+    def check_in_place(self, warns: bool = True) -> None:
+        """Errors: ClusterChangedError, from now on, unless the path still leads to the data that was opened.
+
+        ``warns``: this is the program's thread, which is also told if backups fail.
+        """
         if self._version is None or self._is_closed:
             return
+        if warns and now_s() > self._backup_look_s:
+            self._backup_look_s = now_s() + BACKUP_LOOK_S
+            warn_of_backups(self.path)
         try:
             if layout.version_of(self._identity_path) != self._version or (
                 self._link_path and layout.version_of(self._link_path) not in (self._version, None)
@@ -195,7 +203,7 @@ class Directory:
     def _check_open(self) -> None:
         if self._is_closed:
             raise self._cannot_start("the database was closed")
-        self.check_in_place()
+        self.check_in_place(warns=False)
 
     def _cannot_start(self, reason: str) -> ConnectionError:
         return ConnectionError(f"the servers of {self.path} cannot be started: {reason}")
@@ -241,6 +249,7 @@ class Directory:
         except OSError as error:  # or they cannot be seen any more
             if error.errno is None:  # from a signal handler
                 raise
+        warn_of_backups(self.path)
 
     def _let_go(self) -> None:
         """Closing, unlike unlocking, leaves the share to forked processes."""

@@ -48,9 +48,10 @@ class BackupLog:
         """The last timestamp that a log can restore; 0: none."""
         return max(self.record.saved_ts, self.record.earlier_ts)
 
-    def forget(self) -> None:
-        """Have the next follower begin a new log."""
-        self.record, self.running, self.error, self.lock_ts = LogRecord(), "", "", 0
+    def forget(self, keeps_claim: bool = False) -> None:
+        """Count nothing as saved. Without the claim, which shows a fork, the next follower begins a new log."""
+        self.record = LogRecord(self.record.log, self.record.claimed_ts) if keeps_claim else LogRecord()
+        self.running, self.error, self.lock_ts = "", "", 0
         self._state.put(BACKUP_LOG_KEY, self.record)
 
     def take(self, report: LogReport) -> LogRecord:

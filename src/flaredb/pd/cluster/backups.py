@@ -5,13 +5,16 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from flaredb.model.timestamps import LOGICAL_BITS, Offset
+from msgspec.structs import replace
+
+from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.pd.cluster.backup_log import BackupLog
 from flaredb.pd.cluster.live_settings import LiveSettings
-from flaredb.pd.cluster.messages import ConfirmPlace, EndBackup, ReportLog, SetTimeline
+from flaredb.pd.cluster.messages import ConfirmPlace, EndBackup, ReportHistory, ReportLog, SetTimeline
 from flaredb.pd.cluster.state import BACKUP_KEY, TIMELINE_KEY, PdState
 from flaredb.pd.cluster.timekeeping import Timekeeper
-from flaredb.wire.pd_states import BackupRecord, BackupWriter, LogRecord, TimelineRecord
+from flaredb.pd.cluster.tso import TimestampOracle
+from flaredb.wire.pd_states import CLAIMS_MAX, BackupRecord, BackupWriter, LogRecord, TimelineRecord
 
 RETRY_MS = 10 * 60_000
 """Time after a failure until the next attempt, if no backup is due earlier."""
@@ -35,7 +38,7 @@ class BackupSchedule:
         self,
         state: PdState,
         settings: LiveSettings,
-        offset: Callable[[], Offset],
+        tso: Callable[[], TimestampOracle],
         time: Timekeeper,
         on_forget: Callable[[], None],
     ) -> None:
@@ -43,7 +46,7 @@ class BackupSchedule:
         self._time, self._on_forget = time, on_forget
         self._state = state
         self._settings = settings
-        self._offset = offset
+        self._tso = tso
         self._newest = state.read(BACKUP_KEY, BackupRecord) or BackupRecord()
         self.log = BackupLog(state)
         self._own = state.read(TIMELINE_KEY, TimelineRecord) or TimelineRecord()
@@ -54,6 +57,20 @@ class BackupSchedule:
         return self._own.timeline
 
     @property
+    def forked_place(self) -> str:
+        """See TimelineRecord."""
+        return self._own.forked_place
+
+    def error(self, cluster_id: int) -> str:
+        """Why scheduled backups fail; "": they do not. A copy knows that before it has tried one."""
+        if self.newest.error or not (self.place and self._own.is_copy):
+            return self.newest.error
+        return (
+            "this directory was copied or moved, and the location belongs to another copy of it: choose another "
+            f"location, or, if this copy replaces the other for good, delete {self.place}/owners/{cluster_id}"
+        )
+
+    @property
     def has_used_place(self) -> bool:
         """Whether the location must exist. A leader of 0.4 has saved only how its backups ended."""
         newest = self.newest
@@ -61,9 +78,12 @@ class BackupSchedule:
 
     def writer(self, cluster_id: int, wall_ms: int) -> BackupWriter:
         """What a process needs to know to write backups."""
-        record = self.log.record
-        since = max(0, self._offset().physical_ms(wall_ms - self.window_ms)) << LOGICAL_BITS if self.window_ms else 0
-        return BackupWriter(cluster_id, self.timeline, self.has_used_place, record.log, record.claimed_ts, since)
+        record, own = self.log.record, self._own
+        since = (
+            max(0, self._tso().offset.physical_ms(wall_ms - self.window_ms)) << LOGICAL_BITS if self.window_ms else 0
+        )
+        log = record.log, record.claimed_ts, since
+        return BackupWriter(cluster_id, own.timeline, self.has_used_place, *log, own.is_copy, own.branch, own.claims)
 
     @property
     def window_ms(self) -> int:
@@ -94,7 +114,7 @@ class BackupSchedule:
             return 0
         # A backup that the log has passed, and that is no base by then, never becomes one.
         retry_ms = newest.ended_at_ms + BASE_RETRY_MS
-        is_passed = self._offset().unix_ms(self.log.record.written_ts >> LOGICAL_BITS) > retry_ms
+        is_passed = self._tso().offset.unix_ms(self.log.record.written_ts >> LOGICAL_BITS) > retry_ms
         return min(next_ms, retry_ms) if newest.error or is_passed else next_ms
 
     def scheduled_ms(self, wall_ms: int) -> int | None:
@@ -115,44 +135,59 @@ class BackupSchedule:
         return {
             EndBackup: self._end,
             ReportLog: self._take_report,
+            ReportHistory: self._take_history,
             SetTimeline: self._set_timeline,
             ConfirmPlace: self._confirm_place,
         }
 
     def _end(self, call: EndBackup) -> None:
         self._save_newest(BackupRecord(call.place, self._time.time_ms, call.error[:ERROR_CHARACTERS_MAX], call.log))
+        if not call.error:
+            self._save_own(is_copy=False)
 
     def _take_report(self, call: ReportLog) -> LogRecord:
         if call.report.log:
-            self._save_own(self.timeline, self.place)
+            if self._own.is_copy:  # the location was handed over, so a refused backup is repeated at once
+                self._save_newest(BackupRecord())
+            self._save_own(used_place=self.place, is_copy=False)
         return self.log.take(call.report)
+
+    def _take_history(self, call: ReportHistory) -> None:
+        report = call.report
+        if report.forked_place and report.branch == self._own.branch:
+            self._forget()
+            branch = max(self._tso().physical_ms << LOGICAL_BITS, report.branch + 1)
+            self._save_own(branch=branch, forked_place=report.forked_place[:ERROR_CHARACTERS_MAX])
+        if report.claim:
+            self._save_own(claims=tuple(sorted({*self._own.claims, report.claim})[-CLAIMS_MAX:]))
 
     def _set_timeline(self, call: SetTimeline) -> None:
         if self.timeline not in ("", call.timeline):
-            self._forget()
-        self._save_own(call.timeline, self._own.used_place)
+            self._forget(keeps_claim=True)
+            self._save_own(is_copy=True)
+        self._save_own(timeline=call.timeline)
 
     def _confirm_place(self, call: ConfirmPlace) -> None:
         if call.place != self.place:
             return
-        self._save_own(self.timeline, self.place)
+        self._save_own(used_place=self.place, is_copy=False, forked_place="")
         if call.is_empty and self.newest.ended_at_ms:
             self._forget()
         elif self.newest.error:  # it is repeated at once
             self._save_newest(BackupRecord())
 
-    def _forget(self) -> None:
+    def _forget(self, keeps_claim: bool = False) -> None:
         self._on_forget()
         self._save_newest(BackupRecord())
-        self.log.forget()
+        self.log.forget(keeps_claim)
 
     def _save_newest(self, newest: BackupRecord) -> None:
         if self.has_used_place:
-            self._save_own(self.timeline, self.place)
+            self._save_own(used_place=self.place)
         self._newest = newest
         self._state.put(BACKUP_KEY, newest)
 
-    def _save_own(self, timeline: str, used_place: str) -> None:
-        if (own := TimelineRecord(timeline, used_place)) != self._own:
+    def _save_own(self, **changes: object) -> None:
+        if (own := replace(self._own, **changes)) != self._own:
             self._own = own
             self._state.put(TIMELINE_KEY, own)

@@ -22,7 +22,7 @@ from flaredb.model.restores import Restore
 from flaredb.model.timestamps import NO_OFFSET, Offset
 from flaredb.model.version_gaps import VersionGap
 from flaredb.pd.cluster.schedule_messages import SchedulingCall, SendOrder
-from flaredb.wire.pd_states import LogReport
+from flaredb.wire.pd_states import HistoryReport, LogReport
 from flaredb.wire.policies import Exchange
 
 # ---------------------------------------------------------------- errors
@@ -372,6 +372,13 @@ class EndBackup:
 
 
 @dataclass(frozen=True, slots=True)
+class ReportHistory:
+    """A backup is about to be published, or a fork was found. Answer: None."""
+
+    report: HistoryReport
+
+
+@dataclass(frozen=True, slots=True)
 class SetTimeline:
     """Name the files of a database directory. If they were others before, this is a copy. Answer: None."""
 
@@ -466,6 +473,7 @@ Call = (
     | SetVersionGaps
     | NoteRestore
     | EndBackup
+    | ReportHistory
     | SetTimeline
     | ConfirmPlace
     | ReportLog

@@ -4,7 +4,7 @@
     10 01                  initial layout; present from the first store's registration to the first regions
     10 02                  how the newest backup ended that PD has begun by itself
     10 02 01               how far the continuous backup has come
-    10 02 02               the timeline, and the backup location that is in use
+    10 02 02               the timeline, the branch and its last backups, and the backup location that is in use
     10 03                  versions that restores have removed
     10 03 01               unfinished restores; present from the first restore on
     10 04 hash:u64be       a bound that merges spare

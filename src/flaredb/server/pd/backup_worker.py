@@ -121,9 +121,13 @@ class BackupWorker:
 
     async def _run(self) -> None:
         looks = log_looks = 0
+        forked_place = ""
         while True:
             await asyncio.sleep(LOOK_SECONDS)
             looks = looks + 1 if self._loop.serves else 0
+            if looks and forked_place != self._loop.core.backups.forked_place:
+                if forked_place := self._loop.core.backups.forked_place:
+                    log_event(log, logging.WARNING, "the history of backups has forked", reason=forked_place)
             if looks >= SETTLED_LOOKS and self._loop.core.bootstrapped_at_ms is not None:
                 log_looks = log_looks + 1 if self._lacks_log() else 0
                 if not 0 < log_looks < LOG_LOOKS:

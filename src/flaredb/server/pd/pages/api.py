@@ -136,13 +136,14 @@ class PdApi:
             "place": schedule.place,
             "next_at": (next_ms or 0) / 1_000,
             "running_since": self._backups.began_at_s if self._backups else 0,
-            "error": schedule.newest.error,
+            "error": schedule.error(self.loop.cluster_id),
             "ended_at": schedule.newest.ended_at_ms / 1_000,
             "window_seconds": schedule.window_ms / 1_000,
             "saved_until": self.core.logged_until_ms / 1_000,
             "log_error": schedule.log.error if schedule.window_ms else "",
             "log_lacks_base": bool(schedule.window_ms) and not schedule.log.record.saved_ts,
             "writer": asdict(self._backups.writer()) if self._backups else {},
+            "forked_place": schedule.forked_place,
             "restores": self.core.unfinished_restores,
         }
 
@@ -162,7 +163,7 @@ class PdApi:
 
     async def try_backup_place(self, place: str) -> bool:
         """See BackupWorker.try_place."""
-        return await self._backups.try_place(place) if self._backups else False
+        return await self._backups.try_place(place) if place and self._backups else False
 
     def metrics(self) -> str:
         """Prometheus text."""

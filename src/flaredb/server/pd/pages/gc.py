@@ -19,12 +19,13 @@ from flaredb.pd.cluster.messages import (
     NoteRestore,
     RaiseTimestamps,
     ReportBackup,
+    ReportHistory,
     ReportLog,
     SetVersionGaps,
 )
 from flaredb.server.pd.pages import bodies
 from flaredb.server.pd.pages.answers import API, Ask, json_answer, not_found
-from flaredb.wire.pd_states import LogReport
+from flaredb.wire.pd_states import HistoryReport, LogReport
 
 
 class GcPages:
@@ -39,6 +40,7 @@ class GcPages:
         yield web.delete(f"{API}/gc/safepoint/{{name}}", self.delete)
         yield web.get(f"{API}/min-resolved-ts", self.resolved)
         yield web.post(f"{API}/backups", self.report_backup)
+        yield web.post(f"{API}/backups/history", self.report_history)
         yield web.post(f"{API}/backups/log", self.report_log)
         yield web.post(f"{API}/backups/restore", self.prepare_restore)
         yield web.post(f"{API}/backups/restores", self.note_restore)
@@ -78,6 +80,17 @@ class GcPages:
         timestamp = bodies.id_in(await bodies.read_object(request), "timestamp")
         await self._ask(ReportBackup(timestamp))
         return json_answer("The backup is noted.")
+
+    async def report_history(self, request: web.Request) -> web.Response:
+        """Take note of a backup that is about to be published, or of a fork. Not in PD."""
+        try:
+            report = msgspec.convert(await bodies.read_object(request), HistoryReport)
+        except msgspec.ValidationError as error:
+            raise bodies.BadRequest(str(error)) from error
+        if not 0 <= report.claim < 1 << 63 or not report.forked_place.isprintable():
+            raise bodies.BadRequest("claim must be a timestamp, and forked_place printable")
+        await self._ask(ReportHistory(report))
+        return json_answer("It is noted.")
 
     async def report_log(self, request: web.Request) -> web.Response:
         """Take note of how far the continuous backup has come, and say what is known of it. Not in PD."""

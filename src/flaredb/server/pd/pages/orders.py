@@ -222,9 +222,7 @@ class ConfigPages:
         body = await bodies.read_object(request)
         if not body:
             raise BadRequest('name what to change, such as {"region-schedule-limit": 8}')
-        places = [
-            str(value) for name, value in body.items() if value and name.replace("_", "-").endswith("backup-place")
-        ]
+        places = [str(value or "") for name, value in body.items() if name.replace("_", "-").endswith("backup-place")]
         try:
             tried = [ConfirmPlace(place, await self._api.try_backup_place(place)) for place in places]
         except ConfigError as error:
