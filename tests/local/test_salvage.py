@@ -208,6 +208,13 @@ def test_a_damaged_manifest_costs_no_row(sample, tmp_path):
     assert [loss[:3] for loss in losses] == [("database", b"", b""), ("raw", b"", b"")]
 
 
+def test_a_missing_log_is_reported_without_the_mark(sample, tmp_path):
+    store = copy(sample.crashed / "store", tmp_path / "store")
+    for file in (*store.glob("*.log"), store / "SYNCED"):
+        file.unlink()
+    assert sample.check(*salvaged(store))
+
+
 def test_the_command_names_ranges_and_tables_and_needs_no_pd(sample, tmp_path):
     shop, new = copy(sample.crashed, tmp_path / "shop"), tmp_path / "new"
     shutil.rmtree(shop / "pd")
@@ -270,3 +277,26 @@ def test_a_directory_that_does_not_open_names_the_command(sample, tmp_path, part
     rows, losses = salvaged(shop / "store")
     sample.check(rows, losses)
     assert bool(losses) != part.startswith("pd")
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("seed", [0, 3])
+def test_servers_return_the_right_row_or_name_the_command(sample, tmp_path, seed):
+    rng, shop = Random(seed), copy(sample.closed, tmp_path / "shop")
+    file = rng.choice(sorted(shop.glob("store/*.sst" if seed % 4 else "pd/*.sst")))
+    flip(file, rng.randrange(file.stat().st_size))
+    errors = []
+    for is_first in (True, False):
+        try:
+            with opened(shop) as db:
+                for name in map(key, range(0, KEYS, 13)):
+                    try:
+                        assert db.get(name) == sample.rows.get(("database", name))
+                    except flaredb.errors.RequestRefusedError as error:
+                        errors.append(str(error))
+                if is_first:
+                    run("ctl", "compact", "--db", str(shop))
+        except flaredb.errors.ConnectionError as error:
+            errors.append(str(error))
+    assert [error for error in errors if "flaredb disk salvage" not in error] == []
+    sample.check(*salvaged(shop / "store"))

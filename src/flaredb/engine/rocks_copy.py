@@ -111,7 +111,10 @@ class WorkingCopy:
 
     def _replay_logs(self) -> int:
         """Returns the number of the last write."""
-        for log in self._files(r"\d+\.log"):
+        logs = self._files(r"\d+\.log")
+        if not logs:  # even a closed engine has an empty one
+            self.damage.append("the write-ahead log is missing")
+        for log in logs:
             records, is_whole = read_records(_readable(log))
             (self._path / log.name).write_bytes(encode_records(records))
             if not is_whole:

@@ -8,6 +8,7 @@ import tempfile
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
+from typing import cast
 
 import click
 
@@ -104,7 +105,7 @@ def _rows_by_key(found: Salvaged, commit_ts: int) -> Iterator[Write]:
         encoded, is_long = encode_key(key), len(value) > SHORT_VALUE_BYTES_MAX
         lock = Lock(Op.PUT, commit_ts - 1, key, 0, value=None if is_long else value, expires_ms=expires_ms or 0)
         apart = [(TXN_HISTORY, value_key(encoded, lock.start_ts), value)] if is_long else []
-        yield [*apart, *((put[1], put[2], put[3]) for put in commit(encoded, lock, None, commit_ts))]
+        yield [*apart, *(cast(tuple[int, bytes, bytes], put[1:]) for put in commit(encoded, lock, None, commit_ts))]
 
 
 def _report(session: Session, found: Salvaged, target: Path) -> int:
