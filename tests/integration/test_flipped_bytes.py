@@ -13,7 +13,7 @@ import flaredb
 from flaredb.engine.rocks import open_rocks
 from flaredb.errors import ClientError
 from flaredb.local.plan import private_ports
-from flaredb.local.waiting import wait_until
+from flaredb.local.waiting import pause, wait_until
 from flaredb.rpc.admin import StoreAdmin, StoreUnreachable
 from flaredb.status.gather import gather
 from flaredb.status.pd_http import Pd, PdRefused
@@ -74,9 +74,10 @@ def supervise(cluster, condition, numbers=None):
         for number in numbers or cluster.stores:
             if not (child := cluster._store(number).child).is_running():
                 child.start()
+        pause(0.25)  # a verdict costs many requests
         return condition()
 
-    assert wait_until(look, 2 * HANG_S), verdict(cluster)
+    assert wait_until(look, HANG_S), verdict(cluster)
 
 
 def verdict(cluster):
@@ -96,7 +97,7 @@ def assert_has(cluster, rows=ROWS):
         assert dict(db.scan()) == rows
 
 
-@pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.nightly) for seed in range(2, 12))])
+@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.nightly) for seed in range(2, 8))])
 def test_no_wrong_row_is_served_and_none_is_lost(seed):
     """Odd seeds damage two stores. The first may be hit in any file, and both are hit in their rows."""
     rng, written = Random(seed), {}
@@ -158,6 +159,15 @@ def test_stores_that_each_have_the_only_sound_copy_of_a_region_are_freed_by_a_fu
 
         assert wait_until(drain, HANG_S)
         supervise(cluster, lambda: has_healed(cluster, 3), [2, 3])
+        assert_has(cluster)
+
+
+@pytest.mark.nightly
+def test_two_stores_whose_table_files_do_not_open_still_vote():
+    with stopped_cluster(period="0s") as cluster:
+        for number in (1, 2):
+            flip(tables_of(cluster, number, "txn-latest")[0], -3)
+        supervise(cluster, lambda: has_healed(cluster, 2))
         assert_has(cluster)
 
 

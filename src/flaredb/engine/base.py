@@ -57,6 +57,10 @@ class BadBlock(EngineCorrupted):
     """A read has met damage. Only that read fails: the engine goes on, and returns no older row in its place."""
 
 
+class BadTable(BadBlock):
+    """Opening the engine has met such damage in a table file."""
+
+
 class EngineLocked(EngineError):
     """Another process (or another engine of this one) has the directory open. The message names the path."""
 

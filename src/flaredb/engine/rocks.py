@@ -56,6 +56,7 @@ from flaredb.engine.base import (
 from flaredb.engine.rocks_deleted import DeletedRanges
 from flaredb.engine.rocks_errors import (
     check_files,
+    check_records,
     damage_in,
     file_size_bytes,
     make_private,
@@ -126,6 +127,8 @@ def open_rocks(path: str | os.PathLike[str], options: RocksOptions | None = None
         )
         clear_loading(directory)
         check_files(directory)
+        if options.accepts_bad_tables:
+            check_records(directory)
         mark = SyncMark(directory, options.mark_every_s)
         opened.append(mark)
         mark.check_files()

@@ -11,6 +11,7 @@ from typing import NoReturn
 
 from flaredb.engine.base import (
     BadBlock,
+    BadTable,
     EngineCorrupted,
     EngineError,
     EngineFailed,
@@ -18,6 +19,7 @@ from flaredb.engine.base import (
     ScanPlace,
     TooManyDeleted,
 )
+from flaredb.engine.rocks_log import read_records
 from flaredb.engine.rocks_mark import DataLost, log_damage
 
 _DAMAGE = (
@@ -102,6 +104,8 @@ def raise_open_error(path: str, error: Exception) -> NoReturn:
         ) from error
     damage = text if isinstance(error, DataLost) else damage_in(text)
     if damage:
+        if damage.startswith("Corruption") and ".sst" in damage:  # the rest of its text wrongly suspects the MANIFEST
+            raise BadTable(f"{path}: stored data is damaged: {damage.partition('  The file ')[0]}") from error
         raise EngineCorrupted(f"{path}: stored data is damaged: {damage}{_likely_log(path, damage)}") from error
     kind = EngineFailed if any(failure in text for failure in _DISK_FAILURES) else EngineError
     raise kind(f"{path}: cannot open: {text}") from error
@@ -123,6 +127,14 @@ def check_files(path: str) -> None:
             wrong = log_damage(content)
         if wrong is not None:
             raise DataLost(f"{name} {wrong}")
+
+
+def check_records(path: str) -> None:
+    """Verify the logs: without paranoid checks the library skips bad records. Errors: DataLost; OSError."""
+    for entry in wal_files(path):
+        with open(entry.path, "rb") as log:
+            if not read_records(log.read())[1]:
+                raise DataLost(f"{entry.name} has a damaged or incomplete record")
 
 
 def _likely_log(path: str, damage: str) -> str:

@@ -73,6 +73,9 @@ class RocksOptions:
     is_compaction_paused: bool = False
     """RocksDB begins no compactions at first (rocks_space.py)."""
 
+    accepts_bad_tables: bool = False
+    """Open even if the index or footer of a table file is damaged. All reads that need the file fail."""
+
     @classmethod
     def with_memory(cls, cache_bytes: int, buffers_bytes: int) -> RocksOptions:
         """Options for a block cache and memtables of these sizes; 0: the default."""

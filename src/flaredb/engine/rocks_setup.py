@@ -68,7 +68,7 @@ def _database_options(options: Any, tuning: RocksOptions) -> Any:
     options.create_missing_column_families(True)
     # The default mode silently ignores everything behind a damaged record in the middle of a log.
     options.set_wal_recovery_mode(rd.DBRecoveryMode.tolerate_corrupted_tail_records())
-    options.set_paranoid_checks(True)
+    options.set_paranoid_checks(not tuning.accepts_bad_tables)
     options.set_max_total_wal_size(tuning.wal_size_bytes_max)
     options.set_db_write_buffer_size(tuning.write_buffers_size_bytes)
     options.set_max_open_files(tuning.open_files_max)

@@ -40,6 +40,7 @@ from flaredb.wire.snapshots import encode_chunk
 from flaredb.wire.states import encode_region
 
 QUIET_POLL_S = 0.002
+HAND_OVER_S = 0.5
 PAGE_ROWS = 256
 CHUNK_BYTES_MIN = MIB
 CHUNK_BYTES_MAX = 4 * MIB
@@ -80,8 +81,7 @@ class BackupSession:
                         yield answer_frame(Done())
                     except EngineError as error:
                         if isinstance(error, BadBlock):
-                            ids = {led.region.start_key: region_id for region_id, led in self._led.items()}
-                            self._submit(ReadFailed(error, ids.get(region_start)))
+                            await self._report(error, region_start)
                         yield answer_frame(Failed(f"the rows cannot be read: {error}"))
                     self._thread.submit(self._readers.pop(region_start).close)
                 else:
@@ -177,6 +177,13 @@ class BackupSession:
         chunks = region_chunks(reader, request)
         while (chunk := await loop.run_in_executor(self._thread, next, chunks, None)) is not None:
             yield chunk
+
+    async def _report(self, error: BadBlock, region_start: bytes) -> None:
+        """The backup's next attempt should find another leader, so the hand-over gets some time."""
+        region = next(led.region for led in self._led.values() if led.region.start_key == region_start)
+        self._submit(ReadFailed(error, region.id))
+        if len(region.peers) > 1:
+            await asyncio.sleep(HAND_OVER_S)
 
     def _close_readers(self) -> None:
         while self._readers:

@@ -18,7 +18,7 @@ from functools import partial
 from typing import Any
 
 from flaredb import __version__
-from flaredb.engine.base import BadBlock, EngineCorrupted
+from flaredb.engine.base import BadBlock, BadTable, EngineCorrupted
 from flaredb.engine.rocks import RocksEngine, open_rocks
 from flaredb.engine.rocks_options import RocksOptions
 from flaredb.model.address import Address
@@ -163,10 +163,16 @@ class StoreNode:
             raise
 
     async def _open(self) -> None:
-        settings, known_damage = self.settings, self._replacement.health.damage
+        settings, known_damage = self.settings, [*self._replacement.health.damage]
         data_format = claim_format(settings.storage.data_dir)
         options = replace(_rocks_options(settings, self._descriptors), is_compaction_paused=bool(known_damage))
-        engine = self._engine = open_rocks(settings.storage.data_dir, options)
+        try:
+            engine = open_rocks(settings.storage.data_dir, options)
+        except BadTable as error:
+            known_damage.append(str(error))
+            options = replace(options, is_compaction_paused=True, accepts_bad_tables=True)
+            engine = open_rocks(settings.storage.data_dir, options)
+        self._engine = engine
         self._closers.append(engine.close)
         for reason in known_damage:
             engine.avoid_damage(reason)
@@ -258,6 +264,8 @@ class StoreNode:
             generation.take_back()
             raise
         self.loop.start()
+        for reason in known_damage:
+            self.loop.submit(ReadFailed(BadBlock(reason)))
         self._replacement.start(client, self._leave_damaged)
         self._closers.append(self._replacement.stop)
         self._checks.start()

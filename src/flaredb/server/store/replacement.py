@@ -79,8 +79,6 @@ class Replacement:
         if self.health.stopped_by:
             self.health.stopped_by, self.health.stalled_regions = "", []
             write_health(self._directory, self.health)
-        if self.health.damage:
-            self._is_damaged.set()
         self._background.keep_up("reporting damage", lambda: self._keep_reporting(pd))
         if self._may_replace:
             self._background.keep_up("leaving a damaged store", lambda: self._leave_when_possible(pd, leave))
