@@ -106,7 +106,7 @@ class _Comparison:
             if set(layout.entries(index, key, read)) != set(layout.entries(index, key, row)):
                 stored, seen = ({c.name: each[c.name] for c in index.columns} for each in (row, read))
                 why = f"is in the index {index.name!r} with {stored!r:.200}, but is read with {seen!r:.200}"
-                raise layout.unfit(key, f"{why}: a rewrite would save that")
+                raise layout.unfit(key, f"{why}: correct the row, or save all by a rewrite with a new name")
 
     async def entries(self) -> AsyncIterator[tuple[str, Entry, int]]:
         """Iterate over (index, entry, 1) for each entry that a row needs, and then with -1 for each that exists."""

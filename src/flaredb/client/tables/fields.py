@@ -25,9 +25,13 @@ _CONSTRAINTS = ("gt", "ge", "lt", "le", "multiple_of", "min_length", "max_length
 _ZONES = {True: "aware", False: "naive", "AwareDatetime": "aware", "NaiveDatetime": "naive"}
 
 
-@lru_cache(maxsize=256)
 def declared_fields(kind: Any) -> tuple[Field, ...]:
     """What a class says of its fields, without running its code."""
+    return _declared_fields(kind)
+
+
+@lru_cache(maxsize=256)
+def _declared_fields(kind: Any) -> tuple[Field, ...]:
     records = record_type(kind)
     pairs = zip(records.stored_fields(), records._fields.values(), strict=True)
     return tuple(_detailed(field, own.type, _has_validators(kind, field.name)) for field, own in pairs)
