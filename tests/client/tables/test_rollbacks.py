@@ -9,6 +9,8 @@ import pytest
 import flaredb
 from flaredb.client.tables import sync_definition
 from flaredb.errors import CodecError, ConflictError, IndexNotReadyError, KeyTooLargeError, TableError, UniqueError
+from flaredb.testing import MemoryDatabase
+from flaredb.testing.memory import MemoryStore
 from flaredb.tuples import pack
 from tests.client.tables.test_tables import MODES
 from tests.client.tables.test_versions import INDEXES, TO_CENTS, Cents, Euros, in_cents, prices
@@ -105,6 +107,21 @@ def test_a_rollback_and_a_write_of_the_new_version_do_not_both_commit(db, old, m
     monkeypatch.setattr(sync_definition, "store_definition", after_a_write)
     with pytest.raises(TableError, match="is saved with version 2"):
         old.roll_back(1)
+
+
+def test_rows_that_expire_do_not_make_a_rollback_start_again(monkeypatch):
+    memory, store, attempts = MemoryStore(), sync_definition.store_definition, []
+
+    def after_the_expiry(*arguments):
+        attempts.append(memory.advance(101))
+        return store(*arguments)
+
+    with MemoryDatabase(memory) as db:
+        old = db.table("items", Euros, key="id")
+        old.put(Euros(1, "a", 1), ttl=100)
+        in_cents(db, indexes={}).build_indexes()
+        monkeypatch.setattr(sync_definition, "store_definition", after_the_expiry)
+        assert (old.roll_back(1), old.count(), len(attempts)) == (True, 0, 1)
 
 
 def test_an_upgrade_that_forgot_a_field_is_corrected_after_rows_were_saved(db, old):

@@ -27,7 +27,7 @@ async def store_definition(txn: Transaction, layout: Layout, old: Definition, ne
 async def lower_version(layout: Layout, version: int, txn: Transaction) -> bool:
     """Give a table an earlier version again; False if it has that one. Errors: TableError if a row has a later one.
 
-    Pre: ``txn`` is serializable. It depends on all rows, and every write on the definition, so only one commits.
+    Pre: ``txn`` is serializable. It depends on the rows, and every write on the definition, so only one commits.
     """
     data, saved = await txn.get_many([layout.definition, layout.below("earlier", version)])
     if data is None:
@@ -37,13 +37,15 @@ async def lower_version(layout: Layout, version: int, txn: Transaction) -> bool:
         raise TableError(f"table {layout.name!r} has version {stored.version}, so it cannot go back to {version}")
     if stored.version == version:
         return False
-    async for name, row in txn.scan(*span(layout.rows)):
+    async for name, row in txn.unchecked.scan(*span(layout.rows)):
         is_empty = False
         if version_of(row) > version:
             raise TableError(
                 f"table {layout.name!r} cannot go back to version {version}: row {shown_key(name[len(layout.rows) :])} "
                 f"is saved with version {version_of(row)}. Delete such rows, or undo the change by a further upgrade"
             )
+    # A checked scan would conflict with each row that expires.
+    txn.join().require_none(*span(layout.rows), lambda row: is_empty or version_of(row) > version)
     if saved is not None and (earlier := layout.parse(saved)).id == stored.id:
         indexes = [_restored(index, stored, txn.start_ts, is_empty) for index in earlier.indexes]
     else:  # A build saves all rows, so a complete index that has earlier rows is itself an earlier one.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any, Generic, Protocol, TypeVar, cast
 
@@ -134,6 +134,10 @@ class Participation(Generic[Order]):
     def require_empty(self, low: bytes, high: bytes) -> None:
         """Let the commit fail if [low, high) has a key then."""
         self._reads().note_page(ReadRange(low, high, False, True, NO_ROWS.keys), [], is_last=True)
+
+    def require_none(self, low: bytes, high: bytes, matches: Callable[[bytes], bool]) -> None:
+        """Let the commit fail if [low, high) has such a value then. It reads the whole range for that."""
+        self._reads().note_page(ReadRange(low, high, False, False, NO_ROWS.keys, only=matches), [], is_last=True)
 
     def _reads(self) -> ReadSet:
         """Pre: the transaction reads no more, or with snapshot isolation those reads are checked too."""

@@ -107,13 +107,15 @@ def _needs_client_for_sums(it: Candidate) -> bool:
 
 
 def _needs_client_for_reads(it: Candidate) -> bool:
-    """It has read much, or has counted, or has scanned its own writes."""
+    """It has read much, or has counted or filtered, or has scanned its own writes."""
     if (reads := it.txn.reads) is None or (not reads.ranges and len(reads.keys) <= CHECKED_ROWS_MAX):
         return False
     scans, rows = list(reads.ranges), len(keys_to_check(reads, it.keys))
     if len(scans) > RANGES_MAX:
         return True
     for scan in scans:
+        if scan.only is not None:
+            return True
         rows += scan.digest.rows
         own, passed = scan.own_keys, scan.passed()
         if scan.counted_beside is not None or any(holds(passed, key) and key in own for key in list(own.since)):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import field
 from hashlib import blake2b
 
@@ -49,6 +50,9 @@ class ReadRange:
 
     deleted: KeyRanges = NO_RANGES
     """Ranges that the scan left out, because the transaction had deleted them."""
+
+    only: Callable[[bytes], bool] | None = None
+    """Only the rows with such a value count. No store can check that."""
 
     def add_page(self, rows: list[Row], is_last: bool) -> None:
         """Take the next rows. ``is_last``: there are no more."""

@@ -86,6 +86,9 @@ class StoreChecks:
                 items.append(_Item(each, each.shortened(), None, each.key, 1, sent_bytes, self._value_bytes))
         for scan in scans:
             assert scan.pages
+            if scan.only is not None:
+                self.scans[scan] = None
+                continue
             for page in scan.pages:
                 items += yield from self._cut(scan, page)
         yield from self._send_all(items)

@@ -119,11 +119,14 @@ def _check_range(
         keys = yield from count_others(core, view, low, high, before.counted_beside, deadline)
         has_changed = keys != before.digest.rows
     else:
-        cursor = reads.open_cursor(low, high, before.digest.rows + 1, before.reverse, before.keys_only)
+        only = before.only
+        cursor = reads.open_cursor(
+            low, high, None if only else before.digest.rows + 1, before.reverse, before.keys_only
+        )
         cursor.view, cursor.left_out, cursor.deleted = view, before.own_keys, before.deleted
         now = RowsDigest()
         while rows := (yield from reads.next_page(core, cursor, deadline)):
-            now.add(rows, before.own_keys)
+            now.add([row for row in rows if only(row[1])] if only else rows, before.own_keys)
         has_changed = now.value() != expected
     if has_changed:
         raise range_changed(all_reads, low, high)
