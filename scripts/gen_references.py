@@ -43,9 +43,6 @@ VARIANTS = {
 }
 """Subclasses that are listed with only the members that they add."""
 
-INTERNAL = re.compile(r"Queue\.(finish|give_back|extend)|\w*Transaction\.join")
-"""Methods that only the recipes call."""
-
 MADE_BY_CALLS = re.compile(
     r"View|TypedClient|(Typed)?(Database|Transaction|Snapshot)|Table(Reads|Writes)?|Index(Writes)?|\w+Watch|Job"
 )
@@ -162,7 +159,6 @@ def _public(kind: Member) -> dict[str, Member]:
         for name, item in members
         if (PROTOCOLS.fullmatch(name) or not name.startswith("_"))
         and not (name == "__init__" and MADE_BY_CALLS.fullmatch(kind.name))
-        and not INTERNAL.fullmatch(f"{kind.name}.{name}")
     }
 
 
