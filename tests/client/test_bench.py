@@ -27,7 +27,7 @@ async def test_the_loop_counts(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("bench.client.time", SimpleNamespace(perf_counter=lambda: now_s))
     result = await closed_loop(put, 3, 2.0, 1.0)
     assert result["per_s"] == 16, "the 16 operations of the warm-up are not counted"
-    assert (result["p50_ms"], result["p99_ms"]) == (62.5, 62.5)
+    assert (result["p50_ms"], result["p99_ms"]) == (187.5, 187.5), "three operations are under way at a time"
     assert await db.count() == 48
 
 

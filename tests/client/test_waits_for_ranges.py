@@ -144,6 +144,7 @@ async def test_the_locks_of_a_commit_that_a_client_in_memory_has_dropped_get_no_
         await txn.put(b"y/1", await txn.get(b"price") or b"")
         with suppress(TimeoutError):
             await asyncio.wait_for(txn.commit(), 0.01)
-        await asyncio.sleep(0)
+        assert txn._operations.txn.phase is Phase.COMMITTING
+        db.store._kept.clear()
         gc.collect()
         assert txn._operations.txn.phase is Phase.UNKNOWN

@@ -8,6 +8,7 @@ from contextvars import Context
 from types import coroutine
 from typing import Any
 
+from flaredb.client.core.limits import Timeout
 from flaredb.client.core.steps import Plan, T
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.single_calls import Call
@@ -25,7 +26,7 @@ class _Client(AsyncRunner):
     def _current_task(self) -> object:
         return self
 
-    async def _run(self, plan: Plan[T], _timeout: float | None = None) -> T:
+    async def _run(self, plan: Plan[T], _timeout: Timeout = None) -> T:
         return await _outcome_of(plan)
 
 
