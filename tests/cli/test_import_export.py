@@ -333,3 +333,14 @@ def test_ctrl_c_tells_how_far_an_import_came(
     line = int(found[2])
     assert 512 <= line < 5_000
     assert all(rig.db.get_many([b"k%05d" % number for number in range(1, line + 1)]))
+
+
+def test_an_import_does_not_call_an_unconfirmed_batch_unwritten(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
+    from flaredb.errors import UndeterminedError
+
+    async def unanswered(*_: Any, **__: Any) -> None:
+        raise UndeterminedError("no response")
+
+    monkeypatch.setattr(AsyncMemoryClient, "put_many", unanswered)
+    rig.stdin(b'{"key": "k", "value": "v"}')
+    assert "no write was confirmed; import it again" in rig.kv("import", "-").err
