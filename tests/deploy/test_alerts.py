@@ -63,6 +63,7 @@ STORE = {name: 0 for name, _ in OF_STORES.values()} | {
     QUOTA: 4,
 }
 LEADER = {name: 0 for name, _ in OF_PD.values()} | {"up": 1, ROLE: 1, LOSS: 3, WINDOW: DAY_S, BACKED_UP: 1}
+LEADER |= {'flaredb_damaged_stores{state="damaged"}': 0, "flaredb_damage_timestamp_seconds": 0}
 STORES, PDS = ("tikv1", "tikv2", "tikv3"), ("pd1", "pd2", "pd3")
 HEALTHY = dict.fromkeys(STORES, STORE) | {"pd1": LEADER, "pd2": {"up": 1, ROLE: 0}, "pd3": {"up": 1, ROLE: 0}}
 
