@@ -6,7 +6,9 @@ from __future__ import annotations
 import json
 from dataclasses import dataclass, field, make_dataclass
 from datetime import UTC, datetime, time, timedelta
+from typing import Annotated
 
+import msgspec
 import pydantic
 import pytest
 
@@ -56,7 +58,7 @@ def test_times_of_day_and_durations_are_converted(rig, trips):
         ("leaves", "null", 1, "no valid time"),
         ("takes", "1:30", 1, "not a duration"),
         ("takes", "90", 0, "as seconds"),
-        ("stops", "3", 0, "is no object"),
+        ("stops", "3", 1, "not a JSON object"),
         ("stops", '{"a": "b"}', 0, "not verified"),
         ("seats", "[null]", 0, "items of seats"),
         ("seats:json", "3", 0, "does not have the type"),
@@ -114,3 +116,36 @@ def test_a_row_does_not_get_the_default_of_an_earlier_release(rig, db):
         kind = make_dataclass("Plan", [("id", int), ("level", int, default)])
         (plans := db.table("t", kind, key="id")).put(kind(default))
     assert (load(rig, "id\n3\n", name="t").code, plans.get(3).level) == (0, 2)
+
+
+class Place(pydantic.BaseModel):
+    town: str
+
+
+class ParsedPlace(Place):
+    @pydantic.model_validator(mode="before")
+    @classmethod
+    def _of_text(cls, given):
+        return {"town": given} if isinstance(given, str) else given
+
+
+@pytest.mark.parametrize(
+    ("is_model", "kind", "code"),
+    [
+        (False, Trip | None, 1),
+        (False, msgspec.defstruct("Point", ["x"]), 1),
+        (False, list[Trip], 1),
+        (False, Trip | str, 0),
+        (True, Place, 1),
+        (True, list[Place], 1),
+        (True, dict[str, int], 1),
+        (True, ParsedPlace, 0),
+        (True, pydantic.RootModel[str], 0),
+        (True, Annotated[dict, pydantic.BeforeValidator(dict.fromkeys)], 0),
+    ],
+)
+def test_text_for_a_nested_field_is_refused_unless_the_class_may_read_it(rig, db, is_model, kind, code):
+    fields = {"id": int, "to": kind}
+    made = pydantic.create_model("Kind", **fields) if is_model else make_dataclass("Kind", fields.items())
+    (table := db.table("t", made, key="id")).build_indexes()
+    assert (load(rig, "id,to\n1,Rome\n", name="t").code, table.check().problems) == (code, [])

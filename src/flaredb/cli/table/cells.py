@@ -47,6 +47,8 @@ class Cells:
         self.spelling = spelling
         self._nulls = {*nulls, *((name.casefold(), text) for name, _, text in (each.partition("=") for each in nulls))}
         self._zones = {name.casefold(): zone for name, zone in (zones or {}).items()}
+        self.named = {"--null": [each.partition("=")[0] for each in nulls if "=" in each], "--zone": list(zones or ())}
+        """The columns that each option names."""
         self.doubt: tuple[str, str] | None = None
         """A topic and the rest of a sentence, about a cell that was converted all the same. The caller resets it."""
         self._decode_json = msgspec.json.Decoder(float_hook=self._float).decode
@@ -140,7 +142,7 @@ class Cells:
             if not isinstance(value, {"object": dict, "array": list}.get(field.detail, object)):
                 raise ValueError(f"is not a JSON {field.detail}")
         except ValueError:
-            if not field.validated or _is_missing(field, value):
+            if field.strict or not field.validated or _is_missing(field, value):
                 raise
             self.doubt = "form", f"is no {field.detail}, so its row cannot be read unless the class converts it"
         return value

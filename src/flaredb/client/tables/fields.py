@@ -34,7 +34,7 @@ def declared_fields(kind: Any) -> tuple[Field, ...]:
 def _declared_fields(kind: Any) -> tuple[Field, ...]:
     records = record_type(kind)
     pairs = zip(records.stored_fields(), records._fields.values(), strict=True)
-    return tuple(_detailed(field, own.type, _has_validators(kind, field.name)) for field, own in pairs)
+    return tuple(_detailed(field, own.type, kind) for field, own in pairs)
 
 
 def other_names(records: RecordType[Any]) -> dict[str, str]:
@@ -114,17 +114,20 @@ def _common(stored: Field, own: Field) -> Field:
         default=stored.default if stored.default == own.default else UNSET,
         required=stored.required or own.required,
         validated=stored.validated or own.validated or takes_less,
+        strict=stored.strict and own.strict and stored.detail == own.detail,
     )
 
 
-def _detailed(field: Field, annotation: Any, has_validators: bool) -> Field:
-    infos = []
+def _detailed(field: Field, annotation: Any, kind: Any) -> Field:
+    infos, strict, has_validators = [], False, _has_validators(kind, field.name)
     with suppress(Exception):  # a type that only Pydantic understands
         infos = _alternatives(annotation if isinstance(annotation, inspect.Type) else inspect.type_info(annotation))
     items = [item for info in infos for item in _alternatives(asdict(info)["item_type"])] if field.each else infos
     zone = detail = ""
     if field.type == "json":
-        detail = next((name for name, kind in _DETAILS.items() if {isinstance(i, kind) for i in infos} == {True}), "")
+        detail = details.pop() if len(details := set(map(_detail, infos))) == 1 else ""
+        strict = bool(detail) and not (is_model(kind) and has_validators)
+        strict &= not any(_may_convert(asdict(info).get("cls"), kind) for info in infos)
         is_plain = detail in ("time", "timedelta") and all(getattr(info, "tz", None) is None for info in infos)
         has_validators |= not is_plain and infos != [inspect.AnyType()]
     elif field.type == "datetime" and len(items) == 1:
@@ -132,7 +135,26 @@ def _detailed(field: Field, annotation: Any, has_validators: bool) -> Field:
         zone = _ZONES.get(said["cls"].__name__ if "cls" in said else said.get("tz"), "")
     has_validators |= any(getattr(info, name, None) is not None for info in infos + items for name in _CONSTRAINTS)
     has_validators |= not zone and not field.choices and any(hasattr(info, "cls") for info in items)
-    return replace(field, detail=detail, zone=zone, validated=has_validators)
+    return replace(field, detail=detail, zone=zone, validated=has_validators, strict=strict)
+
+
+def _detail(info: inspect.Type) -> str:
+    if isinstance(info, inspect.StructType):
+        return "array" if info.array_like else "object"
+    if _is_plain_model(getattr(info, "cls", None)):
+        return "object"
+    return next((name for name, kind in _DETAILS.items() if isinstance(info, kind)), "")
+
+
+def _is_plain_model(kind: Any) -> bool:
+    """Whether it is a model with fields, around which Pydantic runs no validator."""
+    schema = getattr(kind, "__pydantic_core_schema__", None)
+    return isinstance(schema, dict) and schema["type"] == "model" and schema["schema"]["type"] == "model-fields"
+
+
+def _may_convert(nested: Any, outer: Any) -> bool:
+    """Unlike msgspec, Pydantic lets a nested class see a value before its type is checked."""
+    return nested is not None and (is_model(outer) or is_model(nested)) and not _is_plain_model(nested)
 
 
 def _has_validators(kind: Any, name: str) -> bool:
@@ -161,7 +183,7 @@ def _is_annotated(annotation: Any) -> bool:
 def _sample(field: Field) -> Any:
     """A value for a table that has no rows yet."""
     if field.type == "json":
-        return _JSON_SAMPLES.get(field.detail)
+        return None if field.nullable and field.detail == "object" else _JSON_SAMPLES.get(field.detail)
     value = (field.choices or _SAMPLES[field.type])[0]
     value = value.removesuffix("Z") if field.zone == "naive" else value
     return [value] if field.each else value

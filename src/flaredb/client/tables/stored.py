@@ -120,6 +120,9 @@ class Field(Struct, frozen=True, omit_defaults=True):
     validated: bool = False
     """A class may refuse or change a value that fits all of the above, as by a constraint or ``__post_init__``."""
 
+    strict: bool = False
+    """The class converts no other kind of value to what ``detail`` names."""
+
     @property
     def type_name(self) -> str:
         """The type, for people."""
