@@ -30,6 +30,12 @@ def imported(rig, text, options=""):
         (",id,,x\n,a,,b\n", KEY, [{"id": "a", "x": "b"}], ""),
         ('"","hp"\n"Fiat",66\n', "--key-column ''", [{"column1": "Fiat", "hp": "66"}], ""),
         ("id,x,x,x_2\na,1,2,3\nid,x,x,x_2\n", KEY, [{"id": "a", "x": "1", "x_3": "2", "x_2": "3"}], '"x_3"'),
+        ("id,kg\na,-9\n", f"{KG} --null kgs=-9", [{"id": "a", "kg": -9}], '--null names "kgs"'),
+        ("id,kg\na,-9\n", f"{KG} --null KG=-9", [{"id": "a", "kg": None}], ""),
+        ("id\na\n", f"{KEY} --zone at=UTC", [{"id": "a"}], '--zone names "at"'),
+        ("id,pin\na,1\n", f"{KEY} --ignore-column pim", [{"id": "a", "pin": "1"}], '--ignore-column names "pim"'),
+        ("id,x\n1.0,a\n", f"{KEY} --type id=int", [{"id": 1, "x": "a"}], ""),
+        ("id,x\n1.0,a\n", KEY, [{"id": "1.0", "x": "a"}], "with its decimal point"),
         ("id,id\na,b\n", "--key-column id_2", [{"id": "a", "id_2": "b"}], '"id_2"'),
         ("id,kg\na,NA\nb,#N/A\nc,\\N\n", KG, [{"id": key, "kg": None} for key in "abc"], "taken as no value"),
         ('{"id": "a", "kg": NaN}\n', KG, [{"id": "a", "kg": None}], "taken as no value"),
@@ -92,3 +98,8 @@ def test_a_wrong_type_is_corrected_by_a_drop(rig):
     assert "table drop" in imported(rig, text, KG).err
     done("drop", "t", "--yes")
     assert (imported(rig, text, KG).code, [row["kg"] for row in rows()]) == (0, [1, 1.5])
+
+
+def test_an_unnamed_column_with_late_text_is_stored_only_from_the_start(rig):
+    ran = imported(rig, "id,,x\n" + "".join(f"{n},,x\n" for n in range(120)) + "z,late,x\n", KEY)
+    assert "table drop`, and import the whole file again with --type column2=str" in ran.err

@@ -84,3 +84,7 @@ def test_keys_that_only_look_like_those_of_a_table_are_copied(rig, db):
     rig.stdin(("key_hex,value\n" + "".join(f"{key.hex()},x\n" for key in own)).encode())
     rig.done("import", "-", "--format", "csv", *DATABASE)
     assert db.get_dict(own) == own
+
+
+def test_a_dry_run_says_that_it_has_not_asked_the_tables(rig, file):
+    assert "not verified: whether the stored tables" in rig.kv("import", file, "--dry-run").err

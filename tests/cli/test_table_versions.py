@@ -110,3 +110,40 @@ def test_rollback_lowers_the_version_unless_a_row_has_it(db):
     in_cents(db).delete("new")
     assert "has version 1 again" in done("rollback", "items", 1)
     assert list(db.table("items", Item, key="name").scan()) == [Item("old", 3)]
+
+
+@pytest.mark.parametrize("name", ["all.jsonl", "all.csv", "all.csv --hex"])
+def test_kv_import_continues_behind_the_definition_of_a_half_upgraded_table(rig, tmp_path, name):
+    file, *options = name.split()
+    file, start, indexes = tmp_path / file, tmp_path / f"start-{file}", {"price": flaredb.Unique("price")}
+    with MemoryDatabase(rig.store) as db:
+        in_dollars(db).put_many([Item("a", 1), Item("b", 100)])
+        in_cents(db, indexes).delete("none")
+        rig.done("export", str(file), "--txn", *options)
+        start.write_text("".join(lines := file.read_text().splitlines(True)[:-1]))
+        rig.done("import", str(start), "--txn", "--into-prefix", "copy/")
+        ran = rig.kv("import", str(file), "--txn", "--into-prefix", "copy/", "--skip", str(len(lines)))
+        assert (ran.code, ran.err) == (0, "")
+        (copy := in_cents(db.view("copy/"), indexes)).build_indexes()
+        assert [item.price for item in copy.index("price").scan()] == [100, 10_000]
+
+
+@dataclass
+class Offer(Item):
+    shop: str = ""
+
+
+@pytest.mark.parametrize("indexes", [{}, {"shop": flaredb.Unique("shop")}])
+def test_an_older_row_is_corrected_and_keeps_its_other_fields(rig, db, indexes):
+    db.table("offers", Offer, key="name", indexes=indexes).put(Offer("a", 0, "north"))
+    upgrades = {2: {"price": lambda row: 100 // row["price"]}}
+    offers = db.table("offers", Offer, key="name", indexes=indexes, version=2, upgrades=upgrades)
+    offers.put(Offer("b", 1))
+    for words in (["price=4"], ["price=4", "flaredb_version=1"]):
+        assert 'JSON object with "flaredb_version": 1' in run("table", "put", "offers", "name=a", *words).err
+    done("put", "offers", '{"name": "a", "price": 4, "flaredb_version": 1}')
+    assert offers.get("a") == Offer("a", 25, "north")
+    load(rig, '{"name": "a", "shop": "south"}\n{"name": "a", "price": 5}\n', "--row-version", "1", name="offers")
+    assert (offers.get("a"), offers.check().problems) == (Offer("a", 20, "south"), [])
+    assert "newer version 2" in run("table", "put", "offers", '{"name": "b", "price": 4, "flaredb_version": 1}').err
+    assert offers.get("b") == Offer("b", 1)

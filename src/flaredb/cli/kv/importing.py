@@ -17,6 +17,7 @@ from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import islice
 from time import monotonic
 from typing import Any, BinaryIO
 
@@ -54,6 +55,7 @@ STALL_SHARE = 0.2
 
 _LIMITS = ClientOptions()
 _EXPORTED_HEADER = re.compile(r"key(_hex)?,value(_hex)?(,flaredb_\w+)*\n")
+_IN_DEFINITION = re.compile(b"indexes|" + b"indexes".hex().encode())
 _CUT_OFF = "the last line has no line end, so the file may be cut off, and its last value incomplete"
 _DELIMITER_NAMES = {"tab": "\t", "\\t": "\t", "comma": ",", "semicolon": ";", "space": " "}
 
@@ -151,9 +153,23 @@ async def import_(
     chosen = chosen_format(name, form, delimiter)
     warning = await raw_data_warning(call) if usual == PLAIN and is_txn is None and not dry_run else ""
 
+    tables = TablePairs(call, if_absent, dry_run)
+
+    def noting_definitions(source: Lines) -> Iterator[bytes]:
+        lines, header = iter(source), list[bytes]()
+        for line in islice(lines, skip):
+            if _IN_DEFINITION.search(line):
+                with contextlib.suppress(FlareDBError):  # a skipped line may be a bad one
+                    for entry in read_entries([*header, line], chosen, plain, 0, delimiter, has_quotes=not no_quotes):
+                        tables.skipped(entry._replace(key=into_prefix + entry.key))
+            if source.lines_read == 1 and chosen != "jsonl":
+                header = [line]
+            yield line
+        yield from lines
+
     def read(source: Lines, note: Note) -> Iterator[Entry]:
         entries = (
-            read_entries(source, chosen, plain, skip, delimiter, note, not no_quotes)
+            read_entries(noting_definitions(source), chosen, plain, skip, delimiter, note, not no_quotes)
             if key_field is None
             else read_objects(source, chosen, key_field, prefix, skip, delimiter, note, plain, not no_quotes)
         )
@@ -161,9 +177,7 @@ async def import_(
         settled = (_settled(entry, usual, is_strict, no_expiry, call.cf, into_prefix) for entry in entries)
         return settled if dry_run else _noting_tokens(call.session, settled)
 
-    return await import_file(
-        name, encoding, read, Writing(call, dry_run, skip, TablePairs(call, if_absent, dry_run), if_absent)
-    )
+    return await import_file(name, encoding, read, Writing(call, dry_run, skip, tables, if_absent))
 
 
 def _warning_of_raw(warning: str, entries: Iterator[Entry]) -> Iterator[Entry]:

@@ -54,6 +54,12 @@ class TablePairs:
         """Whether the pair may belong to a table."""
         return entry.kind == TXN and place_of(entry.key)[0] is not None
 
+    def skipped(self, entry: Entry) -> None:
+        """Remember a definition that --skip leaves out, since it describes the rows behind it."""
+        layout, place = place_of(entry.key)
+        if layout is not None and place == "definition" and (given := _parsed(layout, entry.value)):
+            self._given[layout.stem] = given
+
     def summary(self) -> str:
         """What to add to the last message of the import."""
         return ""
@@ -132,6 +138,7 @@ class TablePairs:
     async def _commit(self, entries: list[Entry], bytes_max: int) -> list[Entry]:
         """Write all lines or none. With --if-absent, returns those whose key had a value."""
         if self._is_dry:
+            self.note("dry", entries[0].line, "not verified: whether the stored tables and their indexes take the rows")
             return []
         stored = await self._transact(partial(self._write_tables, self._one_per_key(entries), bytes_max))
         return repeating(entries, stored)
@@ -207,7 +214,7 @@ class TablePairs:
             if change.old is None or not self._if_absent:
                 version, row = self._new_row(table, key, entry, change)
                 if version < table.stored.version and not rows.is_copy:
-                    _check_older(table, key, change, version, row)
+                    _check_older(StoredTable(layout, rows.definition), key, change, version, row)
                 rows.replace(key, version, row)
                 if not self.keeps_expiry:
                     change.ttl = txn.join().expiry_at(entry.expires_ms)
@@ -260,14 +267,27 @@ def repeating(entries: list[Entry], stored: set[bytes]) -> list[Entry]:
 
 def _check_older(table: StoredTable, key: bytes, change: Change, version: int, row: Row) -> None:
     """Errors: CodecError if the upgrade of a row may change its index entries."""
-    keys = {column.name for column in table.key}
-    names = [index.name for index in table.indexes.values() if any(c.name not in keys for c in index.columns)]
+    keys, kept = {column.name for column in table.key}, _kept_fields(table.stored, version) & row.keys()
+    names = [
+        index.name
+        for index in table.indexes.values()
+        if not all(c.name in keys or (c.name in kept and index.ready and not c.derived) for c in index.columns)
+    ]
     if names and (change.data is None or table.decode(key, change.data) != (version, row)):
         raise table.layout.unfit(
             key,
             f"has the older version {version}, so only the application can tell its entries in the indexes "
             f"{', '.join(names)}: call drop_index() for them before the import, and build_indexes() after it",
         )
+
+
+def _kept_fields(stored: Definition, version: int) -> set[str]:
+    """The fields that neither the class nor any upgrade after this version changes, as far as the table records."""
+    upgrades = [each for each in stored.upgrades if each.version > version and not each.whole]
+    if len(upgrades) < stored.version - version:
+        return set()
+    changed = {name for each in upgrades for name in (*each.sets, *each.removes)}
+    return {field.name for field in stored.fields if not field.computed} - changed
 
 
 def _parsed(layout: Layout, data: bytes | None) -> Definition | None:

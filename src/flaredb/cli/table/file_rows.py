@@ -86,7 +86,9 @@ class FileRows:
         key = [column.name for column in self.table.key] if self._is_defined else self.choices.key
         first = next((name for name in key if name != self.choices.line_column), "")
         advice = "the header row" if self._is_defined else "--key-column"
-        reading = replace(reading, key_field=first, key_source=advice, layout_of=self._layout_of)
+        reading = replace(
+            reading, key_field=first, key_source=advice, layout_of=self._layout_of, note=self._note_of_text
+        )
         for line, cells in read_records(source, form, reading):
             yield self.entry(line, cells, form != "jsonl")
             self._has_rows = True
@@ -96,7 +98,8 @@ class FileRows:
         cells = self._with_line(line, cells, is_csv)
         for name in self._blank:
             if cells[name].strip():
-                advice = f"add --ignore-column {name}, or store it with --type {name}=str"
+                again = START_AGAIN if self.is_new else "import the whole file again"
+                advice = f"add --ignore-column {name}; to store it instead, {again} with --type {name}=str"
                 raise BadLine(line, f"a column has text but no name in the header row: {advice}")
         version = self._version(line, cells.get(VERSION), is_csv)
         expires_ms = read_expiry(line, cells.get(EXPIRES))
@@ -130,7 +133,16 @@ class FileRows:
         if found.columns:
             line = max(found.lines_before, 1)
             self._match(line, self._with_line(line, dict.fromkeys(found.columns, ""), True), True)
+            for option, names in (self.cells.named | {"--ignore-column": self.choices.ignored}).items():
+                for name in names:
+                    if name and not columns_named(name, found.columns):
+                        self.note(option, line, f'{option} names "{name}", but the file has no such column')
         return found
+
+    def _note_of_text(self, topic: str, line: int, sentence: str) -> None:
+        """The reader of a csv takes all cells for text, but 1.0 in a key of numbers is 1."""
+        if topic != "point" or any(column.type == "str" for column in self.table.key):
+            self.note(topic, line, sentence)
 
     def _choose_unnamed(self, found: csv_layout.Layout, head: csv_layout.HeadRows) -> None:
         """Leave out those columns without a heading that nothing asks for, and that are empty or number the rows."""

@@ -34,7 +34,8 @@ async def opened(call: Call, reader: Any, view: bytes | None, name: str, advice:
     if (data := await reader.get(layout.definition)) is None:
         names = await table_names(call.database, view or b"", call.timeout_s)
         where = "view" if view else "database"
-        raise TableError(f"the {where} has no table {name!r}{suggestion(name, names):.200}{advice}")
+        text = f"the {where} has no table {name!r}{suggestion(name, names):.200}"
+        raise TableError(text + (advice.removeprefix(".") if text.endswith("?") else advice))
     return StoredTable(layout, layout.parse(data))
 
 

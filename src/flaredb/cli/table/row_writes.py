@@ -31,6 +31,9 @@ class RowWrites(TablePairs):
     may_upgrade = True
     """The user has said which version the rows have, so they may replace rows of an older one."""
 
+    may_downgrade = True
+    """Rows may replace those of a newer version, although nothing tells whether they have all their fields."""
+
     def __init__(self, call: Call, if_absent: bool, rows: FileRows, dry_run: Any = None) -> None:
         super().__init__(call, if_absent)
         self._rows = rows
@@ -73,7 +76,7 @@ class RowWrites(TablePairs):
     def _combined(self, earlier: Entry, later: Entry, /) -> Entry:
         table = self._rows.table
         (old_version, old), (version, row) = (table.decode(None, entry.value) for entry in (earlier, later))
-        if old_version == version == table.stored.version:
+        if old_version == version:
             return later._replace(value=encode_row(version, old | row))
         return later
 
@@ -103,26 +106,14 @@ class RowWrites(TablePairs):
         return same
 
     def _new_row(self, table: StoredTable, key: bytes, entry: Entry, change: Change) -> tuple[int, Row]:
-        version, row = super()._new_row(table, key, entry, change)
+        version, given = super()._new_row(table, key, entry, change)
+        row = given if change.data is None else self._merged(table, key, version, given, change.data)
         if version != table.stored.version:
             return version, row
         fields = fields_of(table.stored)
         for column in (column for index in table.indexes.values() for column in index.columns):
-            if (column.derived or fields[column.name].computed) and column.name not in row:
+            if (column.derived or fields[column.name].computed) and column.name not in given:
                 why = f"needs a value for {column.name}, which the application computes for an index"
-                raise table.layout.unfit(key, why)
-        if change.data is not None:
-            old_version, old = table.decode(key, change.data)
-            if old | row != old and any(column.name == self._rows.choices.line_column for column in table.key):
-                why = "has other values: to add this file's lines behind the stored rows, import it with --line-offset"
-                raise table.layout.unfit(key, why)
-            if old_version == version:
-                row = old | row
-            elif not self.may_upgrade:
-                why = f"has the older version {old_version}: give all of its fields, and their version as {VERSION}"
-                raise table.layout.unfit(key, why)
-            elif lacking := [name for name in fields if name not in row]:
-                why = f"has the older version {old_version}, so all its fields are needed, but {lacking[0]} is missing"
                 raise table.layout.unfit(key, why)
         if lacking := [name for name, field in fields.items() if field.required and name not in row]:
             raise table.layout.unfit(key, f"needs a value for {', '.join(lacking)}")
@@ -130,3 +121,30 @@ class RowWrites(TablePairs):
         if self._checks is not None:
             self._checks.check_defaults(row)
         return version, row
+
+    def _merged(self, table: StoredTable, key: bytes, version: int, row: Row, stored: bytes) -> Row:
+        """The row with the other fields of the stored one, if that has the same version. Errors: CodecError."""
+        old_version, old = table.decode(key, stored)
+        if old | row != old and any(column.name == self._rows.choices.line_column for column in table.key):
+            why = "has other values: to add this file's lines behind the stored rows, import it with --line-offset"
+        elif old_version == version:
+            return old | row
+        elif old_version > version and not self.may_downgrade:
+            why = f"has the newer version {old_version}: delete it first if it is to be replaced as a whole"
+        elif version != table.stored.version:
+            return row
+        elif not self.may_upgrade:
+            why = (
+                f"has the older version {old_version}: {as_object(old_version)}, "
+                f"or give all of today's fields and {VERSION}={version}"
+            )
+        elif lacking := [name for name in fields_of(table.stored) if name not in row]:
+            why = f"has the older version {old_version}, so all its fields are needed, but {lacking[0]} is missing"
+        else:
+            return row
+        raise table.layout.unfit(key, why)
+
+
+def as_object(version: int) -> str:
+    """How ``table put`` changes a row of an older version."""
+    return f'write the key and the changed fields as a JSON object with "{VERSION}": {version}'

@@ -17,7 +17,7 @@ from flaredb.cli.table.cells import AS_JSON, Cells
 from flaredb.cli.table.file_rows import Choices, FileRows
 from flaredb.cli.table.opening import VERSION, opened, table_command
 from flaredb.cli.table.read import TakesNegativeNumbers, key_values
-from flaredb.cli.table.row_writes import RowWrites
+from flaredb.cli.table.row_writes import RowWrites, as_object
 from flaredb.cli.table.spelling import Spelling, without_options
 from flaredb.cli.terminal import echo
 from flaredb.client.core.errors import CodecError, TableError
@@ -41,7 +41,7 @@ async def put(call: Call, name: str, words: tuple[str, ...], if_absent: bool, vi
       flaredb table put books '{"isbn": "0199536597", "price": "7.50"}'
 
     Name the fields of the key, and those to set. Values are written as in a file of `table import`. A stored row keeps
-    its other fields and its expiry time.
+    its other fields and its expiry time. For a row of an older version, use JSON with its "flaredb_version".
     """
     async with call.database.snapshot(timeout=call.timeout_s) as moment:
         table = await opened(call, moment, view, name)
@@ -50,10 +50,12 @@ async def put(call: Call, name: str, words: tuple[str, ...], if_absent: bool, vi
         cells = exact_json.load(words[0]) if is_object else _cells(table, words)
     except ValueError as error:
         raise click.UsageError(f"this is not valid JSON: {error}") from None
+    if not is_object and cells.get(VERSION) in map(str, range(1, table.stored.version)):
+        raise click.UsageError(f"the types of an older version are unknown: {as_object(int(cells[VERSION]))}")
     rows = FileRows(table.layout, table, Choices(version=table.stored.version), Cells(Spelling(".")))
     writes, notes = RowWrites(call, if_absent, rows), dict[str, str]()
     writes.note = rows.note = lambda topic, _line, sentence: notes.update({topic: sentence})
-    writes.keeps_expiry, writes.may_upgrade = EXPIRES not in cells, VERSION in cells
+    writes.keeps_expiry, writes.may_upgrade, writes.may_downgrade = EXPIRES not in cells, VERSION in cells, False
     try:
         if await writes.write([rows.entry(1, cells, not is_object)]):
             echo(f"flaredb: table {name!r} has a row with this key already; nothing was written", err=True)
