@@ -10,7 +10,7 @@ import pytest
 
 from flaredb.cli.notation import bound_cells
 from flaredb.model.keys import encode_memcomparable, parse_key
-from flaredb.model.notation import is_description, readable_key
+from flaredb.model.notation import is_description, readable_key, readable_range
 from flaredb.tuples import pack
 
 TABLE = pack(("table", "issues"))
@@ -44,6 +44,9 @@ def test_a_bound_is_shown_as_the_key_that_the_application_knows(key: bytes, text
 
 
 def test_a_sentence_shows_where_a_key_ends() -> None:
+    assert readable_range(b"a", b"a\x00") == "[a, after a)"
+    assert readable_range(b"", ROWS + pack((7, None))) == "[-inf, after (7) of table 'issues')"
+    assert readable_range(b"", ROWS + pack(("web",))) == "[-inf, ('web') of table 'issues')"
     assert readable_key(b"two words") == "'two words'"
     assert readable_key(b"x" * 8000) == "x" * 128 + "..."
     assert (

@@ -16,7 +16,7 @@ SHOWN_BYTES_MAX = 128
 """A sentence has at most so much of a key."""
 
 _TABLE = b"\x02table\x00"
-_DESCRIPTION = r"""^raw b?['"]|(?:^|: | of )table (?:['"]|\.\.\.$)"""
+_DESCRIPTION = r"""^raw b?['"]|(?:^|: | of |^after )table (?:['"]|\.\.\.$)"""
 
 
 def readable_key(key: bytes, *, alone: bool = False, bound: bool = False) -> str:
@@ -55,8 +55,17 @@ def readable_key(key: bytes, *, alone: bool = False, bound: bool = False) -> str
 
 def readable_range(start: bytes, end: bytes, *, bound: bool = False) -> str:
     """[start, end) for a sentence; open ends are -inf and +inf."""
-    low, high = (readable_key(key, bound=bound) if key else "" for key in (start, end))
-    return f"[{low or '-inf'}, {high or '+inf'})"
+    high = readable_key(end, bound=True) if bound else readable_end(end)
+    return f"[{readable_key(start, bound=bound) if start else '-inf'}, {high if end else '+inf'})"
+
+
+def readable_end(end: bytes, *, alone: bool = False) -> str:
+    """The end of a range. One that is a key and a NUL is shown as "after" that key, unless the NUL ends a tuple."""
+    if end.endswith(b"\x00"):
+        text = shown_key(end)
+        if text.endswith(", None)") or not shown(end[:-1]).startswith(MARKS):
+            return f"after {readable_key(end[:-1], alone=alone)}"
+    return readable_key(end, alone=alone)
 
 
 def is_description(text: str) -> bool:

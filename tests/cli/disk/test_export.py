@@ -99,7 +99,7 @@ def test_locks_are_judged(stored, value, doubt, export):
 def test_undecided_values_go_to_a_second_file(export, tmp_path):
     pairs, said = export([lock(b"k", b"x")], "--undecided", str(tmp_path / "more.csv"))
     assert (pairs, (tmp_path / "more.csv").read_text()) == ({}, "key,value,flaredb_kind\nk,new,txn\n")
-    assert "no complete replica of [b't', +inf)" in said
+    assert "no complete replica of [raw 't', +inf)" in said
 
 
 @pytest.mark.parametrize("stored", [[], [lock(b"k", b"x")], log(b"damaged"), log(write((commands.PUT, 0, b"k", b"")))])
@@ -129,7 +129,7 @@ def test_the_end_of_the_log_is_applied_in_memory_and_named(export):
     )
     pairs, said = export([("default", b"a", b"1"), ("default", b"b", b"1"), lock(b"k", b"p"), *tail])
     assert pairs == {"a": "2", "d": "1", "k": "new", "p": "old"}
-    assert "the deletion of a range, b'a', b'c', b'd', b'p'" in said
+    assert "the deletion of a range, a, c, d, p" in said
     assert "left out from entry 11 on" in said
     assert export([], "--certain-only")[0] == {"a": "1", "b": "1"}
 
@@ -149,7 +149,7 @@ RANGES = {
     "undecided": ([spans(DELETING), lock(b"p", b"p")], "old", "which would delete it, had not committed"),
     "protected": ([spans(msgspec.structs.replace(DELETING, kind=RangeMode.EXCLUSIVE)), COMMITTED], "old", ""),
     "in the log": (log(*(write(as_operation(each)) for each in (Place(DELETING), Finish(10, 11)))), None, "of a range"),
-    "restored": ([spans(DELETED), *log(write(*RESTORED, restore_mark(RESTORED)))], "old", "b'k'"),
+    "restored": ([spans(DELETED), *log(write(*RESTORED, restore_mark(RESTORED)))], "old", ": k"),
     "damaged": ([("raft", spans_key(1), b"damaged")], "old", "range tombstones cannot be read"),
 }
 
@@ -170,7 +170,7 @@ def test_the_spans_of_a_replica_are_counted(export, tmp_path):
 def test_writes_after_an_unapplied_split_are_named(export):
     split = msgspec.msgpack.encode([SPLIT, 1, 1, True, [[b"g", 2, [21, 22, 23]]]])
     pairs, said = export(log(split, write((commands.PUT, 0, b"a", b"1"))))
-    assert (pairs, "split or merge in its log are left out: b'a'" in said) == ({}, True)
+    assert (pairs, "split or merge in its log are left out: a" in said) == ({}, True)
 
 
 @pytest.mark.process

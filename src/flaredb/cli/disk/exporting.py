@@ -22,7 +22,7 @@ from flaredb.engine.base import CF_DEFAULT, CF_EXPIRY
 from flaredb.engine.rocks_salvage import SalvageReader
 from flaredb.model.commands import CLIENT_CFS, DATA_CFS
 from flaredb.model.exits import EXIT_STATE_CORRUPT
-from flaredb.model.keys import format_key, format_range
+from flaredb.model.notation import readable_key, readable_range
 from flaredb.model.region import ranges_overlap
 from flaredb.status.words import count
 from flaredb.store.salvage.committed import Found
@@ -125,7 +125,7 @@ class _Data:
                 )
             if changes := _changes(tail.blocked):
                 self._doubt(f"{place}: writes after an unapplied split or merge in its log are left out: {changes}")
-        if gaps := [format_range(*gap) for gap in self._contents.uncovered() if self._overlaps(*gap)]:
+        if gaps := [readable_range(*gap, bound=True) for gap in self._contents.uncovered() if self._overlaps(*gap)]:
             self._doubt(
                 f"this directory has no complete replica of {_listed(gaps)}: export those keys from another store"
             )
@@ -156,7 +156,7 @@ class _Data:
             if found.doubt:
                 doubts += 1
                 if doubts <= NAMED_MAX or second is not None:
-                    _tell(f"cannot decide {format_key(found.key)}: {found.doubt}")
+                    _tell(f"cannot decide {readable_key(found.key)}: {found.doubt}")
             if second is not None and found.undecided is not None:
                 second.write(found.key, found.undecided, TXN, found.undecided_expires_ms)
         self.doubts += doubts
@@ -168,7 +168,7 @@ class _Data:
     def tell_unreadable(self) -> None:
         """Name the keys that damaged files have cost."""
         for data, start, end, cause in sorted(set(self._contents.unreadable())):
-            self._doubt(f"{data} rows of {format_range(start, end)} may be missing or old: {cause}")
+            self._doubt(f"{data} rows of {readable_range(start, end)} may be missing or old: {cause}")
 
     def _doubt(self, sentence: str) -> None:
         self.doubts += 1
@@ -182,7 +182,7 @@ class _Data:
 
 def _changes(touched: Touched) -> str:
     return _listed(
-        ["the deletion of a range"] * bool(touched.ranges) + [format_key(key) for key in sorted(touched.keys)]
+        ["the deletion of a range"] * bool(touched.ranges) + [readable_key(key) for key in sorted(touched.keys)]
     )
 
 

@@ -9,7 +9,7 @@ from flaredb.client.tables.stored import Layout, span
 from flaredb.client.tables.untyped import place_of
 from flaredb.engine.rocks_salvage import SalvageReader
 from flaredb.model.commands import CLIENT_CFS
-from flaredb.model.notation import shown_key
+from flaredb.model.notation import readable_key
 from flaredb.model.region import ranges_overlap
 from flaredb.store.salvage.committed import LOST
 
@@ -87,5 +87,4 @@ class Salvaged:
 
 
 def _name(table: Layout) -> str:
-    prefix = table.stem.removesuffix(Layout(b"", table.name).stem)
-    return shown_key(table.name.encode()) + (f" in view {shown_key(prefix)}" if prefix else "")
+    return readable_key(table.name.encode()) + (f" in view {readable_key(table.prefix)}" if table.prefix else "")

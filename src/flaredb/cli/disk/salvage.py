@@ -20,13 +20,14 @@ from flaredb.cli.disk.losses import Salvaged
 from flaredb.cli.exits import EXIT_DONE, EXIT_NO
 from flaredb.cli.grammar import PrintingCommand, Session, pass_session
 from flaredb.cli.kv.progress import Progress
-from flaredb.cli.output import Column, Table
+from flaredb.cli.notation import key_cell
+from flaredb.cli.output import Column, Table, chosen
 from flaredb.cli.terminal import echo
 from flaredb.client.directory import layout
 from flaredb.client.directory.use import Directory, wait
 from flaredb.model.commands import DATA_CFS, EXPIRY, TXN_HISTORY
 from flaredb.model.errors import ConfigError
-from flaredb.model.notation import shown_key
+from flaredb.model.notation import readable_end, shown_key
 from flaredb.rpc.pd import PdClient
 from flaredb.status.words import count
 from flaredb.store.expiry.rows import encode_expiry
@@ -110,11 +111,15 @@ def _rows_by_key(found: Salvaged, commit_ts: int) -> Iterator[Write]:
 
 def _report(session: Session, found: Salvaged, target: Path) -> int:
     losses, copied = found.losses(), f"copied {count(found.pairs, 'pair')} to {target}"
-    table, ranges = Table([Column(name) for name in ("data", "from key", "to key", "tables", "cause")]), []
+    table, ranges = (
+        Table([Column(name, may_wrap=True) for name in ("data", "from key", "to key", "tables", "cause")]),
+        [],
+    )
     for loss in losses:
         data, start, end, cause = loss
         tables = found.tables_in(loss)
-        bounds = shown_key(start) if start else "-inf", shown_key(end) if end else "+inf"
+        high = readable_end(end, alone=True) if chosen(session.form) == "table" else shown_key(end)
+        bounds = key_cell(session.form, start) if start else "-inf", high if end else "+inf"
         table.rows.append([data, *bounds, ", ".join(tables), cause])
         ranges.append({"data": data, "start_hex": start.hex(), "end_hex": end.hex(), "tables": tables, "cause": cause})
     session.show({"pairs": found.pairs, "ranges": ranges}, table if losses else f"{copied}; nothing is missing")

@@ -13,7 +13,7 @@ from weakref import WeakKeyDictionary
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import RegionId
-from flaredb.model.keys import format_key
+from flaredb.model.notation import readable_key
 from flaredb.model.region import Region
 from flaredb.server.grpc.call import Status
 from flaredb.server.grpc.coroutines import CallFailed
@@ -128,7 +128,7 @@ class ClientBounds:
             return Form.PLAIN
         raw_keys = [key for key in keys if not is_encoded(key)]
         if kind == TXN and any(raw_keys):
-            text = f"{format_key(max(raw_keys))} is a raw key, but this is PD's txn-client-urls: {USE_KIND_URLS}"
+            text = f"{readable_key(max(raw_keys))} is a raw key, but this is PD's txn-client-urls: {USE_KIND_URLS}"
             raise CallFailed(Status.INVALID_ARGUMENT, text)
         is_txn = kind == TXN or stated == ENCODED or any(region_id >= ROUNDED_IDS for region_id in ids)
         caller = self._caller(stream)

@@ -13,6 +13,7 @@ import flaredb
 from flaredb import aio
 from flaredb.local.waiting import wait_until
 from flaredb.testing import Cluster
+from tests.cli.rig import run
 from tests.patience import HANG_S
 from tests.server.pd.console.browser import CHROMIUM, running_browser
 
@@ -39,6 +40,13 @@ def test_slow_requests_name_their_keys(cluster):
             return {"users/7", "raw 'logs/1'"} <= {call["key"] for call in data(cluster, "slow")}
 
         assert wait_until(are_named, HANG_S)
+
+
+def test_a_bound_is_located_as_it_is_shown(cluster):
+    region = str(data(cluster, "keys")["rows"][0]["first_id"])
+    assert run("ctl", "region", "split", region, "--keys", "row/z", "--wait", "--db", cluster.url).code == 0
+    last = data(cluster, "keys")["rows"][-1]
+    assert (last["start"], data(cluster, "why?key=row/z")["region_id"]) == ("row/z", last["first_id"])
 
 
 @pytest.mark.nightly

@@ -13,7 +13,7 @@ from aiohttp import web
 
 from flaredb import __version__
 from flaredb.model.ids import RegionId
-from flaredb.model.keys import encode_memcomparable, parse_key
+from flaredb.model.keys import encode_memcomparable, parse_key, plain_key_from
 from flaredb.pd.cluster.heat import MINUTES, Traffic
 from flaredb.security.tls import Tls
 from flaredb.server.kept_code import files_in
@@ -119,7 +119,7 @@ class ConsolePages:
         value, key = request.query[kinds[0]], b""
         if kinds[0] == "key":
             try:
-                value = key_path(key := parse_key(value))
+                value = key_path(key := self._stored(parse_key(value)))
             except ValueError as error:
                 raise BadRequest(str(error)) from error
         elif not value.isascii() or not value.isdigit():
@@ -127,11 +127,15 @@ class ConsolePages:
         answer, text = await asyncio.to_thread(explain, self._pd(), f"/why/{kinds[0]}/{value}")
         region = self._api.core.regions.by_id(answer.get("region_id") or RegionId(0))
         start_hex = region.region.start_key.hex() if region else ""
-        # Which row of the map has the key depends on its kind of data. The bounds around it show the kind.
-        encoded = encode_memcomparable(key)
-        key = encoded if key and self._api.core.heat.is_transactional(encoded) else key
         key_hex = key.hex() if region and region.region.contains(key) else start_hex
         return json_answer({**answer, "text": text, "start_hex": start_hex, "key_hex": key_hex})
+
+    def _stored(self, key: bytes) -> bytes:
+        """Where a key is on the map depends on its kind of data. The bound before it shows the kind."""
+        core, encoded = self._api.core, encode_memcomparable(key)
+        starts = [record.region.start_key for record in core.regions.scan(encoded, encoded + b"\x00")]
+        is_database = core.heat.is_transactional(encoded) or any(map(_is_encoded, starts))
+        return encoded if key and is_database and not _is_encoded(key) else key
 
     def _pd(self) -> OwnPd:
         return OwnPd(self._api, self._tls, asyncio.get_running_loop())
@@ -153,3 +157,7 @@ async def _redirect(_request: web.Request) -> web.Response:
 
 async def _serve_file(body: bytes, content_type: str, _request: web.Request) -> web.Response:
     return web.Response(body=body, headers={**_HEADERS, "Content-Type": f"{content_type}; charset=utf-8"})
+
+
+def _is_encoded(key: bytes) -> bool:
+    return encode_memcomparable(plain_key_from(key)) == key
