@@ -84,7 +84,7 @@ def test_the_kind_of_zone_is_known_although_the_first_rows_have_no_time(rig, db,
 def test_a_definition_of_0_5_is_not_taken_for_complete(rig, db, trips):
     as_0_5_defines(db)
     ran = load(rig, "id,leaves\n1,09:30\n", name="t")
-    assert ("computed fields and defaults" in ran.err, "leaves, whose type" in ran.err) == (True, True)
+    assert ("class requires" in ran.err, "leaves, whose type" in ran.err) == (True, True)
 
 
 def test_a_field_with_a_validator_is_reported(rig, db):
@@ -149,3 +149,16 @@ def test_text_for_a_nested_field_is_refused_unless_the_class_may_read_it(rig, db
     made = pydantic.create_model("Kind", **fields) if is_model else make_dataclass("Kind", fields.items())
     (table := db.table("t", made, key="id")).build_indexes()
     assert (load(rig, "id,to\n1,Rome\n", name="t").code, table.check().problems) == (code, [])
+
+
+def test_a_table_that_a_file_has_defined_knows_nothing_of_its_readers(rig, db):
+    load(rig, "id\n1\n", "--key-column", "id", "--type", "id=int", name="t")
+    (trips := db.table("t", Trip, key="id")).get(1)
+    assert "not verified" in load(rig, "id\n2\n", name="t").err
+    trips.build_indexes()
+    assert not load(rig, "id\n3\n", name="t").err
+
+
+def test_a_new_table_with_both_kinds_of_times_is_started_again_with_a_zone(rig):
+    text = "id,at\n1,2024-01-01 10:00\n2,2024-01-01T10:00Z\n"
+    assert "again with --zone" in load(rig, text, "--key-column", "id", "--type", "at=datetime", name="t").err

@@ -17,7 +17,7 @@ from flaredb.cli.kv.formats import Entry, read_expiry, read_records
 from flaredb.cli.kv.kinds import TXN
 from flaredb.cli.kv.lines import BadFile, BadLine, Lines, MisreadLines
 from flaredb.cli.table import header
-from flaredb.cli.table.cells import AS_JSON, JSON, Cells, fits
+from flaredb.cli.table.cells import AS_JSON, JSON, Cells, fits, other_zone
 from flaredb.cli.table.opening import VERSION
 from flaredb.cli.table.spelling import Misread
 from flaredb.client.tables.records import suggestion
@@ -193,6 +193,8 @@ class FileRows:
                     raise ValueError("is empty, but is a part of the key")
             except ValueError as error:
                 reason = f"{exact_json.dump(cells[name]):.60} {error}"
+                if self.is_new and self._has_rows and str(error) == other_zone(field.name, True):
+                    reason += f"; to give them one, {START_AGAIN} with --zone"
                 if self.is_new and self._has_rows and "--" not in reason and field.type != "str":
                     reason += "; for another --type, first remove what was written with `flaredb table drop`"
                 raise (MisreadLines if isinstance(error, Misread) else BadLine)(line, reason, name) from None
@@ -263,7 +265,5 @@ class FileRows:
                 kind = types.get(name, "str" if is_csv else JSON)
                 self._fields[name] = Field(name, kind, nullable=kind != "str")
         columns = tuple(Column(name, self._fields[name].type) for name in key)
-        self.table = StoredTable(
-            self._layout, Definition(1, columns, (), fields=tuple(self._fields.values()), detailed=True)
-        )
+        self.table = StoredTable(self._layout, Definition(1, columns, (), fields=tuple(self._fields.values())))
         self._is_defined = True

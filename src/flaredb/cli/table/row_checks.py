@@ -19,8 +19,8 @@ SAMPLE_ROWS = 100
 """So many stored rows tell whether the times of a field have a zone, or as many as it takes to find one."""
 
 _NO_DETAILS = (
-    "the validators, computed fields and defaults of the table's class, if it has one, which are unknown until a "
-    "program of 0.6 or later calls build_indexes()"
+    "what the table's class requires, if it has one: that is unknown until a program of 0.6 or later calls "
+    "build_indexes()"
 )
 
 

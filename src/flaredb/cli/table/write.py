@@ -50,8 +50,6 @@ async def put(call: Call, name: str, words: tuple[str, ...], if_absent: bool, vi
         cells = exact_json.load(words[0]) if is_object else _cells(table, words)
     except ValueError as error:
         raise click.UsageError(f"this is not valid JSON: {error}") from None
-    if not is_object and cells.get(VERSION) in map(str, range(1, table.stored.version)):
-        raise click.UsageError(f"the types of an older version are unknown: {as_object(int(cells[VERSION]))}")
     rows = FileRows(table.layout, table, Choices(version=table.stored.version), Cells(Spelling(".")))
     writes, notes = RowWrites(call, if_absent, rows), dict[str, str]()
     writes.note = rows.note = lambda topic, _line, sentence: notes.update({topic: sentence})
@@ -72,6 +70,9 @@ async def put(call: Call, name: str, words: tuple[str, ...], if_absent: bool, vi
 
 def _cells(table: StoredTable, words: Sequence[str]) -> dict[str, str]:
     fields, cells = fields_of(table.stored), {}
+    for version in (older := range(1, table.stored.version)):
+        if f"{VERSION}={version}" in words:
+            raise click.UsageError(f"the types of an older version are unknown: {as_object(version)}")
     for name, sign, text in (word.partition("=") for word in words):
         if not sign or name in cells:
             raise click.UsageError(f'"{name}": write FIELD=VALUE, once for each field of the key and each one to set')
@@ -79,6 +80,7 @@ def _cells(table: StoredTable, words: Sequence[str]) -> dict[str, str]:
             raise click.UsageError(
                 f'write {name}{AS_JSON}=VALUE if "{name}" is meant, which is no stored field of table '
                 f"{table.layout.name!r}{suggestion(name, fields)}"
+                + (f" (for a row of an older version, {as_object(older[-1])})" if older else "")
             )
         cells[name] = unescaped(text)
     return cells
