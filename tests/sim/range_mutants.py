@@ -102,7 +102,10 @@ def _watch_not_told():
 
 def _collected_early():
     true = range_garbage.next_range
-    return [(ranges, "next_range", lambda view, safe_point: true(view, safe_point + (5_000 << 18)))]
+    return [
+        (ranges, "next_range", lambda view, safe_point: true(view, safe_point + (5_000 << 18))),
+        (applying, "marked_safe_point", lambda _: 0),  # or the stores would refuse the reads that it affects
+    ]
 
 
 def _hidden_rows_stay():
