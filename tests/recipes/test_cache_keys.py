@@ -1,19 +1,25 @@
 """A cached function's key is its call."""
 
 import functools
+import logging
+import runpy
 import secrets
+from collections import defaultdict
 from dataclasses import dataclass
 from datetime import date
 from decimal import Decimal
 from enum import Enum
 from hashlib import sha256
+from http import HTTPStatus
 from pathlib import Path
 from types import SimpleNamespace
 from uuid import UUID
 
 import msgspec
+import pydantic
 import pytest
 
+from flaredb import codecs
 from flaredb.recipes import Cache
 
 
@@ -73,7 +79,7 @@ def test_forget_reaches_every_spelling_and_no_other_call(cache, wrap):
         return {role(8), role(7, "side"), role(7, "main", 1), role(7, level=2), role(7, color=1)}
 
     before, kept = spellings(), others()
-    assert len(before) == (2 if wrap is decorated else 1)
+    assert len(before) == (3 if wrap is decorated else 1)
     assert len(kept - before) == 5
     role.forget(user=7)
     assert not spellings() & before
@@ -105,7 +111,41 @@ def test_records_of_different_classes_are_different_arguments(cache):
         assert describe(argument) == repr(argument)
 
 
+class Settings(dict):
+    def __init__(self, tenant):
+        self.tenant = tenant
+
+
+def helper(n):
+    if n == 1:
+
+        def rate():
+            return 1
+    else:
+
+        def rate():
+            return 2
+
+    return rate
+
+
+def local_record(n):
+    @dataclass
+    class Price:
+        cents: int
+
+        def total(self):
+            return n * self.cents
+
+    return Price(1)
+
+
 VALUES = {
+    "subclass": Settings,
+    "factory": lambda n: defaultdict(lambda: n),
+    "helper": helper,
+    "local record": local_record,
+    "partial": lambda n: functools.partial(max, n),
     "uuid": lambda n: UUID(int=n),
     "decimal": Decimal,
     "large": lambda n: n << 80,
@@ -213,3 +253,162 @@ def test_results_of_earlier_releases_are_found_and_forgotten(rig, cache):
     assert cache(level)(7) == 5
     cache(level).forget(7)
     assert not rig.db.count(prefix=b"cache/")
+
+
+def test_a_decorator_can_change_a_default(cache):
+    def greet(name, language="en"):
+        return language
+
+    cached = cache(functools.wraps(greet)(lambda name, language="de": greet(name, language)))
+    assert [cached("ada"), cached("ada", language="en")] == ["de", "en"]
+
+
+def test_forget_binds_arguments_although_a_decorator_adds_one_by_name(cache):
+    def role(user, session):
+        return fresh()
+
+    cached = cache(functools.wraps(role)(lambda user: role(user, session=1)))
+    before = cached(7)
+    cached.forget(user=7)
+    assert cached(7) != before
+
+
+def test_decorators_of_one_function_have_their_own_results(cache):
+    @functools.wraps(level)
+    def above(user):
+        return level(user) + 1
+
+    @functools.wraps(level)
+    def below(user):
+        return level(user) - 1
+
+    assert [cache(above)(7), cache(below)(7)] == [1, -1]
+
+
+def test_a_closure_that_is_made_for_each_call_can_record_its_calls(cache):
+    calls, counts, loads = [], {"misses": 0}, 0
+
+    def load(tenant):
+        nonlocal loads
+        loads += 1
+        return tenant
+
+    def handle(tenant):
+        @cache
+        def report():
+            calls.append(tenant)
+            counts["misses"] += 1
+            return load(tenant)
+
+        return report()
+
+    assert [handle(tenant) for tenant in "abab"] == list("abab")
+    assert (calls, counts, loads) == (["a", "b"], {"misses": 2}, 2)
+
+
+def test_a_list_that_is_also_read_counts(cache):
+    def totals(numbers):
+        direct = cache(lambda: numbers.append(0) or sum(numbers))
+        nested = cache(lambda: numbers.append(0) or sum(numbers[at] for at in (0, 1)))
+        return direct(), nested()
+
+    assert [totals([1]), totals([2])] == [(1, 1), (2, 2)]
+
+
+def test_closures_stop_sharing_when_their_contents_become_different(cache):
+    def shop():
+        prices = {}
+        return prices, cache(lambda item: prices.get(item))
+
+    (prices, ours), (_, theirs) = shop(), shop()
+    assert [ours("tea"), theirs("tea"), theirs("rice")] == [None] * 3
+    prices.update(tea=1, rice=2, salt=3)
+    assert [ours("tea"), ours("rice"), ours("salt"), theirs("salt")] == [None, 2, 3, None]
+    theirs.forget("tea")
+    assert [ours("tea"), theirs("tea")] == [1, None]
+    prices["tea"] = 4
+    assert ours("tea") == 1
+    ours.forget("tea")
+    assert ours("tea") == 4
+
+
+def test_a_variable_behind_a_decorator_counts_as_it_is_at_the_call(cache):
+    owner = cache(decorated(lambda: tenant))
+    for tenant in "ab":
+        assert owner() == tenant
+
+
+@pytest.mark.parametrize("make", [Request, lambda n: UUID(int=n), lambda n: HTTPStatus(200 + n)])
+def test_a_global_function_can_be_defined_again(cache, make, monkeypatch):
+    for tenant in map(make, range(3)):
+        monkeypatch.setitem(globals(), "shown", cache(decorated(SHOWN, tenant)))
+        assert shown() == repr(tenant)
+
+
+def shown(value):
+    return repr(value)
+
+
+SHOWN = shown
+
+
+class Unbound:
+    """Like a web framework's proxy outside of a request."""
+
+    def __call__(self):
+        pass
+
+    def __getattr__(self, name):
+        raise RuntimeError("no request")
+
+
+def friends():
+    people = [Tenant([]) for _ in range(15)]
+    for person in people:
+        person.id.extend(people)
+    return people
+
+
+@pytest.mark.parametrize("make", [Unbound, friends, lambda: ["\udcff"], lambda: 1 << 80])
+def test_anything_can_be_captured(cache, make):
+    report = capturing(cache, make())
+    before = report()
+    assert report() == before
+    report.forget()
+    assert report() != before
+
+
+def test_the_level_of_a_logger_does_not_count(cache):
+    one, two = (capturing(cache, logging.Logger("shop", level))() for level in (10, 20))
+    assert one == two
+
+
+def test_views_count_by_their_codecs(rig, cache):
+    kinds = ("utf-8", "json", "msgpack", codecs.json(Tenant), codecs.json(Shop), codecs.json(Shop))
+    assert len({capturing(cache, rig.db.view("a/", codec))()[0] for codec in kinds}) == 5
+
+
+def test_a_model_can_hold_what_only_pydantic_encodes(cache):
+    class Search(pydantic.BaseModel):
+        folders: set[Path]
+        depths: dict[Path, int]
+
+    assert cache(lambda search: len(search.folders))(Search(folders={Path("a")}, depths={Path("a"): 1})) == 1
+
+
+def test_classes_of_one_name_in_two_modules_are_different_arguments(cache):
+    module_of = cache(lambda record: record.__module__)
+    for module in ("billing", "users"):
+        assert module_of(msgspec.defstruct("Id", ["id"], module=module)(1)) == module
+
+
+def test_tables_count_by_their_classes(shop):
+    cache = Cache(shop.db, b"cache/", ttl=60)
+    one, two = (capturing(cache, shop.db.table("t", kind, key="id"))() for kind in (Tenant, Shop))
+    assert one != two
+
+
+def test_a_module_that_is_loaded_again_keeps_its_results(cache, tmp_path):
+    path = tmp_path / "roles.py"
+    path.write_text("@cache\ndef role(user, site='main', tags=()):\n    return fresh()\nresult = role(7)")
+    assert len({runpy.run_path(path, {"cache": cache, "fresh": fresh})["result"] for _ in range(2)}) == 1

@@ -91,11 +91,12 @@ class Cached(typing.Generic[P, R]):
     async def __call__(self, *args: P.args, **named: P.kwargs) -> R:
         key = b"".join(self._keys.of(args, named))
         try:
-            found = await self._db.get(key, timeout=self._timeout)
+            found = await self._db.get(self._keys.variant(key), timeout=self._timeout)
             if found is not None:
                 return self._codec.decode_value(found)  # type: ignore[no-any-return]
         except (ClientError, msgspec.DecodeError, ValueError):  # away, or written by another version of the function
             pass
+        key = self._keys.variant(key, is_missing=True)
         made = await self._function(*args, **named)
         try:
             data = msgspec.msgpack.encode(made, enc_hook=to_builtin)  # dicts keep their order
@@ -120,18 +121,25 @@ class Cached(typing.Generic[P, R]):
     async def forget(self, *args: P.args, **named: P.kwargs) -> None:
         """Compute the result for these arguments again, however the next call spells them. Errors: ClientError."""
         key, state = self._keys.of(args, named)
-        keys = {key, self._keys.former(args, named)}
+        keys = {key, self._keys.variant(key + state, is_missing=True), *self._keys.former(args, named)}
         if state:
             async for variant in self._db.scan(prefix=key, keys_only=True):
                 keys.add(variant)
         await self._db.delete_many(keys, idempotent=True)
 
 
+def _decoder_name(decode: Any) -> str:
+    decoder = getattr(decode, "__self__", None)
+    is_msgspec = isinstance(decoder, msgspec.json.Decoder | msgspec.msgpack.Decoder)
+    return repr(decoder) if is_msgspec else getattr(decode, "__qualname__", "")
+
+
 def _stand_in(db: Db, value: Any) -> Any:
     """What tells FlareDB's own objects apart, in every process that uses ``db``."""
     kind = type(value)
     if issubclass(kind, View):
-        return "view", value.raw, value.prefix
+        codec = value._coding.codec
+        return "view", value.raw, value.prefix, _decoder_name(codec.decode_key), _decoder_name(codec.decode_value)
     if issubclass(kind, Table):
-        return "table", value._source, value._declared.layout.definition
+        return "table", value._source, value._declared.layout.definition, repr(value._declared.records.kind)
     return ("database",) if value is db else value._function if kind is Cached else value
