@@ -172,6 +172,7 @@ def test_a_value_reads_back_equal(db, through, kind, value):
         (Point, {"x": 1, "y": 2}),
         (dict[str, tuple[int, Point | None]], {"a": (1, None), "b": (2, {"x": 1, "y": 2})}),
         (Deposit, pydantic.create_model("Noted", __base__=Deposit, note=(str, "a"))(amount=1)),
+        (Deposit | Withdrawal, Withdrawal(amount=1)),
         (Secret, Secret(text="password")),
         (Any, Secret(text="password")),
     ],
@@ -181,7 +182,7 @@ def test_a_value_that_would_lose_data_is_refused(db, through, kind, value):
         with nullcontext() if kind == list[Line] else pytest.warns(flaredb.ConversionWarning, match="another value"):
             through(db, kind, value)  # a Line says that it equals anything
         return
-    with pytest.raises(TypeError if through is through_cache else flaredb.CodecError, match="another value") as raised:
+    with pytest.raises(TypeError if through is through_cache else flaredb.CodecError, match="would be lost") as raised:
         through(db, kind, value)
     assert "password" not in str(raised.value)
     assert db.count() == 0
@@ -196,7 +197,6 @@ def test_a_value_that_would_lose_data_is_refused(db, through, kind, value):
         (set[str], ["a", "b", "a"], {"a", "b"}),
         (float, 2**53 + 1, 2.0**53),
         (Deposit, Withdrawal(amount=1), Deposit(amount=1)),
-        (Deposit | Withdrawal, Withdrawal(amount=1), Deposit(amount=1)),
         (Deposit, {"amount": 1}, Deposit(amount=1)),
         (dict[str, Any], {"price": Decimal("1.5")}, {"price": "1.5"}),
     ],
@@ -347,3 +347,12 @@ def test_a_loss_is_found_at_the_end_of_a_long_value(db):
         through_view(db, list[Line], [*map(Line, range(500)), Reduced(1, 2)])
     with pytest.warns(flaredb.ConversionWarning):
         through_view(db, dict[str, list[int]], {str(number): (1,) for number in range(500)})
+
+
+@pytest.mark.parametrize("through", [through_table, through_view, through_queue])
+def test_a_private_field_of_attrs_is_not_dropped(db, through):
+    attrs = pytest.importorskip("attrs")
+    kind = attrs.make_class("Purse", {"_cents": attrs.field(type=int, default=0)})
+    with pytest.raises(flaredb.CodecError, match="_cents, whose data would be lost"):
+        through(db, list[kind], [kind()] * 200 + [kind(5)])
+    assert through(db, list[kind], [kind()]) == [kind()]

@@ -12,7 +12,7 @@ from typing import Any
 import msgspec
 from msgspec import UNSET, inspect
 
-from flaredb.values.comparing import field_names, fields_of
+from flaredb.values.comparing import differences, field_names, fields_of
 from flaredb.values.errors import loss_at
 from flaredb.values.models import Model, is_model, model_of
 
@@ -38,12 +38,22 @@ class DeclaredType:
             if isinstance(info, _RECORDS)
         }
         self._flat_class = self._root.cls if self._nested.get(id(self._root)) == [] else None
+        self._private = {  # msgspec does not encode these fields of attrs
+            each.name
+            for info in self._types
+            for each in getattr(getattr(info, "cls", None), "__attrs_attrs__", ())
+            if each.init and each.name.startswith("_")
+        }
 
-    def check_fields(self, value: Any, encode: Callable[[Any], bytes]) -> None:
+    def check_fields(self, value: Any, read: Any, encode: Callable[[Any], bytes]) -> None:
         """Errors: ChangedError if any part has a field that its declared class lacks. ``encode``: as JSON.
 
         A dict in place of a class is that class's input, from which it may pick, and so is an object for a TypedDict.
         """
+        if self._private:
+            for difference in differences(value, read):
+                if self._private.intersection(re.findall(r"\.(\w+)", difference.path)):
+                    raise loss_at(difference.path)
         if type(value) is self._flat_class:
             return
         if self._model is not None:

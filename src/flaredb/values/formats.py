@@ -69,7 +69,7 @@ def checker(kind: Any) -> Callable[[Any, Any], None]:
     check_fields, encode = declared_type(kind).check_fields, msgspec.json.Encoder(enc_hook=to_builtin).encode
 
     def check(given: Any, read: Any) -> None:
-        check_fields(given, encode)
+        check_fields(given, read, encode)
         warn_if_converted(given, read)
 
     return check

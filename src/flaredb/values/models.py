@@ -50,6 +50,8 @@ class Model:
         if type(given) is list and LEAVES.issuperset(map(type, given)) and given == read:
             return None
         given, read = unwrapped(given), unwrapped(read)
+        if type(given) is not type(read) and self._is_other_member(given, read):
+            return ""
         if parts := fields_of(given) or (isinstance(given, Mapping) and given):
             return self._lost_field(given, parts, read, stored if isinstance(stored, dict) else {})
         if isinstance(given, COLLECTIONS) and given and not (isinstance(given, set | frozenset) and given == read):
@@ -57,6 +59,15 @@ class Model:
         return (
             None if is_equal(given, read) or ((own := _own_json(given)) is not UNSET and own in (stored, read)) else ""
         )
+
+    def _is_other_member(self, given: Any, read: Any) -> bool:
+        """True if a union takes one of its classes for another, because their JSON is the same."""
+        if isinstance(given, type(read)) or not any({type(given), type(read)} <= each for each in self._unions):
+            return False
+        fields, others = fields_of(given), fields_of(read)
+        if self._has_validators:  # one may convert between the classes on purpose
+            return fields is not None and fields == others
+        return fields is not None and others is not None
 
     def _lost_item(self, given: Any, read: Any, stored: Any) -> str | None:
         """A validator may have moved or removed items."""
@@ -116,6 +127,21 @@ class Model:
     @cached_property
     def _has_sets(self) -> bool:
         return any(name in ("set", "frozenset", "any") for name in self._in_schema("type"))
+
+    @cached_property
+    def _has_validators(self) -> bool:
+        return any(name.startswith("function-") for name in self._in_schema("type"))
+
+    @cached_property
+    def _unions(self) -> list[set[Any]]:
+        """The classes within each union that has no discriminator."""
+        every = list(nodes(self._adapter.core_schema))
+        named = {node["ref"]: node for node in every if "ref" in node}
+        return [
+            {inner.get("cls") for part in nodes(union) for inner in nodes(named.get(part.get("schema_ref"), part))}
+            for union in every
+            if union["type"] == "union"
+        ]
 
     @cached_property
     def _reader(self) -> AliasReader:

@@ -1,7 +1,7 @@
 """What a class converts or computes is stored as the class reads it, at a cost that does not follow its size."""
 
 import sys
-from dataclasses import dataclass, make_dataclass
+from dataclasses import dataclass, field, make_dataclass
 from datetime import date
 from typing import Annotated, Any, TypedDict
 
@@ -120,3 +120,22 @@ def test_a_validator_may_sort_items_of_different_classes(db):
     with pytest.warns(ConversionWarning):
         db.table("things", kind, key="id").put(kind.model_construct(items=[second(b=2), first(a=1)]))
     assert stored(db)["items"] == [{"a": 1}, {"b": 2}]
+
+
+@pytest.mark.parametrize("loads", [[], ["loaded"]])
+@pytest.mark.parametrize("compare", [True, False])
+def test_a_value_that_the_class_moves_to_another_field_is_kept(db, compare, loads):
+    @dataclass
+    class Logged:
+        id: int
+        pending: list[str] = field(default_factory=list)
+        log: list[str] = field(default_factory=list, compare=compare)
+
+        def __post_init__(self):
+            self.log, self.pending = self.log + self.pending + loads, []
+
+    table, record = db.table("things", Logged, key="id"), Logged(1)
+    record.pending.append("paid")
+    with pytest.warns(ConversionWarning):
+        table.put(record)
+    assert table.get(1).log.count("paid") == 1

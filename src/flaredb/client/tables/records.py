@@ -109,7 +109,7 @@ class RecordType(Generic[R]):
     def _read_back(self, record: R) -> tuple[Row, R]:
         """The row of a record as it is, and what the class makes of that. Errors: ValueError."""
         read = self.decode(data := self._codec.encode_value(record))
-        self._declared.check_fields(record, _ENCODE)
+        self._declared.check_fields(record, read, _ENCODE)
         return self._completed(record, data), read
 
     def _as_read(self, read: R, names: set[str], row: Row) -> Row:
@@ -118,13 +118,21 @@ class RecordType(Generic[R]):
             changed = self._changed_fields(read, names, row)
             if not self.has_hooks:  # a newer class may know the rest of a dict that was given for an object
                 changed = {name: value for name, value in changed.items() if not has_more(row.get(name), value)}
-            if changed:
-                again = self.decode(msgspec.json.encode(row | changed))
-                for name in names:
-                    if conversions(getattr(read, name, None), getattr(again, name, None)):
-                        changed.pop(self._fields[name].stored_name, None)
+            if changed and (unstable := self._read_otherwise(row | changed, read)):
+                changed = {name: value for name, value in changed.items() if name not in unstable}
+                if changed and self._read_otherwise(row | changed, read) - self._read_otherwise(row, read):
+                    return row  # the class moves a value between fields, and only one of them would be stored
             return row | changed
         return row
+
+    def _read_otherwise(self, row: Row, record: R) -> set[str]:
+        """The stored names of the fields in which the record of ``row`` differs from ``record``."""
+        read = self.decode(msgspec.json.encode(row))
+        return {
+            field.stored_name
+            for name, field in self._fields.items()
+            if conversions(getattr(record, name, None), getattr(read, name, None))
+        }
 
     def _changed_fields(self, read: R, names: set[str], row: Row) -> Row:
         """Those of the named fields whose JSON is not the one in ``row``."""
