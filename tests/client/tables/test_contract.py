@@ -6,6 +6,7 @@ from dataclasses import dataclass, make_dataclass
 from datetime import UTC, datetime, time
 from decimal import Decimal
 from typing import Annotated
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -14,6 +15,7 @@ import flaredb
 from flaredb.client.tables.stored import Layout
 from flaredb.errors import CodecError, TableError, TableWarning
 from flaredb.tuples import pack
+from tests.patience import HANG_S
 
 LAYOUT = Layout(b"", "it")
 NAIVE, AWARE = datetime(2030, 1, 2), datetime(2030, 1, 2, tzinfo=UTC)
@@ -57,6 +59,7 @@ def first(db):
         (([GRAMS], TO_GRAMS), ([KILOS, NOTE], noted), "this program's is a function of the whole row"),
         (([GRAMS], to_grams), ([KILOS, NOTE], noted), "has grams, but this program has kilos, note instead"),
         (([KILOS, NOTE], noted), ([GRAMS], to_grams), "has note, but this program has grams instead"),
+        (([KILOS], dict), ([GRAMS], to_grams), "has kilos, but this program has grams instead"),
         (([GRAMS], TO_GRAMS), ([("grams", Decimal)], TO_GRAMS), "stored as int, but this program declares decimal"),
         (([GRAMS], TO_GRAMS), ([GRAMS, NOTE], NOTED, TO_GRAMS), "the upgrade to version 2 sets grams"),
         (([KILOS, NOTE], {}), ([KILOS, ("note", bool, False)], {}), "stored as str, but this program declares bool"),
@@ -195,3 +198,95 @@ def test_a_row_that_is_no_json_can_be_replaced_or_deleted(db, first):
             call()
     first.put(record)
     assert (first.delete(2), list(first.scan())) == (True, [record])
+
+
+@pytest.mark.parametrize("has_read_its_version", [False, True])
+def test_a_reader_that_outlives_a_rollback_refuses_the_next_version_2(db, first, has_read_its_version, monkeypatch):
+    (withdrawn, kind), (successor, _) = program(db, [GRAMS], TO_GRAMS), program(db, [KILOS, NOTE], NOTED)
+    withdrawn.put(kind(9))
+    if has_read_its_version:
+        monkeypatch.setattr("flaredb.client.tables.declaration.VERSION_TRUSTED_S", 0)
+        withdrawn.get(9)
+    withdrawn.delete(9)
+    first.roll_back(1)
+    successor.rewrite("save")
+    with pytest.raises(TableError, match="contradicts"):
+        withdrawn.get(1)
+
+
+def test_a_watch_stops_before_a_row_of_another_branch(db, first):
+    with program(db, [GRAMS], TO_GRAMS)[0].watch() as watch:
+        (other := program(db, [KILOS, NOTE], NOTED)[0]).update(1, lambda found: found)
+        for call in (watch.next, watch.next_transaction):
+            with pytest.raises(TableError, match="contradicts"):
+                call(HANG_S)
+        with other.watch(after=watch.revision) as resumed:
+            program(db, [KILOS], NOTED, {"note": None})[0].build_indexes()
+            assert resumed.next(HANG_S).value.kilos == 1.5
+
+
+def test_a_watch_loses_no_event_while_the_definition_cannot_be_read(db, first, monkeypatch):
+    table, kind = program(db, [GRAMS], TO_GRAMS)
+    with table.watch() as watch:
+        table.put_many([kind(8), kind(9)])
+        get = Mock(side_effect=[flaredb.errors.TimeoutError("down"), KeyboardInterrupt, db[LAYOUT.definition]])
+        monkeypatch.setattr(type(db), "get", get)
+        with pytest.raises(KeyboardInterrupt):
+            watch.next(HANG_S)
+        assert [watch.next(HANG_S).key, watch.next(HANG_S).key] == [8, 9]
+
+
+def test_a_first_write_does_not_raise_the_version_if_the_upgrade_fails_everywhere(db, first):
+    (faulty, kind), stored = program(db, [GRAMS], {"grams": lambda row: row["kilo"]}), list(db.scan())
+    with pytest.raises(CodecError, match=r"KeyError.*keeps version 1"):
+        faulty.put(kind(9))
+    with db.transaction() as txn, pytest.raises(CodecError):
+        faulty.within(txn).insert(kind(9))
+    assert list(db.scan()) == stored
+    partly, kind = program(db, [GRAMS], {"grams": lambda row: 1 // (row["id"] - 1)})
+    partly.put(kind(9))
+
+
+@pytest.mark.filterwarnings("ignore::flaredb.errors.TableWarning")
+@pytest.mark.parametrize("value", [0.5, "some"])
+def test_a_type_that_changed_under_release_0_5_is_no_contradiction(db, value):
+    program(db, [GRAMS], TO_GRAMS)[0].build_indexes()
+    as_released = msgspec.structs.replace(LAYOUT.parse(db[LAYOUT.definition]), detailed=False, upgrades=())
+    db[LAYOUT.definition] = msgspec.json.encode(as_released)
+    table, kind = program(db, [("grams", type(value))], TO_GRAMS)
+    table.put(kind(1, value))
+    assert list(table.scan()) == [kind(1, value)]
+
+
+def renaming(db, rename, **more):
+    kind = msgspec.defstruct("Kind", [("id", int), ("net_weight", int, 0)], rename=rename)
+    return db.table("it", kind, key="id", **more), kind
+
+
+@pytest.mark.parametrize("before", ["netWeight", "w"])
+@pytest.mark.parametrize("after", ["net_weight", "net-weight", "mass"])
+def test_a_value_under_a_former_name_is_not_read_as_the_default(db, before, after):
+    (old, old_kind), (new, kind) = (renaming(db, {"net_weight": name}) for name in (before, after))
+    old.put(old_kind(1, 5))
+    new.put(kind(2, 6))
+    for call in (lambda: new.get(1), new.page, lambda: new.update(1, lambda found: found)):
+        with pytest.raises(CodecError, match=f"has {before}, which the class now calls {after}"):
+            call()
+    upgrade = {after: lambda row: row.get(after, row.get(before)), before: None}
+    upgraded, _ = renaming(db, {"net_weight": after}, version=2, upgrades={2: upgrade})
+    assert [each.net_weight for each in upgraded.scan()] == [5, 6]
+    new.delete(2)
+    new.rewrite("rename", lambda found: kind(found.id, found.net_weight), old=old_kind)
+    assert new.get(1) == kind(1, 5)
+
+
+def test_an_alias_cannot_be_removed_while_rows_need_it(db, first):
+    pydantic = pytest.importorskip("pydantic")
+    aliased, plain = (
+        db.table("it", pydantic.create_model("Kind", id=(int, ...), mass=(float, default)), key="id")
+        for default in (pydantic.Field(0, alias="kilos"), 0)
+    )
+    aliased.update(1, lambda found: found)
+    assert (plain.get(1).mass, aliased.get(2).mass) == (1.5, 2.5)
+    with pytest.raises(CodecError, match="has kilos, which the class now calls mass"):
+        plain.get(2)

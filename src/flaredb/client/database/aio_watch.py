@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from types import TracebackType
 from typing import TYPE_CHECKING, Self, TypeVar
 
@@ -26,6 +26,9 @@ class DatabaseWatch(AsyncIterator["CommitEvent"]):
     def __init__(self, client: AsyncRunner, watching: CommitWatching) -> None:
         self._client = client
         self._watching = watching
+        self._check_values: Callable[[list[bytes | None]], Awaitable[None]] | None = None
+        """Sees the values of events before they are returned. While it raises, the watch stays where it is."""
+        self._is_checked = False
 
     @property
     def revision(self) -> str:
@@ -70,7 +73,21 @@ class DatabaseWatch(AsyncIterator["CommitEvent"]):
 
     async def _take(self, pop: Callable[[], T | None], timeout: Timeout, whole: bool) -> T | None:
         due_ms = self._watching.due_ms(timeout)
+        if not await self._check(due_ms):
+            return None
         if (found := pop()) is None:
+            self._is_checked = False
             await self._client._fetch_events(self._watching.fetch(due_ms, whole), timeout)
-            return pop()
+            return pop() if await self._check(due_ms) else None
         return found
+
+    async def _check(self, due_ms: int | None) -> bool:
+        """False if the time is up. A watch outlasts an outage, so its check must too."""
+        while self._check_values is not None and not self._is_checked:
+            try:
+                await self._check_values(self._watching.ready_values())
+                self._is_checked = True
+            except TimeoutError:
+                if due_ms is not None and due_ms <= (self._watching.due_ms(0) or 0):
+                    return False
+        return True

@@ -26,6 +26,9 @@ class DatabaseWatch(Iterator["CommitEvent"]):
     def __init__(self, client: SyncRunner, watching: CommitWatching) -> None:
         self._client = client
         self._watching = watching
+        self._check_values: Callable[[list[bytes | None]], None] | None = None
+        """Sees the values of events before they are returned. While it raises, the watch stays where it is."""
+        self._is_checked = False
 
     @property
     def revision(self) -> str:
@@ -68,7 +71,21 @@ class DatabaseWatch(Iterator["CommitEvent"]):
 
     def _take(self, pop: Callable[[], T | None], timeout: Timeout, whole: bool) -> T | None:
         due_ms = self._watching.due_ms(timeout)
+        if not self._check(due_ms):
+            return None
         if (found := pop()) is None:
+            self._is_checked = False
             self._client._fetch_events(self._watching.fetch(due_ms, whole), timeout)
-            return pop()
+            return pop() if self._check(due_ms) else None
         return found
+
+    def _check(self, due_ms: int | None) -> bool:
+        """False if the time is up. A watch outlasts an outage, so its check must too."""
+        while self._check_values is not None and not self._is_checked:
+            try:
+                self._check_values(self._watching.ready_values())
+                self._is_checked = True
+            except TimeoutError:
+                if due_ms is not None and due_ms <= (self._watching.due_ms(0) or 0):
+                    return False
+        return True

@@ -27,6 +27,9 @@ R = TypeVar("R")
 
 Keys = list[bytes]
 
+TRIED_ROWS = 100
+"""A new row does not raise the table's version if the upgrades fail on so many first rows, or on all."""
+
 
 @dataclass
 class Change:
@@ -77,7 +80,7 @@ class Rows(Generic[R]):
         self._layout = declared.layout
         self.changes: dict[bytes, Change] = {}
 
-    async def read(self, keys: Iterable[bytes]) -> None:
+    async def read(self, keys: Iterable[bytes], is_put: bool = False) -> None:
         """Lock and read rows into ``changes``, and read the definition. This creates or upgrades the table."""
         txn, layout, declared = self._txn, self._layout, self._declared
         wanted = [key for key in keys if key not in self.changes]
@@ -91,10 +94,26 @@ class Rows(Generic[R]):
         upgraded = declared.definition(stored, txn.start_ts)
         self.definition, self._stored = layout.parse(stored), stored
         self._guard = txn.join().add(layout.definition, _Guard(layout.definition, stored))
+        if is_put and upgraded.version > self.definition.version and not any(found):  # else it may correct a row
+            await self._try_upgrades()
         await self.redefine(upgraded)
         for key, name, data in zip(wanted, names, found, strict=True):
             row, error = (None, None) if data is None else self._upgraded(key, data)
             self.changes[key] = Change(data, row, row, txn.join().expiry_of(name), error)
+
+    async def _try_upgrades(self) -> None:
+        """A new row needs no upgrade, but would prevent the rollback of a faulty one. Errors: CodecError."""
+        layout, error = self._layout, None
+        async for name, data in self._txn.unchecked.scan(*span(layout.rows), limit=TRIED_ROWS):
+            key = name[len(layout.rows) :]
+            try:
+                self._declared.as_read(key, *layout.versioned_row(key, data))
+                return
+            except CodecError as found:
+                error = error or found
+        if error is not None:
+            error.args = (f"{error}. No row that was tried fits, so the table keeps version {self.definition.version}",)
+            raise error
 
     def assume_new(self, keys: Iterable[bytes], stored: bytes) -> None:
         """In place of ``read``: take it that the table has this definition, and lacks these rows and their unique

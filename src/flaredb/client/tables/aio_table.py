@@ -88,6 +88,8 @@ class Table(TableWrites[R]):
         watch = await self._source.watch(
             rows + wanted.low, rows + wanted.high, after=behind, old_values=old_values, timeout=timeout
         )
+        if declared.versions.current > 1:
+            watch._check_values = self._confirm_version
         key: Callable[[bytes], Any] = (lambda data: values_of(data)[0]) if declared.has_plain_key else values_of
         codec = Codec(declared.packed_key, key, declared.records.encode, partial(declared.decode, None))
         return TypedWatch(watch, Coding(codec, rows))

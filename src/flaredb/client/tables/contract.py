@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from difflib import get_close_matches
 
-from flaredb.client.tables.fields import zones_in
+from flaredb.client.tables.fields import folded, sample_row, zones_in
 from flaredb.client.tables.stored import Definition, Field, Row, StoredUpgrade
 from flaredb.client.tables.versions import Versions
 
@@ -25,19 +26,24 @@ def contradictions(stored: Definition, versions: Versions, fields: tuple[Field, 
             yield f"the upgrade to version {number} {recorded[number]}, but this program's {own}"
     # In version 1, a class with other types may be about to call rewrite(old=).
     if stored.version == versions.current > 1 and stored.fields:
-        yield from _of_class(stored, recorded.get(stored.version), versions.declared.get(stored.version), fields)
+        yield from _of_class(stored, recorded.get(stored.version), versions, fields)
 
 
 def _of_class(
-    stored: Definition, recorded: StoredUpgrade | None, own: StoredUpgrade | None, fields: tuple[Field, ...]
+    stored: Definition, recorded: StoredUpgrade | None, versions: Versions, fields: tuple[Field, ...]
 ) -> Iterator[str]:
+    own = versions.declared.get(stored.version)
     upgrade = recorded or own or StoredUpgrade(stored.version)
-    for known, field in _pairs(stored, fields):
+    for known, field in _pairs(stored, fields) if stored.detailed else ():  # 0.5 does not record a changed type
         directions = _reads(field, known), _reads(known, field)
         if not (all(directions) if field.name in upgrade.sets else any(directions)):
             yield _difference(known, field)
     names, own_names = ({field.name for field in each} for each in (stored.fields, fields))
     added, lacking = own_names - names, (names - own_names).intersection(upgrade.sets)
+    if own and own.whole and added and not lacking and names - own_names:
+        with suppress(ValueError):  # an upgrade that renames a field of this version was written for an earlier one
+            made = versions.row(stored.version - 1, sample_row(stored.fields)).keys()
+            lacking = names - own_names - made if added & made else set()
     if recorded is None:
         if unknown := added.intersection(upgrade.sets):
             yield f"version {stored.version} has no {_listed(unknown)}, which this program's upgrade sets"
@@ -61,6 +67,22 @@ def misspelled(
             meant = [other_names[name]]
         if meant and not versions.changes(made[name] - 1, set(meant)):
             yield f"the upgrade to version {made[name]} sets {name}, but the class reads {meant[0]} from rows"
+
+
+def former_names(stored: Definition, fields: tuple[Field, ...], other_names: Mapping[str, str]) -> dict[str, str]:
+    """The stored fields that the class has under another name, and with a default; each with that name."""
+    own, known = {*other_names, *other_names.values()}, {field.name: field for field in stored.fields}
+
+    def spellings(field: Field) -> set[str]:
+        return set(map(folded, (field.name, *field.aliases, *known.get(field.name, field).aliases)))
+
+    return {
+        former.name: field.name
+        for former in stored.fields
+        if former.name not in own
+        for field in fields
+        if not field.required and spellings(former) & spellings(field) and _reads(field, former)
+    }
 
 
 def changed_types(stored: Definition, fields: tuple[Field, ...]) -> list[str]:

@@ -13,7 +13,7 @@ import msgspec
 from msgspec.structs import replace
 
 from flaredb.client.core.errors import CodecError, IndexNotReadyError, TableError, TableWarning
-from flaredb.client.tables.contract import changed_types, contradictions, misspelled
+from flaredb.client.tables.contract import changed_types, contradictions, former_names, misspelled
 from flaredb.client.tables.factories import changing_default
 from flaredb.client.tables.fields import declared_fields, is_outdated, observed_fields, other_names, with_class
 from flaredb.client.tables.records import RecordType, record_type, suggestion
@@ -38,6 +38,9 @@ R = TypeVar("R")
 
 CONFIRM_AGAIN_S = 1
 """Reads by key that miss their row read the definition at most this often."""
+
+VERSION_TRUSTED_S = 10
+"""Readers that met a row of a version assume for so long that nobody rolls it back and declares it anew."""
 
 _SAVE = "call rewrite(name) once, which saves a value in each row"
 
@@ -67,6 +70,8 @@ class Declaration(Generic[R]):
 
     _key_attributes: Sequence[str] = ()
     _confirmed_again = -math.inf
+    _trusted = (1, -math.inf)
+    """Rows up to this version can be read, until this time, without a look at the definition."""
 
     assumed: bytes | None = None
     """The stored definition that the last put has found. The next may assume it, because its commit checks that."""
@@ -105,6 +110,7 @@ class Declaration(Generic[R]):
         self.versions = Versions(version, {} if upgrades is None else upgrades, self.key)
         self._complete: Definition | None = None
         self._derives: dict[str, bool] = {}
+        self._former_names: dict[str, str] = {}
 
     @cached_property
     def fields(self) -> tuple[Field, ...]:
@@ -136,13 +142,10 @@ class Declaration(Generic[R]):
             return self.new_definition(now)
         stored = self.layout.parse(data)
         if stored is not self.confirmed:
-            self.confirmed = None
+            self.confirmed, self._trusted = None, Declaration._trusted
             self._check_usable(stored)
-            if stored.version > 1 and (found := "; ".join(contradictions(stored, self.versions, self.fields))):
-                raise TableError(
-                    f"this program contradicts table {self.layout.name!r}: {found}. Declare the change as a further "
-                    "version; if the stored one is a mistake, call roll_back() or redefine()"
-                )
+            self._check_contract(stored)
+            self._former_names = former_names(stored, self.fields, other_names(self.records))
             self.confirmed = stored
         if stored.version < self.versions.current:
             return self.versions.definition(stored, self.new_definition(now))
@@ -170,12 +173,25 @@ class Declaration(Generic[R]):
             for text in misspelled(stored, self.versions, self.fields, other_names(records), is_model(records.kind)):
                 raise TableError(f"table {name!r}: {text}")
 
-    def is_behind(self, found: Iterable[bytes | None]) -> bool:
-        """True if one of these stored rows has a version whose definition this program has not seen yet."""
-        known = self.confirmed
-        if known is None or known.version == self.versions.current:
-            return False
-        return any(data is not None and version_of(data) > known.version for data in found)
+    def _check_contract(self, stored: Definition) -> None:
+        if stored.version > 1 and (found := "; ".join(contradictions(stored, self.versions, self.fields))):
+            raise TableError(
+                f"this program contradicts table {self.layout.name!r}: {found}. Declare the change as a further "
+                "version; if the stored one is a mistake, call roll_back() or redefine()"
+            )
+
+    def unconfirmed_version(self, found: Iterable[bytes | None]) -> int:
+        """The latest version of these stored rows, if another program may mean something else by it; otherwise 0."""
+        if self.versions.current == 1:
+            return 0
+        version, (trusted, until) = max(map(version_of, filter(None, found)), default=1), self._trusted
+        return version if version > trusted or (version > 1 and time.monotonic() >= until) else 0
+
+    def confirm_version(self, version: int, data: bytes | None) -> None:
+        """``data``: the definition, read after a row of this version. Errors: TableError for a contradiction."""
+        if data is not None:
+            self._check_contract(self.layout.parse(data))
+        self._trusted = version, time.monotonic() + VERSION_TRUSTED_S
 
     def may_confirm_again(self) -> bool:
         """True at most once in CONFIRM_AGAIN_S, so that look-ups of absent keys stay at one request."""
@@ -321,13 +337,23 @@ class Declaration(Generic[R]):
 
     def record(self, key: bytes | None, json: bytes, records: RecordType[Any] | None = None) -> R:
         """The record of an upgraded row, by default of the declared class. Errors: CodecError."""
-        records = records or self.records
         try:
-            return records.decode(json)
+            if records is None and self._former_names:
+                self._check_former_names(msgspec.json.decode(json))
+            return (records or self.records).decode(json)
         except Exception as error:
-            unfit = self.layout.unfit(key, f"is not a valid {records.kind.__name__}: {error}")
+            unfit = self.layout.unfit(key, f"is not a valid {(records or self.records).kind.__name__}: {error}")
             unfit.data = json
             raise unfit from error
+
+    def _check_former_names(self, row: Row) -> None:
+        """Errors: ValueError if the class would ignore a stored value, and take its field's default."""
+        differ = self.records.differ
+        for former, name in self._former_names.items():
+            if former in row and name not in row:
+                rest = {each: value for each, value in row.items() if each != former}
+                if not differ(rest, row) and differ(rest, rest | {name: row[former]}):
+                    raise ValueError(f"it has {former}, which the class now calls {name}: rename it in an upgrade")
 
     def decode(self, key: bytes | None, data: bytes) -> R:
         """The record of a stored value. Errors: CodecError; TableError as upgraded."""

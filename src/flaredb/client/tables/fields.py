@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from functools import lru_cache
 from typing import Any
@@ -34,7 +34,23 @@ def declared_fields(kind: Any) -> tuple[Field, ...]:
 def _declared_fields(kind: Any) -> tuple[Field, ...]:
     records = record_type(kind)
     pairs = zip(records.stored_fields(), records._fields.values(), strict=True)
-    return tuple(_detailed(field, own.type, kind) for field, own in pairs)
+    names = other_names(records)
+    own = set(map(folded, names.values()))
+    others = sorted((other, name) for other, name in names.items() if folded(other) not in own)
+    return tuple(
+        replace(_detailed(field, own.type, kind), aliases=tuple(other for other, name in others if name == field.name))
+        for field, own in pairs
+    )
+
+
+def folded(name: str) -> str:
+    """The same for a name in snake case, camel case and the like."""
+    return name.replace("_", "").replace("-", "").lower()
+
+
+def sample_row(fields: Iterable[Field]) -> Row:
+    """A row with these fields, for a table that may have none."""
+    return {field.name: _sample(field) for field in fields}
 
 
 def other_names(records: RecordType[Any]) -> dict[str, str]:
@@ -53,7 +69,7 @@ def observed_fields(records: RecordType[Any], rows: Sequence[Row]) -> tuple[Fiel
     fields = declared_fields(records.kind)
     sample = None
     if records.has_hooks and any(field.validated for field in fields):
-        sample = rows[0] if rows else records.seen({field.name: _sample(field) for field in fields if field.required})
+        sample = rows[0] if rows else records.seen(sample_row(field for field in fields if field.required))
 
     def observed(field: Field) -> Field:
         if field.type == "datetime" and not field.zone and len(zones := zones_in(rows, field.name)) == 1:
@@ -79,7 +95,7 @@ def is_outdated(definition: Definition, own: tuple[Field, ...]) -> bool:
         if (known := stored.get(field.name)) is None:
             return True
         both = _common(known, field)
-        if (both if definition.detailed else replace(both, validated=known.validated)) != known:
+        if (both if definition.detailed else replace(both, validated=known.validated, aliases=())) != known:
             return True
     return False
 
@@ -89,10 +105,13 @@ def with_class(definition: Definition, own: tuple[Field, ...], replaces: bool) -
     fields = {field.name: field for field in definition.fields}
     for field in own:
         known = fields.get(field.name, field)
-        first, second = (field, known) if replaces else (_common(known, field), field)
+        both = _common(known, field)
+        is_stale = definition.version > 1 and not definition.detailed  # release 0.5 does not record a changed type
+        is_retyped = is_stale and (known.type, known.each) != (field.type, field.each)
+        first, second = (field, known) if replaces or is_retyped else (both, field)
         if known.type == field.type:
             first = replace(first, zone=first.zone or second.zone, detail=field.detail)
-        fields[field.name] = replace(first, computed=first.computed or field.computed)
+        fields[field.name] = replace(first, computed=first.computed or field.computed, aliases=both.aliases)
     defaults = {(f.name, f.type, f.each): f.default for f in own if replaces and f.default is not UNSET}
 
     def current(c: Column) -> Column:
@@ -115,6 +134,7 @@ def _common(stored: Field, own: Field) -> Field:
         required=stored.required or own.required,
         validated=stored.validated or own.validated or takes_less,
         strict=stored.strict and own.strict and stored.detail == own.detail,
+        aliases=tuple(sorted({*stored.aliases, *own.aliases})),
     )
 
 

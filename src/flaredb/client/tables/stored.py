@@ -123,6 +123,9 @@ class Field(Struct, frozen=True, omit_defaults=True):
     strict: bool = False
     """The class converts no other kind of value to what ``detail`` names."""
 
+    aliases: tuple[str, ...] = ()
+    """The attributes and aliases that classes have had for it, except other spellings of its name."""
+
     @property
     def type_name(self) -> str:
         """The type, for people."""

@@ -303,8 +303,7 @@ class TableReads(Query[R]):
     ) -> list[R | None]:
         """A missing or unexpected row may mean that the table was created again with another key."""
         declared, is_expected = self._declared, False
-        if declared.is_behind(found):  # another program has raised the version, and may mean something else by it
-            declared.definition(self._source.get(declared.layout.definition, timeout=timeout))
+        self._confirm_version(found, timeout)
         try:
             records = [
                 None if data is None else declared.decode(key, data) for key, data in zip(keys, found, strict=True)
@@ -323,6 +322,12 @@ class TableReads(Query[R]):
         if seconds is None and not is_confirmed:
             self._confirm_key(timeout, in_doubt=True)
         return seconds
+
+    def _confirm_version(self, found: Iterable[bytes | None], timeout: Timeout = None) -> None:
+        """Errors: TableError if these stored rows are of another program's version with the same number."""
+        declared = self._declared
+        if version := declared.unconfirmed_version(found):
+            declared.confirm_version(version, self._source.get(declared.layout.definition, timeout=timeout))
 
     def _confirm_key(self, timeout: Timeout, in_doubt: bool = False) -> bool:
         """With another key than the stored one, reads would find nothing. True if it has asked. Errors: TableError."""

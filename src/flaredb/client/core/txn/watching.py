@@ -194,6 +194,10 @@ class CommitWatching:
         """Let garbage collection pass, until the watch is used again."""
         self._barrier.release()
 
+    def ready_values(self) -> list[bytes | None]:
+        """The new and old values of the events that have come."""
+        return [value for change in list(self._ready) for value in change[1:3]]
+
     def pop(self) -> CommitEvent | None:
         """The next event that has come; None if ``fetch`` has to run first."""
         if not self._ready:
