@@ -135,7 +135,7 @@ class Offer(Item):
 
 @pytest.mark.parametrize("indexes", [{}, {"shop": flaredb.Unique("shop")}])
 def test_an_older_row_is_corrected_and_keeps_its_other_fields(rig, db, indexes):
-    db.table("offers", Offer, key="name", indexes=indexes).put(Offer("a", 0, "north"))
+    db.table("offers", Offer, key="name", indexes=indexes).put_many([Offer("a", 0, "north"), Offer("b", 100)])
     upgrades = {2: {"price": lambda row: 100 // row["price"]}}
     offers = db.table("offers", Offer, key="name", indexes=indexes, version=2, upgrades=upgrades)
     offers.put(Offer("b", 1))
