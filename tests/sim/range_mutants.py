@@ -143,7 +143,7 @@ RANGE_MUTANTS = tuple(
         ("a write that loses the row under a tombstone", _hidden_row_lost, "ranges: |with the old value", WATCHED),
         ("a watch that a range lock does not hold", _watch_not_held, "the watch of", WATCHED),
         ("a watch that misses a range delete", _watch_not_told, "the watch of", WATCHED),
-        ("a tombstone that is collected too early", _collected_early, "the watch of|is not serializable", WATCHED),
+        ("a tombstone that is collected too early", _collected_early, "has safe point", WATCHED),
         ("a tombstone that is collected without its rows", _hidden_rows_stay, "ranges: ", COLLECTED),
         ("a tombstone that is never collected", _never_collected, "stays for", COLLECTED),
         ("a range delete that any client can roll back", _rollbacks_trusted, "is torn", MET),
