@@ -73,9 +73,9 @@ class StoredRows(Rows[VersionedRow]):
     is_copy = False
     """The rows are from a table with the same indexes, so they have no duplicates in one that is being rebuilt."""
 
-    async def read(self, keys: Iterable[bytes]) -> None:
+    async def read(self, keys: Iterable[bytes], is_put: bool = False) -> None:
         """As Rows.read. Errors: TableError if the table is gone, or has another version."""
-        await super().read(keys := list(keys))
+        await super().read(keys := list(keys), is_put)
         for key in keys:
             if (change := self.changes[key]).data is not None:
                 self.replace(key, *self._layout.versioned_row(key, change.data))
