@@ -9,7 +9,6 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from flaredb.model.ids import PeerId, RegionId, StoreId
-from flaredb.model.notation import readable_key, readable_range
 
 if TYPE_CHECKING:
     from flaredb.model.region import Peer, Region
@@ -99,6 +98,8 @@ class KeyNotInRegion(RegionError):
     """The key lies outside the region that the request names."""
 
     def __init__(self, key: bytes, region: Region) -> None:
+
+        from flaredb.model.notation import readable_key, readable_range  # a directory is launched without them
 
         bounds = readable_range(region.start_key, region.end_key, bound=True)
         super().__init__(f"key {readable_key(key, bound=True)} is not in region {region.id} {bounds}")
