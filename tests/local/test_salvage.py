@@ -17,7 +17,7 @@ import flaredb
 from flaredb.cli.disk.directory import read_store
 from flaredb.cli.disk.losses import Salvaged
 from flaredb.client.directory.use import Directory, wait
-from flaredb.engine.base import ALL_CFS, EngineCorrupted
+from flaredb.engine.base import ALL_CFS, CF_META, EngineCorrupted
 from flaredb.engine.rocks import open_rocks
 from flaredb.local.waiting import wait_until
 from flaredb.model.region import ranges_overlap
@@ -236,6 +236,17 @@ def test_the_command_names_ranges_and_tables_and_needs_no_pd(sample, tmp_path):
     exported = run("disk", "export", str(shop / "store"), "-")
     assert (exported.code, len(exported.out.splitlines())) == (65, json.loads(ran.out)["pairs"])
     assert files_of(shop) == before
+
+
+def test_the_command_reports_after_damage_to_the_records_of_regions(sample, tmp_path):
+    shop = copy(sample.closed, tmp_path / "shop")
+    files = [file for file in shop.glob("store/*.sst") if b"name" + CF_META.encode() in file.read_bytes()[-2000:]]
+    assert files
+    for file in files:
+        flip(file, 5)
+    ran = run("disk", "salvage", str(shop), str(tmp_path / "new"), "-o", "json")
+    assert ran.code in (0, 3), ran
+    assert json.loads(ran.out)["pairs"] >= len(sample.rows)
 
 
 def test_a_damaged_directory_serves_sound_rows_and_names_the_command(sample, tmp_path):

@@ -15,7 +15,7 @@ from flaredb.store.salvage.committed import LOST
 
 
 class Salvaged:
-    """Read ``raw`` and ``database`` to their ends, and then ask for the losses."""
+    """Read ``raw`` and ``database`` to their ends, and then ask for the losses, while the reader is open."""
 
     def __init__(self, reader: SalvageReader) -> None:
         self.pairs = 0

@@ -15,6 +15,7 @@ import click
 from flaredb.backup.cluster_rows import ClusterRows
 from flaredb.backup.selection import Write, batches
 from flaredb.cli.backup.running import run_with_pd
+from flaredb.cli.disk.contents import Loss
 from flaredb.cli.disk.directory import directory_argument, read_store
 from flaredb.cli.disk.losses import Salvaged
 from flaredb.cli.exits import EXIT_DONE, EXIT_NO
@@ -54,10 +55,11 @@ def salvage(session: Session, directory: Path, target: Path) -> int:
         with read_store(directory / layout.STORE, Path(name)) as reader:
             found = Salvaged(reader)
             _fill(unfinished, found)
+            losses = found.losses()
         for part in (layout.STORE, layout.PD):
             (unfinished / part).rename(target / part)
     layout.write_marker(target)
-    return _report(session, found, target)
+    return _report(session, found, losses, target)
 
 
 def _check_paths(directory: Path, target: Path) -> None:
@@ -109,8 +111,8 @@ def _rows_by_key(found: Salvaged, commit_ts: int) -> Iterator[Write]:
         yield [*apart, *(cast(tuple[int, bytes, bytes], put[1:]) for put in commit(encoded, lock, None, commit_ts))]
 
 
-def _report(session: Session, found: Salvaged, target: Path) -> int:
-    losses, copied = found.losses(), f"copied {count(found.pairs, 'pair')} to {target}"
+def _report(session: Session, found: Salvaged, losses: list[Loss], target: Path) -> int:
+    copied = f"copied {count(found.pairs, 'pair')} to {target}"
     table, ranges = (
         Table([Column(name, may_wrap=True) for name in ("data", "from key", "to key", "tables", "cause")]),
         [],
