@@ -168,6 +168,12 @@ def test_a_fork_begins_one_branch_and_is_shown_until_it_is_acknowledged():
     assert (driver.core.backups.writer(7, 0).branch, driver.core.backups.forked_place) == (forked.branch, "")
 
 
+def test_a_branch_has_the_time_of_the_fork_although_no_timestamp_was_issued():
+    driver = scheduled("2026-12-23T18:00")
+    driver.ask(ReportHistory(HistoryReport(0, PLACE, 0)))
+    assert driver.core.backups.writer(7, 0).branch >> 18 == driver.core.time.time_ms
+
+
 def test_only_the_last_claims_are_kept():
     driver = scheduled("2026-12-23T18:00")
     for timestamp in range(1, CLAIMS_MAX + 2):

@@ -156,7 +156,9 @@ class BackupSchedule:
         report = call.report
         if report.forked_place and report.branch == self._own.branch:
             self._forget()
-            branch = max(self._tso().physical_ms << LOGICAL_BITS, report.branch + 1)
+            tso = self._tso()  # its last timestamp may be as old as the disk image
+            now_ms = max(tso.physical_ms, tso.offset.physical_ms(self._time.time_ms))
+            branch = max(now_ms << LOGICAL_BITS, report.branch + 1)
             self._save_own(branch=branch, forked_place=report.forked_place[:ERROR_CHARACTERS_MAX])
         if report.claim:
             self._save_own(claims=tuple(sorted({*self._own.claims, report.claim})[-CLAIMS_MAX:]))
