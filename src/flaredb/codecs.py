@@ -103,5 +103,7 @@ def _encode_text(given: str) -> bytes:
 
 def _encode_bytes(given: bytes) -> bytes:
     if not isinstance(given, bytes | bytearray | memoryview):
-        raise TypeError(f"this codec takes bytes, not {type(given).__name__}")
+        raise TypeError(
+            f'this codec takes bytes, not {type(given).__name__}; text or objects need codec="utf-8" or codec="json"'
+        )
     return bytes(given)

@@ -104,3 +104,25 @@ def test_put_many_warns_before_it_takes_a_record_for_a_pair(item):
         with pytest.raises(flaredb.UsageWarning, match="into a key and a value"):
             db.view("v/", "json").put_many([["k", 1], item])
         assert not db.count()
+
+
+def test_a_view_without_a_codec_suggests_one():
+    with MemoryDatabase() as db, pytest.raises(TypeError, match='codec="json"'):
+        db.view("users/").put("ada", {})
+
+
+def test_a_scan_that_meets_a_table_says_how_to_avoid_it():
+    with MemoryDatabase() as db:
+        view = db.view("app/", "json")
+        declare(view).put(issue(1))
+        with pytest.raises(flaredb.CodecError, match="a prefix of their own"):
+            list(view.scan())
+
+
+@pytest.mark.parametrize("call", ["cancel", "discard", "reason", "revive"])
+def test_a_wrong_id_of_a_job_suggests_no_codec(call):
+    with MemoryDatabase() as db:
+        queue = Queue(db, b"mail/", codec="json")
+        for wrong in (queue.put(1).decode(), queue.claim(timeout=0)):
+            with pytest.raises(TypeError, match=r"pass job\.id"):
+                getattr(queue, call)(wrong)

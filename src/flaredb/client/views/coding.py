@@ -219,7 +219,10 @@ class Coding(Generic[K, V]):
 
 
 def _undecoded(name: bytes, data: bytes, error: Exception) -> CodecError:
-    return _codec_error(f"the pair of key {shown(name)} does not decode: {error}", name, data)
+    text = f"the pair of key {shown(name)} does not decode: {error}"
+    if b"\x02table\x00" in name:
+        text += "; a view cannot read the keys of a table, so give the pairs that you scan a prefix of their own"
+    return _codec_error(text, name, data)
 
 
 def _unreadable(what: str, name: bytes, data: bytes, error: Exception) -> CodecError:

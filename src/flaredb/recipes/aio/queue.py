@@ -209,12 +209,12 @@ class Queue(Counted, Generic[V]):
 
     async def revive(self, job_id: bytes) -> None:
         """Put a dead letter back into the queue."""
-        job_id = as_bytes(job_id, "the job's id")
+        job_id = _checked_id(job_id)
         await whole(self._jobs.revive(job_id))
 
     async def discard(self, job_id: bytes) -> bool:
         """Delete a dead letter. False if there is none with this id. Errors: TypeError on raw data."""
-        jobs, job_id = self._in_database("discard"), as_bytes(job_id, "the job's id")
+        jobs, job_id = self._in_database("discard"), _checked_id(job_id)
         return await whole(jobs.discard(job_id))
 
     async def cancel(self, job_id: bytes, *, txn: Txn | None = None) -> bool:
@@ -223,7 +223,7 @@ class Queue(Counted, Generic[V]):
         With ``txn`` it is removed by that transaction's commit, which fails if a worker has claimed the job meanwhile.
         Errors: TypeError on raw data.
         """
-        jobs, job_id = self._in_database("cancel"), as_bytes(job_id, "the job's id")
+        jobs, job_id = self._in_database("cancel"), _checked_id(job_id)
         if txn is None:
             return await whole(jobs.cancel(job_id))
         return await jobs.cancel_in(transaction_of(self._db, txn), job_id)
@@ -233,7 +233,7 @@ class Queue(Counted, Generic[V]):
 
         None if no reason is known, or the job is gone. Errors: TypeError on raw data.
         """
-        return await self._in_database("reason").reason(as_bytes(job_id, "the job's id"))
+        return await self._in_database("reason").reason(_checked_id(job_id))
 
     async def stats(self) -> QueueStats:
         """The numbers of jobs, and the age of the oldest. The stores read all keys. Errors: TypeError on raw data."""
@@ -283,3 +283,11 @@ class Queue(Counted, Generic[V]):
         if not deadline > 0:
             raise ValueError(f"deadline must be above 0, not {deadline}")
         return await self._jobs.extend(job_id, owner, deadline)
+
+
+def _checked_id(given: object) -> bytes:
+    try:
+        return as_bytes(given, "the job's id")
+    except TypeError:
+        advice = "pass job.id or the result of put, and encode() an id that you have kept as text"
+        raise TypeError(f"the job's id must be bytes, not {type(given).__name__}: {advice}") from None
