@@ -86,3 +86,24 @@ def test_a_location_without_its_option(line, location):
     ran = run(*line.format(location).split())
     assert ran.code == 2
     assert f"write --db {location}" in ran.err
+
+
+@pytest.mark.parametrize("line", ["delete k ./shop", "get k ./shop", "get ./shop k", "ttl ./shop"])
+def test_a_directory_among_the_keys(rig, line, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "shop").mkdir()
+    assert "--db" not in rig.kv(*line.split()).err
+    (tmp_path / "shop" / MARKER).touch()
+    assert rig.kv(*line.split()).err.count("write --db ./shop") == 1
+
+
+def test_deleting_a_view_with_its_tables_gets_no_warning(rig, db):
+    declare(db.view(b"acme/")).put(issue(1))
+    assert not rig.kv("delete", "--prefix", "acme/", "--yes", *DATABASE).err
+    assert not db.count()
+
+
+@pytest.mark.parametrize("shown", ["table 'users' (1)", "a/: table 'users' index 'e' ('b')", "table 'u' definition"])
+def test_a_description_that_the_shell_splits_into_keys(rig, shown):
+    assert "separate keys" in run("shell", "-e", f"delete {shown}", *DATABASE).err
+    rig.done("delete", "table", "chair", "lamp", *DATABASE)

@@ -169,7 +169,7 @@ def find_layout(head: list[str], reading: Reading) -> Layout:
         return Layout(named or ",", [], before)
     delimiter = named or _delimiter_of_pairs(tables, reading)
     for line, row in tables[delimiter][:1]:
-        if line > reading.skip and _may_startwith_headings(tables[delimiter]):
+        if line > reading.skip and _may_start_with_headings(tables[delimiter]):
             text = f'"{delimiter.join(row)[:80]}" is taken as data; if it is a header row, use --skip {line}'
             reading.note("headings", line, f"{text} or --key-column")
     return Layout(delimiter, ["key", "value"], before)
@@ -188,7 +188,7 @@ def _check_not_json(head: list[str]) -> None:
     raise BadFile(line, f"this is JSON: {first}use --format jsonl; if it is csv, name its --delimiter")
 
 
-def _may_startwith_headings(rows: HeadRows) -> bool:
+def _may_start_with_headings(rows: HeadRows) -> bool:
     """Whether the first row is a title or two names, unless the next key differs from its key only in numbers."""
     first = rows[0][1]
     if len(rows) > 1 and re.sub(r"\d+", "0", first[0]) == re.sub(r"\d+", "0", rows[1][1][0]):

@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import os
 from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Any
 
 import click
 
-from flaredb.cli.grammar import DATA_VARIABLE, RAW
+from flaredb.cli.grammar import DATA_VARIABLE, RAW, is_directory
 from flaredb.cli.guard import with_timeout_option
 from flaredb.cli.kv.calls import NO_FAMILIES, TXN_HELP, Bounds, Call
-from flaredb.cli.terminal import echo
+from flaredb.cli.terminal import echo, warn
 from flaredb.model.errors import FlareDBError
 from flaredb.model.notation import readable_key
 
@@ -116,6 +117,17 @@ def _other_kind(call: Call, is_txn: bool) -> tuple[Call, str, str]:
     if call.is_in_transaction:
         return brief, PLAIN, "transactions do not see raw data"
     return brief, PLAIN, "use --data raw"
+
+
+def warn_of_directories(call: Call, keys: Sequence[bytes]) -> None:
+    """Warn of keys that are the path of a database, if the command names none."""
+    if call.session.is_database:
+        return
+    for path in filter(is_directory, map(os.fsdecode, keys)):
+        from flaredb.client.directory.layout import MARKER
+
+        if os.path.exists(os.path.join(path, MARKER)):
+            warn(f"{path} is taken as a key; to use the database in that directory, write --db {path}")
 
 
 async def report_missing(call: Call, keys: Sequence[bytes]) -> None:

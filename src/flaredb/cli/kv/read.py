@@ -16,6 +16,7 @@ from flaredb.cli.kv.kinds import (
     report_left_out,
     report_missing,
     scanning,
+    warn_of_directories,
 )
 from flaredb.cli.notation import KEY, json_key, json_row, key_cell
 from flaredb.cli.output import Column
@@ -67,6 +68,7 @@ async def _get_many(call: Call, keys: tuple[bytes, ...]) -> int:
 
 
 async def _missing(call: Call, keys: list[bytes]) -> int:
+    warn_of_directories(call, keys)
     await report_missing(call, keys)
     return EXIT_NO if keys else EXIT_DONE
 

@@ -11,7 +11,7 @@ from flaredb.cli.exits import EXIT_DONE, EXIT_NO
 from flaredb.cli.flags import SECONDS
 from flaredb.cli.grammar import CommonCommand
 from flaredb.cli.kv.calls import Call, data_command
-from flaredb.cli.kv.kinds import report_missing
+from flaredb.cli.kv.kinds import report_missing, warn_of_directories
 from flaredb.cli.kv.write_warnings import before_write, tables_option
 from flaredb.cli.notation import KEY, json_key
 
@@ -25,6 +25,7 @@ async def ttl(call: Call, key: bytes) -> int:
     _check_family(call)
     left_s = await call.db.ttl(key, timeout=call.timeout_s)
     if left_s is None:
+        warn_of_directories(call, [key])
         return await _absent(call, key)
     is_lasting = left_s == math.inf
     fields = {**json_key(key), "ttl": None if is_lasting else left_s}

@@ -2,34 +2,39 @@
 
 from __future__ import annotations
 
-import os
+import re
 import sys
 from collections.abc import Sequence
 from contextlib import suppress
 
 import click
 
-from flaredb.cli.grammar import DATA_VARIABLE, is_directory
+from flaredb.cli.grammar import DATA_VARIABLE
 from flaredb.cli.kv.calls import Bounds, Call
-from flaredb.cli.kv.kinds import LOOK_S
+from flaredb.cli.kv.kinds import LOOK_S, warn_of_directories
 from flaredb.cli.terminal import warn
 from flaredb.model.errors import FlareDBError
 
 SEARCH_S = 0.5
 """Deadline of the search for any key of the database, which has to visit every region if there is none."""
 
+_DESCRIBED = re.compile(rb"(^| )table \S+ (\(|index \S+ \(|definition$)")
+"""A table's key as a terminal shows it, after a shell has removed the quotes."""
+
 tables_option = click.option("--ignore-tables", is_flag=True, help="do not warn if a key belongs to a table")
 
 
 async def before_write(call: Call, keys: Sequence[bytes], ignore_tables: bool, bounds: Bounds | None = None) -> None:
     """Warn of a write to ``keys`` or, if there are none, to a range."""
-    if keys and not call.session.is_database:
-        _warn_of_directory(keys[0])
+    warn_of_directories(call, keys)
+    if b"table" in keys and _DESCRIBED.search(b" ".join(keys)):
+        warn(f"these words are taken as {len(keys)} separate keys; to delete a row, use `flaredb table delete`")
     if not call.is_txn:
         if text := await raw_data_warning(call, keys):
             warn(text)
     elif not ignore_tables:
-        for name in await _tables_of(call, keys or await _ends(call, bounds or {})):
+        bounds = bounds or {}
+        for name in await _tables_of(call, keys or await _ends(call, bounds), bounds.get("prefix")):
             warn(
                 f"this changes keys of table {name!r} without checking its rows or updating its indexes; use `flaredb "
                 "table put`, `delete` or `drop`, or add --ignore-tables. `flaredb table check` finds any damage"
@@ -67,14 +72,6 @@ async def _is_database_used(call: Call, keys: Sequence[bytes]) -> bool:
     return False
 
 
-def _warn_of_directory(key: bytes) -> None:
-    if is_directory(path := os.fsdecode(key)):
-        from flaredb.client.directory.layout import MARKER
-
-        if os.path.exists(os.path.join(path, MARKER)):
-            warn(f"{path} is taken as a key; to use the database in that directory, write --db {path}")
-
-
 async def _ends(call: Call, bounds: Bounds) -> list[bytes]:
     """The bounds of a range, and its first and last key. A table that lies only partly in it has one of these."""
     keys = [bound for name, bound in bounds.items() if bound and name != "end"]
@@ -85,13 +82,17 @@ async def _ends(call: Call, bounds: Bounds) -> list[bytes]:
     return keys
 
 
-async def _tables_of(call: Call, keys: Sequence[bytes]) -> list[str]:
-    """The names of the tables that own these keys. Other keys cost no request."""
+async def _tables_of(call: Call, keys: Sequence[bytes], view: bytes | None) -> list[str]:
+    """The names of the tables that own these keys, except those of a deleted ``view``. Other keys cost no request."""
     if not any(b"\x02table\x00" in key for key in keys):
         return []
     from flaredb.client.tables.untyped import place_of
 
-    names = {layout.definition: layout.name for layout, _ in map(place_of, keys) if layout is not None}
+    names = {
+        layout.definition: layout.name
+        for layout, _ in map(place_of, keys)
+        if layout is not None and layout.prefix != view
+    }
     with suppress(FlareDBError):  # without an answer, the form of the keys decides
         names = {key: names[key] for key in await call.database.get_dict(names, timeout=_look_s(call))}
     return sorted(set(names.values()))
