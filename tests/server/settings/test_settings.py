@@ -290,6 +290,7 @@ def test_settings_that_contradict_each_other_are_refused(case: str, tables: dict
 REFUSED_PD: list[tuple[str, dict[str, Any], str]] = [
     ("several URLs", {"client-urls": "http://a:1,http://b:2"}, "names several URLs"),
     ("every interface, not advertised", {"client-urls": "http://0.0.0.0:2379"}, "set advertise-client-urls too"),
+    ("join for a sole founder", {"join": "http://a:1", "initial-cluster": "pd=http://127.0.0.1:2380"}, "second"),
     ("a key twice", {"bootstrap": {"split-keys": ["a", "hex:61"]}}, "names b'a' twice"),
     ("an empty key", {"bootstrap": {"split-keys": [""]}}, "1 to 8 KiB"),
     ("bad digits", {"bootstrap": {"split-keys": ["hex:0"]}}, "pairs of hexadecimal digits"),

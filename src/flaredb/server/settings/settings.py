@@ -470,6 +470,11 @@ class PdSettings(Section, frozen=True, kw_only=True):
         members = self.initial_members
         if not members:
             return
+        if self.join and len(members) == 1:
+            raise ConfigError(
+                "join and an initial-cluster of one member exclude each other: it would start a second cluster "
+                "if the first does not respond"
+            )
         names = [member.name for member in members]
         urls = [member.peer_url for member in members]
         if len(set(names)) < len(names) or len(set(urls)) < len(urls):
