@@ -75,3 +75,15 @@ def test_a_damaged_log_is_refused_beside_a_bad_table(tmp_path):
     flip(max((tmp_path / "killed").glob("*.log")), 100)
     with pytest.raises(EngineCorrupted, match="record"):
         open_rocks(tmp_path / "killed", LENIENT)
+
+
+def test_an_interrupted_write_is_no_damage_beside_a_bad_table(tmp_path):
+    damaged(tmp_path / "running", -3)
+    with closing(open_rocks(tmp_path / "running", LENIENT)) as engine:
+        write(engine, {b"new": b"1"})
+        shutil.copytree(tmp_path / "running", tmp_path / "killed")
+        write(engine, NEW)
+        log = max((tmp_path / "running").glob("*.log"))
+        (tmp_path / "killed" / log.name).write_bytes(log.read_bytes()[:-100])
+    with closing(open_rocks(tmp_path / "killed", LENIENT)) as engine:
+        assert engine.get("default", b"new") == b"1"

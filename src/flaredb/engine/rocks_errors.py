@@ -6,6 +6,7 @@ import errno
 import os
 import re
 from contextlib import suppress
+from functools import partial
 from mmap import ACCESS_READ, mmap
 from typing import NoReturn
 
@@ -19,7 +20,7 @@ from flaredb.engine.base import (
     ScanPlace,
     TooManyDeleted,
 )
-from flaredb.engine.rocks_log import read_records
+from flaredb.engine.rocks_log import BLOCK_BYTES, has_bad_fragment
 from flaredb.engine.rocks_mark import DataLost, log_damage
 
 _DAMAGE = (
@@ -133,8 +134,8 @@ def check_records(path: str) -> None:
     """Verify the logs: without paranoid checks the library skips bad records. Errors: DataLost; OSError."""
     for entry in wal_files(path):
         with open(entry.path, "rb") as log:
-            if not read_records(log.read())[1]:
-                raise DataLost(f"{entry.name} has a damaged or incomplete record")
+            if has_bad_fragment(iter(partial(log.read, BLOCK_BYTES), b"")):
+                raise DataLost(f"{entry.name} has a damaged record")
 
 
 def _likely_log(path: str, damage: str) -> str:
