@@ -48,6 +48,9 @@ def test_old_files_are_kept_unless_their_room_is_needed(directory, monkeypatch, 
 
 
 def test_the_next_start_finishes_an_interrupted_move(directory, monkeypatch):
+    """It may come days later, and has not checked the other replicas. So it deletes nothing, even on a full disk."""
+    monkeypatch.setattr(damaged_directory, "file_system", lambda _: FileSystem(100_000, 1, 0))
+
     def fail_at_tables(source, target):
         if source.suffix == ".sst":
             raise OSError("interrupted")

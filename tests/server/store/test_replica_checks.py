@@ -7,11 +7,13 @@ from typing import Any
 
 import pytest
 
+from flaredb.engine.base import BadBlock
 from flaredb.model.errors import RegionError
 from flaredb.model.ids import RegionId
 from flaredb.server.store.replica_checks import ReplicaChecks
-from flaredb.store.messages import RowsChecked
+from flaredb.store.messages import ReadFailed, RowsChecked
 from flaredb.store.replicas.comparison import StartComparison
+from flaredb.wire.admin import ReadReplica
 from tests.store.harness import Cluster, region
 from tests.store.replicas.test_recovery import ask
 
@@ -46,3 +48,17 @@ async def test_a_sum_that_was_lost_with_a_restart_is_refused_and_not_awaited() -
     with pytest.raises(RegionError, match="region 9"):
         after_restart.sum_of(9, index)
     await after_restart.stop()
+
+
+async def test_a_replica_is_read_again_after_its_store_has_found_damage() -> None:
+    """The check of files names no region."""
+    made = Cluster([region(1)])
+    node, question = made.await_leader(1), ReadReplica(1, region(1).epoch.version, 9)
+    checks = ReplicaChecks(node.store, lambda _input: None, _nobody, 0, {})
+    try:
+        while not checks.is_readable(question):
+            await asyncio.sleep(0.01)
+        made.step_node(node, [ReadFailed(BadBlock("000007.sst: block checksum mismatch"))])
+        assert checks.is_readable(question) is None
+    finally:
+        await checks.stop()

@@ -68,7 +68,8 @@ def write_health(data_dir: str, health: Health) -> None:
 def set_aside(data_dir: str, *, is_allowed: bool = False) -> None:
     """Move the store's files into a subdirectory, or delete them if the new store needs their room.
 
-    Without ``is_allowed``, it only finishes what an earlier process has decided. Errors: ConfigError.
+    Without ``is_allowed``, it only finishes what an earlier process has decided. That may be long ago, so it
+    deletes nothing. Errors: ConfigError.
     """
     directory = Path(data_dir)
     if not is_allowed and not os.path.exists(directory / MARK):
@@ -79,12 +80,12 @@ def set_aside(data_dir: str, *, is_allowed: bool = False) -> None:
             Ballast(directory).shrink(0)
             if is_allowed:
                 write_durably(directory / MARK, "")
-            _clear(directory)
+            _clear(directory, may_delete=is_allowed)
     except OSError as error:
         raise ConfigError(f"storage.data-dir: the damaged files in {data_dir} cannot be set aside: {error}") from error
 
 
-def _clear(directory: Path) -> None:
+def _clear(directory: Path, may_delete: bool) -> None:
     """The mark goes last, so the next start finishes an interrupted run."""
     mark, disk = directory / MARK, file_system(directory)
     target = directory / f"{ASIDE}{time.strftime('%Y%m%dT%H%M%S', time.gmtime(mark.stat().st_mtime))}"
@@ -92,8 +93,7 @@ def _clear(directory: Path) -> None:
     for name in filter(_OWN.fullmatch, os.listdir(directory)):
         os.replace(directory / name, target / name)
     size_bytes = sum(file.stat().st_size for file in target.iterdir())
-    # The mark of 0.5 is not empty. That release has not read the other replicas, so its files are always kept.
-    if mark.stat().st_size or disk.free - 2 * size_bytes >= min(FREE_SHARE_MIN * disk.capacity, 0.95 * disk.free):
+    if not may_delete or disk.free - 2 * size_bytes >= min(FREE_SHARE_MIN * disk.capacity, 0.95 * disk.free):
         log_event(log, logging.WARNING, "a damaged data directory was set aside", file=str(target))
     else:
         shutil.rmtree(target)

@@ -6,13 +6,15 @@ It needs nothing from that store's engine, which may not open.
 from __future__ import annotations
 
 import asyncio
+import time
+from bisect import bisect_right
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.errors import FlareDBError
 from flaredb.model.ids import StoreId
-from flaredb.model.region import PeerRole, Region, has_majority
+from flaredb.model.region import PeerRole, has_majority
 from flaredb.rpc.admin import CommandRefused, StoreAdmin
 from flaredb.rpc.pd import PdClient
 from flaredb.wire.admin import NO_COMMAND, REPLICAS_MAX, ListReplicas, ReadReplica, ReplicaState
@@ -21,9 +23,12 @@ from flaredb.wire.states import decode_region
 PAGE_REGIONS = 1_024
 ANSWER_S = 3.0
 LOOK_S = 0.05
+CATCH_UP_S = 0.5
 _DRAIN = "if that lasts, add a store, and then drain this one with flaredb ctl store delete"
 
 Connect = Callable[[StoreId], Awaitable[StoreAdmin]]
+Replicas = Mapping[StoreId, Mapping[int, ReplicaState]]
+"""By store and peer id. A store that does not respond has none."""
 
 
 class StillNeeded(FlareDBError):
@@ -35,11 +40,13 @@ async def check_dispensable(pd: PdClient, connect: Connect, store_id: StoreId) -
 
     Errors: StillNeeded; other FlareDBErrors if PD or a store does not respond.
     """
-    routes = [route for route in await _all_routes(pd) if route.region.peer_on(store_id)]
-    others = sorted({peer.store_id for route in routes for peer in route.region.peers} - {store_id})
-    working = dict(zip(others, await asyncio.gather(*(_working(connect, other) for other in others)), strict=True))
-    for region, voters in [(route.region, _current_voters(route, working)) for route in routes]:
-        await _check_readable(connect, ReadReplica(region.id, region.epoch.version, store_id), voters)
+    routes = await _all_routes(pd)
+    others = [store.id for store in await pd.get_all_stores(exclude_tombstones=True) if store.id != store_id]
+    replicas = await _all_replicas(connect, others)
+    _check_routes(routes, replicas, store_id)
+    own = [route for route in routes if route.region.peer_on(store_id)]
+    for route, voters in zip(own, await _await_majorities(connect, own, replicas), strict=True):
+        await _check_readable(connect, ReadReplica(route.region.id, route.region.epoch.version, store_id), voters)
 
 
 async def _all_routes(pd: PdClient) -> list[RegionRoute]:
@@ -55,25 +62,55 @@ async def _all_routes(pd: PdClient) -> list[RegionRoute]:
     return routes
 
 
-async def _working(connect: Connect, store_id: StoreId) -> dict[int, Region]:
-    """By peer id, the regions as those replicas of a store know them that have their rows and a leader."""
+def _check_routes(routes: list[RegionRoute], replicas: Replicas, store_id: StoreId) -> None:
+    """A new leader of PD may lack the last moves. Errors: StillNeeded if one has brought a replica to the store."""
+    starts = [route.region.start_key for route in routes]
+    for region in (decode_region(state.region) for states in replicas.values() for state in states.values()):
+        known = routes[bisect_right(starts, region.start_key) - 1].region.epoch
+        if region.peer_on(store_id) and (known.version, known.conf_ver) < (region.epoch.version, region.epoch.conf_ver):
+            raise StillNeeded(f"PD does not know the last change of region {region.id} yet")
+
+
+async def _await_majorities(connect: Connect, routes: list[RegionRoute], first: Replicas) -> list[list[StoreId]]:
+    """The current voters of each region. Under writes they need a moment to reach each other's ``first`` state."""
+    now, until_s = first, time.monotonic() + ANSWER_S
+    while True:
+        try:
+            return [_current_voters(route, first, now) for route in routes]
+        except StillNeeded:
+            if time.monotonic() >= until_s:
+                raise
+        await asyncio.sleep(CATCH_UP_S)
+        now = {**first, **await _all_replicas(connect, [other for other in first if first[other]])}
+
+
+async def _all_replicas(connect: Connect, stores: list[StoreId]) -> Replicas:
+    return dict(zip(stores, await asyncio.gather(*(_replicas(connect, each) for each in stores)), strict=True))
+
+
+async def _replicas(connect: Connect, store_id: StoreId) -> dict[int, ReplicaState]:
     states: list[ReplicaState] = []
     with suppress(FlareDBError):
         async with await connect(store_id) as admin:
             states += (page := await admin.call(ListReplicas(), ANSWER_S))
             while len(page) == REPLICAS_MAX:
                 states += (page := await admin.call(ListReplicas(decode_region(page[-1].region).id), ANSWER_S))
-    return {state.peer_id: decode_region(state.region) for state in states if state.is_whole and state.has_leader}
+    return {state.peer_id: state for state in states}
 
 
-def _current_voters(route: RegionRoute, working: Mapping[StoreId, Mapping[int, Region]]) -> list[StoreId]:
+def _current_voters(route: RegionRoute, first: Replicas, now: Replicas) -> list[StoreId]:
     """The other stores whose voters follow the log. Errors: StillNeeded unless these are a majority."""
     region = route.region
+    before = (first.get(peer.store_id, {}).get(peer.id) for peer in region.peers)
+    applied_index = max((state.applied_index for state in before if state is not None), default=0)
     voters = [
         peer.store_id
         for peer in region.peers
-        if (known := working.get(peer.store_id, {}).get(peer.id)) is not None
-        and known.epoch == region.epoch
+        if (state := now.get(peer.store_id, {}).get(peer.id)) is not None
+        and state.is_whole
+        and state.has_leader
+        and state.applied_index >= applied_index
+        and decode_region(state.region).epoch == region.epoch
         and peer.role is not PeerRole.LEARNER
         and peer not in route.pending_peers
     ]
@@ -81,7 +118,7 @@ def _current_voters(route: RegionRoute, working: Mapping[StoreId, Mapping[int, R
         return voters
     if len(region.peers) == 1:
         raise StillNeeded(f"it has the only replica of region {region.id}: see docs/recovery.md, Files are damaged")
-    cure = "start any store that is down" if has_majority(region, working) else _DRAIN
+    cure = "start any store that is down" if has_majority(region, first) else _DRAIN
     raise StillNeeded(f"region {region.id} has no working majority without it: {cure}")
 
 

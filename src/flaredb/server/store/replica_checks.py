@@ -71,6 +71,7 @@ class ReplicaChecks:
         self._counts = counts
         self._read_s: dict[ReadReplica, float | None] = {}
         """When a replica was read for a damaged store; None while it is being read."""
+        self._damage_count = 0
         self._sums: OrderedDict[RegionId, tuple[int, RowsSum]] = OrderedDict()
         """The newest sum of each region: the index of its entry, and the sum."""
         self._summing: RegionView | None = None
@@ -98,6 +99,9 @@ class ReplicaChecks:
             raise RegionNotFound(RegionId(question.region_id), self._store.store_id)
         if replica.stats.is_damaged:
             return False
+        if self._damage_count != len(self._store.damage.reasons):  # not all damage names its region
+            self._damage_count = len(self._store.damage.reasons)
+            self._read_s = {each: None for each, at_s in self._read_s.items() if at_s is None}
         since_s = asyncio.get_running_loop().time() - READ_VALID_S
         read_s = self._read_s.get(question, since_s)
         if read_s is not None and read_s <= since_s:

@@ -1,0 +1,65 @@
+"""A damaged store relies on what the other stores say, because a new leader of PD may know little."""
+
+from __future__ import annotations
+
+from contextlib import nullcontext
+from types import SimpleNamespace
+
+import pytest
+
+from flaredb.model.cluster import RegionRoute
+from flaredb.model.region import RegionEpoch
+from flaredb.server.store import other_replicas
+from flaredb.server.store.other_replicas import StillNeeded, check_dispensable
+from flaredb.store.replicas.recovery import replica_state
+from flaredb.wire.admin import ListReplicas
+from tests.store.harness import Cluster, region
+
+
+async def check(made, known, store_id, sound, meanwhile=lambda: None):
+    """PD knows the region ``known``, and nothing of its progress."""
+
+    async def scan_regions(*_):
+        return [RegionRoute(known, None)]
+
+    async def get_all_stores(**_):
+        return list(made.nodes.values())
+
+    async def connect(other):
+        async def call(command, _timeout_s):
+            if not isinstance(command, ListReplicas):
+                return other in sound
+            meanwhile()
+            store = made.nodes[other].store
+            return [replica_state(store, peer) for peer in store.peers.values()]
+
+        return nullcontext(SimpleNamespace(call=call))
+
+    pd = SimpleNamespace(scan_regions=scan_regions, get_all_stores=get_all_stores)
+    await check_dispensable(pd, connect, store_id)
+
+
+async def test_a_replica_that_is_behind_does_not_vouch_for_the_rows(monkeypatch):
+    monkeypatch.setattr(other_replicas, "ANSWER_S", 0)
+    made = Cluster([region(1)])
+    made.put(region(1), b"a", b"1")
+    leader = made.await_leader(1).id
+    behind = leader % 3 + 1
+    made.drop = lambda envelope: envelope.to_store == behind
+    for key in (b"b", b"c"):
+        made.put(region(1), key, b"1")
+    with pytest.raises(StillNeeded, match="majority"):
+        await check(made, region(1), leader, {behind})
+
+
+async def test_steady_writes_do_not_prevent_a_replacement():
+    made = Cluster([region(1)])
+    made.put(region(1), b"a", b"1")
+    await check(made, region(1), 1, {2}, lambda: made.put(region(1), b"a", b"2"))
+
+
+async def test_a_replica_that_pd_has_forgotten_counts():
+    made = Cluster([region(1)])
+    made.await_leader(1)
+    with pytest.raises(StillNeeded, match="PD does not know"):
+        await check(made, region(1, stores=(2, 3), epoch=RegionEpoch(version=1, conf_ver=0)), 1, {2, 3})
