@@ -269,6 +269,9 @@ def test_a_damaged_directory_serves_sound_rows_and_names_the_command(sample, tmp
         assert db.get(key(1)) == sample.rows["database", key(1)]
         db.put(key(1), b"new")
         assert wait_until(lambda: "disk salvage" in run("status", "--db", str(shop)).out, HANG_S)
+        backup = run("backup", "create", str(tmp_path / "safe"), "--db", str(shop))
+        lines = backup.err.splitlines()
+        assert (backup.code, len(lines)) == (1, len(set(lines)))
         assert servers_of(shop) == servers
 
 

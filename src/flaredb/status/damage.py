@@ -29,7 +29,10 @@ def damage_found(damage: Damage) -> str:
 def damage_advice(damage: Damage) -> str:
     """The next step. It never costs data."""
     if damage.healed_ms:
-        return "the damage has healed; check that disk, and delete any damaged-* folder in its data directory"
+        return (
+            "the damage has healed; check that disk, and once the cluster is healthy, delete any damaged-* folder in "
+            "its data directory"
+        )
     if damage.obstacle:
         return f"keep the data directory of store {damage.store_id}, because {damage.obstacle}"
     return f"store {damage.store_id} is being replaced; if its process has exited, start it again"

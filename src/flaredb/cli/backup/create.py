@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from functools import partial
+from functools import cache, partial
 
 import click
 
@@ -74,9 +74,9 @@ def create(
         def tell(told: Told) -> None:
             progress.tell(told.rows, size=shown_size(told.size_bytes))  # long values are copied after their rows
 
-        options = Options(
-            low, high, rate_bytes, __version__, tell, warn, partial(read_gaps, session.pd), base_of, extra, own.claim
-        )
+        gaps = partial(read_gaps, session.pd)
+        warn_once = cache(warn)  # every attempt can fail in the same way
+        options = Options(low, high, rate_bytes, __version__, tell, warn_once, gaps, base_of, extra, own.claim)
         attempt = partial(run_with_pd, session, lambda pd: create_backup(pd, storage, options), tidies_up=True)
         try:
             manifest: Manifest = attempt()

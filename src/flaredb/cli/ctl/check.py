@@ -57,16 +57,25 @@ def check(session: Session) -> int:
     session.show([finding._asdict() for finding in findings], table)
     results = {finding.result for finding in findings}
     if DAMAGED in results:
-        echo(f"flaredb: there is damage; {_advice(session)}", err=True)
+        echo(f"flaredb: there is damage; {_advice(session, findings)}", err=True)
     return EXIT_NO if DAMAGED in results else EXIT_FAILURE if UNCHECKED in results else EXIT_DONE
 
 
-def _advice(session: Session) -> str:
+def _advice(session: Session, findings: list[Finding]) -> str:
     from flaredb.cli.directories import served
 
     if is_directory(session.location) and not (directory := served(session.location)).cluster:
         return salvage_advice(directory.path)
-    return "for a store, see flaredb doctor; replace a member of PD as if its disk were lost"
+    members = {each.what: each.result for each in findings if each.what.startswith("PD ")}
+    results = [*members.values()]
+    if DAMAGED not in results:
+        return "keep all data directories, and see flaredb doctor"
+    if 2 * results.count(SOUND) > len(results):
+        return "for a store, see flaredb doctor; replace a damaged member of PD as if its disk were lost"
+    return (
+        "for a store, see flaredb doctor. PD has no majority of sound members, so keep it running, and save its state "
+        "with flaredb ctl pd backup FILE; flaredb pd recover --from-backup rebuilds it from that"
+    )
 
 
 async def _check(pd: Pd) -> list[Finding]:
