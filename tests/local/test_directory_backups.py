@@ -1,7 +1,10 @@
 """The backups of a directory that short programs use, and that is copied."""
 
 import json
+import shlex
 import shutil
+import subprocess
+import sys
 import time
 
 import pytest
@@ -32,6 +35,11 @@ directory_timeline.timeline_of = lambda *_: ""
 
 def command(directory, *words):
     return run(*map(str, words), "--db", str(directory))
+
+
+def stderr_of(directory, *words):
+    line = [sys.executable, "-m", "flaredb", *words, "--db", directory]
+    return subprocess.run(line, capture_output=True, text=True, timeout=HANG_S, check=False).stderr
 
 
 def put(directory, value):
@@ -112,14 +120,18 @@ def test_an_upgraded_directory_claims_its_location_before_a_backup_is_due(tmp_pa
 
 
 def test_a_moved_directory_is_loud_until_the_location_is_handed_over(tmp_path):
-    shop, moved, place = tmp_path / "shop", tmp_path / "moved", tmp_path / "safe"
+    shop, moved, place = tmp_path / "shop", tmp_path / "moved shop", tmp_path / "my safe"
     put(shop, b"first")
     assert command(shop, "ctl", "config", "set", "backup-place", place).code == 0
     with opened(shutil.copytree(shop, moved)) as db:
-        with pytest.warns(RuntimeWarning, match=r"need attention.*delete .*/owners/"):
+        with pytest.warns(RuntimeWarning, match=r"need attention.*delete .*/owners/") as given:
             db.put(b"key", b"second")
         assert (command(moved, "status").code, command(moved, "doctor").code) == (1, 2)
+        assert stderr_of(moved, "status") == "", "its output says the same"
+        assert stderr_of(moved, "kv", "get", "key").startswith("flaredb: warning: the backups of")
         next(place.glob("owners/*")).unlink()
-        assert command(moved, "ctl", "config", "set", "backup-place", place).code == 0
+        remedy = shlex.split(str(given[0].message).rpartition(": flaredb ")[2])
+        assert remedy[-2:] == ["--db", str(moved.resolve())]
+        assert run(*remedy).code == 0
         assert wait_until(lambda: command(moved, "status").code == 0, HANG_S)
     assert not (moved / "run/backup-trouble").exists()

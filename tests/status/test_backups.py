@@ -61,7 +61,8 @@ def test_a_continuous_backup_in_trouble_is_a_note(trouble, note):
 
 def test_a_failure_degrades_the_cluster() -> None:
     verdict = judge(cluster(backups=BackupFacts(None, "/b", 600, error="no space left")))
-    assert verdict.notes == ("The last backup to /b failed: no space left.",)
+    assert verdict.notes[0].startswith("The last backup to /b failed: no space left.")
+    assert verdict.notes[0].endswith("flaredb ctl config set backup-place /b")
     assert verdict.sentence.startswith("Degraded: backups fail")
 
 
@@ -69,3 +70,9 @@ def test_a_fork_degrades_the_cluster() -> None:
     verdict = judge(cluster(backups=BackupFacts(forked_place="/b")))
     assert verdict.level == Level.DEGRADED
     assert verdict.notes[0].startswith("The history in /b has forked")
+
+
+@pytest.mark.parametrize(("place", "word"), [("", "''"), ("/every night", "'/every night'")])
+def test_the_command_that_acknowledges_a_fork_keeps_the_schedule(place, word):
+    (note,) = judge(cluster(backups=BackupFacts(place=place, forked_place="/by-hand"))).notes
+    assert note.endswith(f"flaredb ctl config set backup-place {word}")

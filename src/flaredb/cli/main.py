@@ -20,8 +20,8 @@ from flaredb.cli.exits import EXIT_DONE, EXIT_NO, EXIT_USAGE
 from flaredb.cli.grammar import Session, common_options, takes_common_option
 from flaredb.cli.guard import guarded
 from flaredb.cli.lazy import LazyCommands, Places
-from flaredb.cli.startup import begin_process, end_process
-from flaredb.cli.terminal import echo
+from flaredb.cli.startup import begin_process, end_process, redirect_backup_warning
+from flaredb.cli.terminal import echo, warn
 
 COMMANDS: Places = {
     "kv": ("flaredb.cli.kv.command:kv", "read and write data"),
@@ -113,6 +113,8 @@ def cli(context: click.Context) -> None:
     """
     if context.invoked_subcommand is None:
         echo(context.get_help())
+    reports_backups = context.invoked_subcommand in ("status", "doctor")
+    redirect_backup_warning((lambda _text: None) if reports_backups else warn)
 
 
 def main(arguments: Sequence[str] | None = None) -> NoReturn:

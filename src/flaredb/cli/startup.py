@@ -11,7 +11,9 @@ import gc
 import os
 import signal
 import sys
-from collections.abc import Iterator
+import warnings
+from collections.abc import Callable, Iterator
+from typing import Any
 
 _is_own_process = False
 
@@ -21,6 +23,20 @@ def begin_process() -> None:
     global _is_own_process
     _is_own_process = True
     _open_standard_streams()
+
+
+def redirect_backup_warning(show: Callable[[str], None]) -> None:
+    """Hand the warning of client/directory/backup_warning.py to ``show``, in place of Python's format for programs."""
+    usual = warnings.showwarning
+
+    def show_warning(message: Warning | str, category: type[Warning], filename: str, *rest: Any, **named: Any) -> None:
+        if filename == "flaredb":
+            show(str(message))
+        else:
+            usual(message, category, filename, *rest, **named)
+
+    if _is_own_process:
+        warnings.showwarning = show_warning
 
 
 def begin_server() -> None:

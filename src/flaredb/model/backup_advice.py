@@ -1,15 +1,39 @@
-"""What operators and programs are told to do about backups."""
+"""What operators and programs are told to do about backups.
+
+A remedy ends with a command that can be pasted. It sets ``backup-place`` to its present value, ``scheduled``.
+"""
 
 from __future__ import annotations
 
-REMEDY = 'remove the cause, and retry at once with "flaredb ctl config set backup-place PLACE"; "" turns backups off'
+from shlex import quote
 
 
-def fork_note(place: str) -> str:
-    """What a fork in that location means, and what to do; "" without one."""
-    return place and (
+def failure_remedy(scheduled: str) -> str:
+    """What to do while scheduled backups fail."""
+    return f"remove the cause, then retry at once with: {_set_again(scheduled)}"
+
+
+def fork_found(place: str) -> str:
+    """What a fork in that location means."""
+    return (
         f"The history in {place} has forked: it has backups of this database that PD does not know. The database was "
         "started from an old image or a copy, and may lack data, or PD was rebuilt. Those backups are kept, and new "
-        'ones go to a new branch; "flaredb backup list" shows both. Restore what is missing, then set backup-place '
-        'again (to "" if there is none) to acknowledge the fork.'
+        'ones go to a new branch; "flaredb backup list" shows both.'
     )
+
+
+def fork_remedy(scheduled: str) -> str:
+    """What to do about a fork. A restore in place would discard the writes since."""
+    return (
+        "if data is missing, restore the former branch into a new directory, and copy it back from there; then "
+        f"acknowledge the fork with: {_set_again(scheduled)}"
+    )
+
+
+def fork_note(place: str, scheduled: str) -> str:
+    """The fork in ``place`` and its remedy; "" without one."""
+    return place and f"{fork_found(place)} Remedy: {fork_remedy(scheduled)}"
+
+
+def _set_again(scheduled: str) -> str:
+    return f"flaredb ctl config set backup-place {quote(scheduled)}"

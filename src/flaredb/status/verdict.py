@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 from enum import IntEnum
 
-from flaredb.model.backup_advice import fork_note
+from flaredb.model.backup_advice import failure_remedy, fork_note
 from flaredb.model.holds import BACKUP
 from flaredb.model.labels import HOST_LABEL, ZONE_LABEL
 from flaredb.model.pd_errors import NO_LEADER
@@ -523,7 +523,8 @@ def _notes(facts: ClusterFacts, gone: Collection[int]) -> Iterable[str]:
     if len(versions) > 1:
         yield f"Stores run different versions: {', '.join(sorted(versions))}."
     of_log = "" if _is_log_held(facts) else log_note(facts.backups)
-    yield from filter(None, (fork_note(facts.backups.forked_place), backup_note(facts.backups), of_log))
+    failure = facts.backups.error and f"{backup_note(facts.backups)} Remedy: {failure_remedy(facts.backups.place)}"
+    yield from filter(None, (fork_note(facts.backups.forked_place, facts.backups.place), failure, of_log))
     yield from restore_notes(facts.backups)
     yield from hold_notes(facts.holds)
     yield from policy_notes(facts)

@@ -41,6 +41,7 @@ class OwnBranch:
     def __init__(self, storage: Storage, place: str, pd: Pd, leader: str, warn: Callable[[str], None]) -> None:
         self._check, self._pd, self._leader, self._warn = ForkCheck(storage), pd, leader, warn
         self._place = printable(place if "://" in place else os.path.abspath(place))
+        self._scheduled = ""
         self.branch: int | None = None
         """What PD said last. None: it is older than 0.6."""
 
@@ -50,7 +51,7 @@ class OwnBranch:
         if writer.branch is None or not self._check.is_behind(writer, self._ask):
             return False
         if has_forked := self._tell(HistoryReport(0, self._place, writer.branch)):
-            self._warn(fork_note(self._place))
+            self._warn(fork_note(self._place, self._scheduled))
         self._ask()
         return has_forked
 
@@ -61,7 +62,7 @@ class OwnBranch:
         return self.branch if self.branch is not None and self._tell(HistoryReport(timestamp)) else None
 
     def _ask(self) -> BackupWriter:
-        writer = _place_and_writer(self._pd, self._leader)[1]
+        self._scheduled, writer = _place_and_writer(self._pd, self._leader)
         self.branch = writer.branch
         return writer
 

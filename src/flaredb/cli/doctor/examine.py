@@ -18,7 +18,7 @@ from flaredb.cli.doctor.subject import Subject, load_subject
 from flaredb.cli.grammar import DEFAULT_PD
 from flaredb.engine.ballast import file_system_type
 from flaredb.model.address import Address
-from flaredb.model.backup_advice import REMEDY, fork_note
+from flaredb.model.backup_advice import failure_remedy, fork_found, fork_remedy
 from flaredb.model.errors import DENIED, ConfigError, FlareDBError
 from flaredb.model.holds import Cause
 from flaredb.model.pd_errors import NO_LEADER
@@ -102,10 +102,9 @@ def examine(config: Path | None, data_dir: Path | None, urls: str) -> Iterator[F
 def _backups(facts: ClusterFacts) -> Iterator[Finding]:
     backups = facts.backups
     if backups.forked_place:
-        what, _, cure = fork_note(backups.forked_place).rpartition(". ")
-        yield problem("backup", what, cure)
+        yield problem("backup", fork_found(backups.forked_place), fork_remedy(backups.place))
     if backups.error:
-        yield problem("backup", backup_note(backups), REMEDY)
+        yield problem("backup", backup_note(backups), failure_remedy(backups.place))
     if backups.log_error:
         only_waits = any(hold.cause == Cause.LOCK and not hold.is_late for hold in facts.holds)
         judged = warning if only_waits else problem
