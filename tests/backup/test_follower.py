@@ -261,6 +261,15 @@ async def test_after_a_pause_it_looks_for_a_fork(cluster, tmp_path, monkeypatch)
         await scene.until(lambda: scene.record.log not in ("", first))
 
 
+async def test_it_looks_for_a_fork_before_it_continues_a_log(cluster, tmp_path):
+    """The original may have made only periodic backups since the image."""
+    async with following(cluster, tmp_path) as (scene, _):
+        await scene.stop()
+        first, scene.is_behind = scene.record.log, True
+        scene.start()
+        assert (await scene.saved()).log != first
+
+
 async def test_it_names_the_lock_that_it_waits_for(cluster, tmp_path, monkeypatch):
     monkeypatch.setattr(follower, "STALLED_MS", 0)
     async with following(cluster, tmp_path) as (scene, _), cluster.aio_connect() as raw:

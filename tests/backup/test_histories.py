@@ -1,9 +1,11 @@
 """A location with several clusters, or with a fork of one."""
 
 import json
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from flaredb.backup import create
 from flaredb.backup.choice import Moment, choose
 from flaredb.backup.histories import UNKNOWN_BRANCH, ForkCheck
 from flaredb.backup.log_upkeep import LogUpkeep, Pace
@@ -14,7 +16,10 @@ from flaredb.backup.reuse import EarlierBackups
 from flaredb.backup.segments import list_segments
 from flaredb.backup.storage import DirectoryStorage, StorageError
 from flaredb.backup.upkeep import keep_newest
+from flaredb.store.replicas.lifecycle import empty_region
+from flaredb.wire.backup_stream import Led, Read, RowsChunk
 from flaredb.wire.pd_states import CLAIMS_MAX, BackupWriter
+from flaredb.wire.snapshots import encode_chunk
 from tests.backup.bucket import Bucket
 from tests.backup.logs import LOG, add_base, add_segments, spans, ts
 from tests.backup.test_places import ROWS, add_backup, add_chunk
@@ -58,6 +63,43 @@ def test_damage_does_not_choose_the_other_cluster(storage):
         storage.put(name, b"")
     with pytest.raises(CannotRestore, match=r"damaged.*confirm --cluster 8"):
         choose(storage, None)
+
+
+@pytest.mark.parametrize("cluster_id", [0, 7])
+def test_damage_does_not_choose_the_other_branch(storage, cluster_id):
+    later = add_later(storage)
+    storage.put(f"backups/{ts(1):020d}.json", b"")
+    with pytest.raises(CannotRestore, match=f"damaged.*confirm --cluster 7 --branch {FORK}"):
+        choose(storage, Moment("latest"), "", cluster_id)
+    assert choose(storage, Moment("latest"), "", cluster_id, FORK).manifest == later
+
+
+def test_a_branch_keeps_its_log_while_its_backups_are_archived():
+    bucket = Bucket()
+    add_base(storage := bucket.storage, ts(1), branch=0)
+    bucket.archive()
+    add_segments(storage, 1, 3)
+    add_later(storage)
+    assert LogUpkeep(storage, Pace(window_ms=1_000)).run("7-2", ts(13))
+    assert len(list_segments(storage, LOG)) == 2
+
+
+async def test_a_branch_takes_no_region_from_another(tmp_path, monkeypatch):
+    """A store that is resumed from an image of its memory reaches the same term and index with other rows."""
+    storage, pd = DirectoryStorage(tmp_path), AsyncMock(cluster_id=7)
+    pd.gc_safe_point.return_value = 0
+
+    async def back_up(value, branch):
+        async def read(_wanted):
+            yield RowsChunk(0, 1, 2, encode_chunk(0, [(b"k", value)]))
+
+        part = create._Part(Mock(read=read), Led(b"", 5, 9), empty_region(1), Read(b"", b""), process=3)
+        monkeypatch.setattr(create, "_catch_moment", AsyncMock(return_value=create._Moment([part])))
+        return (await create.create_backup(pd, storage, create.Options(claim=lambda *_: branch))).regions
+
+    original, resumed = await back_up(b"1", 0), await back_up(b"2", FORK)
+    assert resumed != original
+    assert await back_up(b"not read", FORK) == resumed
 
 
 def test_what_0_5_writes_after_a_fork_joins_a_branch_only_by_its_log(storage):

@@ -123,7 +123,7 @@ def shown_histories(storage: Storage, plan: RestorePlan) -> list[str]:
 
 def _options(plan: RestorePlan, history: History) -> str:
     has_fork = any(each != history and each.cluster_id == history.cluster_id for each in plan.histories.values())
-    return f"--cluster {history.cluster_id}" + f" --branch {history.branch}" * has_fork
+    return f"--cluster {history.cluster_id}" + f" --branch {history.branch}" * (has_fork or history.branch > 0)
 
 
 def _one_history(
@@ -145,6 +145,8 @@ def _one_history(
         problem = f"this location has more than one history, so nothing was changed: choose {options}, or name a backup"
     elif plan.damaged and not (backup_id or cluster_id) and len([*storage.names(OWNERS)]) > 1:
         problem = f"{plan.damaged[max(plan.damaged)]}. It may be another cluster's: confirm {options}, or name a backup"
+    elif plan.damaged and not backup_id and branch is None and min(found).branch:
+        problem = f"{plan.damaged[max(plan.damaged)]}. It may be another branch's: confirm {options}, or name a backup"
     else:
         return plan.of(found.pop())
     raise CannotRestore("\n  ".join([problem, *shown_histories(storage, plan)]))

@@ -197,6 +197,7 @@ async def _copy_moment(pd: PdClient, copy: _Copy, moment: _Moment, backup_id: st
     is_base = moment.log_since >= max(versions_since, 1)  # unless the log has stopped long ago
     await pd.min_ts()
     branch = await asyncio.to_thread(options.claim, await pd.leader(), moment.timestamp)
+    copy.check_branch(branch or 0)
     if branch and began_before(options.log, branch):  # that log stays with the former branch
         is_base = False
     return Manifest(
@@ -356,6 +357,17 @@ class _Copy:
         self._options = options
         self._doomed = doomed
         self._copied: dict[tuple[object, ...], RegionBackup] = {}
+        self._may_reuse = True
+        self._reused_branches: set[int] = set()
+
+    def check_branch(self, branch: int) -> None:
+        """Errors: BackupFailed if a region was taken from another branch. The next run reads all regions then.
+
+        A store that was resumed from an image of its memory can reach the same state with other rows.
+        """
+        if self._reused_branches - {branch}:
+            self._may_reuse, self._reused_branches, self._copied = False, set(), {}
+            raise BackupFailed("the previous backup is of another branch, so its regions cannot be reused")
 
     async def run(self, moment: _Moment, cluster_id: int) -> tuple[list[RegionBackup], list[tuple[int, str, int]]]:
         """Returns the regions in key order, and Manifest.outcomes."""
@@ -367,7 +379,10 @@ class _Copy:
         with ThreadPoolExecutor(FILES_AT_ONCE, "flaredb-backup-file") as self._files, Spool() as self._spool:
             earlier = await asyncio.to_thread(EarlierBackups, self._storage, self._options.warn, self._doomed)
             earlier.written = self._written
-            regions = await asyncio.to_thread(earlier.regions, cluster_id) | self._copied
+            regions = await asyncio.to_thread(earlier.regions, cluster_id) if self._may_reuse else {}
+            if any(part.empty_backup().state in regions for part in moment.parts):
+                self._reused_branches.add(earlier.branch)
+            regions |= self._copied
             by_stream: dict[StoreBackup, list[_Part]] = {}
             for part in moment.parts:
                 by_stream.setdefault(part.stream, []).append(part)

@@ -151,7 +151,7 @@ class Follower:
                 return
             if log.until > later.claimed_ts:  # a copy of this cluster has written it
                 log = None
-        if log is None and (yield from self._host.call(self._fork_if_behind)):
+        if (yield from self._host.call(self._fork_if_behind)):
             return
         self._log = log
         self._resumed_ts = self._resumed_ts or (log.until if log else 0)

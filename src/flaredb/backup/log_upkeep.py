@@ -99,10 +99,13 @@ class LogUpkeep:
             self._prune(names, windows, min(oldest_ts, windows[-1].until))
 
     def _files_of(self, history: History, bases: list[Base]) -> list[str]:
-        """Those of the cluster's logs, but for the logs that only other branches have bases of."""
+        """Those of the cluster's logs, but for the logs that only other branches have bases of, or may have."""
         histories = histories_of(bases)
-        foreign = {each.log for each in bases} - {each.log for each in bases if histories[each.id] == history}
+        own = {each.log for each in bases if histories[each.id] == history}
         names = (name for name in self._storage.names(LOGS) if name.startswith(f"{LOGS}{history.cluster_id}-"))
+        if not self._bases.is_complete:
+            return [name for name in names if name.split("/")[1] in own]
+        foreign = {each.log for each in bases} - own
         return [name for name in names if name.split("/")[1] not in foreign]
 
     def _join(self, window: Window, until: int) -> None:

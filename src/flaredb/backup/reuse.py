@@ -37,6 +37,8 @@ class EarlierBackups:
         """Digests of the chunks that were needed and found damaged."""
         self.written: set[str] = set()
         """Digests of those that ``keep`` has written, or has tried to."""
+        self.branch = 0
+        """That of the backup whose ``regions`` were returned."""
 
     def regions(self, cluster_id: int) -> dict[tuple[object, ...], RegionBackup]:
         """The regions of the newest readable backup of the cluster, by their state."""
@@ -52,6 +54,7 @@ class EarlierBackups:
                 self._warn(f"{error}. This backup does not reuse it; delete that file, unless a newer version wrote it")
                 continue
             if manifest.cluster_id == cluster_id and manifest.families == [*DATA_CFS]:
+                self.branch = manifest.branch or 0
                 return {region.state: region for region in manifest.regions if region.process}
         return {}
 

@@ -93,6 +93,11 @@ class KnownBases:
         self._storage = storage
         self._by_id: dict[str, list[Base]] = {}
 
+    @property
+    def is_complete(self) -> bool:
+        """False if the last ``read`` has left out a damaged or archived manifest."""
+        return all(self._by_id.values())
+
     def read(self) -> list[Base]:
         """Errors: StorageError."""
         known, storage = self._by_id, self._storage
