@@ -71,18 +71,19 @@ def test_an_unfinished_restore_is_abandoned(shop, old, tmp_path):
     assert "restore" not in status(shop)
 
 
-def test_sigterm_says_what_is_left(shop, old, monkeypatch):
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
+def test_a_signal_says_what_is_left(shop, old, monkeypatch, number):
     async def write(*_):
-        assert signal.getsignal(signal.SIGTERM) != signal.SIG_DFL
-        os.kill(os.getpid(), signal.SIGTERM)
+        assert signal.getsignal(number) != signal.SIG_DFL
+        os.kill(os.getpid(), number)
         await asyncio.Event().wait()
 
     monkeypatch.setattr(ClusterRows, "write", write)
-    before = signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    before = signal.signal(number, signal.SIG_DFL)
     try:
-        assert "incomplete" in shop.backup("restore", old / "all", code=143)
+        assert "incomplete" in shop.backup("restore", old / "all", code=128 + number)
     finally:
-        signal.signal(signal.SIGTERM, before)
+        signal.signal(number, before)
     assert not [*old.glob("all/running/*")]
     assert "all keys" in shop.backup("abandon")
 

@@ -26,14 +26,22 @@ PD_AWAY_MS_MAX = 60_000
 def run_with_pd(session: Session, work: Callable[[PdClient], Coroutine[Any, Any, Any]], tidies_up: bool = False) -> Any:
     """Run a coroutine with a client of the session's PD. Errors: those of ``work``; PdError.
 
-    ``tidies_up``: SIGTERM cancels the work, as Ctrl-C does, before it ends the process.
+    ``tidies_up``: SIGTERM and SIGHUP cancel the work, as Ctrl-C does, before they end the process.
     """
-    before = signal.getsignal(signal.SIGTERM)
+    fatal = [each for each in (signal.SIGTERM, signal.SIGHUP) if signal.getsignal(each) == signal.SIG_DFL]
+    received = signal.SIGTERM
+
+    def cancel(task: asyncio.Task[Any], number: signal.Signals) -> None:
+        nonlocal received
+        if number == signal.SIGTERM or not task.cancelling():  # a terminal and its shell both send SIGHUP
+            received = number
+            task.cancel()
 
     async def run() -> Any:
         is_main = threading.current_thread() is threading.main_thread()
-        if tidies_up and is_main and before == signal.SIG_DFL and (task := asyncio.current_task()):
-            asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)
+        if tidies_up and is_main and (task := asyncio.current_task()):
+            for number in fatal:
+                asyncio.get_running_loop().add_signal_handler(number, cancel, task, number)
         pd = PdClient(session.pd.addresses, PdClientTimes(retry_window_ms=PD_AWAY_MS_MAX), tls=session.pd.tls)
         try:
             await pd.connect(CONNECT_MS)
@@ -44,7 +52,7 @@ def run_with_pd(session: Session, work: Callable[[PdClient], Coroutine[Any, Any,
     try:
         return asyncio.run(run())
     except asyncio.CancelledError:
-        raise SystemExit(128 + signal.SIGTERM) from None
+        raise SystemExit(128 + received) from None
     except ExceptionGroup as group:
         # Several tasks may fail by one cause; the first says enough.
         known = group.subgroup(FlareDBError)
