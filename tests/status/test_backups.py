@@ -75,4 +75,4 @@ def test_a_fork_degrades_the_cluster() -> None:
 @pytest.mark.parametrize(("place", "word"), [("", "''"), ("/every night", "'/every night'")])
 def test_the_command_that_acknowledges_a_fork_keeps_the_schedule(place, word):
     (note,) = judge(cluster(backups=BackupFacts(place=place, forked_place="/by-hand"))).notes
-    assert note.endswith(f"flaredb ctl config set backup-place {word}")
+    assert note.endswith(f"your --db or --pd: flaredb ctl config set backup-place {word}")

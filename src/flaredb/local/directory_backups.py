@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import shlex
 import time
 from contextlib import suppress
 from pathlib import Path
@@ -50,6 +49,7 @@ class DirectoryBackups:
         self._loop, self._worker = pd.loop, pd.backup_worker
         self._schedule = pd.loop.core.backups
         self._background = Background(log)
+        self._directory = str(Path.cwd())
         self._has_barrier = False
         self._trouble: str | None = None
 
@@ -142,19 +142,19 @@ class DirectoryBackups:
         behind_ms = self._loop.core.tso.physical_ms - (schedule.log.record.written_ts >> LOGICAL_BITS)
         is_late = schedule.window_ms and not schedule.log.lock_ts and (is_stopping or behind_ms > LATE_MS)
         if error := (schedule.log.error if is_late else "") or schedule.error(self._loop.cluster_id):
-            remedy = failure_remedy(schedule.place)
+            remedy = failure_remedy(schedule.place, self._directory)
             text = f"The last backup to {schedule.place} failed: {error.rstrip('.')}. Remedy: {remedy}"
             if schedule.forked_place:  # the remedy acknowledges it
                 text = f"{fork_found(schedule.forked_place)} {text}"
         elif schedule.forked_place:
-            text = fork_note(schedule.forked_place, schedule.place)
+            text = fork_note(schedule.forked_place, schedule.place, self._directory)
         elif schedule.window_ms and not schedule.running_log:
             return  # what the last run has found holds until the log gets on
         if text != self._trouble:
             file = Path(layout.BACKUP_TROUBLE)
             with suppress(OSError):
                 if text:
-                    file.write_text(f"{text} --db {shlex.quote(str(Path.cwd()))}", encoding="utf-8", errors="replace")
+                    file.write_text(text, encoding="utf-8", errors="replace")
                 else:
                     file.unlink(missing_ok=True)
                 self._trouble = text

@@ -8,9 +8,9 @@ from __future__ import annotations
 from shlex import quote
 
 
-def failure_remedy(scheduled: str) -> str:
+def failure_remedy(scheduled: str, db: str = "") -> str:
     """What to do while scheduled backups fail."""
-    return f"remove the cause, then retry at once with: {_set_again(scheduled)}"
+    return f"remove the cause, then retry at once {_set_again(scheduled, db)}"
 
 
 def fork_found(place: str) -> str:
@@ -22,18 +22,19 @@ def fork_found(place: str) -> str:
     )
 
 
-def fork_remedy(scheduled: str) -> str:
+def fork_remedy(scheduled: str, db: str = "") -> str:
     """What to do about a fork. A restore in place would discard the writes since."""
     return (
         "if data is missing, restore the former branch into a new directory, and copy it back from there; then "
-        f"acknowledge the fork with: {_set_again(scheduled)}"
+        f"acknowledge the fork {_set_again(scheduled, db)}"
     )
 
 
-def fork_note(place: str, scheduled: str) -> str:
+def fork_note(place: str, scheduled: str, db: str = "") -> str:
     """The fork in ``place`` and its remedy; "" without one."""
-    return place and f"{fork_found(place)} Remedy: {fork_remedy(scheduled)}"
+    return place and f"{fork_found(place)} Remedy: {fork_remedy(scheduled, db)}"
 
 
-def _set_again(scheduled: str) -> str:
-    return f"flaredb ctl config set backup-place {quote(scheduled)}"
+def _set_again(scheduled: str, db: str) -> str:
+    command = f"flaredb ctl config set backup-place {quote(scheduled)}"
+    return f"with: {command} --db {quote(db)}" if db else f"with this command, plus your --db or --pd: {command}"
