@@ -19,7 +19,9 @@ from flaredb.cli.disk.losses import Salvaged
 from flaredb.client.directory.use import Directory, wait
 from flaredb.engine.base import ALL_CFS, CF_META, EngineCorrupted
 from flaredb.engine.rocks import open_rocks
+from flaredb.local.growing import grow
 from flaredb.local.waiting import wait_until
+from flaredb.model.errors import FlareDBError
 from flaredb.model.region import ranges_overlap
 from tests.cli.rig import run
 from tests.local.directories import kill_servers, opened, servers_of
@@ -247,6 +249,15 @@ def test_the_command_reports_after_damage_to_the_records_of_regions(sample, tmp_
     ran = run("disk", "salvage", str(shop), str(tmp_path / "new"), "-o", "json")
     assert ran.code in (0, 3), ran
     assert json.loads(ran.out)["pairs"] >= len(sample.rows)
+
+
+@pytest.mark.thorough
+def test_a_damaged_directory_does_not_grow(sample, tmp_path):
+    shop = copy(sample.closed, tmp_path / "shop")
+    damage_value(shop / "store", sample.rows["raw", key(601)])
+    with pytest.raises(FlareDBError, match=r"damaged.*flaredb disk salvage"):
+        grow(str(shop), [])
+    assert not (shop / "node-2").exists()
 
 
 def test_a_damaged_directory_serves_sound_rows_and_names_the_command(sample, tmp_path):

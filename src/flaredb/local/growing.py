@@ -6,6 +6,7 @@ every region to them. A node is a directory with the ordinary configuration file
 
 from __future__ import annotations
 
+import asyncio
 import os
 import shutil
 from collections.abc import Sequence
@@ -21,11 +22,13 @@ from flaredb.local.ports import HOST, PortPicker
 from flaredb.local.waiting import wait_until
 from flaredb.model.address import Address
 from flaredb.model.errors import ConfigError
+from flaredb.rpc.admin import StoreAdmin
 from flaredb.security import certificates
 from flaredb.server.listening import bind
 from flaredb.server.settings.memory import budget_of_each
 from flaredb.server.settings.toml_file import dump_toml
 from flaredb.status.pd_http import Pd
+from flaredb.wire.admin import CheckFiles
 
 NODES = (".", "node-2", "node-3")
 """The directories of the nodes, in that of the database."""
@@ -66,9 +69,21 @@ def _want_replicas(directory: Directory) -> None:
         if directory.locks.has_users():
             raise _in_use(directory.path)
         wait(directory.starting())
-        Pd(directory.url).post("/config", {"max-replicas": len(NODES)})
+        pd = Pd(directory.url)
+        if damage := asyncio.run(_damage(pd)):  # its region could never be copied, and a cluster cannot be salvaged
+            advice = layout.salvage_advice(directory.path)
+            raise ConfigError(f"{directory.path} is damaged, so it cannot grow: {damage[0]}; {advice}")
+        pd.post("/config", {"max-replicas": len(NODES)})
     finally:
         wait(directory.closing())
+
+
+async def _damage(pd: Pd) -> list[str]:
+    found: list[str] = []
+    for store in pd.stores():
+        async with StoreAdmin(store.address, pd.tls) as admin:
+            found += (await admin.transfer(CheckFiles())).damage
+    return found
 
 
 def _in_use(path: Path) -> ConfigError:
