@@ -26,10 +26,13 @@ from flaredb.sim.history import Outcome
 from flaredb.sim.snapshot_isolation import Read, Transaction, Version, violations
 from flaredb.sim.txn_driver import NEVER, TxnDriver
 from flaredb.sim.world import MS, SECOND, Violation
+from flaredb.store.txn import deciding
 from flaredb.txn import rows
 from flaredb.txn.commands import MAX_TS, ConditionalWrite, Prewrite
 from flaredb.txn.conditional import declined
 from flaredb.txn.decide import decide
+from flaredb.txn.decision import Decision
+from flaredb.txn.parts import InParts
 from flaredb.txn.read_leases import lease_request
 from flaredb.txn.span_view import with_spans
 from flaredb.txn.versions import value_of
@@ -301,7 +304,7 @@ def decide_again(rows_before: Reader, txns: Iterable[Pending]) -> None:
             continue
         is_conditional = isinstance(pending.command, ConditionalWrite)
         view = with_spans(after if is_conditional else rows_before, pending.spans)
-        again = decide(pending.command, view, pending.max_ts)
+        again = _decision(pending, view)
         if is_conditional:
             after.apply(pending.operations)
             if pending.command.terms.has_conditions and again == declined():
@@ -312,6 +315,16 @@ def decide_again(rows_before: Reader, txns: Iterable[Pending]) -> None:
             raise Violation(
                 f"{pending.command} was decided as {pending.operations}, but is {again.operations} once it is applied"
             )
+
+
+def _decision(pending: Pending, view: View) -> Decision:
+    """In the same parts as on the leader, because each part of a commit ends the transaction's range locks."""
+    if len(pending.keys) <= deciding.KEYS_PER_STEP:
+        return decide(pending.command, view, pending.max_ts)
+    parts = InParts(pending.command, deciding.KEYS_PER_STEP)
+    while (decision := parts.go_on(view, pending.max_ts, 0)) is None:
+        pass
+    return decision
 
 
 def _leases_again(pending: Pending, view: View) -> Iterator[Operation]:
