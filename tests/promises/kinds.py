@@ -187,6 +187,20 @@ async def without_index(db):
     return db.table("pages", Page, key="id")
 
 
+async def second_version(db):
+    """Without a row of that version."""
+    await pages(db)
+    indexes, upgrades = {"url": flaredb.Unique("url")}, {2: {"hits": lambda _: 1}}
+    table = db.table("pages", Page, key="id", indexes=indexes, version=2, upgrades=upgrades)
+    await table.build_indexes()
+    return table
+
+
+async def corrected_version(db):
+    await second_version(db)
+    return db.table("pages", Page, key="id", indexes={"url": flaredb.Unique("url")}, version=2, upgrades={2: {}})
+
+
 def hit(page):
     return replace(page, hits=page.hits + 1)
 
@@ -235,6 +249,8 @@ KINDS |= {
     "Table.drop": Kind(pages, lambda it, t: it.drop(timeout=t), commits=2),
     "Table.build_indexes": Kind(with_new_index, lambda it, _: it.build_indexes(), commits=3, timeout_s=30),
     "Table.drop_index": Kind(without_index, lambda it, _: it.drop_index("url"), commits=3, timeout_s=30),
+    "Table.roll_back": Kind(second_version, lambda it, t: it.roll_back(1, timeout=t)),
+    "Table.redefine": Kind(corrected_version, lambda it, _: it.redefine(), commits=2, timeout_s=30),
     "Table.rewrite": Kind(pages, lambda it, _: it.rewrite("hit", hit), commits=3, timeout_s=30),
 }
 

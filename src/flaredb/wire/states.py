@@ -136,7 +136,7 @@ def encode_region(region: Region) -> bytes:
 
 def decode_region(data: bytes) -> Region:
     """Errors: StateCorrupted."""
-    record = load_record(data, _SnapshotRegion)
+    record = load_record(data, _Region)
     try:
         peers = tuple(Peer(PeerId(peer), StoreId(store), PeerRole(role)) for peer, store, role in record.peers)
         merge = _merge(*record.merge) if record.merge is not None else None

@@ -64,8 +64,9 @@ async def test_an_older_copy_serves_only_if_that_is_accepted(tmp_path: Path) -> 
         async with running(settings) as node:
             store_id = node.store_id
         shutil.copytree(tmp_path / "store", tmp_path / "older")
-        async with running(settings):
-            pass
+        async with running(settings) as node:
+            # At another address, PD would take the store for running if it has had its first heartbeat.
+            settings = replace(settings, server=replace(settings.server, addr=node.address))
         shutil.rmtree(tmp_path / "store")
         (tmp_path / "older").rename(tmp_path / "store")
         for _ in range(4):
