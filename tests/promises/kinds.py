@@ -249,7 +249,7 @@ KINDS |= {
     "Table.drop": Kind(pages, lambda it, t: it.drop(timeout=t), commits=2),
     "Table.build_indexes": Kind(with_new_index, lambda it, _: it.build_indexes(), commits=3, timeout_s=30),
     "Table.drop_index": Kind(without_index, lambda it, _: it.drop_index("url"), commits=3, timeout_s=30),
-    "Table.roll_back": Kind(second_version, lambda it, t: it.roll_back(1, timeout=t)),
+    "Table.roll_back": Kind(second_version, lambda it, t: it.roll_back(1, timeout=t), commits=2),
     "Table.redefine": Kind(corrected_version, lambda it, _: it.redefine(), commits=2, timeout_s=30),
     "Table.rewrite": Kind(pages, lambda it, _: it.rewrite("hit", hit), commits=3, timeout_s=30),
 }

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from flaredb.model.cluster import RegionRoute
-from flaredb.model.region import RegionEpoch
+from flaredb.model.region import Peer, PeerRole, Region, RegionEpoch
 from flaredb.server.store import other_replicas
 from flaredb.server.store.other_replicas import StillNeeded, check_dispensable
 from flaredb.store.replicas.recovery import replica_state
@@ -63,3 +63,11 @@ async def test_a_replica_that_pd_has_forgotten_counts():
     made.await_leader(1)
     with pytest.raises(StillNeeded, match="PD does not know"):
         await check(made, region(1, stores=(2, 3), epoch=RegionEpoch(version=1, conf_ver=0)), 1, {2, 3})
+
+
+async def test_an_only_voter_is_not_told_to_wait_for_its_learner(monkeypatch):
+    monkeypatch.setattr(other_replicas, "ANSWER_S", 0)
+    alone = region(1, stores=(1,))
+    known = Region(alone.id, alone.start_key, alone.end_key, alone.epoch, (*alone.peers, Peer(99, 2, PeerRole.LEARNER)))
+    with pytest.raises(StillNeeded, match="only replica"):
+        await check(Cluster([alone]), known, 1, set())

@@ -116,7 +116,7 @@ def _current_voters(route: RegionRoute, first: Replicas, now: Replicas) -> list[
     ]
     if has_majority(region, voters):
         return voters
-    if len(region.peers) == 1:
+    if sum(peer.role is not PeerRole.LEARNER for peer in region.peers) == 1:  # a learner cannot copy damaged rows
         raise StillNeeded(f"it has the only replica of region {region.id}: see docs/recovery.md, Files are damaged")
     cure = "start any store that is down" if has_majority(region, first) else _DRAIN
     raise StillNeeded(f"region {region.id} has no working majority without it: {cure}")
