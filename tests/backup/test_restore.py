@@ -239,6 +239,7 @@ def test_as_of_refuses_the_versions_that_an_earlier_restore_did_not_bring(shop, 
 
     moment = shop.write(b"1")
     shop.backup("create", tmp_path)
+    own = "--cluster", find_backup(DirectoryStorage(tmp_path), "").cluster_id
     with monkeypatch.context() as patch:
         if cause == "interrupted":
             patch.setattr(ClusterRows, "write", fail)
@@ -246,7 +247,7 @@ def test_as_of_refuses_the_versions_that_an_earlier_restore_did_not_bring(shop, 
             rewrite(tmp_path, **{"versions_since": shop.now_ts()} if cause == "collected" else {"cluster_id": 1})
         shop.backup("restore", tmp_path, *PREFIX, "--replace", code=int(cause == "interrupted"))
     shop.backup("create", tmp_path)
-    assert "an earlier restore" in shop.backup("restore", tmp_path, "--replace", "--as-of", moment, code=1)
+    assert "an earlier restore" in shop.backup("restore", tmp_path, *own, "--replace", "--as-of", moment, code=1)
 
 
 def test_replacing_a_range_undoes_no_commit_outside_of_it(shop, old):

@@ -23,7 +23,7 @@ def test_it_finds_a_wrong_row_and_damaged_files() -> None:
         assert run(*check).code == 1
         with closing(open_rocks(home / "store-2")) as engine:
             batch = engine.batch()
-            batch.put("default", b"k", b"wrong")
+            batch.put("default", b"stray", b"wrong")  # not k, whose put the store may have yet to apply
             engine.write(batch)
         cluster.restart(2)
         ran = run(*check)
