@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -200,6 +201,29 @@ def test_zeros_in_the_middle_of_a_log(tmp_path: Path) -> None:
     log.write_bytes(data[:BLOCK_BYTES] + bytes(4096) + data[BLOCK_BYTES + 4096 :])
     with pytest.raises(EngineCorrupted, match=rf"{log.name} has zeros at {BLOCK_BYTES}"):
         open_rocks(tmp_path / "copy")
+
+
+@pytest.mark.parametrize("is_marked", [True, False])
+def test_zeros_at_the_end_of_an_older_log_are_damage_if_it_was_synced(tmp_path, is_marked):
+    engine = open_rocks(tmp_path / "live", RocksOptions(mark_every_s=0 if is_marked else 3600))
+    for key in (b"a", b"b", b"c"):
+        batch = engine.batch()
+        batch.put(CF_DEFAULT, key, b"v")
+        engine.write(batch)
+        engine.sync()
+    copy_live(tmp_path / "live", tmp_path / "copy")
+    engine.close()
+    log = only(tmp_path / "copy", "*.log")
+    data = log.read_bytes()
+    third = len(data) // 3
+    log.write_bytes(data[:third] + bytes(third))
+    log.with_name("000099.log").write_bytes(data[2 * third :])
+    if is_marked:
+        with pytest.raises(EngineCorrupted, match=rf"{log.name} has zeros at {third}"):
+            open_rocks(tmp_path / "copy")
+    else:
+        with closing(open_rocks(tmp_path / "copy")):
+            assert not log.exists(), "or its zeros would count as damage after the next crash"
 
 
 def record(kind: int, size_bytes: int) -> bytes:

@@ -16,13 +16,14 @@ from flaredb.engine.base import ALL_CFS, EngineCorrupted
 from flaredb.engine.rocks import open_rocks
 from flaredb.engine.rocks_mark import MARK_FILE
 from flaredb.local.waiting import wait_until
-from flaredb.model.keys import GENERATION_KEY
+from flaredb.model.keys import GENERATION_COPY_KEY, GENERATION_KEY
 from flaredb.testing import Cluster
 from tests.patience import HANG_S
 
 pytestmark = [pytest.mark.process, pytest.mark.thorough]
 
 PLANTED = 100
+UNSYNCED = GENERATION_KEY, GENERATION_COPY_KEY
 PAGE_BYTES = 4096
 BATCH_ROWS = 1_000
 
@@ -111,7 +112,7 @@ def read_all(directory: Path) -> Rows:
     """
     engine = open_rocks(directory)
     try:
-        return {cf: [row for row in engine.scan(cf, b"", None) if row[0] != GENERATION_KEY] for cf in ALL_CFS}
+        return {cf: [row for row in engine.scan(cf, b"", None) if row[0] not in UNSYNCED] for cf in ALL_CFS}
     finally:
         engine.close()
 

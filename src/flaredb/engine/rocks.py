@@ -56,6 +56,7 @@ from flaredb.engine.base import (
 from flaredb.engine.rocks_deleted import DeletedRanges
 from flaredb.engine.rocks_errors import (
     check_files,
+    check_logs,
     check_records,
     damage_in,
     file_size_bytes,
@@ -131,6 +132,7 @@ def open_rocks(path: str | os.PathLike[str], options: RocksOptions | None = None
             check_records(directory)
         mark = SyncMark(directory, options.mark_every_s)
         opened.append(mark)
+        check_logs(directory, mark.sequence)
         mark.check_files()
         common, families = library_options(options, directory)
         database = rd.Rdict(directory, common, families)

@@ -21,7 +21,7 @@ from flaredb.engine.base import (
     TooManyDeleted,
 )
 from flaredb.engine.rocks_log import BLOCK_BYTES, has_bad_fragment
-from flaredb.engine.rocks_mark import DataLost, log_damage
+from flaredb.engine.rocks_mark import DataLost, first_sequence, log_damage
 
 _DAMAGE = (
     (
@@ -121,11 +121,20 @@ def check_files(path: str) -> None:
         data = [name for name, file in files.items() if name.endswith((".sst", ".log")) and file_size_bytes(file)]
         if data:
             raise DataLost(f"CURRENT is missing, and there is data in {', '.join(sorted(data)[:5])}")
-    for name, file in sorted(files.items()):
-        if (not name.endswith(".log") and not name.startswith("MANIFEST-")) or not file_size_bytes(file):
+
+
+def check_logs(path: str, synced: int) -> None:
+    """The same for the logs. ``synced``: the number of a write that was. Errors: DataLost; OSError."""
+    with os.scandir(path) as entries:
+        files = {entry.name: entry for entry in entries}
+    is_synced = False
+    for name in sorted(files, key=lambda name: (len(name), name), reverse=True):
+        file, is_wal = files[name], name.endswith(".log")
+        if (not is_wal and not name.startswith("MANIFEST-")) or not file_size_bytes(file):
             continue
         with open(file.path, "rb") as log, mmap(log.fileno(), 0, access=ACCESS_READ) as content:
-            wrong = log_damage(content)
+            wrong = log_damage(content, is_wal and is_synced)
+            is_synced |= is_wal and 0 < first_sequence(content) <= synced + 1
         if wrong is not None:
             raise DataLost(f"{name} {wrong}")
 

@@ -77,9 +77,14 @@ class SyncMark:
         if len(data) < size_bytes or zlib.crc32(data) != crc:
             raise DataLost(f"{_MANIFEST}{number:06} is not as it was synced, {size_bytes} bytes long")
 
+    @property
+    def sequence(self) -> int:
+        """The number of the last write that is known to be synced. Errors: OSError."""
+        return self._read()[0]
+
     def check_sequence(self, found: int) -> None:
         """Compare the number of the last write in the open database with the mark. Errors: DataLost; OSError."""
-        synced = self._read()[0]
+        synced = self.sequence
         if found < synced:
             raise DataLost(f"writes up to number {synced} were synced, and the files hold them up to {found} only")
 
@@ -152,10 +157,17 @@ def _manifest_number(directory: str) -> int:
     return int(number) if name.startswith(_MANIFEST) and number.isdecimal() else 0
 
 
-def log_damage(data: bytes | mmap) -> str | None:
+def first_sequence(log: bytes | mmap) -> int:
+    """The number of the first write in a write-ahead log; 0 if it has no sound first record."""
+    is_sound = len(log) >= _HEADER_BYTES + 8 and checked_size(log, 0)
+    return int.from_bytes(log[_HEADER_BYTES : _HEADER_BYTES + 8], "little") if is_sound else 0
+
+
+def log_damage(data: bytes | mmap, is_synced: bool = False) -> str | None:
     """Damage in a log that the library would skip silently, or at which it would hang; None if there is none.
 
     Write-ahead logs and the MANIFEST have the same format. The library itself checks checksums and everything else.
+    ``is_synced``: the whole log was, so zeros at its end are not the result of a power cut.
     """
     at = 0
     while at + _HEADER_BYTES <= len(data):
@@ -165,7 +177,9 @@ def log_damage(data: bytes | mmap) -> str | None:
             continue
         kind, size_bytes = data[at + 6], data[at + 4] | data[at + 5] << 8
         if kind == _ZERO_KIND and size_bytes == 0:
-            return f"has zeros at {at}, and records behind them" if not _only_zeros_from(data, at) else None
+            return (
+                f"has zeros at {at}, and records behind them" if is_synced or not _only_zeros_from(data, at) else None
+            )
         if kind not in _KINDS:
             return f"has a record of the unknown kind {kind} at {at}"
         if at + _HEADER_BYTES + size_bytes > len(data) and checked_size(data, at) is not None:
