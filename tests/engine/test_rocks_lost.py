@@ -222,8 +222,14 @@ def test_zeros_at_the_end_of_an_older_log_are_damage_if_it_was_synced(tmp_path, 
         with pytest.raises(EngineCorrupted, match=rf"{log.name} has zeros at {third}"):
             open_rocks(tmp_path / "copy")
     else:
-        with closing(open_rocks(tmp_path / "copy")):
-            assert not log.exists(), "or its zeros would count as damage after the next crash"
+        with closing(open_rocks(tmp_path / "copy", RocksOptions(mark_every_s=0))) as engine:
+            batch = engine.batch()
+            batch.put(CF_DEFAULT, b"d", b"v")
+            engine.write(batch)
+            engine.sync()
+            copy_live(tmp_path / "copy", tmp_path / "again")
+        (tmp_path / "again" / "000099.log").write_bytes(bytes(third))  # as if it had crashed before the deletion
+        open_rocks(tmp_path / "again").close()
 
 
 def record(kind: int, size_bytes: int) -> bytes:

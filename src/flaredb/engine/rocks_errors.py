@@ -21,7 +21,7 @@ from flaredb.engine.base import (
     TooManyDeleted,
 )
 from flaredb.engine.rocks_log import BLOCK_BYTES, has_bad_fragment
-from flaredb.engine.rocks_mark import DataLost, first_sequence, log_damage
+from flaredb.engine.rocks_mark import DataLost, first_sequence, log_damage, manifest_number
 
 _DAMAGE = (
     (
@@ -124,17 +124,21 @@ def check_files(path: str) -> None:
 
 
 def check_logs(path: str, synced: int) -> None:
-    """The same for the logs. ``synced``: the number of a write that was. Errors: DataLost; OSError."""
+    """Look for such damage in the logs. All writes up to number ``synced`` were synced. Errors: DataLost; OSError.
+
+    Opening creates a log and then a MANIFEST. It has replayed the logs before that one, but deletes them only later.
+    """
     with os.scandir(path) as entries:
         files = {entry.name: entry for entry in entries}
-    is_synced = False
+    is_synced, first_log = False, manifest_number(path) - 1
     for name in sorted(files, key=lambda name: (len(name), name), reverse=True):
-        file, is_wal = files[name], name.endswith(".log")
-        if (not is_wal and not name.startswith("MANIFEST-")) or not file_size_bytes(file):
+        file, number = files[name], name.removesuffix(".log")
+        is_current_wal = number.isdecimal() and int(number) >= first_log
+        if (not name.endswith(".log") and not name.startswith("MANIFEST-")) or not file_size_bytes(file):
             continue
         with open(file.path, "rb") as log, mmap(log.fileno(), 0, access=ACCESS_READ) as content:
-            wrong = log_damage(content, is_wal and is_synced)
-            is_synced |= is_wal and 0 < first_sequence(content) <= synced + 1
+            wrong = log_damage(content, is_current_wal and is_synced)
+            is_synced |= is_current_wal and 0 < first_sequence(content) <= synced
         if wrong is not None:
             raise DataLost(f"{name} {wrong}")
 

@@ -62,7 +62,7 @@ class SyncMark:
         Errors: DataLost; OSError.
         """
         _, number, size_bytes, crc = self._read()
-        current = _manifest_number(self._directory)
+        current = manifest_number(self._directory)
         if not current and number:
             raise DataLost(f"{_CURRENT} is missing or cannot be read, and there was a database here")
         if current < number:
@@ -115,7 +115,7 @@ class SyncMark:
 
     def _follow_manifest(self) -> None:
         """Sync the MANIFEST, and add what was appended to it to length and checksum."""
-        number = _manifest_number(self._directory)
+        number = manifest_number(self._directory)
         if number != self._manifest:
             _sync_directory(self._directory)  # otherwise a power cut could bring the previous MANIFEST back
             self._manifest, self._manifest_bytes, self._manifest_crc = number, 0, 0
@@ -146,7 +146,7 @@ def _only_zeros_from(data: bytes | mmap, start: int) -> bool:
     return not any(data[at : at + BLOCK_BYTES].strip(b"\0") for at in range(start, len(data), BLOCK_BYTES))
 
 
-def _manifest_number(directory: str) -> int:
+def manifest_number(directory: str) -> int:
     """Number of the MANIFEST that CURRENT names; 0 if there is none, or the name is invalid."""
     try:
         with open(os.path.join(directory, _CURRENT), "rb") as current:
