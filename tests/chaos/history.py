@@ -8,7 +8,7 @@ from collections import defaultdict, deque
 from dataclasses import dataclass
 from enum import Enum
 
-from flaredb.sim.linearizability import Kind, Operation, SearchTooLarge, Value, check_key
+from flaredb.sim.checks.linearizability import Kind, Operation, SearchTooLarge, Value, check_key
 
 RATE_MIN = 50
 """Successful operations per second without which a fault proves nothing."""

@@ -10,7 +10,7 @@ from typing import Any
 
 import flaredb
 from flaredb.cli.official_client import connected
-from flaredb.sim.linearizability import Kind
+from flaredb.sim.checks.linearizability import Kind
 from tests.chaos.client_threads import ClientThreads, Worker
 from tests.chaos.history import Call, History
 from tests.chaos.plain_client import CALL_DEADLINE_S, SCAN_ROWS_MAX, PlainClient

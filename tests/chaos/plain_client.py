@@ -8,7 +8,7 @@ from typing import Any
 import grpc
 
 from flaredb.local.probe import ProbeFailed, RegionView
-from flaredb.sim.linearizability import Kind
+from flaredb.sim.checks.linearizability import Kind
 from flaredb.wire.pb import errorpb_pb2, kvrpcpb_pb2
 from tests.chaos.history import Call, History
 from tests.integration.calls import Calls, context_for

@@ -11,7 +11,7 @@ from flaredb.client.core.steps import AskTxnStore
 from flaredb.client.core.txn.old_locks import finish_locks_of
 from flaredb.model.modify import Action
 from flaredb.model.outcomes import Cause, NotSent, ResponseLost
-from flaredb.sim.reruns import run_transaction
+from flaredb.sim.machines.reruns import run_transaction
 from flaredb.txn.commands import Commit, Prewrite
 from tests.client.stepping import Stepped
 

@@ -9,7 +9,7 @@ from flaredb.model.commands import Get, Request
 from flaredb.model.errors import ConfigError
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.raft import RaftInvariantError
-from flaredb.sim.snapshots import KeptSnapshots
+from flaredb.sim.machines.snapshots import KeptSnapshots
 from flaredb.store.messages import Fatal, Input, RequestsReceived, Sync, SyncDone
 from flaredb.store.store import Store
 from flaredb.wire.entries import EntryCorrupted

@@ -11,7 +11,7 @@ from flaredb.model.ids import ClusterId, StoreId
 from flaredb.model.region import INITIAL_EPOCH
 from flaredb.server.kv.limits import KvServiceSettings
 from flaredb.server.kv.service import KvService
-from flaredb.sim.snapshots import KeptSnapshots
+from flaredb.sim.machines.snapshots import KeptSnapshots
 from flaredb.store.invariants import check_store
 from flaredb.store.messages import (
     AskSplit,

@@ -13,7 +13,7 @@ from flaredb.model.commands import PUT
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.region import Peer, PeerRole, Region, RegionEpoch
 from flaredb.raft import ConfState, Entry, EntryType, Message, MessageType, Snapshot, SnapshotMetadata
-from flaredb.sim.snapshots import KeptSnapshots
+from flaredb.sim.machines.snapshots import KeptSnapshots
 from flaredb.store.messages import (
     Fatal,
     Input,

@@ -14,7 +14,7 @@ from flaredb.pd_member.config import GroupConfig
 from flaredb.pd_member.member import PdMember
 from flaredb.pd_member.messages import NOT_LEADING, Effect, Input
 from flaredb.pd_member.start import InitialMember, begin_with, read_local_member
-from flaredb.sim.snapshots import KeptSnapshots
+from flaredb.sim.machines.snapshots import KeptSnapshots
 from flaredb.store.messages import (
     Fatal,
     Note,

@@ -20,10 +20,10 @@ from flaredb.model.outcomes import ResponseLost
 from flaredb.model.timestamps import NO_OFFSET
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.settings import ReplicationConfig
-from flaredb.sim.cluster import SimCluster
+from flaredb.sim.machines.cluster import SimCluster
+from flaredb.sim.machines.txn_driver import TxnDriver
 from flaredb.sim.optimisations import OPTIMISATIONS, patched
 from flaredb.sim.options import SimOptions
-from flaredb.sim.txn_driver import TxnDriver
 from flaredb.sim.world import MS, SECOND, World
 from flaredb.store.config import StoreConfig
 from flaredb.txn.commands import Prewrite

@@ -7,7 +7,7 @@ from itertools import count
 import pytest
 
 from flaredb.errors import ConflictError
-from flaredb.sim.admin import Admin
+from flaredb.sim.workloads.admin import Admin
 from flaredb.store.txn.lease_demand import PREWRITES_MIN
 from flaredb.txn.rows import encode_key
 from tests.promises.kinds import LEASED_BOUNDS, TABLE_BOUNDS, Page, busy_pages, pages, pages_of, read_and_insert

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from flaredb.model.limits import KIB
-from flaredb.sim.network import Weather
+from flaredb.sim.machines.network import Weather
 from tests.promises.kinds import CALLS, HOUR
 from tests.promises.rig import Rig
 

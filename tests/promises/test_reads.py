@@ -11,7 +11,7 @@ import pytest
 
 from flaredb.client.core.txn import read_cache, store_checks
 from flaredb.errors import ConflictError, IndexNotReadyError
-from flaredb.sim.admin import Admin
+from flaredb.sim.workloads.admin import Admin
 from flaredb.txn.commands import CheckReads, KvScan
 from flaredb.txn.rows import encode_key
 from tests.promises.kinds import HOUR, TABLE_BOUNDS, Page, hit, pages, pages_of

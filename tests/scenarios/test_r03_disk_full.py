@@ -21,7 +21,7 @@ from flaredb.model.ids import StoreId
 from flaredb.server.observe.histogram import Timeline
 from flaredb.server.store.loop import LoopSettings, StoreLoop
 from flaredb.server.syncer import Syncer
-from flaredb.sim.snapshots import KeptSnapshots
+from flaredb.sim.machines.snapshots import KeptSnapshots
 from flaredb.store.messages import RegionsListed, RequestsReceived
 from flaredb.store.store import Store
 from tests.scenarios.promises import breaks, promise

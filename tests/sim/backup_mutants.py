@@ -5,8 +5,8 @@ from dataclasses import replace
 from msgspec import structs
 
 from flaredb.backup import follower, outcomes, plan, replay, selection, windows
-from flaredb.sim.disk import DiskSpeed
-from flaredb.sim.network import Weather
+from flaredb.sim.machines.disk import DiskSpeed
+from flaredb.sim.machines.network import Weather
 from flaredb.sim.options import Workload
 
 from .mutant import Mutant

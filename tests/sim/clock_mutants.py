@@ -8,7 +8,7 @@ from flaredb.client.core.txn import operations
 from flaredb.pd.cluster.gc import GcSafePoints
 from flaredb.pd.cluster.timekeeping import Timekeeper
 from flaredb.pd.cluster.tso import TimestampOracle
-from flaredb.sim.network import Weather
+from flaredb.sim.machines.network import Weather
 from flaredb.sim.options import Workload
 from flaredb.store.expiry.timekeeping import Timekeeping
 

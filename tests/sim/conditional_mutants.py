@@ -3,8 +3,8 @@
 from dataclasses import replace
 
 from flaredb.client.core.txn.attempt import Attempt
-from flaredb.sim.disk import DiskSpeed
-from flaredb.sim.network import Weather
+from flaredb.sim.machines.disk import DiskSpeed
+from flaredb.sim.machines.network import Weather
 from flaredb.sim.options import Workload
 from flaredb.store.txn import hot_keys, leasing
 from flaredb.store.txn.region_txns import RegionTxns

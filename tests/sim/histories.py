@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from random import Random
 
-from flaredb.sim.linearizability import NEVER, Kind, Operation, Value
+from flaredb.sim.checks.linearizability import NEVER, Kind, Operation, Value
 
 
 def random_history(rng: Random, operations: int, clients: int, *, swaps: bool, deletes: bool) -> list[Operation]:

@@ -79,7 +79,7 @@ def _term_not_persisted() -> Patches:
 
 
 def _sync_does_nothing() -> Patches:
-    from flaredb.sim.disk import Disk
+    from flaredb.sim.machines.disk import Disk
 
     def sync(self: Any, sequence: int, done: Any, failed: Any) -> None:
         incarnation = self._incarnation

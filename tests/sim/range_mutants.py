@@ -4,8 +4,8 @@ from dataclasses import replace
 
 from msgspec import structs
 
-from flaredb.sim import backups, meetings
 from flaredb.sim.options import Workload
+from flaredb.sim.workloads import backups, meetings
 from flaredb.store import applier
 from flaredb.store.snapshots import outgoing
 from flaredb.store.watches import applying

@@ -7,8 +7,8 @@ from dataclasses import replace
 from typing import Any
 
 from flaredb.pd.cluster.settings import ReplicationConfig
-from flaredb.sim.disk import DiskSpeed
-from flaredb.sim.network import Weather
+from flaredb.sim.machines.disk import DiskSpeed
+from flaredb.sim.machines.network import Weather
 from flaredb.sim.options import Faults, SimOptions, Workload
 from flaredb.sim.world import MS
 

@@ -7,8 +7,8 @@ from dataclasses import replace
 import pytest
 
 from flaredb.pd.cluster.settings import ReplicationConfig
-from flaredb.sim.cluster import SimCluster
-from flaredb.sim.network import Weather
+from flaredb.sim.machines.cluster import SimCluster
+from flaredb.sim.machines.network import Weather
 from flaredb.sim.options import CLOCK_DRIFT_MAX, Faults, SimOptions, draw
 from flaredb.sim.run import run
 from flaredb.sim.world import SECOND, World

@@ -9,7 +9,7 @@ from random import Random
 import pytest
 
 from flaredb.model.modify import Action
-from flaredb.sim.expiry_check import NEVER, SECOND, UNKNOWN, Ask, TimedOperation, check_expiring
+from flaredb.sim.checks.expiry_check import NEVER, SECOND, UNKNOWN, Ask, TimedOperation, check_expiring
 
 SKEW_US = 100_000
 

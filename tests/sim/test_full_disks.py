@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from flaredb.sim.full_disks import FullRun
+from flaredb.sim.scenarios.full_disks import FullRun
 from flaredb.sim.world import Violation
 from flaredb.store.health.space import StoreSpace
 from flaredb.store.replication import compact_log, incoming

@@ -11,9 +11,9 @@ from flaredb.model.region import PeerRole
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.schedule_messages import AddOperator, TransferPeerOp
 from flaredb.pd.cluster.settings import ScheduleConfig
-from flaredb.sim import snapshots
-from flaredb.sim.cluster import SimCluster
-from flaredb.sim.convergence import Convergence
+from flaredb.sim.checks.convergence import Convergence
+from flaredb.sim.machines import snapshots
+from flaredb.sim.machines.cluster import SimCluster
 from flaredb.sim.options import SimOptions, Workload
 from flaredb.sim.world import MS, SECOND, World
 from flaredb.store.messages import SnapshotSent

@@ -7,8 +7,8 @@ from random import Random
 
 import pytest
 
-from flaredb.sim import linearizability
-from flaredb.sim.linearizability import (
+from flaredb.sim.checks import linearizability
+from flaredb.sim.checks.linearizability import (
     Kind,
     Operation,
     SearchTooLarge,

@@ -12,9 +12,9 @@ from flaredb.model.commands import Request, Scan
 from flaredb.model.cpu_load import CpuLoad
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.settings import ScheduleConfig
-from flaredb.sim.cluster import SimCluster
+from flaredb.sim.machines.cluster import SimCluster
 from flaredb.sim.options import SimOptions
-from flaredb.sim.workload import ClientKind, SimClient
+from flaredb.sim.workloads.workload import ClientKind, SimClient
 from flaredb.sim.world import MS, SECOND, World
 from flaredb.store.config import StoreConfig
 from flaredb.store.placement.load import PERIOD_MS

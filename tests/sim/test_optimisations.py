@@ -18,12 +18,12 @@ from flaredb.pd_member.member import PdMember
 from flaredb.raft import RawNode
 from flaredb.raft.raft_log import RaftLog
 from flaredb.raft.steady import SteadyNode
+from flaredb.sim.machines.txn_driver import TxnDriver
 from flaredb.sim.optimisations import OPTIMISATIONS, patched
 from flaredb.sim.options import SimOptions, draw
 from flaredb.sim.run import Report, run
 from flaredb.sim.settings import drawn
 from flaredb.sim.shrink import shrink
-from flaredb.sim.txn_driver import TxnDriver
 from flaredb.store.hibernation import sleep
 from flaredb.store.reads import rounds
 from flaredb.store.reads.empty_ranges import EmptyRanges

@@ -15,11 +15,11 @@ from flaredb.client.core.txn.regions import TxnCore
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.gc import GcSafePoints
 from flaredb.pd.cluster.messages import UpdateGcSafePoint
-from flaredb.sim.client import Finish
-from flaredb.sim.cluster import SimCluster
-from flaredb.sim.official_clients import ask, resolve_old_locks
+from flaredb.sim.machines.client import Finish
+from flaredb.sim.machines.cluster import SimCluster
+from flaredb.sim.machines.txn_driver import TxnDriver
 from flaredb.sim.options import SimOptions
-from flaredb.sim.txn_driver import TxnDriver
+from flaredb.sim.workloads.official_clients import ask, resolve_old_locks
 from flaredb.sim.world import MS, SECOND, World
 from flaredb.txn.commands import Commit, LockRange, Mutation, Op, Prewrite, RangeMode, ResolveLock
 from flaredb.txn.rows import encode_key

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from flaredb.sim.cluster import SimCluster
-from flaredb.sim.network import Weather
+from flaredb.sim.machines.cluster import SimCluster
+from flaredb.sim.machines.network import Weather
 from flaredb.sim.options import Faults, draw
 from flaredb.sim.world import SECOND, World
 

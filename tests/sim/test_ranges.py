@@ -2,11 +2,11 @@
 
 import pytest
 
-from flaredb.sim.history import Outcome
+from flaredb.sim.checks.history import Outcome
+from flaredb.sim.checks.replay import Add, Attempt, Clear, Put, Replay, Seen
+from flaredb.sim.checks.snapshot_isolation import Version
 from flaredb.sim.options import draw
-from flaredb.sim.replay import Add, Attempt, Clear, Put, Replay, Seen
 from flaredb.sim.run import run
-from flaredb.sim.snapshot_isolation import Version
 from flaredb.txn import spans
 
 from .range_mutants import EVERYTHING

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from io import StringIO
 
-from flaredb.sim import snapshots
+from flaredb.sim.machines import snapshots
 from flaredb.sim.options import SimOptions
 from flaredb.sim.run import run
 from flaredb.wire.snapshot_stream import SentChunks

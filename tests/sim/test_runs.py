@@ -12,7 +12,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from flaredb.sim.cluster import SimCluster
+from flaredb.sim.machines.cluster import SimCluster
 from flaredb.sim.options import draw
 from flaredb.sim.run import run
 from flaredb.sim.world import SECOND, World
@@ -37,7 +37,7 @@ def test_slow_transfers_of_snapshots_end_with_the_faults(monkeypatch: pytest.Mon
     cluster = SimCluster(world, replace(draw(1, 1), snapshot_chunk_us=10**12))
     source, told = cluster.stores[0], []
     monkeypatch.setattr(source, "submit", told.append)
-    monkeypatch.setattr("flaredb.sim.snapshots.encode_envelopes", lambda _envelopes: b"")
+    monkeypatch.setattr("flaredb.sim.machines.snapshots.encode_envelopes", lambda _envelopes: b"")
     cluster.snapshots.send(source, Mock(to_store=0, **{"source.chunks": list}))
     world.run_until(SECOND)
     assert not told

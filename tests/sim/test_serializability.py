@@ -2,8 +2,8 @@
 
 import pytest
 
-from flaredb.sim.history import Outcome
-from flaredb.sim.serializability import Observed, violations
+from flaredb.sim.checks.history import Outcome
+from flaredb.sim.checks.serializability import Observed, violations
 
 A, B = b"a", b"b"
 

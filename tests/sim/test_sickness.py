@@ -6,7 +6,7 @@ import pytest
 
 from flaredb.raft import RaftLog
 from flaredb.sim.options import Sickness
-from flaredb.sim.sickness import SickRun
+from flaredb.sim.scenarios.sickness import SickRun
 from flaredb.sim.world import Violation
 from flaredb.store import admission
 from flaredb.store.health import slow_disks, speed

@@ -3,7 +3,7 @@
 import pytest
 
 from flaredb.raft import leader
-from flaredb.sim.slow_links import SlowLinksRun
+from flaredb.sim.scenarios.slow_links import SlowLinksRun
 from flaredb.sim.world import Violation
 from flaredb.store.health.links import Links
 from flaredb.wire.send_queue import SendQueue

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from flaredb.sim.history import Outcome
-from flaredb.sim.snapshot_isolation import Read, Transaction, Version, Versions, violations
+from flaredb.sim.checks.history import Outcome
+from flaredb.sim.checks.snapshot_isolation import Read, Transaction, Version, Versions, violations
 
 DONE, REFUSED, UNKNOWN = Outcome.DONE, Outcome.REFUSED, Outcome.UNKNOWN
 

@@ -4,7 +4,7 @@ import pytest
 
 from flaredb.pd.schedule import filters, space
 from flaredb.pd.schedule.checkers import room
-from flaredb.sim.uneven_disks import UnevenRun
+from flaredb.sim.scenarios.uneven_disks import UnevenRun
 from flaredb.sim.world import Violation
 
 pytestmark = pytest.mark.thorough

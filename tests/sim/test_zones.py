@@ -11,8 +11,8 @@ from flaredb.pd.schedule.leader_placer import LeaderPlacer
 from flaredb.pd.schedule.schedulers import balance_leader
 from flaredb.pd.schedule.schedulers.balance_leader import BalanceLeader
 from flaredb.pd_member.leader_zones import ZoneReturn
+from flaredb.sim.scenarios.zone_outage import ZoneOutage
 from flaredb.sim.world import Violation
-from flaredb.sim.zone_outage import ZoneOutage
 
 
 def _balance_across_zones(_self, view):

@@ -8,8 +8,8 @@ from typing import Any
 
 from msgspec.structs import replace as with_fields
 
-from flaredb.sim import meetings
 from flaredb.sim.options import SimOptions, Workload
+from flaredb.sim.workloads import meetings
 from flaredb.txn.commands import BatchRollback, CheckTxnStatus, Cleanup, ResolveLock
 
 from .mutant import Mutant, Patches
@@ -70,14 +70,14 @@ def _reads_not_noted() -> Patches:
 
 def _reads_ahead_believed() -> Patches:
     """The client with the fast clock only reads, so that the checks of the others must notice."""
-    from flaredb.sim.fast_clocks import FastClock
+    from flaredb.sim.workloads.fast_clocks import FastClock
     from flaredb.store.txn import read_times
 
     return [(read_times, "verify", lambda signed, _: int.from_bytes(signed[:8])), (FastClock, "write", FastClock.read)]
 
 
 def _writes_ahead_believed() -> Patches:
-    from flaredb.sim.fast_clocks import FastClock
+    from flaredb.sim.workloads.fast_clocks import FastClock
     from flaredb.store.txn.read_times import ReadTimes
 
     def is_issued(self: Any, ts: int, _signed_ts: bytes) -> bool:

@@ -21,7 +21,7 @@ from flaredb.model.orders import (
 )
 from flaredb.model.region import INITIAL_EPOCH, Peer, Region
 from flaredb.model.signed_timestamps import sign
-from flaredb.sim.snapshots import KeptSnapshots
+from flaredb.sim.machines.snapshots import KeptSnapshots
 from flaredb.store.config import StoreConfig
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.invariants import check_store

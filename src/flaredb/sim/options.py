@@ -16,9 +16,9 @@ from flaredb.model.limits import CLOCK_RATE_PERCENT
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.settings import ReplicationConfig, ScheduleConfig
 from flaredb.pd_member.config import GroupConfig
-from flaredb.sim.disk import DiskSpeed
-from flaredb.sim.links import LinkSpeed, draw_links
-from flaredb.sim.network import Weather, draw_weather
+from flaredb.sim.machines.disk import DiskSpeed
+from flaredb.sim.machines.links import LinkSpeed, draw_links
+from flaredb.sim.machines.network import Weather, draw_weather
 from flaredb.sim.optimisations import OPTIMISATIONS, draw_optimisations
 from flaredb.sim.sizes import SIZES, draw_sizes
 from flaredb.sim.world import MS

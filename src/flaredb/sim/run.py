@@ -9,22 +9,22 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 from flaredb.model.region import PeerRole
-from flaredb.sim.backups import SimBackups
-from flaredb.sim.cluster import SimCluster
-from flaredb.sim.continuous_backup import ContinuousBackup
-from flaredb.sim.convergence import Convergence
-from flaredb.sim.full_disks import FullRun
-from flaredb.sim.history import Outcome
-from flaredb.sim.nemesis import Nemesis
+from flaredb.sim.checks.convergence import Convergence
+from flaredb.sim.checks.history import Outcome
+from flaredb.sim.faults.nemesis import Nemesis
+from flaredb.sim.machines.cluster import SimCluster
 from flaredb.sim.optimisations import patched
 from flaredb.sim.options import Sickness, SimOptions
-from flaredb.sim.sickness import SickRun
+from flaredb.sim.scenarios.full_disks import FullRun
+from flaredb.sim.scenarios.sickness import SickRun
+from flaredb.sim.scenarios.slow_links import SlowLinksRun
+from flaredb.sim.scenarios.uneven_disks import UnevenRun
+from flaredb.sim.scenarios.zone_outage import ZoneOutage
 from flaredb.sim.sizes import resized
-from flaredb.sim.slow_links import SlowLinksRun
-from flaredb.sim.transactions import check_transactions
-from flaredb.sim.uneven_disks import UnevenRun
+from flaredb.sim.workloads.backups import SimBackups
+from flaredb.sim.workloads.continuous_backup import ContinuousBackup
+from flaredb.sim.workloads.transactions import check_transactions
 from flaredb.sim.world import SECOND, Sink, Violation, World
-from flaredb.sim.zone_outage import ZoneOutage
 
 FORM_SECONDS = 60
 ENOUGH_SECONDS = 180

@@ -1,0 +1,1 @@
+"""What clients, administrators and backups do during a run, with the checks that only one of them needs."""
