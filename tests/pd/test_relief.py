@@ -317,9 +317,22 @@ def test_a_split_is_undone_if_its_parts_keep_serving_less(served, settings, is_u
         beat(rig, [RegionLoad(at, 1, 0.3, keys_per_s=keys_per_s) for at in (1, 2)], after_ms=10_000)
         operator = relieve(rig.view)
     assert (operator is not None and operator.desc == "merge-region") == is_undone
-    assert ("was undone" in rig.view.loads.split_refusal(whole, 3, rig.view.now_ms)) == is_undone
-    assert not rig.view.loads.split_refusal(whole, 4, rig.view.now_ms), "a store was added"
-    assert not rig.view.loads.split_refusal(whole, 3, rig.view.now_ms + 10 * MINUTE_MS)
+    assert ("was undone" in rig.view.loads.split_refusal(whole, 1_000, 3, rig.view.now_ms)) == is_undone
+    assert not rig.view.loads.split_refusal(whole, 1_000, 4, rig.view.now_ms), "a store was added"
+    assert not rig.view.loads.split_refusal(whole, 1_000, 3, rig.view.now_ms + 10 * MINUTE_MS)
+
+
+@pytest.mark.parametrize(("keys_per_s", "is_split"), [(1_000, False), (750, False), (0, False), (600, True)])
+def test_an_undone_split_is_repeated_if_the_merged_region_serves_less_than_its_parts_did(keys_per_s, is_split):
+    rig = cluster()
+    split_by_load(rig)
+    whole = replace(rig.regions.by_id(1).region, end_key=rig.regions.by_id(2).region.end_key)
+    rig.view.loads.trials[b"000002"] = Trial(whole, 20_000, True)  # an import was running
+    for _ in range(3):
+        beat(rig, [RegionLoad(at, 1, 0.3, keys_per_s=400) for at in (1, 2)], after_ms=10_000)
+        operator = relieve(rig.view)
+    assert operator.desc == "merge-region"
+    assert bool(rig.view.loads.split_refusal(whole, keys_per_s, 3, rig.view.now_ms)) != is_split
 
 
 @pytest.mark.parametrize(("stores", "is_promising"), [(3, False), (6, True)])
@@ -333,5 +346,5 @@ def test_parts_that_serve_less_are_split_further_if_idle_stores_can_make_up_for_
         if review_splits(rig.view, Forecast(rig.view)):
             assert seconds == (60 if is_promising else 20), "no further split has followed"
             return
-        assert bool(rig.view.loads.split_refusal(part, stores, rig.view.now_ms)) != is_promising
+        assert bool(rig.view.loads.split_refusal(part, 350, stores, rig.view.now_ms)) != is_promising
     pytest.fail("the split is not undone")

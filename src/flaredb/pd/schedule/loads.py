@@ -64,6 +64,9 @@ class LoadSplit:
     stores: int = 0
     """How many reported their load then. With more of them, the split may help."""
 
+    keys_per_s_min: float = 0.0
+    """If the merged region serves less while its store is saturated, the split has helped after all."""
+
 
 @dataclass(slots=True)
 class Trial:
@@ -74,6 +77,7 @@ class Trial:
     """What the whole region served."""
 
     moves_left: bool
+    parts_keys_per_s: float = 0.0
     low_since_ms: int | None = None
     is_promising: bool = False
     """The parts serve less than the whole did, but would serve far more if they were spread over all stores."""
@@ -193,12 +197,12 @@ class Loads:
         left = (peer.store_id for peer in region.peers if peer.store_id not in move.wanted)
         self._left.setdefault(region.id, {}).update(dict.fromkeys(left, (now_ms, region.epoch.version)))
 
-    def split_refusal(self, region: Region, stores: int, now_ms: int) -> str:
+    def split_refusal(self, region: Region, keys_per_s: float, stores: int, now_ms: int) -> str:
         """Why earlier splits keep the region from being split now that so many stores report; "" if they do not."""
         if any(key in self.trials and not self.trials[key].is_promising for key in (region.start_key, region.end_key)):
             return "it is not known yet whether its last split has helped"
         for key, split in self.splits.items():
-            if split.undone_ms is None or stores > split.stores:
+            if split.undone_ms is None or stores > split.stores or 0 < keys_per_s < split.keys_per_s_min:
                 continue
             if key != region.start_key and region.contains(key):
                 left_s = (split.undone_ms + calm_time_ms(UNDONE_MS, split.repeats) - now_ms) // 1000

@@ -139,7 +139,7 @@ def _parts(
     stats = view.stores.get(record.leader.store_id).stats
     if stats is None or stats.split_size_bytes == NO_SPLITS:
         return [], "region-split-size is 0 on its store"
-    if refusal := view.loads.split_refusal(record.region, len(forecast.cpus), view.now_ms):
+    if refusal := view.loads.split_refusal(record.region, load.keys_per_s, len(forecast.cpus), view.now_ms):
         return [], refusal
     points = [key for key in view.split_points(cut.key for cut in load.cuts) if record.region.contains(key)]
     cuts = [cut for cut in load.cuts if cut.key in points and cut.key != record.region.start_key]

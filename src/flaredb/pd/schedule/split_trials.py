@@ -1,6 +1,7 @@
 """Compares what the parts of a split by load serve with what the whole region did, and merges them if that is less.
 
-Demand may have fallen instead. But then one region can serve it, as it has served more before.
+Demand may have fallen instead. But then one region can serve it, as it has served more before. Or each key may
+take more work now, as when an application follows an import. Then the merged region serves even less, and splits again.
 """
 
 from __future__ import annotations
@@ -47,7 +48,8 @@ def review_splits(view: View, forecast: Forecast) -> Operator | None:
             del loads.trials[key]
         elif operator := _undo(view, trial, *((left, right) if trial.moves_left else (right, left))):
             del loads.trials[key]
-            loads.splits[key] = replace(split, undone_ms=view.now_ms, stores=len(forecast.cpus))
+            least = KEPT_SHARE * trial.parts_keys_per_s
+            loads.splits[key] = replace(split, undone_ms=view.now_ms, stores=len(forecast.cpus), keys_per_s_min=least)
             return operator
     return None
 
@@ -70,6 +72,7 @@ def _is_in_doubt(
         served += [load.keys_per_s for record, load in reported if record is part and load.keys_per_s]
         if view.loads.is_saturated(part.leader.store_id):
             gain = max(gain, forecast.even_gain(part.leader.store_id))
+    trial.parts_keys_per_s = sum(served)
     trial.is_promising = sum(served) * gain >= PROMISED_GAIN_MIN * trial.keys_per_s
     if view.loads.is_changing or trial.low_since_ms is None:
         trial.low_since_ms = view.now_ms
