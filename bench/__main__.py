@@ -5,48 +5,67 @@ from __future__ import annotations
 import importlib
 import sys
 
-MEASUREMENTS = {
-    "compare": "FlareDB against etcd on this machine (the default; make bench)",
-    "report": "rewrite the table and chart of the last comparison",
-    "client": "the Python clients: FlareDB's, TiKV's official one, etcd's",
-    "transactions": "transactions from Python and Go, with and without contention, against etcd",
-    "workers": "worker processes with a synchronous client each, against PostgreSQL with two standbys",
-    "orders": "an application in the manner of TPC-C, in three layouts of regions, against PostgreSQL",
-    "juicefs": "JuiceFS creating files, with its metadata in FlareDB and in etcd",
-    "sync_call": "a synchronous get, against a bare blocking socket",
-    "database": "a database's single calls against raw ones and etcd; serializable transactions",
-    "watch": "how long events take to reach a watch of a database, and what it costs writers",
-    "deleted": "takes from a transactional queue, before and after many jobs",
-    "ranges": "range deletes, contention, counters, ids and large transactions",
-    "tables": "a page of a table with a million rows, against one with a thousand",
-    "split": "splits and many regions",
-    "spread": "a loaded database grows from three stores to six: throughput before and after",
-    "growth": "a cluster that grows, loses a store, gains one and is emptied; beside etcd",
-    "steady": "a large database under a constant load for half an hour: latency, lag, memory and disk",
-    "moves": "moves between stores",
-    "large_move": "a region grows to its limit, splits, and moves under load through a restart of PD",
-    "snapshot_stream": "sending a snapshot, against a plain copy",
-    "neighbour": "one client's gets and puts while others do their worst",
-    "sick": "time without service while a store or PD is killed, frozen or has a sick disk",
-    "network": "round trips and transfer times over slow links, beside etcd and plain TCP",
-    "slow_disk": "how long writes take while some disks are slower than the others",
-    "backup": "a backup under load, against a scan",
-    "continuous_backup": "what a continuous backup costs writers, and how it catches up",
-    "replay": "a restore from a continuous backup, against the time that writing took",
-    "tls": "what TLS costs",
-    "rights": "what rights by prefix cost",
-    "directory": "a database in a directory beside sqlite3, or its start beside another version",
-    "idle": "regions at rest, and a restart with a long log",
-    "many": "puts over many regions, store cores alone",
-    "profile": "where a store's time goes",
-    "store_core": "the store cores alone: CPU time of a put",
-    "raft_core": "the Raft core alone: entries per second, memory of a group",
-    "pd_regions": "time until a new PD leader knows all regions",
-    "pd_scale": "PD's core with 100 stores and 100,000 regions, by simulation",
-    "ab": "two versions of FlareDB against each other",
-    "cold_start": "what a cold command of the command line costs",
-    "sim": "the simulator: simulated cluster-hours per minute",
+FOLDERS = {
+    "comparison": {
+        "compare": "FlareDB against etcd on this machine (the default; make bench)",
+        "report": "rewrite the table and chart of the last comparison",
+    },
+    "applications": {
+        "workers": "worker processes with a synchronous client each, against PostgreSQL with two standbys",
+        "orders": "an application in the manner of TPC-C, in three layouts of regions, against PostgreSQL",
+        "juicefs": "JuiceFS creating files, with its metadata in FlareDB and in etcd",
+    },
+    "calls": {
+        "client": "the Python clients: FlareDB's, TiKV's official one, etcd's",
+        "transactions": "transactions from Python and Go, with and without contention, against etcd",
+        "sync_call": "a synchronous get, against a bare blocking socket",
+        "database": "a database's single calls against raw ones and etcd; serializable transactions",
+        "watch": "how long events take to reach a watch of a database, and what it costs writers",
+        "deleted": "takes from a transactional queue, before and after many jobs",
+        "ranges": "range deletes, contention, counters, ids and large transactions",
+        "tables": "a page of a table with a million rows, against one with a thousand",
+        "tls": "what TLS costs",
+        "rights": "what rights by prefix cost",
+        "directory": "a database in a directory beside sqlite3, or its start beside another version",
+        "cold_start": "what a cold command of the command line costs",
+    },
+    "scaling": {
+        "spread": "a loaded database grows from three stores to six: throughput before and after",
+        "growth": "a cluster that grows, loses a store, gains one and is emptied; beside etcd",
+        "steady": "a large database under a constant load for half an hour: latency, lag, memory and disk",
+    },
+    "regions": {
+        "split": "splits and many regions",
+        "moves": "moves between stores",
+        "large_move": "a region grows to its limit, splits, and moves under load through a restart of PD",
+        "snapshot_stream": "sending a snapshot, against a plain copy",
+        "idle": "regions at rest, and a restart with a long log",
+        "many": "puts over many regions, store cores alone",
+    },
+    "faults": {
+        "neighbour": "one client's gets and puts while others do their worst",
+        "sick": "time without service while a store or PD is killed, frozen or has a sick disk",
+        "network": "round trips and transfer times over slow links, beside etcd and plain TCP",
+        "slow_disk": "how long writes take while some disks are slower than the others",
+    },
+    "backups": {
+        "backup": "a backup under load, against a scan",
+        "continuous_backup": "what a continuous backup costs writers, and how it catches up",
+        "replay": "a restore from a continuous backup, against the time that writing took",
+    },
+    "components": {
+        "profile": "where a store's time goes",
+        "store_core": "the store cores alone: CPU time of a put",
+        "raft_core": "the Raft core alone: entries per second, memory of a group",
+        "pd_regions": "time until a new PD leader knows all regions",
+        "pd_scale": "PD's core with 100 stores and 100,000 regions, by simulation",
+        "sim": "the simulator: simulated cluster-hours per minute",
+    },
+    "ab": {
+        "ab": "two versions of FlareDB against each other",
+    },
 }
+MEASUREMENTS = {name: f"bench.{folder}.{name}" for folder, names in FOLDERS.items() for name in names}
 DEFAULT = "compare"
 
 
@@ -55,11 +74,14 @@ def main(argv: list[str] | None = None) -> None:
     argv = sys.argv[1:] if argv is None else argv
     name = argv[0] if argv[:1] and not argv[0].startswith("-") else ""
     if argv[:1] in (["--help"], ["-h"]):
-        print(__doc__, *(f"{each:12} {about}" for each, about in MEASUREMENTS.items()), sep="\n")
+        print(__doc__)
+        for folder, names in FOLDERS.items():
+            print(f"\n{folder}/: {importlib.import_module(f'bench.{folder}').__doc__}")
+            print(*(f"  {each:18} {about}" for each, about in names.items()), sep="\n")
         return
     if name and name not in MEASUREMENTS:
         raise SystemExit(f"no measurement {name!r}; there are {', '.join(MEASUREMENTS)}")
-    importlib.import_module(f"bench.{name or DEFAULT}").main(argv[1:] if name else argv)
+    importlib.import_module(MEASUREMENTS[name or DEFAULT]).main(argv[1:] if name else argv)
 
 
 if __name__ == "__main__":

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import pytest
-
-from bench import cold_start
+from bench.calls import cold_start
 
 
 @pytest.mark.nightly

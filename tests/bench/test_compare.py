@@ -10,15 +10,18 @@ from typing import Any
 
 import bench.__main__ as door
 import pytest
-from bench.demo import Demo
-from bench.etcd_client import EtcdByBytes
-from bench.etcd_cluster import EtcdCluster, etcd_binary
-from bench.flare_cluster import FlareCluster
-from bench.generator import Compiled, Figures, Generator, InPython, NoCompiler, Target, Work, flare_target
-from bench.report import write_report
+from bench.ab import ab
+from bench.calls import client
+from bench.comparison import compare
+from bench.comparison.report import write_report
+from bench.components import profile, store_core
+from bench.harness.demo import Demo
+from bench.harness.etcd_client import EtcdByBytes
+from bench.harness.etcd_cluster import EtcdCluster, etcd_binary
+from bench.harness.flare_cluster import FlareCluster
+from bench.harness.load.generator import Compiled, Figures, Generator, InPython, NoCompiler, Target, Work, flare_target
 
 import flaredb
-from bench import ab, client, compare, profile, store_core
 from flaredb.local.plan import private_plan
 from flaredb.local.ports import PortPicker
 from flaredb.local.waiting import wait_until

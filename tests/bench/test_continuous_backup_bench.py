@@ -3,8 +3,7 @@
 import sys
 
 import pytest
-
-from bench import continuous_backup
+from bench.backups import continuous_backup
 
 
 @pytest.mark.process

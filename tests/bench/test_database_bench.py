@@ -1,8 +1,7 @@
 """The measurement of a database's calls, run tiny so that it cannot rot; no figure is judged."""
 
 import pytest
-
-from bench import database
+from bench.calls import database
 
 pytestmark = [pytest.mark.process, pytest.mark.nightly]
 

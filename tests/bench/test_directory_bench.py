@@ -1,8 +1,7 @@
 """The measurement of a directory, run tiny so that it cannot rot; no figure is judged."""
 
 import pytest
-
-from bench import directory
+from bench.calls import directory
 
 pytestmark = [pytest.mark.process, pytest.mark.nightly]
 

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import pytest
-
-from bench import growth
+from bench.scaling import growth
 
 pytestmark = [pytest.mark.process, pytest.mark.nightly]
 TINY = ["--sizes", "0.001,0.002", "--seconds", "0.2", "--patience", "0.5"]

@@ -1,8 +1,7 @@
 """The benchmarks of regions at rest and of many regions, run tiny so that they cannot rot; only memory is judged."""
 
 import pytest
-
-from bench import idle, many
+from bench.regions import idle, many
 
 
 @pytest.mark.nightly

@@ -3,9 +3,8 @@
 import shutil
 
 import pytest
-from bench.etcd_cluster import etcd_binary
-
-from bench import juicefs
+from bench.applications import juicefs
+from bench.harness.etcd_cluster import etcd_binary
 
 
 def test_without_juicefs_it_says_so(capsys, monkeypatch, tmp_path):

@@ -11,10 +11,11 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from bench.demo import Demo
-from bench.routes import find_routes
+from bench.harness.demo import Demo
+from bench.harness.load import kv_load
+from bench.harness.routes import find_routes
+from bench.regions import split
 
-from bench import kv_load, split
 from flaredb.local.plan import private_plan
 from flaredb.local.ports import PortPicker
 from flaredb.local.probe import ProbeFailed

@@ -5,8 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-
-from bench import large_move
+from bench.regions import large_move
 
 pytestmark = [pytest.mark.process, pytest.mark.nightly]
 

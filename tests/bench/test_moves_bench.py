@@ -6,8 +6,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from bench.harness import move_rig
+from bench.regions import moves
 
-from bench import move_rig, moves
 from flaredb.local.probe import asked_again, status_json
 
 pytestmark = [pytest.mark.process, pytest.mark.nightly]

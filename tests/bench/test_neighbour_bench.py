@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+from bench.faults import neighbour
 
-from bench import neighbour
 from flaredb.model.limits import MIB
 
 pytestmark = [pytest.mark.process, pytest.mark.nightly]

@@ -6,8 +6,8 @@ import subprocess
 import sys
 
 import pytest
-from bench.machine import ROOT
-from bench.network_links import UNAVAILABLE
+from bench.faults.network_links import UNAVAILABLE
+from bench.harness.machine import ROOT
 
 from tests.patience import HANG_S
 

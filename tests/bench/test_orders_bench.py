@@ -4,10 +4,11 @@ from dataclasses import replace
 from importlib.util import find_spec
 
 import pytest
-from bench.orders_app import LAYOUTS, MIX, FlareShop, Scale
-from bench.orders_audit import audit, read_books
+from bench.applications import orders, workers
+from bench.applications.orders_app import LAYOUTS, MIX, FlareShop, Scale
+from bench.applications.orders_audit import audit, read_books
+from bench.harness import postgres_cluster
 
-from bench import orders, postgres_cluster, workers
 from flaredb.testing import MemoryDatabase
 
 SCALE = Scale(warehouses=2, items=15, customers=3)

@@ -3,7 +3,7 @@
 from collections import Counter
 
 import pytest
-from bench.orders_app import FlareShop, Scale, split_keys
+from bench.applications.orders_app import FlareShop, Scale, split_keys
 
 import flaredb
 from flaredb.client.driver import Driver

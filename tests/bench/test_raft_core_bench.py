@@ -1,8 +1,7 @@
 """The benchmark of the Raft core, run tiny so that it cannot rot; only the memory of a group is judged here."""
 
 import pytest
-
-from bench import raft_core
+from bench.components import raft_core
 
 
 @pytest.mark.nightly

@@ -1,8 +1,7 @@
 """The measurements of ranges and contention, run tiny so that they cannot rot; no figure is judged."""
 
 import pytest
-
-from bench import ranges
+from bench.calls import ranges
 
 pytestmark = [pytest.mark.process, pytest.mark.nightly]
 

@@ -1,8 +1,7 @@
 """The benchmark of snapshots, run tiny so that it cannot rot."""
 
 import pytest
-
-from bench import snapshot_stream
+from bench.regions import snapshot_stream
 
 
 @pytest.mark.nightly

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from bench.cpu_shares import CpuShares, NoControlGroups
-
-from bench import spread
+from bench.scaling import spread
+from bench.scaling.cpu_shares import CpuShares, NoControlGroups
 
 pytestmark = [pytest.mark.process, pytest.mark.nightly]
 

@@ -5,8 +5,7 @@ import sys
 from importlib.util import find_spec
 
 import pytest
-
-from bench import steady
+from bench.scaling import steady
 
 
 @pytest.mark.process

@@ -1,8 +1,7 @@
 """The measurement of tables, run tiny so that it cannot rot; no figure is judged."""
 
 import pytest
-
-from bench import tables
+from bench.calls import tables
 
 
 @pytest.mark.process

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import pytest
-
-from bench import tls
+from bench.calls import tls
 
 
 @pytest.mark.process

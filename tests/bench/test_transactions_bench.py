@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import pytest
-
-from bench import transactions
+from bench.calls import transactions
 
 pytestmark = [pytest.mark.process, pytest.mark.nightly]
 

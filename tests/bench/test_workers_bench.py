@@ -3,8 +3,8 @@
 from importlib.util import find_spec
 
 import pytest
-
-from bench import postgres_cluster, workers
+from bench.applications import workers
+from bench.harness import postgres_cluster
 
 
 def test_a_round_lasts_until_its_last_call_has_returned():

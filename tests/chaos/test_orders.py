@@ -1,4 +1,4 @@
-"""The application of bench/orders_app.py keeps its books while regions split and move, and servers are killed."""
+"""The application of ``bench orders`` keeps its books while regions split and move, and servers are killed."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from itertools import cycle
 from typing import Any
 
 import pytest
-from bench.orders_app import DISTRICTS, MIX, FlareShop, Scale, tenant_prefix
-from bench.orders_audit import Books, audit, read_books
+from bench.applications.orders_app import DISTRICTS, MIX, FlareShop, Scale, tenant_prefix
+from bench.applications.orders_audit import Books, audit, read_books
 
 import flaredb
 from flaredb.local.probe import RegionView

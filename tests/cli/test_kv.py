@@ -219,7 +219,7 @@ async def test_while_pd_waits_for_stores_its_address_is_not_doubted(tmp_path: Pa
 
 
 def test_get_loads_only_what_it_needs() -> None:
-    """The guard of `flaredb kv get`'s start: bench/cold_start.py has the figure."""
+    """The guard of `flaredb kv get`'s start: bench/calls/cold_start.py has the figure."""
     heavy = {
         *("uvloop", "rich", "aiohttp", "rocksdict", "msgspec", "prompt_toolkit", "tomllib", "difflib", "json"),
         *("flaredb.server", "flaredb.store", "flaredb.pd", "flaredb.raft", "flaredb.sim", "flaredb.engine"),

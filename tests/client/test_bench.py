@@ -1,4 +1,4 @@
-"""The benchmark of bench/client.py, tiny, so that it does not rot."""
+"""The benchmark of bench/calls/client.py, tiny, so that it does not rot."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import sys
 from types import SimpleNamespace
 
 import pytest
-from bench.client import closed_loop
+from bench.calls.client import closed_loop
 
 from flaredb.testing import AsyncMemoryClient, Cluster
 from tests.patience import HANG_S
@@ -24,7 +24,7 @@ async def test_the_loop_counts(monkeypatch: pytest.MonkeyPatch) -> None:
         now_s += 1 / 16
         await db.put(key, b"v")
 
-    monkeypatch.setattr("bench.client.time", SimpleNamespace(perf_counter=lambda: now_s))
+    monkeypatch.setattr("bench.calls.client.time", SimpleNamespace(perf_counter=lambda: now_s))
     result = await closed_loop(put, 3, 2.0, 1.0)
     assert result["per_s"] == 16, "the 16 operations of the warm-up are not counted"
     assert (result["p50_ms"], result["p99_ms"]) == (187.5, 187.5), "three operations are under way at a time"
@@ -36,7 +36,7 @@ async def test_the_loop_counts(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_each_client_can_be_measured(shared_cluster: Cluster, client: str) -> None:
     if client == "official" and importlib.util.find_spec("tikv_client") is None:
         pytest.skip("the official client has no wheel for this Python")
-    command = [sys.executable, "-m", "bench.client", "--pd", shared_cluster.address, "--client", client]
+    command = [sys.executable, "-m", "bench.calls.client", "--pd", shared_cluster.address, "--client", client]
     # Without a warm-up the first operation counts, however long it takes.
     command += ["--op", "put", "--at-once", "2", "--seconds", "0.3", "--warm-up", "0"]
     ran = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=HANG_S)

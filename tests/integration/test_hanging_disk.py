@@ -5,7 +5,7 @@ import sys
 from contextlib import suppress
 
 import pytest
-from bench.sick_faults import inflict, prepare
+from bench.faults.sick_faults import inflict, prepare
 
 from flaredb.status.gather import gather
 from flaredb.status.pd_http import Pd

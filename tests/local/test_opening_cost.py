@@ -1,4 +1,4 @@
-"""What is loaded before a directory serves its first call. bench/directory.py measures how long that takes."""
+"""What is loaded before a directory serves its first call. bench/calls/directory.py measures how long that takes."""
 
 from __future__ import annotations
 

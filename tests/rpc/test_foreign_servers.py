@@ -14,7 +14,7 @@ from typing import Any
 
 import grpc
 import pytest
-from bench.etcd_cluster import etcd_binary
+from bench.harness.etcd_cluster import etcd_binary
 
 from flaredb import aio
 from flaredb.rpc import kv

@@ -1,0 +1,1 @@
+"""FlareDB against itself, with one thing changed."""

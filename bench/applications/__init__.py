@@ -1,0 +1,1 @@
+"""Whole applications, beside PostgreSQL or etcd."""

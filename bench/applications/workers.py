@@ -1,0 +1,225 @@
+"""Worker processes with one synchronous client each, against PostgreSQL: ``python -m bench workers``.
+
+FlareDB has three stores with default settings. PostgreSQL has two standbys, one of which syncs each commit.
+The sides take turns. A ratio is the median over the rounds, with the lowest and highest round beside it.
+
+get, put     one of 20,000 keys
+increment    all workers on one counter
+transfer     a serializable transaction that reads and writes two of 20,000 accounts
+regions      the same with the accounts in three regions, against one region
+contended    transfers among 20 accounts
+queue        put, claim and done of a job; in PostgreSQL by SKIP LOCKED, without deadlines
+insert       a record into a table with two indexes, one of them unique
+spread       the same with the definition, the indexes and the rows in three regions, against one region
+page         50 records by an index
+scan         1,000 pairs; from here on, rate and CPU time count rows
+load         1,000 new pairs in one transaction; in PostgreSQL by executemany, not by COPY
+load_table   the same with records
+"""
+
+from __future__ import annotations
+
+import argparse
+import importlib.util
+import json
+import os
+import select
+import signal
+import statistics
+import subprocess
+import sys
+from contextlib import ExitStack, closing
+from itertools import pairwise
+from pathlib import Path
+from typing import Any
+
+from bench.applications.workers_calls import BATCH
+from bench.harness.machine import ROOT
+from bench.harness.postgres_cluster import PROGRAMS, postgres_cluster, postgres_directory, without_postgres_variables
+from bench.harness.ratios import middle, with_spread
+
+IN_BATCHES = ("scan", "load", "load_table")
+IN_REGIONS = {"regions": "transfer", "spread": "insert"}
+WORKS = ("get", "put", "increment", "transfer", "contended", "queue", "insert", *IN_REGIONS, "page", *IN_BATCHES)
+SOURCE = ROOT / "src"
+RESPONSE_SECONDS_MAX = 180
+STOP_SECONDS_MAX = 30
+WARM_UP_SHARE = 0.2
+"""Of a round's time. Each side does the work for so long before the first round."""
+
+Figures = dict[str, float]
+
+
+class Child:
+    """A process that runs ``module``, and imports FlareDB from ``source``."""
+
+    def __init__(self, source: Path, module: str = "bench.applications.workers_process", **role: Any) -> None:
+        self._process = subprocess.Popen(
+            [sys.executable, "-P", "-m", module],
+            env=without_postgres_variables() | {"PYTHONPATH": f"{source}{os.pathsep}{ROOT}"},
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            text=True,
+            process_group=0,
+        )
+        self.send(role)
+
+    def send(self, request: Any) -> None:
+        self._is_busy = True
+        print(json.dumps(request), file=self._process.stdin, flush=True)
+
+    def receive(self, after_seconds: float = 0) -> Any:
+        """Errors: SystemExit if the process has ended, or hangs."""
+        output = self._process.stdout
+        assert output is not None
+        if not select.select([output], [], [], after_seconds + RESPONSE_SECONDS_MAX)[0]:
+            raise SystemExit(f"process {self._process.pid} has not responded for {RESPONSE_SECONDS_MAX} s")
+        if not (line := output.readline()):
+            raise SystemExit(f"process {self._process.pid} has ended with status {self._process.wait()}")
+        self._is_busy = False
+        return json.loads(line)
+
+    def close(self) -> None:
+        if self._is_busy:  # the measurement was interrupted, and a call may take long
+            self._process.terminate()
+        with self._process:
+            try:
+                self._process.communicate(timeout=STOP_SECONDS_MAX)
+            finally:
+                self._process.kill()
+
+
+class Side:
+    """The workers of one database, which they fill first. They end with ``stack``."""
+
+    def __init__(self, stack: ExitStack, name: str, source: Path, url: str, processes: int) -> None:
+        self.name = name
+        self._workers = [stack.enter_context(closing(Child(source, worker=n, url=url))) for n in range(processes)]
+        for worker in self._workers:
+            worker.receive()
+        self.call_once("prepare")
+        self.call_once("check")  # which also waits until that commit has released its locks
+
+    def call_once(self, call: str) -> None:
+        self._workers[0].send([call, 0])
+        self._workers[0].receive()
+
+    def run(self, call: str, seconds: float) -> Figures:
+        """One round, which lasts until the last call has returned."""
+        for worker in self._workers:
+            worker.send([call, seconds])
+        return figures_of([worker.receive(seconds) for worker in self._workers], BATCH if call in IN_BATCHES else 1)
+
+
+def flare_side(stack: ExitStack, name: str, source: Path, processes: int, split_for: str = "") -> Side:
+    """Start a cluster and its workers. ``split_for``: the call whose keys lie in three regions."""
+    url = stack.enter_context(closing(Child(source, split_for=split_for))).receive()
+    return Side(stack, name, source, url, processes)
+
+
+def figures_of(results: list[dict[str, Any]], rows_per_call: int) -> Figures:
+    """Of one round, from the results of all workers."""
+    moments = [each["moments"] for each in results]
+    calls_s = [end - start for each in moments for start, end in pairwise(each)]
+    done = len(calls_s) * rows_per_call
+    return {
+        "rate": done / (max(map(max, moments)) - min(map(min, moments))),
+        "median_ms": statistics.median(calls_s) * 1000,
+        "longest_ms": max(calls_s) * 1000,
+        "cpu_us": sum(each["cpu_s"] for each in results) / done * 1e6,
+    }
+
+
+def compare(work: str, sides: list[Side], rounds: int, seconds: float) -> None:
+    """Print a line for each side, with its ratio to the first."""
+    call = IN_REGIONS.get(work, work)
+    runs: dict[Side, list[Figures]] = {side: [] for side in sides}
+    for side in sides:
+        side.run(call, seconds * WARM_UP_SHARE)
+    for number in range(rounds):
+        first = number % len(sides)
+        for side in sides[first:] + sides[:first]:
+            runs[side].append(side.run(call, seconds))
+    for side, own in runs.items():
+        if call in ("transfer", "contended"):
+            side.call_once("check")
+        pair = {"ours": own, "theirs": runs[sides[0]]}
+        _print_row(
+            work,
+            side.name,
+            f"{middle(own, 'rate'):,.0f}",
+            "" if side is sides[0] else with_spread(pair, "rate"),
+            f"{middle(own, 'median_ms'):,.2f}",
+            f"{max(each['longest_ms'] for each in own):,.0f}",
+            f"{middle(own, 'cpu_us'):,.1f}",
+        )
+
+
+def _print_row(*cells: str) -> None:
+    print("{:<12}{:<20}{:>11}{:>23}{:>11}{:>12}{:>15}".format(*cells), flush=True)
+
+
+def _arguments(argv: list[str] | None) -> argparse.Namespace:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--work", nargs="+", choices=WORKS, default=WORKS, metavar="WORK", help="by default all")
+    parser.add_argument("--rows", type=int, default=0, help="load so many more pairs first, except into three regions")
+    return parse_with_sides(parser, argv, rounds=7, seconds=1.5, oldest="0.4")
+
+
+def parse_with_sides(
+    parser: argparse.ArgumentParser, argv: list[str] | None, rounds: int, seconds: float, oldest: str
+) -> argparse.Namespace:
+    """Add the options of a comparison with PostgreSQL, and parse. ``sources`` has FlareDB's sides by name."""
+    parser.add_argument("--processes", type=int, default=8, help="workers of each side")
+    parser.add_argument("--rounds", type=int, default=rounds)
+    parser.add_argument("--seconds", type=float, default=seconds, help="of one side in one round")
+    parser.add_argument("--before", type=Path, metavar="SRC", help=f"add a side: src of a checkout, from {oldest} on")
+    parser.add_argument(
+        "--postgres",
+        type=Path,
+        metavar="BIN",
+        help="the directory of PostgreSQL's programs; by default found by PATH, by pg_config, or where Debian has them",
+    )
+    arguments = parser.parse_args(argv)
+    if min(arguments.processes, arguments.rounds, arguments.seconds) <= 0:
+        parser.error("--processes, --rounds and --seconds must be above 0")
+    if arguments.before and not (arguments.before / "flaredb" / "__init__.py").exists():
+        parser.error(f"--before: {arguments.before} does not hold the package flaredb")
+    arguments.postgres = postgres_directory(arguments.postgres)
+    if arguments.postgres is None:
+        parser.error(f"install PostgreSQL's server, or give --postgres a directory with {', '.join(PROGRAMS)}")
+    if importlib.util.find_spec("psycopg") is None:
+        parser.error("psycopg is missing: pip install --no-deps -r requirements/bench.txt")
+    arguments.sources = {"FlareDB": SOURCE} | ({"before": arguments.before.resolve()} if arguments.before else {})
+    return arguments
+
+
+def main(argv: list[str] | None = None) -> None:
+    """Start all sides, and compare them in each work."""
+    arguments = _arguments(argv)
+    processes, rounds, seconds = arguments.processes, arguments.rounds, arguments.seconds
+    sources = arguments.sources
+    with ExitStack() as stack:
+        # PostgreSQL would outlive this process, so SIGTERM must unwind the stack too.
+        stack.callback(signal.signal, signal.SIGTERM, signal.signal(signal.SIGTERM, signal.default_int_handler))
+        url, version = stack.enter_context(postgres_cluster(arguments.postgres))
+        postgres = Side(stack, "PostgreSQL", SOURCE, url, processes)
+        ours = [flare_side(stack, name, source, processes) for name, source in sources.items()]
+        for side in (postgres, *ours):
+            for _ in range(arguments.rows // BATCH):
+                side.call_once("load")
+        print(f"PostgreSQL {version}; {processes} processes, {rounds} rounds of {seconds:g} s")
+        _print_row("work", "side", "per second", "ratio (spread)", "median ms", "longest ms", "client CPU µs")
+        for work in arguments.work:
+            if work not in IN_REGIONS:
+                compare(work, [postgres, *ours], rounds, seconds)
+                continue
+            for side in ours:
+                with ExitStack() as briefly:  # even an idle cluster takes CPU time from the others
+                    name, source = f"{side.name}, 3 regions", sources[side.name]
+                    split = flare_side(briefly, name, source, processes, IN_REGIONS[work])
+                    compare(work, [side, split], rounds, seconds)
+
+
+if __name__ == "__main__":
+    main()

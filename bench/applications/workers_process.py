@@ -1,0 +1,61 @@
+"""A child of ``python -m bench workers``, with the FlareDB of its side: a worker, or the owner of a cluster.
+
+It responds to each line of JSON with one, and ends with its input. The first line says what it is.
+"""
+
+from __future__ import annotations
+
+import json
+import sys
+import time
+from collections.abc import Callable
+from contextlib import closing
+from typing import Any
+
+from bench.applications.workers_calls import ACCOUNTS, FlareCalls, PostgresCalls, account
+
+from flaredb.model.keys import encode_memcomparable
+from flaredb.testing import Cluster
+from flaredb.tuples import pack
+
+SPLIT_KEYS = {
+    "transfer": [account(ACCOUNTS // 3), account(ACCOUNTS * 2 // 3)],
+    "insert": [pack(("table", "orders", part)) for part in ("index", "row")],
+}
+
+
+def own_cluster(split_for: str) -> None:
+    """Run three stores with default settings, and one region or three."""
+    firsts = SPLIT_KEYS.get(split_for, [])
+    with Cluster(split_keys=["hex:" + encode_memcomparable(key).hex() for key in firsts]) as cluster:
+        _respond(cluster.url)
+        sys.stdin.read()
+
+
+def work(worker: int, url: str) -> None:
+    """Make the calls that the input asks for."""
+    with closing(PostgresCalls(worker, url) if url.startswith("postgresql:") else FlareCalls(worker, url)) as calls:
+        _respond(None)
+        for name, seconds in map(json.loads, sys.stdin):
+            _respond(repeat(getattr(calls, name), seconds))
+
+
+def repeat(call: Callable[[], None], seconds: float) -> dict[str, Any]:
+    """Call for so long, and at least once. Returns the moments between the calls, and the CPU time of all."""
+    cpu_before_s, moments = time.process_time(), [time.monotonic()]
+    while moments[-1] - moments[0] <= seconds:
+        call()
+        moments.append(time.monotonic())
+    return {"moments": moments, "cpu_s": time.process_time() - cpu_before_s}
+
+
+def _respond(result: Any) -> None:
+    print(json.dumps(result), flush=True)
+
+
+if __name__ == "__main__":
+    role = json.loads(sys.stdin.readline())
+    if "split_for" in role:
+        own_cluster(**role)
+    else:
+        work(**role)

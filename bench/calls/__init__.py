@@ -1,0 +1,1 @@
+"""What one kind of call, or one feature, costs a program."""

@@ -1,0 +1,1 @@
+"""One component at a time: the store, Raft, PD and the simulator."""

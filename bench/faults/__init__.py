@@ -1,0 +1,1 @@
+"""Failing servers, slow disks and links, and clients that disturb others."""

@@ -1,0 +1,1 @@
+"""What the benchmarks share: clusters to measure, load for them, and reporting."""

@@ -1,0 +1,1 @@
+"""Splits, moves and large numbers of regions."""

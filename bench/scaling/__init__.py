@@ -1,0 +1,1 @@
+"""More stores, more data and longer runs."""
