@@ -81,4 +81,4 @@ def _print_end(findings: list[Finding]) -> None:
     problems = sum(finding.severity == 2 for finding in findings)
     warnings = sum(finding.severity == 1 for finding in findings)
     parts = [count(number, noun) for number, noun in ((problems, "problem"), (warnings, "warning")) if number]
-    echo(f"\n{' and '.join(parts) or 'All is well'}{'' if parts else ': nothing to mend'}.")
+    echo(f"\n{' and '.join(parts) or 'All is well'}.")

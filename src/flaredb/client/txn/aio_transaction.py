@@ -166,7 +166,7 @@ class Transaction(_Reads, DictCalls, AsyncDictWrites):
         return self._order.change(plan, timeout)
 
     def join(self) -> Participation[AsyncCallOrder]:
-        """What a recipe needs to take part in this transaction; its attributes are internal. Errors: ClosedError."""
+        """Internal: what a recipe needs to take part in this transaction. Errors: ClosedError."""
         self._operations.txn.check_open()
         return self._participation
 

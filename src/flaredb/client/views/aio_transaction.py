@@ -109,7 +109,7 @@ class TypedTransaction(TypedWrites[K, V]):
         await self._calls.lock(*self._coding.names(keys))
 
     def join(self) -> Participation[AsyncCallOrder]:
-        """As Transaction's."""
+        """Internal: what a recipe needs to take part in this transaction. Errors: ClosedError."""
         return self._calls.join()
 
     async def commit(self) -> None:

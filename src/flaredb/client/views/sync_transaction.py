@@ -107,7 +107,7 @@ class TypedTransaction(TypedWrites[K, V]):
         self._calls.lock(*self._coding.names(keys))
 
     def join(self) -> Participation[SyncCallOrder]:
-        """As Transaction's."""
+        """Internal: what a recipe needs to take part in this transaction. Errors: ClosedError."""
         return self._calls.join()
 
     def commit(self) -> None:

@@ -247,7 +247,7 @@ class Queue(Counted, Generic[V]):
     # ------------------------------------------------ what jobs call
 
     async def finish(self, job_id: bytes, owner: bytes, *, txn: Txn | None = None) -> None:
-        """What ``Job.done`` calls. Use that instead."""
+        """Internal: use ``Job.done`` instead."""
         if txn is None:
             await whole(self._jobs.finish(job_id, owner))
             return
@@ -264,7 +264,7 @@ class Queue(Counted, Generic[V]):
         reason: str | BaseException | None = None,
         txn: Txn | None = None,
     ) -> None:
-        """What ``Job.retry`` calls. Use that instead."""
+        """Internal: use ``Job.retry`` instead."""
         after = seconds_of(after)
         check_at_least(0, after=after)
         after = min(after, DELAY_S_MAX)  # an exponential backoff would outgrow timestamps
@@ -278,7 +278,7 @@ class Queue(Counted, Generic[V]):
             await whole(self._jobs.give_back(job_id, owner, after))
 
     async def extend(self, job_id: bytes, owner: bytes, deadline: float | timedelta) -> bool:
-        """What ``Job.extend`` calls. Use that instead."""
+        """Internal: use ``Job.extend`` instead."""
         deadline = seconds_of(deadline)
         if not deadline > 0:
             raise ValueError(f"deadline must be above 0, not {deadline}")
