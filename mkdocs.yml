@@ -31,6 +31,7 @@ nav:
   - TLS and rights: docs/security.md
   - Python API: docs/reference/python.md
   - Details: docs/reference/details.md
+  - Upgrades from 0.1 to 0.3: docs/reference/older-upgrades.md
   - Commands: docs/reference/commands.md
   - Metrics: docs/reference/metrics.md
   - Settings: docs/configuration.md

@@ -27,6 +27,7 @@ from flaredb.wire.errors import MEMBERS
 E = TypeVar("E")
 DOCS = Path(__file__).resolve().parents[1] / "docs"
 _PLAIN_TYPE = re.compile(r"^(true or false$|a (string|list of strings|duration|size|(whole )?number)( of| that is)?)")
+_OBVIOUS_LIMIT = re.compile(r"not empty|at least 1(ms|B)?|at most (1000000000|2147483647|10000d|4096PiB)")
 
 
 def table(head: Sequence[str], rows: Iterator[Sequence[str]]) -> str:
@@ -76,6 +77,7 @@ def shown(name: str, value: Any) -> str:
 def meaning(info: msgspec.structs.FieldInfo, note: str) -> str:
     """A setting's docstring, and the values that it allows if its default does not show them."""
     limits = _PLAIN_TYPE.sub("", allowed(info.name, info.type)).strip()
+    limits = " and ".join(limit for limit in limits.split(" and ") if not _OBVIOUS_LIMIT.fullmatch(limit))
     return f"{note} Allowed: {limits}." if note and limits else note
 
 
@@ -254,9 +256,8 @@ CONFIGURATION = """\
 
 This page lists every setting of a store and of PD. They are read from a TOML file (`flaredb server --config FILE`,
 `flaredb pd --config FILE`). A flag overrides the file, the file overrides its profile, and the profile overrides the
-default. An unknown key is refused, and the error suggests the closest one. `flaredb config check FILE` checks a file,
-`flaredb config show --diff` shows what differs from the defaults, and `GET /config` on a store's status address returns
-the settings in effect.
+default. [`flaredb config check`](cli.md#configuration-files) names unknown keys and values that are out of range, such
+as 0 for most intervals. `GET /config` on a store's status address returns the settings in effect.
 
 Keys have the same names as in TiKV and its PD where the meaning is the same. Remarks such as "TiKV: 1s" or "PD: 3s"
 give the default there. A value has the type of its default. Write durations as strings such as `"10s"` or `"500ms"`,

@@ -16,7 +16,7 @@ HERE = Path(__file__).parent
 RECORDED = {file.stem: json.loads(file.read_text()) for file in sorted((HERE / "recorded").glob("*.json"))}
 
 CONTRADICTED = {"0.1.0": {"columns of ctl member", "python flaredb.raft.Config", "python flaredb.ClientOptions"}}
-"""Version 0.2 has other positions here, and wins: see docs/upgrades.md. ClientOptions tells the two apart by type."""
+"""Version 0.2 has other positions here, and wins (older-upgrades.md). ClientOptions tells the two apart by type."""
 
 
 def breaks(before, now):

@@ -7,7 +7,7 @@ from flaredb.status.words import named
 
 FULL_STOP = (
     "this one upgrade needs a full stop: stop all stores and PD, then start them all with the new version on their "
-    "data directories (docs/upgrades.md)"
+    "data directories (docs/reference/older-upgrades.md)"
 )
 
 
