@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 from contextlib import closing, suppress
 from random import Random
 
@@ -11,6 +10,7 @@ import pytest
 from flaredb.engine.base import BadBlock, BadTable, EngineCorrupted
 from flaredb.engine.rocks import open_rocks
 from flaredb.engine.rocks_options import RocksOptions
+from tests.engine.killed import copy_live
 
 LENIENT = RocksOptions(is_compaction_paused=True, accepts_bad_tables=True)
 KEYS = [b"%03d" % at for at in range(100)]
@@ -71,7 +71,7 @@ def test_a_damaged_log_is_refused_beside_a_bad_table(tmp_path):
     with closing(open_rocks(tmp_path / "running", LENIENT)) as engine:
         write(engine, NEW)
         write(engine, NEW)
-        shutil.copytree(tmp_path / "running", tmp_path / "killed")
+        copy_live(tmp_path / "running", tmp_path / "killed")
     flip(max((tmp_path / "killed").glob("*.log")), 100)
     with pytest.raises(EngineCorrupted, match="record"):
         open_rocks(tmp_path / "killed", LENIENT)
@@ -81,7 +81,7 @@ def test_an_interrupted_write_is_no_damage_beside_a_bad_table(tmp_path):
     damaged(tmp_path / "running", -3)
     with closing(open_rocks(tmp_path / "running", LENIENT)) as engine:
         write(engine, {b"new": b"1"})
-        shutil.copytree(tmp_path / "running", tmp_path / "killed")
+        copy_live(tmp_path / "running", tmp_path / "killed")
         write(engine, NEW)
         log = max((tmp_path / "running").glob("*.log"))
         (tmp_path / "killed" / log.name).write_bytes(log.read_bytes()[:-100])
