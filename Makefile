@@ -63,7 +63,7 @@ thorough: $(DEV) ## only what test-all adds to test
 	@$(PYTEST) -m 'thorough and not soak and not nightly$(if $(ONLY), and $(ONLY))'
 
 nightly: $(DEV) ## what CI leaves out: new seeds of the simulator, trial runs of bench/, PD's failover, then `newest`
-	@$(PYTEST) -m 'nightly and not timed'
+	@$(PYTEST) -m 'nightly and not timed and not soak'
 	@$(PYTEST) -m timed -n 0
 	@$(MAKE) --no-print-directory newest
 

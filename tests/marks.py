@@ -1,4 +1,4 @@
-"""Dividing the cases of one test between `make test` and `make thorough`."""
+"""Dividing the cases of one test between `make test`, `make thorough` and `make nightly`."""
 
 import pytest
 
@@ -6,6 +6,11 @@ import pytest
 def quick_first(count, cases):
     """Parameters of which `make test` runs the first ``count``, and `make thorough` the others."""
     return [pytest.param(case, marks=[pytest.mark.thorough] * (at >= count)) for at, case in enumerate(cases)]
+
+
+def nightly_after(count, cases):
+    """Parameters of which CI runs the first ``count``, and `make nightly` the others."""
+    return [pytest.param(case, marks=[pytest.mark.nightly] * (at >= count)) for at, case in enumerate(cases)]
 
 
 conflicts_with_itself = pytest.mark.filterwarnings("ignore::flaredb.errors.SelfConflictWarning")

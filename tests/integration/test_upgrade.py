@@ -20,6 +20,7 @@ from flaredb.store.messages import INSTALLED
 from flaredb.testing import Cluster as KeptCluster
 from tests.integration.cluster import Cluster
 from tests.integration.upgrade_load import Load
+from tests.marks import nightly_after
 from tests.patience import HANG_S
 from tests.tidy.sources import ROOT
 
@@ -79,7 +80,7 @@ SHORT_LOGS = {
 }
 
 
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", nightly_after(2, reversed(RELEASES)))
 def test_a_database_is_upgraded_under_load_and_taken_back(tmp_path: Path, release: str) -> None:
     former = environment_of(RELEASES[release], tmp_path)
     former_format = NEWEST_FORMATS[release]
@@ -122,7 +123,7 @@ def test_a_database_is_upgraded_under_load_and_taken_back(tmp_path: Path, releas
         assert not upgraded(tmp_path)
 
 
-@pytest.mark.parametrize("release", ["0.3.0", "0.4.0"])
+@pytest.mark.parametrize("release", nightly_after(1, ["0.4.0", "0.3.0"]))
 def test_ranges_are_deleted_throughout_an_upgrade_and_then_end_the_way_back(tmp_path: Path, release: str) -> None:
     former = environment_of(RELEASES[release], tmp_path)
     cluster = Cluster(tmp_path, 3, config=SHORT_LOGS)

@@ -56,7 +56,7 @@ def _one_of_each_shape() -> list[object]:
     return [_parameter(mutant) for mutant in by_shape.values()]
 
 
-@pytest.mark.thorough
+@pytest.mark.nightly
 @pytest.mark.parametrize("mutant", _one_of_each_shape())
 def test_without_the_bug_the_same_options_pass(mutant: Mutant) -> None:
     """This shows that the violation comes from the bug, not from the options of the run."""
