@@ -4,6 +4,8 @@ import functools
 import logging
 import runpy
 import secrets
+import subprocess
+import sys
 from collections import defaultdict
 from dataclasses import dataclass
 from datetime import date
@@ -412,3 +414,8 @@ def test_a_module_that_is_loaded_again_keeps_its_results(cache, tmp_path):
     path = tmp_path / "roles.py"
     path.write_text("@cache\ndef role(user, site='main', tags=()):\n    return fresh()\nresult = role(7)")
     assert len({runpy.run_path(path, {"cache": cache, "fresh": fresh})["result"] for _ in range(2)}) == 1
+
+
+def test_recipes_do_not_load_the_tables():
+    code = "import sys, flaredb.recipes.aio; sys.exit('flaredb.client.tables' in sys.modules)"
+    subprocess.run([sys.executable, "-c", code], check=True, timeout=60)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import logging
+import sys
 import typing
 from collections.abc import Awaitable, Callable, Collection
 from datetime import timedelta
@@ -12,7 +13,6 @@ from typing import Any, ParamSpec, TypeVar
 import msgspec
 
 from flaredb import codecs
-from flaredb.client.tables.aio_table import Table
 from flaredb.client.views.aio_view import View
 from flaredb.errors import ClientError
 from flaredb.recipes.aio.calls import DbOrView, Key, locate
@@ -140,6 +140,7 @@ def _stand_in(db: Db, value: Any) -> Any:
     if issubclass(kind, View):
         codec = value._coding.codec
         return "view", value.raw, value.prefix, _decoder_name(codec.decode_key), _decoder_name(codec.decode_value)
-    if issubclass(kind, Table):
+    tables = sys.modules.get("flaredb.client.tables.aio_table")  # a program without tables need not load them
+    if issubclass(kind, getattr(tables, "Table", ())):
         return "table", value._source, value._declared.layout.definition, repr(value._declared.records.kind)
     return ("database",) if value is db else value._function if kind is Cached else value
