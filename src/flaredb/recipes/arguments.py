@@ -5,6 +5,8 @@ from __future__ import annotations
 from datetime import timedelta
 from typing import SupportsFloat
 
+from flaredb.client.core.limits import in_seconds
+
 
 def check_at_least(minimum: int, **arguments: float) -> None:
     """Refuse arguments below ``minimum``. Errors: ValueError."""
@@ -17,7 +19,7 @@ def seconds_of(time: float | timedelta) -> float:
     """A time that was given in seconds or as a timedelta. Errors: TypeError."""
     if not isinstance(time, timedelta | SupportsFloat):
         raise TypeError(f"a time must be a number of seconds or a timedelta, not {type(time).__name__}")
-    return time.total_seconds() if isinstance(time, timedelta) else time
+    return in_seconds(time)
 
 
 def encoded_name(name: str) -> bytes:
