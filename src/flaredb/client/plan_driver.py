@@ -278,11 +278,6 @@ class PlanDriver:
         """Begin a plan for which nobody waits."""
         self.begin(step.plan, _Unawaited(self.unfinished if step.is_finished else set()))
 
-    def adopt(self, plan: Plan[object], step: Any, answer: Answer) -> None:
-        """Like begin, for a plan that has yielded its first step already."""
-        self._under_way += 1
-        self.run_type(self, plan, answer).go_on(step)
-
     def admits(self, more: int) -> bool:
         """Whether ``start`` would run a plan, after ``more`` others."""
         return not self.closed and self._under_way - self.members + more < self.core.options.calls_max

@@ -143,12 +143,6 @@ class FrameStream(asyncio.BufferedProtocol):
             raise FrameError(f"a frame of kind {kind} where the answer {wanted.name} was expected")
         return bytes(body)
 
-    @property
-    def transport(self) -> asyncio.Transport:
-        """For those who write without waiting. Pre: connected."""
-        assert self._transport is not None, "connected"
-        return self._transport
-
     async def write(self, parts: Iterable[bytes | memoryview]) -> None:
         """Send, then wait while too much is unsent. Errors: FrameError if the connection is closed."""
         if self._transport is None or self._transport.is_closing():
