@@ -29,6 +29,13 @@ class Note:
     text: str | None = None
 
 
+@pytest.mark.parametrize("fields", [(), ("email",), ("a", "b"), ("a", "b", "c", "d")])
+@pytest.mark.parametrize("options", [{}, {"unique": True}])
+def test_an_index_that_is_called_as_a_declaration_says_how_to_declare_one(fields, options):
+    with pytest.raises(TypeError, match=r"indexes=.*Unique"):
+        flaredb.Index(*fields, **options)
+
+
 def test_tables_are_listed_by_name(db):
     assert db.tables() == []
     names = ["a", "a\0b", "ab", "ü"]

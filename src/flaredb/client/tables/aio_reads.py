@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable, Generator, Iterable
 from contextlib import contextmanager, suppress
 from functools import partial
-from typing import Any, Generic, TypeVar, overload
+from typing import Any, Generic, Never, TypeVar, overload
 
 from flaredb.client.core.errors import CodecError
 from flaredb.client.core.limits import Timeout
@@ -254,6 +254,22 @@ class Query(Generic[R]):
 
 class Index(Query[R]):
     """A table's index, from ``table.index(name)``. Records with equal values are in the order of their keys."""
+
+    def __init__(
+        self,
+        source: Source | Reader | None = None,
+        declared: Declaration[R] | None = None,
+        index: str | None = None,
+        *_fields: Never,
+        **_options: Never,
+    ) -> None:
+        """See TableReads.index. It takes other arguments only to tell their caller how an index is declared."""
+        if source is None or not isinstance(declared, Declaration):
+            raise TypeError(
+                "Index is what table.index(name) returns. To declare indexes, write "
+                'db.table(..., indexes={"by_city": "city", "by_email": flaredb.Unique("email")})'
+            )
+        super().__init__(source, declared, index)
 
     @overload
     async def get(self, values: Any, *, timeout: Timeout = None) -> R | None: ...
