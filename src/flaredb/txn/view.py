@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import heapq
+import itertools
 from bisect import bisect_left, insort
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Protocol
 
@@ -98,20 +101,36 @@ class MemoryRows:
 
 
 class Overlay:
-    """A View of rows as a few puts and deletes will leave them. Its scans read their whole range at once."""
+    """A View that takes puts and deletes like a write batch, and shows them at once. They stay in memory."""
 
-    def __init__(self, rows: View) -> None:
-        self._rows = rows
-        self._changed: dict[tuple[str, bytes], bytes | None] = {}
+    def __init__(self, below: View) -> None:
+        self._below = below
+        self._changes: dict[str, dict[bytes, bytes | None]] = defaultdict(dict)
+        self._cleared: dict[str, list[tuple[bytes, bytes | None]]] = {}
 
     def apply(self, operations: Iterable[Operation]) -> None:
         """Take puts and deletes."""
         for each in operations:
-            self._changed[DATA_CFS[each[1]], each[2]] = each[3] if each[0] == PUT else None
+            self._changes[DATA_CFS[each[1]]][each[2]] = each[3] if each[0] == PUT else None
+
+    def put(self, cf: str, key: bytes, value: bytes) -> None:
+        """See WriteBatch."""
+        self._changes[cf][key] = value
+
+    def delete(self, cf: str, key: bytes) -> None:
+        """See WriteBatch."""
+        self._changes[cf][key] = None
+
+    def delete_range(self, cf: str, start: bytes, end: bytes | None) -> None:
+        """See WriteBatch."""
+        self._changes[cf] = {key: value for key, value in self._changes[cf].items() if not _within(key, start, end)}
+        self._cleared.setdefault(cf, []).append((start, end))
 
     def get(self, cf: str, key: bytes) -> bytes | None:
         """See View."""
-        return self._changed[cf, key] if (cf, key) in self._changed else self._rows.get(cf, key)
+        if key in (changes := self._changes[cf]):
+            return changes[key]
+        return None if self._cleared and self._hides(cf, key) else self._below.get(cf, key)
 
     def multi_get(self, cf: str, keys: Sequence[bytes]) -> list[bytes | None]:
         """See View."""
@@ -128,11 +147,18 @@ class Overlay:
         keys_only: bool = False,
     ) -> Iterator[tuple[bytes, bytes]]:
         """See View."""
-        own = {
-            key: row
-            for (family, key), row in self._changed.items()
-            if family == cf and start <= key and (end is None or key < end)
-        }
-        stored = self._rows.scan(cf, start, end, reverse=reverse, limit=limit and limit + len(own))
-        rows = sorted((dict(stored) | own).items(), reverse=reverse)
-        return iter([(key, b"" if keys_only else row) for key, row in rows if row is not None][:limit])
+        stored = self._below.scan(cf, start, end, reverse=reverse, keys_only=keys_only)
+        changed = [
+            (key, b"" if keys_only else value)
+            for key, value in self._changes[cf].items()
+            if value is not None and _within(key, start, end)
+        ]
+        kept = (row for row in stored if not self._hides(cf, row[0]))
+        return itertools.islice(heapq.merge(kept, sorted(changed, reverse=reverse), reverse=reverse), limit)
+
+    def _hides(self, cf: str, key: bytes) -> bool:
+        return key in self._changes[cf] or any(_within(key, *bounds) for bounds in self._cleared.get(cf, ()))
+
+
+def _within(key: bytes, start: bytes, end: bytes | None) -> bool:
+    return start <= key and (end is None or key < end)

@@ -21,9 +21,9 @@ from flaredb.store.expiry.rows import decode_expiry
 from flaredb.store.offline import DiskReplica, read_replicas
 from flaredb.store.salvage.committed import Found, committed_values
 from flaredb.store.salvage.log_tail import Tail, replay
-from flaredb.store.salvage.overlay import Overlay
 from flaredb.store.txn.spans import load_spans
 from flaredb.txn.spans import Spans
+from flaredb.txn.view import Overlay
 from flaredb.wire.records import load_record
 from flaredb.wire.states import ApplyState
 

@@ -16,13 +16,13 @@ from flaredb.model.region import Region, has_majority
 from flaredb.raft import EntryType
 from flaredb.store.offline import DiskReplica
 from flaredb.store.replicas.stats import RegionStats
-from flaredb.store.salvage.overlay import Overlay
 from flaredb.store.watches.applying import spans_after
 from flaredb.store.watches.gaps import gap_in
 from flaredb.store.writes.rows import RowWriter
 from flaredb.txn.rows import decode_key
 from flaredb.txn.span_changes import deletes_range
 from flaredb.txn.spans import Spans
+from flaredb.txn.view import Overlay
 from flaredb.wire.entries import MERGE, SPLIT, SPLIT_BEHIND_ENCODED, TIMED_WRITE, WRITE, EntryCorrupted, decode_entry
 from flaredb.wire.records import StateCorrupted
 from flaredb.wire.states import decode_log_entry
