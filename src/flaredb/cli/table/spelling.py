@@ -65,7 +65,7 @@ class Spelling:
                 found[mark] = Decimal(text.replace(match[1] or "_", "").replace(mark, "."))
         if not found:
             has_other_mark = any(number.fullmatch(text) for number in _NUMBERS.values())
-            raise ValueError("is not a number" + f" with {_MARKS[mark]}" * has_other_mark)
+            raise ValueError("is not a number" + f', because the decimal mark is "{mark}"' * has_other_mark)
         if "." not in text and "," not in text:
             return next(iter(found.values()))
         if len(found) > 1 and not ("." in text and self.prefers_point):
