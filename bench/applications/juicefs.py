@@ -14,12 +14,13 @@ import statistics
 import subprocess
 import tempfile
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
+from uuid import uuid4
 
 from bench.harness.etcd_cluster import EtcdCluster, etcd_binary
-from bench.harness.growth_cluster import GrowingCluster
-
-from flaredb.local.processes import Processes
+from bench.harness.flare_cluster import FlareCluster
+from bench.harness.reporting import Table, in_turns, median_ratio
 
 RUN_SECONDS_MAX = 300
 
@@ -34,10 +35,10 @@ def juicefs(*words: str) -> str:
     return ended.stderr
 
 
-def files_per_s(url: str, folder: str, threads: int, files: int) -> float:
+def files_per_s(url: str, threads: int, files: int) -> float:
     """Create about so many files in a new folder and its three subfolders."""
     sizes = ["--threads", str(threads), "--depth", "1", "--dirs", "3", "--files", str(max(files // threads // 4, 1))]
-    log = juicefs("mdtest", "--no-bgjob", *sizes, url, folder)
+    log = juicefs("mdtest", "--no-bgjob", *sizes, url, f"/{uuid4().hex}")
     found = re.search(r"([\d.]+) files/s", log)
     if found is None:
         raise SystemExit(f"juicefs mdtest printed no rate:\n{log}")
@@ -58,21 +59,16 @@ def main(argv: list[str] | None = None) -> None:
     with ExitStack() as open_:
         directory = Path(open_.enter_context(tempfile.TemporaryDirectory()))
         etcd = open_.enter_context(EtcdCluster(directory / "etcd", binary))
-        processes = Processes(directory, forks=False)
-        open_.callback(processes.close)
-        cluster = GrowingCluster(directory, processes, {})
-        urls = [f"tikv://{cluster.address}/bench", f"etcd://{etcd.leader_address}/bench"]
+        cluster = open_.enter_context(FlareCluster(has_defaults=True))
+        urls = [f"tikv://{cluster.pd_address}/bench", f"etcd://{etcd.leader_address}/bench"]
         for number, url in enumerate(urls):
             juicefs("format", "--storage", "file", "--bucket", f"{directory}/objects-{number}/", url, "bench")
-        print(f"{'threads':<8}{'FlareDB files/s':>16}{'etcd files/s':>14}{'ratio':>7}")
+        table = Table("threads:<8", "FlareDB files/s:>16,.0f", "etcd files/s:>14,.0f", "ratio:>7.2f")
+        table.print_head()
         for threads in arguments.threads:
-            rounds = [
-                [files_per_s(url, f"/{threads}-{number}", threads, arguments.files) for url in urls]
-                for number in range(arguments.rounds)
-            ]
-            ours, theirs = map(statistics.median, zip(*rounds, strict=True))
-            ratio = statistics.median(first / second for first, second in rounds)
-            print(f"{threads:<8}{ours:>16,.0f}{theirs:>14,.0f}{ratio:>7.2f}", flush=True)
+            runs = in_turns(urls, arguments.rounds, partial(files_per_s, threads=threads, files=arguments.files))
+            ours, theirs = runs.values()
+            table.print_row(threads, statistics.median(ours), statistics.median(theirs), median_ratio(ours, theirs))
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
 """An application against PostgreSQL: order entry in the manner of TPC-C. ``python -m bench orders``.
 
 Worker processes run five kinds of serializable transaction without pauses, and both databases get the same calls.
-FlareDB has three stores with default settings. PostgreSQL has two standbys, one of which syncs each commit.
+FlareDB has three stores with the demo's settings. PostgreSQL has two standbys, one of which syncs each commit.
 The sides take turns, each layout starts with new data, and at its end the books must balance.
 
 one      all tables are in one region
@@ -25,10 +25,9 @@ from bench.applications.orders_app import LAYOUTS, MIX, Scale, split_keys
 from bench.applications.orders_process import Call
 from bench.applications.workers import SOURCE, WARM_UP_SHARE, Child, Figures, parse_with_sides
 from bench.harness.demo import pause
+from bench.harness.flare_cluster import FlareCluster
 from bench.harness.postgres_cluster import postgres_cluster
-from bench.harness.ratios import middle, with_spread
-
-from flaredb.status.pd_http import Pd
+from bench.harness.reporting import Table, in_turns, middle, with_spread
 
 CHILD = "bench.applications.orders_process"
 
@@ -65,20 +64,17 @@ class Side:
 
     def print_calls(self) -> None:
         """A table with a row for each kind of transaction. The times include those that failed."""
-        _print_row(self.name, "calls", "median ms", "longest ms", "attempts", "client CPU ms", "timed out or failed")
+        figures = "calls:>8,", "median ms:>11,.0f", "longest ms:>12,.0f", "attempts:>10.2f", "client CPU ms:>15.1f"
+        table = Table(f"  {self.name}:<16", *figures, "  timed out or failed:")
+        table.print_head()
         for kind in (*MIX, "all"):
             if calls := [call for call in self.calls if kind in (call.kind, "all")]:
                 took_ms = [(call.ended_s - call.began_s) * 1000 for call in calls]
                 errors = Counter(call.error for call in calls if call.error)
-                _print_row(
-                    f"  {kind}",
-                    f"{len(calls):,}",
-                    f"{statistics.median(took_ms):,.0f}",
-                    f"{max(took_ms):,.0f}",
-                    f"{sum(call.attempts for call in calls) / max(len(calls) - errors.total(), 1):.2f}",
-                    f"{statistics.fmean(call.cpu_s for call in calls) * 1000:.1f}",
-                    _listed(errors) or "none",
-                )
+                attempts = sum(call.attempts for call in calls) / max(len(calls) - errors.total(), 1)
+                cpu_ms = statistics.fmean(call.cpu_s for call in calls) * 1000
+                cells = len(calls), statistics.median(took_ms), max(took_ms), attempts, cpu_ms
+                table.print_row(f"    {kind}", *cells, f"  {_listed(errors) or 'none'}")
 
 
 def load(sides: Sequence[Side]) -> None:
@@ -104,24 +100,16 @@ def _ask(workers: Sequence[Child], request: str) -> list[Any]:
     return [worker.receive() for worker in workers]
 
 
-def _print_row(*cells: str) -> None:
-    print("  {:<14}{:>8}{:>11}{:>12}{:>10}{:>15}  {}".format(*cells), flush=True)
-
-
 def _listed(counts: dict[str, int]) -> str:
     return ", ".join(f"{count} {name}" for name, count in counts.items())
 
 
 def _compare(layout: str, sides: list[Side], rounds: int, seconds: float) -> None:
     """Print each side's rate, and its ratio to the first."""
-    runs: dict[Side, list[Figures]] = {side: [] for side in sides}
     for side in sides:
         side.run(seconds * WARM_UP_SHARE)
         side.calls.clear()
-    for number in range(rounds):
-        first = number % len(sides)
-        for side in sides[first:] + sides[:first]:
-            runs[side].append(side.run(seconds))
+    runs = in_turns(sides, rounds, lambda side: side.run(seconds))
     for side in sides:
         side.print_calls()
     for side, own in runs.items():
@@ -137,9 +125,9 @@ def _measure(layout: str, postgres_url: str, arguments: argparse.Namespace) -> N
     with ExitStack() as stack:
         sides, pds = [Side(stack, "PostgreSQL", SOURCE, url=postgres_url, **role)], {}
         for name, source in arguments.sources.items():
-            address = stack.enter_context(closing(Child(source, CHILD, split_keys=bounds))).receive()
-            sides.append(Side(stack, name, source, url=f"flaredb://{address}", **role))
-            pds[name] = Pd(address)
+            cluster = stack.enter_context(FlareCluster(source=source, split_keys=bounds))
+            sides.append(Side(stack, name, source, url=cluster.url, **role))
+            pds[name] = cluster.pd
         load(sides)
         for name, requests in zip(pds, _ask_each(sides[1:], "requests"), strict=True):
             print(f"{layout}, {name}: requests of a transaction that runs alone")

@@ -1,6 +1,6 @@
-"""A child of ``python -m bench orders``, with the FlareDB of its side: a worker, or the owner of a cluster.
+"""A worker of ``python -m bench orders``, with the FlareDB of its side.
 
-It responds to each line of JSON with one, and ends with its input. The first line says what it is.
+It responds to each line of JSON with one, and ends with its input. The first line has the arguments of ``work``.
 """
 
 from __future__ import annotations
@@ -100,15 +100,6 @@ class Worker:
         return Call(kind, began_s, time.monotonic(), time.process_time() - cpu_before_s, attempts, failure)
 
 
-def own_cluster(split_keys: list[str]) -> None:
-    """Run three stores with default settings."""
-    from flaredb.testing import Cluster
-
-    with Cluster(split_keys=split_keys) as cluster:
-        _respond(cluster.address)
-        sys.stdin.read()
-
-
 def work(worker: int, url: str, layout: str, warehouses: int) -> None:
     """Connect, and do what the input asks for."""
     with ExitStack() as stack:
@@ -124,8 +115,4 @@ def _respond(result: Any) -> None:
 
 
 if __name__ == "__main__":
-    role = json.loads(sys.stdin.readline())
-    if "split_keys" in role:
-        own_cluster(**role)
-    else:
-        work(**role)
+    work(**json.loads(sys.stdin.readline()))

@@ -1,6 +1,6 @@
 """Worker processes with one synchronous client each, against PostgreSQL: ``python -m bench workers``.
 
-FlareDB has three stores with default settings. PostgreSQL has two standbys, one of which syncs each commit.
+FlareDB has three stores with the demo's settings. PostgreSQL has two standbys, one of which syncs each commit.
 The sides take turns. A ratio is the median over the rounds, with the lowest and highest round beside it.
 
 get, put     one of 20,000 keys
@@ -33,20 +33,37 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
-from bench.applications.workers_calls import BATCH
+from bench.applications.workers_calls import ACCOUNTS, BATCH, account
+from bench.harness.flare_cluster import FlareCluster
 from bench.harness.machine import ROOT
 from bench.harness.postgres_cluster import PROGRAMS, postgres_cluster, postgres_directory, without_postgres_variables
-from bench.harness.ratios import middle, with_spread
+from bench.harness.reporting import Table, in_turns, summary, with_spread
+
+from flaredb.model.keys import encode_memcomparable
+from flaredb.tuples import pack
 
 IN_BATCHES = ("scan", "load", "load_table")
 IN_REGIONS = {"regions": "transfer", "spread": "insert"}
 WORKS = ("get", "put", "increment", "transfer", "contended", "queue", "insert", *IN_REGIONS, "page", *IN_BATCHES)
+SPLIT_KEYS = {
+    "transfer": [account(ACCOUNTS // 3), account(ACCOUNTS * 2 // 3)],
+    "insert": [pack(("table", "orders", part)) for part in ("index", "row")],
+}
 SOURCE = ROOT / "src"
 RESPONSE_SECONDS_MAX = 180
 STOP_SECONDS_MAX = 30
 WARM_UP_SHARE = 0.2
 """Of a round's time. Each side does the work for so long before the first round."""
 
+TABLE = Table(
+    "work:<12",
+    "side:<20",
+    "per second:>11,.0f",
+    "ratio (spread):>23",
+    "median ms:>11,.2f",
+    "longest ms:>12,.0f",
+    "client CPU µs:>15,.1f",
+)
 Figures = dict[str, float]
 
 
@@ -113,7 +130,8 @@ class Side:
 
 def flare_side(stack: ExitStack, name: str, source: Path, processes: int, split_for: str = "") -> Side:
     """Start a cluster and its workers. ``split_for``: the call whose keys lie in three regions."""
-    url = stack.enter_context(closing(Child(source, split_for=split_for))).receive()
+    bounds = [f"hex:{encode_memcomparable(key).hex()}" for key in SPLIT_KEYS.get(split_for, [])]
+    url = stack.enter_context(FlareCluster(source=source, split_keys=bounds)).url
     return Side(stack, name, source, url, processes)
 
 
@@ -125,7 +143,7 @@ def figures_of(results: list[dict[str, Any]], rows_per_call: int) -> Figures:
     return {
         "rate": done / (max(map(max, moments)) - min(map(min, moments))),
         "median_ms": statistics.median(calls_s) * 1000,
-        "longest_ms": max(calls_s) * 1000,
+        "max_ms": max(calls_s) * 1000,
         "cpu_us": sum(each["cpu_s"] for each in results) / done * 1e6,
     }
 
@@ -133,30 +151,15 @@ def figures_of(results: list[dict[str, Any]], rows_per_call: int) -> Figures:
 def compare(work: str, sides: list[Side], rounds: int, seconds: float) -> None:
     """Print a line for each side, with its ratio to the first."""
     call = IN_REGIONS.get(work, work)
-    runs: dict[Side, list[Figures]] = {side: [] for side in sides}
     for side in sides:
         side.run(call, seconds * WARM_UP_SHARE)
-    for number in range(rounds):
-        first = number % len(sides)
-        for side in sides[first:] + sides[:first]:
-            runs[side].append(side.run(call, seconds))
+    runs = in_turns(sides, rounds, lambda side: side.run(call, seconds))
     for side, own in runs.items():
         if call in ("transfer", "contended"):
             side.call_once("check")
-        pair = {"ours": own, "theirs": runs[sides[0]]}
-        _print_row(
-            work,
-            side.name,
-            f"{middle(own, 'rate'):,.0f}",
-            "" if side is sides[0] else with_spread(pair, "rate"),
-            f"{middle(own, 'median_ms'):,.2f}",
-            f"{max(each['longest_ms'] for each in own):,.0f}",
-            f"{middle(own, 'cpu_us'):,.1f}",
-        )
-
-
-def _print_row(*cells: str) -> None:
-    print("{:<12}{:<20}{:>11}{:>23}{:>11}{:>12}{:>15}".format(*cells), flush=True)
+        found = summary(own)
+        ratio = "" if side is sides[0] else with_spread({"ours": own, "theirs": runs[sides[0]]}, "rate")
+        TABLE.print_row(work, side.name, found["rate"], ratio, found["median_ms"], found["max_ms"], found["cpu_us"])
 
 
 def _arguments(argv: list[str] | None) -> argparse.Namespace:
@@ -209,7 +212,7 @@ def main(argv: list[str] | None = None) -> None:
             for _ in range(arguments.rows // BATCH):
                 side.call_once("load")
         print(f"PostgreSQL {version}; {processes} processes, {rounds} rounds of {seconds:g} s")
-        _print_row("work", "side", "per second", "ratio (spread)", "median ms", "longest ms", "client CPU µs")
+        TABLE.print_head()
         for work in arguments.work:
             if work not in IN_REGIONS:
                 compare(work, [postgres, *ours], rounds, seconds)

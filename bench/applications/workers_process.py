@@ -1,6 +1,6 @@
-"""A child of ``python -m bench workers``, with the FlareDB of its side: a worker, or the owner of a cluster.
+"""A worker of ``python -m bench workers``, with the FlareDB of its side.
 
-It responds to each line of JSON with one, and ends with its input. The first line says what it is.
+It responds to each line of JSON with one, and ends with its input. The first line has the arguments of ``work``.
 """
 
 from __future__ import annotations
@@ -12,24 +12,7 @@ from collections.abc import Callable
 from contextlib import closing
 from typing import Any
 
-from bench.applications.workers_calls import ACCOUNTS, FlareCalls, PostgresCalls, account
-
-from flaredb.model.keys import encode_memcomparable
-from flaredb.testing import Cluster
-from flaredb.tuples import pack
-
-SPLIT_KEYS = {
-    "transfer": [account(ACCOUNTS // 3), account(ACCOUNTS * 2 // 3)],
-    "insert": [pack(("table", "orders", part)) for part in ("index", "row")],
-}
-
-
-def own_cluster(split_for: str) -> None:
-    """Run three stores with default settings, and one region or three."""
-    firsts = SPLIT_KEYS.get(split_for, [])
-    with Cluster(split_keys=["hex:" + encode_memcomparable(key).hex() for key in firsts]) as cluster:
-        _respond(cluster.url)
-        sys.stdin.read()
+from bench.applications.workers_calls import FlareCalls, PostgresCalls
 
 
 def work(worker: int, url: str) -> None:
@@ -54,8 +37,4 @@ def _respond(result: Any) -> None:
 
 
 if __name__ == "__main__":
-    role = json.loads(sys.stdin.readline())
-    if "split_for" in role:
-        own_cluster(**role)
-    else:
-        work(**role)
+    work(**json.loads(sys.stdin.readline()))

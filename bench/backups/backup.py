@@ -23,13 +23,13 @@ from random import Random
 from statistics import median
 
 from bench.harness.demo import pause
+from bench.harness.flare_cluster import FlareCluster
 
 import flaredb
 from flaredb import aio
 from flaredb.backup.manifest import find_backup
 from flaredb.backup.storage import open_storage
 from flaredb.model.limits import MIB
-from flaredb.testing import Cluster
 
 CALLERS = 8
 CALM_SECONDS = 3.0
@@ -148,18 +148,18 @@ def _measure_reads(directory: Path, mib: int, rounds: int, options: list[str]) -
     """Leaves a backup and an export of the rows."""
     rows = mib * MIB // VALUE_BYTES
     found: dict[str, list[Round]] = {"backup": [], "scan": []}
-    with Cluster(3, split_keys=_split_keys(rows)) as cluster:
-        fill(cluster.address, rows)
-        with Callers(cluster.address, rows) as callers:
+    with FlareCluster(split_keys=_split_keys(rows)) as cluster:
+        fill(cluster.pd_address, rows)
+        with Callers(cluster.pd_address, rows) as callers:
             for number in range(rounds):
                 place = str(directory / str(number))
-                backup = [*FLAREDB, "backup", "create", place, "--pd", cluster.address, *options]
-                scan = [sys.executable, "-m", "bench.backups.backup", "--scan", cluster.address]
+                backup = [*FLAREDB, "backup", "create", place, "--pd", cluster.pd_address, *options]
+                scan = [sys.executable, "-m", "bench.backups.backup", "--scan", cluster.pd_address]
                 for name, command in (("backup", backup), ("scan", scan)):
                     found[name].append(measure(command, callers, mib))
                     held = f", writes held for {find_backup(open_storage(place), '').held_ms} ms" * (name == "backup")
                     _tell(name, found[name][-1:], held)
-        export = [*FLAREDB, "kv", "export", EXPORT, "--pd", cluster.address]
+        export = [*FLAREDB, "kv", "export", EXPORT, "--pd", cluster.pd_address]
         subprocess.run(export, cwd=directory, check=True, stdout=subprocess.DEVNULL)
     for name, each in found.items():
         _tell(f"{name}, median", each, "")
@@ -171,10 +171,10 @@ def _measure_writes(directory: Path, mib: int, rounds: int) -> None:
     speeds: dict[str, list[float]] = {name: [] for name in commands}
     for _ in range(rounds):
         for name, command in commands.items():
-            with Cluster(3, split_keys=_split_keys(mib * MIB // VALUE_BYTES)) as cluster:
+            with FlareCluster(split_keys=_split_keys(mib * MIB // VALUE_BYTES)) as cluster:
                 began = time.perf_counter()
                 subprocess.run(
-                    [*FLAREDB, *command, "--pd", cluster.address],
+                    [*FLAREDB, *command, "--pd", cluster.pd_address],
                     cwd=directory,
                     check=True,
                     stdout=subprocess.DEVNULL,

@@ -18,10 +18,12 @@ from pathlib import Path
 from random import Random
 from statistics import median
 
+from bench.harness.flare_cluster import FlareCluster
+from bench.harness.reporting import turn_order
+
 from flaredb import aio
 from flaredb.model.limits import MIB
 from flaredb.status.pd_http import Pd
-from flaredb.testing import Cluster
 
 KEYS = 100_000
 BACKLOG_VALUE_BYTES = 1_000
@@ -81,7 +83,7 @@ async def compare_writers(db: aio.Database, pd: Pd, place: str, options: argpars
     shares, lost_s = [], 0.0
     for number in range(options.rounds):
         rates = {}
-        for is_on in (False, True) if number % 2 else (True, False):
+        for is_on in turn_order((True, False), number):
             pd.post("/config", {"backup-window": "1d" if is_on else "0s"})
             await (saved(pd) if is_on else until(lambda: not follower_of(place)))
             rates[is_on], lost = await write(db, pd, options)
@@ -132,5 +134,5 @@ def main(argv: list[str] | None = None) -> None:
     parser.add_argument("--stores", type=int, default=3)
     parser.add_argument("--backlog-mib", type=int, nargs="*", default=[64, 256])
     options = parser.parse_args(argv)
-    with tempfile.TemporaryDirectory() as place, Cluster(options.stores) as cluster:
+    with tempfile.TemporaryDirectory() as place, FlareCluster(stores=options.stores) as cluster:
         asyncio.run(measure(cluster.url, place, options))

@@ -18,11 +18,11 @@ from collections.abc import Callable
 from itertools import count
 
 from bench.backups.continuous_backup import saved
+from bench.harness.flare_cluster import FlareCluster
 
 from flaredb import aio
 from flaredb.model.limits import MIB
 from flaredb.status.pd_http import Pd
-from flaredb.testing import Cluster
 
 BULK_WRITERS = 4
 BULK_ROWS = 500
@@ -53,7 +53,7 @@ async def write(
 
 def restore(place: str, stores: int, keys: int) -> tuple[float, float]:
     """The seconds and the peak memory in MiB of the whole command."""
-    with Cluster(stores) as cluster:
+    with FlareCluster(stores=stores) as cluster:
         began_s = time.monotonic()
         words = ["backup", "restore", place, "--as-of", "latest", "--pd", cluster.url]
         with subprocess.Popen([sys.executable, "-m", "flaredb", *words], stdout=subprocess.PIPE, text=True) as process:
@@ -69,7 +69,7 @@ def measure(
 ) -> None:
     """Write a log, restore it, and print a line."""
     with tempfile.TemporaryDirectory() as place:
-        with Cluster(stores) as cluster:
+        with FlareCluster(stores=stores) as cluster:
             keys, written_s = asyncio.run(write(cluster.url, place, writers, rows, value_bytes, is_enough))
         restored_s, peak_mib = restore(place, stores, keys)
     print(

@@ -2,7 +2,7 @@
 
 Each measurement runs in a process of its own: so many coroutines, each with one operation after the other, 128-byte
 values, random keys out of 20,000. Rounds are interleaved and medians are told, so that a noisy minute hits all. All run
-on uvloop. FlareDB is `flaredb demo` with three regions; etcd is three members, spoken to at the leader.
+on uvloop. FlareDB is three stores with three regions; etcd is three members, spoken to at the leader.
 
 ours      flaredb.aio          sync   flaredb.Client in one thread
 official  tikv-client 0.0.4, on FlareDB; where its wheel exists
@@ -18,7 +18,6 @@ import importlib.util
 import json
 import os
 import random
-import statistics
 import subprocess
 import sys
 import tempfile
@@ -28,15 +27,15 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from bench.harness.demo import Demo
 from bench.harness.etcd_cluster import EtcdCluster, etcd_binary
+from bench.harness.reporting import Table, call_figures, median_ratio, middle, turn_order
 
 VALUE = b"v" * 128
 KEYS = 20_000
 STRIDE = 7_919
 """From one key to the next; has no factor in common with KEYS, so every key comes in turn."""
 
-SPLIT_KEYS = "key-000000006666,key-000000013333"
+SPLIT_KEYS = ("key-000000006666", "key-000000013333")
 OTHERS = {"official": "tikv_client", "aetcd": "aetcd"}
 """Contestants that need a module."""
 
@@ -59,12 +58,7 @@ async def closed_loop(operation: Operation, at_once: int, seconds: float, warm_u
                 took.append(time.perf_counter() - started)
 
     await asyncio.gather(*(worker(rng.randrange(KEYS)) for _ in range(at_once)))
-    took.sort()
-    return {
-        "per_s": len(took) / seconds,
-        "p50_ms": took[len(took) // 2] * 1000,
-        "p99_ms": took[int(len(took) * 0.99)] * 1000,
-    }
+    return call_figures(took, seconds)
 
 
 async def run_ours(pd: str, op: str, at_once: int, seconds: float, warm_up: float) -> dict[str, float]:
@@ -127,12 +121,7 @@ def run_sync(pd: str, op: str, seconds: float, warm_up: float) -> dict[str, floa
                 db.get(key)
             if started >= begin:
                 took.append(time.perf_counter() - started)
-    took.sort()
-    return {
-        "per_s": len(took) / seconds,
-        "p50_ms": took[len(took) // 2] * 1000,
-        "p99_ms": took[int(len(took) * 0.99)] * 1000,
-    }
+    return call_figures(took, seconds)
 
 
 def run_one(arguments: argparse.Namespace) -> dict[str, float]:
@@ -168,27 +157,29 @@ def contestants(at_once: int, has_etcd: bool) -> list[str]:
 
 def compare(arguments: argparse.Namespace) -> None:
     """The table."""
+    # Not at the top: the process for aetcd imports this module, and its protobuf names clash with FlareDB's.
+    from bench.harness.flare_cluster import FlareCluster
+
     runs: dict[tuple[str, str, int], list[dict[str, float]]] = {}
     binary = etcd_binary()
     with ExitStack() as open_:
-        pd = open_.enter_context(Demo(SPLIT_KEYS)).facts["pd"]
+        pd = open_.enter_context(FlareCluster(split_keys=SPLIT_KEYS)).pd_address
         directory = Path(open_.enter_context(tempfile.TemporaryDirectory()))
         etcd = open_.enter_context(EtcdCluster(directory, binary)) if binary else None
         subprocess.run([sys.executable, "-m", "bench.calls.client", "--pd", pd, "--fill"], check=True)
-        for _ in range(arguments.rounds):
+        for number in range(arguments.rounds):
             for op, at_once in WORK:
-                for client in contestants(at_once, etcd is not None):
+                for client in turn_order(contestants(at_once, etcd is not None), number):
                     address = etcd.leader_address if etcd is not None and "etcd" in client else pd
                     runs.setdefault((client, op, at_once), []).append(measure(address, client, op, at_once, arguments))
-    print(f"{'work':<12}{'client':<10}{'ops/s':>9}{'p50 ms':>9}{'p99 ms':>9}{'CPU s/1,000':>13}{'ours is':>10}")
+    table = Table(
+        "work:<12", "client:<10", "ops/s:>9,.0f", "p50 ms:>9.2f", "p99 ms:>9.2f", "CPU s/1,000:>13.3f", "ours is:>10"
+    )
+    table.print_head()
     for (client, op, at_once), results in runs.items():
-        middle = {name: statistics.median(result[name] for result in results) for name in results[0]}
-        pairs = zip(runs["ours", op, at_once], results, strict=True)
-        times = statistics.median(ours["per_s"] / theirs["per_s"] for ours, theirs in pairs)
-        print(
-            f"{op + ', ' + str(at_once):<12}{client:<10}{middle['per_s']:>9,.0f}{middle['p50_ms']:>9.2f}"
-            f"{middle['p99_ms']:>9.2f}{middle['cpu_s_per_1000']:>13.3f}{times:>8.1f} x"
-        )
+        cells = (middle(results, name) for name in ("per_s", "p50_ms", "p99_ms", "cpu_s_per_1000"))
+        times = median_ratio(runs["ours", op, at_once], results, "per_s")
+        table.print_row(f"{op}, {at_once}", client, *cells, f"{times:.1f} x")
 
 
 def fill(pd: str) -> None:

@@ -15,7 +15,8 @@ import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from flaredb.testing import Cluster
+from bench.harness.flare_cluster import FlareCluster
+from bench.harness.reporting import Table
 
 LINES = (("flaredb --version",), ("flaredb kv get", "kv", "get", "bench"), ("flaredb ctl store", "ctl", "store"))
 
@@ -43,18 +44,16 @@ def cost_of(arguments: Sequence[str], pd_address: str) -> Cost:
 
 def measure(runs: int) -> None:
     """Print the least and the median of each command; a busy machine makes all of them dearer."""
-    with Cluster(stores=3) as cluster:
-        pd_address = cluster.address
+    with FlareCluster() as cluster:
+        pd_address = cluster.pd_address
         cost_of(("kv", "put", "bench", "value"), pd_address)
-        print(f"{'cold start':20}{'CPU ms, least':>14}{'median':>8}{'wall ms, least':>16}{'median':>8}")
+        table = Table("cold start:<20", "CPU ms, least:>14.0f", "median:>8.0f", "wall ms, least:>16.0f", "median:>8.0f")
+        table.print_head()
         for name, *arguments in LINES:
             costs = [cost_of(arguments or ["--version"], pd_address) for _ in range(runs)]
             cpu_ms = [cost.cpu_s * 1_000 for cost in costs]
             wall_ms = [cost.wall_s * 1_000 for cost in costs]
-            print(
-                f"{name:20}{min(cpu_ms):>14.0f}{statistics.median(cpu_ms):>8.0f}"
-                f"{min(wall_ms):>16.0f}{statistics.median(wall_ms):>8.0f}"
-            )
+            table.print_row(name, min(cpu_ms), statistics.median(cpu_ms), min(wall_ms), statistics.median(wall_ms))
 
 
 def main(argv: list[str] | None = None) -> None:

@@ -13,7 +13,6 @@ from __future__ import annotations
 import argparse
 import asyncio
 import random
-import statistics
 import tempfile
 import time
 from collections.abc import Awaitable, Callable
@@ -23,12 +22,14 @@ from typing import Any
 
 import uvloop
 from bench.calls.transactions import KEYS, key_of, split_keys
-from bench.harness.demo import Demo
 from bench.harness.etcd_client import EtcdByBytes
 from bench.harness.etcd_cluster import EtcdCluster, etcd_binary
+from bench.harness.flare_cluster import FlareCluster
+from bench.harness.reporting import Table, call_figures, median_ratio, summary, turn_order
 
 from flaredb import aio
 
+TABLE = Table("work:<18", "side:<14", "per s:>9,.0f", "p50 ms:>9.2f", "max ms:>9.1f", "ratio:>8.2f")
 VALUE = b"0" * 128
 Operation = Callable[[], Awaitable[Any]]
 
@@ -51,8 +52,8 @@ def transfer(db: aio.Database, work: str, isolation: Any) -> Operation:
     return lambda: db.run_transaction(move, isolation=isolation)
 
 
-async def measure(operation: Operation, at_once: int, seconds: float) -> tuple[float, float, float]:
-    """Operations per second; the median and the longest one, in milliseconds."""
+async def measure(operation: Operation, at_once: int, seconds: float) -> dict[str, float]:
+    """Operations per second, and their latency."""
     took: list[float] = []
     began = time.perf_counter()
 
@@ -62,21 +63,18 @@ async def measure(operation: Operation, at_once: int, seconds: float) -> tuple[f
             took.append(time.perf_counter() - started)
 
     await asyncio.gather(*(work() for _ in range(at_once)))
-    return len(took) / (time.perf_counter() - began), statistics.median(took) * 1000, max(took) * 1000
+    return call_figures(took, time.perf_counter() - began)
 
 
 async def compare(name: str, sides: dict[str, Operation], at_once: int, arguments: argparse.Namespace) -> None:
     """Print a line for each side. The ratio is the first side's rate divided by that side's."""
-    rounds = [
-        {side: await measure(operation, at_once, arguments.seconds) for side, operation in sides.items()}
-        for _ in range(arguments.rounds)
-    ]
-    first = next(iter(sides))
-    for side in sides:
-        rate, median_ms = (statistics.median(each[side][at] for each in rounds) for at in (0, 1))
-        longest_ms = max(each[side][2] for each in rounds)
-        ratio = statistics.median(each[first][0] / each[side][0] for each in rounds)
-        print(f"{f'{name}, {at_once}':<18}{side:<14}{rate:>9,.0f}{median_ms:>9.2f}{longest_ms:>9.1f}{ratio:>8.2f}")
+    runs: dict[str, list[dict[str, float]]] = {side: [] for side in sides}
+    for number in range(arguments.rounds):
+        for side in turn_order(sides, number):
+            runs[side].append(await measure(sides[side], at_once, arguments.seconds))
+    for side, own in runs.items():
+        found, ratio = summary(own), median_ratio(next(iter(runs.values())), own, "per_s")
+        TABLE.print_row(f"{name}, {at_once}", side, found["per_s"], found["p50_ms"], found["max_ms"], ratio)
 
 
 async def run(pd_address: str, etcd_address: str | None, arguments: argparse.Namespace) -> None:
@@ -91,7 +89,7 @@ async def run(pd_address: str, etcd_address: str | None, arguments: argparse.Nam
         for client in clients.values():
             for first in range(0, KEYS, 1000):
                 await asyncio.gather(*(client.put(key_of(number), VALUE) for number in range(first, first + 1000)))
-        print(f"{'work':<18}{'side':<14}{'per s':>9}{'p50 ms':>9}{'max ms':>9}{'ratio':>8}")
+        TABLE.print_head()
         for work in arguments.work:
             if work in ("get", "put"):
                 sides = {side: single_call(client, work) for side, client in clients.items()}
@@ -112,7 +110,7 @@ def main(argv: list[str] | None = None) -> None:
     arguments = parser.parse_args(argv)
     binary = None if arguments.no_etcd else etcd_binary()
     with ExitStack() as open_:
-        demo = open_.enter_context(Demo(split_keys()))
+        cluster = open_.enter_context(FlareCluster(split_keys=split_keys()))
         directory = Path(open_.enter_context(tempfile.TemporaryDirectory()))
         etcd = open_.enter_context(EtcdCluster(directory, binary)) if binary else None
-        uvloop.run(run(demo.facts["pd"], etcd.leader_address if etcd else None, arguments))
+        uvloop.run(run(cluster.pd_address, etcd.leader_address if etcd else None, arguments))

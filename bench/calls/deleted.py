@@ -16,31 +16,21 @@ from __future__ import annotations
 
 import argparse
 import statistics
-import time
-from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from itertools import cycle
 from uuid import uuid4
 
+from bench.harness.flare_cluster import FlareCluster
+from bench.harness.reporting import Table, times_ms
+
 import flaredb
 from flaredb.client.core.limits import ClientOptions
-from flaredb.testing import Cluster
 
 TAKES = 200
 BATCH = 500
 CASES = ("bulk", "reverse", "locked", "expired", "several", "busy", "versions")
 Times = list[float]
-
-
-def timed(call: Callable[[], object]) -> Times:
-    """Milliseconds of each of TAKES calls."""
-    took = []
-    for _ in range(TAKES):
-        began = time.perf_counter()
-        call()
-        took.append((time.perf_counter() - began) * 1000)
-    return took
 
 
 def take(db: flaredb.Database, queue: bytes, reverse: bool = False) -> bool:
@@ -90,7 +80,7 @@ def queue_case(db: flaredb.Database, case: str, jobs: int) -> tuple[Times, Times
         for queue in queues:
             db.put_many({queue + (b"!" if reverse else b"z") + name + b"%03d" % n: b"job" for n in range(TAKES)})
         turns = cycle(queues)
-        return timed(lambda: take(db, next(turns), reverse))
+        return times_ms(lambda: take(db, next(turns), reverse), TAKES)
 
     before = takes(b"0")
     for queue in queues:
@@ -111,7 +101,7 @@ def versions_case(db: flaredb.Database, jobs: int) -> tuple[Times, Times]:
         with db.snapshot() as then:
             for _ in range(count):
                 overwrite()
-            found.append(timed(lambda: list(then.scan(prefix=b"versions/"))))
+            found.append(times_ms(lambda: list(then.scan(prefix=b"versions/")), TAKES))
     return found[0], found[1]
 
 
@@ -121,11 +111,12 @@ def main(argv: list[str] | None = None) -> None:
     parser.add_argument("--jobs", type=int, default=40_000)
     parser.add_argument("--cases", nargs="+", choices=CASES, default=CASES)
     args = parser.parse_args(argv)
-    print(f"{'case':10}{'new, ms':>9}{'worn, ms':>10}{'ratio':>7}{'longest, ms':>13}")
-    with Cluster(stores=1) as cluster:
+    table = Table("case:<10", "new, ms:>9.2f", "worn, ms:>10.2f", "ratio:>7.2f", "longest, ms:>13.1f")
+    table.print_head()
+    with FlareCluster(stores=1) as cluster:
         for case in args.cases:
             options = ClientOptions(one_phase_commit=case != "locked")
             with flaredb.open(cluster.url, timeout=30, options=options) as db:
                 before, after = versions_case(db, args.jobs) if case == "versions" else queue_case(db, case, args.jobs)
             new, worn = statistics.median(before), statistics.median(after)
-            print(f"{case:10}{new:9.2f}{worn:10.2f}{worn / new:7.2f}{max(after):13.1f}", flush=True)
+            table.print_row(case, new, worn, worn / new, max(after))

@@ -24,6 +24,8 @@ import time
 from collections import defaultdict
 from pathlib import Path
 
+from bench.harness.reporting import Table, median_ratio, turn_order
+
 import flaredb
 
 SOURCE = Path(flaredb.__file__).parents[1]
@@ -71,16 +73,16 @@ def start(side: str, source: Path, path: Path, kind: str) -> Figures:
 
 def print_table(other: str, runs: dict[str, dict[str, list[tuple[float, float]]]]) -> None:
     """``runs``: by row and side."""
-    print(f"{'':30}{OURS:>10}{'longest':>10}{other:>10}{'longest':>10}{'ratio':>8}")
+    table = Table(":<30", f"{OURS}:>10", "longest:>10", f"{other}:>10", "longest:>10", "ratio:>8.2f")
+    table.print_head()
     for row, sides in runs.items():
         cells = [
             figure
             for side in (OURS, other)
             for figure in (statistics.median(run[0] for run in sides[side]), max(run[1] for run in sides[side]))
         ]
-        ratio = statistics.median(ours[0] / theirs[0] for ours, theirs in zip(sides[OURS], sides[other], strict=True))
-        shown = "".join(f"{figure:>10,.0f}" if figure >= 100 else f"{figure:>10.3g}" for figure in cells)
-        print(f"{row:30}{shown}{ratio:>8.2f}")
+        shown = (f"{figure:,.0f}" if figure >= 100 else f"{figure:.3g}" for figure in cells)
+        table.print_row(row, *shown, median_ratio(sides[OURS], sides[other], 0))
 
 
 def main(argv: list[str] | None = None) -> None:
@@ -108,7 +110,7 @@ def main(argv: list[str] | None = None) -> None:
             runs[row][side].append(figure)
 
     for number in range(arguments.rounds):
-        sides = list(sources)[:: -1 if number % 2 else 1]
+        sides = turn_order(sources, number)
         with tempfile.TemporaryDirectory(prefix="flaredb-bench-", dir=arguments.data_dir) as scratch:
             for side in sides:
                 note(side, start(side, sources[side], Path(scratch, side), "new"))

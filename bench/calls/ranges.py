@@ -22,11 +22,14 @@ from random import Random
 from typing import NamedTuple
 from uuid import uuid4
 
+from bench.harness.flare_cluster import FlareCluster
+from bench.harness.reporting import Table, in_turns, median_ratio, times_ms
+
 import flaredb
-from flaredb.testing import Cluster
 
 Call = Callable[[], object]
 
+TABLE = Table("row:<14", "side:<34", "per s:>9,.0f", "p50 ms:>10.2f", "max ms:>10.1f", "ratio:>8.2f")
 rng = Random(1)
 
 
@@ -39,11 +42,7 @@ class Timing(NamedTuple):
 
 def timed(call: Call, times: int = 1) -> Timing:
     """Make a call so many times, one after the other."""
-    took_ms = []
-    for _ in range(times):
-        began = time.perf_counter()
-        call()
-        took_ms.append((time.perf_counter() - began) * 1000)
+    took_ms = times_ms(call, times)
     return Timing(1000 / statistics.mean(took_ms), took_ms)
 
 
@@ -64,21 +63,16 @@ def in_threads(call: Call, threads: int, seconds: float) -> Timing:
 
 def show(row: str, side: str, timing: Timing, ratio: float = 1.0) -> None:
     """Print one line."""
-    median_ms, longest_ms = statistics.median(timing.took_ms), max(timing.took_ms)
-    print(f"{row:<14}{side:<34}{timing.rate:>9,.0f}{median_ms:>10.2f}{longest_ms:>10.1f}{ratio:>8.2f}", flush=True)
+    TABLE.print_row(row, side, timing.rate, statistics.median(timing.took_ms), max(timing.took_ms), ratio)
 
 
 def compare_rates(row: str, sides: dict[str, tuple[Call, int]], arguments: argparse.Namespace) -> None:
     """Let the sides, each a call and its number of threads, take turns. The ratio is the median of the rounds'."""
-    rounds = [
-        {side: in_threads(call, threads, arguments.seconds) for side, (call, threads) in sides.items()}
-        for _ in range(arguments.rounds)
-    ]
-    first = next(iter(sides))
-    for side in sides:
-        rate = statistics.median(each[side].rate for each in rounds)
-        ratio = statistics.median(each[side].rate / each[first].rate for each in rounds)
-        show(row, side, Timing(rate, [ms for each in rounds for ms in each[side].took_ms]), ratio)
+    runs = in_turns(sides, arguments.rounds, lambda side: in_threads(*sides[side], arguments.seconds))
+    rates = {side: [each.rate for each in own] for side, own in runs.items()}
+    for side, own in runs.items():
+        timing = Timing(statistics.median(rates[side]), [ms for each in own for ms in each.took_ms])
+        show(row, side, timing, median_ratio(rates[side], next(iter(rates.values()))))
 
 
 def alone_and_in_threads(calls: Mapping[str, Call]) -> dict[str, tuple[Call, int]]:
@@ -317,7 +311,7 @@ def new_database(stores: int) -> Iterator[flaredb.Database]:
     """An empty database: of a cluster with so many stores, or for 0 in a directory."""
     with ExitStack() as open_:
         if stores:
-            place = open_.enter_context(Cluster(stores=stores)).url
+            place = open_.enter_context(FlareCluster(stores=stores)).url
         else:
             place = open_.enter_context(tempfile.TemporaryDirectory()) + "/db"
         db = open_.enter_context(flaredb.open(place, timeout=60))
@@ -340,7 +334,7 @@ def main(argv: list[str] | None = None) -> None:
     arguments = parser.parse_args(argv)
     if unknown := [name for name in arguments.rows if name not in rows]:
         parser.error(f"no row {unknown[0]!r}; there are {', '.join(rows)}")
-    print(f"{'row':<14}{'side':<34}{'per s':>9}{'p50 ms':>10}{'max ms':>10}{'ratio':>8}")
+    TABLE.print_head()
     for name in arguments.rows or rows:
         with new_database(arguments.stores) as db:
             rows[name](db, arguments)

@@ -10,36 +10,28 @@ from __future__ import annotations
 import argparse
 import asyncio
 import json
-import os
 import statistics
 import subprocess
 import sys
 import time
-from pathlib import Path
+from functools import partial
 
-from bench.calls.tls import running_cluster
+from bench.harness.flare_cluster import FlareCluster
+from bench.harness.reporting import Table, in_turns, median_ratio
 
 from flaredb import aio
-from flaredb.local.cluster import LocalCluster
 from flaredb.security.certificates import create_client
-from flaredb.status.pd_http import Pd
 
 LOADS = ("put", "get", "scan", "txn")
 CALLERS = 64
 PREFIXES = (b"flaredb-bench/", b"a/", b"b/", b"c/")
 
 
-def cpu_seconds(cluster: LocalCluster) -> float:
-    """What all stores have used so far."""
-    stats = (Path(f"/proc/{store.child.pid}/stat").read_text().rpartition(")")[2].split() for store in cluster.stores)
-    return sum(int(fields[11]) + int(fields[12]) for fields in stats) / os.sysconf("SC_CLK_TCK")
-
-
-def load(cluster: LocalCluster, url: str, workload: str, seconds: float) -> tuple[float, float]:
+def load(cluster: FlareCluster, url: str, workload: str, seconds: float) -> tuple[float, float]:
     """Calls per second, and the stores' microseconds of CPU for each."""
-    before_s = cpu_seconds(cluster)
+    before_s = cluster.cpu_s()
     per_s = asyncio.run(transactions(url, seconds)) if workload == "txn" else raw_calls(url, workload, seconds)
-    return per_s, (cpu_seconds(cluster) - before_s) / (per_s * seconds) * 1e6
+    return per_s, (cluster.cpu_s() - before_s) / (per_s * seconds) * 1e6
 
 
 async def transactions(url: str, seconds: float) -> float:
@@ -74,22 +66,23 @@ def main(argv: list[str] | None = None) -> None:
     parser.add_argument("--seconds", type=float, default=3.0)
     parser.add_argument("--loads", nargs="+", default=LOADS, choices=LOADS)
     options = parser.parse_args(argv)
-    with running_cluster(has_tls=True) as cluster:
-        assert cluster.certificates is not None
-        certs, pd = cluster.certificates.directory, Pd(cluster.url)
+    with FlareCluster(has_tls=True) as cluster:
+        assert cluster.local.certificates is not None
+        certs, pd = cluster.local.certificates.directory, cluster.pd
         create_client(certs, "app")
-        url = f"{cluster.plan.pd_address}/?ca={certs}/ca.crt&cert={certs}/client.app.crt&key={certs}/client.app.key"
+        url = f"{cluster.pd_address}/?ca={certs}/ca.crt&cert={certs}/client.app.crt&key={certs}/client.app.key"
         pd.post("/rights/grant", {"name": "app", "prefixes": [prefix.hex() for prefix in PREFIXES], "write": True})
-        print(f"{'load':8}{'off /s':>10}{'on /s':>10}{'ratio':>7}{'off CPU us':>12}{'on CPU us':>11}{'ratio':>7}")
+
+        def run(workload: str, order: str) -> tuple[float, float]:
+            pd.post(f"/rights/{order}", {})
+            return load(cluster, f"flaredb://{url}", workload, options.seconds)
+
+        rates = "off /s:>10,.0f", "on /s:>10,.0f", "ratio:>7.2f"
+        table = Table("load:<8", *rates, "off CPU us:>12.1f", "on CPU us:>11.1f", "ratio:>7.2f")
+        table.print_head()
         for workload in options.loads:
-            runs: dict[str, list[tuple[float, float]]] = {"disable": [], "enable": []}
-            for number in range(options.rounds):
-                for order in sorted(runs, reverse=bool(number % 2)):
-                    pd.post(f"/rights/{order}", {})
-                    runs[order].append(load(cluster, f"flaredb://{url}", workload, options.seconds))
-            line = f"{workload:8}"
-            for figure, form in enumerate(("{:10,.0f}{:10,.0f}{:7.2f}", "{:12.1f}{:11.1f}{:7.2f}")):
-                off, on = ([run[figure] for run in side] for side in runs.values())
-                ratio = statistics.median(new / old for old, new in zip(off, on, strict=True))
-                line += form.format(statistics.median(off), statistics.median(on), ratio)
-            print(line, flush=True)
+            runs, cells = in_turns(("disable", "enable"), options.rounds, partial(run, workload)), []
+            for figure in (0, 1):
+                off, on = ([each[figure] for each in side] for side in runs.values())
+                cells += [statistics.median(off), statistics.median(on), median_ratio(on, off)]
+            table.print_row(workload, *cells)

@@ -13,11 +13,13 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
-from flaredb.local.probe import Probe
+from bench.harness.flare_cluster import FlareCluster
+from bench.harness.reporting import Table, in_turns
+
+import flaredb
 from flaredb.model.address import Address
 from flaredb.rpc.connection import GREETING
 from flaredb.rpc.heads import request_head
-from flaredb.testing import Cluster
 from flaredb.wire import http2
 from flaredb.wire.pb import kvrpcpb_pb2 as pb
 from flaredb.wire.services import TIKV_METHODS
@@ -25,11 +27,10 @@ from flaredb.wire.services import TIKV_METHODS
 VALUE = b"v" * 128
 
 
-def bare_get(cluster: Cluster, stack: ExitStack) -> Callable[[], bytes | None]:
+def bare_get(cluster: FlareCluster, stack: ExitStack) -> Callable[[], bytes | None]:
     """A get as a unary call of hand-made frames, to the leader of the only region."""
-    with Probe(cluster.address) as probe:
-        (view,) = probe.regions()
-        address = probe.store_address(view.leader.store_id)
+    (view,) = cluster.probe.regions()
+    address = cluster.probe.store_address(view.leader.store_id)
     context = pb.Context(region_id=view.id, region_epoch=view.meta.region_epoch, peer=view.leader)
     link = stack.enter_context(socket.create_connection(Address.parse(address)))
     link.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -69,7 +70,7 @@ def main(argv: list[str] | None = None) -> None:
     parser.add_argument("--rounds", type=int, default=10)
     parser.add_argument("--gets", type=int, default=1_000, help="in a round")
     arguments = parser.parse_args(argv)
-    with Cluster(stores=3) as cluster, cluster.connect() as db, ExitStack() as stack:
+    with FlareCluster() as cluster, flaredb.connect(cluster.url) as db, ExitStack() as stack:
         db.put(b"k", VALUE)
         bare = bare_get(cluster, stack)
         pool = stack.enter_context(ThreadPoolExecutor(16))
@@ -84,16 +85,17 @@ def main(argv: list[str] | None = None) -> None:
             "2 threads": lambda: in_threads(2),
             "16 threads": lambda: in_threads(16),
         }
-        rounds: dict[str, list[tuple[float, float, float]]] = {name: [] for name in sides}
-        for _ in range(arguments.rounds):
-            for name, side in sides.items():
-                began, used = time.perf_counter(), time.process_time()
-                took = side()
-                wall, cpu = time.perf_counter() - began, time.process_time() - used
-                rounds[name].append((wall / len(took), cpu / len(took), max(took)))
-    print(f"{'':<16}{'us a get':>10}{'CPU us':>10}{'longest ms':>12}{'to the socket':>15}")
+
+        def measure(name: str) -> tuple[float, float, float]:
+            began, used = time.perf_counter(), time.process_time()
+            took = sides[name]()
+            return (time.perf_counter() - began) / len(took), (time.process_time() - used) / len(took), max(took)
+
+        rounds = in_turns(sides, arguments.rounds, measure)
+    table = Table(":<16", "us a get:>10.0f", "CPU us:>10.0f", "longest ms:>12.1f", "to the socket:>15")
+    table.print_head()
     floor = statistics.median(wall for wall, _, _ in rounds["blocking socket"])
     for name, results in rounds.items():
         walls, cpus, longest = zip(*results, strict=True)
         wall, cpu = statistics.median(walls), statistics.median(cpus)
-        print(f"{name:<16}{wall * 1e6:>10.0f}{cpu * 1e6:>10.0f}{max(longest) * 1e3:>12.1f}{wall / floor:>13.2f} x")
+        table.print_row(name, wall * 1e6, cpu * 1e6, max(longest) * 1e3, f"{wall / floor:.2f} x")

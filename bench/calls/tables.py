@@ -23,9 +23,11 @@ from datetime import UTC, datetime, timedelta
 from hashlib import blake2b
 from itertools import count
 
+from bench.harness.flare_cluster import FlareCluster
+from bench.harness.reporting import Table, in_turns
+
 import flaredb
 from flaredb.local.waiting import pause
-from flaredb.testing import Cluster
 
 PAGE = 50
 BATCH = 500
@@ -108,15 +110,16 @@ def main(argv: list[str] | None = None) -> None:
     with ExitStack() as stack:
         began, sides = time.monotonic(), []
         for rows in (SMALL, arguments.rows):
-            cluster = stack.enter_context(Cluster(stores=1))
+            cluster = stack.enter_context(FlareCluster(stores=1))
             sides.append(cases(stack.enter_context(flaredb.open(cluster.url, timeout=60)), rows))
         print(f"loaded in {time.monotonic() - began:.0f} s; medians in ms")
         pause(arguments.rest)
-        print(f"{'rows':<12}{SMALL:>12,}{arguments.rows:>12,}{'ratio':>8}")
+        table = Table("rows:<12", f"{SMALL:,}:>12.2f", f"{arguments.rows:,}:>12.2f", "ratio:>8.2f")
+        table.print_head()
         for name in sides[0]:
-            rounds = [[side[name]() for side in sides] for _ in range(arguments.calls)]
-            small, large = map(statistics.median, zip(*rounds, strict=True))
-            print(f"{name:<12}{small:>12.2f}{large:>12.2f}{large / small:>8.2f}", flush=True)
+            runs = in_turns([side[name] for side in sides], arguments.calls, lambda call: call())
+            small, large = map(statistics.median, runs.values())
+            table.print_row(name, small, large, large / small)
 
 
 if __name__ == "__main__":

@@ -7,7 +7,7 @@ queue      a take from a queue after 40,000 jobs, against the first (`python -m 
 Only with --work: put and get (one key with 128 bytes), scan (10,000 keys, as of one moment that all scans share).
 
 Each measurement runs in a process of its own: so many coroutines, each with one transaction after the other. FlareDB is
-`flaredb demo` with three stores; its transactions are in three regions, so two transfers in three go over two of them.
+three stores, set up as the demo; its transactions are in three regions, so two transfers in three go over two of them.
 The ratio is that to etcd's rate with a client in the same language.
 
 1pc       flaredb.aio.open as it is: one-phase commit where one region has all keys, else an asynchronous commit
@@ -33,13 +33,15 @@ import tempfile
 import time
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from typing import Any
 
-from bench.harness.demo import Demo
 from bench.harness.etcd_client import EtcdByBytes
 from bench.harness.etcd_cluster import EtcdCluster, etcd_binary
-from bench.harness.load.kv_load import cpu_seconds
+from bench.harness.flare_cluster import FlareCluster
+from bench.harness.machine import cpu_seconds
+from bench.harness.reporting import Table, call_figures, in_turns, median_ratio, summary
 
 from flaredb.model.keys import encode_memcomparable
 
@@ -59,6 +61,16 @@ OPTIONS: dict[str, dict[str, Any]] = {
 GO_SIDES = ("go", "go-async", "go-etcd")
 SIDES = (*OPTIONS, "raw", "etcd", *GO_SIDES)
 DEFAULT_SIDES = ("1pc", "etcd", *GO_SIDES)
+TABLE = Table(
+    "work:<16",
+    "side:<10",
+    "per s:>9,.0f",
+    "ratio:>7.2f",
+    "p50 ms:>9.2f",
+    "p99 ms:>9.2f",
+    "max ms:>9.1f",
+    "server CPU ms:>15.2f",
+)
 _PYTHON = (sys.executable, "-m", "bench.calls.transactions")
 Operation = Callable[[random.Random], Awaitable[Any]]
 
@@ -78,9 +90,9 @@ def bounds() -> list[bytes]:
     return [key_of(KEYS * number // 3) for number in (1, 2)]
 
 
-def split_keys() -> str:
+def split_keys() -> list[str]:
     """Bounds of three regions for raw keys, and of three for those of transactions, which are encoded."""
-    return ",".join(f"hex:{key.hex()}" for key in (*bounds(), *map(encode_memcomparable, bounds())))
+    return [f"hex:{key.hex()}" for key in (*bounds(), *map(encode_memcomparable, bounds()))]
 
 
 def operation_of(db: Any, side: str, work: str) -> Operation:
@@ -177,13 +189,7 @@ async def run_one(arguments: argparse.Namespace) -> dict[str, float]:
     await asyncio.gather(*(worker(number) for number in range(arguments.at_once or 1)))
     seconds = time.perf_counter() - begin
     await db.close()
-    took.sort()
-    return {
-        "per_s": len(took) / seconds,
-        "p50_ms": took[len(took) // 2] * 1000,
-        "p99_ms": took[int(len(took) * 0.99)] * 1000,
-        "max_ms": took[-1] * 1000,
-    }
+    return call_figures(took, seconds)
 
 
 def can_do(side: str, work: str) -> bool:
@@ -229,15 +235,10 @@ def measure(
 
 def print_rows(name: str, runs: dict[str, list[dict[str, float]]]) -> None:
     """A line for each side: the medians of its rounds, and the longest call of all."""
-    middle = {side: {at: statistics.median(run[at] for run in each) for at in each[0]} for side, each in runs.items()}
-    for side, found in middle.items():
-        etcd = middle.get("go-etcd" if side in GO_SIDES else "etcd")
-        ratio = f"{found['per_s'] / etcd['per_s']:.2f}" if etcd and etcd is not found else ""
-        print(
-            f"{name:<16}{side:<10}{found['per_s']:>9,.0f}{ratio:>7}{found['p50_ms']:>9.2f}{found['p99_ms']:>9.2f}"
-            f"{max(run['max_ms'] for run in runs[side]):>9.1f}{found['cpu_ms']:>15.2f}",
-            flush=True,
-        )
+    for side, own in runs.items():
+        found, etcd = summary(own), runs.get("go-etcd" if side in GO_SIDES else "etcd")
+        ratio = median_ratio(own, etcd, "per_s") if etcd and etcd is not own else ""
+        TABLE.print_row(name, side, found["per_s"], ratio, *(found[f"{at}_ms"] for at in ("p50", "p99", "max", "cpu")))
 
 
 def print_queue(address: str) -> None:
@@ -264,8 +265,8 @@ def compare(arguments: argparse.Namespace) -> None:
         directory = Path(open_.enter_context(tempfile.TemporaryDirectory()))
         go = build_go(directory) if "transfer" in works and set(sides) & set(GO_SIDES) else None
         sides = [side for side in sides if (go or side not in GO_SIDES) and (binary or not side.endswith("etcd"))]
-        demo = open_.enter_context(Demo(split_keys()))
-        servers = {"flaredb": (demo.facts["pd"], [*demo.pids, *(pd["pid"] for pd in demo.facts["pds"])])}
+        cluster = open_.enter_context(FlareCluster(split_keys=split_keys()))
+        servers = {"flaredb": (cluster.pd_address, cluster.all_pids)}
         if binary:
             etcd = open_.enter_context(EtcdCluster(directory, binary))
             servers["etcd"] = etcd.leader_address, etcd.pids
@@ -276,17 +277,14 @@ def compare(arguments: argparse.Namespace) -> None:
             address, pids = servers["etcd" if side.endswith("etcd") else "flaredb"]
             return measure(go, side, work, at_once, address, pids, arguments)
 
-        print(f"{'work':<16}{'side':<10}{'per s':>9}{'ratio':>7}", end="")
-        print(f"{'p50 ms':>9}{'p99 ms':>9}{'max ms':>9}{'server CPU ms':>15}")
+        TABLE.print_head()
         for work in works:
             if work == "queue":
-                print_queue(demo.facts["pd"])
+                print_queue(cluster.pd_address)
                 continue
             for at_once in [arguments.at_once] if arguments.at_once else AT_ONCE[work]:
-                runs: dict[str, list[dict[str, float]]] = {side: [] for side in sides if can_do(side, work)}
-                for _ in range(arguments.rounds):
-                    for side, results in runs.items():
-                        results.append(run(side, work, at_once))
+                able = [side for side in sides if can_do(side, work)]
+                runs = in_turns(able, arguments.rounds, partial(run, work=work, at_once=at_once))
                 print_rows(f"{work}, {at_once}", runs)
 
 

@@ -18,7 +18,8 @@ import time
 from itertools import count
 
 import uvloop
-from bench.harness.demo import Demo
+from bench.harness.flare_cluster import FlareCluster
+from bench.harness.reporting import Table, percentile
 
 from flaredb import aio
 from flaredb.model.keys import encode_memcomparable
@@ -32,6 +33,7 @@ BUSY = {b"u/": None, b"v/": b"v/z", b"w/": b"w/"}
 KEYS = 1_000_000
 PAUSE_S = 0.01
 BUSY_WRITERS = 32
+TABLE = Table(":<44", "commits/s:>9,.0f", "p50 ms:>9.1f", "p99 ms:>9.1f", "max ms:>9.1f", "p99 ms:>9.1f")
 _marks = count()
 
 Delay = tuple[float, float]
@@ -43,10 +45,10 @@ def key_of(prefix: bytes, number: int) -> bytes:
     return b"%bk%07d" % (prefix, number)
 
 
-def split_keys() -> str:
+def split_keys() -> list[str]:
     """The bounds of all regions."""
     keys = [key_of(prefix, KEYS * at // regions) for prefix, regions in RANGES.items() for at in range(1, regions)]
-    return ",".join(f"hex:{encode_memcomparable(key).hex()}" for key in sorted([*keys, *RANGES, *BUSY]))
+    return [f"hex:{encode_memcomparable(key).hex()}" for key in sorted([*keys, *RANGES, *BUSY])]
 
 
 async def write(db: aio.Database, prefix: bytes, writers: int, seconds: float, times: dict[bytes, list[float]]) -> None:
@@ -84,10 +86,9 @@ async def measure(
 
 def show(name: str, rate: float, delays: list[Delay]) -> None:
     """Print a row."""
-    whole, late = (sorted(delay[at] * 1000 for delay in delays) for at in (0, 1))
-    p99 = len(delays) * 99 // 100
-    figures = (whole[len(whole) // 2], whole[p99], whole[-1], late[p99]) if delays else ()
-    print(f"{name:<44}{rate:>9,.0f}" + "".join(f"{figure:>9.1f}" for figure in figures), flush=True)
+    whole, late = ([delay[at] * 1000 for delay in delays] for at in (0, 1))
+    figures = (percentile(whole, 50), percentile(whole, 99), max(whole), percentile(late, 99)) if delays else ()
+    TABLE.print_row(name, rate, *figures)
 
 
 async def run(url: str, arguments: argparse.Namespace) -> None:
@@ -97,7 +98,7 @@ async def run(url: str, arguments: argparse.Namespace) -> None:
         for first in range(0, KEYS, 2_000 * step):
             numbers = range(first, min(first + 2_000 * step, KEYS), step)
             await db.put_many({key_of(b"large/", number): b"0" * 128 for number in numbers})
-        print(f"{'':<44}{'commits/s':>9}{'p50 ms':>9}{'p99 ms':>9}{'max ms':>9}{'p99 ms':>9}")
+        TABLE.print_head()
         for prefix, regions in RANGES.items():
             name = f"1 writer, {regions} region{'s' * (regions > 1)}" + (
                 f", {arguments.keys:,} keys" if prefix == b"large/" else ""
@@ -124,5 +125,5 @@ def main(argv: list[str] | None = None) -> None:
     parser.add_argument("--seconds", type=float, default=4.0, help="of each row")
     parser.add_argument("--keys", type=int, default=200_000, help="in the large range")
     arguments = parser.parse_args(argv)
-    with Demo(split_keys()) as demo:
-        uvloop.run(run(f"flaredb://{demo.facts['pd']}", arguments))
+    with FlareCluster(split_keys=split_keys()) as cluster:
+        uvloop.run(run(cluster.url, arguments))

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import matplotlib
-from bench.harness.ratios import ratio, rounded, spread
+from bench.harness.reporting import ratio, rounded, spread
 
 matplotlib.use("Agg")
 from matplotlib import pyplot

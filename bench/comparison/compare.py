@@ -32,6 +32,7 @@ from bench.harness.etcd_cluster import EtcdCluster, etcd_binary
 from bench.harness.flare_cluster import STORES, FlareCluster, is_known, settings_of
 from bench.harness.load.generator import Compiled, Figures, Generator, InPython, NoCompiler, Target, Work, flare_target
 from bench.harness.machine import describe_machine, resident_bytes
+from bench.harness.reporting import turn_order
 
 import flaredb
 from flaredb.model.limits import MIB
@@ -211,8 +212,7 @@ class Comparison:
         sides = [(ours, each.ours, found.ours), (theirs, each.theirs, found.theirs)]
         if other is not None:
             sides.append((other.target(), each.ours, found.others))
-        first = number % len(sides)
-        for target, work, to in sides[first:] + sides[:first]:
+        for target, work, to in turn_order(sides, number):
             to.append(self._generator.run(target, work, self._arguments.seconds, self._arguments.warm_up))
             if number == 0:
                 self._note_command(each.name, target, work)

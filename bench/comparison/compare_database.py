@@ -16,13 +16,11 @@ from pathlib import Path
 from typing import Any
 
 from bench.calls import transactions
-from bench.harness.demo import await_true, hold_still
 from bench.harness.etcd_cluster import EtcdCluster
-from bench.harness.growth_cluster import START_SECONDS_MAX, STORES, GrowingCluster
+from bench.harness.flare_cluster import FlareCluster
 from bench.harness.load.generator import Figures
-from bench.harness.routes import await_routes
+from bench.harness.reporting import turn_order
 
-from flaredb.local.processes import Processes
 from flaredb.model.keys import encode_memcomparable
 
 DEFAULT, THREE = "default settings", "three regions"
@@ -69,36 +67,29 @@ def compare_database(
         }
         for number in range(arguments.rounds):
             for each in workloads:
-                sides = [(layout, each.ours, cluster.address, cluster.pids) for layout, cluster in clusters.items()]
+                sides = [
+                    (layout, each.ours, cluster.pd_address, cluster.all_pids) for layout, cluster in clusters.items()
+                ]
                 sides.append(("etcd", each.theirs, etcd.leader_address, etcd.pids))
-                first = number % len(sides)
                 found = {
                     name: _figures(transactions.measure(go, side, each.work, each.in_flight, address, pids, arguments))
-                    for name, side, address, pids in sides[first:] + sides[:first]
+                    for name, side, address, pids in turn_order(sides, number)
                 }
                 for layout in clusters:
                     rows[layout, each.name]["ours"].append(asdict(found[layout]))
                     rows[layout, each.name]["theirs"].append(asdict(found["etcd"]))
                 rates = "   ".join(f"{name} {found[name].ops_per_s:>7,.0f}/s" for name, *_ in sides)
                 say(f"round {number + 1}  {each.name:52} {rates}")
-        regions = {layout: len(await_routes(cluster.address)) for layout, cluster in clusters.items()}
+        regions = {layout: len(cluster.routes()) for layout, cluster in clusters.items()}
         return {"etcd": etcd.version, "database": list(rows.values()), "database_regions": regions}
 
 
-def _start(open_: ExitStack, directory: Path, layout: str) -> GrowingCluster:
-    directory.mkdir(parents=True)
-    processes = Processes(directory, forks=False)
-    open_.callback(processes.close)
+def _start(open_: ExitStack, directory: Path, layout: str) -> FlareCluster:
     bounds = [f"hex:{encode_memcomparable(key).hex()}" for key in transactions.bounds()] if layout == THREE else []
-    cluster = GrowingCluster(directory, processes, {}, bounds)
-    transactions.fill_at(cluster.address, "1pc")
+    cluster = open_.enter_context(FlareCluster(directory, split_keys=bounds, has_defaults=True))
+    transactions.fill_at(cluster.pd_address, "1pc")
     if layout == THREE:
-
-        def is_spread() -> bool:
-            return len({route.address for route in await_routes(cluster.address)}) == STORES
-
-        await_true(is_spread, START_SECONDS_MAX, "every store leads a region")
-        hold_still(cluster.pd)
+        cluster.spread_leaders()
     return cluster
 
 

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
-from bench.harness.ratios import middle, rounded, with_spread
+from bench.harness.reporting import middle, rounded, with_spread
 
 from flaredb.model.limits import MIB
 

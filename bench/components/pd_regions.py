@@ -14,7 +14,7 @@ import time
 from pathlib import Path
 
 from bench.components.pd_load import SOURCES, Members, PdStream, call, open_stream, running_members
-from bench.harness.load.kv_load import cpu_seconds
+from bench.harness.machine import cpu_seconds
 
 from flaredb.wire.pb import metapb_pb2, pdpb_pb2
 

@@ -13,7 +13,6 @@ import shutil
 import subprocess
 import sys
 import sysconfig
-import tempfile
 from collections import Counter
 from pathlib import Path
 
@@ -78,10 +77,10 @@ def main(argv: list[str] | None = None) -> None:
     arguments = parser.parse_args(argv)
     py_spy()
     generator = make_generator()
-    with tempfile.TemporaryDirectory(prefix="flaredb-bench-") as name, FlareCluster(Path(name), KEYS) as cluster:
+    with FlareCluster(keys=KEYS) as cluster:
         target = flare_target(cluster.routes(), cluster.pids, cluster.pd_address)
         generator.run(target, Work("batch", 256, keys=KEYS), 1, 0, fill=True)
-        raw = Path(name) / "stacks"
+        raw = cluster.directory / "stacks"
         watching = record(cluster.pids[0], arguments.seconds, raw)
         pause(0.5)
         work = Work(arguments.protocol, arguments.in_flight, 100 if arguments.op == "get" else 0, KEYS)

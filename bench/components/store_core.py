@@ -21,6 +21,8 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
+from bench.harness.reporting import median_ratio, turn_order
+
 from flaredb.engine.rocks import open_rocks
 from flaredb.model.commands import PUT, Request, Write
 from flaredb.model.ids import PeerId, RegionId, StoreId
@@ -163,7 +165,7 @@ def compare(before: Path, arguments: argparse.Namespace) -> None:
     took: dict[str, list[float]] = {"before": [], "after": []}
     here = Path(__file__).parents[2]
     for number in range(arguments.rounds):
-        for side in ("before", "after") if number % 2 == 0 else ("after", "before"):
+        for side in turn_order(took, number):
             source = before.resolve() if side == "before" else here / "src"
             words = [sys.executable, "-m", "bench.components.store_core", "--seconds", str(arguments.seconds)]
             words += ["--frame", str(arguments.frame)]
@@ -172,8 +174,8 @@ def compare(before: Path, arguments: argparse.Namespace) -> None:
             took[side].append(float(done.stdout.split()[0]))
     for side, found in took.items():
         print(f"{side:8} best {min(found):6.2f} us a put, median {statistics.median(found):6.2f}")
-    ratios = [b / a for a, b in zip(took["before"], took["after"], strict=True)]
-    print(f"ratio    best {min(took['after']) / min(took['before']):.3f}, median {statistics.median(ratios):.3f}")
+    ratio = median_ratio(took["after"], took["before"])
+    print(f"ratio    best {min(took['after']) / min(took['before']):.3f}, median {ratio:.3f}")
 
 
 def main(argv: list[str] | None = None) -> None:

@@ -25,7 +25,9 @@ from typing import Any
 from bench.faults.disturb import LARGE, QUEUE, SMALL
 from bench.faults.flood import FLOODS
 from bench.harness.demo import await_true, pause
-from bench.harness.move_rig import SETTLE_SECONDS_MAX, MoveRig, rss_bytes
+from bench.harness.machine import rss_bytes
+from bench.harness.move_rig import SETTLE_SECONDS_MAX, MoveRig
+from bench.harness.reporting import Table
 
 import flaredb
 from flaredb.model.limits import MIB
@@ -39,6 +41,9 @@ LARGE_BYTES = 100 * MIB
 JOBS_AT_ONCE = 5_000
 CONFIG = {"coprocessor": {"region-split-size": "32MiB"}}
 
+_TAIL = "p99:>7.1f", "longest:>8.1f", "x calm:>7.1f"
+_OTHER = "seconds:>9.1f", "+MiB:>6", "calls/s:>9.0f", "kept:>6.0%"
+TABLE = Table("meanwhile:<52", "get p50:>8.1f", *_TAIL, "put p50:>9.1f", *_TAIL, *_OTHER)
 WORK = {
     "nothing": "nothing, for 10 s: what the machine itself does",
     "scan": "scans all {mib} MiB of small rows",
@@ -208,9 +213,7 @@ def measure(names: list[str], mib: int, jobs: int, data_dir: str | None, is_tran
         rig.hold_still()
         fill(rig, mib, jobs)
         pid = rig.local.stores[0].child.pid
-        print(f"{'meanwhile':52}{'get p50':>8}{'p99':>7}{'longest':>8}{'x calm':>7}", end="")
-        print(f"{'put p50':>9}{'p99':>7}{'longest':>8}{'x calm':>7}{'seconds':>9}{'+MiB':>6}", end="")
-        print(f"{'calls/s':>9}{'kept':>6}")
+        TABLE.print_head()
         with Cores(pid):
             alone = {name: flood(rig, name) for name in names if name in FLOODS}
         with Cores(pid) as cores, Neighbour(rig.pd_address, is_transactional) as neighbour:
@@ -222,25 +225,18 @@ def measure(names: list[str], mib: int, jobs: int, data_dir: str | None, is_tran
                 pause(CALM_SECONDS)
                 calm = neighbour.take()
                 before_bytes, began = rss_bytes(pid), time.monotonic()
-                kept = ""
+                kept = []
                 if name in FLOODS:
                     per_s = flood(rig, name)
-                    kept = f"{per_s:>9.0f}{per_s / alone[name]:>6.0%}"
+                    kept = [per_s, per_s / alone[name]]
                 else:
                     disturb(rig, name)
                 took_s = time.monotonic() - began
-                _print_row(WORK[name].format(mib=mib, jobs=jobs), neighbour.take(), calm, took_s, end="")
-                print(f"{(rss_bytes(pid) - before_bytes) // MIB:>6}{kept}", flush=True)
-
-
-def _print_row(
-    name: str, found: tuple[Latency, Latency], calm: tuple[Latency, Latency], took_s: float, **how: Any
-) -> None:
-    cells = [
-        f"{each.p50:>{width}.1f}{each.p99:>7.1f}{each.longest:>8.1f}{each.p99 / before.p99:>7.1f}"
-        for width, each, before in zip((8, 9), found, calm, strict=True)
-    ]
-    print(f"{name:52}{''.join(cells)}{took_s:>9.1f}", **how)
+                cells = []
+                for each, before in zip(neighbour.take(), calm, strict=True):
+                    cells += [each.p50, each.p99, each.longest, each.p99 / before.p99]
+                grown_mib = (rss_bytes(pid) - before_bytes) // MIB
+                TABLE.print_row(WORK[name].format(mib=mib, jobs=jobs), *cells, took_s, grown_mib, *kept)
 
 
 def main(argv: list[str] | None = None) -> None:

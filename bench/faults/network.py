@@ -31,6 +31,7 @@ from bench.faults.network_clusters import (
 )
 from bench.faults.network_links import CLIENT, HOSTS, SERVERS, Network, Shape, ip
 from bench.harness.etcd_cluster import etcd_binary
+from bench.harness.reporting import print_markdown
 
 import flaredb.aio
 from flaredb.errors import FlareDBError
@@ -261,9 +262,8 @@ async def run(network: Network, options: argparse.Namespace) -> None:
     links = f"{shape.mbit:g} Mbit/s, round trips of {shape.round_trip_ms:g} ms, {shape.loss_percent:g}% loss"
     print(f"{links}, {options.congestion_control}, {'with' if options.tls else 'without'} TLS")
     for table in filter(None, (list(calls.values()), [row for rows in transfers.values() for row in rows])):
-        print(f"\n| {' | '.join(table[0])} |\n|{'---|' * len(table[0])}")
-        for row in table:
-            print(f"| {' | '.join(row.values())} |")
+        print()
+        print_markdown(table)
 
 
 def main(argv: list[str] | None = None) -> None:

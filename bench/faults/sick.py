@@ -9,25 +9,21 @@ A slow sync takes 2 s. Silent connections are all that the process has open; new
 from __future__ import annotations
 
 import argparse
-import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from itertools import pairwise
-from pathlib import Path
-from unittest.mock import patch
 
 from bench.faults.sick_faults import FAULTS, inflict, prepare
+from bench.harness.flare_cluster import FlareCluster
+from bench.harness.reporting import print_markdown
 
 import flaredb
 from flaredb.client.txn.cores import txn_core
 from flaredb.errors import FlareDBError, UndeterminedError
 from flaredb.local import cluster as local
-from flaredb.local.plan import private_plan
-from flaredb.local.ports import PortPicker
-from flaredb.local.processes import Processes
 from flaredb.recipes.lease import Lease
 from flaredb.status.pd_http import Pd
 
@@ -102,17 +98,13 @@ def calls_of(address: str, stack: ExitStack) -> dict[str, Call]:
 @contextmanager
 def started(fault: str) -> Iterator[local.LocalCluster]:
     """A cluster that is ready for the fault."""
-    with tempfile.TemporaryDirectory() as scratch, Processes(Path(scratch)) as processes:
-        with patch.multiple(local, QUICK_PD={}, QUICK_STORE={}):
-            cluster = local.LocalCluster(Path(scratch), private_plan(3, (), PortPicker(), 3), processes)
-        prepare(list(processes.children.values()), fault, Path(scratch))
-        try:
-            cluster.start()
-            cluster.wait_serving(READY_S)
-            yield cluster
-        finally:
-            for child in processes.running():
-                child.kill()
+    with closing(FlareCluster(pds=3, has_defaults=True)) as cluster:
+        prepare(list(cluster.processes.children.values()), fault, cluster.directory)
+        with cluster:
+            try:
+                yield cluster.local
+            finally:
+                cluster.processes.kill_all()
 
 
 def measure(victim: str, fault: str, seconds: float) -> dict[str, str]:
@@ -151,7 +143,4 @@ def main(argv: list[str] | None = None) -> None:
     parser.add_argument("--seconds", type=float, default=12.0, help="how long each fault lasts")
     arguments = parser.parse_args(argv)
     rows = (measure(victim, fault, arguments.seconds) for victim in arguments.victims for fault in arguments.faults)
-    for number, row in enumerate(rows):
-        if not number:
-            print(f"| {' | '.join(row)} |\n|{'---|' * len(row)}")
-        print(f"| {' | '.join(row.values())} |", flush=True)
+    print_markdown(rows)

@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterator
 
 from bench.faults.sick import READY_S, started
 from bench.faults.sick_faults import delay_syncs
+from bench.harness.reporting import print_markdown
 
 import flaredb
 from flaredb.local.cluster import LocalCluster
@@ -79,11 +80,14 @@ def main(argv: list[str] | None = None) -> None:
                 begun.put(b"committed", b"v")
 
         calls: list[Callable[[], object]] = [lambda: db.put(KEY, b"v", idempotent=True), commit]
-        print("| slow disks | ms per sync | put, ms | commit, ms | elections |\n|---|---|---|---|---|")
-        for name, slow, delay_ms in cases(cluster, arguments.delays):
+
+        def row(name: str, slow: list[Child], delay_ms: int) -> dict[str, object]:
             before = term(cluster)
             for child in [store.child for store in cluster.stores] + [member.child for member in cluster.pds]:
                 delay_syncs(child, delay_ms if child in slow else HEALTHY_MS)
             medians_ms(calls, arguments.settle)
             put_ms, commit_ms = medians_ms(calls, arguments.seconds)
-            print(f"| {name} | {delay_ms} | {put_ms:.1f} | {commit_ms:.1f} | {term(cluster) - before} |", flush=True)
+            times = {"put, ms": f"{put_ms:.1f}", "commit, ms": f"{commit_ms:.1f}"}
+            return {"slow disks": name, "ms per sync": delay_ms, **times, "elections": term(cluster) - before}
+
+        print_markdown(row(*case) for case in cases(cluster, arguments.delays))

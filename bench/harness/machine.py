@@ -13,6 +13,7 @@ from statistics import median
 from typing import Any
 
 ROOT = Path(__file__).parents[2]
+CLOCK_TICKS = os.sysconf("SC_CLK_TCK")
 _SYNCS = 20
 
 
@@ -46,10 +47,27 @@ def fsync_seconds(directory: Path) -> float:
     return median(took)
 
 
+def cpu_seconds(pids: list[int]) -> float:
+    """User and system time of the processes so far."""
+    total = 0.0
+    for pid in pids:
+        fields = Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
+        total += (int(fields[11]) + int(fields[12])) / CLOCK_TICKS
+    return total
+
+
+def rss_bytes(pid: int) -> int:
+    """Resident memory of a process; 0 once it is gone."""
+    try:
+        lines = Path(f"/proc/{pid}/status").read_text().splitlines()
+    except (FileNotFoundError, ProcessLookupError):
+        return 0
+    return next((int(line.split()[1]) * 1024 for line in lines if line.startswith("VmRSS:")), 0)
+
+
 def resident_bytes(pids: Iterable[int]) -> int:
     """Resident memory of these processes together."""
-    pages = sum(int(Path(f"/proc/{pid}/statm").read_text().split()[1]) for pid in pids)
-    return pages * os.sysconf("SC_PAGE_SIZE")
+    return sum(map(rss_bytes, pids))
 
 
 def _processor() -> str:

@@ -6,7 +6,6 @@ import json
 import re
 import subprocess
 import sys
-import tempfile
 import threading
 import time
 from collections.abc import Iterator, Sequence
@@ -19,17 +18,16 @@ from types import TracebackType
 from typing import Any
 from urllib.request import urlopen
 
-from bench.harness.demo import await_true, hold_still, pause
+from bench.harness.demo import await_true, pause
+from bench.harness.flare_cluster import FlareCluster
+from bench.harness.machine import rss_bytes
 
 from flaredb.cli.official_client import connected
-from flaredb.local.cluster import LocalCluster, StoreProcess
-from flaredb.local.plan import private_plan, private_ports
-from flaredb.local.ports import PortPicker
-from flaredb.local.probe import Probe, ProbeFailed, RegionView, status_json
-from flaredb.local.processes import Processes
+from flaredb.local.cluster import StoreProcess
+from flaredb.local.probe import ProbeFailed, RegionView, status_json
 from flaredb.model.limits import MIB
 from flaredb.server.settings.toml_file import merge
-from flaredb.status.pd_http import Pd, PdRefused
+from flaredb.status.pd_http import PdRefused
 
 BATCH_BYTES = MIB // 2
 SETTLE_SECONDS_MAX = 300.0
@@ -55,8 +53,8 @@ class LogLine:
     fields: dict[str, str]
 
 
-class MoveRig:
-    """One PD and some stores, which are stopped at the end. Stores go by number, from 1."""
+class MoveRig(FlareCluster):
+    """Gives orders to PD, and observes what follows. Stores go by number, from 1."""
 
     def __init__(
         self,
@@ -65,50 +63,13 @@ class MoveRig:
         data_dir: str | None = None,
         config: Any = None,
         stores_config: Any = STORES,
+        schedule: Any = None,
     ) -> None:
-        """``config``: tables of every store's file, over ``stores_config``."""
-        self._directory = tempfile.TemporaryDirectory(dir=data_dir)
-        directory = Path(self._directory.name)
-        self._picker = PortPicker()
-        self._processes = Processes(directory)
-        plan = private_plan(stores, tuple(split_keys), self._picker)
-        self.local = LocalCluster(directory, plan, self._processes, merge(stores_config, config or {}))
-        self.pd_address = plan.pd_address
-        self.pd = Pd(plan.pd_address)
-        self.probe = Probe(plan.pd_address)
-
-    def __enter__(self) -> MoveRig:
-        try:
-            self.local.start()
-            self.local.wait_serving()
-            self.set(**QUICK_SCHEDULE)
-        except BaseException:
-            self.close()
-            raise
-        return self
-
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
-        self.close()
-
-    def close(self) -> None:
-        """Stop every process and delete the data."""
-        self.probe.close()
-        self._processes.close()
-        self._directory.cleanup()
+        """``config``: tables of every store's file, over ``stores_config``. ``schedule``: None for QUICK_SCHEDULE."""
+        config, schedule = merge(stores_config, config or {}), schedule or QUICK_SCHEDULE
+        super().__init__(config=config, stores=stores, split_keys=split_keys, schedule=schedule, data_dir=data_dir)
 
     # ------------------------------------------------ orders
-
-    def set(self, **settings: Any) -> None:
-        """Change settings of PD."""
-        self.pd.post("/config", settings)
-
-    def hold_still(self) -> None:
-        """Nothing moves by itself."""
-        hold_still(self.pd)
-
-    def add_store(self) -> StoreProcess:
-        """One store more, serving."""
-        return self.local.add_store(private_ports(self._picker))
 
     def order(self, name: str, region_id: int, **fields: Any) -> None:
         """Start an operator as soon as PD takes it."""
@@ -240,30 +201,13 @@ class MoveRig:
             thread.join()
 
 
-def rss_bytes(pid: int) -> int:
-    """Resident memory of a process; 0 once it is gone."""
-    try:
-        lines = Path(f"/proc/{pid}/status").read_text().splitlines()
-    except (FileNotFoundError, ProcessLookupError):
-        return 0
-    return next((int(line.split()[1]) * 1024 for line in lines if line.startswith("VmRSS:")), 0)
-
-
 class Load:
     """Official clients that write in a process of their own while the block runs; ``found`` is set at its end."""
 
     def __init__(self, pd_address: str, clients: int, prefix: str) -> None:
         self.found: dict[str, Any] = {}
-        command = [
-            sys.executable,
-            "-m",
-            "bench.harness.load.official_load",
-            "--pd",
-            pd_address,
-            "--clients",
-            str(clients),
-        ]
-        command += ["--seconds", "0", "--timeline", "--prefix", prefix]
+        command = [sys.executable, "-m", "bench.harness.load.official_load", "--pd", pd_address]
+        command += ["--clients", str(clients), "--seconds", "0", "--timeline", "--prefix", prefix]
         self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
 
     def __enter__(self) -> Load:

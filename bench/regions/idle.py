@@ -3,7 +3,7 @@
 one:       one store with so many regions, each its only replica: memory of Python objects, CPU at rest, time to wake
 three:     three stores that hold a replica of every region each, in one process: the same, per store
 restart:   a store with 500,000 log entries that are not compacted: time until it answers
-processes: three store processes of a `flaredb demo` with so many regions: CPU at rest and memory, per process
+processes: three store processes with so many regions: CPU at rest and memory, per process
 
 The first three run store cores on RocksDB without sockets: what a step costs, reports to PD encoded but not sent. Rest
 is measured in virtual time: the stores are stepped whenever they want to be, as fast as it goes, and the CPU time is
@@ -25,8 +25,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from bench.harness.demo import Demo, hold_still, pause
-from bench.harness.load.kv_load import cpu_seconds
+from bench.harness.demo import pause
+from bench.harness.machine import cpu_seconds
 from bench.regions.split import Cluster
 
 from flaredb.engine.base import Engine
@@ -34,7 +34,6 @@ from flaredb.engine.rocks import open_rocks
 from flaredb.model.commands import PUT, Request, Write
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.region import INITIAL_EPOCH, Peer, Region
-from flaredb.status.pd_http import Pd
 from flaredb.store.config import StoreConfig
 from flaredb.store.messages import (
     Input,
@@ -265,17 +264,16 @@ def restart(entries: int = RESTART_ENTRIES) -> None:
 
 def processes(count: int, seconds: float) -> None:
     """See the module."""
-    with Demo("i,j", config=PROCESS_CONFIG) as demo:
-        cluster = Cluster(demo)
+    with Cluster(split_keys=("i", "j"), config=PROCESS_CONFIG) as cluster:
         # All leaders will be where the first region's is: PD would move one after the other, and wake them.
-        hold_still(Pd(cluster.pd_address))
+        cluster.hold_still()
         for first in range(0, count - 3, 1_000):
             cluster.split([b"i/%06d" % number for number in range(first, min(first + 1_000, count - 3))])
             cluster.await_regions(min(first + 1_003, count))
         pause(3 * seconds)
-        before = [cpu_seconds([pid]) for pid in demo.pids]
+        before = [cpu_seconds([pid]) for pid in cluster.pids]
         pause(seconds)
-        shares = [100 * (cpu_seconds([pid]) - used) / seconds for pid, used in zip(demo.pids, before, strict=True)]
+        shares = [100 * (cpu_seconds([pid]) - used) / seconds for pid, used in zip(cluster.pids, before, strict=True)]
         size = cluster.uss_bytes() / 3 / MIB
     print(
         f"processes, {count:,} regions on each of three stores: {max(shares):.2f} % of a core where all are led, "
@@ -283,12 +281,13 @@ def processes(count: int, seconds: float) -> None:
     )
 
 
-PROCESS_CONFIG = """\
-[raftstore]
-raft-base-tick-interval = "80ms"
-pd-heartbeat-tick-interval = "60s"
-abnormal-leader-missing-duration = "2m"
-"""
+PROCESS_CONFIG = {
+    "raftstore": {
+        "raft-base-tick-interval": "80ms",
+        "pd-heartbeat-tick-interval": "60s",
+        "abnormal-leader-missing-duration": "2m",
+    }
+}
 
 
 def main(argv: list[str] | None = None) -> None:

@@ -14,12 +14,10 @@ from __future__ import annotations
 import argparse
 import gc
 import random
-import statistics
-import tempfile
 import time
 from contextlib import ExitStack
+from dataclasses import asdict
 from functools import partial
-from pathlib import Path
 
 import grpc
 from bench.comparison.compare import KEYS, make_generator
@@ -27,6 +25,7 @@ from bench.harness.demo import await_true
 from bench.harness.flare_cluster import SETTLE_SECONDS_MAX, STORES, FlareCluster, settings_of
 from bench.harness.load.generator import Work as GeneratedWork
 from bench.harness.load.generator import flare_target
+from bench.harness.reporting import in_turns, median_ratio, middle
 from bench.regions.idle import DEMO, Stores, make_regions, scratch
 
 from flaredb.model.commands import PUT, Request, Write
@@ -112,19 +111,17 @@ def run_processes(counts: list[int], rounds: int, config: dict[str, dict[str, st
     """Print puts a second and CPU per put of a cluster with each number of regions, and the rounds' ratios."""
     generator, work = make_generator(), GeneratedWork("batch", IN_FLIGHT)
     with ExitStack() as open_:
-        directory = Path(open_.enter_context(tempfile.TemporaryDirectory(prefix="flaredb-bench-")))
-        clusters = [open_.enter_context(FlareCluster(directory / str(count), KEYS, config=config)) for count in counts]
+        clusters = [open_.enter_context(FlareCluster(keys=KEYS, config=config)) for _ in counts]
         for cluster, count in zip(clusters, counts, strict=True):
             split_into(cluster, count)
         targets = [flare_target(cluster.routes(), cluster.pids, cluster.pd_address) for cluster in clusters]
         for target in targets:
             generator.run(target, work, 2, 0, fill=True)
         # The warm-up wakes the regions, which fell asleep while the other cluster was loaded.
-        runs = [[generator.run(target, work, 3, 2) for target in targets] for _ in range(rounds)]
+        runs = in_turns(range(len(counts)), rounds, lambda at: asdict(generator.run(targets[at], work, 3, 2)))
     for at, count in enumerate(counts):
-        rate = statistics.median(run[at].ops_per_s for run in runs)
-        cpu_us = statistics.median(run[at].server_cpu_s_per_1000 for run in runs) * 1000
-        ratio = statistics.median(run[at].ops_per_s / run[0].ops_per_s for run in runs)
+        rate, cpu_us = middle(runs[at], "ops_per_s"), middle(runs[at], "server_cpu_s_per_1000") * 1000
+        ratio = median_ratio(runs[at], runs[0], "ops_per_s")
         print(f"{count:6,} regions: {rate:8,.0f} puts/s, {ratio:.2f} x; {cpu_us:6.1f} us of CPU per put")
 
 

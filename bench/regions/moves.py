@@ -23,6 +23,7 @@ from typing import Any
 
 from bench.harness.demo import await_true, pause
 from bench.harness.move_rig import SETTLE_SECONDS_MAX, Load, MoveRig
+from bench.harness.reporting import percentile
 from bench.regions.snapshot_stream import compare
 
 import flaredb
@@ -210,7 +211,7 @@ def _write_until(db: flaredb.Database, is_done: Callable[[], bool]) -> float:
             db.put(b"writer/%d" % (len(times) % 1000), b"value")
             times.append(time.monotonic() - began_s)
         if is_done():
-            return sorted(times)[len(times) * 99 // 100]
+            return percentile(times, 99)
     raise SystemExit(f"the move has not ended within {SETTLE_SECONDS_MAX:g} s")
 
 

@@ -18,15 +18,16 @@ import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
 
 import grpc
-from bench.harness.demo import Demo, await_true, pause
-from bench.harness.load.kv_load import cpu_seconds
+from bench.harness.demo import await_true, pause
+from bench.harness.flare_cluster import FlareCluster
+from bench.harness.machine import cpu_seconds
+from bench.harness.routes import calls_of_pd
 
 from flaredb.local.probe import ProbeFailed, status_json
-from flaredb.wire.pb import kvrpcpb_pb2, pdpb_pb2
-from flaredb.wire.services import PD_METHODS, TIKV_METHODS
+from flaredb.wire.pb import kvrpcpb_pb2
+from flaredb.wire.services import TIKV_METHODS
 
 FIGURES = ("gap", "thousand", "memory", "cpu")
 SETTLE_SECONDS_MAX = 60
@@ -35,17 +36,12 @@ KEYS = 20_000
 FIRST_BORDERS = (6_000, 14_000)
 """Keys that part the first regions where load is measured: PD spreads them and their leaders over the stores."""
 
-THIRDS = ",".join(f"key-{number:012}" for number in FIRST_BORDERS)
+THIRDS = tuple(f"key-{number:012}" for number in FIRST_BORDERS)
 LAYOUTS = ("10 regions", "1,000 regions", "10 busy of 1,000 regions")
 
 
-class Cluster:
-    """A demo, and the calls that split its regions."""
-
-    def __init__(self, demo: Demo) -> None:
-        self.demo = demo
-        self.pd_address: str = demo.facts["pd"]
-        self.probe = demo.probe
+class Cluster(FlareCluster):
+    """Has the calls that split its regions."""
 
     def split(self, keys: list[bytes]) -> None:
         """Split the region of the first key at all of these keys by its leader's SplitRegion. Errors: SystemExit."""
@@ -65,20 +61,8 @@ class Cluster:
 
     def split_by_pd(self, keys: list[bytes]) -> None:
         """Split at all of these keys by PD's SplitRegions. Errors: SystemExit if it does not finish."""
-        with grpc.insecure_channel(self.pd_address) as channel:
-
-            def call(name: str, request: object, timeout: float) -> Any:
-                method = PD_METHODS[name]
-                return channel.unary_unary(
-                    method.path,
-                    request_serializer=method.request.SerializeToString,
-                    response_deserializer=method.response.FromString,
-                )(request, timeout=timeout)
-
-            members = call("GetMembers", pdpb_pb2.GetMembersRequest(), 5)
-            header = pdpb_pb2.RequestHeader(cluster_id=members.header.cluster_id)
-            request = pdpb_pb2.SplitRegionsRequest(header=header, split_keys=keys)
-            answer = call("SplitRegions", request, SETTLE_SECONDS_MAX)
+        with calls_of_pd(self.pd_address, SETTLE_SECONDS_MAX) as call:
+            answer = call("SplitRegions", split_keys=keys)
         if answer.finished_percentage != 100:
             raise SystemExit(f"SplitRegions did {answer.finished_percentage} % in {SETTLE_SECONDS_MAX} s")
 
@@ -105,14 +89,14 @@ class Cluster:
             regions = self.probe.regions()
             if len(regions) != count or not all(region.leader_store_id for region in regions):
                 return False
-            addresses = [store["status_address"] for store in self.demo.facts["stores"]]
+            addresses = [store.ports.status_address for store in self.stores]
             return all(len(status_json(address, "/regions")) == count for address in addresses)
         except ProbeFailed:
             return False
 
     def uss_bytes(self) -> int:
         """Memory that only the store processes have, all together."""
-        return sum(_uss_bytes(pid) for pid in self.demo.pids)
+        return sum(_uss_bytes(pid) for pid in self.pids)
 
 
 def _uss_bytes(pid: int) -> int:
@@ -125,8 +109,7 @@ def _uss_bytes(pid: int) -> int:
 
 def gap(rounds: int, seconds: float) -> None:
     """See the module."""
-    with Demo("g,h") as demo:
-        cluster = Cluster(demo)
+    with Cluster(split_keys=("g", "h")) as cluster:
         for number in range(rounds):
             prefix = f"g{number}/"
             cluster.split([prefix.encode()])
@@ -154,8 +137,7 @@ def thousand(count: int = 1_000) -> None:
         ("one SplitRegion call to the leader", lambda cluster: cluster.split(keys)),
     )
     for name, split in ways:
-        with Demo("s,t") as demo:
-            cluster = Cluster(demo)
+        with Cluster(split_keys=("s", "t")) as cluster:
             began = time.monotonic()
             split(cluster)
             cluster.await_regions(3 + len(keys))
@@ -164,8 +146,7 @@ def thousand(count: int = 1_000) -> None:
 
 def memory(seconds: float) -> None:
     """See the module."""
-    with Demo(THIRDS) as demo:
-        cluster = Cluster(demo)
+    with Cluster(split_keys=THIRDS) as cluster:
         spread(cluster, 10)
         pause(seconds)
         before = cluster.uss_bytes()
@@ -192,16 +173,15 @@ def cpu(rounds: int, seconds: float) -> None:
 
 
 def _cpu_of(layout: str, seconds: float) -> dict[str, float]:
-    """CPU per put and at rest of one layout, each on a demo of its own."""
-    with Demo(THIRDS) as demo:
-        cluster = Cluster(demo)
+    """CPU per put and at rest of one layout, each on a cluster of its own."""
+    with Cluster(split_keys=THIRDS) as cluster:
         spread(cluster, 1_000 if layout == "1,000 regions" else 10)
         if layout == "10 busy of 1,000 regions":
             add_idle(cluster)
         cluster.await_still()
-        cpu_before = cpu_seconds(demo.pids)
+        cpu_before = cpu_seconds(cluster.pids)
         pause(seconds)
-        table = {"at rest: cores": (cpu_seconds(demo.pids) - cpu_before) / seconds}
+        table = {"at rest: cores": (cpu_seconds(cluster.pids) - cpu_before) / seconds}
         for mode in ("batch", "unary"):
             found = _load(cluster, mode, seconds)
             table[f"put, {mode}: CPU s/1,000"] = found["server_cpu_s_per_1000"]
@@ -212,19 +192,9 @@ def _cpu_of(layout: str, seconds: float) -> dict[str, float]:
 
 
 def _load(cluster: Cluster, mode: str, seconds: float) -> dict[str, float]:
-    command = [
-        sys.executable,
-        "-m",
-        "bench.harness.load.kv_load",
-        "--pd",
-        cluster.pd_address,
-        "--mode",
-        mode,
-        "--op",
-        "put",
-    ]
-    command += ["--in-flight", "256", "--seconds", str(seconds), "--keys", str(KEYS)]
-    command += ["--pids", ",".join(map(str, cluster.demo.pids))]
+    command = [sys.executable, "-m", "bench.harness.load.kv_load", "--pd", cluster.pd_address, "--mode", mode]
+    command += ["--op", "put", "--in-flight", "256", "--seconds", str(seconds), "--keys", str(KEYS)]
+    command += ["--pids", ",".join(map(str, cluster.pids))]
     result: dict[str, float] = json.loads(subprocess.run(command, check=True, capture_output=True).stdout)
     return result
 

@@ -28,12 +28,12 @@ import uvloop
 from bench.harness.demo import pause
 from bench.harness.etcd_client import EtcdByBytes
 from bench.harness.etcd_cluster import EtcdCluster, etcd_binary
-from bench.harness.flare_cluster import settings_of
-from bench.harness.growth_cluster import START_SECONDS_MAX, GrowingCluster, Servers
+from bench.harness.flare_cluster import START_SECONDS_MAX, settings_of
+from bench.harness.servers import Servers
+from bench.scaling.growth_cluster import GrowingCluster
 from bench.scaling.growth_rows import FAILURES, ROW_BYTES, Rows, call_until
 
 from flaredb import aio
-from flaredb.local.processes import Processes
 
 KINDS = ("raw", "txn", "etcd")
 PHASES = ("rates", "kill", "join", "shrink")
@@ -115,8 +115,13 @@ class Life:
 
     async def join(self, cluster: GrowingCluster) -> None:
         """A fourth store joins."""
-        cluster.add_store()
-        await self._calls("a store joins: ", "put", 8, partial(self._wait, "stores are even", cluster.is_even))
+
+        def joins() -> None:
+            began = time.monotonic()
+            cluster.add_store()
+            self._wait("stores are even", cluster.is_even, began)
+
+        await self._calls("a store joins: ", "put", 8, joins)
         say(f"  {cluster}")
 
     async def shrink(self, cluster: GrowingCluster) -> None:
@@ -173,9 +178,8 @@ async def new_cluster(
 ) -> AsyncIterator[tuple[GrowingCluster, Rows]]:
     """An empty cluster that serves, and its client."""
     tables = settings_of(options.set)
-    with Processes(directory, forks=False) as processes:
-        cluster = GrowingCluster(directory, processes, {**tables.pop("", {}), **tables})
-        async with aio.connect(cluster.address, idempotent=True) as db:
+    with GrowingCluster(directory, config={**tables.pop("", {}), **tables}, has_defaults=True) as cluster:
+        async with aio.connect(cluster.pd_address, idempotent=True) as db:
             await db.get(b"ready", timeout=START_SECONDS_MAX)
             yield cluster, Rows(kind, db)
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 import grpc
+from bench.harness.reporting import percentile
 
 from flaredb.model.errors import FlareDBError
 
@@ -121,8 +122,7 @@ class Calls:
         return len(self.took) / self.seconds
 
     def __str__(self) -> str:
-        took = sorted(self.took) or [0.0]
-        p50, p99, longest = (took[min(len(took) * at // 100, len(took) - 1)] * 1000 for at in (50, 99, 100))
+        p50, p99, longest = (percentile(self.took or [0.0], at) * 1000 for at in (50, 99, 100))
         failed = f", failed {dict(self.errors)}" if self.errors else ""
         return f"{self.per_s:,.0f}/s, p50 {p50:.1f} p99 {p99:.0f} max {longest:.0f} ms{failed}"
 

@@ -20,8 +20,7 @@ import argparse
 import asyncio
 import time
 from collections import Counter
-from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing
 from dataclasses import dataclass
 from itertools import count
 
@@ -29,7 +28,7 @@ import uvloop
 from bench.calls.database import VALUE, Operation, single_call, transfer
 from bench.calls.tables import Issue, issue
 from bench.calls.transactions import KEYS, key_of
-from bench.harness.load.kv_load import cpu_seconds
+from bench.harness.machine import cpu_seconds
 from bench.harness.move_rig import MoveRig
 from bench.scaling.cpu_shares import CpuShares, NoControlGroups
 from bench.scaling.spread_orders import LAYOUTS, PERIOD_S, Comparison
@@ -191,13 +190,8 @@ async def prepare(db: aio.Database, name: str) -> Operation:
     return transfer(db, "transfer", "serializable") if name == "transfers" else single_call(db, name.removesuffix("s"))
 
 
-@contextmanager
-def _cluster(data_dir: str | None) -> Iterator[MoveRig]:
-    with closing(MoveRig(STORES[0], data_dir=data_dir, config=CONFIG)) as rig:
-        rig.local.start()
-        rig.local.wait_serving()
-        rig.set(**SCHEDULE)
-        yield rig
+def _cluster(data_dir: str | None) -> MoveRig:
+    return MoveRig(STORES[0], data_dir=data_dir, config=CONFIG, schedule=SCHEDULE)
 
 
 def _measure(name: str, arguments: argparse.Namespace) -> None:

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from bench.applications.orders import Side, check_books, load
 from bench.applications.workers import SOURCE
 from bench.harness.demo import pause
-from bench.harness.load.kv_load import cpu_seconds
+from bench.harness.machine import cpu_seconds
 from bench.harness.move_rig import MoveRig
 from bench.scaling.cpu_shares import CpuShares
 

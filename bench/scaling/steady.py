@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import argparse
 import asyncio
-import tempfile
 import time
 from collections import Counter, defaultdict
 from collections.abc import AsyncIterable, Awaitable, Callable
@@ -22,13 +21,13 @@ from typing import Any, NamedTuple
 
 import uvloop
 from bench.backups.continuous_backup import saved
-from bench.harness.growth_cluster import START_SECONDS_MAX, GrowingCluster
+from bench.harness.flare_cluster import START_SECONDS_MAX, FlareCluster
 from bench.harness.machine import resident_bytes
+from bench.harness.reporting import percentile
 from bench.scaling import steady_costs
 from bench.scaling.steady_costs import BATCH_ROWS, VALUE_BYTES
 
 from flaredb import aio
-from flaredb.local.processes import Processes
 from flaredb.model.errors import FlareDBError
 from flaredb.model.limits import MIB
 from flaredb.recipes.aio import Queue
@@ -158,7 +157,7 @@ class Run:
         except FlareDBError as error:
             self.failures[f"the watch: {type(error).__name__}"] += 1
 
-    async def sample(self, cluster: GrowingCluster, end_s: float) -> None:
+    async def sample(self, cluster: FlareCluster, end_s: float) -> None:
         """Take a sample every second."""
         while not self.samples or self.samples[-1].at_s < end_s:
             await asyncio.sleep(1)
@@ -168,10 +167,10 @@ class Run:
             self.samples.append(Sample(self.now_s(), *lags, memory_mib, disk_mib))
 
 
-async def measure(cluster: GrowingCluster, options: argparse.Namespace) -> Run:
+async def measure(cluster: FlareCluster, options: argparse.Namespace) -> Run:
     """Load the rows, and run the calm period and the rest."""
     cluster.pd.post("/config", {"gc-life-time": "24h"})
-    async with aio.open(cluster.address) as db, aio.open(cluster.address) as watcher:
+    async with aio.open(cluster.pd_address) as db, aio.open(cluster.pd_address) as watcher:
         work = Workload(db, options.rows, options.life / 2)
         await work.load()
         (place := cluster.directory / "backups").mkdir()
@@ -198,11 +197,6 @@ async def measure(cluster: GrowingCluster, options: argparse.Namespace) -> Run:
         except FlareDBError as error:
             run.failures[f"the count: {type(error).__name__}"] += 1
     return run
-
-
-def percentile(values: list[float], percent: int) -> float:
-    """The value that so many percent are below."""
-    return sorted(values)[len(values) * percent // 100]
 
 
 def report(run: Run) -> None:
@@ -271,12 +265,9 @@ def main(argv: list[str] | None = None) -> None:
     parser.set_defaults(**SHORT if parser.parse_args(argv).short else FULL)
     options = parser.parse_args(argv)
     if options.only != "costs":
-        with (
-            tempfile.TemporaryDirectory(prefix="flaredb-bench-", dir=options.data_dir) as name,
-            Processes(Path(name), forks=False) as processes,
-        ):
-            settings = {"memory-usage-limit": options.memory} if options.memory else {}
-            run = uvloop.run(measure(GrowingCluster(Path(name), processes, settings), options))
+        settings = {"memory-usage-limit": options.memory} if options.memory else {}
+        with FlareCluster(config=settings, has_defaults=True, data_dir=options.data_dir) as cluster:
+            run = uvloop.run(measure(cluster, options))
         report(run)
         if find_spec("matplotlib"):
             plot(run, options.plot)

@@ -3,19 +3,16 @@
 from __future__ import annotations
 
 import json
-import tempfile
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from pathlib import Path
 from urllib.request import ProxyHandler, build_opener
 
 from bench.backups.continuous_backup import PATIENCE_S
 from bench.harness.demo import pause
-from bench.harness.growth_cluster import GrowingCluster
+from bench.harness.flare_cluster import FlareCluster
 
 import flaredb
-from flaredb.local.processes import Processes
 
 VALUE_BYTES = 86
 BATCH_ROWS = 2_000
@@ -37,7 +34,7 @@ GROWING = {
 class Costs:
     """Microseconds of CPU time for each kind of change."""
 
-    def __init__(self, cluster: GrowingCluster, db: flaredb.Database, rows: int) -> None:
+    def __init__(self, cluster: FlareCluster, db: flaredb.Database, rows: int) -> None:
         self._cluster, self._db, self._rows = cluster, db, rows
         self.us: dict[str, float] = {}
 
@@ -108,15 +105,11 @@ class Costs:
 
 def measure(rows: int, data_dir: str | None) -> dict[str, float]:
     """All costs on a new cluster."""
-    with (
-        tempfile.TemporaryDirectory(prefix="flaredb-bench-", dir=data_dir) as name,
-        Processes(Path(name), forks=False) as processes,
-    ):
-        cluster = GrowingCluster(Path(name), processes, SETTINGS)
-        with flaredb.open(cluster.address, timeout=PATIENCE_S) as db:
-            costs = Costs(cluster, db, rows)
-            for part in (costs.collect, costs.watch, costs.put):
-                part()
+    cluster = FlareCluster(config=SETTINGS, has_defaults=True, data_dir=data_dir)
+    with cluster, flaredb.open(cluster.url, timeout=PATIENCE_S) as db:
+        costs = Costs(cluster, db, rows)
+        for part in (costs.collect, costs.watch, costs.put):
+            part()
     return costs.us
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Iterator, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -15,18 +16,15 @@ from bench.calls import client
 from bench.comparison import compare
 from bench.comparison.report import write_report
 from bench.components import profile, store_core
-from bench.harness.demo import Demo
 from bench.harness.etcd_client import EtcdByBytes
 from bench.harness.etcd_cluster import EtcdCluster, etcd_binary
 from bench.harness.flare_cluster import FlareCluster
 from bench.harness.load.generator import Compiled, Figures, Generator, InPython, NoCompiler, Target, Work, flare_target
 
 import flaredb
-from flaredb.local.plan import private_plan
 from flaredb.local.ports import PortPicker
 from flaredb.local.waiting import wait_until
 from flaredb.server.settings.toml_file import merge
-from tests.bench.calm import CALM_DEMO
 from tests.integration.cluster import CALM
 
 pytestmark = [pytest.mark.process, pytest.mark.nightly]
@@ -233,11 +231,7 @@ def test_shares_are_told_of_stacks(tmp_path: Path) -> None:
 def test_clients_are_compared(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    def private_demo(split_keys: str) -> Demo:
-        private_plan(3, tuple(split_keys.split(",")), PortPicker()).save(tmp_path)
-        return Demo(split_keys, str(tmp_path), CALM_DEMO)
-
-    monkeypatch.setattr(client, "Demo", private_demo)
+    monkeypatch.setattr("bench.harness.flare_cluster.FlareCluster", partial(FlareCluster, tmp_path, config=CALM))
     monkeypatch.setattr(client, "WORK", (("put", 4), ("get", 1)))
     # Without a warm-up the first operation of each counts, however long it takes.
     client.main(["--rounds", "1", "--seconds", "0.3", "--warm-up", "0"])

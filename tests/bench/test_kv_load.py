@@ -4,23 +4,17 @@ from __future__ import annotations
 
 import http.client
 import json
-import tempfile
 from collections.abc import Iterator
-from pathlib import Path
-from types import SimpleNamespace
+from functools import partial
 from typing import Any
 
 import pytest
-from bench.harness.demo import Demo
 from bench.harness.load import kv_load
 from bench.harness.routes import find_routes
 from bench.regions import split
 
-from flaredb.local.plan import private_plan
-from flaredb.local.ports import PortPicker
 from flaredb.local.probe import ProbeFailed
 from flaredb.local.waiting import wait_until
-from tests.bench.calm import CALM_DEMO
 from tests.integration.cluster import CALM, Cluster
 
 pytestmark = [pytest.mark.process, pytest.mark.nightly]
@@ -51,7 +45,7 @@ class PatientCluster(split.Cluster):
         assert wait_until(is_split, 30), refusals[-1]
 
 
-def load(cluster: Cluster, capsys: pytest.CaptureFixture[str], *arguments: str) -> dict[str, Any]:
+def load(cluster: Cluster | PatientCluster, capsys: pytest.CaptureFixture[str], *arguments: str) -> dict[str, Any]:
     """The line of a run in which PD moved no leader, as it may after a start or a split, and not all stood still."""
     line: dict[str, Any] = {}
 
@@ -117,21 +111,8 @@ def test_the_stores_tell_of_the_load(cluster: Cluster, capsys: pytest.CaptureFix
     assert after['tikv_channel_full_total{type="pd_heartbeat"}'] == 0
 
 
-@pytest.fixture
-def demos_of_their_own(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    """Demos that keep clear of the usual ports: another one may start at the same moment."""
-
-    def private_demo(split_keys: str) -> Demo:
-        data_dir = Path(tempfile.mkdtemp(dir=tmp_path))
-        private_plan(3, tuple(split_keys.split(",")), PortPicker()).save(data_dir)
-        return Demo(split_keys, str(data_dir), CALM_DEMO)
-
-    monkeypatch.setattr(split, "Demo", private_demo)
-    monkeypatch.setattr(split, "Cluster", PatientCluster)
-
-
-@pytest.mark.usefixtures("demos_of_their_own")
 def test_figures_of_splits_are_printed(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(split, "Cluster", partial(PatientCluster, config=CALM))
     monkeypatch.setattr(split, "CLIENTS", 4)
     split.gap(1, 1.0)
     split.thousand(20)
@@ -141,10 +122,9 @@ def test_figures_of_splits_are_printed(capsys: pytest.CaptureFixture[str], monke
     assert out.count("1 region to 20 by") == 2
 
 
-def test_regions_are_spread_over_the_keys_of_the_load(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
-    facts = {"pd": cluster.pd_address, "stores": [{"status_address": s.ports.status_address} for s in cluster.stores]}
-    laid_out = PatientCluster(SimpleNamespace(facts=facts, probe=cluster.probe()))  # type: ignore[arg-type]
-    laid_out.split([b"key-000000000100", b"key-000000000200"])
-    laid_out.await_regions(5)
-    line = load(cluster, capsys, "--mode", "batch", "--op", "put")
+def test_regions_are_spread_over_the_keys_of_the_load(capsys: pytest.CaptureFixture[str]) -> None:
+    with PatientCluster(split_keys=("M", "key-000000000500"), config=CALM) as cluster:
+        cluster.split([b"key-000000000100", b"key-000000000200"])
+        cluster.await_regions(5)
+        line = load(cluster, capsys, "--mode", "batch", "--op", "put")
     assert (line["errors"], line["ops_per_s"] > 0) == (0, True)

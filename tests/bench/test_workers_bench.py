@@ -9,7 +9,7 @@ from bench.harness import postgres_cluster
 
 def test_a_round_lasts_until_its_last_call_has_returned():
     results = [{"moments": [10, 11, 12], "cpu_s": 1}, {"moments": [11, 15], "cpu_s": 2}]
-    assert workers.figures_of(results, 1000) == {"rate": 600, "median_ms": 1000, "longest_ms": 4000, "cpu_us": 1000}
+    assert workers.figures_of(results, 1000) == {"rate": 600, "median_ms": 1000, "max_ms": 4000, "cpu_us": 1000}
 
 
 @pytest.mark.parametrize(("option", "text"), [("--postgres", "initdb"), ("--before", "the package flaredb")])

@@ -32,7 +32,7 @@ class Work:
     """What is asked of the servers. ``in_flight`` operations are unanswered at any time, whatever the protocol."""
 
     protocol: str
-    """etcd, unary or batch; see load/flareload.c."""
+    """etcd, unary or batch; see flareload.c."""
 
     in_flight: int
     reads_percent: int = 0
@@ -79,7 +79,7 @@ def flare_target(routes: Sequence[Route], pids: Sequence[int], pd_address: str =
 
 def build() -> Path:
     """Build the generator, if it is not newer than its source. Errors: NoCompiler."""
-    newest = max(path.stat().st_mtime for path in SOURCES.iterdir())
+    newest = max(path.stat().st_mtime for path in SOURCES.glob("*.[ch]"))
     if BUILT.exists() and BUILT.stat().st_mtime > newest:
         return BUILT
     compiler = shutil.which("gcc") or shutil.which("cc")
@@ -152,15 +152,8 @@ class InPython:
 
     def run(self, target: Target, work: Work, seconds: float, warm_up: float, *, fill: bool = False) -> Figures:  # noqa: ARG002
         """As Generator.run, but ``fill`` writes random keys for a while, so some may stay without a value."""
-        words = [
-            sys.executable,
-            "-m",
-            "bench.harness.load.kv_load",
-            "--mode",
-            work.protocol,
-            "--in-flight",
-            str(work.in_flight),
-        ]
+        words = [sys.executable, "-m", "bench.harness.load.kv_load", "--mode", work.protocol]
+        words += ["--in-flight", str(work.in_flight)]
         words += ["--pd", target.pd_address] if target.routes else ["--etcd", target.addresses[0]]
         words += ["--op", "get" if work.reads_percent > 50 else "put", "--keys", str(work.keys)]
         words += ["--seconds", f"{seconds:g}", "--warm-up", f"{warm_up:g}", "--pids", ",".join(map(str, target.pids))]

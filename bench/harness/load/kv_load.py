@@ -12,23 +12,22 @@ from __future__ import annotations
 import argparse
 import asyncio
 import json
-import os
 import random
 import time
 from bisect import bisect_right
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
-from pathlib import Path
 
 import grpc
 from bench.harness.etcd_client import EtcdByBytes
+from bench.harness.machine import cpu_seconds
+from bench.harness.reporting import call_figures
 from bench.harness.routes import Route, find_routes
 
 from flaredb.wire.pb import kvrpcpb_pb2, tikvpb_pb2
 
 OPTIONS = (("grpc.max_receive_message_length", -1), ("grpc.max_send_message_length", -1))
 Answer = kvrpcpb_pb2.RawPutResponse | kvrpcpb_pb2.RawGetResponse
-CLOCK_TICKS = os.sysconf("SC_CLK_TCK")
 
 
 @dataclass
@@ -52,15 +51,6 @@ class Tally:
         if self.counting and (answer.HasField("region_error") or answer.error):
             self.errors += 1
             self.moved += answer.region_error.HasField("not_leader") or answer.region_error.HasField("epoch_not_match")
-
-
-def cpu_seconds(pids: list[int]) -> float:
-    """User and system time of the processes so far."""
-    total = 0.0
-    for pid in pids:
-        fields = Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
-        total += (int(fields[11]) + int(fields[12])) / CLOCK_TICKS
-    return total
 
 
 class Target:
@@ -219,14 +209,14 @@ async def measure(
 
 def report(arguments: argparse.Namespace, tally: Tally, took_seconds: float, cpu: float) -> dict[str, object]:
     """The JSON line."""
-    ordered = sorted(tally.seconds) or [0.0]
+    found = call_figures(tally.seconds, took_seconds)
     return {
         "mode": arguments.mode,
         "op": arguments.op,
         "in_flight": arguments.in_flight,
         "ops_per_s": round(tally.operations / took_seconds),
-        "p50_ms": round(ordered[len(ordered) // 2] * 1000, 2),
-        "p99_ms": round(ordered[int(len(ordered) * 0.99)] * 1000, 2),
+        "p50_ms": round(found["p50_ms"], 2),
+        "p99_ms": round(found["p99_ms"], 2),
         "errors": tally.errors,
         "moved": tally.moved,
         "server_cpu_s_per_1000": round(cpu / max(tally.operations, 1) * 1000, 4) if arguments.pids else None,
