@@ -89,7 +89,7 @@ async def round_trips(cluster: Cluster, shape: Shape) -> dict[str, Row]:
 
 
 class Transfers:
-    """Each part prepares its data over links without limits, and returns the cells of its row."""
+    """Each part prepares its data over links of unlimited rate, and returns the cells of its row."""
 
     def __init__(self, cluster: Cluster, shape: Shape, size_bytes: int) -> None:
         self._cluster, self._shape, self._size_bytes = cluster, shape, size_bytes
@@ -222,18 +222,19 @@ def _compared(found: list[bytes], expected: list[bytes]) -> Row:
 
 TRANSFERS = {"put": Transfers.put, "get": Transfers.get, "scan": Transfers.scan, "catch-up": Transfers.catch_up}
 USUAL_PARTS = ("calls", *TRANSFERS)
+DELAYED_FROM_START = {"put": SERVERS, "get": HOSTS, "scan": HOSTS}
+"""The parts that use open connections, and their hosts. TCP remembers its shortest round trip, and would take a delay
+that begins later for congestion."""
 
 
 async def run(network: Network, options: argparse.Namespace) -> None:
-    """Measure one system after the other, and print the tables."""
+    """Measure each part on a new cluster of each system, and print the tables."""
     shape = Shape(options.mbit, options.round_trip_ms, options.loss_percent)
     plain_tcp_s = cache(partial(network.plain_tcp_s, shape))
-    usual = [part for part in USUAL_PARTS if part in options.parts]
-    plans: list[tuple[Callable[..., Cluster], list[str]]] = [(Flare, usual)] if usual else []
-    if usual and etcd_binary() and not options.no_etcd:
-        plans.append((Etcd, usual))
+    systems: list[Callable[..., Cluster]] = [Flare, Etcd] if etcd_binary() and not options.no_etcd else [Flare]
+    plans = [(make, part) for part in USUAL_PARTS if part in options.parts for make in systems]
     if "move" in options.parts:
-        plans.append((Flare, ["move"]))
+        plans.append((Flare, "move"))
     calls: dict[str, Row] = {}
     transfers: dict[str, list[Row]] = {}
 
@@ -248,14 +249,17 @@ async def run(network: Network, options: argparse.Namespace) -> None:
         row = {"transfer": f"{part}, {mib:g} MiB", "system": cluster.name, "plain TCP, s": f"{tcp_s:.1f}"}
         transfers.setdefault(part, []).append(row | cells)
 
-    for make, parts in plans:
-        with tempfile.TemporaryDirectory() as scratch, Processes(Path(scratch), forks=False) as processes:
+    for make, part in plans:
+        with (
+            tempfile.TemporaryDirectory() as scratch,
+            Processes(Path(scratch), forks=False) as processes,
+            network.shaped(Shape(round_trip_ms=shape.round_trip_ms), DELAYED_FROM_START.get(part, ())),
+        ):
             cluster = make(network, Path(scratch), processes, options.tls, options.tick_ms)
             await cluster.start()
             try:
-                for part in parts:
-                    await asyncio.to_thread(cluster.place_leaders)
-                    await measure(cluster, part)
+                await asyncio.to_thread(cluster.place_leaders)
+                await measure(cluster, part)
             finally:
                 await cluster.client.close()
                 processes.kill_all()

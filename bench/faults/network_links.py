@@ -96,13 +96,14 @@ class Network:
     def shaped(self, shape: Shape, hosts: Iterable[int]) -> Iterator[None]:
         """Meanwhile every link between two of these hosts has the shape."""
         links = [self._links[source, target] for source, target in product(hosts, repeat=2)]
+        before = [Shape(link.mbit, link.round_trip_ms, link.loss_percent) for link in links]
         for link in links:
             link.mbit, link.round_trip_ms, link.loss_percent = shape
         try:
             yield
         finally:
-            for link in links:
-                link.mbit, link.round_trip_ms, link.loss_percent = Shape()
+            for link, former in zip(links, before, strict=True):
+                link.mbit, link.round_trip_ms, link.loss_percent = former
 
     def received_bytes(self, host: int) -> int:
         """All that the links have carried to a host so far, with the headers of IP and TCP."""
