@@ -49,15 +49,18 @@ class ClockWatch:
     samples shows the opposite.
     """
 
-    __slots__ = ("_samples", "is_fast")
+    __slots__ = ("_leads", "_samples", "is_fast")
 
     def __init__(self) -> None:
         self._samples: deque[Sample] = deque(maxlen=SAMPLES_MAX)
+        self._leads: deque[int] = deque(maxlen=SAMPLES_MAX)
+        """The ``_most_lead`` of each sample."""
         self.is_fast = False
 
     def restart(self) -> None:
         """Drop the samples, because the other store has restarted, and its clock perhaps with it. The verdict stays."""
         self._samples.clear()
+        self._leads.clear()
 
     def take(self, sample: Sample) -> bool:
         """Add a sample. True if the verdict has changed. A sample whose readings are out of order is dropped."""
@@ -67,8 +70,9 @@ class ClockWatch:
         if samples and (samples[-1].sent_ms >= sample.sent_ms or samples[-1].shown_ms >= sample.shown_ms):
             return False  # nothing new: it acknowledges the same heartbeat as the last one
         samples.append(sample)
+        self._leads.append(_most_lead(sample))
         was_fast = self.is_fast
-        if any(_is_too_fast(old, sample) for old in samples):
+        if _least_lead(sample) > min(self._leads):
             self.is_fast = True
         elif self.is_fast:
             self.is_fast = not (len(samples) == SAMPLES_MAX and _is_within(samples[0], sample) and not self._is_odd())
@@ -76,15 +80,23 @@ class ClockWatch:
 
     def _is_odd(self) -> bool:
         """True if any two samples of the window prove that the clock was too fast."""
-        samples = list(self._samples)
-        return any(_is_too_fast(old, new) for at, new in enumerate(samples) for old in samples[: at + 1])
+        leads = list(self._leads)
+        return any(_least_lead(new) > min(leads[: at + 1]) for at, new in enumerate(self._samples))
 
 
-def _is_too_fast(old: Sample, new: Sample) -> bool:
-    """True if the other clock has certainly advanced by more than leases allow."""
-    there_ms = new.shown_ms - old.noted_ms
-    here_ms_max = new.heard_ms - old.sent_ms + ROUNDING_MS
-    return there_ms * (100 - CLOCK_RATE_PERCENT) > here_ms_max * (100 + CLOCK_RATE_PERCENT)
+def _lead(there_ms: int, here_ms: int) -> int:
+    """How far the other clock is ahead of the fastest one that leases allow. If that grows, it is too fast."""
+    return there_ms * (100 - CLOCK_RATE_PERCENT) - here_ms * (100 + CLOCK_RATE_PERCENT)
+
+
+def _most_lead(sample: Sample) -> int:
+    """An upper bound of the lead at the other clock's earlier reading."""
+    return _lead(sample.noted_ms, sample.sent_ms)
+
+
+def _least_lead(sample: Sample) -> int:
+    """A lower bound of the lead at its later reading."""
+    return _lead(sample.shown_ms, sample.heard_ms + ROUNDING_MS)
 
 
 def _is_within(old: Sample, new: Sample) -> bool:
