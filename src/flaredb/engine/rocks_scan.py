@@ -66,7 +66,7 @@ class LiveScan:
         rows: list[tuple[bytes, bytes]] = []
         iterator, end, keys_only = self.iterator, self._end, self._keys_only
         assert iterator is not None
-        valid, key, value, step = iterator.valid, iterator.key, iterator.value, iterator.next
+        key, value, step = iterator.key, iterator.value, iterator.next
         if self._seeks:
             iterator.seek(self._start)
             self._seeks = self._shared
@@ -74,13 +74,13 @@ class LiveScan:
             step()
         room_bytes = _CHUNK_BYTES
         while wanted:
-            if not valid():
+            row_key = key()
+            if row_key is None:  # the iterator is not valid
                 if rows:  # a purge must begin here: the rows of a chunk can fill more files than it rewrites
                     self._start = rows[-1][0] + b"\0"
                 iterator.status()
                 self.is_over = True
                 return rows
-            row_key = key()
             if end is not None and row_key >= end:
                 self.is_over = True
                 return rows
@@ -99,7 +99,7 @@ class LiveScan:
         rows: list[tuple[bytes, bytes]] = []
         iterator, start, keys_only = self.iterator, self._start, self._keys_only
         assert iterator is not None
-        valid, key, value, step = iterator.valid, iterator.key, iterator.value, iterator.prev
+        key, value, step = iterator.key, iterator.value, iterator.prev
         if self._seeks:
             self._seek_below_end()
             self._seeks = self._shared
@@ -107,13 +107,13 @@ class LiveScan:
             step()
         room_bytes = _CHUNK_BYTES
         while wanted:
-            if not valid():
+            row_key = key()
+            if row_key is None:  # the iterator is not valid
                 if rows:
                     self._end = rows[-1][0]
                 iterator.status()
                 self.is_over = True
                 return rows
-            row_key = key()
             if row_key < start:
                 self.is_over = True
                 return rows
