@@ -79,11 +79,11 @@ define try_versions
 	@$(PIP) --no-deps --no-build-isolation -e .
 	@$(PYTEST) -m 'not soak and not thorough and not nightly' $(VERSIONS_TESTS)
 endef
-lowest: VENV   := build/lowest
+lowest: override VENV := build/lowest
 lowest: WANTED := --require-hashes -r requirements/lowest.txt
 lowest: ## some tests with the lowest versions that pyproject.toml allows (on Python 3.11)
 	$(try_versions)
-newest: VENV   := build/newest
+newest: override VENV := build/newest
 newest: WANTED := --upgrade setuptools '.[demo,test]'
 newest: ## the same tests with the newest versions of today, whatever the lists say
 	$(try_versions)
