@@ -132,19 +132,26 @@ class Comparison:
         if "readindex" in parts and has_lease:
             self._with_both(READ_INDEX, lambda flare, etcd: self._rows((READ_INDEX_ROW,), flare, etcd))
         if "recovery" in parts:
-            self._with_both({}, self._recovery)
+            self._with_both({}, self._recovery, has_defaults=True)
         if "cache" in parts:
             self._with_both(SMALL_CACHE, self._cache, CACHE_KEYS)
 
     def _with_both(
-        self, config: dict[str, Any], work: Callable[[FlareCluster, EtcdCluster], None], keys: int = KEYS
+        self,
+        config: dict[str, Any],
+        work: Callable[[FlareCluster, EtcdCluster], None],
+        keys: int = KEYS,
+        *,
+        has_defaults: bool = False,
     ) -> None:
         self._clusters += 1
         directory = self._directory / str(self._clusters)
         with ExitStack() as open_:
             etcd = open_.enter_context(EtcdCluster(directory / "etcd", self._binary))
             config = merge(config, settings_of(self._arguments.set))
-            flare = open_.enter_context(FlareCluster(directory / "flaredb", keys, config=config))
+            flare = open_.enter_context(
+                FlareCluster(directory / "flaredb", keys, config=config, has_defaults=has_defaults)
+            )
             self.found.setdefault("etcd", etcd.version)
             work(flare, etcd)
 

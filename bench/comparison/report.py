@@ -140,7 +140,7 @@ def _recovery(kills: dict[str, list[float]] | None) -> Iterable[str]:
     if not kills:
         return
     yield "## SIGKILL of a leader\n"
-    yield "Seconds until writes resume. FlareDB has the demo's short election timeouts, etcd its defaults.\n"
+    yield "Seconds until writes resume. Both have their default election timeouts.\n"
     yield "| | kills | median | longest |\n|---|---:|---:|---:|"
     for who, name in (("FlareDB", "flaredb"), ("etcd", "etcd")):
         yield f"| {who} | {len(kills[name])} | {statistics.median(kills[name]):.2f} | {max(kills[name]):.2f} |"
