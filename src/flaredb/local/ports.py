@@ -73,6 +73,6 @@ class PortPicker:
 
     @staticmethod
     def _shuffled() -> Iterator[int]:
-        ports = list(range(_FIRST, _LAST))
-        random.SystemRandom().shuffle(ports)
-        return iter(ports)
+        ports, rng = list(range(_FIRST, _LAST)), random.SystemRandom()
+        while ports:
+            yield ports.pop(rng.randrange(len(ports)))
