@@ -40,21 +40,24 @@ def with_setting(options: SimOptions, setting: str) -> SimOptions:
     name, equals, text = setting.partition("=")
     if not equals:
         raise ConfigError(f'--set "{setting}": write name=value, such as faults.crash_ms=0')
-    name, known = ALIASES.get(name, name), dict(_values(options))
+    name = ALIASES.get(name, name)
+    known = dict(_values(options, towards=name))
     if name not in known:
-        near = difflib.get_close_matches(name, known, 1, 0.4)
+        near = difflib.get_close_matches(name, dict(_values(options)), 1, 0.4)
         hint = f"did you mean {near[0]}?" if near else "the names are in src/flaredb/sim/options.py"
         raise ConfigError(f"--set {setting}: there is no option {name}; {hint}")
     return _fit(_replaced(options, name.split("."), _parsed(setting, known[name], text)))
 
 
-def _values(part: Any, prefix: str = "") -> Iterator[tuple[str, Any]]:
-    """Every option with a plain value, as (dotted name, value)."""
+def _values(part: Any, prefix: str = "", towards: str = "") -> Iterator[tuple[str, Any]]:
+    """Every option with a plain value, as (dotted name, value). ``towards``: skip parts that lack this option."""
     names = part.__struct_fields__ if isinstance(part, Section) else [field.name for field in fields(part)]
     for name in names:
+        if towards and not towards.startswith(prefix + name):
+            continue
         value = getattr(part, name)
         if is_dataclass(value) or isinstance(value, Section):
-            yield from _values(value, f"{prefix}{name}.")
+            yield from _values(value, f"{prefix}{name}.", towards)
         elif isinstance(value, dict):
             yield from ((f"{prefix}{name}.{key}", each) for key, each in value.items())
         elif isinstance(value, bool | int | float):
