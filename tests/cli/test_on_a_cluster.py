@@ -8,6 +8,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -27,7 +28,12 @@ def cluster() -> Iterator[Cluster]:
 
 
 def flaredb(cluster: Cluster, *arguments: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
+    """A command that reads its standard input gets a process of its own."""
     environment = os.environ | {"FLAREDB_URL": cluster.url}
+    if not stdin:
+        with mock.patch.dict(os.environ, environment):
+            ran = run(*arguments)
+        return subprocess.CompletedProcess(arguments, ran.code, ran.out, ran.err)
     return subprocess.run(
         [sys.executable, "-m", "flaredb", *arguments],
         capture_output=True,

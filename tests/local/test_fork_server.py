@@ -57,16 +57,18 @@ def test_servers_are_forks_with_names_and_logs_of_their_own(tmp_path: Path) -> N
     assert not Path(f"/proc/{fork_server}").exists()
 
 
-def test_forks_have_the_libraries_that_every_server_imports() -> None:
+def test_forks_find_what_a_server_needs_imported() -> None:
     program = (
-        "import sys, flaredb.local.fork_server as it; it._import_servers();"
-        "from flaredb.server.kept_code import LIBRARIES; print(*set(LIBRARIES) - set(sys.modules))"
+        "import sys, flaredb.local.fork_server as it; it._import_servers(); before = set(sys.modules);"
+        "import flaredb.server.store.node, flaredb.server.pd.node;"
+        "from flaredb.server.kept_code import LIBRARIES; print(*{*LIBRARIES, *sys.modules} - before)"
     )
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, timeout=HANG_S, check=True)
     assert done.stdout.split() == []
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+@pytest.mark.usefixtures("any_fork_server")
 def test_a_signal_right_after_the_fork_ends_the_server(tmp_path: Path, number: signal.Signals) -> None:
     with Processes(tmp_path) as processes:
         children = [add_pd(processes, tmp_path, f"pd-{place}") for place in range(12)]
@@ -89,14 +91,7 @@ def test_a_stop_does_not_wait_for_the_first_fork(tmp_path: Path) -> None:
         again.wait_ready(60)
 
 
-def test_forks_find_what_a_server_needs_imported() -> None:
-    look = (
-        "import sys, flaredb.local.fork_server as it; it._import_servers(); before = set(sys.modules);"
-        "import flaredb.server.store.node, flaredb.server.pd.node; print(len(set(sys.modules) - before))"
-    )
-    assert subprocess.run([sys.executable, "-c", look], capture_output=True, text=True, timeout=HANG_S).stdout == "0\n"
-
-
+@pytest.mark.usefixtures("any_fork_server")
 def test_a_killed_server_is_told_and_starts_again(tmp_path: Path) -> None:
     with Processes(tmp_path) as processes:
         child = add_pd(processes, tmp_path)
@@ -109,6 +104,7 @@ def test_a_killed_server_is_told_and_starts_again(tmp_path: Path) -> None:
         assert child.wait_ready(60)["pid"] != before
 
 
+@pytest.mark.usefixtures("any_fork_server")
 def test_a_server_that_cannot_start_shows_its_last_lines(tmp_path: Path) -> None:
     with Processes(tmp_path) as processes:
         child = processes.add_flaredb("store-1", ["server", "--config", str(tmp_path / "nowhere.toml")])
