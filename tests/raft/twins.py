@@ -9,6 +9,7 @@ import inspect
 from collections import Counter
 from dataclasses import replace
 from functools import cache
+from operator import attrgetter
 from random import Random
 from textwrap import dedent
 
@@ -61,6 +62,11 @@ def _fields(kind):
     return [name for base in kind.__mro__ for name in getattr(base, "__slots__", ()) if name not in NOT_COMPARED]
 
 
+@cache
+def _getter(kind):
+    return attrgetter(*_fields(kind), "__class__")  # with one name alone it would return no tuple
+
+
 def differences(one, other, path="raft"):
     """The fields in which two objects differ, at any depth."""
     if one == other:
@@ -68,7 +74,10 @@ def differences(one, other, path="raft"):
     if isinstance(one, dict) and one.keys() == other.keys():
         return [found for key in one for found in differences(one[key], other[key], f"{path}[{key}]")]
     if type(one) is type(other) and (names := _fields(type(one))):
-        pairs = ((getattr(one, name), getattr(other, name), name) for name in names)
+        values = _getter(type(one))
+        if (ones := values(one)) == (others := values(other)):
+            return []
+        pairs = zip(ones, others, names, strict=False)
         return [found for a, b, name in pairs if a != b for found in differences(a, b, f"{path}.{name}")]
     return [f"{path}: {one} and {other}"]
 

@@ -1,3 +1,5 @@
+import gc
+
 import pytest
 
 from tests.tidy.sources import calls, parsed
@@ -5,7 +7,9 @@ from tests.tidy.sources import calls, parsed
 
 @pytest.fixture(scope="package", autouse=True)
 def forget_syntax_trees():
-    """They are millions of objects, which every later garbage collection would visit."""
+    """They are millions of objects, which every garbage collection would visit."""
+    gc.disable()
     yield
     parsed.cache_clear()
     calls.cache_clear()
+    gc.enable()

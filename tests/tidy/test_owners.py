@@ -122,9 +122,9 @@ def _fields():
 
 
 def _targets(node):
-    if isinstance(node, ast.AugAssign | ast.AnnAssign):
+    if isinstance(node, (ast.AugAssign, ast.AnnAssign)):
         return [node.target]
-    if isinstance(node, ast.Assign | ast.Delete):
+    if isinstance(node, (ast.Assign, ast.Delete)):
         return [each for target in node.targets for each in getattr(target, "elts", [target])]
     return []
 
@@ -200,7 +200,7 @@ def test_raft_is_used_through_raw_node():
     assert not [
         place(file, node.lineno)
         for file in of_rooms("store", "pd_member", "server")
-        if _name(file) not in READ_RAFT_DIRECTLY
+        if _name(file) not in READ_RAFT_DIRECTLY and ".raft" in file.read_text(encoding="utf-8")
         for node in ast.walk(parsed(file))
         if isinstance(node, ast.Attribute) and node.attr == "raft"
     ]
