@@ -134,6 +134,9 @@ class Node:
 class Cluster:
     """Steps every live store in turn; messages arrive in the next round. ``drop`` decides what the network loses."""
 
+    steps_idle_stores = False
+    """As in a server, a store without inputs waits for its deadline. True keeps its time current in every round."""
+
     def __init__(self, regions: Iterable[Region], stores: int = 3, config: StoreConfig = CONFIG, seed: int = 1) -> None:
         self.now_ms = 1000
         self.seed = seed
@@ -265,9 +268,12 @@ class Cluster:
     def round(self, advance_ms: int = 5) -> None:
         self.now_ms += advance_ms
         for node in self.nodes.values():
-            if self.runs(node):
+            if self.runs(node) and (node.inbox or self.steps_idle_stores or self._is_due(node)):
                 inputs, node.inbox = node.inbox, []
                 self.step_node(node, inputs)
+
+    def _is_due(self, node: Node) -> bool:
+        return self.time_of(node) >= node.store.next_deadline_ms()
 
     def run_until(self, condition: Callable[[], Any], limit_ms: int = 10_000) -> Any:
         """Rounds until the condition gives something true; AssertionError after ``limit_ms`` of virtual time."""

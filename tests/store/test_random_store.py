@@ -51,6 +51,8 @@ class Register:
 class FaultyCluster(Cluster):
     """A cluster whose network and disks obey a random generator."""
 
+    steps_idle_stores = True
+
     def __init__(self, seed: int) -> None:
         self.rng = Random(seed)
         config = StoreConfig().changed(

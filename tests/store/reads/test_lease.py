@@ -29,6 +29,8 @@ _HEARTBEATS = (MessageType.MsgHeartbeat, MessageType.MsgHeartbeatResponse)
 class DriftingCluster(Cluster):
     """Stores whose clocks run at other rates, and who may stand still."""
 
+    steps_idle_stores = True
+
     def __init__(self, *, config: StoreConfig = CONFIG, stores: int = 3, **kind: Any) -> None:
         self.rates: dict[int, float] = {}
         self.still: set[int] = set()

@@ -191,6 +191,7 @@ def test_no_message_deletes_replicas_that_have_no_leader_while_pd_counts_them_in
 def test_a_replica_that_has_lost_what_its_leader_counts_on_is_not_sound() -> None:
     """Its disk is an old copy: it cannot follow, and PD hears of it late."""
     made = cluster(stores=3)
+    made.steps_idle_stores = True
     fill(made, 5)
     peer, leader = follower_of(made, 1), made.await_leader(1)
     node, own = made.nodes[peer.store_id], leader.store.peers[R1]

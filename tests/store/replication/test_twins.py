@@ -72,6 +72,8 @@ def plain(effects):
 class Twins(Cluster):
     """Each input has a step of its own, because only the general way joins a step's appends (tests/raft/twins.py)."""
 
+    steps_idle_stores = True
+
     def __init__(self, seed, shortcuts, has_many_regions):
         config = CONFIG.changed(
             hibernate_regions=False,
