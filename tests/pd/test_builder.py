@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from random import Random
 
 import pytest
-from hypothesis import given, settings
-from hypothesis import strategies as st
 
 from flaredb.model.cluster import DownPeer
 from flaredb.model.ids import PeerId, RegionId, StoreId
@@ -138,31 +137,30 @@ def test_a_region_in_a_joint_configuration_or_without_a_leader_is_left_alone() -
         build(record, THREE, context_of(), StoreId(2))
 
 
-@settings(max_examples=600, deadline=None)
-@given(data=st.data())
-def test_every_configuration_on_the_way_has_a_living_quorum_and_a_living_leader(data: st.DataObject) -> None:
-    stores = list(range(1, 9))
-    now = data.draw(st.dictionaries(st.sampled_from(stores), st.sampled_from([V, V, V, L]), min_size=1, max_size=6))
-    voters = [store for store, role in now.items() if role == V]
-    if not voters:
-        return
-    dead = set(data.draw(st.lists(st.sampled_from(stores), max_size=4)))
-    leaders = [store for store in voters if store not in dead]
-    if not leaders or sum(store not in dead for store in voters) * 2 <= len(voters):
-        return
-    wanted = data.draw(st.dictionaries(st.sampled_from(stores), st.sampled_from([V, V, V, L]), max_size=6))
-    leader = data.draw(st.sampled_from(leaders))
-    to = data.draw(st.one_of(st.none(), st.sampled_from(stores)))
-    joint = data.draw(st.booleans())
-    try:
-        steps = build(record_of(now, leader), wanted, context_of(tuple(dead), joint=joint), to).steps
-    except BuildError:
-        return
-    roles = dict(now)
-    for step in steps:
-        leader = walk(roles, leader, step, dead)
-    assert roles == wanted
-    assert to is None or leader == to
+def random_roles(rng: Random) -> dict[int, PeerRole]:
+    return {store: rng.choice([V, V, V, L]) for store in rng.sample(range(1, 9), rng.randint(0, 6))}
+
+
+def test_every_configuration_on_the_way_has_a_living_quorum_and_a_living_leader() -> None:
+    rng, plans = Random(1), 0
+    for _ in range(6_000):
+        now, wanted, dead = random_roles(rng), random_roles(rng), set(rng.sample(range(1, 9), rng.randint(0, 4)))
+        voters = [store for store, role in now.items() if role == V]
+        living = [store for store in voters if store not in dead]
+        if len(living) * 2 <= len(voters):
+            continue
+        leader, to = rng.choice(living), rng.choice([None, rng.randint(1, 8)])
+        try:
+            steps = build(record_of(now, leader), wanted, context_of(tuple(dead), joint=rng.random() < 0.5), to).steps
+        except BuildError:
+            continue
+        roles = dict(now)
+        for step in steps:
+            leader = walk(roles, leader, step, dead)
+        assert roles == wanted
+        assert to is None or leader == to
+        plans += 1
+    assert plans > 600
 
 
 def walk(roles: dict[int, PeerRole], leader: int, step: Step, dead: set[int]) -> int:
