@@ -32,8 +32,10 @@ def free_hosts():
 
 
 @pytest.mark.process
-def test_on_three_machines(tmp_path):
-    shop, second, third = (tmp_path.resolve() / name for name in ("shop", "second", "third"))
+@pytest.mark.thorough
+def test_it_grows_to_three_machines_and_a_lost_one_is_replaced(tmp_path):
+    """The steps of docs/recovery.md."""
+    shop, second, third, new = (tmp_path.resolve() / name for name in ("shop", "second", "third", "new"))
     with flaredb.open(shop, timeout=HANG_S) as db:
         db.put(b"k", b"1")
         with pytest.raises(ConfigError, match="open in another process"):
@@ -47,6 +49,9 @@ def test_on_three_machines(tmp_path):
         read_until(first, "Healthy")
         with flaredb.open(shop, timeout=HANG_S) as db:
             assert db.increment(b"k") == 2
+        shutil.copytree(shop / "certs", new / "certs")
+        for name in ("flaredb.json", "pd.toml", "store.toml"):
+            shutil.copy(shop / name, new)
         first.kill()
         assert wait_until(lambda: not servers_of(shop), HANG_S)
         shutil.rmtree(shop / "pd")
@@ -56,34 +61,11 @@ def test_on_three_machines(tmp_path):
         shutil.rmtree(shop)
         with flaredb.open(second, timeout=HANG_S) as db:
             assert db.increment(b"k") == 3
-    assert wait_until(lambda: not servers_of(second) + servers_of(third), HANG_S)
-
-
-@pytest.mark.process
-@pytest.mark.thorough
-def test_a_lost_node_is_replaced(tmp_path):
-    """The steps of docs/recovery.md."""
-    shop, second, third, new = (tmp_path.resolve() / name for name in ("shop", "second", "third", "new"))
-    with flaredb.open(shop, timeout=HANG_S) as db:
-        db.put(b"k", b"1")
-    with contextlib.ExitStack() as stack:
-        first = stack.enter_context(running("-m", "flaredb", "grow", shop, *free_hosts()))
-        read_until(first, "url")
-        for name, place in (("node-2", second), ("node-3", third)):
-            shutil.move(shop / name, place)
-            stack.enter_context(running("-m", "flaredb", "node", place))
-        read_until(first, "Healthy")
-        shutil.copytree(shop / "certs", new / "certs")
-        for name in ("flaredb.json", "pd.toml", "store.toml"):
-            shutil.copy(shop / name, new)
-        first.kill()
-        assert wait_until(lambda: not servers_of(shop), HANG_S)
-        shutil.rmtree(shop)
         remove = ("ctl", "member", "delete", "name", "pd", "--db", str(second))
         assert wait_until(lambda: run(*remove).code == 0, HANG_S)
         read_until(stack.enter_context(running("-m", "flaredb", "node", new)), "Healthy")
         with flaredb.open(new, timeout=HANG_S) as db:
-            assert db.increment(b"k") == 2
+            assert db.increment(b"k") == 4
     assert wait_until(lambda: not servers_of(second) + servers_of(third) + servers_of(new), HANG_S)
 
 
