@@ -238,8 +238,8 @@ def test_orders_that_are_lost_are_repeated() -> None:
 @pytest.mark.parametrize(
     "seed",
     [
-        *range(2),
-        *(pytest.param(seed, marks=pytest.mark.thorough) for seed in range(2, 5)),
+        1,
+        *(pytest.param(seed, marks=pytest.mark.thorough) for seed in (0, 2, 3, 4)),
         *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(5, 60)),
     ],
 )

@@ -49,6 +49,7 @@ def test_twins_agree_under_faults_snapshots_and_changes_of_leader_and_members(se
     assert min(taken[each] for each in (*wanted, ("lease", True), ("snapshot", True))) >= 10, taken
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("name", "right", "wrong"), BUGS)
 def test_twins_differ_if_a_shortcut_has_a_bug(monkeypatch, name, right, wrong):
     monkeypatch.setattr(SteadyNode, name, with_bug(getattr(SteadyNode, name), right, wrong))

@@ -12,15 +12,10 @@ from flaredb.sim.run import run
 from tests.sim.kept_seeds import KEPT_SEEDS, KeptSeed
 
 REPOSITORY = Path(__file__).parents[2]
-SHORT_SECONDS = 10
-"""Longer runs are left to `make thorough`."""
 
 
-@pytest.mark.parametrize(
-    "kept",
-    [pytest.param(kept, marks=[pytest.mark.thorough] * (kept.seconds > SHORT_SECONDS)) for kept in KEPT_SEEDS],
-    ids=lambda kept: str(kept.seed),
-)
+@pytest.mark.thorough
+@pytest.mark.parametrize("kept", KEPT_SEEDS, ids=lambda kept: str(kept.seed))
 def test_a_kept_seed_holds_every_promise(kept: KeptSeed) -> None:
     report = run(draw(kept.seed, kept.seconds))
     again = f"flaredb sim --seed {kept.seed} --seconds {kept.seconds} --trace trace.txt"
