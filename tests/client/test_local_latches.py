@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from flaredb import aio
-from flaredb.client.core.steps import AskTxnStore
+from flaredb.client.core.steps import AskTxnStore, Group
 from flaredb.client.core.txn import local_latches
 from flaredb.client.core.txn.local_latches import HOLD_MS, LocalLatches
 from flaredb.client.core.txn.operations import TxnOperations
@@ -178,6 +178,16 @@ def test_stores_find_the_conflicts_that_the_client_has_forgotten(client, monkeyp
     with pytest.raises(ConflictError):
         client.do(old.commit())
     assert client.prewrites == before + 1
+
+
+def test_waiters_go_on_in_an_order_that_no_hash_decides():
+    latches, keys, woken = LocalLatches(lambda: 0), [b"%d" % number for number in range(10)], []
+    holder = latches.join(keys, None)
+    for key in keys:
+        latches.join([key], None).waiter = group = Group()
+        group.waiter = lambda _, key=key: woken.append(key)
+    latches.leave(holder)
+    assert woken == keys
 
 
 async def test_contended_transfers_of_one_client_need_no_rollback_and_no_lock(shared_cluster, monkeypatch):

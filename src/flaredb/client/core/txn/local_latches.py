@@ -10,7 +10,7 @@ This only saves work. Stores check every commit as before, so a latch can be tak
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Set
 
 from flaredb.client.core.steps import AnyOf, Group, Plan
 
@@ -29,7 +29,7 @@ class Place:
 
     __slots__ = ("blocked_at", "held_since_ms", "keys", "latches", "waiter")
 
-    def __init__(self, latches: LocalLatches, keys: frozenset[bytes], now_ms: int) -> None:
+    def __init__(self, latches: LocalLatches, keys: Set[bytes], now_ms: int) -> None:
         self.latches = latches
         self.keys = keys
         self.blocked_at = 0
@@ -51,7 +51,7 @@ class LocalLatches:
 
     def join(self, keys: Iterable[bytes], earlier: Place | None) -> Place:
         """Queue at these keys, unless the place of an earlier attempt has them all."""
-        wanted = frozenset(keys)
+        wanted = dict.fromkeys(keys).keys()  # a set's order would vary with the process, and with it who goes on first
         if earlier is not None and earlier.latches is self and wanted <= earlier.keys:
             return earlier
         self.leave(earlier)
