@@ -62,7 +62,7 @@ FOLDERS = {
         "sim": "the simulator: simulated cluster-hours per minute",
     },
     "ab": {
-        "ab": "two versions of FlareDB against each other",
+        "ab": "two versions of FlareDB against each other, or an optimisation on and off",
     },
 }
 MEASUREMENTS = {name: f"bench.{folder}.{name}" for folder, names in FOLDERS.items() for name in names}

@@ -3,6 +3,9 @@
 For judging one change on a machine that does other work too. "before" is another checkout's src, "after" this one's;
 both run at once, are loaded in turns, and told are the medians of the rounds' ratios, after divided by before. Without
 --before both are this version; --set SECTION.KEY=VALUE is a setting of the stores of "after" alone.
+
+--off NAME[,NAME] switches optimisations off in the servers and Python clients of "after". Without --works, it runs the
+workload that each is meant for instead (gains.py). --off each does that for all of them, one at a time.
 """
 
 from __future__ import annotations
@@ -15,12 +18,18 @@ import subprocess
 import sys
 import tempfile
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 
+from bench.ab import gains
+from bench.ab.switches import source_without
 from bench.comparison.compare import KEYS, make_generator
 from bench.harness.flare_cluster import FlareCluster, settings_of
 from bench.harness.load.generator import Figures, Work, flare_target
-from bench.harness.load.kv_load import cpu_seconds
+from bench.harness.machine import cpu_seconds
+from bench.harness.reporting import median_ratio, print_markdown, turn_order
+
+from flaredb.sim.optimisations import OPTIMISATIONS
 
 WORKS = {
     "put256": Work("batch", 256),
@@ -38,6 +47,7 @@ WORKS = {
 }
 TRANSFERS = {"transfer1": 1, "transfer64": 64}
 """Transactions from each version's own Python client, by how many are in flight."""
+DEFAULT_WORKS = "put256,put1024,put1,get256,mixed256"
 FIGURES = ("ops_per_s", "p50_ms", "p99_ms", "server_cpu_s_per_1000")
 
 
@@ -58,30 +68,57 @@ def print_ratios(name: str, before: list[Figures], after: list[Figures]) -> None
     cells = []
     for figure in FIGURES:
         old, new = ([float(getattr(run, figure)) for run in side] for side in (before, after))
-        ratio = statistics.median(b / a for a, b in zip(old, new, strict=True))
+        ratio = median_ratio(new, old)
         cells.append(f"{statistics.median(old):>10,.4g} {statistics.median(new):>10,.4g} {ratio:>6.2f}")
     errors = sum(run.errors + run.missing for run in before + after)
     print(f"{name:12}" + " |".join(cells) + (f"  ERRORS {errors}" if errors else ""), flush=True)
 
 
+def _names(known: list[str], text: str) -> tuple[str, ...]:
+    names = tuple(dict.fromkeys(text.split(",")))
+    for name in names:
+        if name not in known:
+            raise argparse.ArgumentTypeError(f"unknown name {name!r}; choose from {', '.join(known)}")
+    return names
+
+
 def main(argv: list[str] | None = None) -> None:
-    """Measure both and print the ratios."""
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    """Read the options and measure."""
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--before", type=Path, default=None, help="the src directory of another checkout")
     parser.add_argument("--set", action="append", default=[], metavar="SECTION.KEY=VALUE", help='for "after" alone')
-    parser.add_argument("--works", default="put256,put1024,put1,get256,mixed256", help=", ".join([*WORKS, *TRANSFERS]))
+    for flag, known in ("--works", [*WORKS, *TRANSFERS]), ("--off", ["each", *OPTIMISATIONS]):
+        parser.add_argument(flag, type=partial(_names, known), default=(), metavar="NAMES", help=", ".join(known))
+    parser.add_argument("--seed", type=int, default=1, help="of the optimisations' own workloads")
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--seconds", type=float, default=2.0)
     parser.add_argument("--warm-up", type=float, default=0.5)
     arguments = parser.parse_args(argv)
-    works = arguments.works.split(",")
+    off = arguments.off
+    if "each" in off and (len(off) > 1 or arguments.works):
+        parser.error("--off each takes no other name, and no --works")
+    if arguments.works or not off:
+        compare(arguments)
+    elif arguments.before or arguments.set:
+        parser.error("--off with --before or --set needs --works")
+    else:
+        print_markdown(gains.table([(name,) for name in gains.GAINS] if "each" in off else [off], arguments.seed))
+
+
+def compare(arguments: argparse.Namespace) -> None:
+    """Measure both sides and print the ratios."""
+    works = arguments.works or DEFAULT_WORKS.split(",")
     generator = make_generator()
     runs: dict[str, tuple[list[Figures], list[Figures]]] = {work: ([], []) for work in works}
     with ExitStack() as open_:
         directory = Path(open_.enter_context(tempfile.TemporaryDirectory(prefix="flaredb-bench-")))
+        sources = [arguments.before and arguments.before.resolve(), None]
+        if arguments.off:  # both sides load the switches, so that they differ in nothing else
+            sources[0] = sources[0] or source_without((), directory / "on")
+            sources[1] = source_without(arguments.off, directory / "off")
         sides: tuple[tuple[Path | None, dict[str, dict[str, str]]], ...] = (
-            (arguments.before and arguments.before.resolve(), {}),
-            (None, settings_of(arguments.set)),
+            (sources[0], {}),
+            (sources[1], settings_of(arguments.set)),
         )
         clusters = [
             open_.enter_context(FlareCluster(directory / str(number), KEYS, source=source, config=config))
@@ -92,7 +129,7 @@ def main(argv: list[str] | None = None) -> None:
             generator.run(target, Work("batch", 256, keys=KEYS), 1, 0, fill=True)
         for number in range(arguments.rounds):
             for work in works:
-                for side in (0, 1) if number % 2 == 0 else (1, 0):
+                for side in turn_order((0, 1), number):
                     if work in TRANSFERS:
                         figures = run_transfers(clusters[side], sides[side][0], TRANSFERS[work], arguments.seconds)
                     else:

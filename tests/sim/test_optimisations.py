@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from flaredb.client.core.txn import conditional
+from flaredb.client.core.txn import conditional, read_leases
 from flaredb.client.core.txn.local_latches import LocalLatches
 from flaredb.client.core.txn.read_ahead import ReadAhead
 from flaredb.client.core.txn.read_cache import ReadCache
@@ -35,9 +35,12 @@ from flaredb.store.replication.early_messages import EarlyMessages
 from flaredb.store.replication.outbox import Outbox
 from flaredb.store.replication.raft_storage import RaftStorage
 from flaredb.store.store import Store
+from flaredb.store.txn import hot_keys
 from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.store.txn.single_gets import SingleGets
 from flaredb.store.writes import batching, write
+
+DRAWN = [name for name, switch in OPTIMISATIONS.items() if switch.is_drawn]
 
 
 def called(*_: Any) -> bool:
@@ -72,6 +75,7 @@ USES: dict[str, tuple[Any, str, Callable[..., Any]]] = {
     "hibernation": (sleep, "_hibernate", called),
     "lease_reads": (rounds, "confirm_by_lease", lambda _, peer: peer.reads.counts.by_lease),
     "shared_entries": (write, "_propose", lambda _, _peer, _outbox, requests, *_more: len(requests) > 1),
+    "hot_keys": (hot_keys, "decide", called),
     "delayed_writes": (batching, "_are_few_behind_entry", succeeded),
     "riding_commits": (batching, "_only_clean_up", succeeded),
     "write_lock_waits": (RegionTxns, "await_lock", called),
@@ -86,6 +90,7 @@ USES: dict[str, tuple[Any, str, Callable[..., Any]]] = {
     "read_cache": (ReadCache, "get", succeeded),
     "prefetched_keys": (TxnDriver, "_encode", sent_with("extra_key")),
     "store_checks": (TxnDriver, "_encode", sent_with("checks")),
+    "read_leases": (read_leases, "_hold", called),
     "prewrite_leases": (TxnDriver, "_encode", sent_with("stable")),
     "local_latches": (LocalLatches, "join", called),
     "outcome_cache": (TxnCore, "outcome_of", succeeded),
@@ -125,7 +130,7 @@ def used(monkeypatch: pytest.MonkeyPatch) -> set[str]:
 
 @pytest.mark.thorough
 def test_each_is_used_by_some_seeds_and_never_if_it_is_off(used: set[str]) -> None:
-    never_used, never_off = set(OPTIMISATIONS), set(OPTIMISATIONS)
+    never_used, never_off = set(DRAWN), set(DRAWN)
     for options in (draw(seed, 3) for seed in range(200)):
         off = {name for name, is_on in options.optimisations.items() if not is_on}
         if options.workload.transactional and (never_used - off or never_off & off):
@@ -153,7 +158,7 @@ def test_every_patch_can_be_applied_and_is_undone() -> None:
 def test_seeds_mix_them_and_some_have_all() -> None:
     seeds = [draw(seed).optimisations for seed in range(200)]
     assert 30 < sum(all(is_on.values()) for is_on in seeds) < 70
-    assert all(120 < sum(is_on[name] for is_on in seeds) < 180 for name in OPTIMISATIONS)
+    assert all(120 < sum(is_on[name] for is_on in seeds) < 180 for name in DRAWN)
 
 
 def test_a_run_names_those_that_are_off() -> None:

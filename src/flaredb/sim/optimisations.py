@@ -1,6 +1,7 @@
 """The optimisations of the cores, which each seed switches on or off. No result may depend on any of them.
 
 The cores have no switches for most of them, because those would cost time. A run replaces what decides on their use.
+``python -m bench ab --off`` uses the same switches to measure what each gains.
 """
 
 from __future__ import annotations
@@ -24,7 +25,8 @@ from flaredb.store.reads.moment import DELETED_MAX
 from flaredb.store.reads.sparse_ranges import SparseFamily
 from flaredb.store.replication import incoming
 from flaredb.store.replication.early_messages import EarlyMessages
-from flaredb.store.txn import deciding
+from flaredb.store.store import Store
+from flaredb.store.txn import deciding, hot_keys
 from flaredb.store.writes import batching
 
 Patch = tuple[object, str, object]
@@ -39,6 +41,8 @@ class Switch(NamedTuple):
     client: Callable[[TxnCore], None] | None = None
     if_on: tuple[Patch, ...] = ()
     """Lowers the thresholds that the few keys of a run would never reach."""
+    is_drawn: bool = True
+    """False: every seed has it on, because runs seldom reach it anyway."""
 
 
 class _NoSingleGets(Features):
@@ -68,13 +72,14 @@ OPTIMISATIONS = {
     "fewer_heartbeats": Switch(store={"beatless_regions_min": sys.maxsize}),
     "batched_apply": Switch(store={"applied_together_max": 0}),
     "unsynced_apply": Switch(store={"apply_unsynced_max": 0}),
-    "early_acks": Switch(),  # see store_node.py
+    "early_acks": Switch((Store, "take_synced_messages", lambda *_: [])),  # see store_node.py
     "early_messages": Switch((EarlyMessages, "keep", _decline)),
     "log_cache": Switch(store={"log_cache_bytes_max": 0}),
     "bulk_loads": Switch(store={"bulk_load_bytes_min": sys.maxsize}),
     "hibernation": Switch(store={"hibernate_regions": False}),
     "lease_reads": Switch(store={"read_mode": "read-index"}),
     "shared_entries": Switch(store={"batch_entry_size_bytes": 1}),
+    "hot_keys": Switch((hot_keys, "SUCCESSORS_MAX", 0), is_drawn=False),
     "delayed_writes": Switch(store={"coalesce_requests_min": sys.maxsize}),
     "riding_commits": Switch((batching, "CLEAN_UPS_MAX", 0)),
     "write_lock_waits": Switch((deciding, "command_waits", _decline)),
@@ -98,6 +103,7 @@ OPTIMISATIONS = {
     "read_cache": Switch((TxnCore, "has_read_cache", False)),
     "prefetched_keys": Switch((cached_reads, "_can_join", _decline)),
     "store_checks": Switch((store_checks, "can_check", _decline)),
+    "read_leases": Switch((read_leases, "rely_on_leases", lambda *_: ()), is_drawn=False),
     "prewrite_leases": Switch((read_leases, "stable_beside", lambda *_: ())),
     "local_latches": Switch(client=lambda core: setattr(core, "latches", None)),
     "outcome_cache": Switch((TxnCore, "note_outcome", _decline)),
@@ -109,7 +115,10 @@ OPTIMISATIONS = {
 def draw_optimisations(seed: int) -> dict[str, bool]:
     """A quarter of the seeds have all, as in production. Each has its own stream, so a new one changes no other."""
     has_all = Random(f"{seed}/optimisations").random() < 1 / 4
-    return {name: has_all or Random(f"{seed}/optimisations/{name}").random() < 2 / 3 for name in OPTIMISATIONS}
+    return {
+        name: has_all or not switch.is_drawn or Random(f"{seed}/optimisations/{name}").random() < 2 / 3
+        for name, switch in OPTIMISATIONS.items()
+    }
 
 
 def switch_store(config: StoreConfig, is_on: Mapping[str, bool]) -> StoreConfig:

@@ -1,0 +1,105 @@
+"""Gives each optimisation the workload that it is meant for, and the figures that show its gain and its cost."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from functools import cache, partial
+from typing import NamedTuple
+
+from bench.ab.real_workloads import lone_puts, new_replica, raw_queue
+from bench.ab.virtual import Figures
+from bench.ab.workloads import (
+    Off,
+    calls,
+    dead_writer,
+    deleted_keys,
+    get,
+    increment,
+    inserts,
+    long_scan,
+    orders,
+    put,
+    splits,
+    transfer,
+)
+
+
+class Workload(NamedTuple):
+    """``run`` takes the optimisations that are off, and a seed."""
+
+    title: str
+    run: Callable[[Off, int], Figures]
+
+
+PUTS = Workload("puts", partial(calls, put))
+GETS = Workload("gets", partial(calls, get))
+BUSY = Workload("puts, 32 clients", partial(calls, put, clients=32, total=640))
+SPREAD = Workload("50 puts/s over 50 regions", partial(calls, put, regions=50, pause_ms=18))
+QUIET = Workload("a put every 2 s, 50 regions", partial(calls, put, regions=50, pause_ms=2_000, total=8))
+SLOW_DISK = Workload("puts, the leader's syncs take 10 ms", partial(calls, put, leader_sync_ms=10))
+COUNTER = Workload("increments of one key, 8 clients", partial(calls, increment, clients=8))
+NEAR = Workload("transfers", partial(calls, transfer, total=100))
+ACROSS = Workload("transfers, 4 regions", partial(calls, transfer, total=100, regions=4))
+_contended = partial(calls, transfer, keys=10, regions=4)
+CONTENDED = Workload("transfers among 10 accounts in 4 regions, 8 clients", partial(_contended, clients=8))
+TASKS = Workload("transfers among 10 accounts in 4 regions, 8 tasks of one client", partial(_contended, tasks=8))
+SCAN = Workload("a scan of 8,000 rows in 16 regions", long_scan)
+FIRST_SCAN = Workload("the first scan past 5,000 deleted keys", partial(deleted_keys, scans=1))
+SCANS = Workload("10 scans past 5,000 deleted keys", partial(deleted_keys, scans=10))
+ORDERS = Workload("order entry, a region per table", orders)
+
+GAINS: dict[str, tuple[Workload, str]] = {
+    "steady_proposals": (PUTS, "calls"),
+    "steady_appends": (PUTS, "calls"),
+    "steady_readys": (PUTS, "calls"),
+    "batched_apply": (PUTS, "calls"),
+    "log_cache": (PUTS, "engine reads"),
+    "steady_heartbeats": (SPREAD, "calls"),
+    "steady_responses": (SPREAD, "calls"),
+    "fewer_heartbeats": (SPREAD, "calls, Raft bytes"),
+    "hibernation": (QUIET, "calls, ms"),
+    "unsynced_apply": (SLOW_DISK, "ms"),
+    "early_messages": (Workload("puts and gets while regions split", splits), "longest ms"),
+    "shared_entries": (BUSY, "entries, calls"),
+    "delayed_writes": (BUSY, "entries, calls, ms"),
+    "lease_reads": (GETS, "ms, calls"),
+    "single_gets": (GETS, "requests, ms"),
+    "conditional_writes": (COUNTER, "requests, ms"),
+    "hot_keys": (COUNTER, "entries, ms"),
+    "one_phase_commit": (NEAR, "requests, calls"),
+    "async_commit": (ACROSS, "ms"),
+    "riding_commits": (ACROSS, "entries, ms"),
+    "write_lock_waits": (CONTENDED, "requests, ms"),
+    "read_lock_waits": (CONTENDED, "requests, ms"),
+    "local_latches": (TASKS, "requests, ms"),
+    "outcome_cache": (Workload("gets of keys that a dead client has left locked", dead_writer), "requests, ms"),
+    "read_ahead": (SCAN, "ms, requests"),
+    "parallel_regions": (SCAN, "ms, requests"),
+    "read_cache": (ORDERS, "requests, ms"),
+    "prefetched_keys": (ORDERS, "requests, ms"),
+    "store_checks": (ORDERS, "requests, calls"),
+    "prewrite_leases": (ORDERS, "requests, calls"),
+    "read_leases": (Workload("inserts into a table of 3 regions", inserts), "requests, ms"),
+    "sparse_ranges": (SCANS, "engine reads"),
+    "survey": (FIRST_SCAN, "engine reads, engine reads of the deletes"),
+    "early_acks": (Workload("puts", lone_puts), "steps"),
+    "empty_ranges": (Workload("2,000 takes of 10 jobs from a raw queue", raw_queue), "CPU ms"),
+    "bulk_loads": (Workload("a new replica of 100 MB", new_replica), "MB written, CPU ms"),
+}
+"""The first figure is the one that the optimisation must lower."""
+
+
+def table(groups: Sequence[tuple[str, ...]], seed: int) -> Iterator[dict[str, str]]:
+    """Measure row by row. The optimisations of a group are off together, in the workload of each."""
+    measure = cache(lambda workload, off: workload.run(off, seed))
+    for group in groups:
+        for workload, figures in dict.fromkeys(GAINS[name] for name in group):
+            names = figures.split(", ")
+            row = {"name": f"`{','.join(group)}`", "workload": workload.title, "measure": " / ".join(names)}
+            for side, off in ("on", ()), ("off", group):
+                row[side] = " / ".join(_number(measure(workload, off)[name]) for name in names)
+            yield row
+
+
+def _number(value: float) -> str:
+    return f"{value:,.{0 if value >= 100 else 1 if value >= 10 else 2}f}"

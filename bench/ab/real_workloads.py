@@ -1,0 +1,75 @@
+"""Workloads on real stores, for what the simulator lacks: the servers' event loop, and RocksDB."""
+
+from __future__ import annotations
+
+import os
+import re
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from random import Random
+from unittest.mock import patch
+from urllib.request import urlopen
+
+from bench.ab.switches import source_without
+from bench.ab.virtual import Figures
+from bench.ab.workloads import BATCH, VALUE, Off, key
+from bench.harness.demo import await_true
+from bench.harness.machine import cpu_seconds
+from bench.harness.move_rig import MoveRig
+
+import flaredb
+
+_STEPS = re.compile(rb'^tikv_raftstore_raft_process_duration_secs_count\{type="ready"\} (\S+)$', re.MULTILINE)
+
+
+@contextmanager
+def _cluster(off: Off, stores: int = 1) -> Iterator[MoveRig]:
+    with tempfile.TemporaryDirectory() as directory:
+        source = source_without(off, Path(directory) / "source")
+        with patch.dict(os.environ, PYTHONPATH=str(source)), MoveRig(stores) as cluster:
+            yield cluster
+
+
+def _steps(cluster: MoveRig) -> float:
+    total = 0.0
+    for store in cluster.stores:
+        with urlopen(f"http://{store.ports.status_address}/metrics", timeout=60) as page:
+            total += float(_STEPS.findall(page.read())[0])
+    return total
+
+
+def lone_puts(off: Off, _seed: int, puts: int = 1_000) -> Figures:
+    """A client puts one key after the other, on three stores."""
+    with _cluster(off, stores=3) as cluster, flaredb.open(cluster.url, timeout=60) as db:
+        db.put(key(0), VALUE)
+        before = _steps(cluster)
+        for number in range(puts):
+            db.put(key(number), VALUE)
+        return {"steps": (_steps(cluster) - before) / puts}
+
+
+def raw_queue(off: Off, _seed: int, jobs: int = 20_000, at_once: int = 10) -> Figures:
+    """Jobs arrive in batches, and a worker reads and deletes the first ones. The run includes the store's purges."""
+    with _cluster(off) as cluster, flaredb.connect(cluster.url, timeout=60) as db:
+        before_s = cpu_seconds(cluster.pids)
+        for first in range(0, jobs, BATCH):
+            db.put_many({key(number): VALUE for number in range(first, first + BATCH)})
+            while taken := dict(db.scan(limit=at_once)):
+                db.delete_many(list(taken))
+        return {"CPU ms": (cpu_seconds(cluster.pids) - before_s) * 1_000 * at_once / jobs}
+
+
+def new_replica(off: Off, seed: int, rows: int = 100_000) -> Figures:
+    """A second store gets a replica of rows of 1 KB. The figures are that store's."""
+    with _cluster(off) as cluster, flaredb.connect(cluster.url, timeout=60) as db:
+        cluster.hold_still()
+        rng, store = Random(seed), cluster.add_store()
+        for first in range(0, rows, BATCH):
+            db.put_many({key(number): rng.randbytes(1_000) for number in range(first, first + BATCH)})
+        before_s = cpu_seconds([store.child.pid])
+        cluster.set(**{"max-replicas": 2})
+        await_true(lambda: cluster.are_whole(2), 120, "the new replica")
+        io = dict(line.split(": ") for line in Path(f"/proc/{store.child.pid}/io").read_text().splitlines())
+        return {"MB written": int(io["wchar"]) / 1e6, "CPU ms": (cpu_seconds([store.child.pid]) - before_s) * 1_000}
