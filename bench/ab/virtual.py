@@ -157,7 +157,7 @@ class VirtualCluster(SimCluster):
         self.sleep(CLEAN_UP_MS)
         before, profile = self._totals(), Profile(subcalls=False, builtins=False)
 
-        def counted(method: Callable[..., object]) -> Callable[..., object]:
+        def counted(method: Callable[..., object]) -> Any:
             return lambda *arguments: profile.runcall(method, *arguments)
 
         entry_points = {name: counted(getattr(Store, name)) for name in ("step", "take_synced_messages")}
