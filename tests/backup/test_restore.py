@@ -29,6 +29,7 @@ from flaredb.testing import Cluster
 from flaredb.wire.admin import NO_COMMAND, WriteFamilies
 from tests.backup.shop import CENTURY_S, LONG, ORDERS, OTHERS, RAW, SPLIT_KEYS, die, fill
 from tests.cli.rig import run
+from tests.marks import quick_first
 from tests.patience import HANG_S
 from tests.server.pd_rig import running_pd
 
@@ -197,6 +198,7 @@ def test_the_cluster_is_asked_for_what_an_old_range_backup_lacks(shop, tmp_path)
 
 @pytest.mark.parametrize("is_async", [False, True])
 @pytest.mark.parametrize("is_gone", [False, pytest.param(True, marks=pytest.mark.thorough)])
+@pytest.mark.thorough
 def test_a_commit_just_after_an_old_range_backup_does_not_come_back_in_part(shop, tmp_path, is_async, is_gone):
     keys = [b"account/1", b"order/1", b"order/2"]
     shop.db.run_transaction(lambda txn: txn.put(b"order/0", b"before"))
@@ -212,6 +214,7 @@ def test_a_commit_just_after_an_old_range_backup_does_not_come_back_in_part(shop
     assert shop.committed() == {b"account/1": LONG} | ({} if is_gone else {b"order/0": b"before"})
 
 
+@pytest.mark.thorough
 def test_as_of_refuses_the_versions_that_an_earlier_restore_removed(shop, tmp_path):
     def go_back(moment, *bounds, code=0):
         return shop.backup("restore", tmp_path, "--replace", "--as-of", moment, *bounds, code=code)
@@ -385,7 +388,7 @@ def test_a_watch_is_told_of_a_restore_in_its_range(shop, tmp_path, is_emptied):
         assert [orders.next(HANG_S).value, accounts.next(HANG_S).value] == [b"new", b"new"]
 
 
-@pytest.mark.parametrize("left", ["nothing", "deletion", "expired value", "expired raw value", "lock"])
+@pytest.mark.parametrize("left", quick_first(1, ["deletion", "nothing", "expired value", "expired raw value", "lock"]))
 def test_a_range_is_not_replaced_with_nothing(shop, tmp_path, left):
     def newest():
         shop.backup("create", tmp_path)
@@ -445,6 +448,7 @@ def test_a_range_is_not_taken_back_to_before_its_first_row(shop, tmp_path):
 
 
 @pytest.mark.parametrize("lacking", ["raw", "transactional"])
+@pytest.mark.thorough
 def test_one_kind_of_data_is_not_replaced_with_nothing(shop, tmp_path, lacking):
     writes = [lambda: shop.write(b"1"), lambda: shop.db.put(b"order/0", b"1")]
     writes.pop(0 if lacking == "raw" else 1)()

@@ -209,6 +209,7 @@ def test_nobody_there_is_one_line_and_code_1() -> None:
     assert "--pd or FLAREDB_URL" in ran.stderr
 
 
+@pytest.mark.thorough
 async def test_while_pd_waits_for_stores_its_address_is_not_doubted(tmp_path: Path) -> None:
     async with running_pd(tmp_path) as pd:
         line = [sys.executable, "-m", "flaredb", "kv", "get", "k", "--pd", f"127.0.0.1:{pd.port}"]

@@ -14,6 +14,7 @@ from flaredb.model.outcomes import Cause, NotSent, ResponseLost
 from flaredb.sim.machines.reruns import run_transaction
 from flaredb.txn.commands import Commit, Prewrite
 from tests.client.stepping import Stepped
+from tests.marks import quick_first
 
 BEFORE = {b"a": b"1", b"l/1": b"", b"l/2": b"", b"n/1": b"", b"read": b"", b"z": b"1"}
 ONE, BOTH = {b"a": b"2"}, {b"a": b"2", b"z": b"2"}
@@ -193,7 +194,8 @@ def requests_of(kind):
     return Case(kind, None, None, math.inf, None).served
 
 
-@pytest.mark.parametrize(("kind", "stop"), list(product(KINDS, ["close", "cancel", "timeout"])))
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("stop", quick_first(1, ["timeout", "close", "cancel"]))
 def test_a_commit_that_is_stopped_tells_the_truth(kind, stop):
     told = {check(kind, stop, fate, at) for at in range(len(requests_of(kind)) + 1) for fate in FATES}
     assert told == ({"nothing", "committed"} if stop == "cancel" else {"failed", "unknown", "committed"})

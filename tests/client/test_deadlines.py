@@ -11,7 +11,7 @@ from flaredb.model.outcomes import Cause, NotSent, ResponseLost
 from flaredb.testing import MemoryClient, MemoryDatabase
 from flaredb.testing.memory import MemoryStore
 from flaredb.txn import reads
-from tests.marks import conflicts_with_itself
+from tests.marks import conflicts_with_itself, quick_first
 
 ROWS = {b"row/%05d" % number: b"" for number in range(6_000)}
 BLAME = ("no answer from", "answer lost", "unreachable", "cannot be reached")
@@ -89,7 +89,7 @@ def test_ranges_that_are_deleted_key_by_key_or_summed(store, monkeypatch):
             assert_blames_no_server(error)
 
 
-@pytest.mark.parametrize("timeout_ms", range(1_500, 2_700, 150))
+@pytest.mark.parametrize("timeout_ms", quick_first(2, range(1_500, 2_700, 150)))
 @conflicts_with_itself
 def test_conflicts_are_named_at_whichever_step_the_time_ends(store, timeout_ms):
     numbers = itertools.count()

@@ -9,6 +9,7 @@ import sys
 import pytest
 
 from flaredb.testing import Cluster
+from tests.marks import quick_first
 from tests.patience import HANG_S
 
 pytestmark = [pytest.mark.process, pytest.mark.skipif(not hasattr(os, "fork"), reason="there is no fork")]
@@ -188,7 +189,7 @@ def run(program: str, cluster: Cluster) -> None:
     assert (ran.returncode, ran.stderr) == (0, "")
 
 
-@pytest.mark.parametrize("program", PROGRAMS.values(), ids=PROGRAMS)
+@pytest.mark.parametrize("program", quick_first(4, PROGRAMS.values()), ids=PROGRAMS)
 def test_fork(program: str, shared_cluster: Cluster) -> None:
     run(PRELUDE + program, shared_cluster)
 

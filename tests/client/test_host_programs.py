@@ -207,6 +207,7 @@ last.db.put(b"host/last", b"1")
 
 
 @pytest.mark.parametrize("where", ["cluster", "directory"])
+@pytest.mark.thorough
 def test_a_finalizer_uses_a_database_when_nothing_can_be_imported_any_more(where, shared_cluster, tmp_path):
     address = shared_cluster.url if where == "cluster" else tmp_path / "db"
     ran = subprocess.run([sys.executable, "-c", LAST_FINALIZER, address], capture_output=True, timeout=HANG_S)

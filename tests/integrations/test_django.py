@@ -184,6 +184,7 @@ def test_settings_as_the_redis_backend_takes_them(db):
 
 
 @pytest.mark.process
+@pytest.mark.thorough
 def test_a_command_that_used_the_cache_ends_quietly():
     with Cluster(stores=1) as cluster:
         chosen = {

@@ -195,6 +195,7 @@ HELPERS = [
 
 @process
 @pytest.mark.parametrize("pattern", ["run", *(pytest.param(one, marks=thorough) for one in HELPERS)])
+@pytest.mark.thorough
 def test_helper_files_are_removed_beside_writes(shop, pattern):
     done = Event()
 

@@ -152,6 +152,7 @@ def test_several_stores_run_are_started_again_and_end_together(machine: Machine)
 
 
 @pytest.mark.process
+@pytest.mark.thorough
 def test_stores_end_when_the_process_above_them_is_killed(tmp_path: Path) -> None:
     command = [sys.executable, "-m", "flaredb", "server", "--processes", "2", "--pd", "127.0.0.1:1"]
     above = subprocess.Popen(command, cwd=tmp_path, stderr=subprocess.DEVNULL)

@@ -289,6 +289,7 @@ def voters(node: PdNode) -> int:
     return sum(peer.role is PeerRole.VOTER for peer in region.peers)
 
 
+@pytest.mark.thorough
 async def test_members_are_removed_and_preferred_by_the_calls_of_pd_ctl(members: Members) -> None:
     leader = await members.await_leader()
     other, third = members.followers()

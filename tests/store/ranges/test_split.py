@@ -38,6 +38,7 @@ from flaredb.store.messages import (
 )
 from flaredb.store.ranges.split import split_region
 from flaredb.wire.entries import EntryCorrupted, SplitEntry, SplitPiece, decode_entry, decode_split, encode_split
+from tests.marks import quick_first
 from tests.store.harness import Cluster, Node, put, region
 from tests.store.noting import NotingEngine
 
@@ -498,7 +499,7 @@ def test_split_that_a_new_leader_overwrites_happens_nowhere(cluster: Cluster) ->
 
 
 @pytest.mark.parametrize("keep", ["synced", "prefix"])
-@pytest.mark.parametrize("victims", ["leader", "follower", "all"])
+@pytest.mark.parametrize("victims", quick_first(1, ["all", "leader", "follower"]))
 def test_crash_between_any_two_steps_of_a_split(victims: str, keep: str) -> None:
     """Stop before the n-th round for every n of a split: after the restart nothing is lost, doubled or torn."""
     rounds = 0
