@@ -19,6 +19,7 @@ from bench.ab.workloads import (
     long_scan,
     orders,
     put,
+    slow_orders,
     splits,
     transfer,
 )
@@ -78,7 +79,7 @@ GAINS: dict[str, tuple[Workload, str]] = {
     "read_cache": (ORDERS, "requests, ms"),
     "prefetched_keys": (ORDERS, "requests, ms"),
     "store_checks": (ORDERS, "requests, calls"),
-    "prewrite_leases": (ORDERS, "requests, calls"),
+    "prewrite_leases": (Workload("order entry, a region per table, 8 slow clients", slow_orders), "requests, calls"),
     "read_leases": (Workload("inserts into a table of 3 regions", inserts), "requests, ms"),
     "sparse_ranges": (SCANS, "engine reads"),
     "survey": (FIRST_SCAN, "engine reads, engine reads of the deletes"),
