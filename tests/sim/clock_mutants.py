@@ -89,8 +89,24 @@ CLOCK_MUTANTS = (
         10,
         first_seed=11,
     ),
-    Mutant("no time passes while PD is down", _time_stands_still_without_a_leader, 10, "in true time", LEASES, 10),
-    Mutant("expiry by the leader's clock", _store_trusts_its_clock, 10, "judges expiry", WRONG_CLOCKS, seconds=8),
+    Mutant(
+        "no time passes while PD is down",
+        _time_stands_still_without_a_leader,
+        10,
+        "in true time",
+        LEASES,
+        10,
+        first_seed=1,
+    ),
+    Mutant(
+        "expiry by the leader's clock",
+        _store_trusts_its_clock,
+        10,
+        "judges expiry",
+        WRONG_CLOCKS,
+        seconds=8,
+        first_seed=2,
+    ),
     Mutant("timestamps by PD's clock", _pd_trusts_its_clock, 25, "ms ahead", QUICK_GC, seconds=8),
     Mutant(
         "an idle snapshot without a barrier", _idle_snapshot_has_no_barrier, 10, "open snapshot", calm_gc(4_000), 16

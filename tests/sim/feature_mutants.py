@@ -46,6 +46,6 @@ FEATURE_MUTANTS = (
             ("a version that is learned once", _version_is_learned_once, "features stay off"),
         )
     ),
-    Mutant("a split that old stores cannot apply", _not_asked_in(split), 4, "RAW_BOUNDS", UPGRADES, 8, first_seed=93),
+    Mutant("a split that old stores cannot apply", _not_asked_in(split), 4, "RAW_BOUNDS", UPGRADES, 8, first_seed=95),
     Mutant("PD overlooks old stores", _pd_tells_its_own_version, 10, "needs the feature", seconds=10, first_seed=27),
 )

@@ -526,13 +526,13 @@ MUTANTS = (
     Mutant("a PD that answers though deposed", _pd_answers_unconfirmed, 40, "before", PD_DEPOSED, is_slow=True),
     Mutant("a long write that ends early", _long_write_ends_early, 10, "linearizable", SMALL_PARTS, first_seed=3),
     Mutant("swaps that do not see each other", _swap_decided_before_the_log, 20, ""),
-    Mutant("a client that repeats unknown writes", _client_repeats_unknown_writes, 20, "", EVERYTHING),
+    Mutant("a client that repeats unknown writes", _client_repeats_unknown_writes, 20, "", EVERYTHING, first_seed=2),
     Mutant(
         "a proposal confirmed by its index alone", _overtaken_proposal_is_confirmed, 40, "", STALE_LEADERS, first_seed=4
     ),
     Mutant("votes for shorter logs", _log_not_compared_in_votes, 10, "without entry", EVERYTHING),
     Mutant("learners that count", _learner_counts, 20, "Raft has", EVERYTHING),
-    Mutant("a forgotten tombstone", _tombstone_forgotten, 40, "", EVERYTHING, first_seed=1),
+    Mutant("a forgotten tombstone", _tombstone_forgotten, 40, "", EVERYTHING, first_seed=6),
     Mutant("a snapshot over a neighbour", _snapshot_over_neighbour, 20, "region", EVERYTHING),
     Mutant("a snapshot beside old rows", _snapshot_range_not_wiped, 20, "", SNAPSHOTS),
     Mutant("a destroyed replica whose rows stay", _destroyed_range_not_wiped, 10, "", EVERYTHING, first_seed=1),

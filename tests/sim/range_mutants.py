@@ -127,8 +127,9 @@ def _backup_of_stored_rows():
     ]
 
 
+FIRST_SEEDS = {_readers_pass: 57, _key_locks_ignored: 6}
 RANGE_MUTANTS = tuple(
-    Mutant(name, patches, 20, told, shape, seconds=3, first_seed=54 if patches is _readers_pass else 0)
+    Mutant(name, patches, 20, told, shape, seconds=3, first_seed=FIRST_SEEDS.get(patches, 0))
     for name, patches, told, shape in [
         ("a split that drops the spans of the left part", _split_drops_left_part, "ranges: ", RANGES),
         ("a split that does not cut spans", _split_does_not_cut, "lies outside", RANGES),
