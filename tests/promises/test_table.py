@@ -111,6 +111,12 @@ def test_no_shortcut_changes_what_it_does(name, off):
 # ---------------------------------------------------------------- it gets its turn
 
 
+def patience(off):
+    """A write joins the store's line after HOLDERS_MAX holders, in each form of commit that it tries. Rivals pass while
+    it asks about a holder or pauses, and without one of the shortcuts that can be up to three times as many."""
+    return 3 if len(off) == 1 else 1
+
+
 async def among(rivals, call, passes_max):
     """The outcome of a call while each rival repeats its own."""
     passes = []
@@ -143,7 +149,7 @@ def test_it_gets_its_turn_on_keys_that_are_always_locked(name, off, rivals_commi
 
         holds = zip([usual.keys[0], usual.keys[-1]] * 2, (0.031, 0.043, 0.037, 0.047), strict=True)
         rivals = [lambda each=each: outcome(hold(*each)) for each in holds]
-        told = await among(rivals, call, 60 * KINDS[name].commits)
+        told = await among(rivals, call, 60 * KINDS[name].commits * patience(off))
         assert (told, shape(await rig.rows())) == (usual.result, usual.after)
 
     # The turns are in the store's line, so that is no mere shortcut here.
@@ -155,7 +161,9 @@ def test_it_gets_its_turn_beside_a_client_that_is_nearer(name, off):
     async def test(rig, db, call):
         subject = await KINDS[name].prepare(rig.other)
         rig.cluster.network.slow_down(db.link.name, "s1", 20 * MS)
-        assert not isinstance(await among([lambda: KINDS[name].call(subject, PATIENT_S)], call, 100), ClientError)
+        assert not isinstance(
+            await among([lambda: KINDS[name].call(subject, PATIENT_S)], call, 100 * patience(off)), ClientError
+        )
 
     play(name, tuple(each for each in off if each != "write_lock_waits"), test, PATIENT_S)
 
