@@ -56,8 +56,9 @@ class CalmCluster(FlareCluster):
         keys: int,
         config: Mapping[str, Any] | None = None,
         source: Path | None = None,
+        **options,
     ) -> None:
-        super().__init__(directory, keys, config=merge(CALM, config or {}), source=source)
+        super().__init__(directory, keys, config=merge(CALM, config or {}), source=source, **options)
 
 
 @pytest.fixture(scope="module")
