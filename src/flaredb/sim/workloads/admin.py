@@ -52,7 +52,8 @@ class Admin:
     def __init__(self, cluster: SimCluster) -> None:
         self._cluster = cluster
         self._rng: Random = cluster.world.rng("admin")
-        self._evicted: dict[int, None] = {}
+        self._evicted: dict[int, bool] = {}
+        """Whether the last call for a store has asked to evict its leaders. Any call may have been lost."""
         self._halved: dict[RegionId, None] = {}
         """Regions that were ordered to split in halves. PD retries that for minutes if a region has only one key."""
         self.is_settling = False
@@ -193,11 +194,11 @@ class Admin:
             return
         if self._rng.random() < 0.5:
             self._call(SetStoreWeight(store_id, self._rng.choice((0.5, 1.0, 3.0)), self._rng.choice((0.5, 1.0, 3.0))))
-        elif store_id in self._evicted:
-            self._evicted.pop(store_id)
+        elif self._evicted.get(store_id):
+            self._evicted[store_id] = False
             self._call(RemoveScheduler(f"{EVICT}-{store_id}"))
         else:
-            self._evicted[store_id] = None
+            self._evicted[store_id] = True
             self._call(AddScheduler(EVICT, store_id))
 
     def settle(self) -> None:
