@@ -167,9 +167,8 @@ class PollLoop(asyncio.AbstractEventLoop):
             timers, ready, gathered, began_s = self._timers, self._ready, self._gathered, now_s()
             while timers and timers[0][0] <= began_s:
                 heappop(timers)[2].run()
-            if ready:
-                for _ in range(len(ready)):
-                    ready.popleft().run()
+            for _ in range(len(ready)):
+                ready.popleft().run()
             while gathered:
                 gathered.popleft()()
         except DescriptorsClosedError:

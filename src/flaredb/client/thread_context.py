@@ -39,17 +39,15 @@ current: ContextVar[LoopOwner | None] = ContextVar("flaredb_io_thread", default=
 def loop_local(name: str, make: Callable[[], object]) -> Any:
     """An attribute of a core that a fallback has for itself, because the I/O thread may be changing its own."""
 
+    def values(core: Core) -> dict[str, Any]:
+        thread = current.get()
+        return core.__dict__ if thread is None or thread.locals is None else thread.locals[core]
+
     def get(core: Core) -> Any:
-        thread = current.get()
-        values = core.__dict__ if thread is None or thread.locals is None else thread.locals[core]
-        return values[name] if name in values else values.setdefault(name, make())
+        found = values(core)
+        return found[name] if name in found else found.setdefault(name, make())
 
-    def put(core: Core, value: Any) -> None:
-        thread = current.get()
-        values = core.__dict__ if thread is None or thread.locals is None else thread.locals[core]
-        values[name] = value
-
-    return property(get, put)
+    return property(get, lambda core, value: values(core).__setitem__(name, value))
 
 
 class SyncCore(Core):

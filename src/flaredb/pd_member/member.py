@@ -193,11 +193,10 @@ class PdMember:
 
     def next_deadline_ms(self) -> int:
         """Latest time of the next call of ``step``, even without inputs."""
-        due_ms = self._store_due_ms
-        for moment_ms in (self._writer.next_deadline_ms(), None if self.core is None else self.core.next_deadline_ms()):
-            if moment_ms is not None and moment_ms < due_ms:
-                due_ms = moment_ms
-        return due_ms
+        due = [self._store_due_ms, self._writer.next_deadline_ms()]
+        if self.core is not None:
+            due.append(self.core.next_deadline_ms())
+        return min(moment_ms for moment_ms in due if moment_ms is not None)
 
     def close(self) -> None:
         """Close all engine snapshots. The caller closes the engine itself."""

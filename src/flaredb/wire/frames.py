@@ -40,15 +40,8 @@ def encode_envelopes(envelopes: list[RaftEnvelope]) -> bytes:
 def encode_envelopes_after(head: bytes, envelopes: list[RaftEnvelope]) -> bytearray:
     """Encode a batch behind ``head`` in one buffer, so that adding a frame's header needs no copy."""
     buffer = bytearray(head + _VERSION_BYTE)
-    full: list[object] = []
-    beats: list[Beat] = []
-    for envelope in envelopes:
-        if type(envelope) is Flat:
-            full.append(envelope)
-        elif type(envelope) is Beat:
-            beats.append(envelope)
-        else:
-            full.append(_envelope_tuple(envelope))
+    beats = [envelope for envelope in envelopes if type(envelope) is Beat]
+    full = [each if type(each) is Flat else _envelope_tuple(each) for each in envelopes if type(each) is not Beat]
     _encoder.encode_into((full, beats), buffer, len(buffer))
     return buffer
 

@@ -244,19 +244,21 @@ class FrameReader:
 
     def _cut(self, data: bytes) -> list[tuple[int, memoryview]]:
         frames = []
-        view, offset, size_bytes = memoryview(data), 0, len(data)
-        self._need_bytes = FRAME_HEAD_BYTES
-        while size_bytes - offset >= FRAME_HEAD_BYTES:
+        view = memoryview(data)
+        offset = 0
+        while True:
+            left_bytes = len(data) - offset
+            self._need_bytes = _FRAME_HEAD.size
+            if left_bytes < _FRAME_HEAD.size:
+                break
             length, kind = _FRAME_HEAD.unpack_from(data, offset)
             _check_length(length, self.size_bytes_max, data, offset)
-            end = offset + _LENGTH.size + length
-            if end > size_bytes:
-                self._need_bytes = end - offset
+            self._need_bytes = _LENGTH.size + length
+            if left_bytes < self._need_bytes:
                 break
-            frames.append((kind, view[offset + FRAME_HEAD_BYTES : end]))
-            offset = end
-        if offset < size_bytes:
-            self._keep(data[offset:])
+            frames.append((kind, view[offset + _FRAME_HEAD.size : offset + self._need_bytes]))
+            offset += self._need_bytes
+        self._keep(data[offset:])
         return frames
 
     def _keep(self, data: bytes) -> None:

@@ -116,9 +116,9 @@ class ReadExecutor:
 
     def has_work(self) -> bool:
         """True while the next step could go on with a read."""
-        if self._late or self._finished or (self._jobs and not self._jobs_wait):
-            return self._unsent_bytes() < self._config.answers_bytes_max
-        return False
+        if self._unsent_bytes() >= self._config.answers_bytes_max:
+            return False
+        return bool(self._late or self._finished) or (bool(self._jobs) and not self._jobs_wait)
 
     def next_look_ms(self) -> int | None:
         """When to check whether clients have read their answers. None: no read waits for that."""

@@ -147,7 +147,7 @@ class GarbageCollection(RegionJob[_Collection]):
         """See Job."""
         if store.read_times.pd_safe_point > self._safe_point:
             self._next_look_ms = 0
-        if store.now_ms >= self._next_look_ms and not self._is_running():
+        if not self._is_running():
             RegionJob.poll(self, store)
         self.grows_with = TXN_HISTORY if self.queue else TXN_LATEST
         return self._is_running()
