@@ -9,7 +9,6 @@ import signal
 import socket
 import subprocess
 import sys
-import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -20,7 +19,6 @@ import pytest
 from flaredb.cli.official_client import connected
 from flaredb.local.cluster import StoreProcess
 from flaredb.local.ports import HOST
-from flaredb.local.processes import Processes
 from flaredb.model.limits import KEY_SIZE_BYTES_MAX, MIB
 from flaredb.wire.pb import kvrpcpb_pb2, metapb_pb2, pdpb_pb2, tikvpb_pb2
 from flaredb.wire.services import TIKV_METHODS
@@ -39,21 +37,18 @@ USAGE, FAILURE = 2, 1
 
 
 def refused(*arguments: str) -> tuple[int, str]:
-    """Exit code of ``flaredb`` with these arguments, and the one line of output that tells why.
+    """Exit code of ``flaredb`` with these arguments, and the one line on standard error that tells why.
 
     Lines of the log, which begin with a bracket, may come before it.
     """
-    with tempfile.TemporaryDirectory() as directory, Processes(Path(directory)) as processes:
-        child = processes.add_flaredb("refused", arguments)
-        child.start()
-        Cluster.wait_for(lambda: not child.is_running())
-        code, told = child.exit_code, child.log_path.read_text()
-    assert "Traceback" not in told, told
-    lines = [line for line in told.splitlines() if not line.startswith("[")]
-    assert len(lines) == 1, told
+    command = [sys.executable, "-P", "-m", "flaredb", *arguments]
+    ran = subprocess.run(command, capture_output=True, text=True, timeout=HANG_S)
+    assert "Traceback" not in ran.stderr, ran.stderr
+    lines = [line for line in ran.stderr.splitlines() if not line.startswith("[")]
+    assert len(lines) == 1, ran.stderr
     assert lines[0].startswith("flaredb: ")
-    assert code
-    return code, lines[0]
+    assert ran.returncode != 0
+    return ran.returncode, lines[0]
 
 
 @contextlib.contextmanager
