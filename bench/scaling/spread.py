@@ -37,6 +37,10 @@ import flaredb
 from flaredb import aio
 
 STORES = 3, 6
+SIZE, TENANTS_SIZE = (0.12, 12), (0.08, 8)
+"""A store's share of a core, and the warehouses. Tenants keep all nine stores of both clusters busy. At the larger size
+that fills two cores, and PD spreads no load on a machine without idle time."""
+
 REST_S = 35
 """Longer than PD takes from one step to the next."""
 
@@ -140,7 +144,7 @@ class Bench:
         last_moment, took_s = moments[-1], now_s - first.at_s
         rate = (last_moment.done - first.done) / took_s
         used = (
-            (after - before) / took_s / self._arguments.share
+            (after - before) / took_s / self._shares.share
             for before, after in zip(first.stores_s, last_moment.stores_s, strict=True)
         )
         print(
@@ -195,20 +199,22 @@ def _cluster(data_dir: str | None) -> MoveRig:
 
 
 def _measure(name: str, arguments: argparse.Namespace) -> None:
-    with closing(CpuShares(arguments.share)) as shares, _cluster(arguments.data_dir) as rig:
+    share, warehouses = TENANTS_SIZE if name == "orders-tenants" else SIZE
+    with closing(CpuShares(arguments.share or share)) as shares, _cluster(arguments.data_dir) as rig:
         if name in WORKS:
             uvloop.run(Bench(rig, shares, arguments).run(name))
             return
         with _cluster(arguments.data_dir) as control:
             comparison = Comparison(rig, control, shares, arguments.patience)
-            comparison.run(name, arguments.warehouses, arguments.periods, lambda: uvloop.run(grow(rig, shares)))
+            warehouses = arguments.warehouses or warehouses
+            comparison.run(name, warehouses, arguments.periods, lambda: uvloop.run(grow(rig, shares)))
 
 
 def main(argv: list[str] | None = None) -> None:
     """Print the figures."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--work", nargs="+", choices=[*WORKS, *LAYOUTS], default=[*WORKS, *LAYOUTS])
-    parser.add_argument("--warehouses", type=int, default=12, help="of the application; each has two worker processes")
+    parser.add_argument("--warehouses", type=int, help="each has two worker processes; 12, or 8 for orders-tenants")
     parser.add_argument(
         "--periods",
         type=int,
@@ -217,13 +223,13 @@ def main(argv: list[str] | None = None) -> None:
         metavar=("THREE", "SIX"),
         help=f"the application runs so many times {PERIOD_S} s with three stores, and with six",
     )
-    parser.add_argument("--share", type=float, default=0.12, help="of a core, for each store; 0.05 to 1")
+    parser.add_argument("--share", type=float, help="of a core for each store; 0.12, or 0.08 for orders-tenants")
     parser.add_argument("--patience", type=float, default=1.0, help="multiplies the times to wait for PD")
     parser.add_argument("--data-dir", default=None, help="on the disk to measure")
     arguments = parser.parse_args(argv)
-    if not 0.05 <= arguments.share <= 1 or not arguments.patience > 0:
+    if not (arguments.share is None or 0.05 <= arguments.share <= 1) or not arguments.patience > 0:
         parser.error("--share must be from 0.05 to 1, and --patience more than 0")
-    if min(arguments.warehouses, *arguments.periods) <= 0:
+    if any(each is not None and each <= 0 for each in (arguments.warehouses, *arguments.periods)):
         parser.error("--warehouses and --periods must be above 0")
     try:
         for name in arguments.work:
