@@ -17,13 +17,12 @@ from bench.ab.workloads import (
     increment,
     inserts,
     long_scan,
-    many_orders,
     orders,
     put,
+    slow_orders,
     splits,
     transfer,
 )
-from bench.applications.orders_app import Scale
 
 
 class Workload(NamedTuple):
@@ -49,14 +48,6 @@ SCAN = Workload("a scan of 8,000 rows in 16 regions", long_scan)
 FIRST_SCAN = Workload("the first scan past 5,000 deleted keys", partial(deleted_keys, scans=1))
 SCANS = Workload("10 scans past 5,000 deleted keys", partial(deleted_keys, scans=10))
 ORDERS = Workload("order entry, a region per table", orders)
-SLOW_ORDERS = Workload(
-    "order entry, a region per table, 8 slow clients",
-    partial(many_orders, layout="tables", scale=Scale(warehouses=8, items=30, customers=3), pause_ms=200),
-)
-CONTENDED_ORDERS = Workload(
-    "order entry, 8 clients on 4 warehouses",
-    partial(many_orders, layout="one", scale=Scale(warehouses=4, items=500, customers=6), pause_ms=0),
-)
 
 GAINS: dict[str, tuple[Workload, str]] = {
     "steady_proposals": (PUTS, "calls"),
@@ -86,9 +77,9 @@ GAINS: dict[str, tuple[Workload, str]] = {
     "read_ahead": (SCAN, "ms, requests"),
     "parallel_regions": (SCAN, "ms, requests"),
     "read_cache": (ORDERS, "requests, ms"),
-    "prefetched_keys": (CONTENDED_ORDERS, "requests, ms"),
+    "prefetched_keys": (ORDERS, "requests, ms"),
     "store_checks": (ORDERS, "requests, calls"),
-    "prewrite_leases": (SLOW_ORDERS, "requests, calls"),
+    "prewrite_leases": (Workload("order entry, a region per table, 8 slow clients", slow_orders), "requests, calls"),
     "read_leases": (Workload("inserts into a table of 3 regions", inserts), "requests, ms"),
     "sparse_ranges": (SCANS, "engine reads"),
     "survey": (FIRST_SCAN, "engine reads, engine reads of the deletes"),

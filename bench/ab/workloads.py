@@ -137,19 +137,18 @@ def orders(off: Off, seed: int) -> Figures:
         return cluster.measure(terminal, 60, pause_ms=20)
 
 
-def many_orders(off: Off, seed: int, *, layout: str, scale: Scale, pause_ms: int) -> Figures:
-    """Eight terminals, each with its own client. With long pauses, that takes no leases of its own."""
-    bounds = [pack(("table", name)) for name in SCHEMAS] if layout == "tables" else []
-    with virtual_cluster(off, seed, bounds) as cluster:
-        shops = [FlareShop(cluster.open(), layout, scale) for _ in range(8)]
+def slow_orders(off: Off, seed: int) -> Figures:
+    """Eight terminals, each with a client that commits too seldom to take leases of its own."""
+    with virtual_cluster(off, seed, [pack(("table", name)) for name in SCHEMAS]) as cluster:
+        shops = [FlareShop(cluster.open(), "tables", Scale(warehouses=8, items=30, customers=3)) for _ in range(8)]
         shops[0].load()
 
-        def transact(number: int, rng: Random) -> None:
-            shops[number].transact(draw_kind(rng), number % scale.warehouses, rng.getrandbits(32))
+        def transact(warehouse: int, rng: Random) -> None:
+            shops[warehouse].transact(draw_kind(rng), warehouse, rng.getrandbits(32))
 
         terminals = [partial(transact, at, Random(f"{seed}/{at}")) for at in range(len(shops))]
-        cluster.run(terminals, 8, pause_ms=pause_ms)
-        return cluster.measure(terminals, 20, pause_ms=pause_ms)
+        cluster.run(terminals, 8, pause_ms=200)
+        return cluster.measure(terminals, 20, pause_ms=200)
 
 
 def inserts(off: Off, seed: int) -> Figures:

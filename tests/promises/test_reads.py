@@ -149,56 +149,6 @@ def test_results_and_conflicts_are_those_without_the_shortcuts(seed):
     assert Rig((), [b"h3"]).run(test) == Rig(READ_SHORTCUTS, [b"h3"]).run(test)
 
 
-# ---------------------------------------------------------------- retries
-
-
-def by_another(call):
-    return asyncio.create_task(call, context=Context())
-
-
-@pytest.mark.parametrize(
-    ("value_bytes", "more_keys", "requests"), [(1, 0, 2), (2_000, 0, 24), (1, 50, 24)], ids=["small", "large", "many"]
-)
-def test_a_small_retry_fetches_the_last_attempts_keys_with_one_request_for_each_region(
-    value_bytes, more_keys, requests
-):
-    async def test(rig):
-        db, attempts = await filled(rig, bytes(value_bytes)), []
-
-        async def work(txn):
-            sent(db)
-            values = [await txn.get(key) for key in KEYS]
-            attempts.append((sent(db).total(), values[1]))
-            await txn.get_many([b"x%d" % number for number in range(more_keys)])
-            await txn.put(b"z", b"")
-            if len(attempts) == 1:
-                await by_another(rig.other.put(KEYS[1], b"new"))
-
-        await db.run_transaction(work)
-        assert attempts == [(24, bytes(value_bytes)), (requests, b"new")]
-
-    Rig().run(test)
-
-
-@pytest.mark.parametrize("pessimistic", [False, True])
-@pytest.mark.parametrize("is_read_again", [False, True])
-def test_a_retry_depends_on_a_prefetched_key_only_if_it_reads_it(off, is_read_again, pessimistic):
-    async def test(rig):
-        db, seen = await filled(rig), []
-
-        async def work(txn):
-            await txn.get(b"a0")
-            if len(seen) < 2:
-                await by_another(rig.other.increment(b"a1"))
-            seen.append(await txn.get(b"a1") if is_read_again or not seen else None)
-            await txn.put(b"z", b"")
-
-        await db.run_transaction(work, pessimistic=pessimistic)
-        assert seen == ([b"1", b"2", b"3"] if is_read_again else [b"1", None])
-
-    Rig(off).run(test)
-
-
 # ---------------------------------------------------------------- tables
 
 FIRST_READS = {
@@ -385,7 +335,7 @@ def test_a_long_transaction_that_could_lose_on_any_row_soon_locks_them_all():
 
         async def work(txn):
             await txn.put_many(await txn.get_dict(KEYS[:12]))
-            rivals.append(by_another(rig.other.increment(KEYS[len(rivals)])))
+            rivals.append(asyncio.create_task(rig.other.increment(KEYS[len(rivals)]), context=Context()))
             await asyncio.sleep(5)
 
         await db.run_transaction(work)

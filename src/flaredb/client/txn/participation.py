@@ -97,9 +97,9 @@ class Participation(Generic[Order]):
         return self._txn.is_one_call
 
     def prefetch(self, key: bytes) -> None:
-        """Let the next get in its region also fetch this key. This is no read of the key."""
-        if (cache := self._txn.cache) is not None and cache.get(key) is None:
-            cache.wanted |= {key}
+        """Let the next get also fetch this key, if that takes no other request. This is no read of the key."""
+        if (cache := self._txn.cache) is not None:
+            cache.wanted = key
 
     def has_written(self, key: bytes) -> bool:
         """True if the transaction puts or deletes the key."""

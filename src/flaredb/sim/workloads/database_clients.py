@@ -229,7 +229,7 @@ class DatabaseClients:
         rng = self._rng
         dice, chosen = rng.random(), rng.sample(keys, 2)
         if dice < 0.15 and txn.txn.cache is not None:  # as a table does with its definition
-            txn.txn.cache.wanted |= {chosen[1]}
+            txn.txn.cache.wanted = chosen[1]
         if dice < 0.4:
             value = yield from (txn.get if dice < 0.3 or not may_lock else txn.get_for_update)(chosen[0])
             record.reads.append((chosen[0], _writers(value)))

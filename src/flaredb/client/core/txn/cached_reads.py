@@ -1,6 +1,6 @@
 """Gets that go through a transaction's cache, and requests that fill it ahead of a read (ADR 97).
 
-What is fetched ahead is no read of the transaction, so a wrong forecast can only waste a request.
+What is fetched ahead is no read of the transaction, so a wrong forecast costs time, but causes no conflict.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ Scan = tuple[Range, bool, int | None]
 
 def get(core: TxnCore, cache: ReadCache | None, view: ReadView, key: bytes, deadline_ms: int) -> Plan[bytes | None]:
     """Like reads.get."""
-    if cache is not None and (cache.wanted or cache.get(key) is not None):
+    if cache is not None and (cache.wanted is not None or cache.get(key) is not None):
         return (yield from get_many(core, cache, view, [key], deadline_ms)).get(key)
     value = yield from reads.get(core, view, key, deadline_ms)
     if cache is not None:
@@ -44,8 +44,9 @@ def get_many(
             found[key], expires_ms = cached
             if expires_ms:
                 expiries[key] = expires_ms
+    wanted, cache.wanted = cache.wanted, None
     if missing:
-        ahead = _take_wanted(core, cache, view, missing) if cache.wanted else []
+        ahead = [wanted] if wanted is not None and _can_join(core, cache, view, wanted, min(missing)) else []
         fetched = yield from reads.get_many(core, view, missing + ahead, deadline)
         for key in missing:
             value = found[key] = fetched.get(key)
@@ -53,15 +54,6 @@ def get_many(
         for key in ahead:
             cache.add(key, fetched.get(key), expiries.get(key, 0))
     return found
-
-
-def _take_wanted(core: TxnCore, cache: ReadCache, view: ReadView, asked: list[bytes]) -> list[bytes]:
-    """The wanted keys that the request for the first of ``asked`` can fetch too."""
-    first = min(asked)
-    route = core.cache.find(first, core.now_ms())
-    near = set() if route is None else set(filter(route.region.contains, cache.wanted))
-    cache.wanted -= near
-    return [key for key in sorted(near.difference(asked)) if _can_join(core, cache, view, key, first)]
 
 
 def prefetch_some(

@@ -76,9 +76,9 @@ class TxnOperations:
         self._options = core.options
         name = f"{core.rng.getrandbits(64):016x}"
         timeout_ms = check_timeout(timeout, core.options)
-        self._retries = retries or RetryPolicy(outside_call())
-        cache = ReadCache(self._retries.read_keys) if has_cache and core.has_read_cache else None
+        cache = ReadCache() if has_cache and core.has_read_cache else None
         self.txn = TxnState(WriteBuffer(core.options), is_pessimistic, timeout_ms, limit, cache=cache, id=name)
+        self._retries = retries or RetryPolicy(outside_call())
         if is_serializable:
             self.txn.reads = ReadSet()
 

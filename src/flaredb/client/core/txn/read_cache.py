@@ -46,9 +46,9 @@ class ReadCache:
 
     __slots__ = ("_pages", "_values", "counts", "size_bytes", "wanted")
 
-    def __init__(self, wanted: frozenset[bytes]) -> None:
-        self.wanted = wanted
-        """Keys that the next get in their region also fetches."""
+    def __init__(self) -> None:
+        self.wanted: bytes | None = None
+        """A key that the next get also fetches, if that takes no other request."""
         self.clear()
 
     def clear(self) -> None:

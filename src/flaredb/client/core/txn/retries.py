@@ -21,7 +21,6 @@ from enum import Enum, auto
 
 from flaredb.client.core.deadlines import Deadline, conflicts
 from flaredb.client.core.errors import ClientError, ConflictError, DeadlockError, TransactionError, UndeterminedError
-from flaredb.client.core.read_window import BYTES_MIN
 from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.core.txn.attempt import LOCK_TTL_MS
 from flaredb.client.core.txn.conditional import Declined
@@ -52,9 +51,6 @@ PROLONGED_ATTEMPTS = 4
 
 TURN_MS_MIN = 250
 
-PREFETCHED_KEYS_MAX = 64
-"""A retry prefetches nothing if the last attempt has read more keys, or more bytes than fit into the smallest page."""
-
 RETRY_MS_MIN = 2
 RETRY_MS_MAX = 500
 
@@ -76,9 +72,6 @@ class RetryPolicy:
 
     awaited_key: bytes | None = None
     """If set, the next attempt begins after its snapshot, and locks this key first, at which the last one failed."""
-
-    read_keys: frozenset[bytes] = frozenset()
-    """What the last attempt has read, and the next one will probably read too (cached_reads.py)."""
 
     _first_ms = _began_ms = 0
     """When the first and the present attempt began."""
@@ -213,9 +206,6 @@ class RetryPolicy:
                 error.args = (f"the deadline passed after conflicts (attempts lost: {self._lost:,}); last: {last}",)
             self._name_missing_right(error)
             raise error
-        if (reads := txn.reads) is not None:
-            is_small = len(reads.keys) <= PREFETCHED_KEYS_MAX and reads.key_bytes < BYTES_MIN
-            self.read_keys = frozenset(reads.keys if is_small else ())
         self._turn_ms = min(max(self._turn_ms, TURN_MS_MIN + 2 * took_ms), LOCK_TTL_MS)
         if not self._learn(core, txn, error, is_slow=left_ms < SLOW_ATTEMPTS * took_ms):
             full_ms = min(RETRY_MS_MIN << min(self._pauses, 10), RETRY_MS_MAX)
