@@ -36,9 +36,10 @@ RELEASES = {
     "0.3.0": "2fc514cbdfdad2cd9252cbe2295f1c5d560e4d1c",
     "0.4.0": "63f811bc2f3e0f5ce33190563b09a6e93c2179dd",
     "0.5.0": "0190e797a87b0291990d5add98000ae70590ecbe",
+    "0.6.0": "14bd1e38d6bb9dfe620c22a2d22adba4b1b4f413",
 }
 """The commits of the releases since then. Their processes, and those of SECOND, must serve together with today's."""
-NEWEST_FORMATS = {"0.3.0": 3, "0.4.0": 4, "0.5.0": 5}
+NEWEST_FORMATS = {"0.3.0": 3, "0.4.0": 4, "0.5.0": 5, "0.6.0": 5}
 """Of the data directories that each release opens."""
 
 
@@ -80,7 +81,7 @@ SHORT_LOGS = {
 }
 
 
-@pytest.mark.parametrize("release", nightly_after(2, reversed(RELEASES)))
+@pytest.mark.parametrize("release", nightly_after(1, reversed(RELEASES)))
 def test_a_database_is_upgraded_under_load_and_taken_back(tmp_path: Path, release: str) -> None:
     former = environment_of(RELEASES[release], tmp_path)
     former_format = NEWEST_FORMATS[release]

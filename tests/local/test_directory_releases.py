@@ -13,6 +13,7 @@ from flaredb.errors import ClusterChangedError, ConfigError, ConnectionError
 from flaredb.local.waiting import wait_until
 from tests.integration.test_upgrade import RELEASES, environment_of
 from tests.local.directories import USER, ask, kill_servers, no_servers, opened, running, servers_of, wrapped_python
+from tests.marks import nightly_after
 from tests.patience import HANG_S
 
 pytestmark = [
@@ -22,7 +23,7 @@ pytestmark = [
 ]
 
 
-@pytest.fixture(params=RELEASES)
+@pytest.fixture(params=nightly_after(1, reversed(RELEASES)))
 def release(request):
     return request.param
 

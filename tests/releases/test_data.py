@@ -36,6 +36,8 @@ WITH_TABLES = [release for release in RECORDED if "python flaredb.Table" in RECO
 """From 0.4 on, which also has range locks, range tombstones, policies and the continuous backup."""
 WITH_VERSIONS = [release for release in RECORDED if "python flaredb.Database.tables" in RECORDED[release]]
 """From 0.5 on, which also has leases, fragments of tombstones, range deletes in the log, and owners of backups."""
+WITH_CONTRACTS = [release for release in RECORDED if "python flaredb.Table.roll_back" in RECORDED[release]]
+"""From 0.6 on, whose definitions of tables record what each upgrade changes."""
 NEWEST_IS_QUICK = [*(pytest.param(each, marks=pytest.mark.thorough) for each in WITH_DATABASE[:-1]), WITH_DATABASE[-1]]
 
 
@@ -61,6 +63,8 @@ def check_database(release, db, *, has_history=True):
     database.check(db, has_history=has_history)
     if release in WITH_TABLES:
         modelled.check(db)
+    if release in WITH_CONTRACTS:
+        versioned.check_contract(db)
     if release in WITH_VERSIONS:
         versioned.check(db)
 

@@ -35,6 +35,12 @@ def write(db):
     parcels_in(db, 2, "db-returns").put(Parcel(2, "b", 200))
 
 
+def check_contract(db):
+    other = db.table("db-returns", Parcel, key="id", indexes=INDEXES, version=2, upgrades={2: UPGRADES[3]})
+    with pytest.raises(TableError, match="the upgrade to version 2 sets weight"):
+        other.put(Parcel(4, "d", 1))
+
+
 def check(db):
     assert db.tables() == ["db-issues", "db-parcels", "db-returns"]
     with pytest.raises(TableError, match="has version 3"):

@@ -23,6 +23,7 @@ from flaredb.testing import Cluster
 from flaredb.tuples import pack
 from tests.client.tables.issues import declare, issue
 from tests.integration.test_upgrade import RELEASES, environment_of
+from tests.marks import nightly_after
 from tests.patience import HANG_S
 from tests.tidy.sources import ROOT
 
@@ -31,7 +32,7 @@ pytestmark = [pytest.mark.process, pytest.mark.thorough]
 CUTS = ["hex:" + encode_memcomparable(pack(("table", "issues", part))).hex() for part in ("index", "row")]
 
 
-@pytest.mark.parametrize("release", [None, "0.4.0", "0.5.0"])
+@pytest.mark.parametrize("release", nightly_after(3, [None, "0.6.0", "0.4.0", "0.5.0"]))
 def test_indexes_are_built_beside_writers_that_hold_leases(release, tmp_path, monkeypatch):
     monkeypatch.setattr(read_leases, "COMMITS_PER_S_MIN", 0)
     environment = os.environ | (environment_of(RELEASES[release], tmp_path) if release else {})
