@@ -173,3 +173,15 @@ def test_a_name_that_is_no_text_is_refused_with_the_remedy(rig):
     for call in (limiter.allow, limiter.wait, lambda name: Lock(rig.db, b"l", name=name)):
         with pytest.raises(TypeError, match=r"not int: pass str\(name\)"):
             call(7)
+
+
+def test_jobs_that_do_not_decode_hide_no_other_dead_letter(rig):
+    plain = Queue(rig.db, b"q/", tries_max=1)
+    ids = [plain.put(data) for data in (b"{", b"1", b"[", b"2")]
+    while job := plain.claim(0):
+        job.retry()
+    letters = Queue(rig.db, b"q/", codec="json").dead_letters()
+    assert {next(letters), next(letters)} == {(ids[1], 1), (ids[3], 2)}
+    with pytest.raises(CodecError) as raised:
+        next(letters)
+    assert raised.value.key == b"q/dead/" + min(ids[0], ids[2])

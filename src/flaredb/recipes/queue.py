@@ -199,10 +199,20 @@ class Queue(Counted, Generic[V]):
         return self._db.count(prefix=self._prefix + b"job/")
 
     def dead_letters(self) -> Iterator[tuple[bytes, V]]:
-        """The (id, data) of the jobs that have reached ``tries_max``."""
-        stem = self._prefix + b"dead/"
+        """The (id, data) of the jobs that have reached ``tries_max``.
+
+        Errors: CodecError for the first job that does not decode, after all those that do.
+        """
+        stem, failure = self._prefix + b"dead/", None
         for key, data in self._db.scan(prefix=stem):
-            yield key.removeprefix(stem), self._decoded(key, data)
+            try:
+                decoded = self._decoded(key, data)
+            except CodecError as error:
+                failure = failure or error
+            else:
+                yield key.removeprefix(stem), decoded
+        if failure is not None:
+            raise failure
 
     def _decoded(self, key: bytes, data: bytes) -> V:
         return cast(V, data if self._coding is None else self._coding.value(key, data))
