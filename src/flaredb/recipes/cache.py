@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import logging
+import secrets
 import sys
 import typing
 from collections.abc import Callable, Collection
@@ -13,11 +15,13 @@ from typing import Any, ParamSpec, TypeVar
 import msgspec
 
 from flaredb import codecs
+from flaredb.client.clock import now_s
 from flaredb.client.views.sync_view import View
 from flaredb.errors import ClientError
 from flaredb.recipes.arguments import check_at_least, seconds_of
-from flaredb.recipes.cache_keys import CacheKeys
+from flaredb.recipes.cache_keys import CacheKeys, Call
 from flaredb.recipes.calls import DbOrView, Key, locate
+from flaredb.recipes.closures import Closure
 from flaredb.recipes.threads import Db
 from flaredb.values.comparing import warn_if_converted
 from flaredb.values.formats import has_model, to_builtin
@@ -26,6 +30,15 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 log = logging.getLogger(__name__)
+
+MARKER = b"\xc1"
+"""Begins a marker's value. MessagePack never uses this byte, so earlier releases see a miss."""
+
+COMPUTING_S = 600
+"""Markers outlive ``ttl`` by this, so that they last through the computation. A slower function extends it."""
+
+SAMPLE_ROWS = 500
+UPGRADE_S = 3_600
 
 
 class Cache:
@@ -40,8 +53,8 @@ class Cache:
     annotation says how to decode the result. Without one, a tuple becomes a list and a dataclass a dict, even at the
     first call. If the cluster does not answer within ``timeout`` seconds, the function is called.
 
-    The key is the function's module and name, its arguments with their defaults, and what it has captured from an
-    enclosing function. ``ignore`` names captured variables on which the result does not depend.
+    A result belongs to the function's module and name, its arguments, and what it has captured from an enclosing
+    function. ``ignore`` names captured variables on which the result does not depend.
     """
 
     def __init__(
@@ -80,7 +93,12 @@ class Cached(typing.Generic[P, R]):
         self._function = function
         self._db = db
         self._name = f"{function.__module__}.{function.__qualname__}"
-        self._keys = CacheKeys(function, prefix, ignore, functools.partial(_stand_in, db))
+        self._keys = CacheKeys(function, prefix)
+        self._describe = functools.partial(Closure, function, ignore, functools.partial(_stand_in, db))
+        self._closure: Closure | None = None
+        self._computing: set[object] = set()
+        """The running computations of the current closure."""
+        self._computing_s: float = COMPUTING_S
         self._ttl = ttl
         self._timeout = timeout
         self._failure: type[ClientError] | None = None
@@ -89,43 +107,122 @@ class Cached(typing.Generic[P, R]):
         self._refuses_changes = has_model(kind)  # for other results, programs rely on the annotation's conversion
 
     def __call__(self, *args: P.args, **named: P.kwargs) -> R:
-        key = b"".join(self._keys.of(args, named))
+        call, closure = self._keys.of(args, named), self._closure
+        if closure is None or closure.is_reassigned():
+            closure = self._read_closure()
+        key, found = call.results + closure.digest, {}
+        with contextlib.suppress(ClientError, ValueError):  # away, or written by another version of the function
+            found = self._db.get_dict([key, *call.markers], timeout=self._timeout)
+            if (data := self._valid_result(call, closure, found)) is not None:
+                return self._codec.decode_value(data)  # type: ignore[no-any-return]
+        version = self._mark(call, found)
+        self._read_closure()
+        began_s, computation = now_s(), object()
+        self._computing.add(computation)
         try:
-            found = self._db.get(self._keys.variant(key), timeout=self._timeout)
-            if found is not None:
-                return self._codec.decode_value(found)  # type: ignore[no-any-return]
-        except (ClientError, msgspec.DecodeError, ValueError):  # away, or written by another version of the function
-            pass
-        key = self._keys.variant(key, is_missing=True)
-        made = self._function(*args, **named)
+            made = self._function(*args, **named)
+        finally:
+            closure = self._read_closure()
+            is_current = computation in self._computing
+            self._computing.discard(computation)
+        self._computing_s = max(self._computing_s, 2 * (now_s() - began_s))
         try:
             data = msgspec.msgpack.encode(made, enc_hook=to_builtin)  # dicts keep their order
             result: R = self._codec.decode_value(data)  # so that the first caller gets what the others get
             if self._codec.check_value is not None:
                 (self._codec.check_value if self._refuses_changes else warn_if_converted)(made, result)
         except (TypeError, ValueError, msgspec.ValidationError) as error:
+            with contextlib.suppress(ClientError):
+                self._db.delete_many(set(call.markers) - found.keys(), timeout=self._timeout, idempotent=True)
             raise TypeError(f"the result of {self._name} cannot be cached: {error}") from error
-        try:
-            self._db.put(key, data, ttl=self._ttl, timeout=self._timeout, idempotent=True)
-            self._failure = None
-        except ClientError as error:
-            if type(error) is not self._failure:
-                log.warning("the results of %s are not being cached: %s", self._name, error)
-            self._failure = type(error)
+        if version is not None and is_current:
+            key, data = call.results + closure.digest, b"%b %d %b" % (version, closure.read_at_ns, data)
+            try:
+                self._db.put(key, data, ttl=self._ttl, timeout=self._timeout, idempotent=True)
+                self._failure = None
+            except ClientError as error:
+                self._report(error)
         return result
+
+    def _valid_result(self, call: Call, closure: Closure, found: dict[bytes, bytes]) -> bytes | None:
+        if call.old_result and not found.get(call.old_result, MARKER).startswith(MARKER):
+            return found[call.old_result]
+        if (stored := found.get(call.results + closure.digest)) is None:
+            return None
+        version, written_at, data = stored.split(b" ", 2)
+        shared = [key for key in call.markers if key[-16:] in version]  # those for 0.6 vary with ignored variables
+        if any(_version_of(key, found.get(key, b"")) not in version for key in shared):
+            return None
+        if int(written_at) > closure.read_at_ns:  # by a closure that was equal once, but this one may have changed
+            current = self._read_closure()
+            current.read_at_ns = max(current.read_at_ns, int(written_at))
+            return data if current.digest == closure.digest else None
+        return data
+
+    def _mark(self, call: Call, found: dict[bytes, bytes]) -> bytes | None:
+        """Create or renew the markers before a computation. Returns their values, or None if the cluster is away."""
+        kept = {key: found[key] for key in call.markers if found.get(key, b"").startswith(MARKER)}
+        new = dict.fromkeys(set(call.markers) - kept.keys(), MARKER + secrets.token_hex(12).encode())
+        ttl = self._ttl + self._computing_s
+        try:
+            if new:  # a repeated put could bring back a forgotten marker
+                self._db.put_many(new, ttl=ttl, timeout=self._timeout, idempotent=False)
+            for key, value in kept.items():
+                self._db.compare_and_swap(key, value, value, ttl=ttl, timeout=self._timeout)
+        except ClientError as error:
+            self._report(error)
+            return None
+        return b"".join(_version_of(*each) for each in (kept | new).items())
+
+    def _read_closure(self) -> Closure:
+        known, closure = self._closure, self._describe()
+        if known is not None and self._computing and known.digest != closure.digest:
+            if not known.identify_changes(closure):
+                self._computing.clear()
+            closure = self._describe()
+        self._closure = closure
+        return closure
+
+    def _report(self, error: ClientError) -> None:
+        if type(error) is not self._failure:
+            log.warning("the results of %s are not being cached: %s", self._name, error)
+        self._failure = type(error)
 
     def __get__(self, instance: object, owner: type) -> Cached[P, R]:
         """Errors: TypeError: this is a method, and its object would be an argument."""
         raise TypeError(f"{self._name} is a method, and cannot be cached: let it call a cached function")
 
     def forget(self, *args: P.args, **named: P.kwargs) -> None:
-        """Compute the result for these arguments again, however the next call spells them. Errors: ClientError."""
-        key, state = self._keys.of(args, named)
-        keys = {key, self._keys.variant(key + state, is_missing=True), *self._keys.former(args, named)}
-        if state:
-            for variant in self._db.scan(prefix=key, keys_only=True):
-                keys.add(variant)
+        """Make every closure and process compute this call again, however it is spelled. Errors: ClientError."""
+        call = self._keys.of(args, named)
+        keys = {call.results + self._read_closure().digest, *call.markers, *self._keys.as_spelled(args, named)}
         self._db.delete_many(keys, idempotent=True)
+        if self._keys.has_unknown_old_keys:
+            self._delete_old_results()
+
+    def _delete_old_results(self) -> None:
+        """Delete all results that releases up to 0.6 have of this function, since their keys do not show the call.
+
+        They lie among the markers in the order of hashes. So the first rows are a sample, and the others are read only
+        if it has such a result, or the flag which says that there was one recently.
+        """
+        flag, end = self._keys.stem + b"0", self._keys.stem + b"g"
+        start, is_upgrading = flag, False
+        while True:
+            rows = {}
+            for key, value in self._db.scan(start, end, limit=SAMPLE_ROWS):
+                rows[key] = value.startswith(MARKER)
+            if old := [key for key, is_marker in rows.items() if not is_marker]:
+                self._db.put(flag, MARKER, ttl=UPGRADE_S, idempotent=True)
+                self._db.delete_many(old, idempotent=True)
+            is_upgrading |= bool(old) or flag in rows
+            if len(rows) < SAMPLE_ROWS or not is_upgrading:
+                return
+            start = max(rows) + b"\0"
+
+
+def _version_of(marker: bytes, value: bytes) -> bytes:
+    return b"%b=%b," % (marker[-16:], value)
 
 
 def _decoder_name(decode: Any) -> str:

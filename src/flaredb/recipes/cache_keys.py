@@ -1,101 +1,127 @@
-"""The key of a cached call (ADR 59).
+"""The keys of a cached call (ADR 59).
 
-It is the function's name, and a digest of its bound arguments and captured constants. If the function has captured
-other objects, their digest follows. ``forget`` ignores that second digest, so that it reaches all processes.
+A result is valid while the markers of its call keep their random values, and ``forget`` deletes them. Their keys are
+those under which releases up to 0.6 keep and forget results.
 """
 
 from __future__ import annotations
 
-import contextlib
 import copy
-import functools
 import inspect
-import logging
-import secrets
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Iterator
 from enum import Enum
-from typing import Any
+from functools import cached_property
+from pathlib import PurePath
+from typing import Any, NamedTuple
 
 from msgspec.msgpack import Ext
 
-from flaredb.recipes.closures import Closure, digest, name_of, scalars_of
+from flaredb.recipes.closures import SCALARS, digest, is_global, name_of, value_in
 from flaredb.values.comparing import field_names
 from flaredb.values.formats import encode_msgpack
-
-log = logging.getLogger(__name__)
 
 OMITTED = Ext(0, b"")
 """Stands for a default that cannot be encoded, such as a connection."""
 
-COMPARED_VALUES_MAX = 1_000
-"""Larger contents are described only once, because that would take longer than most calls."""
+SCALAR_BYTES_MAX = 16_384
+"""Every call hashes the captured text that is part of the keys of 0.6."""
 
-SHARED_KEYS_MAX = 1_024
+
+class Call(NamedTuple):
+    """The keys of one call."""
+
+    results: bytes
+    """The closure's digest follows."""
+    markers: list[bytes]
+    old_result: bytes | None
+    """The marker in whose place 0.6 keeps the result, if that is certain."""
 
 
 class CacheKeys:
     """The keys of one function."""
 
-    def __init__(self, function: Any, prefix: bytes, ignored: Collection[str], stand_in: Callable[[Any], Any]) -> None:
-        self._describe = functools.partial(Closure, function, ignored, stand_in)
-        self._name = name_of(function)
-        self._stem = prefix + f"{self._name}/".encode()
+    def __init__(self, function: Any, prefix: bytes) -> None:
+        self._function = function
+        self.stem = prefix + f"{name_of(function)}/".encode()
+        self._stems = {self.stem, prefix + f"{_imported_as(function)}.{function.__qualname__}/".encode()}
         self._signature = _signature_of(function)
-        self._optional_at = _first_optional(self._signature) if hasattr(function, "__wrapped__") else None
-        parameters = self._signature.parameters
-        self._optional = [name for name, each in parameters.items() if each.default is not each.empty]
-        self._scalars = scalars_of(function)
-        self._closure: tuple[Closure, bytes] | None = None
-        self._shared: set[bytes] = set()
-        """Keys that were used before the captured contents changed."""
-        self._suffix = b""
-        """Random, once they have changed."""
+        parameters = self._signature.parameters.values()
+        self._defaults = {each.name: each.default for each in parameters if each.default is not each.empty}
+        self._is_wrapper = hasattr(function, "__wrapped__")
+        self._cells = getattr(function, "__closure__", None) or ()
+        self._scalars = _fixed([each for each in map(value_in, self._cells) if issubclass(type(each), SCALARS)])
+        if self._scalars is OMITTED or len(encode_msgpack(self._scalars)) > SCALAR_BYTES_MAX:
+            self._scalars = [digest(ascii(self._scalars))]
 
-    def of(self, args: tuple[Any, ...], named: dict[str, Any]) -> tuple[bytes, bytes]:
-        """The two parts of a call's key; the second is often empty. Errors: TypeError."""
-        closure, state = self._captured()
-        if self._optional_at is not None:  # a decorator may add an argument, or pass another default
-            state += b"/%d" % max(len(args), self._optional_at)
-            state += "".join(f",{name}" for name in self._optional if name in named).encode()
-        with contextlib.suppress(TypeError):  # the function reports that, or its decorator takes the argument
-            bound = self._signature.bind_partial(*args, **named)
-            bound.apply_defaults()
-            args, named = bound.args, bound.kwargs
+    def of(self, args: tuple[Any, ...], named: dict[str, Any]) -> Call:
+        """Errors: TypeError."""
         try:
-            return self._stem + digest((args, named, *closure.constants, *_classes_in((args, named)))), state
+            full, short, by_name, ordered = self._spellings(args, named)
+            own = digest((*full, *self._scalars, *_classes_in(full)))
+            markers = {stem + digest(each) for stem in self._stems for each in (short, ordered)} | {self.stem + own}
+            if self.has_unknown_old_keys:  # 0.6 also forgets the key of the call as it is spelled
+                markers |= {self.stem + digest((*each, *self._scalars)) for each in (short, by_name)}
         except (TypeError, ValueError) as error:
             wanted = "they must be what MessagePack can hold"
-            raise TypeError(f"{self._name} cannot be cached for these arguments: {wanted}") from error
+            raise TypeError(f"{name_of(self._function)} cannot be cached for these arguments: {wanted}") from error
+        passed = []
+        if self._is_wrapper:  # a decorator may pass other defaults
+            names = enumerate(self._signature.parameters)
+            passed = [at < len(args) or name in named for at, name in names if name in self._defaults]
+        scalars = self._scalars if self._is_global else []  # the arguments of its decorator
+        results = self.stem + b"result/" + digest((full, short, passed, scalars, *_classes_in(full)))
+        return Call(results, sorted(markers), self.stem + own if self._is_plain() and not passed else None)
 
-    def variant(self, key: bytes, is_missing: bool = False) -> bytes:
-        """Where a call's result is kept. Once captured contents have changed, new results are no longer shared."""
-        closure, _ = self._captured()
-        if not closure.has_contents or closure.size > COMPARED_VALUES_MAX or (key in self._shared and not is_missing):
-            return key
-        if not self._suffix and self._describe().state != closure.state:
-            self._suffix = b"/" + secrets.token_hex(16).encode()
-        if self._suffix:
-            self._shared.discard(key)
-        elif len(self._shared) < SHARED_KEYS_MAX:
-            self._shared.add(key)
-        return key + self._suffix
+    def as_spelled(self, args: tuple[Any, ...], named: dict[str, Any]) -> list[bytes]:
+        """The keys that do not depend on the signature, which another release of the program may have changed."""
+        return [stem + digest((args, named, *more)) for stem in self._stems for more in ((), self._scalars)]
 
-    def former(self, args: tuple[Any, ...], named: dict[str, Any]) -> list[bytes]:
-        """The key that releases up to 0.5 give a call, if they can cache it."""
+    @property
+    def has_unknown_old_keys(self) -> bool:
+        """True if the keys of 0.6 contain values that can differ between processes or releases of the program."""
+        return bool(self._scalars or self._defaults) or not self._is_plain()
+
+    @cached_property
+    def _is_global(self) -> bool:
+        return is_global(self._function)  # not yet while it is being decorated
+
+    def _is_plain(self) -> bool:
+        """True if its name and the captured scalars are all that 0.6 knows the function by."""
+        function = self._function
+        if self._is_global:
+            return True
+        if not inspect.isfunction(function) or function.__name__ == "<lambda>" or self._is_wrapper or self._defaults:
+            return False
+        return [id(value_in(cell)) for cell in self._cells] == list(map(id, self._scalars))
+
+    def _spellings(self, args: tuple[Any, ...], named: dict[str, Any]) -> list[Any]:
+        """With defaults; without them, by position and by name; with them, by position."""
         try:
-            return [self._stem + digest((args, named, *self._scalars))]
-        except (TypeError, ValueError, OverflowError):
-            return []
+            bound = self._signature.bind_partial(*args, **named)
+        except TypeError:  # the function reports that, or its decorator takes the argument
+            return [(args, named)] * 4
+        bound.apply_defaults()
+        given, parameters = bound.arguments, self._signature.parameters
+        usual = {name for name, default in self._defaults.items() if digest(given[name]) == digest(default)}
+        names = [name for name in given if parameters[name].kind <= inspect.Parameter.POSITIONAL_OR_KEYWORD]
+        ordered, rest = list(bound.args), bound.kwargs
+        ordered += [rest.pop(name) for name in names[len(ordered) :]]  # those after one that a decorator passes
 
-    def _captured(self) -> tuple[Closure, bytes]:
-        """Described at the first call, and again when an enclosing function has assigned a variable."""
-        known = self._closure
-        if known is None or known[0].is_reassigned():
-            found = self._describe()
-            self._closure = known = found, b"/" + digest(found.state) if found.state else b""
-            if found.opaque:
-                _warn_once(self._name, tuple(found.opaque))
-        return known
+        def without_defaults(leading: int) -> Any:
+            leading = leading if len(ordered) == len(names) else len(ordered)  # *args have no names
+            others = {name: given[name] for name in names[leading:]} | rest
+            return ordered[:leading], {name: others[name] for name in others.keys() - usual}
+
+        first_usual = next((at for at, name in enumerate(names) if name in usual), len(names))
+        return [(bound.args, bound.kwargs), without_defaults(first_usual), without_defaults(0), (ordered, rest)]
+
+
+def _imported_as(function: Any) -> str:
+    """The name of its module in processes that do not run it as their script."""
+    if function.__module__ not in ("__main__", "__mp_main__"):
+        return str(function.__module__)
+    module = getattr(inspect.unwrap(function), "__globals__", {})
+    return getattr(module.get("__spec__"), "name", PurePath(module.get("__file__", "__main__")).stem)
 
 
 def _signature_of(function: Any) -> inspect.Signature:
@@ -117,10 +143,6 @@ def _fixed(default: Any) -> Any:
         return OMITTED
 
 
-def _first_optional(signature: inspect.Signature) -> int | None:
-    return next((at for at, each in enumerate(signature.parameters.values()) if each.default is not each.empty), None)
-
-
 def _classes_in(value: Any) -> Iterator[str]:
     """The classes of records and enums, which MessagePack encodes by their values alone."""
     kind: Any = type(value)
@@ -138,14 +160,3 @@ def _classes_in(value: Any) -> Iterator[str]:
         members = [getattr(value, name, None) for name in names or ()]
     for member in members:
         yield from _classes_in(member)
-
-
-@functools.cache
-def _warn_once(function: str, variables: tuple[str, ...]) -> None:
-    log.warning(
-        "%s has captured %s, which cannot be part of a key, so its results are not shared with other processes: "
-        "pass what they depend on as arguments, and use Cache(..., ignore=%r)",
-        function,
-        " and ".join(variables),
-        list(variables),
-    )

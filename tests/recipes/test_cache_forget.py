@@ -1,0 +1,185 @@
+"""What ``forget`` reaches, and what a hit costs."""
+
+import runpy
+import weakref
+from dataclasses import dataclass
+from hashlib import sha256
+
+import msgspec
+import pytest
+
+from flaredb.recipes import Cache
+from flaredb.recipes import cache as cache_module
+from tests.recipes.test_cache_keys import Request, capturing, decorated, fresh
+
+
+@pytest.fixture
+def cache(rig):
+    return Cache(rig.db, b"cache/", ttl=60)
+
+
+@dataclass(frozen=True)
+class Settings:
+    port: int
+
+
+def app(cache, settings):
+    @cache
+    def role(user):
+        return [fresh(), settings is None]
+
+    return role
+
+
+def release(cache, parameters):
+    names = {"__name__": "roles", "fresh": fresh}
+    exec(f"def role({parameters}): return fresh()", names)
+    return cache(names["role"])
+
+
+def old_key(*hashed):
+    return f"cache/{__name__}.app.<locals>.role/{sha256(msgspec.msgpack.encode(hashed)).hexdigest()}".encode()
+
+
+@pytest.mark.parametrize("make", [Settings, int, str, Request, lambda n: [n] * 2_000])
+def test_it_reaches_closures_over_other_values(cache, make):
+    web, worker = app(cache, make(1)), app(cache, make(2))
+    ada, bob = web("ada"), web("bob")
+    assert worker("ada") != ada == web("ada")
+    worker.forget(user="ada")
+    worker("ada")
+    assert (web("ada") != ada, web("bob")) == (True, bob)
+
+
+@pytest.mark.parametrize("parameters", ["user", "name", "user=0", "user, site=2", "user, site=1, *, level=3"])
+def test_it_reaches_releases_with_other_parameters(cache, parameters):
+    both = release(cache, "user, site=1"), release(cache, parameters)
+    for one, other in (both, both[::-1]):
+        before, kept = one(7), one(8)
+        other.forget(7)
+        assert (one(7) != before, one(8)) == (True, kept)
+
+
+def test_it_reaches_the_process_that_runs_the_module_as_its_script(cache, tmp_path):
+    path = tmp_path / "roles.py"
+    path.write_text("@cache\ndef role(user):\n    return fresh()")
+    both = [runpy.run_path(str(path), {"cache": cache, "fresh": fresh}, name)["role"] for name in ("__main__", "roles")]
+    for one, other in (both, both[::-1]):
+        before = one(7)
+        other.forget(7)
+        assert one(7) != before
+
+
+def test_it_reaches_behind_a_decorator_that_passes_the_first_argument(cache):
+    role = cache(decorated(lambda _connection, user: fresh(), None))
+    before = role(7)
+    role.forget(user=7)
+    assert role(7) != before
+
+
+@pytest.mark.parametrize("is_computed_meanwhile", [False, True])
+def test_it_reaches_a_running_computation(rig, cache, is_computed_meanwhile):
+    @cache
+    def role():
+        if found := rig.db.get_and_delete(b"role"):
+            role.forget()
+            assert not is_computed_meanwhile or role() is None
+        return found
+
+    rig.db.put(b"role", b"admin")
+    assert [role(), role()] == [b"admin", None]
+
+
+@pytest.mark.parametrize("spelling", [(("ada",), {}), ((), {"user": "ada"})])
+@pytest.mark.parametrize(("settings", "scalars"), [(Settings(1), ()), (1, (1,))])
+def test_the_key_that_earlier_releases_delete_ends_a_result(rig, cache, spelling, settings, scalars):
+    role = app(cache, settings)
+    before = role("ada")
+    rig.db.delete(old_key(*spelling, *scalars))
+    assert role("ada") != before
+
+
+def test_it_reads_all_markers_only_beside_earlier_releases(rig, cache, monkeypatch):
+    monkeypatch.setattr(cache_module, "SAMPLE_ROWS", 4)
+    role, scans, scan = app(cache, Settings(1)), [], rig.db.scan
+    monkeypatch.setattr(rig.db, "scan", lambda *args, **named: scans.append(args) or scan(*args, **named))
+    kept = list(map(role, range(8)))
+    role.forget("ada")
+    assert len(scans) == 1
+    first, last = (old_key()[:-64] + digit * 64 for digit in (b"0", b"f"))
+    for keys in ([first, last + b"/state"], [last]):
+        rig.db.put_many(dict.fromkeys(keys, b"\x01"))
+        role.forget("ada")
+        assert not rig.db.get_dict(keys)
+    assert list(map(role, range(8))) == kept
+
+
+def test_each_result_lasts_its_ttl_and_markers_expire(rig, cache):
+    role = app(cache, 1)
+    role("ada")
+    rig.now_s += 650
+    second = role("ada")
+    rig.now_s += 59
+    assert role("ada") == second
+    rig.now_s += 660
+    assert not rig.db.count(prefix=b"cache/")
+
+
+def test_closures_that_differ_in_an_ignored_number_share_and_forget(rig):
+    one, two = (app(Cache(rig.db, b"cache/", ttl=60, ignore="settings"), port) for port in (1, 2))
+    before = one("ada")
+    assert two("ada") == before
+    one.forget("ada")
+    assert two("ada") != before
+
+
+def test_a_closure_that_is_made_for_each_call_can_count_its_calls(cache):
+    calls = 0
+    for _ in range(3):
+
+        @cache
+        def count():
+            nonlocal calls
+            calls += 1
+
+        count()
+    assert calls == 1
+
+
+def test_a_result_is_not_kept_for_a_value_that_was_assigned_meanwhile(cache):
+    @cache
+    def owner():
+        nonlocal tenant
+        found, tenant = tenant, "b"
+        return found
+
+    tenant = "a"
+    assert [owner(), owner()] == ["a", "b"]
+
+
+class Watched(list):
+    walks = 0
+
+    def __iter__(self):
+        Watched.walks += 1
+        return super().__iter__()
+
+
+def test_hits_do_not_walk_captured_data(cache):
+    writer, reader = (app(cache, Watched(range(100))) for _ in range(2))
+    results = list(map(writer, range(5)))
+    reader(0)
+    before = Watched.walks
+    assert list(map(writer, range(5))) == list(map(reader, range(5))) == results
+    assert Watched.walks == before
+
+
+def test_large_data_is_never_walked_and_not_kept_alive(cache):
+    large, before = Watched(range(2_000)), Watched.walks
+    assert capturing(cache, large)() == capturing(cache, large)()
+    assert Watched.walks == before
+    member = Request(1)
+    capturing(cache, [member] * 2_000)()
+    member = weakref.ref(member)
+    capturing(cache, [0] * 2_000)()
+    assert member() is None
