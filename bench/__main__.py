@@ -30,7 +30,8 @@ FOLDERS = {
         "cold_start": "what a cold command of the command line costs",
     },
     "scaling": {
-        "spread": "a loaded database grows from three stores to six: throughput before and after",
+        "spread": "a loaded database grows from three stores to six or more, beside one that does not",
+        "store_costs": "the CPU time of a read, a write, a log entry and a sync, at a leader and a follower",
         "growth": "a cluster that grows, loses a store, gains one and is emptied; beside etcd",
         "steady": "a large database under a constant load for half an hour: latency, lag, memory and disk",
     },

@@ -79,6 +79,7 @@ class Child:
             text=True,
             process_group=0,
         )
+        self.pid = self._process.pid
         self.send(role)
 
     def send(self, request: Any) -> None:

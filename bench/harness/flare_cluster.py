@@ -15,7 +15,7 @@ from bench.harness.servers import Servers
 
 from flaredb.local.cluster import LocalCluster, StoreProcess
 from flaredb.local.fork_client import CAN_FORK
-from flaredb.local.plan import private_plan, private_ports
+from flaredb.local.plan import StorePorts, private_plan, private_ports
 from flaredb.local.ports import PortPicker
 from flaredb.local.probe import Probe
 from flaredb.local.processes import Processes
@@ -56,6 +56,20 @@ def is_known(tables: Mapping[str, Any]) -> bool:
     return True
 
 
+class _LabelledCluster(LocalCluster):
+    """A store has its label from its start, so that PD never places a replica without knowing it."""
+
+    def __init__(self, hosts: int, *arguments: Any, **options: Any) -> None:
+        self._hosts = hosts
+        super().__init__(*arguments, **options)
+
+    def _store_tables(self, number: int, ports: StorePorts) -> dict[str, Any]:
+        tables = super()._store_tables(number, ports)
+        if self._hosts:
+            tables["server"]["labels"] = {"host": f"host-{(number - 1) % self._hosts + 1}"}
+        return tables
+
+
 class FlareCluster(Servers):
     """A context manager: the cluster serves on entry, and is stopped at the end."""
 
@@ -73,6 +87,7 @@ class FlareCluster(Servers):
         has_defaults: bool = False,
         has_tls: bool = False,
         data_dir: str | None = None,
+        hosts: int = 0,
     ) -> None:
         """``directory``: for data and logs; None: a temporary one, in ``data_dir``.
         ``keys``: each store leads a region with an equal share of so many of the load generator's keys.
@@ -80,6 +95,7 @@ class FlareCluster(Servers):
         ``config``: tables of every store's file. ``schedule``: settings of PD.
         ``source``: where another version of the package is; None: this one.
         ``has_defaults``: start from a server's default settings, not from the demo's short timers and small caches.
+        ``hosts``: the stores get so many host labels in turn; 0: no labels.
         """
         self._keys, self._schedule = keys, schedule
         self._picker, self._open = PortPicker(), ExitStack()
@@ -92,7 +108,7 @@ class FlareCluster(Servers):
         plan = private_plan(stores, keys_split_evenly(keys, stores) if keys else tuple(split_keys), self._picker, pds)
         tables = merge({"memory-usage-limit": 0} if has_defaults else {}, config or {})
         with patch.multiple("flaredb.local.cluster", QUICK_PD={}, QUICK_STORE={}) if has_defaults else nullcontext():
-            self.local = LocalCluster(directory, plan, self.processes, tables, has_tls=has_tls)
+            self.local = _LabelledCluster(hosts, directory, plan, self.processes, tables, has_tls=has_tls)
         if source is not None:
             for child in self.processes.children.values():
                 child.environment["PYTHONPATH"] = str(source)

@@ -64,10 +64,13 @@ class MoveRig(FlareCluster):
         config: Any = None,
         stores_config: Any = STORES,
         schedule: Any = None,
+        hosts: int = 0,
     ) -> None:
         """``config``: tables of every store's file, over ``stores_config``. ``schedule``: None for QUICK_SCHEDULE."""
         config, schedule = merge(stores_config, config or {}), schedule or QUICK_SCHEDULE
-        super().__init__(config=config, stores=stores, split_keys=split_keys, schedule=schedule, data_dir=data_dir)
+        super().__init__(
+            config=config, stores=stores, split_keys=split_keys, schedule=schedule, data_dir=data_dir, hosts=hosts
+        )
 
     # ------------------------------------------------ orders
 

@@ -1,6 +1,6 @@
-"""A loaded database grows from three stores to six: its throughput before and after.
+"""A loaded database grows from three stores to more, beside a control cluster that keeps its three.
 
-    python -m bench spread [--work WORK ...] [--share 0.12] [--patience 1] [--data-dir DIR]
+    python -m bench spread [--work WORK ...] [--stores 12 --hosts 3] [--json FILE]
 
 gets, puts      one of 20,000 keys, with a value of 128 bytes
 transfers       two of these keys are read and written
@@ -8,44 +8,38 @@ inserts         a table's records get ascending numbers, and have a unique and a
 orders-tenants  the application of ``python -m bench orders``, with a view for each warehouse
 orders-tables   the same with tables that all warehouses share
 
-Each store gets the same share of a core, by a control group of its own, so that two cores carry six stores, PD and the
-client. That needs Linux and root. Each workload has a new cluster with one region and PD's default settings, and PD is
-given no order. A rate is measured once PD has done nothing for a while, or when the workload's time is up.
-The application runs for a fixed time, and is compared with a control cluster that keeps its three stores.
+Each store gets the same share of a core, by a control group of its own, so that two cores carry all stores, PD and the
+clients. That needs Linux and root. Both clusters have the same load at the same time, so a change in the machine's
+speed affects them alike. They start with one region and PD's default settings, and PD is given no order.
 """
 
 from __future__ import annotations
 
 import argparse
-import asyncio
+import json
 import time
-from collections import Counter
-from contextlib import closing
-from dataclasses import dataclass
-from itertools import count
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from typing import Any
 
-import uvloop
-from bench.calls.database import VALUE, Operation, single_call, transfer
-from bench.calls.tables import Issue, issue
+from bench.applications.orders import Side, check_books, load
+from bench.applications.workers import SOURCE
 from bench.calls.transactions import KEYS, key_of
-from bench.harness.machine import cpu_seconds
+from bench.harness.demo import pause
 from bench.harness.move_rig import MoveRig
 from bench.scaling.cpu_shares import CpuShares, NoControlGroups
-from bench.scaling.spread_orders import LAYOUTS, PERIOD_S, Comparison
+from bench.scaling.spread_calls import Caller
+from bench.scaling.spread_periods import observe, print_phase, print_scheduling
 
-import flaredb
-from flaredb import aio
+from flaredb.model.keys import encode_memcomparable
 
-STORES = 3, 6
-SIZE, TENANTS_SIZE = (0.12, 12), (0.08, 8)
-"""A store's share of a core, and the warehouses. Tenants keep all nine stores of both clusters busy. At the larger size
-that fills two cores, and PD spreads no load on a machine without idle time."""
-
-REST_S = 35
-"""Longer than PD takes from one step to the next."""
-
-MEASURED_S = 15
-"""The last seconds of a phase give its rate."""
+FIRST_STORES = 3
+PERIOD_S = 15
+WORKERS_PER_WAREHOUSE = 2
+SHARE_MIN = 0.05
+"""The kernel takes no smaller quota."""
 
 CONFIG = {
     "coprocessor": {"region-split-size": "1GiB"},
@@ -63,179 +57,145 @@ SCHEDULE = {"max-store-down-time": "30m", "split-merge-interval": "2m"}
 
 @dataclass(frozen=True, slots=True)
 class Work:
-    """How many calls wait at any time, and the most seconds with three stores and with six."""
+    """The defaults of a workload. ``cores``: for the stores of both clusters together. They leave some of two cores
+    idle, because PD spreads no load on a machine without idle time."""
 
-    at_once: int
-    seconds: tuple[int, int]
+    cores: float
+    periods: tuple[int, int]
+    in_flight: int = 0
+    warehouses: int = 0
 
 
 WORKS = {
-    "gets": Work(1_024, (80, 140)),
-    "puts": Work(256, (40, 130)),
-    "transfers": Work(192, (30, 70)),
-    "inserts": Work(192, (30, 70)),
+    "gets": Work(0.75, (1, 13), in_flight=1_024),
+    "puts": Work(0.9, (1, 13), in_flight=512),
+    "transfers": Work(0.9, (2, 5), in_flight=192),
+    "inserts": Work(0.9, (2, 5), in_flight=192),
+    "orders-tenants": Work(0.72, (4, 12), warehouses=8),
+    "orders-tables": Work(1.08, (4, 12), warehouses=12),
 }
 
 
-@dataclass(frozen=True, slots=True)
-class Moment:
-    """Counters at some time."""
-
-    at_s: float
-    done: int
-    client_s: float
-    stores_s: list[float]
+def even_cluster(stores: int, regions: int, data_dir: str | None, hosts: int = 0) -> MoveRig:
+    """A cluster whose regions have equal parts of the keys, and go to the stores in turn. PD changes none of them."""
+    bounds = [f"hex:{encode_memcomparable(key_of(KEYS * at // regions)).hex()}" for at in range(1, regions)]
+    limits = {f"{kind}-schedule-limit": 0 for kind in ("leader", "region", "merge")}
+    return MoveRig(stores, bounds, data_dir, CONFIG, schedule=SCHEDULE | limits, hosts=hosts)
 
 
-class Bench:
-    """One cluster under one workload."""
-
-    def __init__(self, rig: MoveRig, shares: CpuShares, arguments: argparse.Namespace) -> None:
-        self._rig = rig
-        self._shares = shares
-        self._arguments = arguments
-        self._done = 0
-        self._failures: Counter[str] = Counter()
-
-    async def run(self, name: str) -> None:
-        """Print both phases, and their ratio."""
-        rig, work, began_s = self._rig, WORKS[name], time.time()
-        async with aio.open(f"flaredb://{rig.pd_address}", timeout=60) as db, asyncio.TaskGroup() as tasks:
-            operation = await prepare(db, name)
-            for store in rig.local.stores:
-                self._shares.limit(store.child.pid)
-            callers = [tasks.create_task(self._call(operation)) for _ in range(work.at_once)]
-            before = await self._phase(name, work.seconds[0])
-            await grow(rig, self._shares)
-            after = await self._phase(name, work.seconds[1])
-            print(f"{name}: {after / max(before, 1):.2f} times as many")
-            print(f"  operators: {self._operators(began_s) or 'none'}; failed calls: {dict(self._failures) or 'none'}")
-            for running in rig.pd.get("/operators"):
-                print(f"  still running: {running}")
-            idlest = min(rig.pd.stores(), key=lambda store: (store.leaders, store.regions))
-            print(f"  {rig.pd.get(f'/why/store/{idlest.id}')['why']}", flush=True)
-            for caller in callers:
-                caller.cancel()
-
-    async def _call(self, operation: Operation) -> None:
-        while True:
-            try:
-                await operation()
-            except flaredb.FlareDBError as error:
-                self._failures[type(error).__name__] += 1
-            else:
-                self._done += 1
-
-    async def _phase(self, name: str, seconds: float) -> float:
-        """Wait until PD rests or the time is up, print a line, and return the rate."""
-        moments, ended = [self._moment()], None
-        began_s = changed_s = now_s = moments[0].at_s
-        while (
-            now_s - changed_s < REST_S * self._arguments.patience
-            and now_s - began_s < seconds * self._arguments.patience
-        ):
-            await asyncio.sleep(1)
-            moments.append(self._moment())
-            now_s = moments[-1].at_s
-            last, ended = ended, await asyncio.to_thread(self._rig.operators)
-            if (last is not None and last != ended) or await asyncio.to_thread(self._rig.pd.get, "/operators"):
-                changed_s = now_s
-        first = next(moment for moment in moments if moment.at_s >= now_s - MEASURED_S or moment is moments[-2])
-        last_moment, took_s = moments[-1], now_s - first.at_s
-        rate = (last_moment.done - first.done) / took_s
-        used = (
-            (after - before) / took_s / self._shares.share
-            for before, after in zip(first.stores_s, last_moment.stores_s, strict=True)
-        )
-        print(
-            f"{name}, {len(first.stores_s)} stores: {rate:,.0f} a second in {len(self._rig.regions())} regions; "
-            f"PD's last step after {changed_s - began_s:.0f} s of {now_s - began_s:.0f} s\n"
-            f"  stores use {' '.join(f'{each:.0%}' for each in used)} of their shares, "
-            f"the client {(last_moment.client_s - first.client_s) / took_s:.0%} of a core",
-            flush=True,
-        )
-        return rate
-
-    def _moment(self) -> Moment:
-        stores_s = [cpu_seconds([store.child.pid]) for store in self._rig.local.stores]
-        return Moment(time.monotonic(), self._done, time.process_time(), stores_s)
-
-    def _operators(self, since_s: float) -> dict[str, int]:
-        lines = (line for _, line in self._rig.log_lines(since_s) if line.event == "operator ended: success")
-        return dict(Counter(line.fields["operator"] for line in lines))
+def _cluster(last_stores: int, arguments: argparse.Namespace) -> MoveRig:
+    if arguments.even:
+        return even_cluster(last_stores, arguments.even * last_stores, arguments.data_dir, arguments.hosts)
+    return MoveRig(FIRST_STORES, (), arguments.data_dir, CONFIG, schedule=SCHEDULE, hosts=arguments.hosts)
 
 
-async def grow(rig: MoveRig, shares: CpuShares) -> None:
-    """Add the stores. Each has its share from its start, or its first report would offer PD a whole core."""
-    stores = rig.local.stores
-    for known in range(*STORES):
-        adding = asyncio.create_task(asyncio.to_thread(rig.add_store))
-        while not (pids := [store.child.pid for store in stores[known:] if store.child.pid]) and not adding.done():
-            await asyncio.sleep(0.005)
-        for pid in pids:
-            shares.limit(pid)
-        await adding
+def _grow(rig: MoveRig, stores: int, shares: CpuShares) -> None:
+    """Add the stores at once. Each has its share from its start, or its first report would offer PD a whole core."""
+    with ThreadPoolExecutor(stores) as threads:
+        starts = []
+        for known in range(len(rig.stores), stores):
+            starts.append(threads.submit(rig.add_store))
+            while not any(rig.pids[known:]) and not starts[-1].done():
+                pause(0.005)
+            for pid in filter(None, rig.pids[known:]):
+                shares.limit(pid)
+        for start in starts:
+            start.result()
 
 
-async def prepare(db: aio.Database, name: str) -> Operation:
-    """Fill the database for a workload, and return its call."""
-    if name == "inserts":
-        issues = db.table(
-            "issues",
-            Issue,
-            key=("project", "number"),
-            indexes={"slug": flaredb.Unique("slug"), "by_state": ("project", "state", "created")},
-        )
-        numbers = count()
-        await issues.build_indexes()
-        return lambda: issues.insert(issue(next(numbers)))
-    for first in range(0, KEYS, 1_000):
-        await db.put_many({key_of(number): VALUE for number in range(first, first + 1_000)})
-    return transfer(db, "transfer", "serializable") if name == "transfers" else single_call(db, name.removesuffix("s"))
+def _clients(stack: ExitStack, name: str, url: str, work: str, arguments: argparse.Namespace) -> Side | Caller:
+    if WORKS[work].in_flight:
+        return Caller(stack, name, url, work, arguments.in_flight or WORKS[work].in_flight)
+    layout, warehouses = work.removeprefix("orders-"), arguments.warehouses or WORKS[work].warehouses
+    return Side(stack, name, SOURCE, WORKERS_PER_WAREHOUSE * warehouses, url=url, layout=layout, warehouses=warehouses)
 
 
-def _cluster(data_dir: str | None) -> MoveRig:
-    return MoveRig(STORES[0], data_dir=data_dir, config=CONFIG, schedule=SCHEDULE)
+def _measure(work: str, arguments: argparse.Namespace) -> dict[str, Any]:
+    """Print the figures of one workload, and return its periods."""
+    share = arguments.share or max(WORKS[work].cores / (FIRST_STORES + arguments.stores), SHARE_MIN)
+    counts, period_s = arguments.periods or WORKS[work].periods, PERIOD_S * arguments.patience
+    with closing(CpuShares(share)) as shares, ExitStack() as stack:
+        clusters = []
+        for name, stores in ("growing", arguments.stores), ("control", FIRST_STORES):
+            rig = stack.enter_context(_cluster(stores, arguments))
+            clusters.append((rig, _clients(stack, name, rig.url, work, arguments)))
+        shops = [side for _, side in clusters if isinstance(side, Side)]
+        load(shops)
+        began_s = time.time()
+        for rig, side in clusters:
+            for pid in rig.pids:
+                shares.limit(pid)
+            side.start()
+        before = [observe(clusters, share, period_s) for _ in range(counts[0])]
+        _grow(clusters[0][0], arguments.stores, shares)
+        after = [observe(clusters, share, period_s) for _ in range(counts[1])]
+        if not shops:  # the application's last calls count in its table of latencies
+            shares.lift()
+        for _, side in clusters:
+            side.stop()
+            for period in before + after:
+                period.states[side.name].rate = side.rate(period.from_s, period.to_s)
+        print(f"{work}, every {period_s:g} s: calls a second, regions, and each store's use of its {share:.3g} cores")
+        for phase in before, after:
+            print_phase(work, phase)
+        for rig, side in clusters:
+            side.print_calls()
+            print_scheduling(side.name, rig, began_s)
+        shares.lift()
+        check_books(shops)
+        print(f"{work}: the books balance" if shops else "", flush=True)
+    return {"share": share, "before": list(map(asdict, before)), "after": list(map(asdict, after))}
 
 
-def _measure(name: str, arguments: argparse.Namespace) -> None:
-    share, warehouses = TENANTS_SIZE if name == "orders-tenants" else SIZE
-    with closing(CpuShares(arguments.share or share)) as shares, _cluster(arguments.data_dir) as rig:
-        if name in WORKS:
-            uvloop.run(Bench(rig, shares, arguments).run(name))
-            return
-        with _cluster(arguments.data_dir) as control:
-            comparison = Comparison(rig, control, shares, arguments.patience)
-            warehouses = arguments.warehouses or warehouses
-            comparison.run(name, warehouses, arguments.periods, lambda: uvloop.run(grow(rig, shares)))
-
-
-def main(argv: list[str] | None = None) -> None:
-    """Print the figures."""
+def _parse(argv: list[str] | None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--work", nargs="+", choices=[*WORKS, *LAYOUTS], default=[*WORKS, *LAYOUTS])
+    parser.add_argument("--work", nargs="+", choices=list(WORKS), default=list(WORKS))
+    parser.add_argument("--stores", type=int, default=6, help="the cluster grows to so many")
+    parser.add_argument("--hosts", type=int, default=0, help="the stores get so many host labels in turn")
+    parser.add_argument("--in-flight", type=int, help="calls in each cluster, except for the application")
     parser.add_argument("--warehouses", type=int, help="each has two worker processes; 12, or 8 for orders-tenants")
     parser.add_argument(
         "--periods",
         type=int,
         nargs=2,
-        default=[4, 12],
-        metavar=("THREE", "SIX"),
-        help=f"the application runs so many times {PERIOD_S} s with three stores, and with six",
+        metavar=("BEFORE", "AFTER"),
+        help=f"the load runs so many times {PERIOD_S} s before the stores are added, and after",
     )
-    parser.add_argument("--share", type=float, help="of a core for each store; 0.12, or 0.08 for orders-tenants")
-    parser.add_argument("--patience", type=float, default=1.0, help="multiplies the times to wait for PD")
+    parser.add_argument("--share", type=float, help="of a core for each store; by default, what two cores can carry")
+    parser.add_argument("--patience", type=float, default=1.0, help="multiplies the length of a period")
+    parser.add_argument(
+        "--even",
+        type=int,
+        metavar="REGIONS",
+        help="measure an even spread instead of PD's: all stores run from the start, and each leads so many regions",
+    )
+    parser.add_argument("--json", type=Path, metavar="FILE", help="save the figures of every period")
     parser.add_argument("--data-dir", default=None, help="on the disk to measure")
     arguments = parser.parse_args(argv)
-    if not (arguments.share is None or 0.05 <= arguments.share <= 1) or not arguments.patience > 0:
-        parser.error("--share must be from 0.05 to 1, and --patience more than 0")
-    if any(each is not None and each <= 0 for each in (arguments.warehouses, *arguments.periods)):
-        parser.error("--warehouses and --periods must be above 0")
+    if not (arguments.share is None or SHARE_MIN <= arguments.share <= 1) or not arguments.patience > 0:
+        parser.error(f"--share must be from {SHARE_MIN} to 1, and --patience more than 0")
+    counts = arguments.warehouses, arguments.in_flight, arguments.even, *(arguments.periods or ())
+    if any(each is not None and each <= 0 for each in counts):
+        parser.error("--warehouses, --in-flight, --even and --periods must be above 0")
+    if arguments.stores < FIRST_STORES or arguments.hosts < 0:
+        parser.error(f"--stores must be at least {FIRST_STORES}, and --hosts at least 0")
+    if arguments.even and not set(arguments.work) <= {"gets", "puts", "transfers"}:
+        parser.error("--even needs --work with gets, puts or transfers")
+    if arguments.json and not arguments.json.parent.is_dir():
+        parser.error(f"--json: there is no directory {arguments.json.parent}")
+    return arguments
+
+
+def main(argv: list[str] | None = None) -> None:
+    """Print the figures."""
+    arguments, found = _parse(argv), {}
     try:
-        for name in arguments.work:
-            _measure(name, arguments)
-    except* NoControlGroups as errors:
-        raise SystemExit(str(errors.exceptions[0])) from None
+        for work in arguments.work:
+            found[work] = _measure(work, arguments)
+            if arguments.json:
+                arguments.json.write_text(json.dumps(found), encoding="utf-8")
+    except NoControlGroups as error:
+        raise SystemExit(str(error)) from None
 
 
 if __name__ == "__main__":
