@@ -52,6 +52,9 @@ from flaredb.wire.history import encode_items
 
 _NORMAL = EntryType.EntryNormal
 
+READ_BYTES_PER_OPERATION = 4096
+"""So much of stored values counts as one more operation of a step, because a small entry can copy a long value."""
+
 Answer = Callable[[Request, Any], None]
 
 
@@ -147,7 +150,7 @@ class Applier:
         for entry in entries:
             index = entry.index
             assert index == peer.applied_index + 1, f"region {peer.region.id}: applied twice or out of order"
-            if self._operations_left <= 0 and entry is not entries[0]:
+            if self._operations_left <= self.rows.read_bytes // READ_BYTES_PER_OPERATION and entry is not entries[0]:
                 return
             if len(entry.data) > self._short_bytes_max and self._begin_long_write(peer, entry):
                 return

@@ -10,6 +10,9 @@ from flaredb.store.txn.latches import Pending
 from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.txn.rows import encode_key, split_key
 
+Growth = tuple[int, bytes, int, int]
+"""A column family and a key, with the bytes that a raw operation puts there, and those that it appends."""
+
 
 @dataclass(slots=True)
 class Proposal:
@@ -34,6 +37,9 @@ class Proposal:
     txns: list[Pending] | None = None
     """The commands of transactions in the entry, which has nothing else then. They keep their latches until it is
     applied or replaced, whether or not their requests still wait."""
+
+    growth: list[Growth] | None = None
+    """The operations that can make a value long, once somebody has asked (writes/long_values.py)."""
 
 
 class Proposals:

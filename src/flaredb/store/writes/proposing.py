@@ -18,6 +18,7 @@ from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
 from flaredb.store.txn.deciding import can_decide, decide_txns
 from flaredb.store.writes.batching import must_wait
+from flaredb.store.writes.long_values import take_proposable
 from flaredb.store.writes.write import may_have_expiring, propose_writes
 
 
@@ -57,7 +58,8 @@ def propose(store: StoreState) -> None:
 
 def can_propose(store: StoreState, peer: Peer) -> bool:
     """True if the next step can propose writes that have waited, for an entry or for its latches."""
-    has_work = peer.writes.requests or (peer.txns is not None and peer.txns.has_work() and can_decide(peer))
+    has_writes = peer.writes.requests and not peer.writes.lacks_room
+    has_work = has_writes or (peer.txns is not None and peer.txns.has_work() and can_decide(peer))
     return bool(has_work) and not peer.is_destroyed and not must_wait(store, peer)
 
 
@@ -71,8 +73,9 @@ def _propose_writes(store: StoreState, peer: Peer) -> None:
             admit(store, request)
     if not store.time.is_known:
         _hold_timed(store, peer)
-    doubt_ms = store.time.clock.doubt_ms
-    for request in propose_writes(store.config, peer, store.outbox, store.now_ms, store.wall_ms, doubt_ms):
+    queue, doubt_ms = take_proposable(store, peer), store.time.clock.doubt_ms
+    for request in propose_writes(store.config, peer, queue, store.outbox, store.now_ms, store.wall_ms, doubt_ms):
+        store.value_budget.release(request)
         await_region(store, request, StaleCommand())
 
 

@@ -72,13 +72,15 @@ class Target(Protocol):
 class RowWriter:
     """Stages operations of any number of regions in one batch. Each sees what the earlier ones did."""
 
-    __slots__ = ("_batch", "_index", "_pending", "_wall_ms", "vanishing")
+    __slots__ = ("_batch", "_index", "_pending", "_wall_ms", "read_bytes", "vanishing")
 
     def __init__(self, engine: Engine, batch: WriteBatch, index: ChangeIndex | None = None) -> None:
         self._batch = batch
         self._index = index
         self._pending = PendingWrites(engine)
         self._wall_ms = 0
+        self.read_bytes = 0
+        """Of the stored values that swaps and other changes have read, or that are recorded for watches."""
         self.vanishing: list[tuple[bytes, bytes]] = []
         """The rows of ``txn-latest`` in the batch that are deletes, or expire (reads/survey.py)."""
 
@@ -97,6 +99,8 @@ class RowWriter:
         try:
             return self.apply(target, operations, wall_ms), recorder
         finally:
+            if with_old:
+                self.read_bytes += recorder.items_bytes
             self._batch = batch
 
     def apply(
@@ -177,9 +181,10 @@ class RowWriter:
 
     def _modify(self, target: Target, cf: int, key: bytes, action: int, operand: bytes, ttl_ms: int) -> Modified:
         before = None if self._is_expired(target, cf, key) else self._pending.get(cf, key)
+        self.read_bytes += len(before or b"")
         result = modify(action, before, operand)
         if result.error:
-            return result
+            return Modified(None, None, result.error)
         if action == Action.EXPIRE:
             if before is not None:
                 self._set_expiry(target, key, ttl_ms and self._wall_ms + ttl_ms)
@@ -190,7 +195,7 @@ class RowWriter:
             self._put_expiring(target, cf, key, result.value, ttl_ms)
         elif action != Action.CREATE and result.value != before:
             self.apply(target, [(PUT, cf, key, result.value)], self._wall_ms, keeps_expiry=True)
-        return result
+        return Modified(result.answer, None)  # the value is not sent, and would stay in memory
 
     def _put_expiring(self, target: Target, cf: int, key: bytes, value: bytes, ttl_ms: int) -> None:
         self.apply(target, [(PUT, cf, key, value)], self._wall_ms, keeps_expiry=ttl_ms > 0)
@@ -278,6 +283,7 @@ class RowWriter:
         self, target: Target, cf: int, key: bytes, expected: bytes | None, value: bytes | None, ttl_ms: int = 0
     ) -> CasResult:
         current = None if self._is_expired(target, cf, key) else self._pending.get(cf, key)
+        self.read_bytes += len(current or b"")
         if current != expected:
             return CasResult(False, current)
         if value is not None:

@@ -25,6 +25,7 @@ from flaredb.store.replicas.peer import Peer
 from flaredb.store.replication.outbox import Outbox
 from flaredb.store.replication.proposals import Proposal
 from flaredb.store.watches.gaps import restore_mark
+from flaredb.store.writes.queue import WriteQueue
 from flaredb.wire.entries import WRITE_OVERHEAD_BYTES_MAX, encode_write
 from flaredb.wire.long_writes import encode_long_write
 
@@ -84,10 +85,10 @@ def check_room(config: StoreConfig, peer: Peer, size_bytes: int, expected_bytes:
 
 
 def propose_writes(
-    config: StoreConfig, peer: Peer, outbox: Outbox, now_ms: int, wall_ms: int, doubt_ms: int
+    config: StoreConfig, peer: Peer, queue: WriteQueue, outbox: Outbox, now_ms: int, wall_ms: int, doubt_ms: int
 ) -> list[Request]:
     """Propose the queued writes. Returns those that Raft dropped; they can be tried again once a leader is known."""
-    size_bytes, requests = peer.writes.size_bytes, peer.writes.take()
+    size_bytes, requests = queue.size_bytes, queue.take()
     if len(requests) == 1:
         return [] if _propose(peer, outbox, requests, size_bytes, now_ms, wall_ms, doubt_ms) else requests
     batch: list[Request] = []
