@@ -10,9 +10,12 @@ from typing import Any
 
 import pytest
 
+from flaredb.cli.disk.directory import open_store
 from flaredb.local.waiting import wait_until
+from flaredb.server.store.removal_guard import KEPT
 from flaredb.testing import Cluster
 from flaredb.testing.cluster import ClusterError
+from tests.patience import HANG_S
 
 pytestmark = [pytest.mark.process, pytest.mark.thorough]
 
@@ -46,6 +49,22 @@ def test_the_last_store_goes_on_alone_with_all_rows() -> None:
             cluster.restart(number)
         assert wait_until(lambda: "Healthy" in status(cluster), 60)
         assert db.get(b"after") == b"1"
+
+
+def test_stores_that_were_given_up_while_frozen_keep_their_rows() -> None:
+    with Cluster(3) as cluster, cluster.connect() as db:
+        db.put(b"key", b"value")
+        holder = cluster.leader(b"key", data="raw")
+        frozen = (holder, holder % 3 + 1)
+        gone = [str(cluster.store_id(number)) for number in frozen]
+        for number in frozen:
+            cluster.pause(number)
+        flaredb(cluster, "ctl", "unsafe", "remove-failed-stores", *gone, "--yes")
+        cluster.resume(holder)
+        assert wait_until(lambda: any(words in cluster.log(holder) for words in (KEPT, "PD say that it was")), HANG_S)
+        cluster.kill(holder)
+        with open_store(cluster._running().directory / f"store-{holder}") as engine:
+            assert engine.get("default", b"key") == b"value"
 
 
 def status(cluster: Cluster) -> str:

@@ -31,7 +31,7 @@ def damage_advice(damage: Damage) -> str:
     if damage.healed_ms:
         return (
             "the damage has healed; check that disk, and once the cluster is healthy, delete any damaged-* folder in "
-            "its data directory"
+            "its data directory, unless it has a file UNVERIFIED or an unsafe recovery has lost rows"
         )
     if damage.obstacle:
         return f"keep the data directory of store {damage.store_id}, because {damage.obstacle}"

@@ -42,7 +42,7 @@ def test_old_files_are_kept_unless_their_room_is_needed(directory, monkeypatch, 
     monkeypatch.setattr(damaged_directory, "file_system", lambda _: FileSystem(capacity, capacity * (1 - used), 0))
     if is_of_05:
         (directory / MARK).write_text("a bad block\n")
-    set_aside(directory, is_allowed=not is_of_05)
+    set_aside(directory, is_allowed=not is_of_05, may_delete=True)
     assert [value_in(aside) for aside in directory.glob("damaged-*")] == [b"value"] * is_kept
     assert {name for name in os.listdir(directory) if not name.startswith("damaged-")} - {"LOCK", "BALLAST"} == FOREIGN
 
@@ -59,7 +59,7 @@ def test_the_next_start_finishes_an_interrupted_move(directory, monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr(os, "replace", fail_at_tables)
         with pytest.raises(ConfigError, match="interrupted"):
-            set_aside(directory, is_allowed=True)
+            set_aside(directory, is_allowed=True, may_delete=True)
     set_aside(directory)
     assert [value_in(each) for each in (directory, *directory.glob("damaged-*"))] == [None, b"value"]
 

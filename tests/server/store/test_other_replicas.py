@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import nullcontext
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -10,7 +11,7 @@ import pytest
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.region import Peer, PeerRole, Region, RegionEpoch
 from flaredb.server.store import other_replicas
-from flaredb.server.store.other_replicas import StillNeeded, check_dispensable
+from flaredb.server.store.other_replicas import StillNeeded, check_dispensable, is_vouched_for
 from flaredb.store.replicas.recovery import replica_state
 from flaredb.wire.admin import ListReplicas
 from tests.store.harness import Cluster, region
@@ -36,7 +37,7 @@ async def check(made, known, store_id, sound, meanwhile=lambda: None):
         return nullcontext(SimpleNamespace(call=call))
 
     pd = SimpleNamespace(scan_regions=scan_regions, get_all_stores=get_all_stores)
-    await check_dispensable(pd, connect, store_id)
+    assert await check_dispensable(pd, connect, store_id) == [known]
 
 
 async def test_a_replica_that_is_behind_does_not_vouch_for_the_rows(monkeypatch):
@@ -71,3 +72,27 @@ async def test_an_only_voter_is_not_told_to_wait_for_its_learner(monkeypatch):
     known = Region(alone.id, alone.start_key, alone.end_key, alone.epoch, (*alone.peers, Peer(99, 2, PeerRole.LEARNER)))
     with pytest.raises(StillNeeded, match="only replica"):
         await check(Cluster([alone]), known, 1, set())
+
+
+LOW, HIGH, ALL = region(1, b"", b"m"), region(2, b"m", b""), region(3)
+LEARNING = replace(HIGH, peers=(Peer(99, 1, PeerRole.LEARNER), *HIGH.peers[1:]))
+VOUCHING = {
+    "the same regions": ([LOW, HIGH], [LOW, HIGH], True),
+    "a part of all keys": ([HIGH], [HIGH], True),
+    "split since": ([ALL], [LOW, HIGH], True),
+    "merged since": ([LOW, HIGH], [ALL], True),
+    "removed from all regions": ([LOW, HIGH], [], False),
+    "removed from the first": ([LOW, HIGH], [HIGH], False),
+    "removed from the last": ([ALL], [LOW], False),
+    "removed from the middle": ([ALL], [region(1, b"", b"c"), HIGH], False),
+    "removed and added again": ([HIGH], [LEARNING], False),
+    "a learner that has its rows": ([LEARNING], [LEARNING], True),
+    "no list and no regions": ([], [], False),
+    "no list and some regions": ([], [LOW], False),
+    "no list but all regions": ([], [LOW, HIGH], True),
+}
+
+
+@pytest.mark.parametrize(("stored", "checked", "expected"), VOUCHING.values(), ids=VOUCHING)
+def test_every_key_in_the_files_needs_a_checked_region(stored, checked, expected):
+    assert is_vouched_for(stored, checked, 1) is expected

@@ -8,16 +8,24 @@ import os
 import re
 import shutil
 import time
-from contextlib import suppress
+from contextlib import closing, suppress
+from dataclasses import replace
 from pathlib import Path
 from zlib import crc32
 
 import msgspec
 
 from flaredb.engine.ballast import Ballast, file_system
+from flaredb.engine.base import EngineError
+from flaredb.engine.rocks import open_rocks
+from flaredb.engine.rocks_options import RocksOptions
 from flaredb.model.errors import ConfigError
+from flaredb.model.ids import StoreId
+from flaredb.model.region import Region
 from flaredb.server.data_format import write_durably
 from flaredb.server.observe.logs import log_event
+from flaredb.store.replicas.bootstrap import load_regions, read_store_ident
+from flaredb.wire.records import StateCorrupted
 
 HEALTH_FILE = "HEALTH"
 MARK = "DAMAGED"
@@ -26,6 +34,12 @@ MARK = "DAMAGED"
 ASIDE = "damaged-"
 FREE_SHARE_MIN = 0.3
 """The old files are kept if this share of the disk, or nearly all free space, is left beside twice as many new ones."""
+
+UNVERIFIED_FILE = "UNVERIFIED"
+UNVERIFIED = (
+    "these files may hold the last copy of some rows, and are never deleted automatically: save missing rows with "
+    "flaredb disk export, or move the folder to another disk to free its room (docs/recovery.md, Files are damaged)"
+)
 
 _OWN = re.compile(
     r"\d+\.(sst|log|dbtmp)|(MANIFEST|OPTIONS)-\d+(\.dbtmp)?|LOG(\.old\.\d+)?|rocksdict-config\.json"
@@ -65,8 +79,18 @@ def write_health(data_dir: str, health: Health) -> None:
         write_durably(Path(data_dir, HEALTH_FILE), f"{text.decode()}\n{crc32(text)}\n")
 
 
-def set_aside(data_dir: str, *, is_allowed: bool = False) -> None:
-    """Move the store's files into a subdirectory, or delete them if the new store needs their room.
+def stored_regions(data_dir: str, health: Health, options: RocksOptions) -> list[Region] | None:
+    """The regions in the files; [] if their list cannot be read, and None if they are another store's."""
+    options = replace(options, is_compaction_paused=True, accepts_bad_tables=True)
+    with suppress(EngineError, StateCorrupted), closing(open_rocks(data_dir, options)) as engine:
+        if read_store_ident(engine) not in (None, (health.cluster_id, health.store_id)):
+            return None
+        return load_regions(engine, StoreId(health.store_id))
+    return []
+
+
+def set_aside(data_dir: str, *, is_allowed: bool = False, may_delete: bool = False) -> None:
+    """Move the store's files into a subdirectory. With ``may_delete``, delete them if the new store needs their room.
 
     Without ``is_allowed``, it only finishes what an earlier process has decided. That may be long ago, so it
     deletes nothing. Errors: ConfigError.
@@ -80,7 +104,7 @@ def set_aside(data_dir: str, *, is_allowed: bool = False) -> None:
             Ballast(directory).shrink(0)
             if is_allowed:
                 write_durably(directory / MARK, "")
-            _clear(directory, may_delete=is_allowed)
+            _clear(directory, may_delete=is_allowed and may_delete)
     except OSError as error:
         raise ConfigError(f"storage.data-dir: the damaged files in {data_dir} cannot be set aside: {error}") from error
 
@@ -93,7 +117,11 @@ def _clear(directory: Path, may_delete: bool) -> None:
     for name in filter(_OWN.fullmatch, os.listdir(directory)):
         os.replace(directory / name, target / name)
     size_bytes = sum(file.stat().st_size for file in target.iterdir())
-    if not may_delete or disk.free - 2 * size_bytes >= min(FREE_SHARE_MIN * disk.capacity, 0.95 * disk.free):
+    if not may_delete:
+        with suppress(OSError):
+            write_durably(target / UNVERIFIED_FILE, f"{UNVERIFIED}\n")
+        log_event(log, logging.ERROR, "a damaged data directory was set aside", file=str(target), advice=UNVERIFIED)
+    elif disk.free - 2 * size_bytes >= min(FREE_SHARE_MIN * disk.capacity, 0.95 * disk.free):
         log_event(log, logging.WARNING, "a damaged data directory was set aside", file=str(target))
     else:
         shutil.rmtree(target)

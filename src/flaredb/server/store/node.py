@@ -71,6 +71,7 @@ from flaredb.server.store.policies import StorePolicies
 from flaredb.server.store.prefetch import Prefetcher
 from flaredb.server.store.purger import Purger
 from flaredb.server.store.reclaimer import Reclaimer
+from flaredb.server.store.removal_guard import RemovalGuard
 from flaredb.server.store.replacement import Replacement
 from flaredb.server.store.replica_checks import ReplicaChecks
 from flaredb.server.store.snapshots import StoreSnapshots, snapshot_limits
@@ -155,7 +156,7 @@ class StoreNode:
         self._replacement = Replacement(settings, self._security.outgoing, self.damage_advice)
         with suppress(StateCorrupted):  # a damaged VERSION is damage like any other
             check_format(settings.storage.data_dir)
-        await self._replacement.prepare_directory()
+        await self._replacement.prepare_directory(_rocks_options(settings, self._descriptors))
         try:
             await self._open()
         except (EngineCorrupted, StateCorrupted) as error:
@@ -239,7 +240,7 @@ class StoreNode:
             driver,
             self._meta(),
             stats_provider=self._report_stats,
-            submit=self.loop.submit,
+            submit=RemovalGuard(client, driver, known, self.loop.submit).submit,
             settings=LinkSettings(settings.raftstore.pd_store_heartbeat_tick_interval_ms),
             has_regions=store.is_started,
             on_expelled=self._on_expelled,

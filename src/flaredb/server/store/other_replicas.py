@@ -14,7 +14,7 @@ from contextlib import suppress
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.errors import FlareDBError
 from flaredb.model.ids import StoreId
-from flaredb.model.region import PeerRole, has_majority
+from flaredb.model.region import PeerRole, Region, has_majority
 from flaredb.rpc.admin import CommandRefused, StoreAdmin
 from flaredb.rpc.pd import PdClient
 from flaredb.wire.admin import NO_COMMAND, REPLICAS_MAX, ListReplicas, ReadReplica, ReplicaState
@@ -35,8 +35,8 @@ class StillNeeded(FlareDBError):
     """The store must keep its data. The text says why, and what an operator can do."""
 
 
-async def check_dispensable(pd: PdClient, connect: Connect, store_id: StoreId) -> None:
-    """Return if each of the store's regions has a working majority elsewhere, in which one voter has read all its rows.
+async def check_dispensable(pd: PdClient, connect: Connect, store_id: StoreId) -> list[Region]:
+    """The store's regions, if each has a working majority elsewhere, in which one voter has read all its rows.
 
     Errors: StillNeeded; other FlareDBErrors if PD or a store does not respond.
     """
@@ -47,6 +47,27 @@ async def check_dispensable(pd: PdClient, connect: Connect, store_id: StoreId) -
     own = [route for route in routes if route.region.peer_on(store_id)]
     for route, voters in zip(own, await _await_majorities(connect, own, replicas), strict=True):
         await _check_readable(connect, ReadReplica(route.region.id, route.region.epoch.version, store_id), voters)
+    return [route.region for route in own]
+
+
+def is_vouched_for(stored: list[Region], checked: list[Region], store_id: StoreId) -> bool:
+    """True if the regions that ``check_dispensable`` has returned hold all keys of those in the store's files.
+
+    Other regions do not count, because an unsafe recovery may have continued them from fewer rows. Nor does one whose
+    learner has yet to replace what the files hold. Without a list of ``stored`` regions, they may hold any key.
+    """
+    stored_peers = {peer.id for region in stored if (peer := region.peer_on(store_id))}
+    ranges: list[tuple[bytes, bytes]] = []
+    for region in checked:
+        if (peer := region.peer_on(store_id)) and (peer.role is not PeerRole.LEARNER or peer.id in stored_peers):
+            start = ranges.pop()[0] if ranges and ranges[-1][1] == region.start_key else region.start_key
+            ranges.append((start, region.end_key))
+
+    def is_covered(start: bytes, end: bytes) -> bool:
+        at = bisect_right(ranges, start, key=lambda each: each[0]) - 1
+        return at >= 0 and (not ranges[at][1] or b"" < end <= ranges[at][1])
+
+    return all(is_covered(each.start_key, each.end_key) for each in stored) if stored else is_covered(b"", b"")
 
 
 async def _all_routes(pd: PdClient) -> list[RegionRoute]:

@@ -10,9 +10,11 @@ import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager
 
+from flaredb.engine.rocks_options import RocksOptions
 from flaredb.model.damage import REPORT_DAMAGE, DamageReport
 from flaredb.model.errors import FlareDBError
 from flaredb.model.ids import ClusterId, StoreId
+from flaredb.model.region import Region
 from flaredb.rpc.admin import StoreAdmin
 from flaredb.rpc.background import Background
 from flaredb.rpc.errors import RpcError
@@ -20,8 +22,8 @@ from flaredb.rpc.pd import PdClient
 from flaredb.security.tls import Tls
 from flaredb.server.observe.logs import log_event
 from flaredb.server.settings.settings import StoreSettings
-from flaredb.server.store.damaged_directory import Health, read_health, set_aside, write_health
-from flaredb.server.store.other_replicas import ANSWER_S, StillNeeded, check_dispensable
+from flaredb.server.store.damaged_directory import Health, read_health, set_aside, stored_regions, write_health
+from flaredb.server.store.other_replicas import ANSWER_S, StillNeeded, check_dispensable, is_vouched_for
 from flaredb.store.health.findings import REASONS_MAX
 from flaredb.wire.http2 import Status
 from flaredb.wire.records import dump_record, load_record
@@ -49,14 +51,16 @@ class Replacement:
 
     # ------------------------------------------------ start and stop
 
-    async def prepare_directory(self) -> None:
+    async def prepare_directory(self, options: RocksOptions) -> None:
         """Give up the files if damage has ended the last process, and nothing needs them. Errors: ConfigError."""
         set_aside(self._directory)
         self.health = read_health(self._directory)
         if self.health.stopped_by and self._may_replace:
             async with self._own_client() as pd:
-                if await self._may_leave(pd):
-                    set_aside(self._directory, is_allowed=True)
+                if (checked := await self._get_turn(pd)) is not None:
+                    stored = stored_regions(self._directory, self.health, options)
+                    may_delete = stored is not None and is_vouched_for(stored, checked, StoreId(self.health.store_id))
+                    set_aside(self._directory, is_allowed=True, may_delete=may_delete)
                     self.health, self._obstacle = Health(), CHECKING
 
     def identify(self, cluster_id: ClusterId, store_id: StoreId) -> None:
@@ -121,13 +125,16 @@ class Replacement:
     async def _leave_when_possible(self, pd: PdClient, leave: Callable[[str], Awaitable[None]]) -> None:
         await self._is_damaged.wait()
         pause_s = PAUSE_S_MIN
-        while not await self._may_leave(pd):
+        while await self._get_turn(pd) is None:
             await asyncio.sleep(pause_s)
             pause_s = min(2 * pause_s, PAUSE_S_MAX)
         await leave(self.health.damage[0])
 
-    async def _may_leave(self, pd: PdClient) -> bool:
-        """The first check can take long, and gets the turn. The second is quick, and is made with the turn."""
+    async def _get_turn(self, pd: PdClient) -> list[Region] | None:
+        """The regions that other replicas have vouched for; None if the store must stay.
+
+        The first check can take long, and gets the turn. The second is quick, and is made with the turn.
+        """
 
         async def connect(store_id: StoreId) -> StoreAdmin:
             return StoreAdmin((await pd.get_store(store_id)).address, self._tls)
@@ -135,7 +142,7 @@ class Replacement:
         for _ in range(2):
             try:
                 await pd.leader()
-                await check_dispensable(pd, connect, StoreId(self.health.store_id))
+                checked = await check_dispensable(pd, connect, StoreId(self.health.store_id))
                 self._obstacle = ""
             except FlareDBError as error:
                 self._obstacle = str(error) if isinstance(error, StillNeeded) else f"{CHECKING}: {error}"
@@ -143,8 +150,8 @@ class Replacement:
                 if obstacle != self._logged:
                     log_event(log, logging.ERROR, "a damaged store is still needed", reason=obstacle)
                 self._obstacle = self._logged = obstacle
-                return False
-        return True
+                return None
+        return checked
 
     async def _report(self, pd: PdClient) -> str:
         health = self.health

@@ -1,0 +1,45 @@
+"""A damaged store on a full disk deletes its files only if other replicas have vouched for all that they hold."""
+
+from contextlib import closing
+from unittest.mock import AsyncMock
+
+import pytest
+
+from flaredb.engine.ballast import FileSystem
+from flaredb.engine.rocks import open_rocks
+from flaredb.engine.rocks_options import RocksOptions
+from flaredb.server.settings.settings import load_store_settings
+from flaredb.server.store import damaged_directory, replacement
+from flaredb.server.store.damaged_directory import UNVERIFIED_FILE, Health, write_health
+from flaredb.store.replicas.bootstrap import write_region, write_store_ident
+from tests.server.store.test_other_replicas import HIGH, LOW
+
+
+@pytest.mark.parametrize(
+    ("owner", "opens", "checked", "is_kept"),
+    [
+        (1, True, [LOW], False),
+        (1, True, [], True),
+        (1, True, [HIGH], True),
+        (1, False, [LOW], True),
+        (1, False, [LOW, HIGH], False),
+        (2, True, [LOW, HIGH], True),
+    ],
+)
+async def test_files_that_nobody_has_vouched_for_are_kept(tmp_path, monkeypatch, owner, opens, checked, is_kept):
+    with closing(open_rocks(tmp_path)) as engine:
+        write_region(LOW, batch := engine.batch())
+        engine.write(batch)
+        write_store_ident(engine, 7, owner)
+    if not opens:
+        (tmp_path / "CURRENT").write_text("damaged")
+    write_health(tmp_path, Health(7, 1, stopped_by="a bad block"))
+    monkeypatch.setattr(damaged_directory, "file_system", lambda _: FileSystem(100_000, 1, 0))
+    monkeypatch.setattr(replacement, "PdClient", lambda *_, **__: AsyncMock())
+    monkeypatch.setattr(replacement, "_call", AsyncMock(return_value=""))
+    monkeypatch.setattr(replacement, "check_dispensable", AsyncMock(return_value=checked))
+    (file := tmp_path / "store.toml").write_text(f'[storage]\ndata-dir = "{tmp_path}"\n')
+    await replacement.Replacement(load_store_settings(file, {}), None).prepare_directory(RocksOptions())
+    assert not (tmp_path / "CURRENT").exists()
+    assert any(tmp_path.rglob("*.sst")) is is_kept
+    assert ["disk export" in note.read_text() for note in tmp_path.rglob(UNVERIFIED_FILE)] == [True] * is_kept
