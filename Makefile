@@ -27,7 +27,7 @@ PYTEST  = $(BIN)/python -m pytest -q -n $(JOBS) --dist loadgroup --no-loadscope-
 # Python must keep its bytecode: otherwise each of the hundreds of processes in the tests compiles all modules again.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help demo test test-all thorough nightly lowest newest verify fix lock proto bench soak service-soak seeds interop docs site clean
+.PHONY: help demo test test-all thorough last-release nightly lowest newest verify fix lock proto bench soak service-soak seeds interop docs site clean
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 14
 
@@ -61,6 +61,9 @@ test-all: $(DEV) ## the same, long runs on real processes, more random runs, kno
 
 thorough: $(DEV) ## only what test-all adds to test
 	@$(PYTEST) -m 'thorough and not soak and not nightly$(if $(ONLY), and $(ONLY))'
+
+last-release: $(DEV) ## the last release's own tests of the public API and the guides, against today's source
+	@$(BIN)/python scripts/run_last_release.py -n $(JOBS) $(ARGS)
 
 nightly: $(DEV) ## what CI leaves out: new seeds of the simulator, trial runs of bench/, PD's failover, then `newest`
 	@$(PYTEST) -m 'nightly and not timed and not soak'
