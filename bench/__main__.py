@@ -35,6 +35,10 @@ FOLDERS = {
         "growth": "a cluster that grows, loses a store, gains one and is emptied; beside etcd",
         "steady": "a large database under a constant load for half an hour: latency, lag, memory and disk",
     },
+    "placement": {
+        "placement": "how PD spreads load over 12 to 200 stores, and keeps it there",
+        "pd_scale": "PD's own CPU time with 100 stores and 100,000 regions",
+    },
     "regions": {
         "split": "splits and many regions",
         "moves": "moves between stores",
@@ -59,7 +63,6 @@ FOLDERS = {
         "store_core": "the store cores alone: CPU time of a put",
         "raft_core": "the Raft core alone: entries per second, memory of a group",
         "pd_regions": "time until a new PD leader knows all regions",
-        "pd_scale": "PD's core with 100 stores and 100,000 regions, by simulation",
         "sim": "the simulator: simulated cluster-hours per minute",
     },
     "ab": {

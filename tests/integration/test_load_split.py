@@ -53,7 +53,7 @@ async def regions_once(pd, condition):
     return sorted(regions, key=lambda region: region["start_key"])
 
 
-async def test_reads_spread_and_their_regions_merge_afterwards(address):
+async def test_reads_spread_and_their_regions_merge_without_the_scheduler(address):
     pd, rng, is_over = Pd(address), Random(1), False
     pd.post("/config", {"split-merge-interval": "1s", "max-store-down-time": "10m"})
 
@@ -70,6 +70,12 @@ async def test_reads_spread_and_their_regions_merge_afterwards(address):
                 pd, lambda all: len({one["leader"].get("store_id") for one in all} - {None}) > 1
             )
             is_over = True
-        assert KEYS[300] < decode_memcomparable(bytes.fromhex(regions[1]["start_key"])) < KEYS[700]
+        assert KEYS[50] < decode_memcomparable(bytes.fromhex(regions[1]["start_key"])) < KEYS[700]
+        async with asyncio.timeout(HANG_S):
+            while "placed by load" not in (why := pd.get(f"/why/region/{regions[0]['id']}")["why"]):
+                await asyncio.sleep(0.2)
+        assert "was last split because store" in why
+        assert "and splits at" in why
+        pd.delete("/schedulers/balance-hot-region-scheduler")
         await regions_once(pd, lambda regions: len(regions) == 1)
         assert await db.count(prefix=b"key-", timeout=HANG_S) == len(KEYS)

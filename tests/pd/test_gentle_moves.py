@@ -6,13 +6,13 @@ from dataclasses import replace
 from random import Random
 
 import pytest
+from bench.placement.fake_cluster import cluster_with
 
 from flaredb.model.ids import StoreId
 from flaredb.pd.schedule.filters import FILLED_REPLICAS
 from flaredb.pd.schedule.schedulers.balance_leader import BalanceLeader
 from flaredb.pd.schedule.schedulers.balance_region import MOVES_PER_STORE, BalanceRegion
 from flaredb.pd.schedule.schedulers.evict_leader import EvictLeader
-from tests.pd.fake_cluster import cluster_with
 from tests.pd.rig import MIB, Rig
 
 

@@ -8,20 +8,19 @@ import pytest
 
 from flaredb.model.cluster import NO_SPLITS, StoreStats
 from flaredb.model.cpu_load import CpuLoad, Cut, Obstacle, RegionLoad
-from flaredb.pd.schedule.forecast import Forecast
-from flaredb.pd.schedule.loads import ALL_HEARD_MS, Move, Trial
-from flaredb.pd.schedule.schedulers.balance_hot_region import BalanceHotRegion
+from flaredb.pd.cluster.region_loads import KEPT_MS, KEPT_PER_STORE
+from flaredb.pd.schedule.load.changes import Changes
+from flaredb.pd.schedule.load.plan import LoadPlan
+from flaredb.pd.schedule.schedulers.balance_hot_region import ALL_HEARD_MS, BalanceHotRegion
 from flaredb.pd.schedule.schedulers.balance_leader import BalanceLeader
 from flaredb.pd.schedule.schedulers.balance_region import BalanceRegion
-from flaredb.pd.schedule.schedulers.relieve_stores import relieve
-from flaredb.pd.schedule.split_trials import review_splits
-from flaredb.pd.schedule.view import roles
 from flaredb.wire.pd_convert import stats_from_pb, stats_to_pb
+from flaredb.wire.pd_states import LoadRecord
 from tests.pd import test_merges
-from tests.pd.rig import NOW_MS
 
 KEY = b"000001-5"
-HALVES = (Cut(KEY, 0.52, 0.52),)
+HALVES = (Cut(KEY, 0.5, 0.5),)
+EIGHTHS = tuple(Cut(b"000001-%d" % at, at / 8, 1 - at / 8) for at in range(1, 8))
 READS = RegionLoad(1, 1, 0.95, 0.0, HALVES)
 WRITES = replace(READS, write_share=1.0)
 MINUTE_MS = 60_000
@@ -30,6 +29,7 @@ MINUTE_MS = 60_000
 def cluster(stores=3, **settings):
     rig = test_merges.rig(stores=range(1, stores + 1), **settings)
     test_merges.report(rig, 1)
+    rig.scheduler = BalanceHotRegion()
     return rig
 
 
@@ -47,67 +47,87 @@ def beat(rig, regions=(), loads=None, *, shared=None, after_ms=0):
         rig.scheduling.on_store(store.stats)
 
 
+def scheduled(rig):
+    while (outcome := rig.scheduler.schedule(rig.view)).is_unfinished:
+        pass
+    return next(iter(outcome.operators), None)
+
+
 def decided(rig, *says, **more):
     """What the scheduler does once the stores have reported the same for long enough."""
     beat(rig, *says, **more)
-    beat(rig, *says, **more, after_ms=ALL_HEARD_MS)
-    return next(iter(BalanceHotRegion().schedule(rig.view).operators), None)
+    return lasting(rig)
+
+
+def lasting(rig):
+    assert scheduled(rig) is None
+    test_merges.hear(rig, rig.view.now_ms + ALL_HEARD_MS)
+    return scheduled(rig)
 
 
 def why(rig, region_id=1):
     return rig.scheduling.why.region(rig.regions.by_id(region_id))
 
 
+def searched(rig):
+    made = LoadPlan(rig.view)
+    list(made.search())
+    return made
+
+
 def plan(rig):
-    ((_, move),) = rig.view.loads.moves.values()
-    return sorted(move.wanted), move.leader
+    """The stores and the leader of each part of the busiest region."""
+    return sorted((list(part.place.stores), part.place.leader) for part in searched(rig).regions[0].parts)
 
 
 def test_reads_that_fill_a_core_are_split_for_the_idlest_follower():
     rig = cluster(5)
     operator = decided(rig, [READS], {2: 0.6})
     assert (operator.desc, operator.step.keys) == ("split-region", (KEY,))
-    assert "store 1 had no CPU time left" in operator.brief
-    assert plan(rig) == ([1, 2, 3], 3)
+    assert "; store 1 was 95% busy, with 2.9 times the average load" in operator.view(0).brief
+    assert plan(rig) == [([1, 2, 3], 1), ([1, 2, 3], 3)]
 
 
 def test_a_burst_is_not_enough():
     rig = cluster()
     for regions in ([READS], [], [READS], [READS]):
         beat(rig, regions, after_ms=10_000)
-        assert not BalanceHotRegion().schedule(rig.view).operators
-    assert "will be split if that lasts" in why(rig)
+        assert not scheduled(rig)
+    assert "If that lasts, the region is split" in why(rig)
     rig.scheduling.schedulers.remove(BalanceHotRegion.name)
     assert "balance-hot-region-scheduler does not run" in why(rig)
 
 
-def test_writes_are_split_only_for_stores_without_a_replica():
+def test_writes_that_keep_their_followers_busy_are_split_only_for_further_stores():
     followers = {2: 0.45, 3: 0.45}
     rig = cluster(3)
     assert decided(rig, [WRITES], followers) is None
-    assert "would be nearly full afterwards" in why(rig)
-    rig = cluster(4)
-    assert decided(rig, [WRITES], followers).desc == "split-region"
-    assert plan(rig) == ([2, 3, 4], 4)
-    rig = cluster(6)
-    assert decided(rig, [WRITES], {2: 0.9, 3: 0.9}).desc == "split-region"
-    assert plan(rig)[0] == [4, 5, 6]
+    assert "smaller batches of writes would add 50% to the work" in why(rig)
+    for stores in 4, 6:
+        rig = cluster(stores)
+        assert decided(rig, [replace(WRITES, cuts=EIGHTHS)], followers).desc == "split-region"
+        assert {at for place, _ in plan(rig) for at in place} == set(range(1, stores + 1))
 
 
 @pytest.mark.parametrize(
     ("reason", "region", "loads", "shared"),
     [
-        ("store 1 does not fill its core", replace(READS, load=0.6), {}, None),
-        ("nearly full afterwards", READS, {2: 0.8, 3: 0.8, 4: 0.8}, None),
+        (
+            "uses 60% of the CPU time that it can get; regions are split by load from 80%",
+            replace(READS, load=0.6),
+            {},
+            None,
+        ),
+        ("less than 10% more load than the average", READS, {2: 0.85, 3: 0.85, 4: 0.85}, None),
         ("too few idle cores", replace(WRITES, load=0.6), {2: 0.25, 3: 0.25}, (0.1, 1.9)),
         ("too few idle cores", replace(WRITES, load=0.85), {2: 0.3, 3: 0.3}, (0.4, 1.6)),
         ("too few idle cores", replace(READS, load=0.3), {}, (0.0, 2.0)),
-        ("would add 70% to the work", replace(READS, cuts=(Cut(KEY, 0.85, 0.85),)), {}, None),
+        ("keys in both parts would add 270% to the work", replace(READS, cuts=(Cut(KEY, 0.95, 0.95),)), {}, None),
         ("one key", replace(READS, cuts=(), obstacle=Obstacle.ONE_KEY), {}, None),
         ("appends", replace(WRITES, cuts=(), obstacle=Obstacle.APPENDS), {}, None),
         ("one after the other", replace(READS, cuts=(), obstacle=Obstacle.SERIAL), {}, None),
         ("upkeep", replace(READS, load=0.3, cuts=(), obstacle=Obstacle.UPKEEP), {1: 0.95}, None),
-        ("no other store can take", READS, {2: None, 3: None, 4: None}, None),
+        ("more load than the average", READS, {2: None, 3: None, 4: None}, None),
     ],
 )
 def test_no_split_where_it_would_not_help(reason, region, loads, shared):
@@ -123,51 +143,73 @@ def test_reads_spread_on_two_cores_of_which_one_is_mostly_idle():
 def test_a_store_that_gets_little_of_its_machine_gives_the_whole_region_away():
     rig = cluster()
     beat(rig, [replace(READS, load=0.3)])
-    rig.stores.get(1).stats.cpu = cpu = replace(rig.stores.get(1).stats.cpu, idle_cores=0, used_cores=4)
-    rig.view.loads.report(1, cpu, NOW_MS)
-    test_merges.hear(rig, NOW_MS + ALL_HEARD_MS)
-    assert BalanceHotRegion().schedule(rig.view).operators[0].desc == "transfer-hot-leader"
+    rig.stores.get(1).stats.cpu = replace(rig.stores.get(1).stats.cpu, idle_cores=0, used_cores=4)
+    assert lasting(rig)
+    assert all(leader != 1 for _, leader in plan(rig))
 
 
-def test_a_move_is_preferred_to_a_split_and_balance_leaves_it():
+def test_a_move_is_preferred_to_a_split():
     rig = cluster()
     test_merges.report(rig, 3)
     operator = decided(rig, [replace(READS, load=0.5), RegionLoad(3, 1, 0.45)], {3: 0.5})
     assert (operator.desc, operator.step.at.store_id) == ("transfer-hot-leader", 2)
+
+
+@pytest.mark.parametrize(("load", "moves"), [(0.3, True), (0.2, False)])
+def test_a_busy_store_gives_a_leader_away_before_it_is_saturated(load, moves):
     rig = cluster(5)
-    for region_id in range(2, 9):
+    test_merges.report(rig, 3)
+    operator = decided(rig, [RegionLoad(at, 1, load, cuts=HALVES) for at in (1, 3)])
+    assert (operator and operator.desc) == ("transfer-hot-leader" if moves else None)
+
+
+def test_a_store_that_is_busy_with_small_batches_takes_load():
+    for step_share, target in (0.0, None), (0.8, 2):
+        rig = cluster()
+        test_merges.report(rig, 3)
+        beat(rig, [RegionLoad(at, 1, 0.48) for at in (1, 3)], {2: 0.96, 3: 0.96})
+        rig.stores.get(2).stats.cpu = replace(rig.view.cpu(2), step_share=step_share)
+        operator = lasting(rig)
+        assert (operator and operator.step.at.store_id) == target
+
+
+@pytest.mark.parametrize(("elsewhere", "is_balanced"), [(0.8, False), (0.0, True)])
+def test_balance_moves_regions_that_were_placed_by_load_only_if_that_evens_it_out(elsewhere, is_balanced):
+    rig = cluster(6)
+    for region_id in range(1, 9):
         test_merges.report(rig, region_id)
-    assert BalanceLeader().schedule(rig.view).operators
-    assert BalanceRegion().schedule(rig.view).operators
-    for record in rig.regions:
-        rig.view.loads.note_change(record.region, Move({}, 1), NOW_MS)
-    assert not BalanceLeader().schedule(rig.view).operators
-    assert not BalanceRegion().schedule(rig.view).operators
-    beat(rig, after_ms=2 * MINUTE_MS)
-    assert BalanceLeader().schedule(rig.view).operators
+        rig.view.loads.keep(region_id, LoadRecord(0.1, 0.05))
+    for at in range(2, 7):
+        test_merges.report(rig, 10 + at, (at,))
+        rig.view.loads.keep(10 + at, LoadRecord(elsewhere / (2 if at <= 3 else 1), 0))
+    beat(rig, after_ms=600 * MINUTE_MS)
+    for scheduler in BalanceLeader(), BalanceRegion():
+        assert bool(scheduler.schedule(rig.view).operators) == is_balanced
 
 
-def test_a_region_does_not_move_back_soon():
-    rig, load = cluster(), RegionLoad(1, 1, 0.4)
-    assert decided(rig, [load], {1: 0.95, 3: 0.9}).step.at.store_id == 2
-    test_merges.report(rig, 1, leader=2)
-    for minutes, moves in ((1, False), (1, False), (10, True)):
-        beat(rig, [], {2: 0.95, 3: 0.9}, after_ms=minutes * MINUTE_MS)
-        rig.stores.get(2).stats.cpu = CpuLoad(0.95, 3, 1, 2, (load,))
-        assert bool(BalanceHotRegion().schedule(rig.view).operators) == moves
+@pytest.mark.parametrize(("keys_per_s", "moves"), [(0, True), (5, False)])
+def test_a_busy_store_with_few_leaders_gets_only_idle_ones(keys_per_s, moves):
+    rig = cluster()
+    for region_id in range(1, 9):
+        test_merges.report(rig, region_id, keys_per_s=keys_per_s)
+    beat(rig, [], {2: 0.7, 3: 0.7})
+    assert bool(BalanceLeader().schedule(rig.view).operators) == moves
 
 
 def test_a_smaller_part_goes_to_a_store_with_little_room():
     rig = cluster()
     quarter = Cut(b"000001-2", 0.26, 0.76)
-    assert decided(rig, [replace(READS, cuts=(quarter, *HALVES))], {2: 0.5, 3: 0.5}).step.keys == (quarter.key,)
-    assert rig.view.loads.moves[quarter.key][0]
+    assert decided(rig, [replace(READS, cuts=(quarter, *HALVES))], {2: 0.4, 3: 0.75}).step.keys == (quarter.key,)
 
 
 def test_reports_from_before_a_change_cause_no_second_one():
     rig = cluster()
-    assert decided(rig, [READS])
-    assert decided(rig, [READS]) is None
+    test_merges.report(rig, 3)
+    moved = decided(rig, [RegionLoad(at, 1, 0.48) for at in (1, 3)])
+    test_merges.report(rig, moved.region_id, leader=2)
+    for _ in range(19):
+        rig.at(rig.view.now_ms + 1_000)
+        assert scheduled(rig) is None
 
 
 def test_explicit_settings_keep_their_meaning():
@@ -192,7 +234,7 @@ def test_zones_hold():
     assert decided(zoned("abc", leader_zones=("a",)), [READS]) is None
     rig = zoned("abcba", leader_zones=("a",))
     assert decided(rig, [READS])
-    assert plan(rig) == ([2, 3, 5], 5)
+    assert plan(rig) == [([1, 2, 3], 1), ([2, 3, 5], 5)]
 
 
 def test_a_report_of_another_range_or_with_a_key_outside_is_not_followed():
@@ -208,44 +250,63 @@ def test_a_store_of_0_3_is_not_split_by_load():
     assert "store 1 does not report its CPU time" in why(rig)
 
 
-def split_by_load(rig, times=1, **says):
-    """Regions 1 and 2, whose bound has come from so many splits of the same range."""
-    records = [test_merges.report(rig, region_id, keys_per_s=2_000, **says) for region_id in (1, 2)]
-    whole = replace(records[0].region, end_key=records[1].region.end_key)
-    for _ in range(times):
-        rig.view.loads.note_split(whole, b"000002", "there was a reason", NOW_MS)
-
-
-def minutes_until_merge(rig):
-    beat(rig, [READS], after_ms=10 * MINUTE_MS)
-    for minutes in range(100):
-        if test_merges.planned(rig, 1) or test_merges.planned(rig, 2):
-            return minutes
-        beat(rig, [replace(READS, load=0.1)], after_ms=MINUTE_MS)
-    return None
-
-
-@pytest.mark.parametrize(("times", "minutes"), [(1, 2), (2, 8), (3, 32), (9, 60)])
-def test_parts_merge_when_they_have_little_load_and_ever_later_if_it_returns(times, minutes):
+def placed_by_load():
     rig = cluster()
-    split_by_load(rig, times)
-    assert "split by load 0 s ago: there was a reason" in why(rig, 2)
-    assert f"after {minutes * 60} s with little load" in why(rig, 2)
-    assert minutes_until_merge(rig) == minutes
+    test_merges.report(rig, 2)
+    beat(rig)
+    rig.view.loads.keep(1, LoadRecord(0.8, 0))
+    return rig
 
 
-@pytest.mark.parametrize(
-    ("size_max", "size_mib", "minutes"), [(512, 100, 2), (512, 150, None), (54, 100, None), (0, 1, None)]
-)
-def test_parts_merge_within_the_settings_and_the_split_size(size_max, size_mib, minutes):
-    rig = cluster(max_merge_region_size=size_max)
-    split_by_load(rig, size_mib=size_mib)
-    assert minutes_until_merge(rig) == minutes
+def merges(rig):
+    return bool(test_merges.planned(rig, 1) or test_merges.planned(rig, 2))
+
+
+def test_regions_merge_only_when_their_load_has_been_gone_for_days():
+    rig = placed_by_load()
+    for load, is_merged in (0.8, False), (0.1, False), (0.1, True):
+        assert "not merged until that load has been gone for 4 days" in why(rig)
+        beat(rig, [replace(READS, load=load)], after_ms=KEPT_MS - MINUTE_MS)
+        assert merges(rig) == is_merged
+    beat(rig, [replace(READS, load=0.2)])
+    assert not merges(rig)
+
+
+def test_removing_the_scheduler_lets_them_merge():
+    rig = placed_by_load()
+    beat(rig, after_ms=10 * MINUTE_MS)
+    rig.scheduling.schedulers.remove(BalanceHotRegion.name)
+    assert merges(rig)
+
+
+def test_the_oldest_of_too_many_loads_is_forgotten():
+    rig = placed_by_load()
+    for region_id in range(10, 10 + 3 * KEPT_PER_STORE):
+        assert not merges(rig)
+        rig.view.loads.keep(region_id, LoadRecord(0.8, 0))
+        beat(rig, after_ms=MINUTE_MS)
+    assert merges(rig)
+
+
+def test_why_gives_size_and_load_beside_the_thresholds():
+    rig = cluster()
+    test_merges.report(rig, 1, keys=1_234)
+    rig.stores.get(1).stats.max_size_bytes, rig.stores.get(1).stats.max_keys = 384 << 20, 3_840_000
+    beat(rig, [replace(READS, load=0.3)], {1: 0.4})
+    rig.scheduling.splitter.explain(7, [1], is_by_size=True)
+    assert why(rig).endswith(
+        "It was last split because it had reached region-max-size or region-max-keys. It has 10 MiB and 1,234 keys, "
+        "and splits at 384 MiB or 3,840,000 keys. Regions of up to 54 MiB and 640,000 keys may merge. Leading it "
+        "takes 30% of a core. Store 1 uses 40% of the CPU time that it can get; regions are split by load from 80%."
+    )
 
 
 def test_the_load_crosses_the_wire_and_may_be_absent():
     stats = StoreStats(
-        1, cpu=CpuLoad(0.9, 1.5, 2.5, 1 << 55, (READS, RegionLoad(2, 3, 0.1, 1, (), Obstacle.APPENDS, 7.5)))
+        1,
+        cpu=CpuLoad(0.9, 1.5, 2.5, 1 << 55, (READS, RegionLoad(2, 3, 0.1, 1, (), Obstacle.APPENDS, 7.5)), 0.25),
+        max_size_bytes=5,
+        max_keys=6,
     )
     assert stats_from_pb(stats_to_pb(stats)) == stats
     assert stats_from_pb(stats_to_pb(StoreStats(1))).cpu is None
@@ -256,26 +317,28 @@ def test_the_load_crosses_the_wire_and_may_be_absent():
 
 @pytest.mark.parametrize("absurd", [float("inf"), float("-inf"), float("nan"), -1.0, 0.0, 1e308])
 def test_no_number_in_a_report_stops_pd(absurd):
-    for changed in range(7):
-        numbers = [0.95, 1.0, 1.0, 0.95, 0.0, 0.52, 0.52]
+    for changed in range(8):
+        numbers = [0.95, 1.0, 1.0, 0.95, 0.5, 0.52, 0.52, 0.1]
         numbers[changed] = absurd
-        region = RegionLoad(1, 1, *numbers[3:5], (Cut(KEY, *numbers[5:]),))
-        said = StoreStats(1, cpu=CpuLoad(*numbers[:3], 7, (region,)))
+        region = RegionLoad(1, 1, *numbers[3:5], (Cut(KEY, *numbers[5:7]),))
+        said = StoreStats(1, cpu=CpuLoad(*numbers[:3], 7, (region,), numbers[7]))
         rig = cluster(4)
         beat(rig, [READS])
         beat(rig, [READS], after_ms=ALL_HEARD_MS)
         rig.stores.get(1).stats.cpu = stats_from_pb(stats_to_pb(said)).cpu
         assert why(rig)
-        BalanceHotRegion().schedule(rig.view)
+        lasting(rig)
 
 
-@pytest.mark.parametrize("is_stopping", [False, True])
-def test_a_part_is_not_moved_to_a_store_that_has_begun_to_stop_since_the_plan(is_stopping):
-    rig = cluster()
-    split_by_load(rig)
-    rig.view.loads.moves[b"000002"] = False, Move(roles(rig.regions.by_id(2)), 3)
-    rig.stores.get(3).stats.is_stopping = is_stopping
-    assert (relieve(rig.view) is None) == is_stopping
+@pytest.mark.parametrize("event", ["", "a stop", "other members"])
+def test_a_move_is_checked_again_before_it_begins(event):
+    rig = cluster(4)
+    beat(rig, [RegionLoad(1, 1, 0.4)], {1: 0.95, 3: 0.5})
+    changes = Changes(rig.view, searched(rig))
+    rig.stores.get(2).stats.is_stopping = event == "a stop"
+    if event == "other members":
+        test_merges.report(rig, 1, (1, 2, 3, 4), conf_ver=2)
+    assert (changes.next_operator() is None) == bool(event)
 
 
 def test_a_store_that_is_full_as_a_follower_gives_a_replica_away():
@@ -288,63 +351,3 @@ def test_an_idle_store_says_why_it_gets_no_load():
     rig = cluster(4)
     assert decided(rig, [replace(WRITES, cuts=(), obstacle=Obstacle.APPENDS)], {2: 0.45, 3: 0.45}) is None
     assert "region 1 is not split: its requests move along the keys" in rig.scheduling.why.store(rig.stores.get(4))
-
-
-def test_a_part_stays_if_the_new_region_has_elected_another_leader():
-    rig = cluster()
-    split_by_load(rig)
-    rig.view.loads.moves[b"000002"] = False, Move(roles(rig.regions.by_id(2)), 3)
-    test_merges.report(rig, 1, leader=3)
-    assert relieve(rig.view) is None
-    assert not rig.view.loads.moves
-
-
-@pytest.mark.parametrize(
-    ("served", "settings", "is_undone"),
-    [
-        ((400, 400, 400), {}, True),
-        ((400, 460, 400), {}, False),
-        ((400, 0, 400), {}, False),
-        ((400, 400, 400), {"max_merge_region_size": 0}, False),
-    ],
-)
-def test_a_split_is_undone_if_its_parts_keep_serving_less(served, settings, is_undone):
-    rig = cluster(**settings)
-    split_by_load(rig)
-    whole = replace(rig.regions.by_id(1).region, end_key=rig.regions.by_id(2).region.end_key)
-    rig.view.loads.trials[b"000002"] = Trial(whole, 1_000, True)
-    for keys_per_s in served:
-        beat(rig, [RegionLoad(at, 1, 0.3, keys_per_s=keys_per_s) for at in (1, 2)], after_ms=10_000)
-        operator = relieve(rig.view)
-    assert (operator is not None and operator.desc == "merge-region") == is_undone
-    assert ("was undone" in rig.view.loads.split_refusal(whole, 1_000, 3, rig.view.now_ms)) == is_undone
-    assert not rig.view.loads.split_refusal(whole, 1_000, 4, rig.view.now_ms), "a store was added"
-    assert not rig.view.loads.split_refusal(whole, 1_000, 3, rig.view.now_ms + 10 * MINUTE_MS)
-
-
-@pytest.mark.parametrize(("keys_per_s", "is_split"), [(1_000, False), (750, False), (0, False), (600, True)])
-def test_an_undone_split_is_repeated_if_the_merged_region_serves_less_than_its_parts_did(keys_per_s, is_split):
-    rig = cluster()
-    split_by_load(rig)
-    whole = replace(rig.regions.by_id(1).region, end_key=rig.regions.by_id(2).region.end_key)
-    rig.view.loads.trials[b"000002"] = Trial(whole, 20_000, True)  # an import was running
-    for _ in range(3):
-        beat(rig, [RegionLoad(at, 1, 0.3, keys_per_s=400) for at in (1, 2)], after_ms=10_000)
-        operator = relieve(rig.view)
-    assert operator.desc == "merge-region"
-    assert bool(rig.view.loads.split_refusal(whole, keys_per_s, 3, rig.view.now_ms)) != is_split
-
-
-@pytest.mark.parametrize(("stores", "is_promising"), [(3, False), (6, True)])
-def test_parts_that_serve_less_are_split_further_if_idle_stores_can_make_up_for_it(stores, is_promising):
-    rig = cluster(stores)
-    split_by_load(rig)
-    part = rig.regions.by_id(1).region
-    rig.view.loads.trials[b"000002"] = Trial(replace(part, end_key=rig.regions.by_id(2).region.end_key), 1_000, True)
-    for seconds in range(0, 100, 10):
-        beat(rig, [RegionLoad(at, 1, 0.48, keys_per_s=350) for at in (1, 2)], {2: 0.4, 3: 0.4}, after_ms=10_000)
-        if review_splits(rig.view, Forecast(rig.view)):
-            assert seconds == (60 if is_promising else 20), "no further split has followed"
-            return
-        assert bool(rig.view.loads.split_refusal(part, 350, stores, rig.view.now_ms)) != is_promising
-    pytest.fail("the split is not undone")

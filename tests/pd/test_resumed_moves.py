@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import msgspec
 import pytest
+from bench.placement.fake_cluster import UNLIMITED, FakeCluster, FakeRegion, V, cluster_with
 
 from flaredb.model.cluster import StoreHealth, StoreState
 from flaredb.model.ids import RegionId, StoreId
@@ -32,7 +33,6 @@ from flaredb.pd.schedule.planning import planned
 from flaredb.pd.schedule.steps import slow_ms
 from flaredb.wire.pd_states import MoveRecord
 from flaredb.wire.records import load_record
-from tests.pd.fake_cluster import UNLIMITED, FakeCluster, FakeRegion, V, cluster_with
 
 COPY_MS = 20_000
 SIZE_MIB = 50

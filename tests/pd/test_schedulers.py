@@ -7,7 +7,6 @@ import pytest
 from flaredb.model.cluster import StoreState
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.pd.cluster.messages import PdError
-from flaredb.pd.schedule.schedulers.balance_hot_region import BalanceHotRegion
 from flaredb.pd.schedule.schedulers.balance_leader import BalanceLeader
 from flaredb.pd.schedule.schedulers.balance_region import BalanceRegion
 from flaredb.pd.schedule.schedulers.evict_leader import EvictLeader
@@ -72,69 +71,6 @@ def test_a_region_that_is_not_well_keeps_its_leader() -> None:
     for number in range(1, 9):
         rig.region(number, [1, 2, 3], pending=[2])
     assert not BalanceLeader().schedule(rig.view).operators
-
-
-HOT = [
-    ("two hot leaders on one store", {1: (1, 2000), 2: (1, 2000)}, "transfer leader: store 1 to 2"),
-    ("the hottest moves first, if that helps", {1: (1, 3500), 2: (1, 500), 3: (1, 2000)}, "region 3"),
-    ("one alone stays", {1: (1, 9000)}, ""),
-    ("it would only turn round", {1: (1, 3000), 2: (1, 1000), 3: (2, 2500), 4: (3, 2500)}, ""),
-    ("rates that change a little", {1: (1, 2200), 2: (2, 1800), 3: (3, 2000)}, ""),
-    ("cold regions do not count", {1: (1, 100), 2: (1, 100), 3: (1, 100)}, ""),
-]
-
-
-@pytest.mark.parametrize(("sentence", "regions", "expected"), HOT)
-def test_balance_hot_region(sentence, regions, expected) -> None:
-    rig = Rig((1, 2, 3))
-    for region_id, (leader, rate) in regions.items():
-        rig.region(region_id, [1, 2, 3], leader, keys_per_s=rate)
-        rig.scheduling.on_region(RegionId(region_id))
-    outcome = BalanceHotRegion().schedule(rig.view)
-    found = f"region {outcome.operators[0].region_id} {brief(outcome)}" if outcome.operators else ""
-    assert expected in found, sentence
-    assert bool(outcome.operators) == bool(expected)
-    assert bool(outcome.summary) == (not outcome.operators)
-
-
-def test_hot_leaders_move_one_by_one_until_the_load_is_even() -> None:
-    rig = Rig((1, 2, 3))
-    leads = dict.fromkeys(range(1, 13), 1)
-    moves = 0
-    while True:
-        for region_id, store_id in leads.items():
-            rig.region(region_id, [1, 2, 3], store_id, keys_per_s=1000)
-            rig.scheduling.on_region(RegionId(region_id))
-        operators = BalanceHotRegion().schedule(rig.view).operators
-        if not operators:
-            break
-        moves += 1
-        assert moves < 20
-        leads[operators[0].region_id] = int(operators[0].brief.split()[-1])
-    assert sorted(leads.values()) == [1] * 4 + [2] * 4 + [3] * 4
-
-
-def heat(rig, loads):
-    """Report regions with their leader's store and keys/s, and return what the scheduler does then."""
-    for region_id, (leader, rate) in loads.items():
-        rig.region(region_id, [1, 2, 3], leader, keys_per_s=rate, keys=10_000)
-        rig.scheduling.on_region(RegionId(region_id))
-    return [f"{operator.region_id}: {operator.brief}" for operator in BalanceHotRegion().schedule(rig.view).operators]
-
-
-def test_many_keys_a_second_are_no_reason_for_a_split():
-    rig = Rig((1, 2, 3))
-    assert [heat(rig, {1: (1, 90_000)}) for _ in range(5)] == [[]] * 5
-
-
-def test_the_number_of_leaders_is_balanced_with_cold_regions() -> None:
-    rig = Rig((1, 2, 3))
-    for number in range(1, 9):
-        rig.region(number, [1, 2, 3], keys_per_s=1000)
-        rig.scheduling.on_region(RegionId(number))
-    assert not BalanceLeader().schedule(rig.view).operators
-    rig.region(9, [1, 2, 3])
-    assert BalanceLeader().schedule(rig.view).operators[0].region_id == 9
 
 
 def test_leaders_are_evicted_where_a_person_wants_none() -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from random import Random
 
 import pytest
+from bench.placement.fake_cluster import UNLIMITED, FakeCluster, FakeRegion, cluster_with
 
 from flaredb.model.cluster import NodeState, StoreState
 from flaredb.model.ids import RegionId, StoreId
@@ -29,7 +30,6 @@ from flaredb.pd.cluster.schedule_messages import (
     Why,
 )
 from flaredb.pd.cluster.settings import ReplicationConfig, ScheduleConfig
-from tests.pd.fake_cluster import UNLIMITED, FakeCluster, FakeRegion, cluster_with
 from tests.pd.helpers import region, store
 
 QUICK = ScheduleConfig(store_limit=UNLIMITED, max_store_down_time_ms=20_000)

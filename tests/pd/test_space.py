@@ -3,6 +3,7 @@
 from collections import deque
 
 import pytest
+from bench.placement.fake_cluster import UNLIMITED, FakeCluster
 
 from flaredb.model.cluster import NO_SPLITS, SpaceState
 from flaredb.model.limits import MIB
@@ -13,7 +14,6 @@ from flaredb.pd.schedule.checkers import check_region
 from flaredb.pd.schedule.filters import LEADER_TARGET, lasting_refusal, refusal
 from flaredb.pd.schedule.operator import Kind
 from flaredb.pd.schedule.space import region_weight
-from tests.pd.fake_cluster import UNLIMITED, FakeCluster
 from tests.pd.rig import Rig
 
 REGIONS, REGION_MIB = 24, 50

@@ -1,114 +1,121 @@
-"""Stores that join a loaded cluster take their share of the load, and then nothing moves."""
+"""Load spreads over the stores and stays there: the quick scenarios of ``python -m bench placement``."""
 
-from __future__ import annotations
-
-from collections import Counter
-from random import Random
+from dataclasses import replace
 
 import pytest
+from bench.placement import scenarios
+from bench.placement.model import Host
+from bench.placement.scenarios import Setup, layout
 
-from flaredb.model.cpu_load import CpuLoad, Cut, RegionLoad
-from flaredb.pd.schedule.forecast import Forecast
-from flaredb.pd.schedule.schedulers.relieve_stores import relieve
-from tests.pd.fake_cluster import cluster_with
-from tests.pd.order_entry import OrderEntry
+from flaredb.model.keys import plain_key_from
+from flaredb.pd.cluster.schedule_messages import Why
+from flaredb.pd.schedule.schedulers.balance_hot_region import BalanceHotRegion
+from flaredb.pd.schedule.view import EXAMINED_MAX
 
-KEYS = 10**6
-
-
-def key(number):
-    return b"%06d" % number
-
-
-class Loaded:
-    """Clients use all keys alike, as fast as the busiest store allows. A write costs a follower half as much."""
-
-    def __init__(self, write_share):
-        self.cluster = cluster_with(3, [800])
-        self.write_share, self.rng, self.rate = write_share, Random(1), 0.0
-
-    def run(self, seconds):
-        for _ in range(seconds // 5):
-            self.measure()
-            self.cluster.run(5_000)
-
-    def measure(self):
-        work, led = Counter(), {store_id: [] for store_id in self.cluster.stores}
-        for made in self.cluster.regions.values():
-            low, high = int(made.region.start_key or 0), int(made.region.end_key or KEYS)
-            led[made.leader.store_id].append((high - low, low, made.region))
-            for peer in made.region.peers:
-                work[peer.store_id] += (high - low) / KEYS * (1 if peer == made.leader else self.write_share / 2)
-        self.rate = 1 / max(work.values())
-        for store_id, store in self.cluster.stores.items():
-            load = min(1.0, work[store_id] * self.rate * self.rng.uniform(0.97, 1.03))
-            regions = [self.region_load(load, *each) for each in sorted(led[store_id], reverse=True)]
-            regions = tuple(region for region in regions if region.load >= 0.05)
-            store.fields["cpu"] = CpuLoad(load, 4 - load, load, store_id, regions)
-
-    def region_load(self, store_load, keys, low, region):
-        load = keys / KEYS * self.rate
-        eighths = range(1, 8) if store_load >= 0.8 and load >= store_load / 4 else ()
-        cuts = tuple(Cut(key(low + keys * at // 8), at / 8, 1 - at / 8) for at in eighths)
-        return RegionLoad(region.id, region.epoch.version, load, self.write_share, cuts, keys_per_s=load * 10_000)
-
-    def share_of_even_spread(self):
-        return self.rate * (1 + self.write_share) / len(self.cluster.stores)
+THOROUGH = pytest.mark.thorough
+SIX, TWELVE = Setup(layout(3, 2)), Setup(layout(3, 4))
 
 
-QUICK = {(4, 0.0), (5, 1.0), (6, 0.5)}
+def is_spread_over_hosts(model):
+    return all(
+        len({model.loaded[peer.store_id].number for peer in made.region.peers}) == 3 for made in model.regions.values()
+    )
 
 
 @pytest.mark.parametrize(
-    ("stores", "write_share"),
+    "setup",
     [
-        pytest.param(stores, share, marks=() if (stores, share) in QUICK else pytest.mark.thorough)
-        for stores in (4, 5, 6, 9, 12)
-        for share in (0.0, 0.5, 1.0)
+        replace(TWELVE, work="puts"),
+        pytest.param(Setup(layout(3, 4, zones=True), "gets"), marks=THOROUGH),
+        pytest.param(Setup(layout(3, 16), "tenants"), marks=THOROUGH),
     ],
 )
-def test_added_stores_take_load_and_then_nothing_moves(stores, write_share):
-    loaded = Loaded(write_share)
-    loaded.run(60)
-    for store_id in range(4, stores + 1):
-        loaded.cluster.add_store(store_id)
-    orders = None
-    for _ in range(10):
-        loaded.run(75)
-        if orders == (orders := len(loaded.cluster.order_log)):
-            break
-    else:
-        pytest.fail("it does not come to rest")
-    assert loaded.share_of_even_spread() >= 0.85
-    assert len(loaded.cluster.regions) <= 2 * stores
+def test_one_region_spreads_over_all_stores(setup):
+    model, share = scenarios.ramp(setup)
+    assert share >= 0.85
+    assert len(model.regions) <= 2 * setup.stores
+    assert is_spread_over_hosts(model)
+    assert all(operator.cause for operator in model.core.scheduling.controller.ended)
+    assert all("was last split because store" in model.ask(Why(region_id=each)) for each in model.regions)
 
 
-def test_the_search_does_not_grow_with_the_number_of_stores(monkeypatch):
-    estimates = Counter()
-    after = Forecast.after
-    monkeypatch.setattr(Forecast, "after", lambda self, *more: estimates.update([len(self.cpus)]) or after(self, *more))
-    for stores in (12, 48):
-        cluster = cluster_with(stores, [100] * 4 * stores)
-        cluster.core.scheduling.schedulers.remove("balance-hot-region-scheduler")
-        cluster.run(1_000)
-        for store_id, store in cluster.stores.items():
-            led = [made.region for made in cluster.regions.values() if made.leader.store_id == store_id]
-            load = 1.0 if store_id % 2 else 0.5
-            regions = tuple(RegionLoad(region.id, region.epoch.version, 0.6, 1.0) for region in led)
-            store.fields["cpu"] = CpuLoad(load, 4 - load, load, store_id, regions)
-        cluster.run(13_000)
-        relieve(cluster.core.scheduling.view)
-    assert 0 < estimates[48] <= 2 * estimates[12] <= 400
+@THOROUGH
+@pytest.mark.parametrize("seed", range(1, 4))
+def test_drawn_clusters(seed):
+    model, share = scenarios.ramp(scenarios.drawn(seed))
+    assert share >= 0.8
+    assert is_spread_over_hosts(model)
 
 
-@pytest.mark.thorough
-@pytest.mark.parametrize(("has_tenants", "gain_min"), [(True, 1.6), (False, 1.5)])
-def test_an_application_grows_with_the_stores(has_tenants, gain_min):
-    """With plain tables, the split on three stores lowers throughput and is undone."""
-    application = OrderEntry(2, has_tenants=has_tenants)
-    three = max(application.run(15), application.run(60), application.run(30))
-    for store_id in (4, 5, 6):
-        application.cluster.add_store(store_id)
-    application.run(120)
-    assert application.run(45) >= gain_min * three
-    assert not has_tenants or all(len(bound) <= len(b"w00/") for bound in application.bounds)
+def test_a_spread_outlasts_a_pause_with_a_new_leader_of_pd():
+    model, share = scenarios.pause(replace(SIX, work="tenants"))
+    assert share >= 0.9
+    assert ("merge-region", "create") not in model.core.scheduling.controller.events
+
+
+def test_falling_demand_is_no_failed_split():
+    model = SIX.started()
+    while len(model.regions) == 1:
+        model.serve(3)
+        assert model.now_ms < 60_000
+    model.demand = 500
+    model.serve(60)
+    model.demand = float("inf")
+    model.serve(75)
+    assert model.rate >= 0.85 * model.even_rate()
+
+
+@THOROUGH
+@pytest.mark.parametrize("scenario", [scenarios.warm, scenarios.slow_host, scenarios.host_down])
+def test_uneven_clusters(scenario):
+    assert scenario(SIX)[1] >= 0.8
+
+
+@THOROUGH
+def test_steady_load_copies_nothing():
+    assert scenarios.steady(replace(TWELVE, work="tenants"), 1_200)[1] <= 0.05
+
+
+@THOROUGH
+def test_a_host_that_joins_during_a_pause_gets_data_and_the_load_stays_even():
+    model = scenarios.ramp(replace(SIX, work="puts"))[0]
+    before, model.demand, model.copied_mib = model.rate, 0, 0
+    model.add_stores(3, Host(2))
+    model.serve(300)
+    assert 0 < model.copied_mib == model.sizes()[7] + model.sizes()[8]
+    model.demand = float("inf")
+    assert model.serve(9) >= 0.95 * before
+
+
+@pytest.mark.parametrize(("work", "callers"), [("transfers", 192), pytest.param("orders-tables", 24, marks=THOROUGH)])
+def test_a_small_cluster_takes_no_split_that_slows_it(work, callers):
+    model = scenarios.ramp(Setup(layout(3, 1), work, callers=callers))[0]
+    (region_id,) = model.regions
+    assert "requests with keys in both parts would add" in model.ask(Why(region_id=region_id))
+
+
+@THOROUGH
+def test_transfers_spread_over_a_large_cluster():
+    assert scenarios.growth(Setup(layout(3, 8), "transfers"))[1] >= 4
+
+
+@THOROUGH
+def test_an_application_grows_with_the_stores_and_no_tenant_is_divided():
+    model, gain = scenarios.growth(Setup(layout(6, 1), "orders-tenants", callers=24, mib=20))
+    assert gain >= 1.4
+    assert all(len(plain_key_from(made.region.start_key)) <= len(b"w00/") for made in model.regions.values())
+
+
+@THOROUGH
+def test_a_plan_is_made_in_short_steps(monkeypatch):
+    examined, schedule = [], BalanceHotRegion.schedule
+
+    def counted(self, view):
+        before, outcome = view.examined, schedule(self, view)
+        examined.append(view.examined - before)
+        return outcome
+
+    monkeypatch.setattr(BalanceHotRegion, "schedule", counted)
+    Setup(layout(3, 10), "puts").started().serve(75)
+    assert sum(examined) > 20 * EXAMINED_MAX
+    assert max(examined) <= 3 * EXAMINED_MAX

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 
 import pytest
+from bench.placement.fake_cluster import UNLIMITED, FakeCluster, cluster_with
 
 from flaredb.engine.memory import MemoryEngine
 from flaredb.model.cluster import StoreHealth
@@ -27,9 +28,7 @@ from flaredb.pd.cluster.settings import ReplicationConfig, ScheduleConfig
 from flaredb.pd.cluster.state import CLUSTER_KEY, SCHEDULE_KEY, PdState
 from flaredb.wire.pd_states import ClusterRecord, ScheduleRecord
 from tests.pd import test_merges
-from tests.pd.fake_cluster import UNLIMITED, FakeCluster, cluster_with
-from tests.pd.rig import NOW_MS, Rig
-from tests.pd.test_schedulers import heat
+from tests.pd.rig import NOW_MS
 
 
 def labels(store_id, zone):
@@ -236,21 +235,6 @@ def test_leaders_follow_the_ratio_of_the_weights(weights, expected):
         cluster.ask(SetStoreWeight(store_id, weight, 1))
     settle(cluster)
     assert list(cluster.leaders().values()) == expected
-
-
-def test_hot_leaders_follow_the_weights():
-    rig = Rig((1, 2, 3))
-    rig.settings.set_weights(1, 100, 1)
-    assert heat(rig, dict.fromkeys(range(1, 10), (1, 700))) == []
-    assert heat(rig, {9: (2, 700)}) == ["9: transfer leader: store 2 to 1"]
-
-
-@pytest.mark.parametrize(("zones", "expected"), [("abc", []), ("aba", ["1: transfer leader: store 1 to 3"])])
-def test_hot_leaders_move_only_within_the_leader_zones_and_are_not_split_in_vain(zones, expected):
-    rig = Rig((1, 2, 3), leader_zones=("a",))
-    for store_id, zone in enumerate(zones, 1):
-        rig.store(store_id, labels={"zone": zone})
-    assert [heat(rig, {1: (1, 90_000), 2: (1, 90_000)}) for _ in range(4)] == [expected] * 4
 
 
 @pytest.mark.parametrize(

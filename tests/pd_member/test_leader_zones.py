@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.settings import ScheduleConfig
-from flaredb.pd.schedule.leader_returns import SETTLE_MS
+from flaredb.pd.schedule.leader_losses import SETTLE_MS
 from flaredb.pd_member.messages import PutMember, SetPriority
 from tests.pd_member.rig import Group
 

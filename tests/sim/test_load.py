@@ -41,7 +41,6 @@ class Loaded:
         self.rng = Random(seed)
         self.rounds = self.answered = 0
         self.scans = Counter()
-        self.split_slowdown = 1
 
     def leaders(self):
         stores = [node for node in self.cluster.stores if node.store is not None]
@@ -68,8 +67,7 @@ class Loaded:
 
     def send(self, key_of):
         leaders, batches = self.leaders(), {}
-        cost = self.split_slowdown if len(leaders) > 1 else 1
-        while all(cost * (len(batch) + 1) <= SCANS_PER_CORE for batch in batches.values()):
+        while all(len(batch) < SCANS_PER_CORE for batch in batches.values()):
             key = key_of()
             node, peer = next((each for each in leaders if each[1].region.contains(key)), (None, None))
             if node is None:
@@ -80,7 +78,7 @@ class Loaded:
         for node, batch in batches.items():
             for request in batch:
                 self.cluster.call_store("o1", request, self.count, 1_000)
-            self.scans[node] += cost * len(batch)
+            self.scans[node] += len(batch)
 
     def count(self, result):
         self.answered += isinstance(result, list)
@@ -95,29 +93,33 @@ class Loaded:
         return {node for node, _ in self.leaders()}
 
 
-def test_a_full_core_is_relieved_within_30_s_and_the_regions_merge_when_the_load_is_gone():
+@pytest.fixture(autouse=True)
+def short_days(monkeypatch):
+    monkeypatch.setattr("flaredb.pd.cluster.region_loads.KEPT_MS", 60_000)
+
+
+def test_a_full_core_is_relieved_within_30_s_and_the_regions_merge_long_after_the_load():
     loaded = Loaded(1)
     alone = loaded.run(10, loaded.any_key)
-    loaded.run(20, loaded.any_key, until=lambda: len(loaded.leading_stores()) == 2)
-    assert len(loaded.leading_stores()) == 2
-    assert b"08000" < loaded.leaders()[1][1].region.start_key < b"12000"
-    assert loaded.run(5, loaded.any_key) > 1.4 * alone
-    loaded.run(15)
-    assert len(loaded.leaders()) == 2
-    loaded.run(60, until=lambda: [peer.region.end_key for _, peer in loaded.leaders()] == [b""])
+    loaded.run(20, loaded.any_key, until=lambda: len(loaded.leading_stores()) == 4)
+    assert len(loaded.leading_stores()) == 4
+    assert loaded.run(5, loaded.any_key) > 2 * alone
+    loaded.run(40)
+    assert len(loaded.leading_stores()) == 4
+    loaded.run(90, until=lambda: [peer.region.end_key for _, peer in loaded.leaders()] == [b""])
     assert len(loaded.leaders()) == 1
     loaded.cluster.history.check()
 
 
 @pytest.mark.thorough
-def test_lasting_load_spreads_over_the_stores_and_then_nothing_moves():
+def test_lasting_load_spreads_over_the_stores_and_then_stays_there():
     loaded = Loaded(2)
     alone = loaded.run(10, loaded.any_key)
     loaded.run(200, loaded.any_key)
     assert len(loaded.leading_stores()) == 4
-    placed = [(peer.region, peer.term) for _, peer in loaded.leaders()]
+    placed = [(peer.region.start_key, peer.term) for _, peer in loaded.leaders()]
     assert loaded.run(90, loaded.any_key) > 2.5 * alone
-    assert [(peer.region, peer.term) for _, peer in loaded.leaders()] == placed
+    assert [(peer.region.start_key, peer.term) for _, peer in loaded.leaders()] == placed
     loaded.run(200)
     assert len(loaded.leaders()) == 1
     loaded.cluster.history.check()
@@ -126,7 +128,7 @@ def test_lasting_load_spreads_over_the_stores_and_then_nothing_moves():
 @pytest.mark.thorough
 def test_a_new_leader_of_pd_goes_on_after_a_split():
     loaded = Loaded(5, pd_members=3)
-    loaded.run(30, loaded.any_key, until=lambda: len(loaded.leaders()) == 2)
+    loaded.run(30, loaded.any_key, until=lambda: len(loaded.leaders()) > 1)
     for node in loaded.cluster.pd.nodes:
         node.die("all", "the test ends it")
         node.start()
@@ -143,16 +145,3 @@ def test_load_that_no_key_divides_stays_in_one_region(kind):
     before = [(peer.region, peer.term) for _, peer in loaded.leaders()]
     loaded.run(45, lambda: b"k" if kind == "one key" else b"%09d" % (loaded.rounds * 10 + loaded.rng.randrange(10)))
     assert [(peer.region, peer.term) for _, peer in loaded.leaders()] == before
-
-
-@pytest.mark.thorough
-def test_a_split_that_lowers_throughput_is_undone_and_not_repeated_soon():
-    loaded = Loaded(7)
-    loaded.split_slowdown = 3
-    alone = loaded.run(10, loaded.any_key)
-    loaded.run(30, loaded.any_key, until=lambda: len(loaded.leading_stores()) == 2)
-    assert loaded.run(5, loaded.any_key) < 0.8 * alone
-    loaded.run(60, loaded.any_key, until=lambda: [peer.region.end_key for _, peer in loaded.leaders()] == [b""])
-    assert loaded.run(60, loaded.any_key) > 0.9 * alone
-    assert len(loaded.leaders()) == 1
-    loaded.cluster.history.check()

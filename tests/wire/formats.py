@@ -325,6 +325,7 @@ def pd_directory() -> dict[str, Sample]:
         "gc": (dump_record(gc), partial(load_record, kind=pd_states.GcRecord)),
         "schedule": (dump_record(schedule), partial(load_record, kind=pd_states.ScheduleRecord)),
         "time": (dump_record(full(pd_states.TsoRecord(8, 7, 6, 5))), partial(load_record, kind=pd_states.TsoRecord)),
+        "kept load": (dump_record(pd_states.LoadRecord(0.5, 0.125)), partial(load_record, kind=pd_states.LoadRecord)),
         "restores": (dump_record([Restore("61", "62", False, "b", "7f")]), partial(load_record, kind=list[Restore])),
         "bound": (dump_record(5_000), partial(load_record, kind=int)),
         "store": (pd_states.encode_store(store), pd_states.decode_store),

@@ -161,6 +161,10 @@ class StoreStats:
     split_keys: int = 0
     """The size of the pieces into which the store splits regions: NO_SPLITS if it does not, 0 if it does not say."""
 
+    max_size_bytes: int = 0
+    max_keys: int = 0
+    """The size at which it splits a region now; 0 if it does not say."""
+
     disk_id: int = 0
     """Equal for stores on the same file system; 0 if it does not say."""
 

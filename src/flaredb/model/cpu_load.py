@@ -13,6 +13,9 @@ WINDOW_MS = 6_000
 FULL_SHARE = 0.8
 """A store is saturated if it takes this share of the CPU time that it can get."""
 
+BUSY_SHARE = 0.5
+"""Above this share it is busy: load decides what it gets, and no longer counts and sizes."""
+
 SATURATED_LOAD_MIN = 0.2
 """A store with less than this share of its core is not what fills its machine."""
 
@@ -37,6 +40,16 @@ class Cut:
     left: float
     right: float
 
+    @property
+    def added(self) -> float:
+        """The share of the work that a split here adds."""
+        return max(self.left + self.right - 1, 0.0)
+
+    @property
+    def below(self) -> float:
+        """The share of the present work that lies below the key."""
+        return (1 + self.left - self.right) / 2
+
 
 @dataclass(frozen=True, slots=True)
 class RegionLoad:
@@ -49,11 +62,12 @@ class RegionLoad:
     """The share of writes in the load."""
 
     cuts: tuple[Cut, ...] = ()
-    """Only a saturated store looks for them, and only in its busiest regions."""
+    """Only a busy store looks for them, and only in its busiest regions."""
 
     obstacle: Obstacle = Obstacle.NONE
     keys_per_s: float = 0.0
-    """The keys that clients read and write, counted so that no split changes it; 0 if the store does not say."""
+    """The keys that clients read and write, counted so that no split changes it; 0 if the store does not say.
+    Only PD of 0.5 and 0.6 reads it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,17 +87,28 @@ class CpuLoad:
     regions: tuple[RegionLoad, ...] = ()
     """The busiest regions that the store leads, the busiest first."""
 
+    step_share: float = 0.0
+    """The share of the load that is the fixed cost of the loop's steps. With more requests each step takes more of
+    them, so a loop can be fully busy at a tenth of its highest rate. Only the rest shows how full the store is."""
+
     @property
     def core(self) -> float:
         """What the loop may have of a core: less than all if a container's quota is smaller."""
         return min(1.0, self.idle_cores + self.used_cores) or 1.0
 
     @property
-    def load_max(self) -> float:
-        """The load that the loop could reach."""
-        return min(1.0, self.load + self.idle_cores)
+    def share(self) -> float:
+        """What the loop takes of the load that it could reach. A small load is not what fills a machine."""
+        if self.load < SATURATED_LOAD_MIN * self.core or not self.load:
+            return self.load / self.core
+        return self.load / min(1.0, self.load + self.idle_cores)
+
+    @property
+    def is_busy(self) -> bool:
+        """True if the loop could not do twice as much."""
+        return self.share > BUSY_SHARE
 
     @property
     def is_saturated(self) -> bool:
         """True if the loop could hardly do more: its core is full, or all cores that it may use are."""
-        return self.load >= max(SATURATED_LOAD_MIN * self.core, FULL_SHARE * self.load_max)
+        return self.share >= FULL_SHARE

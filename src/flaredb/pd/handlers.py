@@ -496,7 +496,7 @@ class Handlers:
         if change.region_changed:
             self._state.cache_region(region)
         self.regions_changed = self.regions_changed or change.region_changed or change.leader_changed
-        self.scheduling.on_region(region.id, change.removed)
+        self.scheduling.on_region(region.id, change.removed, change.led_by)
 
     def _check_region(self, region: Region) -> None:
         if region.id == INVALID_ID or not 1 <= len(region.peers) <= PEERS_MAX:
@@ -549,6 +549,8 @@ class Handlers:
             for _ in range(request.count)
         )
         self.settings.copy_to_pieces(region, pieces)
+        new_ids = [piece.region_id for piece in pieces]
+        self.notes.append(self.scheduling.splitter.explain(region.id, new_ids, is_by_size=not request.bounds))
         return pieces
 
     def _report_batch_split(self, request: ReportBatchSplit) -> None:

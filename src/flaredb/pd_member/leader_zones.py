@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from flaredb.model.labels import ZONE_LABEL, label_value
-from flaredb.pd.schedule.leader_returns import SETTLE_MS, LeaderReturns
-from flaredb.pd_member.start import REGION_ID
+from flaredb.pd.schedule.leader_losses import FORGET_MS, PAUSE_MS_MAX, SETTLE_MS
 from flaredb.wire.pd_members import MemberRecord
 
 
@@ -20,7 +19,8 @@ class ZoneReturn:
 
     def __init__(self) -> None:
         self._able_since_ms: dict[int, int] = {}
-        self._returns = LeaderReturns()
+        self._returned_ms = self._pause_ms = 0
+        """The last return, and the least time until the next, which doubles with each one."""
 
     def begin_leadership(self) -> None:
         """A follower has not watched the other members."""
@@ -30,7 +30,8 @@ class ZoneReturn:
         """The member to hand over to now, if any. ``able`` are those in the zones that could lead at this moment."""
         self._able_since_ms = {member_id: self._able_since_ms.get(member_id, now_ms) for member_id in able}
         settled = [member_id for member_id, since_ms in self._able_since_ms.items() if now_ms - since_ms >= SETTLE_MS]
-        if not settled or self._returns.wait_ms(REGION_ID, now_ms):
+        if not settled or now_ms < self._returned_ms + self._pause_ms:
             return None
-        self._returns.note(REGION_ID, now_ms)
+        last_ms = self._pause_ms if now_ms - self._returned_ms < FORGET_MS else 0
+        self._returned_ms, self._pause_ms = now_ms, min(PAUSE_MS_MAX, 2 * last_ms or SETTLE_MS)
         return settled[0]

@@ -46,6 +46,8 @@ def stats_to_pb(stats: StoreStats) -> pdpb_pb2.StoreStats:
         gc_safe_point=stats.safe_point,
         region_split_size=stats.split_size_bytes,
         region_split_keys=stats.split_keys,
+        region_max_size=stats.max_size_bytes,
+        region_max_keys=stats.max_keys,
         disk_id=stats.disk_id,
         cpu_load=_cpu_to_pb(stats.cpu) if stats.cpu is not None else None,
         bytes_written=stats.bytes_written,
@@ -81,6 +83,8 @@ def stats_from_pb(stats: pdpb_pb2.StoreStats) -> StoreStats:
         interval_end_s=stats.interval.end_timestamp,
         split_size_bytes=stats.region_split_size,
         split_keys=stats.region_split_keys,
+        max_size_bytes=stats.region_max_size,
+        max_keys=stats.region_max_keys,
         disk_id=stats.disk_id,
         cpu=_cpu_from_pb(stats.cpu_load) if stats.HasField("cpu_load") else None,
         health=StoreHealth(
@@ -105,7 +109,12 @@ def _cpu_to_pb(cpu: CpuLoad) -> pdpb_pb2.CpuLoad:
         for region in cpu.regions
     ]
     return pdpb_pb2.CpuLoad(
-        load=cpu.load, idle_cores=cpu.idle_cores, used_cores=cpu.used_cores, cores_id=cpu.cores_id, regions=regions
+        load=cpu.load,
+        idle_cores=cpu.idle_cores,
+        used_cores=cpu.used_cores,
+        cores_id=cpu.cores_id,
+        regions=regions,
+        step_share=cpu.step_share,
     )
 
 
@@ -117,14 +126,14 @@ def _cpu_from_pb(cpu: pdpb_pb2.CpuLoad) -> CpuLoad:
             region.version,
             _within(region.load, 1),
             _within(region.write_share, 1),
-            tuple(Cut(cut.key, _within(cut.left, 1), _within(cut.right, 1)) for cut in region.cuts),
+            tuple(Cut(cut.key, _within(cut.left, 2), _within(cut.right, 2)) for cut in region.cuts),
             Obstacle(region.obstacle) if region.obstacle <= max(Obstacle) else Obstacle.NONE,
             _within(region.keys_per_s, float("inf")),
         )
         for region in cpu.regions
     )
     idle, used = _within(cpu.idle_cores, _CORES_MAX), _within(cpu.used_cores, _CORES_MAX)
-    return CpuLoad(_within(cpu.load, 1), idle, used, cpu.cores_id, regions)
+    return CpuLoad(_within(cpu.load, 1), idle, used, cpu.cores_id, regions, _within(cpu.step_share, 1))
 
 
 def _within(number: float, most: float) -> float:

@@ -194,6 +194,13 @@ class ScheduleRecord(msgspec.Struct, array_like=True, frozen=True):
     """False in records of older versions: ``settings`` has only what was changed while PD ran."""
 
 
+class LoadRecord(msgspec.Struct, array_like=True, frozen=True):
+    """The shares of a core that a region takes at its leader, and at each follower. 0.6 ignores it."""
+
+    leading: float
+    following: float
+
+
 class MoveRecord(msgspec.Struct, array_like=True, frozen=True):
     """What an operator that copies a region is to achieve. 0.4 ignores it."""
 

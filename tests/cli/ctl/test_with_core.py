@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 from aiohttp import web
+from bench.placement.fake_cluster import FakeCluster, cluster_with
 
 from flaredb.model.ids import StoreId
 from flaredb.pd.cluster.messages import Call, Called, PdError
@@ -17,7 +18,6 @@ from flaredb.server.pd.order_streams import OrderStreams
 from flaredb.server.pd.pages.api import PdApi
 from flaredb.server.pd.pages.app import make_app
 from tests.cli.ctl.ctl_rig import Ran, run
-from tests.pd.fake_cluster import FakeCluster, cluster_with
 from tests.server.pd_rig import AloneLoop
 
 TICK_S = 0.001

@@ -15,7 +15,7 @@ from flaredb.model.limits import KEY_SIZE_BYTES_MAX
 from flaredb.model.orders import TransferLeader
 from flaredb.store.messages import RequestsReceived
 from flaredb.store.placement.heartbeat import make_report
-from flaredb.store.placement.load import PERIODS
+from flaredb.store.placement.load import PERIODS, REPORTED_MAX
 from flaredb.store.placement.samples import SAMPLES_MAX, Sampler
 from flaredb.txn.commands import CheckReads, Commit, ConditionalWrite, KvGet, Mutation, Op, Prewrite
 from flaredb.txn.terms import Terms, ValueCondition
@@ -77,9 +77,9 @@ def test_the_cut_avoids_the_keys_between_which_transactions_go():
     assert found.regions[0].write_share == 1
 
 
-def test_transfers_between_any_keys_make_a_split_useless():
+def test_transfers_between_any_keys_make_a_split_costly():
     (load,) = report(lambda rng: transfer(rng.randrange(20_000), rng.randrange(20_000))).regions
-    assert (load.cuts, load.obstacle) == ((), Obstacle.SPANNING)
+    assert min(load.cuts, key=lambda cut: abs(cut.below - 0.5)).added > 0.7
 
 
 def test_a_commit_spans_the_keys_that_it_has_read():
@@ -89,7 +89,7 @@ def test_a_commit_spans_the_keys_that_it_has_read():
         return TxnWrite(ConditionalWrite([Mutation(Op.PUT, target)], target, 1, 1, try_one_pc=True, terms=terms), 30)
 
     (load,) = report(copy).regions
-    assert (load.cuts, load.obstacle) == ((), Obstacle.SPANNING)
+    assert min(load.cuts, key=lambda cut: abs(cut.below - 0.5)).added > 0.7
 
 
 def test_large_batches_over_all_keys_can_be_divided():
@@ -183,6 +183,27 @@ def test_a_cut_is_no_longer_than_a_key_although_reads_may_name_longer_ones():
     found = report(lambda rng: Scan(0, key(rng.randrange(1_000)).ljust(KEY_SIZE_BYTES_MAX + 99), b"", 1))
     assert key(300) < best(found).key < key(700)
     assert max(len(cut.key) for cut in found.regions[0].cuts) <= KEY_SIZE_BYTES_MAX
+
+
+@pytest.mark.parametrize(("cpu", "count"), [(FULL, REPORTED_MAX), (CpuLoad(0.4, 3, 1, 7), 0)])
+def test_only_a_busy_store_reports_regions_with_little_load(cpu, count):
+    cluster = Cluster([region(at, key(at) * (at > 1), key(at + 1) * (at < 40), stores=(1,)) for at in range(1, 41)])
+    (load,) = {cluster.await_leader(at).store.load for at in range(1, 41)}
+    for _ in range(PERIODS + 1):
+        load.sampler.offer([Request(None, Get(0, key(at)), at, 1, 11, 1) for at in range(1, 41)] * 100, 0)
+        load.end_period(cpu)
+    assert len(load.report().regions) == count
+
+
+@pytest.mark.parametrize(("steps", "at_once", "share"), [(1_500, 1, 0.86), (30, 50, 0.02), (150, 0, 0.1)])
+def test_small_batches_show_as_the_fixed_cost_of_steps_and_long_steps_do_not(steps, at_once, share):
+    cluster = Cluster([WHOLE])
+    node = cluster.await_leader(1)
+    for _ in range(PERIODS + 1):
+        for _ in range(steps):
+            cluster.step_node(node, [RequestsReceived([cluster.request(node, WHOLE, Get(0, b"k"))] * at_once)])
+        node.store.load.end_period(FULL)
+    assert node.store.load.report().step_share == pytest.approx(share, abs=0.04)
 
 
 def test_a_small_quota_counts_as_the_whole_core():

@@ -13,7 +13,7 @@ from itertools import pairwise, takewhile
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.cluster import DownPeer, RegionHeartbeat, RegionRoute
-from flaredb.model.ids import PeerId, RegionId
+from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.region import Peer, PeerRole, Region
 from flaredb.pd.cluster.store_tally import Tallies
 
@@ -105,6 +105,9 @@ class TreeChange:
     leader_changed: bool = False
     removed: list[RegionId] = field(default_factory=list)
     """Other regions that the reported one replaced."""
+
+    led_by: StoreId | None = None
+    """The store that had reported the region before."""
 
 
 class RegionTree:
@@ -202,6 +205,7 @@ class RegionTree:
             region_changed=old is None or old.region != region,
             leader_changed=(old.leader if old else None) != record.leader,
             removed=[other.region.id for other in overlapped if other is not old],
+            led_by=old.leader.store_id if old and old.is_reported and old.leader else None,
         )
         if len(overlapped) == 1 and overlapped[0] is old:
             self.tallies.replace(old, record)

@@ -13,6 +13,7 @@
     10 07                  true while a rebuilt PD has not heard which policies the stores have
     10 07 01               policies of stores that conflict with PD's
     10 08 region_id:u64be  a move that is under way
+    10 09 region_id:u64be  the load of a region that was placed by it
     11                     cluster record; present once the first regions exist
     12                     upper bound of the allocated ids
     13                     upper bound of the issued timestamps, unix milliseconds
@@ -56,6 +57,7 @@ POLICIES_KEY = b"\x10\x06"
 POLICIES_UNSURE_KEY = b"\x10\x07"
 RIVALS_KEY = b"\x10\x07\x01"
 _MOVE_PREFIX, _MOVES_END = b"\x10\x08", b"\x10\x09"
+_LOAD_PREFIX, _LOADS_END = b"\x10\x09", b"\x10\x0a"
 CLUSTER_KEY = b"\x11"
 ID_BOUND_KEY = b"\x12"
 TSO_BOUND_KEY = b"\x13"
@@ -173,6 +175,18 @@ class PdState:
             self._batch.delete(CF_META, _MOVE_PREFIX + _pack_id(region_id))
         else:
             self._batch.put(CF_META, _MOVE_PREFIX + _pack_id(region_id), dump_record(move))
+
+    def loads(self) -> Iterator[tuple[RegionId, pd_states.LoadRecord]]:
+        """All kept loads, by region id. Errors: StateCorrupted."""
+        for key, data in self._rows.scan(CF_META, _LOAD_PREFIX, _LOADS_END):
+            yield RegionId(int.from_bytes(key[len(_LOAD_PREFIX) :], "big")), load_record(data, pd_states.LoadRecord)
+
+    def cache_load(self, region_id: RegionId, load: pd_states.LoadRecord | None) -> None:
+        """Save a region's kept load; None deletes it."""
+        if load is None:
+            self._batch.delete(CF_META, _LOAD_PREFIX + _pack_id(region_id))
+        else:
+            self.stage(_LOAD_PREFIX + _pack_id(region_id), load)
 
     def stores(self) -> Iterator[StoreMeta]:
         """All saved stores, by id. Errors: StateCorrupted."""

@@ -376,7 +376,7 @@ class OperatorController:
         fields: list[tuple[str, Any]] = [
             ("region_id", operator.region_id),
             ("operator", operator.desc),
-            ("change", operator.brief or str(operator.steps[0])),
+            ("change", operator.change or str(operator.steps[0])),
         ]
         if reason:
             fields.append(("reason", reason))

@@ -113,6 +113,12 @@ def is_catching_up(view: View, store: StoreRecord) -> str:
     return ""
 
 
+def keeps_losing_leaders(view: View, store: StoreRecord) -> str:
+    """The store has not been well for long enough (leader_losses.py)."""
+    wait_s = -(-view.losses.wait_ms(store.meta.id, view.now_ms) // 1000)
+    return f"it has failed to lead lately, and must be well for {wait_s} s more" if wait_s else ""
+
+
 def rejects_leaders(view: View, store: StoreRecord) -> str:
     """Its label reject-leader or the evict-leader-scheduler keeps leaders away."""
     if store.meta.id in view.evicted():
@@ -151,7 +157,7 @@ LEADER_TARGET: tuple[Filter, ...] = (
     is_special,
     rejects_leaders,
 )
-BALANCE_TARGET: tuple[Filter, ...] = (*LEADER_TARGET, says_slow, is_catching_up)
+BALANCE_TARGET: tuple[Filter, ...] = (*LEADER_TARGET, says_slow, is_catching_up, keeps_losing_leaders)
 """Reasons against a leader that need not move."""
 
 LEADER_SOURCE: tuple[Filter, ...] = (is_tombstone, is_down, is_disconnected)

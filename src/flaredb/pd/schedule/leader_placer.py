@@ -16,7 +16,6 @@ from flaredb.pd.schedule.filters import (
     leader_target_refusal,
     refusal,
 )
-from flaredb.pd.schedule.leader_returns import SETTLE_MS, LeaderReturns
 from flaredb.pd.schedule.operator import Kind, Priority
 from flaredb.pd.schedule.planning import leader_rank
 from flaredb.pd.schedule.schedulers.base import best_leader_target, transfer_operator
@@ -36,9 +35,6 @@ class LeaderPlacer:
         self._view = view
         self._queue: list[RegionId] = []
         self._next_round_ms = 0
-        self._unfit_at_ms: dict[StoreId, int] = {}
-        """When each store was last seen unable to lead."""
-        self._returns = LeaderReturns()
         self._next_ms = 0
 
     @property
@@ -53,12 +49,14 @@ class LeaderPlacer:
     def check_stores(self) -> None:
         """Note the stores that cannot lead, and begin a round if one is due. Call it about once a second."""
         view = self._view
-        if view.config.leader_zones:
+        if view.config.leader_zones or view.losses.stores:
+            unwell: set[StoreId] = set()
             for store in view.stores:
                 if refusal(LEADER_TARGET, view, store):
-                    self._unfit_at_ms[store.meta.id] = view.now_ms
+                    unwell.add(store.meta.id)
                 elif view.tally(store.meta.id).leaders:  # one that is cut off itself leads nothing
-                    self._unfit_at_ms |= dict.fromkeys(_unheard_by(store), view.now_ms)
+                    unwell.update(_unheard_by(store))
+            view.losses.review(unwell, view.now_ms, is_wary=bool(view.config.leader_zones))
         if not self._queue and self._next_round_ms <= view.now_ms:
             self._begin_round()
 
@@ -86,10 +84,6 @@ class LeaderPlacer:
             return ""
         if self._target(record) is not None:
             return f"Its leader {fault}, and is about to move."
-        if wait_ms := self._returns.wait_ms(record.region.id, self._view.now_ms):
-            return (
-                f"Its leader {fault}. It has had to leave again after moving back, so it stays for {wait_ms // 1000} s."
-            )
         view = self._view
         others = (meta.store_id for meta in record.region.peers if not self._fault(meta.store_id))
         reasons = ((store_id, leader_target_refusal(view, store_id, BALANCE_TARGET)) for store_id in others)
@@ -101,7 +95,6 @@ class LeaderPlacer:
         for store in view.stores:
             if self._fault(store.meta.id) and not refusal(LEADER_SOURCE, view, store):
                 self._queue += view.tally(store.meta.id).leaders
-        self._returns.forget_old(view.now_ms)
         self._next_round_ms = view.now_ms + len(self._queue) // REGIONS_PER_PAUSE_MS
 
     def _fault(self, store_id: StoreId) -> str:
@@ -118,9 +111,9 @@ class LeaderPlacer:
         if target is None or record.leader is None:
             return
         desc = "reject-leader" if self._rejects(record.leader.store_id) else "move-leader-to-zone"
-        operator = transfer_operator(view, record, target, desc, Priority.BALANCE)
-        if operator is not None and not view.controller.add(operator) and desc != "reject-leader":
-            self._returns.note(record.region.id, view.now_ms)
+        cause = f"its leader {self._fault(record.leader.store_id)}"
+        if operator := transfer_operator(view, record, target, desc, Priority.BALANCE, cause):
+            view.controller.add(operator)
 
     def _target(self, record: RegionRecord) -> StoreId | None:
         view = self._view
@@ -128,24 +121,17 @@ class LeaderPlacer:
         if source is None or not self._fault(source.meta.id):
             return None
         unheard, must_leave = _unheard_by(source), has_reject_label(source)
-        if not must_leave and self._returns.wait_ms(record.region.id, view.now_ms):
-            return None
 
         def takes(store_id: StoreId) -> bool:
             if store_id in unheard:
                 return False
-            return not leader_target_refusal(view, store_id) if must_leave else self._has_settled(store_id)
+            if must_leave:
+                return not leader_target_refusal(view, store_id)
+            return not view.locations().is_remote(store_id) and not leader_target_refusal(
+                view, store_id, BALANCE_TARGET
+            )
 
         return best_leader_target(record, lambda store_id: leader_rank(view, store_id), takes)
-
-    def _has_settled(self, store_id: StoreId) -> bool:
-        """True for a store in the leader-zones that has been able to lead for a while."""
-        view = self._view
-        return (
-            not view.locations().is_remote(store_id)
-            and view.now_ms - self._unfit_at_ms.get(store_id, -SETTLE_MS) >= SETTLE_MS
-            and not leader_target_refusal(view, store_id, BALANCE_TARGET)
-        )
 
 
 def _unheard_by(store: StoreRecord) -> tuple[StoreId, ...]:

@@ -101,6 +101,13 @@ class Operator:
     """Core time at which the controller checks it without a report; 0 if no timer is set."""
 
     serial: int = field(default=0, compare=False)
+    cause: str = ""
+    """Why PD has begun it, as a clause; "" for an order."""
+
+    @property
+    def change(self) -> str:
+        """What it does and why, as tools and the log show it."""
+        return f"{self.brief}; {self.cause}" if self.cause else self.brief
 
     @property
     def step(self) -> Step:
@@ -204,7 +211,7 @@ class Operator:
         return OperatorView(
             self.region_id,
             self.desc,
-            self.brief,
+            self.change,
             self.kind.words(),
             self.status,
             self.reason,

@@ -11,6 +11,7 @@ from flaredb.model.ids import RegionId
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.schedule.checkers import CHECKERS, FINISHERS, check_region
 from flaredb.pd.schedule.checkers.learner import REMOVE_DESC, unfinished_move
+from flaredb.pd.schedule.operator import Kind
 from flaredb.pd.schedule.view import EXAMINED_MAX, View
 
 BATCH = 128
@@ -88,6 +89,8 @@ class Patrol:
         view.examined += len(record.region.peers) // 2  # these looks are brief
         finding = check_region(view, record, CHECKERS if view.may_repair() else FINISHERS)
         if finding is not None and finding.operator is not None:
+            if Kind.ADMIN not in finding.operator.kind:
+                finding.operator.cause = finding.reason
             self._found_in_round |= not view.controller.add(
                 finding.operator, obey_limits=finding.operator.desc != REMOVE_DESC
             )

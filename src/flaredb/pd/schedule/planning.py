@@ -5,7 +5,7 @@ from __future__ import annotations
 from flaredb.model.ids import StoreId
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.schedule.builder import BuildContext, Plan, Wanted, build
-from flaredb.pd.schedule.filters import is_catching_up, leader_target_refusal
+from flaredb.pd.schedule.filters import is_catching_up, keeps_losing_leaders, leader_target_refusal
 from flaredb.pd.schedule.operator import Kind, Operator, Priority
 from flaredb.pd.schedule.view import View
 
@@ -44,8 +44,8 @@ def operator_of(record: RegionRecord, desc: str, plan: Plan, priority: Priority,
 
 
 def _leader_load(view: View, store_id: StoreId) -> float:
-    """A store that catches up is the last choice."""
-    if leader_target_refusal(view, store_id, (is_catching_up,)):
+    """A store that catches up, or keeps losing its leaders, is the last choice."""
+    if leader_target_refusal(view, store_id, (is_catching_up, keeps_losing_leaders)):
         return float("inf")
     coming = view.controller.leading_to(store_id)
     return (len(view.tally(store_id).leaders) + coming + 1) / view.settings.weights(store_id)[0]

@@ -1,9 +1,11 @@
-"""Remembers when regions were split, because those are not merged soon."""
+"""Remembers when regions were split, because those are not merged soon, and why."""
 
 from __future__ import annotations
 
 from flaredb.model.ids import RegionId
 from flaredb.pd.cluster.region_tree import RegionRecord
+
+CAUSES_MAX = 4_096
 
 
 class RecentSplits:
@@ -12,6 +14,16 @@ class RecentSplits:
     def __init__(self) -> None:
         self._since: dict[RegionId, tuple[int, int]] = {}
         """Version and core time."""
+        self.causes: dict[RegionId, str] = {}
+        """Why the last split of each region was begun, the oldest first. Kept whether merges are on or not."""
+
+    def note_cause(self, region_ids: list[RegionId], cause: str) -> None:
+        """Take the regions that a split is about to make."""
+        for region_id in region_ids:
+            self.causes.pop(region_id, None)
+            self.causes[region_id] = cause
+            if len(self.causes) > CAUSES_MAX:
+                del self.causes[next(iter(self.causes))]
 
     def report(self, record: RegionRecord, now_ms: int, *, has_merged: bool) -> None:
         """Take a region as it was reported. ``has_merged``: it has just replaced others."""

@@ -101,25 +101,33 @@ class Scheduling:
         self._wall_ms = wall_ms
         self.controller.start_step(now_ms, wall_ms)
 
-    def on_region(self, region_id: RegionId, removed: Iterable[RegionId] = ()) -> None:
-        """Handle a region that was reported or changed. ``removed`` are the regions that it replaced."""
+    def on_region(self, region_id: RegionId, removed: Iterable[RegionId] = (), led_by: StoreId | None = None) -> None:
+        """Handle a region that was reported or changed. ``removed`` are the regions that it replaced, and
+        ``led_by`` is the store that has reported it before."""
+        record = self.view.regions.by_id(region_id)
+        if led_by is not None and record is not None and record.leader and record.leader.store_id != led_by:
+            self._on_new_leader(region_id, led_by, record.leader.store_id)
         for gone in removed:
             self.controller.on_report(gone)
-            self.view.hot.forget(gone)
             self.view.loads.forget(gone)
             self.view.splits.forget(gone)
         self.controller.on_report(region_id)
-        record = self.view.regions.by_id(region_id)
         if record is not None:
             self.patrol.suspect(record, has_merged=bool(removed))
             self.splitter.on_region(record)
-            self.view.hot.report(record)
             if self.view.config.max_merge_region_size:
                 self.view.splits.report(record, self.view.now_ms, has_merged=bool(removed))
 
+    def _on_new_leader(self, region_id: RegionId, old: StoreId, new: StoreId) -> None:
+        operator = self.controller.running(region_id)
+        if operator is not None and isinstance(operator.step, TransferLeader):
+            self.view.losses.note_given(new, region_id)
+        else:
+            self.view.losses.note_lost(old, region_id, self.view.now_ms)
+
     def on_store(self, stats: StoreStats) -> None:
         """Handle a store's heartbeat."""
-        self.view.loads.report(stats.store_id, stats.cpu, self.view.now_ms)
+        self.view.loads.report(stats.cpu, len(self.view.stores.up_ids()), self.view.now_ms)
         self.view.disks.report(stats.store_id, stats.used_size_bytes)
 
     def on_settings(self) -> None:

@@ -16,7 +16,7 @@ from flaredb.model.bounds import bound_hash
 from flaredb.model.ids import RegionId
 from flaredb.model.limits import KEY_SIZE_BYTES_MAX
 from flaredb.model.orders import SplitPolicy
-from flaredb.pd.cluster.messages import Answer, PdError, PdErrorKind
+from flaredb.pd.cluster.messages import Answer, Note, PdError, PdErrorKind
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.cluster.schedule_messages import SplitResult
 from flaredb.pd.schedule.builder import Plan
@@ -127,6 +127,14 @@ class Splitter:
             ordered = set(map(bound_hash, operator.step.keys))  # whoever named them has decided about them
             bounds = tuple(bound for bound in bounds if bound not in ordered)
         view.settings.kept_bounds.keep_hashes(bounds)
+
+    def explain(self, region_id: RegionId, new_ids: list[RegionId], *, is_by_size: bool) -> Note:
+        """Remember why a store splits the region, and return the line for the log."""
+        operator = self._view.controller.running(region_id)
+        cause = operator.cause if operator is not None and isinstance(operator.step, SplitRegion) else ""
+        cause = "it had reached region-max-size or region-max-keys" if is_by_size else cause or "it was requested"
+        self._view.splits.note_cause([region_id, *new_ids], cause)
+        return Note("a split begins", (("region_id", region_id), ("reason", cause)))
 
     def on_region(self, record: RegionRecord) -> None:
         """Handle a new or changed region: it may begin at an open key, or contain further ones to split at."""

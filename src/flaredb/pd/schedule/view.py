@@ -8,20 +8,21 @@ from random import Random
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.cluster import StoreState, StoreStats
+from flaredb.model.cpu_load import CpuLoad
 from flaredb.model.features import Feature, Features
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.keys import split_point
 from flaredb.model.region import PeerRole
 from flaredb.pd.cluster.live_settings import LiveSettings
+from flaredb.pd.cluster.region_loads import RegionLoads
 from flaredb.pd.cluster.region_tree import RegionRecord, RegionTree
 from flaredb.pd.cluster.settings import ReplicationConfig, ScheduleConfig
 from flaredb.pd.cluster.store_tally import StoreTally
 from flaredb.pd.cluster.stores import StoreRecord, Stores
 from flaredb.pd.schedule.controller import OperatorController
 from flaredb.pd.schedule.disks import Disks
-from flaredb.pd.schedule.hot_regions import HotRegions
 from flaredb.pd.schedule.labels import Locations
-from flaredb.pd.schedule.loads import Loads
+from flaredb.pd.schedule.leader_losses import LeaderLosses
 from flaredb.pd.schedule.operator import Influence, Kind
 from flaredb.pd.schedule.recent_splits import RecentSplits
 from flaredb.pd.schedule.store_limits import StoreLimits
@@ -46,8 +47,7 @@ class View:
     evicted: Callable[[], frozenset[StoreId]]
     """Returns the stores from which leaders are evicted."""
 
-    hot: HotRegions = field(default_factory=HotRegions)
-    loads: Loads = field(default_factory=Loads)
+    losses: LeaderLosses = field(default_factory=LeaderLosses)
     splits: RecentSplits = field(default_factory=RecentSplits)
     disks: Disks = field(default_factory=Disks)
     now_ms: int = 0
@@ -55,6 +55,9 @@ class View:
     shared_disks: dict[StoreId, list[StoreStats]] | None = None
     most_are_slow: bool | None = None
     """space.py and filters.py work these three out once in a step."""
+
+    spreading_until_ms: int = 0
+    """Until then, balance leaves the regions of the last plan by load to the next one."""
 
     examined: int = 0
     """How often a store has been examined as the place of a replica or a leader."""
@@ -78,6 +81,11 @@ class View:
     def replication(self) -> ReplicationConfig:
         """[replication] as it is now."""
         return self.settings.replication
+
+    @property
+    def loads(self) -> RegionLoads:
+        """The CPU time that each region takes."""
+        return self.settings.loads
 
     def dry(self) -> View:
         """The same view, but plans made with it allocate no ids: to find out what would be done."""
@@ -137,9 +145,10 @@ class View:
         record = self.stores.find(store_id)
         return record is None or self.stores.is_down(record, self.now_ms)
 
-    def is_placed_by_load(self, record: RegionRecord) -> bool:
-        """True if the region has relieved a saturated store, and still has load. Balance must not undo that."""
-        return self.loads.is_placed(record.region, self.now_ms)
+    def cpu(self, store_id: StoreId) -> CpuLoad | None:
+        """The store's last report of its load; None if it is silent, or does not measure that."""
+        stats = self.stores.get(store_id).stats if self.is_live(store_id) else None
+        return stats.cpu if stats is not None else None
 
     def may_repair(self) -> bool:
         """True if the settings let checkers begin new work."""

@@ -23,7 +23,7 @@ from flaredb.pd.schedule.startup_wait import StartupWait
 from flaredb.pd.schedule.steps import AddLearner
 from flaredb.pd.schedule.store_keeper import StoreKeeper
 from flaredb.pd.schedule.view import View
-from flaredb.pd.schedule.why_load import load_sentences, unshared_load
+from flaredb.pd.schedule.why_load import load_sentences, size_sentences, unshared_load
 
 _SPACE = {
     SpaceState.MOVING: " Replicas are being moved to other stores.",
@@ -45,7 +45,7 @@ class Explainer:
         self._keeper = keeper
         self._schedulers = schedulers
 
-    def region(self, record: RegionRecord) -> str:
+    def region(self, record: RegionRecord, *, with_load: bool = True) -> str:
         """Explain the state of a region."""
         name = f"Region {record.region.id}"
         living = self._view.living()
@@ -56,7 +56,7 @@ class Explainer:
             return self._running(name, operator, record)
         finding = check_region(self._view.dry(), record)
         if finding is None:
-            return f"{self._well(name, record)}{self._last(record)}{self._load(record)}"
+            return f"{self._well(name, record)}{self._last(record)}{self._load(record) if with_load else ''}"
         if finding.operator is None:
             return f"Nothing happens to {name.lower()}: {finding.reason}.{self._last(record)}"
         if self._startup_wait.is_over() and check_region(self._view.dry(), record, FINISHERS) is not None:
@@ -109,7 +109,7 @@ class Explainer:
         elif isinstance(step, AddLearner) and step.at.role_in(record) is not None:
             waits = " The new replica exists and is catching up."
         return (
-            f"{name} is being changed by {operator.desc} ({operator.brief}): step {operator.current + 1} of "
+            f"{name} is being changed by {operator.desc} ({operator.change}): step {operator.current + 1} of "
             f"{len(operator.steps)}, {step}, for {age_s} s.{waits}"
         )
 
@@ -149,10 +149,12 @@ class Explainer:
 
     def _load(self, record: RegionRecord) -> str:
         is_scheduled = self._schedulers.runs(BalanceHotRegion.name) and not self._view.config.halt_scheduling
-        return load_sentences(self._view, record, is_scheduled=is_scheduled)
+        return size_sentences(self._view, record) + load_sentences(self._view, record, is_scheduled=is_scheduled)
 
     def _last(self, record: RegionRecord) -> str:
         last = self._view.controller.last_ended(record.region.id)
+        if last is not None and last.status == OperatorStatus.SUCCESS and last.cause and Kind.SPLIT not in last.kind:
+            return f" Its last operator was {last.desc} ({last.change})."
         if last is None or last.status in (OperatorStatus.SUCCESS, OperatorStatus.REPLACE):
             return ""
         how = "took too long" if last.status == OperatorStatus.TIMEOUT else "was cancelled"
@@ -202,7 +204,7 @@ class Explainer:
                 record = self._view.regions.by_id(region_id)
                 if record is None or self._view.is_busy(region_id):
                     continue
-                return " " + self.region(record)
+                return " " + self.region(record, with_load=False)
         return ""
 
     def _balance(self) -> str:

@@ -1,66 +1,90 @@
-"""Explains why a region was split by load, or why it is not."""
+"""Explains a region's size and load, and why it is split or is not."""
 
 from __future__ import annotations
 
-from itertools import islice
-
+from flaredb.model.cluster import NO_SPLITS
+from flaredb.model.cpu_load import FULL_SHARE
 from flaredb.model.ids import StoreId
+from flaredb.model.limits import MIB
+from flaredb.pd.cluster.region_loads import KEPT_MS
 from flaredb.pd.cluster.region_tree import RegionRecord
-from flaredb.pd.schedule.forecast import Forecast
-from flaredb.pd.schedule.loads import calm_time_ms
-from flaredb.pd.schedule.relief import best_relief, loaded_regions
+from flaredb.pd.schedule.checkers.merge import merge_limits
+from flaredb.pd.schedule.load.parts import LoadedRegion, move_refusal
+from flaredb.pd.schedule.load.plan import LoadPlan
+from flaredb.pd.schedule.load.usages import UNEVEN
 from flaredb.pd.schedule.view import View
 
 
+def size_sentences(view: View, record: RegionRecord) -> str:
+    """The region's size beside the thresholds. Each sentence begins with a space."""
+    store = view.store(record.leader.store_id) if record.leader else None
+    if store is None or store.stats is None or not record.is_reported:
+        return ""
+    stats, text = store.stats, f" It has {record.size_mib:,} MiB and {record.approximate_keys:,} keys"
+    if cause := view.splits.causes.get(record.region.id):
+        text = f" It was last split because {cause}.{text}"
+    if stats.split_size_bytes == NO_SPLITS:
+        text += ", and region-split-size is 0 on its store"
+    elif stats.max_size_bytes:
+        text += f", and splits at {_mib(stats.max_size_bytes)} or {stats.max_keys:,} keys"
+    bytes_max, keys_max = merge_limits(view)
+    if not bytes_max:
+        return f"{text}. Merges are off."
+    if view.loads.is_kept(record.region.id):
+        days = KEPT_MS // 86_400_000
+        return f"{text}. It was placed by load, so it is not merged until that load has been gone for {days} days."
+    return f"{text}. Regions of up to {_mib(bytes_max)} and {keys_max:,} keys may merge."
+
+
 def load_sentences(view: View, record: RegionRecord, *, is_scheduled: bool) -> str:
-    """Sentences that each begin with a space; "" for a region with little load that was never split by load."""
-    return _past_split(view, record) + _present_load(view, record, is_scheduled=is_scheduled)
+    """The region's load beside the thresholds. Each sentence begins with a space."""
+    if record.leader is None or not record.is_reported or not view.is_live(store_id := record.leader.store_id):
+        return ""
+    cpu = view.cpu(store_id)
+    if cpu is None:
+        return f" It is not split by load, because store {store_id} does not report its CPU time."
+    load = next((f"{each.load:.0%} of a core" for each in cpu.regions if each.region_id == record.region.id), "")
+    text = (
+        f" Leading it takes {load or 'little CPU time'}. Store {store_id} uses {cpu.share:.0%} of the CPU time that it"
+        f" can get; regions are split by load from {FULL_SHARE:.0%}."
+    )
+    if not load or not cpu.is_saturated:
+        return text
+    plan = LoadPlan(view)
+    region = next((each for each in plan.regions if each.record is record), None)
+    if region is None:
+        return text
+    if reason := _split_refusal(view, plan, region):
+        return f"{text} The region is not split: {reason}."
+    if not is_scheduled:
+        return f"{text} The region could be split, but balance-hot-region-scheduler does not run."
+    return f"{text} If that lasts, the region is split or moved as far as other stores can take its load."
 
 
 def unshared_load(view: View, store_id: StoreId) -> str:
     """Why a store with CPU time left takes none of the fullest store's load: a sentence after a space, or ""."""
-    forecast = Forecast(view)
-    saturated = [at for at, cpu in forecast.cpus.items() if cpu.is_saturated]
+    plan = LoadPlan(view)
+    saturated = [at for at, cpu in plan.before.cpus.items() if cpu.is_saturated]
     if not saturated or store_id in saturated:
         return ""
-    source = max(saturated, key=forecast.usages.__getitem__)
-    for record, load in islice(loaded_regions(view, forecast, source), 1):
-        if isinstance(reason := best_relief(view, forecast, source, record, load), str):
-            return f" Store {source} has no CPU time left, but its region {record.region.id} is not split: {reason}."
-    return ""
-
-
-def _past_split(view: View, record: RegionRecord) -> str:
-    bounds = (record.region.start_key, record.region.end_key)
-    splits = [view.loads.splits[key] for key in bounds if key in view.loads.splits]
-    if not splits:
+    source = max(saturated, key=plan.before.of)
+    region = next((each for each in plan.regions if each.place.leader == source), None)
+    if region is None or not (reason := _split_refusal(view, plan, region)):
         return ""
-    split, config = max(splits, key=lambda each: each.at_ms), view.config
-    text = f" It was split by load {(view.now_ms - split.at_ms) // 1000} s ago: {split.reason}."
-    if split.undone_ms is not None:
-        return f"{text} That has lowered throughput, so the parts are to merge."
-    if not config.max_merge_region_size or not config.merge_schedule_limit:
-        return f"{text} It stays split, because merges are off."
-    calm_s = calm_time_ms(config.split_merge_interval_ms, split.repeats) // 1000
-    return f"{text} The parts can merge again after {calm_s} s with little load."
+    return f" Store {source} has no CPU time left, but its region {region.record.region.id} is not split: {reason}."
 
 
-def _present_load(view: View, record: RegionRecord, *, is_scheduled: bool) -> str:
-    if record.leader is None:
-        return ""
-    store_id, forecast = record.leader.store_id, Forecast(view)
-    if store_id not in forecast.cpus and record.region.id in view.hot:
-        return f" It is not split by load, because store {store_id} does not report its CPU time."
-    load = next((load for each, load in loaded_regions(view, forecast, store_id) if each is record), None)
-    if load is None:
-        return ""
-    text = f" Leading it takes {load.load:.0%} of a core."
-    if not forecast.cpus[store_id].is_saturated:
-        return f"{text} It is not split by load, because store {store_id} does not fill its core."
-    relief = best_relief(view, forecast, store_id, record, load)
-    if isinstance(relief, str):
-        return f"{text} Store {store_id} has no CPU time left, but the region is not split: {relief}."
-    what = "moved" if relief.cut is None else "split"
-    if not is_scheduled:
-        return f"{text} It is not {what}, because scheduling is halted or balance-hot-region-scheduler does not run."
-    return f"{text} Store {store_id} has no CPU time left, and the region will be {what} if that lasts."
+def _split_refusal(view: View, plan: LoadPlan, region: LoadedRegion) -> str:
+    usages, leader = plan.before, region.place.leader
+    reason = move_refusal(view, region)
+    if not reason and usages.is_uneven(leader):
+        reason = plan.cuts(region)[1] or ("" if plan.can_move(region) else "no other store can take its leader now")
+    elif not reason:
+        reason = f"its store has less than {UNEVEN - 1:.0%} more load than the average"
+    if reason and region.load.cuts and usages.is_limited_by_pool(leader):
+        reason += "; the stores' machine or container has too few idle cores"
+    return reason
+
+
+def _mib(size_bytes: int) -> str:
+    return f"{size_bytes // MIB:,} MiB" if size_bytes >= 10 * MIB else f"{size_bytes / MIB:.2g} MiB"

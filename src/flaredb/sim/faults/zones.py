@@ -7,7 +7,7 @@ from itertools import combinations
 from typing import TYPE_CHECKING
 
 from flaredb.model.labels import HOST_LABEL, ZONE_LABEL
-from flaredb.pd.schedule.leader_returns import PAUSE_MS_MAX
+from flaredb.pd.schedule.leader_losses import PAUSE_MS_MAX
 from flaredb.sim.world import MS, SECOND, Violation
 
 if TYPE_CHECKING:

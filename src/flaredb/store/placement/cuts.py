@@ -55,11 +55,11 @@ def find_cuts(region: Region, samples: Sequence[Sample]) -> tuple[tuple[Cut, ...
     for pair, ((early, early_added), (late, late_added)) in zip(pairwise(keys), halves, strict=True):
         left, right, added = max(early, late), 1 - min(early, late), (early_added + late_added) / 4
         share = (early + late) / 2
-        if max(left, right) + added <= PART_SHARE_MAX:
+        if max(left, right) <= PART_SHARE_MAX:
             waste = 2 * added + max(abs(early - late) - SHARE_NOISE, 0)
             gaps.append(_Gap(pair, depth(*pair), share, waste))
         elif abs(share - 0.5) < PART_SHARE_MAX - 0.6:
-            obstacle = max(obstacle, Obstacle.APPENDS if max(left, right) > PART_SHARE_MAX else Obstacle.SPANNING)
+            obstacle = Obstacle.APPENDS
     if not gaps:
         return (), obstacle
     return tuple(gap.cut() for gap in _offered(gaps)), Obstacle.NONE

@@ -18,9 +18,11 @@ from flaredb.store.replicas.peer import Peer
 PERIODS = 4
 PERIOD_MS = WINDOW_MS // PERIODS
 REPORTED_LOAD_MIN = 0.05
-"""A region with less of the store's core is not reported, nor is any region of a store with less."""
+"""A region with less of the store's core is reported only by a busy store. A store with less reports none."""
 
-CUT_SHARE_MIN = 0.25
+REPORTED_MAX = 32
+
+CUT_SHARE_MIN = 0.15
 """Cuts are sought in regions with this share of the store's load. Smaller ones can move as they are."""
 
 ALONE_SHARE_MAX = 0.9
@@ -28,6 +30,9 @@ ALONE_SHARE_MAX = 0.9
 
 WORK_SECONDS_MAX = 0.0005
 """One get takes no more, on any machine. CPU time beyond that went to upkeep, which no split divides."""
+
+STEP_WORK, STEP_SECONDS_MAX = 8.0, 0.001
+"""The fixed cost of a step of the loop, in gets, and at most in time. Longer steps do work that no sample shows."""
 
 
 class _Period(NamedTuple):
@@ -41,12 +46,16 @@ class _Period(NamedTuple):
     followed_rows: int
     """Written by followers."""
 
+    steps: int
+
 
 class LoadWindow:
     """The last PERIODS periods. The process measures them; a store whose process does not reports nothing."""
 
     def __init__(self, awake: Mapping[RegionId, Peer], peers: Mapping[RegionId, Peer | Hibernated]) -> None:
         self.sampler = Sampler()
+        self.steps = 0
+        """Of the store, in this period."""
         self._awake = awake
         self._peers = peers
         self._was_on = False
@@ -66,8 +75,10 @@ class LoadWindow:
         samples, stride = self.sampler.begin()
         self._keep_for_heat_map(samples, stride)
         samples, self._was_on = samples if self._was_on else [], is_on
-        self._periods.append(_Period(cpu, seconds, samples, stride, _growth(self._read, read), followed_rows))
-        self._read, self._written = read, written
+        self._periods.append(
+            _Period(cpu, seconds, samples, stride, _growth(self._read, read), followed_rows, self.steps)
+        )
+        self._read, self._written, self.steps = read, written, 0
         was_saturated, self._was_saturated = self._was_saturated, self._mean().is_saturated
         return self._was_saturated and not was_saturated
 
@@ -92,17 +103,19 @@ class LoadWindow:
         seconds = sum(period.seconds for period in self._periods)
         explained = min(cpu.load, total * WORK_SECONDS_MAX / seconds)
         regions = []
-        for region_id in sorted(work, key=work.__getitem__, reverse=True):
+        for region_id in sorted(work, key=work.__getitem__, reverse=True)[:REPORTED_MAX]:
             peer, load = self._awake.get(region_id), explained * work[region_id] / total
-            if load >= REPORTED_LOAD_MIN * cpu.core and peer is not None and peer.is_leader:
-                is_cut = cpu.is_saturated and load >= CUT_SHARE_MIN * cpu.load
+            if (cpu.is_busy or load >= REPORTED_LOAD_MIN * cpu.core) and peer is not None and peer.is_leader:
+                is_cut = cpu.is_busy and load >= CUT_SHARE_MIN * cpu.load
                 found = RegionLoad(region_id, peer.region.epoch.version, load, writes[region_id] / work[region_id])
                 found = replace(found, keys_per_s=keys[region_id] / seconds)
                 if explained < cpu.load:
                     regions.append(replace(found, obstacle=Obstacle.UPKEEP))
                 else:
                     regions.append(_with_cuts(found, peer.region, samples[region_id], is_cut=is_cut))
-        return replace(cpu, regions=tuple(regions))
+        steps = sum(period.steps for period in self._periods)
+        fixed = min(cpu.load * steps / max(steps + total / STEP_WORK, 1), steps * STEP_SECONDS_MAX / seconds)
+        return replace(cpu, regions=tuple(regions), step_share=fixed / cpu.load if fixed else 0.0)
 
     def _keep_for_heat_map(self, samples: list[Sample], stride: int) -> None:
         by_region: dict[RegionId, list[Sample]] = defaultdict(list)

@@ -10,10 +10,12 @@ from flaredb.store.state import StoreState
 
 
 def with_split_sizes(stats: StoreStats, store: StoreState) -> StoreStats:
-    """The store heartbeat with the sizes up to which regions may be merged."""
+    """The store heartbeat with the sizes at which regions split, and up to which they may be merged."""
     if not store.config.coprocessor.region_split_size_bytes:
         return replace(stats, split_size_bytes=NO_SPLITS, split_keys=NO_SPLITS)
     limits = lasting_limits(store.config.coprocessor, sum(peer.stats.size_bytes for peer in store.peers.values()))
+    now = store.split_checks.limits
+    stats = replace(stats, max_size_bytes=now.max_size_bytes, max_keys=now.max_keys)
     return replace(stats, split_size_bytes=limits.region_split_size_bytes, split_keys=limits.split_keys)
 
 

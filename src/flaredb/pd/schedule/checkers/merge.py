@@ -7,7 +7,7 @@ from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.cluster.settings import ScheduleConfig
 from flaredb.pd.schedule.builder import BuildError
 from flaredb.pd.schedule.checkers.finding import Finding
-from flaredb.pd.schedule.loads import calm_time_ms
+from flaredb.pd.schedule.load.veto import allows_merge
 from flaredb.pd.schedule.merges import bound_between, merge_operator
 from flaredb.pd.schedule.operator import Kind, Priority
 from flaredb.pd.schedule.space import low_space
@@ -29,11 +29,7 @@ def check(view: View, record: RegionRecord) -> Finding | None:
     if not targets or not _is_quiet(view, record):
         return None
     for target in sorted(targets, key=lambda each: (roles(each) != roles(record), each.approximate_size_bytes)):
-        if (
-            _is_quiet(view, target)
-            and _have_little_load(view, record, target)
-            and _is_placed_as_well(view, record, target)
-        ):
+        if _is_quiet(view, target) and _is_placed_as_well(view, record, target):
             try:
                 operator = merge_operator(view, record, target, Priority.BALANCE)
             except BuildError:
@@ -42,24 +38,25 @@ def check(view: View, record: RegionRecord) -> Finding | None:
     return None
 
 
+def merge_limits(view: View) -> tuple[int, int]:
+    """The most bytes and keys of a region that is merged; no bytes if none is."""
+    config, (split_bytes, split_keys) = view.config, view.split_sizes()
+    bytes_max = config.max_merge_region_size * MIB if config.merge_schedule_limit else 0
+    return min(bytes_max, split_bytes // SIZE_FACTOR), min(config.max_merge_region_keys, split_keys // SIZE_FACTOR)
+
+
 def merge_targets(view: View, record: RegionRecord) -> list[RegionRecord]:
-    """The neighbours into which the region may be merged, sooner or later, by their sizes and bounds."""
-    config = view.config
-    if not config.max_merge_region_size or not config.merge_schedule_limit:
+    """The neighbours into which the region may be merged, by their sizes, bounds and loads."""
+    bytes_max, keys_max = merge_limits(view)
+    if not bytes_max or record.approximate_size_bytes > bytes_max or record.approximate_keys > keys_max:
         return []
     split_bytes, split_keys = view.split_sizes()
-    bytes_max, keys_max = config.max_merge_region_size * MIB, config.max_merge_region_keys
-    if not split_bytes or record.approximate_size_bytes > bytes_max or record.approximate_keys > keys_max:
-        return []
-    is_small = (
-        record.approximate_size_bytes <= split_bytes // SIZE_FACTOR
-        and record.approximate_keys <= split_keys // SIZE_FACTOR
-    )
+    merged_bytes_max = min(SIZE_FACTOR * view.config.max_merge_region_size * MIB, split_bytes)
     return [
         target
-        for target in (_neighbours(view, record) if is_small or view.loads.splits else ())
-        if (is_small or bound_between(record, target) in view.loads.splits)
-        and record.approximate_size_bytes + target.approximate_size_bytes <= min(SIZE_FACTOR * bytes_max, split_bytes)
+        for target in _neighbours(view, record)
+        if allows_merge(view, record, target)
+        and record.approximate_size_bytes + target.approximate_size_bytes <= merged_bytes_max
         and record.approximate_keys + target.approximate_keys <= split_keys
         and not _is_spared(view, bound_between(record, target))
     ]
@@ -79,17 +76,6 @@ def _is_quiet(view: View, record: RegionRecord) -> bool:
         and not view.is_busy(record.region.id)
         and len(record.region.peers) == view.replication.max_replicas
         and view.splits.age_ms(record.region.id, view.now_ms) >= view.config.split_merge_interval_ms
-    )
-
-
-def _have_little_load(view: View, record: RegionRecord, target: RegionRecord) -> bool:
-    """The parts of a split by load are judged by CPU time alone, so they merge again although they have requests."""
-    split = view.loads.splits.get(bound_between(record, target))
-    calm_ms = calm_time_ms(view.config.split_merge_interval_ms, split.repeats if split is not None else 0)
-    return all(
-        view.loads.is_calm(each.region.id, view.now_ms, calm_ms)
-        and (split is not None or each.region.id not in view.hot)
-        for each in (record, target)
     )
 
 

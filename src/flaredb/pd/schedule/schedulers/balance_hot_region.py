@@ -1,70 +1,105 @@
-"""Spreads the requests over the stores: relieves saturated stores, and moves leaders of hot regions apart."""
+"""Evens out the stores' CPU time, in rounds: it plans, splits and moves, and waits for reports of the result."""
 
 from __future__ import annotations
 
-from flaredb.model.ids import StoreId
-from flaredb.pd.cluster.region_tree import RegionRecord
-from flaredb.pd.schedule.filters import BALANCE_TARGET, LEADER_SOURCE, leader_target_refusal, refusal
-from flaredb.pd.schedule.hot_regions import Load
-from flaredb.pd.schedule.operator import Operator, Priority
-from flaredb.pd.schedule.schedulers.base import Outcome, best_leader_target, transfer_operator
-from flaredb.pd.schedule.schedulers.relieve_stores import TRANSFER_DESC, relieve
-from flaredb.pd.schedule.view import View
+from collections.abc import Generator, Iterator
 
-GAIN_MIN = 1.8
-"""How many times a region's load its store must be ahead of the new one. At 2, both have the same load afterwards; the
-difference allows for loads that change a little, so that a leader does not move back."""
+from flaredb.model.cpu_load import WINDOW_MS
+from flaredb.model.ids import RegionId, StoreId
+from flaredb.pd.schedule.load.changes import Changes
+from flaredb.pd.schedule.load.plan import LoadPlan
+from flaredb.pd.schedule.load.usages import Usages
+from flaredb.pd.schedule.schedulers.base import Outcome
+from flaredb.pd.schedule.view import EXAMINED_MAX, View
 
-Hot = tuple[Load, RegionRecord]
+ALL_HEARD_MS = 11_000
+"""Within this time every store sends a heartbeat. A store must be uneven for so long, so a burst changes nothing."""
+
+ROUND_MS_MAX = 60_000
+"""The next round waits no longer for a large copy. It leaves the stores of that copy alone."""
+
+POLL_MS = 500
 
 
 class BalanceHotRegion:
-    """Makes one change at a time, by weights and leader-zones as balance-leader, which leaves hot regions to it."""
+    """A busy store gives leaders away. Replicas are copied and regions split only for a saturated one."""
 
     name = "balance-hot-region-scheduler"
 
+    def __init__(self) -> None:
+        self._rounds: Iterator[Outcome] | None = None
+        self._ran_ms = 0
+        self._moving: dict[RegionId, set[StoreId]] = {}
+        self._changed_ms: dict[StoreId, int] = {}
+        """When a move of this scheduler was last seen to concern each store."""
+
     def schedule(self, view: View) -> Outcome:
-        """Return at most one operator: for a saturated store, or the hottest region that makes stores more alike."""
-        if operator := relieve(view):
-            return Outcome([operator])
-        hot: list[Hot] = []
-        loads: dict[StoreId, float] = {store.meta.id: 0.0 for store in view.stores}
-        for region_id, load in view.hot:
-            record = view.regions.by_id(region_id)
-            if record is None or record.leader is None:
-                continue
-            if view.is_busy(region_id):
-                return Outcome([], f"region {region_id}, which is hot, is being changed")
-            loads[record.leader.store_id] += load.keys_per_s
-            if record.is_healthy() and not view.is_placed_by_load(record):
-                hot.append((load, record))
-        hot.sort(key=lambda item: (-item[0].keys_per_s, item[1].region.id))
-        for load, record in hot:
-            operator = _transfer(view, load.keys_per_s, record, loads)
-            if operator is not None:
-                return Outcome([operator])
-        return Outcome(
-            [], "the load of hot regions is balanced, as far as their replicas allow" if hot else "no region is hot"
-        )
+        """Go on with the round. After a pause of scheduling, its plan is out of date."""
+        if self._rounds is None or view.now_ms - self._ran_ms > 2 * ALL_HEARD_MS:
+            self._rounds = self._run(view)
+        self._ran_ms = view.now_ms
+        for region_id, stores in list(self._moving.items()):
+            self._changed_ms |= dict.fromkeys(stores, view.now_ms)
+            if not view.is_busy(region_id):
+                del self._moving[region_id]
+        return next(self._rounds)
 
+    def _run(self, view: View) -> Iterator[Outcome]:
+        summary = ""
+        while True:
+            uneven, saturated = _uneven_stores(view)
+            until_ms = view.now_ms + ALL_HEARD_MS
+            if not uneven:
+                summary = ""
+                yield Outcome([], "no busy store has clearly more load than the others")
+            while uneven and view.now_ms < until_ms:
+                yield Outcome([], summary or "it waits whether the load lasts", again_ms=until_ms - view.now_ms)
+                still = _uneven_stores(view)
+                uneven, saturated = uneven & still[0], saturated & still[1]
+            while uneven and (plan := (yield from self._plan(view, uneven, saturated))):
+                yield from self._carry_out(view, Changes(view, plan))
+                uneven, saturated = _uneven_stores(view)
+            summary = f"no split or move would relieve store {min(uneven)}" if uneven else ""
 
-def _transfer(view: View, keys_per_s: float, record: RegionRecord, loads: dict[StoreId, float]) -> Operator | None:
-    assert record.leader is not None
-    source = view.store(record.leader.store_id)
-    if source is None or refusal(LEADER_SOURCE, view, source):
+    def _plan(
+        self, view: View, uneven: set[StoreId], saturated: set[StoreId]
+    ) -> Generator[Outcome, None, LoadPlan | None]:
+        for stores, may_copy in (saturated, True), (uneven, False):
+            if stores:
+                plan, until = LoadPlan(view, self._unsettled(view), may_copy=may_copy), view.examined + EXAMINED_MAX
+                for _ in plan.search():
+                    if view.examined >= until:
+                        yield Outcome(is_unfinished=True)
+                        until = view.examined + EXAMINED_MAX
+                if plan.relieves(stores & plan.before.cpus.keys()):
+                    return plan
         return None
-    is_remote, weights = view.locations().is_remote, view.settings.weights
 
-    def takes(store_id: StoreId) -> bool:
-        is_alike = is_remote(store_id) == is_remote(source.meta.id)
-        has_time = not view.loads.is_saturated(store_id)  # it may be busy as a follower, which keys do not show
-        return is_alike and has_time and not leader_target_refusal(view, store_id, BALANCE_TARGET)
+    def _carry_out(self, view: View, changes: Changes) -> Iterator[Outcome]:
+        view.spreading_until_ms = view.now_ms + 2 * ROUND_MS_MAX
+        while changes.waiting or (
+            self._moving.keys() & changes.begun and view.now_ms - changes.began_ms < ROUND_MS_MAX
+        ):
+            if operator := changes.next_operator():
+                self._moving[operator.region_id] = changes.begun[operator.region_id]
+                yield Outcome([operator], again_ms=5)
+            else:
+                yield Outcome([], "regions are being split or moved by load", again_ms=POLL_MS)
+        # Throughput has changed, and with it the load of every store.
+        since_ms = view.now_ms + WINDOW_MS
+        while view.now_ms < since_ms + ALL_HEARD_MS and any(
+            (store.heard_at_ms or 0) < since_ms and view.is_live(store.meta.id) for store in view.stores
+        ):
+            yield Outcome([], "it waits for the stores to report their new load", again_ms=POLL_MS)
 
-    def load_after(store_id: StoreId) -> float:
-        return (loads[store_id] + keys_per_s) / weights(store_id)[0]
+    def _unsettled(self, view: View) -> set[StoreId]:
+        """The stores whose last reports count work that has been moved since."""
+        heard = {store.meta.id: store.heard_at_ms or 0 for store in view.stores}
+        return {at for at, at_ms in self._changed_ms.items() if heard.get(at, 0) < at_ms + WINDOW_MS}
 
-    target = best_leader_target(record, load_after, takes)
-    left = (loads[source.meta.id] - (GAIN_MIN - 1) * keys_per_s) / weights(source.meta.id)[0]
-    if target is None or left < load_after(target):
-        return None
-    return transfer_operator(view, record, target, TRANSFER_DESC, Priority.BALANCE)
+
+def _uneven_stores(view: View) -> tuple[set[StoreId], set[StoreId]]:
+    """All of them, and those that are saturated."""
+    usages = Usages(view)
+    uneven = set(filter(usages.is_uneven, usages.cpus))
+    return uneven, {at for at in uneven if usages.cpus[at].is_saturated}

@@ -1,13 +1,15 @@
-"""Balances the number of leaders per store, by the stores' weights. Hot regions are left to balance-hot-region."""
+"""Balances the number of leaders per store, by the stores' weights, as far as their load allows."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import partial
 
 from flaredb.model.ids import StoreId
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.cluster.store_tally import RegionSet
 from flaredb.pd.schedule.filters import BALANCE_TARGET, LEADER_SOURCE, refusal
+from flaredb.pd.schedule.load.veto import allows_move
 from flaredb.pd.schedule.operator import Kind, Operator, Priority
 from flaredb.pd.schedule.schedulers.base import (
     TOLERANCE,
@@ -96,18 +98,18 @@ class _Run:
             record = view.regions.by_id(region_id) if region_id is not None else None
             if record is None:
                 return None
-            if view.is_busy(record.region.id) or record.region.id in view.hot or not record.is_healthy():
+            if view.is_busy(record.region.id) or record.leader is None or not record.is_healthy():
                 continue
-            if view.is_placed_by_load(record):
+            source = record.leader.store_id
+            target = best_leader_target(record, self._taking.get, partial(self._takes, record, source, wanted))
+            if target is None:
                 continue
-            target = wanted or best_leader_target(record, self._taking.get, self._taking.__contains__)
-            if target is None or not self._is_better(record, target):
-                continue
-            operator = transfer_operator(view, record, target, DESC, Priority.BALANCE)
+            cause = f"they led {len(view.tally(source).leaders)} and {len(view.tally(target).leaders)} regions"
+            operator = transfer_operator(view, record, target, DESC, Priority.BALANCE, cause)
             if operator is not None:
                 return operator
         return None
 
-    def _is_better(self, record: RegionRecord, target: StoreId) -> bool:
-        assert record.leader is not None
-        return self._giving.get(record.leader.store_id, 0.0) > self._taking[target]
+    def _takes(self, record: RegionRecord, source: StoreId, wanted: StoreId | None, target: StoreId) -> bool:
+        is_better = target in self._taking and self._giving.get(source, 0.0) > self._taking[target]
+        return wanted in (None, target) and is_better and allows_move(self._view, record, source, target)

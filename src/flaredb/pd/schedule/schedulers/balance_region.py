@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from dataclasses import replace
 from itertools import takewhile
 
 from flaredb.model.cluster import StoreState
@@ -12,6 +13,7 @@ from flaredb.pd.cluster.stores import StoreRecord
 from flaredb.pd.schedule.builder import BuildError
 from flaredb.pd.schedule.checkers.merge import merge_targets
 from flaredb.pd.schedule.filters import REGION_SOURCE, lasting_refusal, limit_refusal, passing_refusal, refusal
+from flaredb.pd.schedule.load.veto import allows_leaving, allows_move
 from flaredb.pd.schedule.operator import Influence, Kind, Operator, Priority
 from flaredb.pd.schedule.placement import region_score
 from flaredb.pd.schedule.planning import planned
@@ -30,6 +32,8 @@ different sizes end up nearly that far apart, and would otherwise take small one
 
 LARGE_MIB = 256
 """What a region has beyond this size counts by two thirds, or a new store would lack two of a few large regions."""
+
+_LOAD_FIRST = "sizes differ, but further moves would make the load uneven"
 
 
 class BalanceRegion:
@@ -88,6 +92,7 @@ class _Run:
         tolerated_mib = view.config.tolerant_size_ratio * average_mib or TOLERATED_REGIONS * _counted_mib(average_mib)
         self._margin_mib = max(1.0, TOLERANCE * total_mib / len(scores) / 2, tolerated_mib / 2)
         """The least by which a move must even out each of its two stores."""
+        self._average_load = view.loads.total_kept(view.replication.max_replicas) / len(scores)
         self._targets = sorted(scores, key=lambda store_id: (scores[store_id], store_id))
         self._obstacles: dict[tuple[StoreId, float], str] = {}
         """Why a store takes no replica of a certain cost just now. Many sources ask about the same few stores."""
@@ -114,7 +119,8 @@ class _Run:
                 continue
             if view.is_busy(record.region.id) or (_is_empty(record) and merge_targets(view, record)):
                 continue
-            if view.is_placed_by_load(record):
+            if not allows_leaving(view, record, source.meta.id, self._average_load):
+                self.why_not = self.why_not or _LOAD_FIRST
                 continue
             operator = self._move(source, record, targets)
             if operator is not None:
@@ -141,6 +147,9 @@ class _Run:
             target = view.stores.get(target_id)
             reason = self._obstacle(target, record)
             if (reason and self.why_not) or lasting_refusal(view, record, target, source.meta.id):
+                continue
+            if not _load_allows(view, record, source.meta.id, target_id):
+                self.why_not = self.why_not or _LOAD_FIRST
                 continue
             if reason:
                 self.why_not = f"store {target_id} could take a replica, but {reason}"
@@ -176,11 +185,18 @@ class _Run:
     def _planned(self, source: StoreId, target: StoreId, record: RegionRecord) -> Operator | None:
         wanted = roles(record)
         wanted[target] = wanted.pop(source)
+        cause = f"they held {self._view.tally(source).peer_mib} and {self._view.tally(target).peer_mib} MiB"
         try:
-            return planned(self._view, record, DESC, wanted, Priority.BALANCE)
+            return replace(planned(self._view, record, DESC, wanted, Priority.BALANCE), cause=cause)
         except BuildError as error:
             self.why_not = f"region {record.region.id} cannot move: {error}"
             return None
+
+
+def _load_allows(view: View, record: RegionRecord, source: StoreId, target: StoreId) -> bool:
+    """If the leader's replica moves, any of the others may lead afterwards."""
+    heirs = roles(record).keys() - {source} if record.region.id in view.tally(source).leaders else ()
+    return all(allows_move(view, record, source, at) for at in (target, *heirs))
 
 
 def _counted_mib(size_mib: float) -> float:

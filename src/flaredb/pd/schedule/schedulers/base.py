@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from dataclasses import field
+from dataclasses import field, replace
 from typing import Any, Protocol
 
 from flaredb.lazy_dataclasses import dataclass
@@ -34,6 +34,9 @@ class Outcome:
     is_unfinished: bool = False
     """The search has stopped early, and goes on in the next run."""
 
+    again_ms: int | None = None
+    """The longest time until the next run."""
+
 
 class Scheduler(Protocol):
     """Runs from time to time and looks for a better balance."""
@@ -45,11 +48,11 @@ class Scheduler(Protocol):
 
 
 def transfer_operator(
-    view: View, record: RegionRecord, target: StoreId, desc: str, priority: Priority
+    view: View, record: RegionRecord, target: StoreId, desc: str, priority: Priority, cause: str
 ) -> Operator | None:
     """An operator that only transfers the leader; None if that is not safe now."""
     try:
-        return planned(view, record, desc, roles(record), priority, leader=target)
+        return replace(planned(view, record, desc, roles(record), priority, leader=target), cause=cause)
     except BuildError:
         return None
 

@@ -46,7 +46,9 @@ class EvictLeader:
                 if target is None:
                     stuck = f"no other store can lead region {region_id}"
                     continue
-                operator = transfer_operator(view, record, target, DESC, Priority.REPAIR)
+                operator = transfer_operator(
+                    view, record, target, DESC, Priority.REPAIR, f"store {store_id} is to lead nothing"
+                )
                 if operator is not None:
                     outcome.operators.append(operator)
                 if len(outcome.operators) >= BATCH:

@@ -73,7 +73,7 @@ class Schedulers:
         for _, entry in sorted(self._entries.items(), key=lambda item: (item[1].next_ms, item[0])):
             if entry.next_ms > view.now_ms or view.examined >= until:
                 return
-            admitted = 0
+            admitted, again_ms = 0, None
             if entry.resume_at_ms <= wall_ms:
                 entry.paused_at_ms = entry.resume_at_ms = 0
                 outcome = entry.scheduler.schedule(view)
@@ -85,10 +85,10 @@ class Schedulers:
                     reason = view.controller.add(operator)
                     admitted += not reason
                     refused = reason or refused
-                entry.summary = outcome.summary or refused
+                entry.summary, again_ms = outcome.summary or refused, outcome.again_ms
             entry.did_something = bool(admitted)
             entry.interval_ms = BUSY_INTERVAL_MS if admitted else min(IDLE_INTERVAL_MS, entry.interval_ms * _BACKOFF)
-            entry.next_ms = view.now_ms + entry.interval_ms
+            entry.next_ms = view.now_ms + min(entry.interval_ms, again_ms or entry.interval_ms)
 
     # ------------------------------------------------------------ by people
 
@@ -129,6 +129,8 @@ class Schedulers:
                 del self._entries[head]
         elif name in self._entries:
             del self._entries[name]
+            if name == BalanceHotRegion.name:
+                self._view.loads.forget_all()
         else:
             raise _unknown(name, tuple(sorted(self._entries)))
         self._save()

@@ -11,9 +11,11 @@ from aiohttp import web
 from flaredb.model.ids import StoreId
 from flaredb.model.region import Peer, PeerRole
 from flaredb.pd.cluster.region_tree import RegionRecord
-from flaredb.pd.schedule.hot_regions import HOT_KEYS_PER_S
 from flaredb.server.pd.pages.answers import API, json_answer
 from flaredb.server.pd.pages.api import PdApi
+
+HOT_KEYS_PER_S = 500
+"""From so many keys in a second, a region is listed as hot."""
 
 READ, WRITE = "read", "write"
 

@@ -1,7 +1,7 @@
 """Stores and regions that obey PD's orders: a model small enough to be obviously right, driven by virtual time.
 
 It insists on what real groups insist on: orders at the exact epoch, a living quorum of every configuration, no removal
-of a leader. An order that breaks that, though PD could have known better, fails the test at once.
+of a leader. An order that breaks that, though PD could have known better, fails the run at once.
 """
 
 from __future__ import annotations
@@ -12,7 +12,8 @@ from random import Random
 from typing import Any
 
 from flaredb.engine.memory import MemoryEngine
-from flaredb.model.cluster import DownPeer, RegionHeartbeat, StoreStats
+from flaredb.model.bounds import bound_hash
+from flaredb.model.cluster import DownPeer, RegionHeartbeat, StoreMeta, StoreProcess, StoreStats
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.orders import (
     ChangeKind,
@@ -42,12 +43,12 @@ from flaredb.pd.cluster.messages import (
 from flaredb.pd.cluster.schedule_messages import SendOrder
 from flaredb.pd.cluster.settings import ReplicationConfig, ScheduleConfig
 from flaredb.pd.core import PdCore
-from tests.pd.helpers import WALL_MS, store
 
 V, L = PeerRole.VOTER, PeerRole.LEARNER
 INCOMING, DEMOTING = PeerRole.INCOMING_VOTER, PeerRole.DEMOTING_VOTER
 MIB = 1024 * 1024
 TICK_MS = 100
+WALL_MS = 1_700_000_000_000
 UNLIMITED = 100_000_000.0
 
 
@@ -77,6 +78,8 @@ class FakeRegion:
     leaderless_since: int | None = None
     must_report: bool = True
     reported_at_ms: int = 0
+    fields: dict[str, Any] = field(default_factory=dict)
+    """Of its heartbeat."""
 
 
 class FakeCluster:
@@ -102,6 +105,14 @@ class FakeCluster:
         self.heartbeat_ms = 10_000
         """How often a region without changes is reported."""
 
+        self.store_heartbeat_ms = 1_000
+        self.scan_ms = TICK_MS
+        """How often every region is looked at. In between only those are that an order has changed."""
+
+        self._changing: dict[int, FakeRegion] = {}
+        self.release = ""
+        """Of the stores. PD merges only beside one that it knows."""
+
         self.lose_every = 0
         """Lose every n-th order; 0: none."""
 
@@ -111,7 +122,8 @@ class FakeCluster:
         made = self.stores.setdefault(store_id, FakeStore(store_id, tuple(labels)))
         made.fields.setdefault("capacity_bytes", 1024**4)
         made.fields.setdefault("available_bytes", 1024**4)
-        assert self.ask(PutStore(store(store_id, labels=tuple(labels)))) is None
+        meta = StoreMeta(StoreId(store_id), f"127.0.0.1:{20_000 + store_id}", version="6.5.0", labels=made.labels)
+        assert self.ask(PutStore(meta, StoreProcess(0, 0, self.release))) is None
         self.report_store(made)
 
     def start_regions(self, sizes_mib: list[int]) -> None:
@@ -166,22 +178,29 @@ class FakeCluster:
         return self.now_ms - start_ms
 
     def tick(self) -> None:
-        self.now_ms += TICK_MS
+        end_ms = self.now_ms + TICK_MS
+        while (due_ms := self.core.next_deadline_ms()) is not None and max(due_ms, self.now_ms + 1) < end_ms:
+            self.now_ms = max(due_ms, self.now_ms + 1)
+            self.step()
+        self.now_ms = end_ms
         orders, self.orders = self.orders, []
         for sent in orders:
             self.order_log.append(sent.order)
             if self.lose_every and len(self.order_log) % self.lose_every == 0:
                 continue
             self._obey(sent)
-        for fake in self.stores.values():
-            if fake.alive and self.now_ms % 1_000 == 0:
+        for fake in self.stores.values() if self.now_ms % 1_000 == 0 else ():
+            if fake.alive and (self.now_ms + 1_000 * fake.id) % self.store_heartbeat_ms == 0:
                 self.report_store(fake)
-        for made in list(self.regions.values()):
+        looked_at, self._changing = self._changing if self.now_ms % self.scan_ms else self.regions, {}
+        for made in [each for region_id, each in looked_at.items() if region_id in self.regions]:
             self._elect(made)
             self._catch_up(made)
             due = made.must_report or self.now_ms - made.reported_at_ms >= self.heartbeat_ms
             if due and self.stores[made.leader.store_id].alive:
                 self._report(made)
+            if made.must_report or made.catches_up_at:
+                self._changing[made.region.id] = made
         deadline_ms = self.core.next_deadline_ms()
         if deadline_ms is not None and deadline_ms <= self.now_ms:
             self.step()
@@ -256,6 +275,7 @@ class FakeCluster:
             case MergeInto(target) if self.regions[target.id].region == target:
                 self._merge(self.regions.pop(made.region.id).region, self.regions[target.id])
         made.must_report = True
+        self._changing[order.region_id] = made
 
     def _change(self, made: FakeRegion, changes: Any) -> None:
         region = made.region
@@ -293,17 +313,21 @@ class FakeCluster:
         elif known is None:
             assert all(other.store_id != peer.store_id for other in peers.values())
             peers[peer.id] = Peer(peer.id, peer.store_id, L)
-            made.catches_up_at[peer.id] = self.now_ms + self.copy_ms
+            made.catches_up_at[peer.id] = self._begin_copy(made, peer.store_id)
         else:
             assert joint
             assert peer.id != made.leader.id
             peers[peer.id] = replace(known, role=DEMOTING)
 
+    def _begin_copy(self, _made: FakeRegion, _store_id: int, /) -> int:
+        """When the new replica will keep up."""
+        return self.now_ms + self.copy_ms
+
     def _split(self, made: FakeRegion, policy: SplitPolicy, keys: tuple[bytes, ...]) -> None:
         region = made.region
         assert policy == SplitPolicy.USEKEY
         assert all(region.contains(key) and key != region.start_key for key in keys)
-        ids = self.ask(AskBatchSplit(region, len(keys)))
+        ids = self.ask(AskBatchSplit(region, len(keys), tuple(map(bound_hash, keys))))
         if isinstance(ids, PdError):
             return
         epoch = RegionEpoch(region.epoch.version + len(keys), region.epoch.conf_ver)
@@ -320,6 +344,7 @@ class FakeCluster:
                 for peer, peer_id in zip(region.peers, new.peer_ids, strict=True)
                 if peer.id in made.catches_up_at
             }
+            self._changing[new.region_id] = self.regions[new.region_id]
             results.append(piece)
         made.region = replace(region, start_key=keys[-1], epoch=epoch)
         made.size_mib = max(1, made.size_mib // (len(keys) + 1))
@@ -330,6 +355,7 @@ class FakeCluster:
         epoch = RegionEpoch(max(left.epoch.version, right.epoch.version) + 1, target.region.epoch.conf_ver)
         target.region = replace(target.region, start_key=left.start_key, end_key=right.end_key, epoch=epoch)
         target.must_report = True
+        self._changing[target.region.id] = target
 
     def _elect(self, made: FakeRegion) -> None:
         if self.stores[made.leader.store_id].alive:
@@ -357,9 +383,19 @@ class FakeCluster:
 
     # ------------------------------------------------------------ reports
 
+    def _region_count(self, store_id: int, /) -> int:
+        return len(self.peers_on(store_id))
+
     def report_store(self, fake: FakeStore) -> None:
-        count = len(self.peers_on(fake.id))
-        self.step(Called("store", ReportStore(StoreStats(StoreId(fake.id), region_count=count, **fake.fields))))
+        count = self._region_count(fake.id)
+        self.step(
+            Called(
+                "store",
+                ReportStore(
+                    StoreStats(StoreId(fake.id), region_count=count, **fake.fields), StoreProcess(0, 0, self.release)
+                ),
+            )
+        )
 
     def _report(self, made: FakeRegion) -> None:
         is_new = self.now_ms < made.fresh_until_ms
@@ -378,6 +414,7 @@ class FakeCluster:
             [DownPeer(peer, (self.now_ms - self.stores[peer.store_id].died_at_ms) // 1000) for peer in silent],
             [peer for peer in made.region.peers if peer.id in made.catches_up_at or (is_new and peer != made.leader)],
             approximate_size_bytes=made.size_mib * MIB,
+            **made.fields,
         )
         self.step(Called("region", ReportRegion(beat)))
 

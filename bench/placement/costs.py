@@ -1,0 +1,75 @@
+"""What requests cost the model's stores, and the rate at which callers that wait for each response are served.
+
+The costs are CPU seconds of real stores, from ``python -m bench store_costs``. A store's loop takes all requests that
+have arrived as one batch. So the more wait, the fewer steps, log entries and syncs each of them costs.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+READ, ROW_READ, READ_STEP = 30e-6, 12e-6, 390e-6
+WRITE, ROW_WRITE, ENTRY, SYNC = 73e-6, 84e-6, 290e-6, 1_350e-6
+FOLLOWED_ROW, FOLLOWED_ENTRY, FOLLOWED_SYNC = 33e-6, 80e-6, 700e-6
+STEPS_PER_SYNC, STEPS_PER_FOLLOWED_SYNC = 3.0, 1.3
+IDLE, IDLE_PER_PARTNER = 0.0055, 0.0012
+"""Cores."""
+
+
+@dataclass(slots=True, eq=False)
+class Duty:
+    """What a store has to do for one transaction, on average."""
+
+    cores: float
+    """What it has for requests, at the speed of the measured stores."""
+
+    reads: float = 0.0
+    writes: float = 0.0
+    seconds: float = 0.0
+    """Of requests and rows, which no batch saves."""
+
+    written_regions: int = 0
+    followed: list[tuple[Duty, float]] = field(default_factory=list)
+    """The leader and the writes of each region that it follows."""
+
+    cycle_s: float = 0.0
+    """From one batch to the next; 0 while the loop keeps up with single requests."""
+
+    busy: float = 0.0
+    steps_per_s: float = 0.0
+
+    def serve(self, rate: float) -> float:
+        """Find the shortest cycle that keeps up with the rate. Returns how many callers wait here."""
+        reads, writes, left = rate * self.reads, rate * self.writes, self.cores - rate * self.seconds
+        entries = sum(rate * each / (1 + rate * each * leader.cycle_s) for leader, each in self.followed)
+        kinds = (  # arrivals in a second, the queues among which they divide, and the cost and steps of a batch
+            (reads, 1, READ_STEP, 1.0),
+            (writes, max(self.written_regions, 1), ENTRY, 0.0),
+            (writes, 1, SYNC - FOLLOWED_SYNC, STEPS_PER_SYNC - STEPS_PER_FOLLOWED_SYNC),
+            (writes + entries, 1, FOLLOWED_SYNC, STEPS_PER_FOLLOWED_SYNC),
+            (entries, max(len(self.followed), 1), FOLLOWED_ENTRY, 0.0),
+        )
+        cycle_s = 0.0
+        while True:  # Newton's method, on the inverse of the batches' cost
+            spent = slope = self.steps_per_s = 0.0
+            for arrivals, queues, cost, steps in kinds:
+                batches = arrivals / (1 + arrivals * cycle_s / queues)
+                spent, slope = spent + cost * batches, slope + cost * batches**2 / queues
+                self.steps_per_s += steps * batches
+            if spent <= 1.01 * left:
+                break
+            cycle_s += spent * (spent / left - 1) / slope
+        self.cycle_s, self.busy = cycle_s, min(1.0, 1 - (left - spent) / self.cores)
+        # A request waits for half of the batch before its own.
+        return 1.5 * cycle_s * (reads + writes) + (reads * READ_STEP + writes * (SYNC + FOLLOWED_SYNC)) / self.cores
+
+
+def serve(duties: list[Duty], callers: float, demand: float = float("inf")) -> float:
+    """The transactions a second, up to ``demand``. The duties are left with their cycles and loads at that rate."""
+    limit = min((duty.cores / duty.seconds for duty in duties if duty.seconds), default=0.0)
+    low, high = 0.0, min(limit, demand)
+    leaders_first = sorted(duties, key=lambda duty: -duty.writes)
+    for _ in range(9):
+        rate = (low + high) / 2
+        low, high = (rate, high) if sum(duty.serve(rate) for duty in leaders_first) < callers else (low, rate)
+    return rate

@@ -1,0 +1,93 @@
+"""How PD spreads load, by simulation: python -m bench placement [SCENARIO ...] [--hosts 3x16] [--work puts] [--zones].
+
+Without a scenario it runs those of the published table, with and without zones. model.py says what is modelled.
+"""
+
+from __future__ import annotations
+
+import argparse
+import re
+from collections.abc import Iterator
+from itertools import product
+from pathlib import Path
+
+from bench.harness.reporting import Table
+from bench.placement.model import Model
+from bench.placement.scenarios import SCENARIOS, Setup, drawn, layout
+from bench.placement.workloads import WORKS
+
+SMALL, LARGE, HUGE = (3, 4), (3, 16), (10, 20)
+PUBLISHED = [
+    *product(["ramp"], [SMALL, LARGE, HUGE], ["gets", "puts", "tenants"]),
+    *product(["pause", "steady"], [SMALL, LARGE], ["tenants"]),
+    ("night", SMALL, "tenants"),
+    *product(["warm", "slow_host", "host_down"], [SMALL, LARGE], ["mixed"]),
+    ("growth", LARGE, "transfers"),
+]
+
+
+def plot(model: Model, title: str, path: Path) -> None:
+    """Draw the rate, and each store's load, over time."""
+    from matplotlib.figure import Figure
+
+    seconds, rates, loads = zip(*model.history, strict=True)
+    minutes = [each / 60 for each in seconds]
+    figure = Figure(figsize=(8, 5), layout="constrained")
+    above, below = figure.subplots(2, sharex=True, height_ratios=(1, 2))
+    above.plot(minutes, rates, color="#d9622b")
+    above.set(title=f"{title} (simulated)", ylabel="calls a second", ylim=0)
+    below.plot(minutes, loads, linewidth=0.8)
+    below.set(xlabel="minutes", ylabel="each store's core, without\nthe fixed cost of batches", ylim=(0, 1))
+    path.parent.mkdir(parents=True, exist_ok=True)
+    figure.savefig(path)
+
+
+def _hosts(text: str) -> tuple[int, int]:
+    found = re.fullmatch(r"(\d+)x([1-9]\d*)", text)
+    if found is None or int(found[1]) < 3:
+        raise argparse.ArgumentTypeError(f"{text!r} is not three or more hosts times their stores, such as 3x16")
+    return int(found[1]), int(found[2])
+
+
+def _runs(given: argparse.Namespace) -> Iterator[tuple[str, Setup]]:
+    if given.draw:
+        yield from product(given.scenarios or ["ramp"], map(drawn, given.seeds))
+        return
+    chosen = list(product(given.scenarios, given.hosts, given.work))
+    for (name, hosts, work), zones, seed in product(
+        chosen or PUBLISHED, [given.zones] if chosen else [False, True], given.seeds
+    ):
+        yield name, Setup(layout(*hosts, zones=zones, share=given.share), work, seed, given.callers, given.mib)
+
+
+def main(argv: list[str] | None = None) -> None:
+    """Print a line and write a plot for each run."""
+    scenarios = "\n".join(f"{name:11}{each.__doc__}" for name, each in SCENARIOS.items())
+    parser = argparse.ArgumentParser(
+        description=__doc__, epilog=scenarios, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("scenarios", nargs="*", metavar="SCENARIO")
+    parser.add_argument("--hosts", nargs="+", type=_hosts, default=[SMALL], help="hosts x the stores of each; 3x4")
+    parser.add_argument("--work", nargs="+", choices=WORKS, default=["mixed"])
+    parser.add_argument("--zones", action="store_true")
+    parser.add_argument("--seeds", nargs="+", type=int, default=[1])
+    parser.add_argument("--draw", action="store_true", help="let each seed choose the hosts and the work")
+    parser.add_argument("--callers", type=int, default=0, help="calls in flight; 256 for each store")
+    parser.add_argument("--share", type=float, default=1.0, help="of a core for each store, as in bench spread")
+    parser.add_argument("--mib", type=int, default=800, help="the size of the database")
+    parser.add_argument("--plots", type=Path, default=Path("build/placement"), help="their directory")
+    given = parser.parse_args(argv)
+    if unknown := set(given.scenarios) - SCENARIOS.keys():
+        parser.error(f"there is no scenario {min(unknown)}; there are {', '.join(SCENARIOS)}")
+    if not 0.04 <= given.share <= 1 or given.callers < 0 or given.mib < 1:
+        parser.error("--share must be from 0.04 to 1, and --callers and --mib above 0")
+    table = Table("simulated:<52", "figure:>7.2f", "per s:>11,.0f", "regions:>9", "MiB copied:>12,")
+    table.print_head()
+    for name, setup in _runs(given):
+        model, figure = SCENARIOS[name](setup)
+        title = (
+            f"{name}, {setup.stores} stores{' in zones' * bool(setup.hosts[0].zone)}, {setup.work}, seed {setup.seed}"
+        )
+        table.print_row(title, figure, model.rate, len(model.regions), model.copied_mib)
+        plot(model, title, given.plots / (re.sub(r"\W+", "-", title) + ".png"))
+    print(f"The plots are in {given.plots}.")

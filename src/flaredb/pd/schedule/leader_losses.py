@@ -1,0 +1,55 @@
+"""Keeps leaders away from a store that loses them again and again, because each loss interrupts their regions."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import field
+
+from flaredb.lazy_dataclasses import dataclass
+from flaredb.model.ids import RegionId, StoreId
+
+SETTLE_MS = 10_000
+"""How long a store or a member of PD must have been well before leadership returns to it."""
+
+PAUSE_MS_MAX = 300_000
+FORGET_MS = 2 * PAUSE_MS_MAX
+
+
+@dataclass(slots=True)
+class _Losses:
+    unwell_ms: int
+    pause_ms: int = 0
+    returned: set[RegionId] = field(default_factory=set)
+    """The leaders that PD has given it since the last loss that counted."""
+
+
+class LeaderLosses:
+    """The first loss is free, as at a restart. Whenever a store loses a leader that it was given afterwards, it must be
+    well for twice as long before it gets another. All is forgotten once it has been well for FORGET_MS."""
+
+    def __init__(self) -> None:
+        self.stores: dict[StoreId, _Losses] = {}
+
+    def wait_ms(self, store_id: StoreId, now_ms: int) -> int:
+        """For how much longer the store must be well; 0 if it may get leaders."""
+        losses = self.stores.get(store_id)
+        return max(0, losses.unwell_ms + losses.pause_ms - now_ms) if losses else 0
+
+    def note_given(self, store_id: StoreId, region_id: RegionId) -> None:
+        """PD has moved the region's leader to the store."""
+        if losses := self.stores.get(store_id):
+            losses.returned.add(region_id)
+
+    def note_lost(self, store_id: StoreId, region_id: RegionId, now_ms: int) -> None:
+        """The region's leader has left the store without an order."""
+        losses = self.stores.setdefault(store_id, _Losses(now_ms))
+        if region_id in losses.returned:
+            self.stores[store_id] = _Losses(now_ms, min(PAUSE_MS_MAX, 2 * losses.pause_ms or SETTLE_MS))
+
+    def review(self, unwell: Iterable[StoreId], now_ms: int, *, is_wary: bool) -> None:
+        """Take the stores that cannot lead now. ``is_wary``: they must settle even if they have lost nothing."""
+        for store_id in unwell:
+            if is_wary or store_id in self.stores:
+                losses = self.stores.setdefault(store_id, _Losses(now_ms))
+                losses.unwell_ms, losses.pause_ms = now_ms, max(losses.pause_ms, SETTLE_MS * is_wary)
+        self.stores = {at: losses for at, losses in self.stores.items() if now_ms - losses.unwell_ms < FORGET_MS}

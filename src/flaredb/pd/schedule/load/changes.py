@@ -1,0 +1,126 @@
+"""Carries out a plan: splits its regions, and moves each part as soon as it exists and the limits allow."""
+
+from __future__ import annotations
+
+from collections import deque
+from dataclasses import replace
+
+from flaredb.model.ids import RegionId, StoreId
+from flaredb.model.orders import SplitPolicy
+from flaredb.model.region import PeerRole
+from flaredb.pd.cluster.region_loads import FOLLOWER_SHARE
+from flaredb.pd.cluster.region_tree import RegionRecord
+from flaredb.pd.schedule.builder import BuildError
+from flaredb.pd.schedule.filters import (
+    LEADER_TARGET,
+    keeps_losing_leaders,
+    lasting_refusal,
+    leader_target_refusal,
+    passing_refusal,
+)
+from flaredb.pd.schedule.load.parts import Part, is_ready, place_of
+from flaredb.pd.schedule.load.plan import LoadPlan
+from flaredb.pd.schedule.operator import Kind, Operator, Priority
+from flaredb.pd.schedule.planning import planned
+from flaredb.pd.schedule.splitter import split_operator
+from flaredb.pd.schedule.view import EXAMINED_MAX, View
+from flaredb.wire.pd_states import LoadRecord
+
+TRANSFER_DESC = "transfer-hot-leader"
+MOVE_DESC = "move-hot-region"
+
+BEGIN_MS = 20_000
+"""What has not begun in this time is left to the next plan."""
+
+
+class Changes:
+    """The cluster may change meanwhile, so each operator is checked again before it begins."""
+
+    def __init__(self, view: View, plan: LoadPlan) -> None:
+        self._view = view
+        self._usages = plan.before
+        self.began_ms = view.now_ms
+        self.waiting: deque[Part] = deque()
+        self.begun: dict[RegionId, set[StoreId]] = {}
+        """The regions that have got an operator, and the stores whose load that changes."""
+        for region in plan.regions:
+            if any(part.place != region.place for part in region.parts):
+                self.waiting += region.parts
+            else:
+                self._keep_load(region.parts[0], region.record)
+
+    def next_operator(self) -> Operator | None:
+        """The operator for one of the waiting parts, if one can begin now."""
+        view = self._view
+        if view.now_ms - self.began_ms >= BEGIN_MS:
+            self.waiting.clear()
+        for _ in range(min(len(self.waiting), EXAMINED_MAX)):
+            part = self.waiting.popleft()
+            record, whole = view.regions.by_key(part.start_key), part.whole
+            if record is None or not is_ready(view, record):
+                self.waiting.append(part)
+            elif len(whole.parts) > 1 and record.region == whole.record.region:
+                self.waiting.append(part)
+                keys = tuple(each.start_key for each in whole.parts[1:])
+                self._keep_load(whole.parts[-1], record)
+                return self._begin(part, split_operator(record, SplitPolicy.USEKEY, keys, Priority.BALANCE))
+            elif _is_as_planned(part, record):
+                self._keep_load(part, record)
+                if place_of(record) != part.place:
+                    if operator := self._move(part, record):
+                        return self._begin(part, operator)
+                    self.waiting.append(part)
+        return None
+
+    def _keep_load(self, part: Part, record: RegionRecord) -> None:
+        whole = part.whole
+        share = part.share / self._usages.cpus[whole.place.leader].core
+        following = FOLLOWER_SHARE * whole.leading * whole.load.write_share  # as later reports will count it
+        self._view.loads.keep(record.region.id, LoadRecord(share * whole.leading, share * following))
+
+    def _begin(self, part: Part, operator: Operator) -> Operator:
+        self.begun[operator.region_id] = {*part.whole.place.stores, *part.place.stores}
+        usages = self._usages
+        source = max((each.source for each in part.whole.parts if each.source), key=usages.of)
+        busy, times = usages.cpus[source].share, usages.of(source) / usages.even
+        cause = f"store {source} was {busy:.0%} busy, with {times:.1f} times the average load"
+        return replace(operator, cause=cause)
+
+    def _move(self, part: Part, record: RegionRecord) -> Operator | None:
+        view, now, place = self._view, place_of(record), part.place
+        new = [view.store(at) for at in place.stores if at not in now.stores]
+        kind, limit = (
+            (Kind.REGION, view.config.region_schedule_limit)
+            if new
+            else (Kind.LEADER, view.config.leader_schedule_limit)
+        )
+        if (
+            view.controller.count(kind) >= limit
+            or any(
+                not store or lasting_refusal(view, record, store) or passing_refusal(view, record, store)
+                for store in new
+            )
+            or view.locations().total(place.stores) < view.locations().total(now.stores)
+            or (
+                place.leader != now.leader
+                and leader_target_refusal(view, place.leader, (*LEADER_TARGET, keeps_losing_leaders))
+            )
+        ):
+            return None
+        desc, wanted = MOVE_DESC if new else TRANSFER_DESC, dict.fromkeys(place.stores, PeerRole.VOTER)
+        try:
+            if view.controller.refusal(
+                planned(view.dry(), record, desc, wanted, Priority.BALANCE, leader=place.leader)
+            ):
+                return None
+            return planned(view, record, desc, wanted, Priority.BALANCE, leader=place.leader)
+        except BuildError:
+            return None
+
+
+def _is_as_planned(part: Part, record: RegionRecord) -> bool:
+    """True if the region has the part's keys, and nothing else has changed its members."""
+    whole, region = part.whole, record.region
+    ends = [*(each.start_key for each in whole.parts[1:]), whole.record.region.end_key]
+    has_keys = (region.start_key, region.end_key) == (part.start_key, ends[whole.parts.index(part)])
+    return has_keys and place_of(record).stores == whole.place.stores

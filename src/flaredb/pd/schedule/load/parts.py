@@ -1,0 +1,160 @@
+"""The regions with load as a plan sees them, and what it costs to split one."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from dataclasses import field
+
+from flaredb.lazy_dataclasses import dataclass
+from flaredb.model.cluster import NO_SPLITS
+from flaredb.model.cpu_load import Cut, Obstacle, RegionLoad
+from flaredb.model.ids import StoreId
+from flaredb.model.region import PeerRole
+from flaredb.pd.cluster.region_loads import FOLLOWER_SHARE
+from flaredb.pd.cluster.region_tree import RegionRecord
+from flaredb.pd.schedule.load.usages import LOAD_MIN, UNEVEN, Usages, Work
+from flaredb.pd.schedule.view import View, voter_stores
+
+BATCH_COST = 0.5
+"""Writes take this much more CPU time once the only region is split, because fewer share a log entry. The cost falls
+quickly with the region's share of all writes."""
+
+SPANNING_COST = 3.0
+"""A store says what one bound adds, by requests with keys on both sides. The splits that follow, and the locks of a
+second phase, make that so many times as much."""
+
+_OBSTACLES = {
+    Obstacle.NONE: "it has too small a share of its store's load",
+    Obstacle.SERIAL: "its requests come one after the other, so a second core would not speed them up",
+    Obstacle.ONE_KEY: "most of its requests go to one key",
+    Obstacle.APPENDS: "its requests move along the keys, as appends do, so one part would get them all",
+    Obstacle.SPANNING: "too many of its requests have keys on both sides of any bound",
+    Obstacle.UPKEEP: "its store's CPU time goes to upkeep, or to a few very long requests",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Place:
+    """The stores of a region's voters, in ascending order, and the one that leads."""
+
+    stores: tuple[StoreId, ...]
+    leader: StoreId
+
+    @property
+    def followers(self) -> list[StoreId]:
+        """The other stores."""
+        return [at for at in self.stores if at != self.leader]
+
+
+@dataclass(slots=True, eq=False)
+class Part:
+    """A region, or the keys of it from ``start_key`` to the next part."""
+
+    whole: LoadedRegion
+    start_key: bytes
+    low: float
+    high: float
+    """The shares of the region's work that lie below its start and its end."""
+
+    place: Place
+    source: StoreId | None = None
+    """The first store that the plan has relieved of it."""
+
+    @property
+    def share(self) -> float:
+        """Its work, relative to that of the region before the plan."""
+        return (self.high - self.low) * self.whole.factor
+
+
+@dataclass(slots=True, eq=False)
+class LoadedRegion:
+    """A region in its leader's last report."""
+
+    record: RegionRecord
+    load: RegionLoad
+    place: Place
+    leading: float
+    following: float
+    """Cores of the leader, and of each follower."""
+
+    batch_factor: float = 1.0
+    factor: float = 1.0
+    """By this the plan's splits multiply its work."""
+
+    parts: list[Part] = field(default_factory=list)
+
+    def split_factor(self, cut: Cut) -> float:
+        """The factor by which a split there multiplies its work."""
+        return self.batch_factor * (1 + SPANNING_COST * cut.added)
+
+
+def place_of(record: RegionRecord) -> Place:
+    """Pre: the leader is known."""
+    assert record.leader is not None
+    return Place(tuple(sorted(voter_stores(record))), record.leader.store_id)
+
+
+def loaded_regions(view: View, usages: Usages) -> list[LoadedRegion]:
+    """The regions in the stores' reports that still have that leader and range, each as one part."""
+    regions = []
+    followed: Work = defaultdict(float)
+    for store_id, cpu in usages.cpus.items():
+        for load in cpu.regions:
+            record = view.regions.by_id(load.region_id)
+            if (
+                record
+                and load.region_id in view.tally(store_id).leaders
+                and record.region.epoch.version == load.version
+            ):
+                leading = load.load * (1 - cpu.step_share)
+                regions.append(LoadedRegion(record, load, place_of(record), leading, leading * load.write_share))
+                for at in regions[-1].place.followers:
+                    followed[at] += regions[-1].following
+    # What a store does not spend on the regions that it leads, it spends on the writes that it follows.
+    shares = {
+        at: max(cpu.load - sum(each.load for each in cpu.regions), 0.0) * (1 - cpu.step_share) / followed[at]
+        for at, cpu in usages.cpus.items()
+        if followed[at]
+    }
+    writes = max(sum(region.following for region in regions), LOAD_MIN)
+    for region in regions:
+        region.batch_factor = 1 + BATCH_COST * region.load.write_share * (region.following / writes) ** 2
+        region.following *= min([FOLLOWER_SHARE, *(shares[at] for at in region.place.followers if at in shares)])
+        region.parts = [Part(region, region.record.region.start_key, 0.0, 1.0, region.place)]
+    return regions
+
+
+def is_ready(view: View, record: RegionRecord) -> bool:
+    """True if nothing changes the region, and all its replicas vote and keep up, apart from those on silent stores."""
+    weak = (*record.pending_peers, *(down.peer for down in record.down_peers))
+    return (
+        record.is_reported
+        and not view.is_busy(record.region.id)
+        and all(peer.role == PeerRole.VOTER for peer in record.region.peers)
+        and not any(view.is_live(peer.store_id) for peer in weak)
+    )
+
+
+def move_refusal(view: View, region: LoadedRegion) -> str:
+    """Why a plan must leave the region as it is; "" if it need not."""
+    if region.load.obstacle in (Obstacle.SERIAL, Obstacle.UPKEEP):
+        return _OBSTACLES[region.load.obstacle]
+    return "" if is_ready(view, region.record) else "its replicas are being changed, lag or are down"
+
+
+def worthwhile_cuts(view: View, region: LoadedRegion, gain: float) -> tuple[list[Cut], str]:
+    """The cuts that cost less than the ``gain`` of an even spread, or why there is none."""
+    store, bounds = view.store(region.place.leader), region.record.region
+    if store is None or store.stats is None or store.stats.split_size_bytes == NO_SPLITS:
+        return [], "region-split-size is 0 on its store"
+    points = set(filter(bounds.contains, view.split_points(cut.key for cut in region.load.cuts))) - {bounds.start_key}
+    cuts = [cut for cut in region.load.cuts if cut.key in points]
+    if not cuts:
+        return [], _OBSTACLES[region.load.obstacle]
+    # A cut near an end adds little, but only because little leaves with it. The middle shows what a spread costs.
+    middle = min(cuts, key=lambda cut: max(cut.left, cut.right) if cut.added < 0.1 else 1 + abs(cut.below - 0.5))
+    factor = region.split_factor(middle)
+    if gain >= UNEVEN * factor:
+        return [cut for cut in cuts if gain >= UNEVEN * region.split_factor(cut)], ""
+    cause = "requests with keys in both parts" if factor > region.batch_factor**2 else "smaller batches of writes"
+    return [], f"{cause} would add {factor - 1:.0%} to the work, and an even spread gains only {max(gain - 1, 0):.0%}"

@@ -1,0 +1,235 @@
+"""Plans the splits and moves that even out the stores' CPU time, from one set of reports.
+
+The plan relieves the fullest store again and again: by the best move of a leader or a replica, or by a split if every
+region is too large to move. It changes only its own estimates. In the end each part goes straight to its last place,
+and neighbouring parts with the same place stay one region.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterator
+from functools import cache
+
+from flaredb.model.cpu_load import BUSY_SHARE, Cut
+from flaredb.model.ids import StoreId
+from flaredb.pd.schedule.filters import BALANCE_TARGET, REGION_TARGET, leader_target_refusal, refusal
+from flaredb.pd.schedule.load.parts import LoadedRegion, Part, Place, loaded_regions, move_refusal, worthwhile_cuts
+from flaredb.pd.schedule.load.usages import UNEVEN, Usages, Work
+from flaredb.pd.schedule.space import calm_refusal, low_space
+from flaredb.pd.schedule.view import View
+
+LEVEL = 1.04
+"""A store is relieved until its usage is within this factor of an even spread."""
+
+GAIN_MIN, GAIN_MAX = 1.05, 5.0
+"""A plan divides the usage of an uneven store by at least the first, and aims no further than the second: a saturated
+store does not show how much more its clients want."""
+
+STEP_GAIN_MIN = 1.01
+
+COPY_MIB = 256
+"""A move must be twice as good as a transfer of a leader, and once more as good for each so many MiB that it copies."""
+
+PART_SHARE_MIN = 0.2
+"""A part with less of an evenly loaded store's work is not split."""
+
+
+class LoadPlan:
+    """``search`` makes the plan, and ``regions`` then have their parts and places."""
+
+    def __init__(self, view: View, unsettled: Collection[StoreId] = (), *, may_copy: bool = True) -> None:
+        """The reports of ``unsettled`` stores are out of date. Without ``may_copy``, only leaders move."""
+        self._view = view
+        self._may_copy = may_copy
+        self.before, self.after = Usages(view), Usages(view)
+        self.regions = loaded_regions(view, self.before)
+        self._idlest = sorted(at for at in self.before.cpus if at not in unsettled)
+        self._sources = {at for at in self._idlest if self.before.cpus[at].is_busy}
+        self._parts: dict[StoreId, dict[Part, None]] = defaultdict(dict)
+        """The parts that may move, by the stores on which they have load."""
+        for region in self.regions:
+            if region.place.leader not in unsettled and not move_refusal(view, region):
+                self._enter(region.parts[0])
+        self._may_lead = cache(lambda at: at in self._idlest and not leader_target_refusal(view, at, BALANCE_TARGET))
+        self._may_hold = cache(
+            lambda at: not refusal(REGION_TARGET, view, view.stores.get(at)) and not calm_refusal(view, at)
+        )
+
+    def search(self) -> Iterator[None]:
+        """Pauses after each small piece of work."""
+        usages, stuck = self.after, set[StoreId]()
+        floor = max(map(usages.of, self._sources), default=0.0) / GAIN_MAX
+        while sources := self._sources - stuck:
+            source = max(sources, key=lambda at: (usages.of(at), usages.own(at), -at))
+            level = max(LEVEL * usages.even, floor)
+            if usages.of(source) <= level:
+                break
+            self._sort_stores()
+            moves = []
+            for part in self._parts[source]:
+                moves += [(self._rank(source, part, place), part, place) for place in self._places(source, part)]
+                yield
+            best = max(moves, key=lambda move: move[0], default=None)
+            if best is not None and best[0] > 0:
+                self._move(source, *best[1:])
+            elif not self._split(source, [part for _, part, _ in moves], level):
+                stuck.add(source)  # it holds clients back, so others need not become much emptier
+                floor = max(floor, min(usages.of(source) / UNEVEN**2, BUSY_SHARE))
+        for region in self.regions:
+            self._join_parts(region)
+
+    def relieves(self, stores: Collection[StoreId]) -> bool:
+        """True if one of the stores gains enough, and no other becomes as full as that one was."""
+        before, after = self.before, self.after
+        raised = max((after.of(at) for at in before.cpus if after.of(at) > STEP_GAIN_MIN * before.of(at)), default=0.0)
+        return any(before.of(at) >= max(GAIN_MIN * after.of(at), raised) for at in stores)
+
+    def cuts(self, region: LoadedRegion) -> tuple[list[Cut], str]:
+        """Where the region may be split, or why nowhere."""
+        gain = max(map(self.before.even_gain, self._work(region.parts[0], region.place)), default=1.0)
+        return worthwhile_cuts(self._view, region, gain)
+
+    def can_move(self, region: LoadedRegion) -> bool:
+        """True if an emptier store could lead the region, or a part of it."""
+        self._sort_stores()
+        return any(self._places(region.place.leader, region.parts[0]))
+
+    # ------------------------------------------------------------ the valid places
+
+    def _sort_stores(self) -> None:
+        self._idlest.sort(key=lambda at: (self.after.of(at), self.after.own(at)))
+
+    def _places(self, source: StoreId, part: Part) -> Iterator[Place]:
+        """The places that take load of the part off the source, to a store that is clearly emptier."""
+        view, place = self._view, part.place
+        leads = place.leader == source
+        if leads and view.config.leader_schedule_limit:
+            able = (at for at in place.stores if self._can_lead(part, at) and self._is_emptier(at, source))
+            yield from (Place(place.stores, at) for at in able)
+        if self._may_copy and view.config.region_schedule_limit:
+            for old in place.stores if leads else (source,):
+                others = [at for at in place.stores if at != old]
+                new = self._idlest_for(source, part, old, others) if view.is_live(old) else None
+                if new is not None:
+                    yield Place(tuple(sorted([*others, new])), new if leads else place.leader)
+
+    def _idlest_for(self, source: StoreId, part: Part, old: StoreId, others: list[StoreId]) -> StoreId | None:
+        """The idlest of the stores that can take over the replica on ``old``, and spread the region as well."""
+        view, locations = self._view, self._view.locations()
+        least, size_bytes = locations.score(old, others), part.whole.record.approximate_size_bytes
+        for at in self._idlest:
+            if not self._is_emptier(at, source):
+                break
+            view.examined += 1
+            if (
+                at not in part.place.stores
+                and locations.score(at, others) >= least
+                and (part.place.leader != source or self._can_lead(part, at))
+                and (store := view.store(at)) is not None
+                and self._may_hold(at)
+                and not low_space(view, store, int(size_bytes * (part.high - part.low)))
+                and self.after.of(at) < self._offered(part, source, at) * self.after.of(source)
+            ):
+                return at
+        return None
+
+    def _can_lead(self, part: Part, store_id: StoreId) -> bool:
+        is_remote = self._view.locations().is_remote
+        return self._may_lead(store_id) and is_remote(store_id) <= is_remote(part.place.leader)
+
+    def _is_emptier(self, store_id: StoreId, source: StoreId) -> bool:
+        return LEVEL * self.after.of(store_id) < self.after.of(source)
+
+    def _offered(self, part: Part, source: StoreId, target: StoreId) -> float:
+        """A store offers less of its core for a leader or a replica if its weight for them is lower."""
+        ours, theirs = self._view.settings.weights(source), self._view.settings.weights(target)
+        leading = theirs[0] / ours[0] if part.place.leader == source else 1.0
+        return min(1.0, leading, theirs[1] / ours[1] if target not in part.place.stores else 1.0)
+
+    # ------------------------------------------------------------ their ranks
+
+    def _rank(self, source: StoreId, part: Part, place: Place) -> float:
+        """By how much the move lowers the fuller of its two stores, for its cost; 0 if hardly at all."""
+        self._view.examined += len(place.stores)
+        old, new = self._work(part, part.place), self._work(part, place)
+        changes = {at: new.get(at, 0.0) - old.get(at, 0.0) for at in old | new}
+        after, now = self.after.after(changes), self.after.of(source)
+        fuller = max([after[source], *(after[at] / self._offered(part, source, at) for at in new if changes[at] > 0)])
+        copies = len(set(part.place.stores) & set(part.whole.place.stores)) - len(
+            set(place.stores) & set(part.whole.place.stores)
+        )
+        cost = 2 + part.whole.record.size_mib * (part.high - part.low) / COPY_MIB if copies > 0 else 1
+        # A move of a small region gains little however empty its target is, so it is judged by the target alone.
+        is_gain = after[source] < now - 1e-9 and (fuller == after[source] or now >= STEP_GAIN_MIN * fuller)
+        evened = sum(self.after.of(at) ** 2 - usage**2 for at, usage in after.items())
+        return max(evened, 1e-9) / cost if is_gain else 0.0
+
+    # ------------------------------------------------------------ changes of the plan
+
+    def _move(self, source: StoreId, part: Part, place: Place) -> None:
+        self._count(part, -1.0)
+        self._sources |= {place.leader} if part.place.leader == source else {*place.stores} - {*part.place.stores}
+        part.place, part.source = place, part.source or source
+        self._count(part, 1.0)
+
+    def _split(self, source: StoreId, parts: list[Part], level: float) -> bool:
+        """Split the largest part that has a cut, where one side is about what the source has too much."""
+        if not self._may_copy:
+            return False
+        now = self.after.of(source)
+        sizes = {part: self.after.after({source: self._work(part, part.place)[source]})[source] - now for part in parts}
+        for part in sorted(sizes, key=sizes.__getitem__, reverse=True):
+            if sizes[part] < PART_SHARE_MIN * level:
+                break
+            whole, wanted = part.whole, (part.high - part.low) * min(0.5, (now - self.after.even) / sizes[part])
+            cuts = [cut for cut in self.cuts(whole)[0] if part.low < cut.below < part.high]
+            misses = {
+                cut: abs(min(cut.below - part.low, part.high - cut.below) - wanted) + cut.added / 2 for cut in cuts
+            }
+            if cuts:
+                cut = min(cuts, key=misses.__getitem__)
+                at = whole.parts.index(part)
+                left = Part(whole, part.start_key, part.low, cut.below, part.place, part.source)
+                right = Part(whole, cut.key, cut.below, part.high, part.place, part.source)
+                self._divide(whole, [*whole.parts[:at], left, right, *whole.parts[at + 1 :]])
+                return True
+        return False
+
+    def _join_parts(self, region: LoadedRegion) -> None:
+        joined = region.parts[:1]
+        for part in region.parts[1:]:
+            if part.place == joined[-1].place:
+                left = joined.pop()
+                part = Part(region, left.start_key, left.low, part.high, part.place, left.source or part.source)
+            joined.append(part)
+        if len(joined) < len(region.parts):
+            self._divide(region, joined)
+
+    def _divide(self, region: LoadedRegion, parts: list[Part]) -> None:
+        for part in region.parts:
+            self._count(part, -1.0)
+        keys = {part.start_key for part in parts[1:]}
+        region.parts = parts
+        region.factor = max((region.split_factor(cut) for cut in region.load.cuts if cut.key in keys), default=1.0)
+        for part in parts:
+            self._count(part, 1.0)
+
+    def _count(self, part: Part, sign: float) -> None:
+        """Add the part's work to its stores, or take it away."""
+        work = self._work(part, part.place)
+        self.after.add(work, sign)
+        if sign > 0:
+            self._enter(part)
+        else:
+            for at in work:
+                del self._parts[at][part]
+
+    def _enter(self, part: Part) -> None:
+        for at in self._work(part, part.place):
+            self._parts[at][part] = None
+
+    def _work(self, part: Part, place: Place) -> Work:
+        whole, share = part.whole, part.share
+        loads = ((at, whole.leading if at == place.leader else whole.following) for at in place.stores)
+        return {at: share * load for at, load in loads if load and at in self.before.cpus}
