@@ -44,6 +44,7 @@ nav:
   - Contributing: CONTRIBUTING.md
   - Architecture: ARCHITECTURE.md
   - How things happen: docs/internals/paths.md
+  - The rules of placement: docs/internals/placement.md
   - Invariants: docs/internals/invariants.md
   - Limits of queues and waits: docs/internals/bounds.md
   - Changing the code: docs/internals/changing.md
