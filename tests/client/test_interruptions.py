@@ -6,7 +6,7 @@ import signal
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from itertools import count
 from unittest import mock
 
@@ -21,6 +21,7 @@ from flaredb.client.txn.performer import TxnPerformer
 from flaredb.errors import ClosedError
 from flaredb.local.waiting import wait_until
 from flaredb.recipes import Lock, Semaphore, lease
+from flaredb.rpc.kv import KvLink
 from flaredb.txn.commands import PessimisticLock, Prewrite
 from tests.client.test_reentrance import blocked
 from tests.patience import HANG_S
@@ -103,6 +104,52 @@ def test_an_interrupted_commit_goes_on(db, key, monkeypatch):
     held[0]()
     assert is_free(db, key)
     assert db.get(key) == b"1"
+
+
+@pytest.mark.parametrize("in_fallback", [False, True])
+def test_the_next_write_follows_an_interrupted_one(db, key, monkeypatch, in_fallback):
+    thread = blocked(db) if in_fallback else nullcontext()
+    with thread, interrupted_at(Prewrite, monkeypatch) as held, pytest.raises(Interrupt):
+        db.put(key, b"1")
+    db.put(key + b"/other", b"")
+    with pytest.raises(TimeoutError, match="has given up"):
+        db.put(key, b"0", timeout=0.05)
+    held[0]()
+    db.append(key, b"2")
+    assert db.get(key) == b"12"
+
+
+RAW_WRITES = [
+    lambda raw, key, timeout=None: raw.get_and_set(key, b"1", timeout=timeout),
+    lambda raw, key, timeout=None: raw.put_many({b"A" + key: b"", key: b"1"}, timeout=timeout),
+    lambda raw, key, timeout=None: raw.delete_range(key, key + b"/", timeout=timeout),
+]
+
+
+@pytest.mark.parametrize("first", RAW_WRITES)
+def test_a_raw_write_is_not_sent_before_a_cancelled_one_has_its_response(shared_cluster, key, first, monkeypatch):
+    async def test():
+        async with aio.connect(shared_cluster.url, timeout=HANG_S) as raw:
+            await raw.put_many({b"A" + key: b"", key: b""})
+            held, sent = [], KvLink.sent
+            monkeypatch.setattr(KvLink, "sent", lambda link: sent(link) + held)
+            with mock.patch.object(KvLink, "send", lambda _link, call, _is_limited: held.append(call)):
+                task = asyncio.create_task(first(raw, key))
+                await asyncio.sleep(0)
+            task.cancel()
+            for second in RAW_WRITES[::2]:
+                with pytest.raises(TimeoutError):
+                    await second(raw, key, 0.02)
+            await raw.put(key + b"/", b"")
+            await raw.put(key, b"", cf="write")
+            assert await raw.get(key) == b""
+            last = asyncio.create_task(raw.put(key, b"2"))
+            await asyncio.sleep(0)
+            while held:
+                held.pop().answered(None)
+            await last
+
+    asyncio.run(test())
 
 
 def test_a_commit_that_is_interrupted_in_the_fallback_goes_on(db, key, monkeypatch):

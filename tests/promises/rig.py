@@ -113,19 +113,19 @@ class Link(TxnDriver):
 
 
 class Rig:
-    """One store, whose regions are divided at ``bounds``. ``other`` is a client that nothing disturbs."""
+    """Stores whose regions are divided at ``bounds``. ``other`` is a client that nothing disturbs."""
 
-    def __init__(self, off=(), bounds=(), **store):
+    def __init__(self, off=(), bounds=(), stores=1, **store):
         self.world = World(1)
         pd = PdConfig(
             split_keys=tuple(map(encode_key, sorted({b"m", *bounds}))),
-            initial_stores=1,
-            replication=ReplicationConfig(max_replicas=1),
+            initial_stores=stores,
+            replication=ReplicationConfig(max_replicas=stores),
         )
         assert set(off) <= OPTIMISATIONS.keys()
         self._is_on = {name: name not in off for name in OPTIMISATIONS}
         config = StoreConfig().changed(**store)
-        options = SimOptions(1, 1, 1, check_every=10_000, pd=pd, store=config, optimisations=self._is_on)
+        options = SimOptions(1, stores, stores, check_every=10_000, pd=pd, store=config, optimisations=self._is_on)
         self.cluster = SimCluster(self.world, options)
         self._opened = []
 
@@ -180,6 +180,21 @@ class Rig:
 
     def locks(self):
         return list(self.cluster.stores[0].disk.engine.scan("txn-lock", b"", None))
+
+    async def replace_leader(self, key):
+        """Cut the key's leader off from the other stores, until one of them leads."""
+
+        async def leader():
+            await self.other.ttl(key)
+            return self.cluster.find(core.cache.find(key, core.now_ms()).store_id)
+
+        core = self.other.link.core
+        old = await leader()
+        for node in self.cluster.stores:
+            self.cluster.network.cut(old.name, node.name)
+        while await leader() is old:
+            await asyncio.sleep(0.1)
+        self.cluster.network.heal_all()
 
     @asynccontextmanager
     async def locked(self, keys):

@@ -1,7 +1,7 @@
 """Every kind of write (kinds.py) against every promise, with each shortcut on and off (conftest.py).
 
-A test is a column. It disturbs the call, and compares it with an undisturbed one. Two more columns need situations of
-their own: test_guesses.py and test_memory.py.
+A test is a column. It disturbs the call, and compares it with an undisturbed one. More columns need situations of
+their own: test_abandoned.py, test_guesses.py and test_memory.py.
 """
 
 import asyncio
@@ -55,7 +55,7 @@ class Undisturbed(NamedTuple):
     """Its requests until it returns."""
 
 
-def play(name, off, test, timeout_s=TIMEOUT_S):
+def play(name, off, test, timeout_s=TIMEOUT_S, stores=1):
     """Run ``test(rig, db, call)``, where ``call()`` makes the write."""
     kind = KINDS[name]
 
@@ -66,7 +66,7 @@ def play(name, off, test, timeout_s=TIMEOUT_S):
         db.link.sent.clear()
         return await test(rig, db, lambda: outcome(kind.call(subject, timeout_s)))
 
-    return Rig(off, kind.bounds).run(prepared)
+    return Rig(off, kind.bounds, stores).run(prepared)
 
 
 @cache

@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from flaredb.txn.commands import CheckTxnStatus, ConditionalWrite, PessimisticLock
+from tests.promises.kinds import pages, pages_of
 from tests.promises.rig import Rig
 
 
@@ -103,5 +104,23 @@ def test_callers_that_miss_the_moment_between_two_holders_take_no_locks():
         assert sorted(await asyncio.gather(*(db.increment(b"a") for _ in range(10)))) == list(range(1, 11))
         assert PessimisticLock not in map(type, db.link.sent)
         await holders
+
+    Rig().run(test)
+
+
+def test_a_pessimistic_delete_of_many_rows_takes_its_snapshot_after_its_locks():
+    async def test(rig):
+        table = await pages(db := await rig.open())
+
+        async def delete():
+            async with db.transaction(pessimistic=True) as txn:
+                return await table.within(txn).delete_many([1, 2]), await txn.get(b"total")
+
+        async with rig.other.transaction(pessimistic=True) as holder:
+            await pages_of(rig.other).within(holder).delete(1)
+            await holder.put(b"total", b"4")
+            task = asyncio.create_task(delete())
+            await asyncio.sleep(0.5)
+        assert await task == (1, b"4")
 
     Rig().run(test)

@@ -15,6 +15,7 @@ from flaredb.client.aio_calls import AsyncCalls
 from flaredb.client.core.errors import WrongLoopError
 from flaredb.client.core.limits import ClientOptions, Timeout
 from flaredb.client.core.operations import Operations
+from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import Immediate, Plan, T
 from flaredb.client.driver import Driver, make_core, no_copy_error
 from flaredb.client.options import ConnectOptions, client_options
@@ -27,6 +28,17 @@ if TYPE_CHECKING:
 
 K = TypeVar("K")
 V = TypeVar("V")
+
+
+class _Call(asyncio.Future[T]):
+    """Reports its cancellation at once: the next write may begin before the cancelled task runs again."""
+
+    __slots__ = ("core",)
+    core: Core
+
+    def cancel(self, msg: Any = None) -> bool:
+        self.core.last_given_up = object()
+        return super().cancel(msg)
 
 
 class Client(AsyncCalls):
@@ -106,7 +118,8 @@ class Client(AsyncCalls):
             driver = self._connected()
         if type(plan) is Immediate:
             return cast("T", plan.run())
-        future: asyncio.Future[T] = driver.loop.create_future()
+        future: _Call[T] = _Call(loop=driver.loop)
+        future.core = self._core
         driver.start(plan, future)
         return await future
 

@@ -12,6 +12,7 @@ from functools import cache
 from types import ModuleType
 from typing import TYPE_CHECKING, Any
 
+from flaredb.client.abandoned_requests import KEPT_BACK, AbandonedRequests
 from flaredb.client.clock import now_ms
 from flaredb.client.core.errors import NotSupportedError
 from flaredb.client.core.limits import ClientOptions
@@ -58,6 +59,7 @@ class Driver(PlanDriver):
         self.links = KvLinks(self._address_of, now_ms, tls=tls)
         self._rescue = Rescue(core, self.links, self.pd, self.begin)
         self.links.on_sweep = self._rescue.look
+        self._abandoned = AbandonedRequests(core, self.links)
         self.lookups = Lookups(self.pd, core, now_ms)
         self.flaredb_stores: set[int] = set()
         """Ids of stores that are known to be FlareDB's rather than TiKV's."""
@@ -71,8 +73,11 @@ class Driver(PlanDriver):
         """See PlanDriver."""
         if type(step) is AskStore:
             route = step.route
-            if type(step.command) is Write and step.command.operations[0][1] != CF_DEFAULT:
-                if route.store_id not in self.flaredb_stores:
+            if type(step.command) is Write:
+                if self._abandoned.overlap(step.command):
+                    run.answered(KEPT_BACK)
+                    return
+                if step.command.operations[0][1] != CF_DEFAULT and route.store_id not in self.flaredb_stores:
                     self.check_store(route.store_id, step, run)
                     return
             context = route.context or context_of(route, self.pd.cluster_id)
@@ -87,6 +92,10 @@ class Driver(PlanDriver):
     def call_later(self, delay_ms: int, callback: Callable[[None], None]) -> None:
         """See PlanDriver."""
         self.loop.call_later(delay_ms / 1000, callback, None)
+
+    def note_given_up(self, run: PlanRun, /) -> None:
+        """See PlanDriver."""
+        self._abandoned.forget(run)
 
     def is_idle(self) -> bool:
         """True if no plan is under way but the one that looks after open transactions."""

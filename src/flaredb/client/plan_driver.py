@@ -12,7 +12,7 @@ from typing import Any, Protocol
 
 from flaredb.client.core.errors import BusyError, ClientError, ClosedError
 from flaredb.client.core.retry import Core
-from flaredb.client.core.steps import AnyOf, Background, GivenUp, Group, Plan, Together, Wait
+from flaredb.client.core.steps import AnyOf, Background, GivenUp, Group, Plan, Shield, Together, Wait
 from flaredb.client.rescue import RoutedCall
 
 log = logging.getLogger(__name__)
@@ -77,6 +77,10 @@ class PlanRun(RoutedCall):
             elif type(step) is Wait:
                 driver.call_later(step.duration_ms, self._waited)
             elif type(step) is AnyOf:
+                if type(step.group) is Shield:
+                    step.group.is_given_up = self.answer.done
+                    if self.answer.done():  # in another thread, while the plan ran
+                        driver.core.last_given_up = object()
                 driver.await_any(step, self.answered)
             elif type(step) is Together:
                 _ParallelPlans(driver, step, self).go_on()
@@ -97,6 +101,7 @@ class PlanRun(RoutedCall):
 
     def _give_up(self) -> None:
         """Stop a plan whose caller has left. It may still begin plans in the background, to clean up."""
+        self._driver.note_given_up(self)
         try:
             with suppress(GivenUp, StopIteration):
                 step = self._plan.throw(GivenUp())
@@ -245,6 +250,9 @@ class PlanDriver:
     def call_later(self, delay_ms: int, callback: Callable[[None], None]) -> None:
         """Call ``callback(None)`` after a delay."""
         raise NotImplementedError
+
+    def note_given_up(self, _run: PlanRun, /) -> None:
+        """Note that the last step of a plan has ended after its caller had left."""
 
     def must_raise(self, _error: Exception, _answer: Answer | None, /) -> bool:
         """Whether an error goes to the code that runs the driver, instead of ending its plan.

@@ -82,6 +82,7 @@ class Runner:
                 self.wait(call, timeout, is_pinned)
         except BaseException:
             call.is_given_up = True
+            self._core.last_given_up = object()
             raise
         if call.error is not None:
             try:

@@ -215,6 +215,8 @@ class MemoryStore:
         """
         earlier = self._interrupted.pop(step.group, [])
         members = earlier + [self._try(core, plan, step.due_ms) for plan in step.plans]
+        if not members:
+            self._go_on(core.now_ms())  # it waits for a plan in the background
         try:
             while members:
                 try:

@@ -113,7 +113,8 @@ class Group:
 class Shield(Group):
     """The group of a ``shielded`` plan. Once its caller has given up, nobody waits for it again."""
 
-    __slots__ = ()
+    is_given_up: Callable[[], bool] = bool
+    """Whether that has happened; set by the driver. The plan that waits learns it only when the shielded one ends."""
 
 
 @dataclass(slots=True)
@@ -174,9 +175,8 @@ Plan = Generator[Step, Any, T]
 """``Plan[X]`` ends with a result of type X."""
 
 
-def shielded(plan: Plan[T]) -> Plan[T]:
+def shielded(plan: Plan[T], group: Shield) -> Plan[T]:
     """Run a plan that goes on if the caller gives up."""
-    group = Shield()
     yield AnyOf(group, (plan,))
     outcome: T | Exception = group.ended[0]
     if isinstance(outcome, Exception):

@@ -13,6 +13,7 @@ from flaredb.client.tables.aio_reads import BYTES_AT_ONCE, Index, Query, Reader,
 from flaredb.client.tables.aio_rows import Rows
 from flaredb.client.tables.aio_source import Source
 from flaredb.client.tables.bounds import Bounds
+from flaredb.client.tables.stored import span
 from flaredb.client.txn.aio_transaction import Transaction
 from flaredb.values.errors import warn_caller
 
@@ -55,10 +56,20 @@ class RangeDeletes(Query[R]):
             raise ValueError(
                 f"table {self._declared.layout.name!r}: delete_range needs a range or else everything=True"
             )
+        stem = self._declared.layout.rows  # any row may be about to enter the range of an index
+        rows = (stem + wanted.low, stem + wanted.high) if self._index is None else span(stem)
+
+        async def follow_abandoned(txn: Transaction) -> None:
+            await txn._run(txn._operations.follow_abandoned((), [rows]))
+
         if in_batches:
+            if isinstance(self._source, Transaction):
+                raise ValueError("a delete in batches cannot be a part of a transaction")
+            await self._transact(follow_abandoned, timeout)
             return await self._delete_in_batches(wanted, timeout)
 
         async def work(txn: Transaction) -> int:
+            await follow_abandoned(txn)
             with Deletion(txn).all_or_none() as deletion:
                 async for keys in self._keys(txn, wanted, None):
                     await self._delete_all(txn, keys, deletion, wanted)
@@ -67,8 +78,7 @@ class RangeDeletes(Query[R]):
         return await self._transact(work, timeout)
 
     async def _delete_in_batches(self, wanted: Bounds, timeout: Timeout) -> int:
-        if isinstance(self._source, Transaction):
-            raise ValueError("a delete in batches cannot be a part of a transaction")
+        assert not isinstance(self._source, Transaction)
         deleted, layout = 0, self._declared.layout
 
         async def table_id(reader: Reader) -> int | None:
@@ -129,8 +139,9 @@ class RangeDeletes(Query[R]):
         """
         rows, layout = Rows(txn, self._declared), self._declared.layout
         left: set[bytes] = set()
-        if len(keys) > 1:
+        if len(keys) > 1 and not txn._operations.txn.is_pessimistic:  # its snapshot must follow its locks
             names = [layout.definition, *(layout.rows + key for key in keys)]
+            await txn._run(txn._operations.follow_abandoned(names[1:]))
             left = await txn._run(txn._operations.prefetch_some(names, BYTES_AT_ONCE))
         await rows.read(key for key in keys if layout.rows + key not in left)
         doomed = {key: change for key, change in rows.changes.items() if change.old is not None}

@@ -1,6 +1,7 @@
 """The end of a transaction: its commit, in as many attempts as it takes, or its rollback.
 
-Each attempt goes through the same stages:
+A commit first waits for its client's abandoned commits of the same keys (abandoned.py). Then each attempt goes
+through the same stages:
 
 1. **Queue.** A small optimistic transaction waits for its client's other commits of the same keys. One that has read
    nothing, and has lost before, takes its turn instead (retries.py).
@@ -20,10 +21,11 @@ from collections.abc import Callable
 
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClientError, ConflictError, shown
-from flaredb.client.core.steps import Background, Plan, shielded
-from flaredb.client.core.txn import reads
+from flaredb.client.core.steps import Background, GivenUp, Plan, Wait, shielded
+from flaredb.client.core.txn import abandoned, reads
 from flaredb.client.core.txn.conditional import Declined, try_conditional
 from flaredb.client.core.txn.expiry import check_unexpired
+from flaredb.client.core.txn.forms import valid_until_ms
 from flaredb.client.core.txn.keeping import prolong
 from flaredb.client.core.txn.key_errors import AGAIN
 from flaredb.client.core.txn.locking import every_key, lock_keys
@@ -32,11 +34,12 @@ from flaredb.client.core.txn.range_locks import protect
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.releasing import release, release_all
 from flaredb.client.core.txn.retries import Retry, RetryPolicy
+from flaredb.client.core.txn.running_commits import RunningCommit
 from flaredb.client.core.txn.state import Phase, TxnState
 from flaredb.client.core.txn.sums import compute_sums
 from flaredb.client.core.txn.validation import validate_locked_reads
 from flaredb.client.core.txn.view import ReadView
-from flaredb.txn.commands import RangeMode
+from flaredb.txn.commands import MAX_TS, RangeMode
 
 Rerun = Callable[[], tuple[TxnState, Plan[None]]]
 """Begins a single call again. Returns its new transaction, and the plan that makes its reads and writes."""
@@ -92,16 +95,22 @@ def _end(core: TxnCore, txn: TxnState, retries: RetryPolicy, phase: Phase) -> li
 class _Commit:
     """The attempts to commit a transaction with writes. They go on if the caller gives up, as the manual promises."""
 
-    __slots__ = ("_core", "_has_read", "_rerun", "_retries", "_txn")
+    __slots__ = ("_core", "_earlier", "_has_read", "_rerun", "_retries", "_running", "_txn")
 
     def __init__(self, core: TxnCore, txn: TxnState, retries: RetryPolicy, rerun: Rerun | None) -> None:
         self._core, self._txn, self._retries, self._rerun = core, txn, retries, rerun
         self._has_read = bool(txn.attempt.start_ts)
         """The writes may depend on the transaction's reads or locks."""
+        self._running = RunningCommit(txn.buffer, retries.deadline, core.driver())
+        self._earlier = abandoned.overlapping(txn, self._running.writes) if txn.follow(core.running) else None
+        txn.stop_following()
 
     def run(self, failure: Exception | None = None) -> Plan[None]:
         try:
-            yield from shielded(self._retry_loop(failure))
+            yield from shielded(self._retry_loop(failure), self._running.shield)
+        except GivenUp:
+            self._core.running.abandon(self._running)
+            raise
         except Exception as error:
             told = self._txn.attempt.error_for(self._retries.explain(error))
             raise told from told.__cause__
@@ -109,6 +118,7 @@ class _Commit:
     def _retry_loop(self, failure: Exception | None) -> Plan[None]:
         core, retries = self._core, self._retries
         core.commits += 1
+        core.running.add(self._running)
         try:
             failure = failure or (yield from self._attempt())
             while failure is not None:
@@ -117,9 +127,16 @@ class _Commit:
         except Exception as error:
             self._txn.enter(Phase.UNKNOWN if self._txn.attempt.may_be_committed else Phase.ROLLED_BACK)
             retries.note_failure(core, error)
+            now_ms, attempt = core.now_ms(), self._txn.attempt
+            if attempt.may_be_committed and attempt.max_commit_ts and now_ms < retries.deadline.ms:
+                core.running.abandon(self._running)
+                yield Background(self._end_at(valid_until_ms(self._txn, now_ms, retries.deadline.ms)), False)
+            else:
+                self._end()
             raise
         except GeneratorExit:  # its driver has dropped it: the heartbeats must end
             self._txn.enter(Phase.UNKNOWN)
+            core.running.end(self._running)
             raise
         finally:
             core.commits -= 1
@@ -127,13 +144,27 @@ class _Commit:
         core.kept.pop(self._txn.id, None)  # which frees its writes now
         if self._txn.commit_ts:
             retries.note_commit(core, self._txn)
+        self._end()
+
+    def _end_at(self, due_ms: int) -> Plan[None]:
+        """After an early UndeterminedError, a request that is still in the network can commit until then."""
+        yield Wait(max(due_ms - self._core.now_ms(), 0))
+        self._end()
+
+    def _end(self) -> None:
+        running, attempt = self._running, self._txn.attempt
+        running.commit_ts = attempt.commit_ts or (MAX_TS if attempt.may_be_committed else 0)
+        self._core.running.end(running)
+        for waiter in running.waiters:
+            waiter.wake()
 
     def _work_and_attempt(self) -> Plan[Exception | None]:
         """Like _attempt, after a single call has made its reads and writes in a new transaction."""
         assert self._rerun is not None
         core, retries, earlier = self._core, self._retries, self._txn
         txn, work = self._rerun()
-        self._txn = txn
+        self._txn, self._earlier = txn, None  # the first run has waited
+        txn.stop_following()
         if not earlier.may_be_conditional:
             txn.rule_out_conditional()
         try:
@@ -159,6 +190,10 @@ class _Commit:
             unused = [key for key in attempt.asked if key not in buffer.adds and key not in buffer.writes]
             yield Background(release(core, attempt, unused, is_final=True))
         try:
+            if self._earlier:
+                yield from abandoned.wait_for(core, self._earlier, deadline_ms)
+                txn.note_followed(self._earlier)
+                self._earlier = None
             if buffer.change is not None:  # it has no other stage
                 return None if (yield from try_conditional(core, txn, deadline_ms)) else Declined()
             if retries.awaited_key is not None:

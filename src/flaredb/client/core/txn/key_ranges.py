@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator
+from itertools import chain
 
 from flaredb.client.core.scans import BEYOND_ALL_KEYS
 
@@ -61,3 +62,28 @@ def _pairs(bounds: list[bytes]) -> Iterator[Range]:
 def holds(key_range: Range, key: bytes) -> bool:
     """Whether the key is in the range."""
     return key_range[0] <= key and (not key_range[1] or key < key_range[1])
+
+
+class WriteSet:
+    """The keys and ranges that a write may change or lock."""
+
+    __slots__ = ("_keys", "_ranges", "_sorted")
+
+    def __init__(self, keys: Iterable[bytes], ranges: Iterable[Range] = ()) -> None:
+        self._keys, self._ranges = set(keys), NO_RANGES.plus(ranges) or None
+        self._sorted: list[bytes] = []
+
+    def shared_key(self, other: WriteSet) -> bytes | None:
+        """A key that is in both."""
+        if not self._keys.isdisjoint(other._keys):
+            return min(self._keys & other._keys)
+        if self._ranges is other._ranges is None:
+            return None
+        return next(chain(self._within(other), other._within(self)), None)
+
+    def _within(self, other: WriteSet) -> Iterator[bytes]:
+        """Keys, and starts of ranges, that lie in the other's ranges."""
+        for each in other._ranges or ():
+            keys = self._sorted = self._sorted or sorted([*self._keys, *(low for low, _ in self._ranges or ())])
+            if (at := bisect_left(keys, each[0])) < len(keys) and holds(each, keys[at]):
+                yield keys[at]

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from flaredb.client.core.errors import ClientError, TransactionError
 from flaredb.client.core.steps import Background, GivenUp, Plan
-from flaredb.client.core.txn import reads
+from flaredb.client.core.txn import abandoned, reads
 from flaredb.client.core.txn.attempt import HeldLock
 from flaredb.client.core.txn.keeping import keep_alive
 from flaredb.client.core.txn.key_errors import error_of
@@ -43,6 +43,7 @@ def lock_keys(
     if not wanted:
         return
     phase = txn.phase
+    yield from abandoned.before_lock(core, txn, wanted, (), deadline_ms)
     ts = yield from core.timestamp(deadline_ms)
     attempt.begin(ts, core.now_ms())
     attempt.advance(ts)

@@ -25,11 +25,12 @@ from flaredb.client.core.modifying import as_number
 from flaredb.client.core.results import Row, SwapResult
 from flaredb.client.core.retry import refused
 from flaredb.client.core.steps import Immediate, Plan
-from flaredb.client.core.txn import cached_reads, commit, range_deletes, reads, tallies
+from flaredb.client.core.txn import abandoned, cached_reads, commit, range_deletes, reads, tallies
 from flaredb.client.core.txn.adds import ScannedAdds, Summing, decimal_sum
 from flaredb.client.core.txn.expiry import expiry_of, expiry_read, require_expiry, seconds_left
 from flaredb.client.core.txn.keeping import keep_alive, keep_versions
 from flaredb.client.core.txn.key_errors import key_exists
+from flaredb.client.core.txn.key_ranges import Range
 from flaredb.client.core.txn.locking import lock_keys
 from flaredb.client.core.txn.outside_writes import outside_call
 from flaredb.client.core.txn.past import Moment, past_timestamp
@@ -309,9 +310,14 @@ class TxnOperations:
     def _begin(self, deadline_ms: int) -> Plan[None]:
         attempt = self.txn.attempt
         if not attempt.start_ts:
+            self.txn.follow(self.core.running)
             attempt.begin((yield from self.core.timestamp(deadline_ms)), self.core.now_ms())
 
     # ------------------------------------------------------------ writes
+
+    def follow_abandoned(self, keys: Iterable[bytes], ranges: Iterable[Range] = ()) -> Plan[None]:
+        """Wait for the client's abandoned commits of these keys, before reads that decide what to write there."""
+        return abandoned.before_change(self.core, self.txn, keys, ranges, self._deadline_ms())
 
     def put(
         self,
@@ -406,6 +412,8 @@ class TxnOperations:
         txn = self.txn
         yield from self._allow(expiry, key)
         txn.buffer.size_with({key: value})
+        if not txn.is_pessimistic:
+            yield from self.follow_abandoned([key])
         if not txn.is_pessimistic or key in txn.attempt.locks or key in txn.buffer.adds:
             found = yield from self._get(key)  # the commit fails if another transaction has written the key since
         elif txn.reads is not None or key in txn.buffer.deleted:
@@ -551,6 +559,8 @@ class TxnOperations:
             if txn.reads is not None:
                 self._rely_on(key for key in keys if key not in txn.buffer.writes)
         else:
+            if txn.follow(self.core.running):
+                yield from self.follow_abandoned(keys)
             yield from self._begin(deadline_ms)
             txn.buffer.check_at_commit(keys)
             yield from keep_alive(self.core, txn)

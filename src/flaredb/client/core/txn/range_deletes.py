@@ -9,7 +9,7 @@ from __future__ import annotations
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.results import Row
 from flaredb.client.core.steps import Plan
-from flaredb.client.core.txn import reads
+from flaredb.client.core.txn import abandoned, reads
 from flaredb.client.core.txn.features import ask_features
 from flaredb.client.core.txn.keeping import keep_alive
 from flaredb.client.core.txn.key_ranges import NO_RANGES, Range, holds
@@ -29,6 +29,8 @@ def delete_range(core: TxnCore, txn: TxnState, wanted: Range, deadline: Deadline
     txn.check_open()
     if not NO_RANGES.outside(*wanted):
         return
+    txn.buffer.note_cleared(wanted)
+    yield from abandoned.before_change(core, txn, (), [wanted], deadline.ms)
     # Until the range proves small this is no read of the transaction: one that has read nothing never conflicts.
     view = txn.view or ReadView(txn.attempt.newest_ts or (yield from core.timestamp(deadline.ms)))
     began_ms = core.now_ms()

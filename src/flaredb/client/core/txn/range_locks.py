@@ -12,7 +12,7 @@ from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClientError, ConflictError, NotSupportedError, RequestRefusedError
 from flaredb.client.core.retry import is_denial
 from flaredb.client.core.steps import Background, GivenUp, Plan
-from flaredb.client.core.txn import reads
+from flaredb.client.core.txn import abandoned, reads
 from flaredb.client.core.txn.features import PROBE_AGAIN_MS, has_feature
 from flaredb.client.core.txn.keeping import keep_alive
 from flaredb.client.core.txn.key_errors import AGAIN, error_of
@@ -87,6 +87,7 @@ def protect(
     if not parts or wanted[1] == b"\x00" or not (yield from can_lock_ranges(core, parts[0][0], deadline_ms)):
         return
     phase = txn.phase
+    yield from abandoned.before_lock(core, txn, (), parts, deadline_ms)
     if not attempt.start_ts:
         ts = yield from core.timestamp(deadline_ms)
         attempt.begin(ts, core.now_ms())

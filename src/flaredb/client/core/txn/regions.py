@@ -13,6 +13,7 @@ from flaredb.client.core.retry import AnswerTooLarge, Core, Moved
 from flaredb.client.core.steps import AskTimestamp, AskTxnPd, AskTxnStore, KeepVersions, Plan, Query, T, Together
 from flaredb.client.core.txn.key_ranges import Range
 from flaredb.client.core.txn.local_latches import LocalLatches
+from flaredb.client.core.txn.running_commits import RunningCommits
 from flaredb.client.core.txn.state import Barrier, ReadLease, TxnState
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.features import Features
@@ -76,7 +77,8 @@ class TxnCore(Core):
         self.is_keeping = False
         self.barrier = Barrier()
         self.commits = 0
-        """Commits under way."""
+        """Commits under way on this driver."""
+        self.running = RunningCommits(core)
         self.offset: Callable[[], Offset] = lambda: NO_OFFSET
         """Returns how far timestamps are ahead of the clock, as PD said with the last one."""
         self.is_restored: Callable[[], bool] = lambda: False

@@ -339,8 +339,10 @@ class _BatchedDelete:
         self._scanning = _Scanning(core, timeout, (low, high, None, False, True, None))
         self._keys: list[bytes] = []
         self._deleted = 0
+        self._range = low, high
 
     def plans(self) -> Iterator[Plan[None]]:
+        yield once(self._core, lambda txn: txn.follow_abandoned((), [self._range]), self._timeout)
         while self._keys or not self._scanning.cursor.is_over:
             yield self._step(RetryPolicy(outside_call()))
 

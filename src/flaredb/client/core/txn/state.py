@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from enum import Enum
 
 from msgspec import Struct, field
@@ -16,6 +16,7 @@ from flaredb.client.core.txn.key_ranges import NO_RANGES, Range, holds
 from flaredb.client.core.txn.own_rows import NO_ROWS, Entry, OwnRows
 from flaredb.client.core.txn.read_cache import ReadCache
 from flaredb.client.core.txn.read_set import ReadSet
+from flaredb.client.core.txn.running_commits import RunningCommit, RunningCommits
 from flaredb.client.core.txn.view import Changes, Expiry, ReadView
 from flaredb.client.core.txn.write_buffer import WriteBuffer
 from flaredb.lazy_dataclasses import dataclass
@@ -134,6 +135,9 @@ class TxnState(Struct, eq=False):
     passed: list[Range] = field(default_factory=list)
     """The parts of these that they have read."""
 
+    earlier: dict[RunningCommit, None] | None = field(default_factory=dict)
+    """Abandoned commits that it may have to follow (abandoned.py); None once its own commit has begun."""
+
     is_snapshot: bool = False
     """It cannot write, so it need not remember its reads."""
 
@@ -215,6 +219,21 @@ class TxnState(Struct, eq=False):
     def abandon(self) -> None:
         """Have the keeper give up its locks and old versions. Safe in any thread."""
         self.is_abandoned = True
+
+    def follow(self, running: RunningCommits) -> bool:
+        """Remember the commits that are abandoned now. True if it knows of any."""
+        if self.earlier is not None and (abandoned := running.abandoned()):
+            self.earlier.update(abandoned)
+        return bool(self.earlier)
+
+    def note_followed(self, commits: Container[RunningCommit]) -> None:
+        """Note that these have ended. Its commit needs a timestamp above all of their requests."""
+        self.earlier = self.earlier and {each: None for each in self.earlier if each not in commits}
+        self.is_one_call &= not self.attempt.start_ts
+
+    def stop_following(self) -> None:
+        """Let it wait for no more abandoned commits, because they may be waiting for its own."""
+        self.earlier = None
 
     def fix_view(self, view: ReadView | None = None) -> ReadView:
         """Its snapshot. The first call fixes that, by default after the locks that it has waited for."""

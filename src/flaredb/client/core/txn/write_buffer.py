@@ -40,6 +40,9 @@ class WriteBuffer(Struct):
     deleted: KeyRanges = NO_RANGES
     """Ranges that its commit empties, but for ``writes``. Then it has at least one of these."""
 
+    cleared: list[Range] = field(default_factory=list)
+    """All ranges that it was asked to delete, also those that it deletes key by key."""
+
     checked: set[bytes] = field(default_factory=set)
     """Optimistic: keys to lock at the commit although they are not written."""
 
@@ -72,6 +75,10 @@ class WriteBuffer(Struct):
             self.adds[key] = Add(amount, expiry, summing)
             if self.add_order is not None:
                 insort(self.add_order, key)
+
+    def note_cleared(self, wanted: Range) -> None:
+        """Note that the delete of a range begins."""
+        self.cleared.append(wanted)
 
     def delete_range(self, wanted: Range) -> None:
         """Take the delete of a whole range. Pre: the writes in it are deletes."""

@@ -1,0 +1,67 @@
+"""The commits that a client has under way, and which of them their callers have given up."""
+
+from __future__ import annotations
+
+from functools import cached_property
+
+from flaredb.client.core.deadlines import Deadline
+from flaredb.client.core.retry import Core
+from flaredb.client.core.steps import Group, Shield
+from flaredb.client.core.txn.key_ranges import WriteSet
+from flaredb.client.core.txn.write_buffer import WriteBuffer
+
+
+class RunningCommit:
+    """All attempts of one commit."""
+
+    has_ended = False
+    commit_ts = 0
+    """Once it has ended: 0 if nothing was applied, MAX_TS if that is unknown."""
+
+    def __init__(self, buffer: WriteBuffer, deadline: Deadline, driver: object) -> None:
+        self._buffer, self.deadline, self.driver = buffer, deadline, driver
+        self.shield = Shield()
+        self.waiters: list[Group] = []
+
+    @cached_property
+    def writes(self) -> WriteSet:
+        """What any of its attempts may write."""
+        buffer = self._buffer
+        if buffer.change is not None:
+            return WriteSet([buffer.change[0].key])
+        return WriteSet([*buffer.writes, *buffer.adds, *buffer.checked], buffer.cleared)
+
+
+class RunningCommits:
+    """Those of one client. Its event loops share them, so each table is changed or copied in a single step."""
+
+    def __init__(self, client: Core) -> None:
+        self._client = client
+        self._seen = client.last_given_up
+        self._awaited: dict[RunningCommit, None] = {}
+        self._abandoned: dict[RunningCommit, None] = {}
+
+    def add(self, commit: RunningCommit) -> None:
+        """Note that a commit begins."""
+        self._awaited[commit] = None
+
+    def abandon(self, commit: RunningCommit) -> None:
+        """Note that its caller does not wait for it any more."""
+        self._abandoned[commit] = self._awaited.pop(commit, None)
+        if commit.has_ended:
+            self._abandoned.pop(commit, None)
+
+    def end(self, commit: RunningCommit) -> None:
+        """Note that it cannot come after a later write any more."""
+        commit.has_ended = True
+        self._awaited.pop(commit, None)
+        self._abandoned.pop(commit, None)
+
+    def abandoned(self) -> dict[RunningCommit, None]:
+        """Those that are abandoned and have not ended."""
+        if self._seen is not (last := self._client.last_given_up):
+            for commit in self._awaited.copy():
+                if commit.shield.is_given_up():
+                    self.abandon(commit)
+            self._seen = last
+        return self._abandoned

@@ -1,0 +1,221 @@
+"""A write that its caller has given up never lands after the same client's next write of one of its keys."""
+
+import asyncio
+
+import pytest
+
+from flaredb.errors import LockTimeoutError, UndeterminedError
+from flaredb.model.outcomes import Rejected
+from flaredb.testing import AsyncMemoryDatabase
+from tests.promises.conftest import marks_of
+from tests.promises.kinds import Page, keys, pages
+from tests.promises.rig import Rig, outcome
+from tests.promises.test_table import PATIENT_S, TIMEOUT_S, kinds, play, undisturbed
+
+
+async def abandon(call):
+    """Returns before the cancelled task has run again."""
+    task = asyncio.ensure_future(call)
+    await asyncio.sleep(0.05)
+    assert task.cancel()
+    return task
+
+
+async def abandon_in_network(db, call):
+    """Its prewrites are held up, so it retries them after a while."""
+    before = db.link.prewrites
+    db.link.holds = lambda: db.link.prewrites > before
+    task = await abandon(call)
+    db.link.holds = lambda: False
+    return task
+
+
+async def settled(rig, db):
+    db.link.deliver()
+    await asyncio.sleep(3)
+    assert not db.link.core.commits
+    return {key: value for key, (value, _) in (await rig.rows()).items()}
+
+
+@kinds(lambda kind: kind.commits == 1 and not kind.gives_way)
+@pytest.mark.parametrize("delay", ["a lock", "a change of leader", "its timeout"])
+def test_it_never_lands_after_the_next_write(name, off, delay):
+    usual = undisturbed(name, off)
+    key = usual.keys[-1]
+
+    async def overwrite(db, task):
+        if name.startswith(("Queue.", "Job.")):  # these finish their writes before they return
+            await asyncio.wait([task])
+        await db.put(key, b"77", timeout=PATIENT_S)
+
+    async def test(rig, db, call):
+        if delay == "a lock":
+            async with rig.locked(usual.keys):
+                task = await abandon(call())
+                await asyncio.sleep(0.3)
+                db.link.holds = lambda: True  # so it is late to see that the lock has gone
+                await asyncio.sleep(1)
+                db.link.holds = lambda: False
+            await overwrite(db, task)
+        elif delay == "a change of leader":
+            task = await abandon_in_network(db, call())
+            db.link.holds = lambda: True
+            await rig.replace_leader(key)
+            db.link.holds = lambda: False
+            await overwrite(db, task)
+        else:
+            db.link.holds = lambda: db.link.prewrites
+            await call()
+            db.link.holds = lambda: False
+            await db.put(key, b"77", timeout=PATIENT_S)
+        await settled(rig, db)
+        assert (await rig.rows())[key] == (b"77", False)
+
+    play(name, off, test, TIMEOUT_S if delay == "its timeout" else PATIENT_S, 3 if "leader" in delay else 1)
+
+
+def in_transaction(work, pessimistic, reads_first):
+    async def whole(txn):
+        if reads_first:
+            await txn.get(b"z")
+            await asyncio.sleep(3)  # the abandoned write ends meanwhile
+        await work(txn)
+
+    return lambda db: db.run_transaction(whole, pessimistic=pessimistic)
+
+
+DELETES = {
+    "delete": lambda it: it.delete(b"lot/new"),
+    "get_and_delete": lambda it: it.get_and_delete(b"lot/new"),
+    "an empty range": lambda it: it.delete_range(prefix=b"lot/n"),
+    "a large range": lambda it: it.delete_range(prefix=b"lot/"),
+}
+REMOVALS = {
+    **DELETES,
+    "in batches": lambda db: db.delete_range(prefix=b"lot/", in_batches=True),
+    "a view's pop": lambda db: db.view("lot/", "json").pop("new", None),
+    **{
+        f"{name}, {pessimistic=}, {reads_first=}": in_transaction(work, pessimistic, reads_first)
+        for name, work in DELETES.items()
+        for pessimistic in (False, True)
+        for reads_first in (False, True)
+    },
+}
+
+
+@pytest.mark.parametrize("removal", [pytest.param(name, marks=marks_of((), "=" not in name)) for name in REMOVALS])
+@pytest.mark.parametrize("times_out", [False, True])
+def test_a_key_that_does_not_exist_yet_is_removed(removal, times_out):
+    async def test(rig):
+        db = await keys(await rig.open())
+        if times_out:
+            db.link.holds = lambda: True
+            assert (await outcome(db.put(b"lot/new", b"1", timeout=0.5))).undetermined
+            db.link.holds = lambda: False
+        else:
+            await abandon_in_network(db, db.put(b"lot/new", b"1"))
+        await REMOVALS[removal](db)
+        assert b"lot/new" not in await settled(rig, db)
+
+    Rig().run(test)
+
+
+@pytest.mark.parametrize(
+    "remove",
+    [
+        lambda table: table.delete(9),
+        lambda table: table.delete_many([8, 9]),
+        lambda table: table.delete_range(start=8),
+        lambda table: table.delete_range(start=8, in_batches=True),
+        lambda table: table.index("url").delete_range(start="/8"),
+    ],
+)
+def test_a_row_that_does_not_exist_yet_is_removed(remove):
+    async def test(rig):
+        table = await pages(db := await rig.open())
+        await abandon_in_network(db, table.put(Page(9, "/9")))
+        assert await remove(table) == 1
+        await settled(rig, db)
+        assert await table.get(9) is None
+
+    Rig().run(test)
+
+
+@pytest.mark.parametrize("prefix", [b"few/", b"lot/"])
+def test_a_range_delete_spares_a_later_key(prefix):
+    async def test(rig):
+        db = await keys(await rig.open())
+        await abandon_in_network(db, db.delete_range(prefix=prefix))
+        await db.put(prefix + b"new", b"1")
+        assert [key for key in await settled(rig, db) if key.startswith(prefix)] == [prefix + b"new"]
+
+    Rig().run(test)
+
+
+def test_abandoned_writes_finish_in_their_order():
+    async def test(rig):
+        db = await rig.open()
+        await abandon_in_network(db, db.put(b"a", b"0"))
+        for digit in range(1, 9):
+            await abandon(db.append(b"a", b"%d" % digit))
+        await db.append(b"a", b"9")
+        assert await db.get(b"a") == b"0123456789"
+
+    Rig().run(test)
+
+
+def test_only_writes_of_its_keys_wait_and_only_until_their_deadline():
+    async def test(rig):
+        db = await keys(await rig.open())
+        async with rig.locked([b"a"]):
+            await abandon(db.put_many({b"a": b"2", b"c": b"2"}, timeout=PATIENT_S))
+            await db.put(b"b", b"3")
+            await db.delete_range(b"a\x00", b"c")
+            assert await db.get_many([b"a", b"c"]) == [b"1", None]
+            with pytest.raises(LockTimeoutError, match="has given up"):
+                await db.put(b"c", b"3", timeout=0.5)
+        assert (await settled(rig, db))[b"c"] == b"2"
+
+    Rig().run(test)
+
+
+def test_the_holder_of_its_lock_does_not_wait_for_it():
+    async def test(rig):
+        db = await rig.open()
+        async with db.transaction(pessimistic=True, timeout=1) as txn:
+            await txn.put(b"a", b"1")
+            await abandon(db.increment(b"a"))
+        assert await db.increment(b"a") == 3
+
+    Rig().run(test)
+
+
+def test_a_write_whose_outcome_is_unknown_before_its_deadline_counts_as_abandoned():
+    async def test(rig):
+        db = await rig.open()
+        db.link.holds = lambda: True
+        first = asyncio.create_task(db.put(b"a", b"1"))
+        await asyncio.sleep(0.1)
+        db.link._ask_store = lambda _step, done: done(Rejected("not now"))
+        with pytest.raises(UndeterminedError):
+            await first
+        del db.link._ask_store
+        db.link.holds = lambda: False
+        await db.put(b"a", b"2")
+        assert (await settled(rig, db))[b"a"] == b"2"
+
+    Rig().run(test)
+
+
+def test_a_database_in_memory_keeps_the_order():
+    async def test():
+        db = AsyncMemoryDatabase()
+        async with AsyncMemoryDatabase(db.store).transaction(pessimistic=True) as txn:
+            await txn.lock(b"a")
+            await asyncio.wait([await abandon(db.put_many({b"a": b"1", b"b": b"1"}, timeout=PATIENT_S))])
+            second = asyncio.create_task(db.append(b"b", b"2", timeout=PATIENT_S))
+            await asyncio.sleep(0.01)
+        await second
+        assert await db.get(b"b") == b"12"
+
+    asyncio.run(test())
