@@ -14,7 +14,7 @@ import pytest
 
 import flaredb
 from flaredb import ClientOptions, codecs
-from flaredb.errors import CodecError, KeyTooLargeError
+from flaredb.errors import CodecError, ConflictError, DeadlockError, KeyTooLargeError, LockTimeoutError
 from flaredb.testing import MemoryClient, MemoryDatabase
 from tests.patience import HANG_S
 
@@ -205,3 +205,22 @@ def test_an_update_that_always_loses_ends_at_its_timeout(kind):
         with pytest.raises(TimeoutError, match="conflicts with other writers"):
             view.update("k", change, timeout=0.2)
         assert view.get("k") != "mine"
+
+
+@pytest.mark.parametrize("losses", [0, 3, 5])
+@pytest.mark.parametrize("kind", [ConflictError, DeadlockError, LockTimeoutError, KeyError])
+def test_an_exception_of_an_updates_function_reaches_the_caller(kind, losses):
+    with MemoryDatabase() as db:
+        view, numbers, error = db.view("", "json"), itertools.count(), kind("mine")
+
+        def change(_old):
+            number = next(numbers)
+            assert number <= losses
+            if number == losses:
+                raise error
+            view.put("k", number)
+            return "lost"
+
+        with pytest.raises(kind) as caught:
+            view.update("k", change)
+        assert (caught.value, error.args, error.__context__) == (error, ("mine",), None)

@@ -92,6 +92,28 @@ def test_an_update_whose_function_uses_up_its_time_is_still_written():
     Rig().run(test)
 
 
+@pytest.mark.parametrize("losses", [0, 3, 5])
+@pytest.mark.parametrize("timeout", [None, 20])
+def test_the_time_of_an_updates_function_is_not_taken_from_its_write(losses, timeout):
+    async def test(rig):
+        db, seen = await rig.open(), []
+
+        def change(old):
+            seen.append(old)
+            if len(seen) <= losses:
+                rig.other._begin(rig.other._operations.put(b"a", b"%d" % len(seen), None, None, None, None))
+                rig.world.run_until(rig.world.now_us + 100_000)
+            else:
+                rig.world.run_until(rig.world.now_us + 31_000_000)
+                db.link.prewrite_delay_s = 0.8
+            return "mine"
+
+        assert await db.view("", "json").update("a", change, timeout=timeout) == "mine"
+        assert len(seen) == losses + 1
+
+    Rig().run(test)
+
+
 def test_callers_that_miss_the_moment_between_two_holders_take_no_locks():
     async def test(rig):
         async def hold():

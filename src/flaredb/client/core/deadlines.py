@@ -55,6 +55,10 @@ class Deadline:
         if self._limit is not None:
             self._limit.note_progress()
 
+    def extend(self, duration_ms: int) -> None:
+        """Leave at least so much time from now."""
+        self._due_ms = max(self._due_ms, self._now_ms() + duration_ms)
+
     def explain(self, error: ClientError) -> ClientError:
         """The error to raise for a failed request. Earlier parts of the range may have used up its time."""
         if self._limit is not None and self._limit.ms <= self._due_ms:

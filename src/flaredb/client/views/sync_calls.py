@@ -7,11 +7,13 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import nullcontext, suppress
 from contextvars import copy_context
 from datetime import timedelta
-from itertools import starmap, tee
+from functools import partial
+from itertools import count, starmap, tee
 from operator import methodcaller
 from typing import Any, Literal, TypeVar, Unpack, overload
 
-from flaredb.client.clock import now_s
+from flaredb.client.clock import now_ms, now_s
+from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import (
     ConflictError,
     DeadlockError,
@@ -39,7 +41,7 @@ SWAPS_MAX = 3
 """How often a call tries compare-and-swap if it has another way. Many callers on one key would starve."""
 
 SWAP_S_MIN = 0.5
-"""A swap gets this long even if the program's function has used up the time, or its outcome would be unknown."""
+"""A swap gets this long even if earlier attempts have used up the time, or its outcome would be unknown."""
 
 
 class TypedReads(TypedDictReads[K, V]):
@@ -176,6 +178,10 @@ def _decoded(rows: Iterator[Any], decode: Callable[[Any], Any]) -> Iterator[Any]
         yield decode(row)
 
 
+class _FunctionError(Exception):
+    """Carries an exception of the program's function through the retry loops."""
+
+
 class _Attempts:
     """The attempts of a call that repeats compare-and-swap. Only a ``timeout`` of the call itself limits them."""
 
@@ -185,18 +191,50 @@ class _Attempts:
         self._timeout = None if timeout is None else in_seconds(timeout)
         self._began_s = now_s()
         self._lost = 0
+        self._function_s = 0.0
+        """How long the program's function took last time. That is not taken from the write of its result."""
 
     @property
     def timeout(self) -> float | None:
         """For the next call. A raw swap keeps the whole timeout, because nothing can settle one that is cut short."""
         if self._timeout is None or not self._is_database:
             return self._timeout
-        return max(min(SWAP_S_MIN, self._timeout), self._began_s + self._timeout - now_s())
+        return max(min(SWAP_S_MIN, self._timeout), self._began_s + self._timeout + self._function_s - now_s())
 
     @property
     def needs_turn(self) -> bool:
         """True if the call is to go on by ``in_turn``."""
         return self._is_database and self._lost >= SWAPS_MAX
+
+    def call(self, change: Callable[[T], T], old: T) -> T:
+        """Call the program's function."""
+        began_s = now_s()
+        new = change(old)
+        self._function_s = now_s() - began_s
+        return new
+
+    def update_in_turn(self, view: Any, key: Any, change: Callable[[Any], Any], ttl: Ttl | None) -> Any:
+        """The program knows of no transaction, so that must not retry its errors, limit its time, or warn it."""
+        outside, calls = copy_context(), count()
+
+        def guarded(deadline: Deadline, old: Any) -> Any:
+            if next(calls):
+                self.note_lost()
+            left_ms = deadline.ms - now_ms()
+            try:
+                new = outside.run(self.call, change, old)
+            except Exception as error:
+                raise _FunctionError(error) from None
+            deadline.extend(max(left_ms, int(SWAP_S_MIN * 1000)))
+            return new
+
+        try:
+            return self.in_turn(
+                view, lambda txn: txn.update(key, partial(guarded, txn._calls._operations.txn.limit), ttl=ttl)
+            )
+        except _FunctionError as carrier:
+            error = carrier.args[0]
+        raise error
 
     def in_turn(self, view: Any, call: Callable[[TypedWrites[Any, Any]], T]) -> T:
         """Make the call by run_transaction, which cannot lose for ever to quicker writers as a swap can."""
@@ -361,7 +399,7 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
             before = self._read_to_change(name, {"timeout": timeout})
             while not attempts.needs_turn:
                 old = coding.value(name, before)
-                value = change(old)
+                value = attempts.call(change, old)
                 if value is None and old and coding.data(name, old) != coding.data(name, coding.value(name, before)):
                     raise TypeError(
                         "the function has changed the value, but returned None, which removes it: return the value"
@@ -372,8 +410,8 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
                     return value
                 attempts.note_lost()
                 before = swapped.previous
-        outside = copy_context()  # the program knows of no transaction, so its function gets no SelfConflictWarning
-        return attempts.in_turn(self, lambda txn: txn.update(key, lambda old: outside.run(change, old), ttl=ttl))
+        updated: V | None = attempts.update_in_turn(self, key, change, ttl)
+        return updated
 
     def increment(
         self, key: K, by: int = 1, *, ttl: Ttl | None = None, timeout: Timeout = None, **raw: Unpack[RawOptions]
