@@ -10,8 +10,10 @@ from flaredb import ClientOptions, errors
 from flaredb.client import rescue
 from flaredb.model.commands import Get
 from flaredb.model.limits import KIB, MIB
+from flaredb.txn.commands import TxnHeartBeat
 from flaredb.wire.response_chunks import CHUNK_BYTES
-from tests.client.test_links import Call
+from flaredb.wire.txn_client import encode_txn_request
+from tests.client.test_links import CONTEXT, Call
 from tests.client.test_silence import Rig
 from tests.patience import HANG_S
 from tests.server.fake_pd import eventually
@@ -62,6 +64,19 @@ async def test_calls_behind_the_response_of_an_older_store_are_sent_once(rig):
     large = await under_way(rig, rig.db.get(b"large"))
     assert await asyncio.gather(large, rig.db.get(b"k"), rig.db.put(b"l", b"")) == [VALUE, b"0", None]
     assert len(rig.stores[0].requests) == 4
+
+
+async def test_a_heartbeat_passes_an_upload_that_a_proxy_has_buffered(rig):
+    beat = Call(Get(0, b"k"))
+    beat.method, beat.request = encode_txn_request(TxnHeartBeat(b"k", 1, 1), CONTEXT)
+    rig.links.on_sweep = lambda _elapsed_ms: None
+    large = await under_way(rig, transfer(rig, "up"))
+    rig.stores[0].holds = True
+    rig.relay.silence()
+    rig.links.send(1, beat)
+    await eventually(lambda: TxnHeartBeat in [type(each.command) for each in rig.stores[0].held])
+    assert not large.done()
+    large.cancel()
 
 
 async def test_a_download_survives_a_change_of_leader(rig):

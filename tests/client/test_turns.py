@@ -10,10 +10,11 @@ from flaredb.client.core.txn import retries, turns
 from flaredb.client.core.txn.keeping import TICK_MS
 from flaredb.client.core.txn.key_ranges import NO_RANGES
 from flaredb.errors import ConflictError, LockTimeoutError
+from flaredb.model.errors import DENIED
 from flaredb.testing import AsyncMemoryDatabase, MemoryDatabase
 from flaredb.testing.memory import MemoryStore
 from flaredb.txn.answers import Abort, PessimisticLockAnswer
-from flaredb.txn.commands import LockRange, Mutation, Op, Prewrite
+from flaredb.txn.commands import LockRange, Mutation, Op, PessimisticLock, Prewrite
 from tests.client.test_txn_contention import locks_in
 from tests.client.test_txn_dead_clients import Clock
 from tests.client.test_txn_plans import Interrupted
@@ -154,10 +155,50 @@ def test_without_range_locks_a_turn_is_on_keys(db):
     assert overtaken == [True, True, True, False]
 
 
+@pytest.mark.parametrize("scans", [0, 1, 25, 50])
+@pytest.mark.parametrize("escalates", [False, True])
+def test_a_turn_leaves_the_keys_between_its_own_alone(db, scans, escalates, monkeypatch):
+    monkeypatch.setattr(turns, "EXACT_KEYS_MAX", 50 if escalates else 51)
+    used, attempts, sent = KEYS[::2], [], []
+    db.store.before = sent.append
+
+    def work(txn):
+        for key in used[:scans]:
+            txn.count(prefix=key)
+        txn.get_many(used[scans:])
+        attempts.append(write(db, used[len(attempts)], deletes=True))
+        if not attempts[-1]:
+            assert not any(write(db, key) for key in used)
+            assert all(write(db, key) for key in KEYS[1::2]) != escalates
+        txn.put(b"best", b"1")
+
+    db.run_transaction(work)
+    assert attempts == [True, True, True, False]
+    assert escalates or [type(each) for each in sent].count(PessimisticLock) <= 6
+
+
+def test_a_turn_on_many_keys_locks_those_that_it_may_write(db):
+    attempts = []
+
+    def deny(command):
+        if type(command) is PessimisticLock and any(each.key.startswith(b"q/") for each in command.mutations):
+            return PessimisticLockAnswer([Abort(f"{DENIED} it may only read")])
+        return None
+
+    def work(txn):
+        txn.get_many([*KEYS, *(b"q/" + key for key in KEYS)])
+        attempts.append(write(db, KEYS[len(attempts)]))
+        txn.put(b"best", b"1")
+
+    db.store.before = deny
+    db.run_transaction(work)
+    assert attempts == [True, True, True, False]
+
+
 def test_many_keys_are_covered_by_few_ranges_that_leave_the_widest_gaps():
     keys = [b"%b/%03d" % (table, number) for table in (b"a", b"m", b"z") for number in range(100)]
     ranges = turns._fewer(NO_RANGES.plus((key, key + b"\x00") for key in keys))
-    assert len(ranges) == turns.TURN_LOCKS_MAX
+    assert len(ranges) == turns.ONE_BY_ONE_MAX
     assert all(key in ranges for key in keys)
     assert not any(key in ranges for key in (b"a", b"b", b"n", b"zz"))
 

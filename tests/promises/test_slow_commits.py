@@ -83,6 +83,32 @@ def test_the_locks_of_a_client_that_dies_in_its_upload_expire(late):
     Rig().run(test)
 
 
+@pytest.mark.parametrize("kind", ["put", "a new client's put", "with a counter"])
+def test_a_dead_clients_locks_end_as_soon_after_a_large_commit(kind, monkeypatch):
+    async def test(rig):
+        async def write():
+            async with db.transaction() as txn:
+                await txn.put(b"a", bytes(3 * MIB))
+                if kind == "with a counter":
+                    await txn.add(b"z")
+
+        with monkeypatch.context() as patch:
+            patch.setattr("flaredb.client.core.txn.protocol.LOCK_TTL_MS", 20_000)  # the rig shortens it
+            db = await rig.open(timeout=50)
+            if kind == "a new client's put":
+                db.link.core.features.learn("")
+            db.link.prewrite_delay_s = 50
+            async with rig.locked([b"z"]):
+                task = asyncio.create_task(write())
+                await asyncio.sleep(1.2)
+            db.link.steps_left = 0
+            assert rig.locks()
+            await rig.other.put(b"a", b"1", timeout=3.5)
+            task.cancel()
+
+    Rig().run(test)
+
+
 def test_two_slow_commits_do_not_wait_for_each_other():
     async def test(rig):
         async def write(late):

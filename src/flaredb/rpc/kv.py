@@ -11,11 +11,13 @@ import asyncio
 import os
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Set
+from contextlib import suppress
 from itertools import islice
 from typing import Any
 
 from google.protobuf.message import DecodeError
 
+from flaredb.model.errors import ConfigError
 from flaredb.model.outcomes import NO_ROOM_FOR_WATCH, OUT_OF_MEMORY, NotSent, Rejected, ResponseLost
 from flaredb.rpc.background import before_waiting
 from flaredb.rpc.channels import Channel, open_channel
@@ -36,6 +38,9 @@ from flaredb.wire.services import TIKV_METHODS
 _BATCH_COMMANDS = TIKV_METHODS["BatchCommands"].path
 STALL_MS = 5_000
 """A response that arrives past its deadline (KvCall.is_extended) ends after this time without progress."""
+
+BYPASS_MS = 500
+"""An urgent call that may have to wait so long behind other requests is also sent on a second connection."""
 
 _SWEEPS_COUNTED_MAX = 4
 """A late sweep counts for at most this many: while the event loop is blocked, no response can be heard."""
@@ -184,12 +189,17 @@ class KvLink:
         self._address = ""
         self._channel: Channel | None = None
         """None until it is connected, and after the end."""
+        self._bypass: Channel | None = None
+        """For copies of urgent calls, while the link has much to send."""
+        self._copies = 0
         self._stream: Stream | None = None
         self._has_ended = False
         self.task = self._loop.create_task(self._run())
 
     def send(self, call: KvCall, is_limited: bool = False) -> None:
         """Queue a call. One that waits for a limit is unary, to have a deadline, and starts at once like a watch."""
+        if call.method.is_urgent:
+            self._send_copy(call)
         if len(call.request) > self._settings.request_bytes_max and not (is_limited or call.method.waits):
             self._pending_uploads.append(call)
         elif call.method.in_frames and self._has_stream and not is_limited:
@@ -203,6 +213,18 @@ class KvLink:
         if not self._is_woken:
             self._is_woken = True
             self._before_waiting(self._write)
+
+    def _send_copy(self, call: KvCall) -> None:
+        """Only another connection passes the data that sockets and proxies have buffered. The response is ignored."""
+
+        def on_end(_error: RpcError | None) -> None:
+            self._copies -= 1
+
+        if self._copies < self._settings.unary_max and self.upload_ms() >= BYPASS_MS:
+            with suppress(ConfigError):  # the certificates are being replaced
+                self._bypass = self._bypass or open_channel(self._address, self._links.tls)
+                self._bypass.begin(call.method.path, lambda _: None, on_end, call.request, timeout=STALL_MS / 1000)
+                self._copies += 1
 
     def _is_crowded(self) -> bool:
         return len(self._unary) - len(self._watches) + len(self._pending_unary) >= self._settings.unary_max // 2
@@ -235,6 +257,9 @@ class KvLink:
         """Answer the calls whose deadline has passed, and end the link if its connection is dead."""
         self._watches.close_unused()
         if not self.is_busy:
+            if self._bypass is not None:
+                self._bypass.abort()
+                self._bypass = None
             return
         waiting = (*filter(None, self._sent.values()), *self.unsent())  # unary calls have their own timers
         if due := {call for call in waiting if call.due_ms <= now_ms}:
@@ -318,6 +343,8 @@ class KvLink:
         finally:
             if channel is not None:
                 channel.abort()
+                if self._bypass is not None:
+                    await self._bypass.close()
                 await self._watches.close()
                 await self.pulse.stop()
                 await channel.close()

@@ -19,6 +19,9 @@ from flaredb.txn.commands import MAX_TS
 LOCK_TTL_MS = 20_000
 """How long the locks of a pessimistic transaction outlive its client."""
 
+TTL_MS_MIN = 3_000
+"""The same for a single call, and for an optimistic commit of any size."""
+
 
 class HeldLock(Struct):
     """A pessimistic lock that an attempt holds."""

@@ -23,13 +23,14 @@ from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClientError, ConflictError, shown
 from flaredb.client.core.steps import Background, GivenUp, Plan, Wait, shielded
 from flaredb.client.core.txn import abandoned, reads
+from flaredb.client.core.txn.attempt import TTL_MS_MIN
 from flaredb.client.core.txn.conditional import Declined, try_conditional
 from flaredb.client.core.txn.expiry import check_unexpired
 from flaredb.client.core.txn.forms import valid_until_ms
 from flaredb.client.core.txn.keeping import prolong
 from flaredb.client.core.txn.key_errors import AGAIN
 from flaredb.client.core.txn.locking import every_key, lock_keys
-from flaredb.client.core.txn.protocol import clean_up, run_phases, ttl_ms_for
+from flaredb.client.core.txn.protocol import clean_up, run_phases
 from flaredb.client.core.txn.range_locks import protect
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.releasing import release, release_all
@@ -37,6 +38,7 @@ from flaredb.client.core.txn.retries import Retry, RetryPolicy
 from flaredb.client.core.txn.running_commits import RunningCommit
 from flaredb.client.core.txn.state import Phase, TxnState
 from flaredb.client.core.txn.sums import compute_sums
+from flaredb.client.core.txn.turns import ONE_BY_ONE_MAX
 from flaredb.client.core.txn.validation import validate_locked_reads
 from flaredb.client.core.txn.view import ReadView
 from flaredb.txn.commands import MAX_TS, RangeMode
@@ -224,8 +226,9 @@ def _lock(core: TxnCore, txn: TxnState, has_read: bool, deadline_ms: int) -> Pla
             yield from lock_keys(core, txn, list(buffer.writes), txn.was_read, deadline_ms)
     elif counters or attempt.for_update_ts:
         if not attempt.shared and not attempt.locks:
-            attempt.limit_locks(ttl_ms_for(txn.commit_bytes))
-        if attempt.shared or (counters and len(buffer.writes) + len(buffer.checked) > 1):  # it may wait with locks
+            attempt.limit_locks(TTL_MS_MIN)
+        has_large_turn = attempt.shared or len(attempt.locks) > ONE_BY_ONE_MAX
+        if has_large_turn or (counters and len(buffer.writes) + len(buffer.checked) > 1):  # it may wait with locks
             yield _prolong(core, txn)
         if has_read:
             txn.fix_view()
@@ -242,7 +245,7 @@ def _lock_since_snapshot(core: TxnCore, txn: TxnState, first: bytes, deadline_ms
     """
     attempt, buffer = txn.attempt, txn.buffer
     keys = sorted({*buffer.writes, *buffer.checked})
-    attempt.limit_locks(ttl_ms_for(txn.commit_bytes))
+    attempt.limit_locks(TTL_MS_MIN)
     attempt.begin((yield from core.timestamp(deadline_ms)), core.now_ms())
     # If a lock lapses, the prewrite notices the commits above start_ts. After this read no commit can come below it.
     yield from reads.get_many(core, ReadView(attempt.start_ts), [*keys, *buffer.adds], deadline_ms)

@@ -33,8 +33,9 @@ from flaredb.client.core.history import History
 from flaredb.client.core.limits import value_too_large
 from flaredb.client.core.retry import AnswerTooLarge, Moved
 from flaredb.client.core.steps import AnyOf, Background, Group, Plan
-from flaredb.client.core.txn.attempt import LOCK_TTL_MS, Attempt
+from flaredb.client.core.txn.attempt import LOCK_TTL_MS, TTL_MS_MIN, Attempt
 from flaredb.client.core.txn.expiry import check_unexpired, set_expiries, tolerance_ms
+from flaredb.client.core.txn.features import has_feature
 from flaredb.client.core.txn.forms import Candidate, Form, max_commit_ts, valid_until_ms
 from flaredb.client.core.txn.keeping import keep_alive
 from flaredb.client.core.txn.key_errors import (
@@ -54,6 +55,7 @@ from flaredb.client.core.txn.state import TxnState
 from flaredb.client.core.txn.validation import confirm_guesses, needs_validation, validate, value_changed
 from flaredb.client.core.txn.view import Expiry
 from flaredb.model.errors import DENIED
+from flaredb.model.features import Feature
 from flaredb.model.limits import MIB
 from flaredb.model.outcomes import Cause
 from flaredb.model.timestamps import LOGICAL_BITS
@@ -82,9 +84,6 @@ from flaredb.txn.commands import (
 )
 from flaredb.txn.terms import ValueCondition
 from flaredb.txn.times import is_expired
-
-TTL_MS_MIN = 3_000
-"""How long the locks of a small optimistic transaction outlive its client. They exist for the commit only."""
 
 AWAITED_DELETES = 64
 """A commit waits until the locks of so many deletes are gone, because the next scan would have to pass them all."""
@@ -149,8 +148,8 @@ def run_phases(core: TxnCore, txn: TxnState, has_timestamp: bool, deadline: Dead
     Errors: ClientError. The attempt then says whether it is committed nevertheless, or may be.
     """
     attempt, job = txn.attempt, _make_job(core, txn, deadline)
+    ttl_ms = yield from _lock_ttl_ms(core, job)
     yield from _bound_commit_ts(core, job, has_timestamp)
-    ttl_ms = LOCK_TTL_MS if txn.is_pessimistic else ttl_ms_for(txn.commit_bytes)
     async_keys = len(job.mutations) if job.protocol.is_async else 0
     attempt.begin_prewrite(job.primary, async_keys, ttl_ms)
     yield from keep_alive(core, txn)  # even a small commit can be slow, behind the data of others
@@ -365,9 +364,18 @@ def _give_way(core: TxnCore, job: _Job, locks: list[LockInfo]) -> Plan[None]:
             raise caused_by(lock, ConflictError(f"another transaction is changing key {shown(lock.key)}: {AGAIN}"))
 
 
-def ttl_ms_for(size_bytes: int) -> int:
-    """How long locks outlive their client, so that the commit of so many bytes can end."""
-    return int(min(max(TTL_MS_MIN, 6_000 * (size_bytes / MIB) ** 0.5), LOCK_TTL_MS))
+def _lock_ttl_ms(core: TxnCore, job: _Job) -> Plan[int]:
+    """How long prewritten locks outlive their client.
+
+    TiKV ignores a heartbeat that arrives before the primary's lock, so there they must last for the upload.
+    """
+    if job.txn.is_pessimistic and job.attempt.lock_ttl_ms > TTL_MS_MIN:  # so it is no single call
+        return LOCK_TTL_MS
+    upload_ms = int(min(6_000 * (job.txn.commit_bytes / MIB) ** 0.5, LOCK_TTL_MS))
+    if upload_ms > TTL_MS_MIN:
+        if not (yield from has_feature(core, Feature.CONDITIONAL_WRITES, job.primary, job.deadline.ms)):
+            return upload_ms
+    return TTL_MS_MIN
 
 
 # ---------------------------------------------------------------- second phase

@@ -22,7 +22,7 @@ from enum import Enum, auto
 from flaredb.client.core.deadlines import Deadline, conflicts
 from flaredb.client.core.errors import ClientError, ConflictError, DeadlockError, TransactionError, UndeterminedError
 from flaredb.client.core.steps import Plan, Wait
-from flaredb.client.core.txn.attempt import LOCK_TTL_MS
+from flaredb.client.core.txn.attempt import LOCK_TTL_MS, TTL_MS_MIN
 from flaredb.client.core.txn.conditional import Declined
 from flaredb.client.core.txn.forms import LARGE_BYTES
 from flaredb.client.core.txn.keeping import SHORT_MS
@@ -30,7 +30,6 @@ from flaredb.client.core.txn.key_errors import AGAIN, changed_since_start, is_pa
 from flaredb.client.core.txn.local_latches import KEYS_MAX, Place
 from flaredb.client.core.txn.locks import LockWait, clear_way
 from flaredb.client.core.txn.outside_writes import OutsideCall
-from flaredb.client.core.txn.protocol import TTL_MS_MIN
 from flaredb.client.core.txn.regions import TxnCore, cut_range
 from flaredb.client.core.txn.state import Phase, TxnState
 from flaredb.client.core.txn.turns import TURN_KEYS_MAX, Turn
@@ -237,7 +236,7 @@ class RetryPolicy:
     def take_turn(self, core: TxnCore, txn: TxnState) -> Plan[None]:
         """Lock what earlier attempts have lost on. Pre: the attempt has not begun. Errors: those of lock_keys."""
         assert self._turn is not None
-        if self._turn.has_ranges:  # it will probably write other keys, and those behind its place would wait in vain
+        if self._turn.is_wide:  # it will probably write other keys, and those behind its place would wait in vain
             self.unlatch(core)
         yield from self._turn.take(core, txn, self._turn_ms, self.deadline.ms)
 

@@ -20,8 +20,9 @@ from flaredb.client.core.modifying import as_number
 from flaredb.client.core.results import RangeSize, Row, SwapResult
 from flaredb.client.core.scans import Cursor
 from flaredb.client.core.steps import Plan, T
-from flaredb.client.core.txn import commit, protocol, reads, tallies
+from flaredb.client.core.txn import commit, reads, tallies
 from flaredb.client.core.txn.adds import Summing, decimal_sum
+from flaredb.client.core.txn.attempt import TTL_MS_MIN
 from flaredb.client.core.txn.features import probe_features
 from flaredb.client.core.txn.operations import TxnOperations, from_commit
 from flaredb.client.core.txn.outside_writes import outside_call
@@ -268,7 +269,7 @@ class _Call(Generic[T]):
         operations = TxnOperations(
             self._core, policy.is_pessimistic, self._timeout, policy.deadline, None, True, policy, has_cache=False
         )
-        operations.txn.attempt.limit_locks(protocol.TTL_MS_MIN)  # if it dies, others wait for less than their timeout
+        operations.txn.attempt.limit_locks(TTL_MS_MIN)  # if it dies, others wait for less than their timeout
         return operations, self._keep_result(self._work(operations))
 
     def _rerun(self) -> tuple[TxnState, Plan[None]]:

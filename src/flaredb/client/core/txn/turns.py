@@ -8,22 +8,29 @@ not hold up the others. retries.py decides when a turn is taken.
 
 from __future__ import annotations
 
-from itertools import pairwise
+from itertools import groupby, pairwise
 from os.path import commonprefix
 
+from flaredb.client.core.batches import cut
 from flaredb.client.core.errors import RequestRefusedError
 from flaredb.client.core.limits import overlap
 from flaredb.client.core.retry import is_denial
 from flaredb.client.core.steps import Plan
+from flaredb.client.core.txn.attempt import TTL_MS_MIN
 from flaredb.client.core.txn.keeping import prolong
 from flaredb.client.core.txn.key_ranges import NO_RANGES, KeyRanges, Range, holds
 from flaredb.client.core.txn.locking import lock_keys
-from flaredb.client.core.txn.range_locks import can_lock_ranges, protect
-from flaredb.client.core.txn.regions import TxnCore
-from flaredb.client.core.txn.state import TxnState
+from flaredb.client.core.txn.range_locks import PROTECTED_MAX, can_lock_ranges, protect
+from flaredb.client.core.txn.regions import TxnCore, run_together
+from flaredb.client.core.txn.state import Phase, TxnState
 from flaredb.txn.commands import RangeMode
 
-TURN_LOCKS_MAX = 16
+ONE_BY_ONE_MAX = 16
+"""So many locks are asked for singly, because only the request for one key keeps its place in a store's line."""
+
+EXACT_KEYS_MAX = 20_000
+"""More keys, or more than PROTECTED_MAX ranges, would take too long to lock. Their locks escalate to a few ranges."""
+
 TURN_KEYS_MAX = 8
 """Without range locks a turn is on so many keys at most."""
 
@@ -33,7 +40,7 @@ class Turn:
 
     def __init__(self, deleted: KeyRanges = NO_RANGES) -> None:
         """``deleted``: the ranges of a range delete that takes its turn before it has lost."""
-        self.wanted = _fewer(deleted)
+        self.wanted = deleted
         """A range that holds one key only stands for the lock of that key."""
         self.deletes_ranges = bool(deleted)
         self._has_deadlocked = False
@@ -43,9 +50,9 @@ class Turn:
         """The keys that the last attempt wrote, if they were few."""
 
     @property
-    def has_ranges(self) -> bool:
-        """True if it locks more than single keys."""
-        return not all(map(_is_key, self.wanted))
+    def is_wide(self) -> bool:
+        """True if it locks more than a few keys."""
+        return _is_wide(list(self.wanted))
 
     def learn(self, core: TxnCore, txn: TxnState, key: bytes, is_deadlock: bool, wants_all: bool) -> None:
         """Note that an attempt has lost on a key. ``wants_all``: the next one locks all that this one has used."""
@@ -61,40 +68,74 @@ class Turn:
         stable = set() if txn.reads is None else txn.reads.stable - txn.buffer.writes.keys()
         used = [each for each in used if not (_is_key(each) and each[0] in stable)]
         self._written = written
-        self.wanted = _fewer(self.wanted.plus(sorted(used)))
+        self.wanted = self.wanted.plus(sorted(used))
 
     def take(self, core: TxnCore, txn: TxnState, turn_ms: int, deadline_ms: int) -> Plan[None]:
         """Take the locks, for ``turn_ms``. Pre: the attempt has not begun. Errors: those of lock_keys."""
-        wanted, has_ranges = list(self.wanted), self.has_ranges
+        wanted = list(self.wanted)
+        if len(wanted) > EXACT_KEYS_MAX or sum(not _is_key(each) for each in wanted) > PROTECTED_MAX:
+            wanted = list(_fewer(self.wanted))
+        if txn.phase is Phase.COMMITTING:  # no code of the program can hold up its heartbeats
+            turn_ms = min(turn_ms, TTL_MS_MIN)
         if not txn.is_pessimistic:  # else the work's own locks would lapse with the first of these
             txn.attempt.limit_locks(turn_ms)
-        if has_ranges and not (yield from can_lock_ranges(core, wanted[0][0], deadline_ms)):
-            wanted, has_ranges = [_alone(key) for key in sorted(self._lost_on)], False
-        # A range delete has nothing else to do in each region, so locking them in order would take most of its time.
-        is_waiting, in_order = has_ranges, self._has_deadlocked or not self.deletes_ranges
+        if not all(map(_is_key, wanted)) and not (yield from can_lock_ranges(core, wanted[0][0], deadline_ms)):
+            wanted = [_alone(key) for key in sorted(self._lost_on)]
+        is_waiting = _is_wide(wanted)
         try:
-            if has_ranges and not txn.is_pessimistic:
+            if is_waiting and not txn.is_pessimistic:
                 txn.attempt.begin((yield from core.timestamp(deadline_ms)), core.now_ms())
                 yield prolong(core, txn, turn_ms, lambda: is_waiting)
-            for each in wanted:  # one after the other and in key order, so that turns cannot deadlock
-                if _is_key(each):
-                    yield from _lock_if_allowed(core, txn, each[0], deadline_ms)
-                else:
-                    yield from protect(core, txn, each, RangeMode.EXCLUSIVE, deadline_ms, in_order)
+            yield from self._lock(core, txn, wanted, deadline_ms)
         finally:
             is_waiting = False
         if not txn.is_pessimistic:
             txn.read_past_locks()
 
+    def _lock(self, core: TxnCore, txn: TxnState, wanted: list[Range], deadline_ms: int) -> Plan[None]:
+        """Lock in key order, so that turns cannot deadlock. Where that would take long, only after a deadlock."""
+        in_order = self._has_deadlocked or not self.deletes_ranges
 
-def _lock_if_allowed(core: TxnCore, txn: TxnState, key: bytes, deadline_ms: int) -> Plan[None]:
-    """A transaction can lose on a key that it may only read."""
+        def lock(part: list[Range]) -> Plan[None]:
+            if _is_key(part[0]):
+                return _lock_if_allowed(core, txn, [key for key, _ in part], deadline_ms)
+            return protect(core, txn, part[0], RangeMode.EXCLUSIVE, deadline_ms, in_order)
+
+        parts: list[list[Range]] = []
+        for are_keys, alike in groupby(wanted, _is_key):
+            if are_keys and len(wanted) > ONE_BY_ONE_MAX:
+                requests = yield from cut(core, [(key,) for key, _ in alike], deadline_ms)
+                parts += [[_alone(key) for (key,) in items] for items in requests]
+            else:
+                parts += [[each] for each in alike]
+        if len(parts) <= ONE_BY_ONE_MAX or self._has_deadlocked:
+            for part in parts:
+                yield from lock(part)
+            return
+        if keys := list(filter(_is_key, wanted)):
+            yield from lock(keys)
+        ranges = [part for part in parts if not _is_key(part[0])]
+        while ranges and not txn.attempt.shared:  # the first one has the primary
+            yield from lock(ranges.pop(0))
+        yield from run_together(core, [lock(part) for part in ranges])
+
+
+def _lock_if_allowed(
+    core: TxnCore, txn: TxnState, keys: list[bytes], deadline_ms: int, may_divide: bool = True
+) -> Plan[None]:
+    """A transaction can lose on keys that it may only read. Rights go by prefix, and so does the second try."""
     try:
-        yield from lock_keys(core, txn, [key], txn.was_read, deadline_ms)
+        yield from lock_keys(core, txn, keys, txn.was_read, deadline_ms)
     except RequestRefusedError as error:
         if not is_denial(error):
             raise
         txn.attempt.note_missing_right(str(error))
+        for each in _fewer(NO_RANGES.plus(map(_alone, keys))) if may_divide and len(keys) > 1 else ():
+            yield from _lock_if_allowed(core, txn, [key for key in keys if holds(each, key)], deadline_ms, False)
+
+
+def _is_wide(wanted: list[Range]) -> bool:
+    return len(wanted) > ONE_BY_ONE_MAX or not all(map(_is_key, wanted))
 
 
 def _alone(key: bytes) -> Range:
@@ -137,10 +178,10 @@ def _region_of(core: TxnCore, key: bytes) -> Range:
 
 
 def _fewer(ranges: KeyRanges) -> KeyRanges:
-    """At most TURN_LOCKS_MAX ranges that cover these. Neighbours with the longest common prefix are joined."""
-    if len(ranges) <= TURN_LOCKS_MAX:
+    """At most ONE_BY_ONE_MAX ranges that cover these. Neighbours with the longest common prefix are joined."""
+    if len(ranges) <= ONE_BY_ONE_MAX:
         return ranges
     gaps = [(high, low) for (_, high), (low, _) in pairwise(ranges)]
     gaps.sort(key=lambda gap: len(commonprefix(gap)))  # noqa: RUF071
     first, *_, last = ranges
-    return NO_RANGES.plus(NO_RANGES.plus(gaps[: TURN_LOCKS_MAX - 1]).outside(first[0], last[1]))
+    return NO_RANGES.plus(NO_RANGES.plus(gaps[: ONE_BY_ONE_MAX - 1]).outside(first[0], last[1]))
