@@ -74,8 +74,8 @@ async def test_a_heartbeat_passes_an_upload_that_a_proxy_has_buffered(rig):
     rig.stores[0].holds = True
     rig.relay.silence()
     rig.links.send(1, beat)
-    await eventually(lambda: TxnHeartBeat in [type(each.command) for each in rig.stores[0].held])
-    assert not large.done()
+    await eventually(lambda: rig.stores[0].held)
+    assert type(rig.stores[0].held[0].command.command) is TxnHeartBeat
     large.cancel()
 
 

@@ -27,6 +27,8 @@ def pytest_generate_tests(metafunc):
     if (wanted := getattr(metafunc.function, "rows", None)) is not None:
         rows = [name for name, kind in KINDS.items() if wanted(kind)]
         cases = [(setting, name, marks_of(off, name in SAMPLE)) for setting, off in SETTINGS.items() for name in rows]
+        if metafunc.function.is_costly:
+            cases = [(each, name, [pytest.mark.nightly] if SETTINGS[each] else marks) for each, name, marks in cases]
         # Collecting thousands of cases only to deselect them takes seconds. A test without any would count as skipped.
         excluded = excluded_marks(metafunc.config)
         cases = [case for case in cases if excluded.isdisjoint(mark.name for mark in case[2])] or cases[:1]

@@ -37,7 +37,7 @@ async def settled(rig, db):
     return {key: value for key, (value, _) in (await rig.rows()).items()}
 
 
-@kinds(lambda kind: kind.commits == 1 and not kind.gives_way)
+@kinds(lambda kind: kind.commits == 1 and not kind.gives_way, is_costly=True)
 @pytest.mark.parametrize("delay", ["a lock", "a change of leader", "its timeout"])
 def test_it_never_lands_after_the_next_write(name, off, delay):
     usual = undisturbed(name, off)

@@ -93,11 +93,11 @@ def time_limit_s(name):
     return KINDS[name].commits * (KINDS[name].timeout_s or TIMEOUT_S) + 0.1
 
 
-def kinds(wanted=lambda _kind: True):
-    """Run a test for the rows that are wanted."""
+def kinds(wanted=lambda _kind: True, is_costly=False):
+    """Run a test for the rows that are wanted. ``is_costly``: only `make nightly` switches shortcuts off."""
 
     def with_rows(test):
-        test.rows = wanted
+        test.rows, test.is_costly = wanted, is_costly
         return test
 
     return with_rows
