@@ -34,6 +34,7 @@ from bench.scaling.spread_calls import Caller
 from bench.scaling.spread_periods import observe, print_phase, print_scheduling
 
 from flaredb.model.keys import encode_memcomparable
+from flaredb.server.settings.toml_file import merge
 
 FIRST_STORES = 3
 PERIOD_S = 15
@@ -52,6 +53,15 @@ CONFIG = {
         "abnormal-leader-missing-duration": "10m",
     },
 }
+LATE_ELECTIONS = {
+    "raftstore": {
+        "raft-election-timeout-ticks": 30,
+        "raft-min-election-timeout-ticks": 30,
+        "raft-max-election-timeout-ticks": 40,
+    }
+}
+"""With thousands of calls in one region, a step of a throttled store takes seconds."""
+
 SCHEDULE = {"max-store-down-time": "30m", "split-merge-interval": "2m"}
 
 
@@ -63,14 +73,16 @@ class Work:
     cores: float
     periods: tuple[int, int]
     in_flight: int = 0
+    """Both clusters get so many calls for each store of the grown one, whose batches would otherwise be small."""
+
     warehouses: int = 0
 
 
 WORKS = {
-    "gets": Work(0.75, (1, 13), in_flight=1_024),
-    "puts": Work(0.9, (1, 13), in_flight=512),
-    "transfers": Work(0.9, (2, 5), in_flight=192),
-    "inserts": Work(0.9, (2, 5), in_flight=192),
+    "gets": Work(0.75, (1, 13), in_flight=170),
+    "puts": Work(0.9, (1, 13), in_flight=170),
+    "transfers": Work(0.9, (2, 5), in_flight=32),
+    "inserts": Work(0.9, (2, 5), in_flight=32),
     "orders-tenants": Work(0.72, (4, 12), warehouses=8),
     "orders-tables": Work(1.08, (4, 12), warehouses=12),
 }
@@ -83,10 +95,11 @@ def even_cluster(stores: int, regions: int, data_dir: str | None, hosts: int = 0
     return MoveRig(stores, bounds, data_dir, CONFIG, schedule=SCHEDULE | limits, hosts=hosts)
 
 
-def _cluster(last_stores: int, arguments: argparse.Namespace) -> MoveRig:
+def _cluster(work: str, last_stores: int, arguments: argparse.Namespace) -> MoveRig:
     if arguments.even:
         return even_cluster(last_stores, arguments.even * last_stores, arguments.data_dir, arguments.hosts)
-    return MoveRig(FIRST_STORES, (), arguments.data_dir, CONFIG, schedule=SCHEDULE, hosts=arguments.hosts)
+    config = merge(CONFIG, LATE_ELECTIONS) if WORKS[work].in_flight else CONFIG
+    return MoveRig(FIRST_STORES, (), arguments.data_dir, config, schedule=SCHEDULE, hosts=arguments.hosts)
 
 
 def _grow(rig: MoveRig, stores: int, shares: CpuShares) -> None:
@@ -105,7 +118,7 @@ def _grow(rig: MoveRig, stores: int, shares: CpuShares) -> None:
 
 def _clients(stack: ExitStack, name: str, url: str, work: str, arguments: argparse.Namespace) -> Side | Caller:
     if WORKS[work].in_flight:
-        return Caller(stack, name, url, work, arguments.in_flight or WORKS[work].in_flight)
+        return Caller(stack, name, url, work, arguments.in_flight or WORKS[work].in_flight * arguments.stores)
     layout, warehouses = work.removeprefix("orders-"), arguments.warehouses or WORKS[work].warehouses
     return Side(stack, name, SOURCE, WORKERS_PER_WAREHOUSE * warehouses, url=url, layout=layout, warehouses=warehouses)
 
@@ -117,7 +130,7 @@ def _measure(work: str, arguments: argparse.Namespace) -> dict[str, Any]:
     with closing(CpuShares(share)) as shares, ExitStack() as stack:
         clusters = []
         for name, stores in ("growing", arguments.stores), ("control", FIRST_STORES):
-            rig = stack.enter_context(_cluster(stores, arguments))
+            rig = stack.enter_context(_cluster(work, stores, arguments))
             clusters.append((rig, _clients(stack, name, rig.url, work, arguments)))
         shops = [side for _, side in clusters if isinstance(side, Side)]
         load(shops)
