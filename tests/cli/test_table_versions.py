@@ -138,7 +138,7 @@ def test_an_older_row_is_corrected_and_keeps_its_other_fields(rig, db, indexes):
     db.table("offers", Offer, key="name", indexes=indexes).put_many([Offer("a", 0, "north"), Offer("b", 100)])
     upgrades = {2: {"price": lambda row: 100 // row["price"]}}
     offers = db.table("offers", Offer, key="name", indexes=indexes, version=2, upgrades=upgrades)
-    offers.put(Offer("b", 1))
+    db.table("offers", Offer, key="name", version=2, upgrades={2: {"price": lambda _: 1}}).put(Offer("b", 1))
     for words in (["price=4"], ["gone=4"], ["gone=4", "flaredb_version=1"]):
         assert 'JSON object with "flaredb_version": 1' in run("table", "put", "offers", "name=a", *words).err
     done("put", "offers", '{"name": "a", "price": 4, "flaredb_version": 1}')

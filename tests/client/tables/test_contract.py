@@ -236,17 +236,6 @@ def test_a_watch_loses_no_event_while_the_definition_cannot_be_read(db, first, m
         assert [watch.next(HANG_S).key, watch.next(HANG_S).key] == [8, 9]
 
 
-def test_a_first_write_does_not_raise_the_version_if_the_upgrade_fails_everywhere(db, first):
-    (faulty, kind), stored = program(db, [GRAMS], {"grams": lambda row: row["kilo"]}), list(db.scan())
-    with pytest.raises(CodecError, match=r"KeyError.*keeps version 1"):
-        faulty.put(kind(9))
-    with db.transaction() as txn, pytest.raises(CodecError):
-        faulty.within(txn).insert(kind(9))
-    assert list(db.scan()) == stored
-    partly, kind = program(db, [GRAMS], {"grams": lambda row: 1 // (row["id"] - 1)})
-    partly.put(kind(9))
-
-
 @pytest.mark.filterwarnings("ignore::flaredb.errors.TableWarning")
 @pytest.mark.parametrize("value", [0.5, "some"])
 def test_a_type_that_changed_under_release_0_5_is_no_contradiction(db, value):

@@ -6,7 +6,8 @@ import json
 from collections import Counter
 from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass, make_dataclass, replace
-from itertools import pairwise
+from functools import partial
+from itertools import count, pairwise
 
 import pytest
 from hypothesis import settings
@@ -38,13 +39,19 @@ def other_branch(db):
     return db.table("accounts", KINDS[1], key="id", version=2, upgrades={2: {"credit": lambda _: 0}})
 
 
-def faulty(db, version, number):
-    """A release whose last upgrade fails on one row."""
+FAULTS = {"typo": lambda row: row["typo"], "invalid": lambda _: "text", "changing": partial(next, count())}
 
-    def failing(function):
-        return lambda row: row["typo"] if row["id"] == number else function(row)
 
-    last = failing(UPGRADES[3]) if version == 3 else UPGRADES[2] | {"balance": failing(UPGRADES[2]["balance"])}
+def faulty(db, version, number, fault):
+    """A release whose last upgrade has a fault in the balance of one row, if that exists."""
+
+    def balance(row):
+        return FAULTS[fault](row) if row["id"] == number else UPGRADES[2]["balance"](row)
+
+    def whole(row):
+        return UPGRADES[3](row) | ({"balance": balance(row)} if row["id"] == number else {})
+
+    last = whole if version == 3 else UPGRADES[2] | {"balance": balance}
     upgrades = {2: UPGRADES[2]} | {version: last}
     return db.table("accounts", KINDS[version], key="id", indexes=INDEXES[version], version=version, upgrades=upgrades)
 
@@ -88,21 +95,32 @@ class Deployments(RuleBasedStateMachine):
     def _is_taken(self, number, email):
         return any(email == other for key, (other, _) in self.model.items() if key != number)
 
-    @rule(number=st.integers(0, 3), deletes=st.booleans(), goes_back=st.booleans())
-    def deploy_a_failing_upgrade(self, number, deletes, goes_back):
-        if (version := self._version()) == 3 or number not in self.model:
+    @rule(number=NUMBERS, fault=st.sampled_from(list(FAULTS)), start=st.integers(0, 2), goes_back=st.booleans())
+    def try_a_release(self, number, fault, start, goes_back):
+        if (version := self._version()) == 3:
             return
-        table, stored = faulty(self.db, version + 1, number), list(self.db.scan())
-        assert len(table.check_upgrade().problems) == 1
-        for call in (table.build_indexes, lambda: table.rewrite("save"), lambda: table.update(number, paid)):
-            with pytest.raises(CodecError, match="typo"):
-                call()
-        assert list(self.db.scan()) == stored
-        if deletes:  # which raises the version all the same
-            table.delete(number + 1)
-            self.model.pop(number + 1, None)
-            self.started = max(self.started, version + 1)
-            assert not goes_back or table.roll_back(version)
+        table, stored = faulty(self.db, version + 1, number, fault), list(self.db.scan())
+        problems = table.check_upgrade().problems
+        assert (problems, len(problems)) == (table.check().problems, number in self.model)
+        starts = [partial(table.delete, 99), table.build_indexes, partial(table.rewrite, "save")]
+        if problems:
+            writes = [partial(table.put, account(version + 1, 0, "z@z", 1)), partial(table.update, 1, paid)]
+            for call in writes + (starts[:1] if fault == "changing" else starts):  # jobs would save such values
+                with pytest.raises(CodecError, match="The table is unchanged"):
+                    call()
+            assert list(self.db.scan()) == stored
+            table = self.programs[version]
+            table.build_indexes()
+            table.update(number, paid)
+            self._paid([number])
+        else:
+            starts[start]()
+            version += 1
+            self.started = max(self.started, version)
+        assert list(table.scan()) == [account(version, key, *self.model[key]) for key in sorted(self.model)]
+        assert (self._version(), table.check().problems) == (version, [])
+        if goes_back and not problems:
+            self.roll_back(version - 1)
 
     @rule(version=st.sampled_from([1, 2]))
     def roll_back(self, version):

@@ -147,7 +147,7 @@ def test_a_unique_index_admits_no_duplicate_while_an_upgrade_rebuilds_it(db, old
 
 def test_an_upgrade_that_makes_duplicates_does_not_drop_the_index(db, old):
     faulty = in_cents(db, TO_CENTS | {"name": lambda _: "same"})
-    faulty.delete(9)  # raises the version without a trial
+    in_cents(db, TO_CENTS | {"name": lambda row: row["name"]}).delete(9)  # raises the version
     with pytest.raises(UniqueError, match="correct the upgrade, or drop the index"):
         faulty.build_indexes()
     new = in_cents(db, TO_CENTS | {"name": lambda row: row["name"].upper()})
@@ -180,6 +180,7 @@ def test_a_rewrite_saves_the_results_so_that_the_function_can_go(db, old):
 )
 def test_the_result_of_a_faulty_upgrade_is_never_saved_and_the_row_can_be_replaced(db, old, upgrade, text):
     old.drop_index("name")
+    in_cents(db, (lambda row: row | {"price": 1}) if callable(upgrade) else TO_CENTS, {"price": "price"}).delete(9)
     new, stored = in_cents(db, upgrade, {"price": "price"}), db[ROW]
     for call in (lambda: new.get(1), lambda: new.expire(1, 9), lambda: new.rewrite("it"), new.build_indexes):
         with pytest.raises(CodecError, match=text):

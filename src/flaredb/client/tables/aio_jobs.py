@@ -25,11 +25,10 @@ from flaredb.client.core.errors import (
     UniqueError,
 )
 from flaredb.client.core.limits import Timeout
-from flaredb.client.core.steps import Plan, Wait
-from flaredb.client.tables.aio_definition import lower_version, store_definition
+from flaredb.client.tables.aio_definition import lower_version
 from flaredb.client.tables.aio_rows import Rows
 from flaredb.client.tables.aio_source import Source
-from flaredb.client.tables.aio_trial import Trial
+from flaredb.client.tables.aio_trial import Purpose, wait
 from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.fields import with_class
 from flaredb.client.tables.old_class import converted
@@ -58,6 +57,9 @@ FOLLOW_MS = 500
 
 LONG_CALL_S = 600
 """The timeout of a delete or rollback that covers a whole table."""
+
+OWN_REWRITE = "build_indexes"
+"""The name of the rewrite by which ``build_indexes`` saves rows that are not right until then."""
 
 
 @dataclass
@@ -93,15 +95,6 @@ class Jobs(Generic[R]):
 
     # ------------------------------------------------------------ versions
 
-    async def _try_upgrade(self, adds_indexes: bool) -> None:
-        """Call this before the version is raised. Errors: those that the upgrades or the builds would meet."""
-        declared = self._declared
-        if declared.versions.current > 1:
-            async with self._db.snapshot() as moment:
-                data = await moment.get(self._layout.definition)
-                if data is not None and self._layout.parse(data).version < declared.versions.current:
-                    await Trial(moment, declared, declared.definition(data, moment.ts), adds_indexes).require()
-
     async def roll_back(self, version: int, timeout: Timeout) -> bool:
         """Lower the table's version. This needs no class."""
         work, limit = partial(lower_version, self._layout, version), LONG_CALL_S if timeout is None else timeout
@@ -111,16 +104,7 @@ class Jobs(Generic[R]):
 
     async def redefine(self) -> None:
         """Store this program's fields and upgrades in place of others, if all rows fit them."""
-        declared, layout = self._declared, self._layout
-
-        async def store(txn: Transaction) -> None:
-            if (data := await txn.get(layout.definition)) is not None:
-                await store_definition(txn, layout, layout.parse(data), declared.overriding(data, txn.start_ts))
-
-        async with self._db.snapshot() as moment:
-            if (data := await moment.get(layout.definition)) is not None:
-                await Trial(moment, declared, declared.overriding(data, moment.ts)).require()
-        await self._db.run_transaction(store)
+        await self._db.run_transaction(partial(self._opened, purpose="redefine"), isolation="serializable")
         await self.build_indexes()
 
     async def _sample(self) -> list[Row]:
@@ -131,7 +115,8 @@ class Jobs(Generic[R]):
                 found, _ = await self._next_rows(moment, Job(), SAMPLE_ROWS)
             for key, data in found.items():
                 with suppress(CodecError):
-                    rows.append(declared.as_read(key, *self._layout.versioned_row(key, data)))
+                    row = declared.upgraded(key, *self._layout.versioned_row(key, data))
+                    rows.append(declared.as_read(row, declared.record(key, msgspec.json.encode(row))))
         return rows
 
     # ------------------------------------------------------------ indexes
@@ -139,7 +124,6 @@ class Jobs(Generic[R]):
     async def build_indexes(self) -> None:
         """Add and fill the declared indexes, and those that an upgrade has reset, one after the other."""
         declared = self._declared
-        await self._try_upgrade(adds_indexes=True)
         sample = await self._sample()
 
         async def describe(txn: Transaction) -> Definition:
@@ -152,11 +136,16 @@ class Jobs(Generic[R]):
         for name, index in (stored | {n: declared.stored_index(definition, n) for n in declared.indexes}).items():
             if index is None or not index.ready:
                 await self._build(name, index)
+        job = await self._db.get(self._layout.below("rewrite", OWN_REWRITE))
+        if job is not None and not msgspec.json.decode(job, type=Job).is_done:
+            await self.rewrite(OWN_REWRITE, lambda record: record, None)
         await self._sweep()
 
-    async def _opened(self, txn: Transaction) -> Rows[R]:
+    async def _opened(self, txn: Transaction, purpose: Purpose = "build") -> Rows[R]:
         rows = Rows(txn, self._declared)
-        await rows.read(())
+        await rows.read((), purpose)
+        if rows.needs_rewrite and purpose != "rewrite":
+            await txn.put(self._layout.below("rewrite", OWN_REWRITE), msgspec.json.encode(Job()))
         return rows
 
     async def _build(self, name: str, stored: StoredIndex | None) -> None:
@@ -264,10 +253,9 @@ class Jobs(Generic[R]):
         if change is None and (version := declared.versions.current) > 1:  # each version has its own upgrades to save
             job_key, marks = self._layout.below("rewrite", name, version), self._layout.below("moved", (name, version))
         change = (lambda record: record) if change is None else change
-        await self._try_upgrade(adds_indexes=False)
         convert: Callable[[bytes, Row], tuple[Row, R] | None] = partial(declared.changed, change)
         if declared.versions.current > 1:  # or the first batch would miss rows that older programs add meanwhile
-            await self._db.run_transaction(self._opened)
+            await self._db.run_transaction(partial(self._opened, purpose="rewrite"))
         if source is not None:
             convert = partial(converted, declared, source, change)
             await self._try_out(name, convert)
@@ -282,7 +270,10 @@ class Jobs(Generic[R]):
             made = await rows.update(convert, partial(self._rows_in_the_way, batch, marks, set()))
             job.rows += len(made)
             if made and source is not None:
-                await rows.redefine(with_class(rows.definition, declared.fields, replaces=True))
+                new = with_class(rows.definition, declared.fields, replaces=True)
+                own = {field.name: field.encodings for field in declared.fields}
+                fields = tuple(replace(each, encodings=own.get(each.name, each.encodings)) for each in new.fields)
+                await rows.redefine(replace(new, fields=fields))
             await rows.write()
             await txn.delete_many(passed)
             await txn.put_many({marks + key: b"" for key in made if job.start <= key < job.end})
@@ -414,7 +405,7 @@ class Jobs(Generic[R]):
             if job.is_done:
                 return job
             if is_followed:
-                await client_of(self._db)._run(_wait(FOLLOW_MS), LONG_CALL_S)
+                await client_of(self._db)._run(wait(FOLLOW_MS), LONG_CALL_S)
 
     async def _next_rows(self, reader: Transaction | Snapshot, job: Job, limit: int) -> tuple[dict[bytes, bytes], bool]:
         """The stored rows of a batch by their keys, and whether more may follow."""
@@ -429,7 +420,3 @@ class Jobs(Generic[R]):
         rows = self._layout.rows
         names = txn.scan(rows + job.start, rows + job.end, keys_only=True, reverse=reverse, limit=limit)
         return [name[len(rows) :] async for name in names]
-
-
-def _wait(ms: int) -> Plan[None]:
-    yield Wait(ms)

@@ -103,7 +103,8 @@ class Table(TableWrites[R]):
         called after each ``batch`` of rows. Errors: UniqueError, CodecError or KeyTooLargeError if rows do not fit an
         index, which is then dropped again; TableError if an index of that name has other fields.
 
-        Before it raises the table's version, it does what ``check_upgrade`` does, and raises the first error of that.
+        Before it raises the table's version, it does what ``check_upgrade`` does, and raises the error of the first
+        row that fails. Rows that only need to be saved, as after an upgrade with ``uuid4()``, it saves instead.
         """
         await Jobs(self._source, self._declared, batch, progress).build_indexes()
 
@@ -115,7 +116,7 @@ class Table(TableWrites[R]):
         declared = self._declared
         async with self._source.snapshot(timeout=timeout) as moment:
             definition = declared.definition(await moment.get(declared.layout.definition), moment.ts)
-            return await Trial(moment, declared, definition).run()
+            return await Trial(moment, declared, definition, definition, "check").run(moment)
 
     async def roll_back(self, version: int, *, timeout: Timeout = None) -> bool:
         """Lower the table's version, so that programs of that ``version`` work again. False if it has that version.
@@ -131,8 +132,8 @@ class Table(TableWrites[R]):
     async def redefine(self) -> None:
         """Replace the stored fields and upgrades by this program's, to correct a mistake, and build the indexes.
 
-        Rows that are saved with this version are not upgraded again. Errors: as build_indexes; if a row does not fit,
-        nothing changes.
+        Rows that are saved with this version are not upgraded again. Errors: as build_indexes; CodecError if a saved
+        row could get another meaning. If a row does not fit, nothing changes.
         """
         await Jobs(self._source, self._declared).redefine()
 

@@ -2,86 +2,195 @@
 
 from __future__ import annotations
 
+import time
 from array import array
-from collections import Counter
-from collections.abc import AsyncIterator
+from collections import Counter, defaultdict
+from functools import partial
 from itertools import islice
-from typing import Any
+from threading import RLock
+from typing import Any, Literal
 
-from flaredb.client.core.errors import ClientError, CodecError, KeyTooLargeError
+from msgspec import UNSET
+from msgspec.structs import replace
+
+from flaredb.client.core.deadlines import Deadline
+from flaredb.client.core.errors import ClientError, CodecError, KeyTooLargeError, TableWarning, TimeoutError
 from flaredb.client.core.limits import check_key
-from flaredb.client.tables.aio_check import PROBLEMS_MAX
+from flaredb.client.core.steps import Plan, Wait
+from flaredb.client.tables.contract import Redefinition
 from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.results import TableCheck
-from flaredb.client.tables.stored import Definition, StoredIndex, span
-from flaredb.client.txn.aio_transaction import Snapshot
+from flaredb.client.tables.row_check import PROBLEMS_MAX, RowCheck
+from flaredb.client.tables.stored import Definition, Row, StoredIndex, span
+from flaredb.client.txn.aio_transaction import Snapshot, Transaction, UncheckedReads
 from flaredb.client.views.joining import client_of
+from flaredb.values.errors import warn_caller
 
 BUCKETS = 1024
 
+LONG_ROWS = 1000
+RESUME_S = 60
+"""A write continues the trial of an earlier one, if that has passed LONG_ROWS and has advanced within this time."""
+
+FOLLOW_MS = 500
+"""A write waits so long when it finds that another one advances their trial."""
+
+Purpose = Literal["check", "write", "rewrite", "build", "redefine"]
+
+
+async def require_trial(
+    txn: Transaction, declared: Declaration[Any], stored: Definition, new: Definition, purpose: Purpose
+) -> bool:
+    """Call this before ``new`` replaces ``stored``. True if the caller must rewrite the rows for them to be right.
+
+    Errors: that of the first row that does not fit.
+    """
+    trial: Trial | None = declared.trial if purpose == "write" else None
+    if trial is None or trial.stored != stored or time.monotonic() > trial.advanced + RESUME_S:
+        trial = Trial(txn, declared, stored, new, purpose)
+        declared.trial = trial if purpose == "write" else None
+    try:
+        found = await trial.run(txn.unchecked, txn._operations.txn.limit)
+    except TimeoutError as error:
+        error.args = (f"{error}. A new version of a table is first tried on all rows: call build_indexes() for that",)
+        raise
+    finally:
+        if trial.rows < LONG_ROWS:
+            declared.trial = None
+    for text in found.problems:
+        warn_caller(f"table {declared.layout.name!r}: {text}", TableWarning)
+    if purpose == "redefine" and (stored.fields, stored.upgrades) != (new.fields, new.upgrades):
+        txn.join().require_none(*span(declared.layout.rows), trial.refuses)
+    return trial.needs_rewrite
+
 
 class Trial:
-    """Upgrades each row, reads it as a record, and computes its entries in the indexes that have yet to be built.
+    """Judges each row, and computes its entries in the indexes that have yet to be built.
 
-    ``definition``: at the program's version. ``adds_indexes``: also try the declared indexes that it lacks.
-    Errors: TableError if it has another index under a declared name.
+    Only a "check" goes on after a row that does not fit. Errors: TableError if a declared index is stored otherwise.
     """
 
     def __init__(
-        self, moment: Snapshot, declared: Declaration[Any], definition: Definition, adds_indexes: bool = True
+        self,
+        source: Snapshot | Transaction,
+        declared: Declaration[Any],
+        stored: Definition,
+        new: Definition,
+        purpose: Purpose,
     ) -> None:
-        self._moment = moment
+        self.stored = stored
+        self._new = new
         self._declared = declared
-        self._indexes = [index for index in definition.indexes if index.rebuilding]
-        for name, own in declared.indexes.items() if adds_indexes else ():
-            stored = declared.stored_index(definition, name)
-            if stored is None or not (stored.ready or stored.rebuilding):
-                self._indexes.append(stored or declared.new_definition(moment.ts).index(name) or own)
-        self._versions: Counter[int] = Counter()
-        self._rows = 0
-        self._errors: list[ClientError] = []
+        self._purpose = purpose
+        self._options = client_of(source).options
+        self._indexes = [index for index in new.indexes if index.rebuilding]
+        if purpose not in ("write", "rewrite"):
+            self._indexes += [index for index in new.indexes if index.ready and index.unique]
+            for name, own in declared.indexes.items():
+                index = declared.stored_index(new, name) or replace(own, version=new.id, ready=False)
+                self._indexes += [index] * (not index.ready and not index.rebuilding)
+        self._check = RowCheck(declared.layout, new, (*new.indexes, *self._indexes), declared)
+        self._redefinition = Redefinition(stored, declared.versions, declared.fields) if purpose == "redefine" else None
+        self._counts = Counter[str]()
+        self._versions = Counter[int]()
+        self._hashes: defaultdict[int, array[int]] = defaultdict(partial(array, "q"))
+        self._problems: list[str] = []
+        self._lock = RLock()
+        self._next, self._end = span(declared.layout.rows)
+        self.rows = 0
+        self.advanced = time.monotonic()
+        self.needs_rewrite = False
 
-    async def run(self) -> TableCheck:
-        """Keeps 8 bytes for each unique value, its hash. A second pass compares the values whose hashes are equal."""
-        counts = {index.name: 0 for index in self._indexes}
-        hashes = [array("q") for _ in range(BUCKETS)]
-        async for index, entry, _ in self._entries():
-            counts[index.name] += 1
-            if index.unique:
-                hashes[hash(entry) % BUCKETS].append(hash(entry))
-        repeated = (each for bucket in hashes for each, times in Counter(bucket).items() if times > 1)
-        if suspects := set(islice(repeated, PROBLEMS_MAX)):
-            holders: dict[bytes, bytes] = {}
-            async for index, entry, key in self._entries():
-                if hash(entry) in suspects and holders.setdefault(entry, key) != key:
-                    self._note(self._declared.layout.duplicate(index, entry, holders[entry], key))
-        old = {each: rows for each, rows in sorted(self._versions.items()) if each < self._declared.versions.current}
-        return TableCheck(self._rows, counts, [], [str(error) for error in self._errors], old)
+    async def run(self, reader: Snapshot | UncheckedReads, deadline: Deadline | None = None) -> TableCheck:
+        """Try the rows that are left."""
+        while self._next < self._end:
+            async for name, data in reader.scan(self._next, self._end):
+                if not self._take(name, data) and self.rows >= LONG_ROWS:
+                    await reader._run(wait(FOLLOW_MS))
+                    break
+                if deadline is not None:  # a slow upgrade may need longer for one page than a transaction has
+                    deadline.note_progress()
+            else:
+                with self._lock:
+                    self._next = self._end
+        await self._find_duplicates(reader)
+        names, current = {field.name for field in self._declared.fields}, self._declared.versions.current
+        lacking = [
+            f"the class lacks the field {column.name}, without which the index {index.name!r} takes no new row: "
+            f"keep the field, or call drop_index({index.name!r})"
+            for index in self._new.indexes
+            for column in index.columns
+            if column.name not in names and column.default is UNSET
+        ]
+        problems = self._problems + self._check.mixed_zones() + lacking
+        counts = {index.name: self._counts[index.name] for index in self._indexes if not index.ready}
+        old = {version: rows for version, rows in sorted(self._versions.items()) if version < current}
+        return TableCheck(self.rows, counts, [], problems[:PROBLEMS_MAX], old)
 
-    async def require(self) -> None:
-        """Errors: the first that ``run`` finds."""
-        if not await self.run():
-            error = self._errors[0]
-            error.args = (f"{error}. The table is unchanged; check_upgrade() lists such rows",)
-            raise error
-
-    async def _entries(self) -> AsyncIterator[tuple[StoredIndex, bytes, bytes]]:
-        """Iterate over (index, entry, key of its row). Counts and errors begin anew."""
-        declared, layout, options = self._declared, self._declared.layout, client_of(self._moment).options
-        self._rows, self._versions, self._errors = 0, Counter(), []
-        async for name, data in self._moment.scan(*span(layout.rows)):
-            key = name[len(layout.rows) :]
-            self._rows += 1
+    def _take(self, name: bytes, data: bytes) -> bool:
+        """Try the next row. False if another write has done that."""
+        layout = self._declared.layout
+        with self._lock:
+            if name < self._next:
+                return False
             try:
-                version, stored = layout.versioned_row(key, data)
+                version, stored = layout.versioned_row(key := name[len(layout.rows) :], data)
                 self._versions[version] += 1
-                row = declared.as_read(key, version, stored)
-                for index in self._indexes:
-                    for entry in set(layout.entries(index, key, row)):
-                        yield index, check_key(entry, options), key
+                for index, entry in self._entries(key, version, stored):
+                    self._counts[index.name] += 1
+                    if index.unique:
+                        self._hashes[hash(entry) % BUCKETS].append(hash(entry))
             except (CodecError, KeyTooLargeError) as error:
-                self._note(error)
+                self._fail(error)
+            self.rows, self._next, self.advanced = self.rows + 1, name + b"\x00", time.monotonic()
+        return True
 
-    def _note(self, error: ClientError) -> None:
-        if len(self._errors) < PROBLEMS_MAX:  # the traceback of each would keep its row in memory
-            self._errors.append(ClientError(str(error)) if self._errors else error)
+    def _entries(self, key: bytes, version: int, stored: Row) -> list[tuple[StoredIndex, bytes]]:
+        """Errors: CodecError or KeyTooLargeError if the row does not fit."""
+        declared, layout, purpose = self._declared, self._declared.layout, self._purpose
+        read, fault = self._check.judge(key, version, stored, warns=purpose == "check")
+        if self._redefinition and (why := self._redefinition.changes(version, stored, read)):
+            advice = "declare the stored version as it was, and the change as a further one"
+            raise layout.unfit(key, f"is saved with version {version}, {why}: {advice}")
+        if fault is not None:
+            if purpose != "rewrite" and (purpose in ("check", "write") or declared.key_of(read) != key):
+                raise fault
+            self.needs_rewrite = True
+        return [(i, check_key(each, self._options)) for i in self._indexes for each in {*layout.entries(i, key, read)}]
+
+    def refuses(self, data: bytes) -> bool:
+        """True for a row that does not fit, and that a program may have written since the trial."""
+        try:
+            version, stored = self._declared.layout.versioned_row(None, data)
+            if version >= self.stored.version:
+                self._entries(self._declared.key_of(stored), version, stored)
+        except (ClientError, TypeError):
+            return True
+        return False
+
+    async def _find_duplicates(self, reader: Snapshot | UncheckedReads) -> None:
+        """Only 8 bytes of each unique value are kept, its hash. This pass compares those whose hashes are equal."""
+        layout, holders = self._declared.layout, dict[bytes, bytes]()
+        repeated = (each for bucket in self._hashes.values() for each, times in Counter(bucket).items() if times > 1)
+        if suspects := set(islice(repeated, PROBLEMS_MAX)):
+            async for name, data in reader.scan(*span(layout.rows)):
+                key = name[len(layout.rows) :]
+                try:
+                    entries = self._entries(key, *layout.versioned_row(key, data))
+                except (CodecError, KeyTooLargeError):  # it is listed already
+                    continue
+                for index, entry in entries:
+                    if hash(entry) in suspects and holders.setdefault(entry, key) != key:
+                        self._fail(layout.duplicate(index, entry, holders[entry], key))
+
+    def _fail(self, error: ClientError) -> None:
+        if self._purpose != "check":
+            advice = "; check_upgrade() lists such rows" * (self._redefinition is None)
+            error.args = (f"{error}. The table is unchanged, and keeps version {self.stored.version}{advice}",)
+            raise error
+        self._problems += [str(error)] * (len(self._problems) < PROBLEMS_MAX)
+
+
+def wait(ms: int) -> Plan[None]:
+    """A pause, for either kind of client."""
+    yield Wait(ms)

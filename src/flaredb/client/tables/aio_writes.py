@@ -121,7 +121,7 @@ class TableWrites(TableReads[R], RangeDeletes[R]):
         async def work(txn: Transaction) -> None:
             rows, assumed = Rows(txn, declared), guesses.pop() if guesses else None
             if assumed is None:
-                await rows.read(given, is_put=True)
+                await rows.read(given)
             else:
                 rows.assume_new(given, assumed)
             try:

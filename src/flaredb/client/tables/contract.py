@@ -6,16 +6,17 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from difflib import get_close_matches
 
+from msgspec.structs import replace
+
+from flaredb.client.tables.encodings import misread_paths
 from flaredb.client.tables.fields import folded, sample_row, zones_in
 from flaredb.client.tables.stored import Definition, Field, Row, StoredUpgrade
 from flaredb.client.tables.versions import Versions
 
-_ALSO_READS = {
-    "float": {"int"},
-    "decimal": {"int", "float"},
-    "datetime": {"date"},
-    "str": {"uuid", "date", "datetime", "decimal", "bytes", "utf8"},
-}
+_TEXTS = {"str", "uuid", "date", "datetime", "time", "timedelta", "decimal", "bytes", "utf8"}
+"""The types that are stored as JSON strings."""
+
+_WIDER = {("float", "int"), ("decimal", "int"), ("decimal", "float"), ("datetime", "date")}
 
 
 def contradictions(stored: Definition, versions: Versions, fields: tuple[Field, ...]) -> Iterator[str]:
@@ -35,8 +36,9 @@ def _of_class(
     own = versions.declared.get(stored.version)
     upgrade = recorded or own or StoredUpgrade(stored.version)
     for known, field in _pairs(stored, fields) if stored.detailed else ():  # 0.5 does not record a changed type
-        directions = _reads(field, known), _reads(known, field)
-        if not (all(directions) if field.name in upgrade.sets else any(directions)):
+        forms = {_form(known), _form(field)}
+        is_other_upgrade = field.name in upgrade.sets and forms & _TEXTS and forms & {"int", "float"}
+        if is_other_upgrade or _unrelated(known, field):
             yield _difference(known, field)
     names, own_names = ({field.name for field in each} for each in (stored.fields, fields))
     added, lacking = own_names - names, (names - own_names).intersection(upgrade.sets)
@@ -49,6 +51,47 @@ def _of_class(
             yield f"version {stored.version} has no {_listed(unknown)}, which this program's upgrade sets"
     elif lacking and (others := added if own and own.whole else added.intersection(upgrade.removes)):
         yield f"version {stored.version} has {_listed(lacking)}, but this program has {_listed(others)} instead"
+
+
+class Redefinition:
+    """Tells whether a saved row keeps its meaning if a program's declaration replaces the stored one."""
+
+    def __init__(self, stored: Definition, versions: Versions, fields: tuple[Field, ...]) -> None:
+        self._version = stored.version
+        self._versions = versions
+        known, self._names = ({field.name for field in each} for each in (stored.fields, fields))
+        self._retyped = [pair for pair in _pairs(stored, fields) if _unrelated(*pair)]
+        recorded = {each.version: each for each in stored.upgrades}
+        if known and (own := versions.declared.get(stored.version)):  # of release 0.5, only the fields tell
+            recorded.setdefault(own.version, replace(own, sets=tuple(name for name in own.sets if name in known)))
+        pairs = ((recorded.get(number, own), own) for number, own in versions.declared.items())
+        self._upgrades = [(old, own) for old, own in pairs if str(old) != str(own)]
+        is_other = stored.version == versions.current and any(contradictions(stored, versions, fields))
+        self._dropped = known - self._names if is_other else set()
+
+    def changes(self, version: int, row: Row, read: Row) -> str:
+        """Why a stored row would mean something else, or "". ``read``: the row as the program reads it."""
+        versions = self._versions
+        for old, own in self._upgrades:
+            if own.version > version:
+                break
+            names = (set(old.sets) - set(own.sets)) | (set(old.removes) - set(own.removes) - row.keys())
+            if own.version == versions.current:  # otherwise a later upgrade may read them
+                names &= self._names
+            names.update(
+                name for name in {*own.sets} - {*old.sets} if not versions.keeps(own.version, name, read | row)
+            )
+            if old.whole or own.whole or any(not versions.sets(self._version, name) for name in names):
+                return f"after an upgrade that {old}, but this program's {own}"
+        if version == self._version:
+            if (unread := self._dropped & row.keys()) and (lacking := self._names - row.keys()):
+                return f"with {_listed(unread)}, but this program would read the default of {_listed(lacking)}"
+            for known, field in self._retyped:
+                if row.get(field.name) not in (None, read.get(field.name)) and not versions.changes(
+                    version, {field.name}
+                ):
+                    return f"and {_difference(known, field)}"
+        return ""
 
 
 def misspelled(
@@ -87,7 +130,16 @@ def former_names(stored: Definition, fields: tuple[Field, ...], other_names: Map
 
 def changed_types(stored: Definition, fields: tuple[Field, ...]) -> list[str]:
     """The fields whose stored values the class may not read as they were meant."""
-    return [_difference(known, field) for known, field in _pairs(stored, fields) if not _reads(field, known)]
+    return [
+        text
+        for known, field in _pairs(stored, fields)
+        for text in (misread_paths(known, field).values() if _reads(field, known) else [_difference(known, field)])
+    ]
+
+
+def misread_fields(stored: Definition, fields: tuple[Field, ...]) -> list[tuple[Field, Field]]:
+    """The stored and the declared form of each field in which the class would take a value for another one."""
+    return [pair for pair in _pairs(stored, fields) if misread_paths(*pair)]
 
 
 def other_zones(stored: Definition, rows: Sequence[Row]) -> Iterator[str]:
@@ -102,13 +154,26 @@ def _pairs(stored: Definition, fields: tuple[Field, ...]) -> list[tuple[Field, F
     return [(known[field.name], field) for field in fields if field.name in known]
 
 
+def _form(field: Field) -> str:
+    """The type whose JSON the field has, or its items have. Empty if that is unknown."""
+    encoding = field.encodings.get("")
+    if encoding == "" or (encoding == "base64" and field.type == "utf8"):
+        return "bytes" if encoding else ""
+    return field.detail if field.type == "json" else field.type
+
+
 def _reads(reader: Field, writer: Field) -> bool:
-    """False if the types say that ``reader`` cannot take all values of ``writer``, apart from None and choices."""
-    if "json" in (reader.type, writer.type):
-        shapes = ["array" if f.each else f.detail if f.type == "json" else f.type for f in (reader, writer)]
-        return "" in shapes or shapes[0] == shapes[1] or shapes in (["str", "time"], ["str", "timedelta"])
-    is_wider = reader.type == writer.type or writer.type in _ALSO_READS.get(reader.type, ())
-    return is_wider and reader.each == writer.each and {reader.zone, writer.zone} != {"aware", "naive"}
+    """False if ``writer`` stores JSON of a form that ``reader`` does not take. Plain text can have any form."""
+    own, other = forms = _form(reader), _form(writer)
+    if "" in forms or reader.each != writer.each:
+        return "" in forms or "array" in forms
+    is_text = "str" in forms and _TEXTS.issuperset(forms)
+    fits = own == other or reader.type == writer.type != "json" or forms in _WIDER or is_text
+    return fits and {reader.zone, writer.zone} != {"aware", "naive"}
+
+
+def _unrelated(one: Field, other: Field) -> bool:
+    return not _reads(one, other) and not _reads(other, one)
 
 
 def _difference(known: Field, own: Field) -> str:

@@ -13,7 +13,8 @@ import msgspec
 from msgspec.structs import replace
 
 from flaredb.client.core.errors import CodecError, IndexNotReadyError, TableError, TableWarning
-from flaredb.client.tables.contract import changed_types, contradictions, former_names, misspelled
+from flaredb.client.tables.contract import changed_types, contradictions, former_names, misread_fields, misspelled
+from flaredb.client.tables.encodings import misread_value
 from flaredb.client.tables.factories import changing_default
 from flaredb.client.tables.fields import declared_fields, is_outdated, observed_fields, other_names, with_class
 from flaredb.client.tables.records import RecordType, record_type, suggestion
@@ -43,6 +44,7 @@ VERSION_TRUSTED_S = 10
 """Readers that met a row of a version assume for so long that nobody rolls it back and declares it anew."""
 
 _SAVE = "call rewrite(name) once, which saves a value in each row"
+CHANGING = "gets other values at each upgrade from version {}: " + _SAVE
 
 
 @dataclass(frozen=True)
@@ -79,6 +81,9 @@ class Declaration(Generic[R]):
     new_puts = 0
     """How many puts in a row have replaced no row."""
 
+    trial: Any = None
+    """The trial that writes share while the table has an earlier version."""
+
     row_bytes = 0
     """The mean size of the rows that a query of an index has last read; 0: none yet."""
 
@@ -111,6 +116,8 @@ class Declaration(Generic[R]):
         self._complete: Definition | None = None
         self._derives: dict[str, bool] = {}
         self._former_names: dict[str, str] = {}
+        self._misread: tuple[int, list[tuple[Field, Field]]] = 1, []
+        """The table's version, and its ``misread_fields``."""
 
     @cached_property
     def fields(self) -> tuple[Field, ...]:
@@ -145,7 +152,7 @@ class Declaration(Generic[R]):
             self.confirmed, self._trusted = None, Declaration._trusted
             self._check_usable(stored)
             self._check_contract(stored)
-            self._former_names = former_names(stored, self.fields, other_names(self.records))
+            self._compare_fields(stored)
             self.confirmed = stored
         if stored.version < self.versions.current:
             return self.versions.definition(stored, self.new_definition(now))
@@ -154,7 +161,18 @@ class Declaration(Generic[R]):
     def overriding(self, data: bytes, now: int) -> Definition:
         """Like ``definition``, with this program's fields and upgrades whatever is stored."""
         self._check_usable(stored := self.layout.parse(data))
+        self.confirmed = None
+        self._compare_fields(stored)
         return self.versions.overriding(stored, self.new_definition(now))
+
+    def _compare_fields(self, stored: Definition) -> None:
+        self._former_names = former_names(stored, self.fields, other_names(self.records))
+        self._misread = stored.version, misread_fields(stored, self.fields)
+        self.versions.utf8_fields = [
+            field.name for field in self.fields if field.encodings.get("") == field.type == "utf8"
+        ]
+        if stored.version == self.versions.current:
+            self.trial = None
 
     def _check_usable(self, stored: Definition) -> None:
         name, records = self.layout.name, self.records
@@ -177,7 +195,7 @@ class Declaration(Generic[R]):
         if stored.version > 1 and (found := "; ".join(contradictions(stored, self.versions, self.fields))):
             raise TableError(
                 f"this program contradicts table {self.layout.name!r}: {found}. Declare the change as a further "
-                "version; if the stored one is a mistake, call roll_back() or redefine()"
+                "version; if the stored one is a mistake that no saved row relies on, call roll_back() or redefine()"
             )
 
     def unconfirmed_version(self, found: Iterable[bytes | None]) -> int:
@@ -326,10 +344,23 @@ class Declaration(Generic[R]):
         except ValueError as error:
             raise self.layout.unfit(key, str(error)) from error
 
-    def as_read(self, key: bytes, version: int, stored: Row) -> Row:
-        """A stored row with the values that its record has. Errors: CodecError; TableError as upgraded."""
-        row = self.upgraded(key, version, stored)
-        record = self.record(key, msgspec.json.encode(row))
+    def misread(self, version: int, stored: Row, row: Row) -> str:
+        """The rest of a sentence about a row in which the class takes a value for another, or "". ``row``: upgraded."""
+        recorded, pairs = self._misread
+        if pairs and version < recorded < self.versions.current:
+            version, stored = recorded, self.versions.row(version, stored, recorded)
+        for known, own in pairs if version <= recorded else ():
+            name = own.name
+            if not self.versions.sets(version, name) and (
+                why := misread_value(known, own, stored.get(name), row.get(name))
+            ):
+                return (
+                    f"is misread, because {why}: store it as before, or convert {name} in the upgrade to a new version"
+                )
+        return ""
+
+    def as_read(self, row: Row, record: R) -> Row:
+        """An upgraded row with the values that its record has."""
         try:
             return row | self.records._row(record)
         except Exception:  # a class may read what it cannot write
@@ -359,20 +390,26 @@ class Declaration(Generic[R]):
         """The record of a stored value. Errors: CodecError; TableError as upgraded."""
         try:
             json = data
-            if self.versions.current > 1 or data.startswith(b"["):
+            if self.versions.current > 1 or data.startswith(b"[") or self._misread[1]:
                 version, stored = self.layout.versioned_row(key, data)
                 row = self.upgraded(key, version, stored)
                 if row is not stored and row != self.upgraded(key, version, stored):
-                    raise self.layout.unfit(key, f"gets other values at each upgrade from version {version}: {_SAVE}")
+                    raise self.layout.unfit(key, CHANGING.format(version))
+                if why := self.misread(version, stored, row):
+                    warn_caller(f"a row of table {self.layout.name!r} {why}", TableWarning)
                 json = msgspec.json.encode(row)
             record = self.record(key, json)
-            if path := changing_default(record, json, self.records.decode):
-                why = f"lacks the field {path}, whose default_factory gives a changing value: {_SAVE}"
-                warn_caller(f"a row of table {self.layout.name!r} {why}", TableWarning)
+            self.warn_of_factories(record, json)
             return record
         except CodecError as error:
             error.data = data
             raise
+
+    def warn_of_factories(self, record: R, json: bytes) -> None:
+        """Warn if the next read of this row would give another record."""
+        if path := changing_default(record, json, self.records.decode):
+            why = f"lacks the field {path}, whose default_factory gives a changing value: {_SAVE}"
+            warn_caller(f"a row of table {self.layout.name!r} {why}", TableWarning)
 
 
 def as_tuple(values: Any) -> tuple[Any, ...]:

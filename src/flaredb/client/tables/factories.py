@@ -64,7 +64,7 @@ def _made(value: Any, stored: Any, path: str) -> Iterator[tuple[str, Any]]:
 @lru_cache(maxsize=1024)
 def _fields_with_factories(kind: type) -> list[_Field]:
     """The fields that have a factory, or may hold an object that has one."""
-    return [field for field in _fields(kind) if field.factory or _has_factory(field.annotation, {})]
+    return [field for field in annotated_fields(kind) if field.factory or _has_factory(field.annotation, {})]
 
 
 def _has_factory(annotation: Any, seen: dict[int, Any]) -> bool:
@@ -73,14 +73,14 @@ def _has_factory(annotation: Any, seen: dict[int, Any]) -> bool:
     if id(annotation) in seen:
         return False
     seen[id(annotation)] = annotation
-    fields = _fields(kind) if isinstance(kind, type) else []
+    fields = annotated_fields(kind) if isinstance(kind, type) else []
     return isinstance(annotation, str) or any(
         [field.factory for field in fields]
         + [_has_factory(each, seen) for each in inner + [field.annotation for field in fields]]
     )
 
 
-def _fields(kind: Any) -> list[_Field]:
+def annotated_fields(kind: Any) -> list[_Field]:
     """Without those that are never stored, or do not count when records are compared."""
     if hasattr(kind, "__pydantic_fields__"):
         stored = {name: each for name, each in kind.__pydantic_fields__.items() if not each.exclude}
@@ -91,7 +91,7 @@ def _fields(kind: Any) -> list[_Field]:
         ]
     elif dataclasses.is_dataclass(kind):
         try:
-            hints = get_type_hints(kind)
+            hints = get_type_hints(kind, include_extras=True)
         except NameError:  # the annotations stay text, which may name anything
             hints = {}
         fields = [each for each in dataclasses.fields(kind) if each.compare]

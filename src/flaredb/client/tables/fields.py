@@ -10,6 +10,7 @@ from typing import Any
 from msgspec import UNSET, inspect
 from msgspec.structs import asdict, replace
 
+from flaredb.client.tables.encodings import common_encodings, declared_encodings
 from flaredb.client.tables.records import _SAMPLES, RecordType, _alternatives, record_type
 from flaredb.client.tables.stored import Column, Definition, Field, Row, zone_of
 from flaredb.values.models import is_model
@@ -34,11 +35,15 @@ def declared_fields(kind: Any) -> tuple[Field, ...]:
 def _declared_fields(kind: Any) -> tuple[Field, ...]:
     records = record_type(kind)
     pairs = zip(records.stored_fields(), records._fields.values(), strict=True)
-    names = other_names(records)
+    names, encodings = other_names(records), declared_encodings(kind)
     own = set(map(folded, names.values()))
     others = sorted((other, name) for other, name in names.items() if folded(other) not in own)
     return tuple(
-        replace(_detailed(field, own.type, kind), aliases=tuple(other for other, name in others if name == field.name))
+        replace(
+            _detailed(field, own.type, kind),
+            aliases=tuple(other for other, name in others if name == field.name),
+            encodings=encodings.get(field.name, {}),
+        )
         for field, own in pairs
     )
 
@@ -95,7 +100,9 @@ def is_outdated(definition: Definition, own: tuple[Field, ...]) -> bool:
         if (known := stored.get(field.name)) is None:
             return True
         both = _common(known, field)
-        if (both if definition.detailed else replace(both, validated=known.validated, aliases=())) != known:
+        if (
+            both if definition.detailed else replace(both, validated=known.validated, aliases=(), encodings={})
+        ) != known:
             return True
     return False
 
@@ -111,7 +118,8 @@ def with_class(definition: Definition, own: tuple[Field, ...], replaces: bool) -
         first, second = (field, known) if replaces or is_retyped else (both, field)
         if known.type == field.type:
             first = replace(first, zone=first.zone or second.zone, detail=field.detail)
-        fields[field.name] = replace(first, computed=first.computed or field.computed, aliases=both.aliases)
+        first = replace(first, aliases=both.aliases, encodings=(field if is_retyped else both).encodings)
+        fields[field.name] = replace(first, computed=first.computed or field.computed)
     defaults = {(f.name, f.type, f.each): f.default for f in own if replaces and f.default is not UNSET}
 
     def current(c: Column) -> Column:
@@ -123,16 +131,18 @@ def with_class(definition: Definition, own: tuple[Field, ...], replaces: bool) -
 
 def _common(stored: Field, own: Field) -> Field:
     """Each property moves in one direction only, so programs that take turns do not keep changing the definition."""
-    takes_less = (
-        (stored.type, stored.each) != (own.type, own.each)
-        or stored.nullable > own.nullable
-        or bool(own.choices and not (stored.choices and set(stored.choices) <= set(own.choices)))
-    )
+    differs = (stored.type, stored.each) != (own.type, own.each)
+    choices = stored.choices
+    if choices and not differs:
+        choices = own.choices and tuple(dict.fromkeys(choices + own.choices))
+    differs |= stored.nullable > own.nullable or set(stored.choices) != set(own.choices)
     return replace(
         stored,
+        choices=choices,
+        encodings=common_encodings(stored, own),
         default=stored.default if stored.default == own.default else UNSET,
         required=stored.required or own.required,
-        validated=stored.validated or own.validated or takes_less,
+        validated=stored.validated or own.validated or differs,
         strict=stored.strict and own.strict and stored.detail == own.detail,
         aliases=tuple(sorted({*stored.aliases, *own.aliases})),
     )

@@ -30,6 +30,9 @@ FORMAT = 2
 Row = dict[str, Any]
 """A record as plain JSON."""
 
+Encoding = str | dict[str, int]
+"""Of bytes "base64", "hex" or "utf8"; of an enum the numbers of its members; empty if a serializer decides."""
+
 TYPES: dict[str, type] = {kind.__name__.lower(): kind for kind in (str, int, float, bool, bytes, UUID, *TIMES, Decimal)}
 """The types of fields in keys, by their stored names. "bytes" are base64 in a row; "utf8" are bytes stored as text."""
 
@@ -125,6 +128,9 @@ class Field(Struct, frozen=True, omit_defaults=True):
 
     aliases: tuple[str, ...] = ()
     """The attributes and aliases that classes have had for it, except other spellings of its name."""
+
+    encodings: dict[str, Encoding] = {}
+    """By the path within the field, such as "" or "parts.*.digest". Lists take no step, and "*" is any key."""
 
     @property
     def type_name(self) -> str:

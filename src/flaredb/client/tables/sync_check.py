@@ -13,15 +13,14 @@ import msgspec
 from flaredb.client.core.errors import CodecError, TableError
 from flaredb.client.core.limits import Timeout
 from flaredb.client.tables.declaration import Declaration
-from flaredb.client.tables.fields import zones_in
 from flaredb.client.tables.results import TableCheck
-from flaredb.client.tables.stored import Definition, Job, Layout, Row, StoredIndex, key_of, shown_key, span
+from flaredb.client.tables.row_check import PROBLEMS_MAX, RowCheck
+from flaredb.client.tables.stored import Definition, Job, Layout, shown_key, span
 from flaredb.client.tables.sync_source import Source
 from flaredb.client.txn.sync_transaction import Snapshot
 from flaredb.tuples import unpack
 
 BUCKETS = 1 << 16
-PROBLEMS_MAX = 100
 
 Entry = tuple[bytes, bytes, float | None]
 """Key, value and time of expiry."""
@@ -46,7 +45,7 @@ def check_table(
         for _, entry, sign in comparison.entries():
             digest = blake2b(repr(entry).encode(), digest_size=16).digest()
             sums[crc32(entry[0]) % BUCKETS] += sign * int.from_bytes(digest)
-        problems = comparison.problems + comparison.mixed_zones()
+        problems = comparison.problems + comparison.check.mixed_zones()
         if differing := set([bucket for bucket, total in enumerate(sums) if total][:PROBLEMS_MAX]):
             problems += _Comparison(moment, layout, comparison.definition).differences(differing)
         unfinished = [
@@ -72,41 +71,14 @@ class _Comparison:
         self.counts = dict.fromkeys(self._indexes, 0)
         self.problems: list[str] = []
         self.versions: Counter[int] = Counter()
-        self._declared: Declaration[Any] | None = None
-        self._queried: list[StoredIndex] = []
-        columns = (*definition.key, *(column for index in self._indexes.values() for column in index.columns))
-        self._zones: dict[str, dict[str, bytes]] = {c.name: {} for c in columns if c.type == "datetime"}
-        """For the datetimes in keys and indexes: the first row of each kind."""
+        self.check = RowCheck(layout, definition, self._indexes.values(), None)
 
     def use_class(self, declared: Declaration[Any], definition: bytes) -> None:
         """Also read the rows as this program does."""
         try:
-            self._queried = [index for index in declared.definition(definition).indexes if index.ready]
-            self._declared = declared
+            self.check = RowCheck(self._layout, declared.definition(definition), self._indexes.values(), declared)
         except TableError as error:
             self.problems.append(str(error))
-
-    def mixed_zones(self) -> list[str]:
-        """The fields in which every bound of a query would be refused."""
-        return [
-            f"the field {name} has naive datetimes, as in row {shown_key(first['naive'])}, and aware ones, as in row "
-            f"{shown_key(first['aware'])}"
-            for name, first in self._zones.items()
-            if len(first) > 1
-        ]
-
-    def _check_record(self, declared: Declaration[Any], key: bytes, data: bytes, version: int, row: Row) -> None:
-        """Errors: CodecError if a read would fail, or a query for the record's values would miss it."""
-        layout = self._layout
-        declared.decode(key, data)
-        read = declared.as_read(key, version, row)
-        if (own := declared.key_of(read)) != key:
-            raise layout.unfit(key, f"is read with the key {shown_key(own)}: a rewrite would move it there")
-        for index in self._queried if read != row else ():
-            if set(layout.entries(index, key, read)) != set(layout.entries(index, key, row)):
-                stored, seen = ({c.name: each[c.name] for c in index.columns} for each in (row, read))
-                why = f"is in the index {index.name!r} with {stored!r:.200}, but is read with {seen!r:.200}"
-                raise layout.unfit(key, f"{why}: correct the row, or save all by a rewrite with a new name")
 
     def entries(self) -> Iterator[tuple[str, Entry, int]]:
         """Iterate over (index, entry, 1) for each entry that a row needs, and then with -1 for each that exists."""
@@ -120,18 +92,12 @@ class _Comparison:
                 for index in self._indexes.values():
                     for entry in set(layout.entries(index, key, row)):
                         yield index.name, (entry, key, expires_at), 1
-                if (own := key_of(self.definition.key, row)) != key:
-                    raise layout.unfit(key, f"has the fields of the key {shown_key(own)}")
                 if version > self.definition.version:
                     raise layout.unfit(key, f"has version {version}, but the table has {self.definition.version}")
-                for field, first in self._zones.items():
-                    for zone in zones_in([row], field):
-                        first.setdefault(zone, key)
-                if self._declared is not None:
-                    self._check_record(self._declared, key, data, version, row)
-            except (CodecError, TypeError) as error:
-                text = error if isinstance(error, CodecError) else layout.unfit(key, f"has no key: {error}")
-                self.problems += [str(text)] * (len(self.problems) < PROBLEMS_MAX)
+                if fault := self.check.judge(key, version, row)[1]:
+                    raise fault
+            except CodecError as error:
+                self.problems += [str(error)] * (len(self.problems) < PROBLEMS_MAX)
         for index in self._indexes.values():
             for found in self._moment.scan_with_expiry(*span(layout.entries_of(index))):
                 self.counts[index.name] += 1

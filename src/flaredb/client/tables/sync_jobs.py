@@ -21,17 +21,16 @@ from flaredb.client.core.errors import (
     UniqueError,
 )
 from flaredb.client.core.limits import Timeout
-from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.fields import with_class
 from flaredb.client.tables.old_class import converted
 from flaredb.client.tables.records import RecordType
 from flaredb.client.tables.results import Progress
 from flaredb.client.tables.stored import Definition, Job, Row, StoredIndex, shown_key, span
-from flaredb.client.tables.sync_definition import lower_version, store_definition
+from flaredb.client.tables.sync_definition import lower_version
 from flaredb.client.tables.sync_rows import Rows
 from flaredb.client.tables.sync_source import Source
-from flaredb.client.tables.sync_trial import Trial
+from flaredb.client.tables.sync_trial import Purpose, wait
 from flaredb.client.txn.sync_transaction import Snapshot, Transaction
 from flaredb.client.views.joining import client_of
 from flaredb.model.limits import MIB
@@ -54,6 +53,9 @@ FOLLOW_MS = 500
 
 LONG_CALL_S = 600
 """The timeout of a delete or rollback that covers a whole table."""
+
+OWN_REWRITE = "build_indexes"
+"""The name of the rewrite by which ``build_indexes`` saves rows that are not right until then."""
 
 
 @dataclass
@@ -89,15 +91,6 @@ class Jobs(Generic[R]):
 
     # ------------------------------------------------------------ versions
 
-    def _try_upgrade(self, adds_indexes: bool) -> None:
-        """Call this before the version is raised. Errors: those that the upgrades or the builds would meet."""
-        declared = self._declared
-        if declared.versions.current > 1:
-            with self._db.snapshot() as moment:
-                data = moment.get(self._layout.definition)
-                if data is not None and self._layout.parse(data).version < declared.versions.current:
-                    Trial(moment, declared, declared.definition(data, moment.ts), adds_indexes).require()
-
     def roll_back(self, version: int, timeout: Timeout) -> bool:
         """Lower the table's version. This needs no class."""
         work, limit = partial(lower_version, self._layout, version), LONG_CALL_S if timeout is None else timeout
@@ -107,16 +100,7 @@ class Jobs(Generic[R]):
 
     def redefine(self) -> None:
         """Store this program's fields and upgrades in place of others, if all rows fit them."""
-        declared, layout = self._declared, self._layout
-
-        def store(txn: Transaction) -> None:
-            if (data := txn.get(layout.definition)) is not None:
-                store_definition(txn, layout, layout.parse(data), declared.overriding(data, txn.start_ts))
-
-        with self._db.snapshot() as moment:
-            if (data := moment.get(layout.definition)) is not None:
-                Trial(moment, declared, declared.overriding(data, moment.ts)).require()
-        self._db.run_transaction(store)
+        self._db.run_transaction(partial(self._opened, purpose="redefine"), isolation="serializable")
         self.build_indexes()
 
     def _sample(self) -> list[Row]:
@@ -127,7 +111,8 @@ class Jobs(Generic[R]):
                 found, _ = self._next_rows(moment, Job(), SAMPLE_ROWS)
             for key, data in found.items():
                 with suppress(CodecError):
-                    rows.append(declared.as_read(key, *self._layout.versioned_row(key, data)))
+                    row = declared.upgraded(key, *self._layout.versioned_row(key, data))
+                    rows.append(declared.as_read(row, declared.record(key, msgspec.json.encode(row))))
         return rows
 
     # ------------------------------------------------------------ indexes
@@ -135,7 +120,6 @@ class Jobs(Generic[R]):
     def build_indexes(self) -> None:
         """Add and fill the declared indexes, and those that an upgrade has reset, one after the other."""
         declared = self._declared
-        self._try_upgrade(adds_indexes=True)
         sample = self._sample()
 
         def describe(txn: Transaction) -> Definition:
@@ -148,11 +132,16 @@ class Jobs(Generic[R]):
         for name, index in (stored | {n: declared.stored_index(definition, n) for n in declared.indexes}).items():
             if index is None or not index.ready:
                 self._build(name, index)
+        job = self._db.get(self._layout.below("rewrite", OWN_REWRITE))
+        if job is not None and not msgspec.json.decode(job, type=Job).is_done:
+            self.rewrite(OWN_REWRITE, lambda record: record, None)
         self._sweep()
 
-    def _opened(self, txn: Transaction) -> Rows[R]:
+    def _opened(self, txn: Transaction, purpose: Purpose = "build") -> Rows[R]:
         rows = Rows(txn, self._declared)
-        rows.read(())
+        rows.read((), purpose)
+        if rows.needs_rewrite and purpose != "rewrite":
+            txn.put(self._layout.below("rewrite", OWN_REWRITE), msgspec.json.encode(Job()))
         return rows
 
     def _build(self, name: str, stored: StoredIndex | None) -> None:
@@ -260,10 +249,9 @@ class Jobs(Generic[R]):
         if change is None and (version := declared.versions.current) > 1:  # each version has its own upgrades to save
             job_key, marks = self._layout.below("rewrite", name, version), self._layout.below("moved", (name, version))
         change = (lambda record: record) if change is None else change
-        self._try_upgrade(adds_indexes=False)
         convert: Callable[[bytes, Row], tuple[Row, R] | None] = partial(declared.changed, change)
         if declared.versions.current > 1:  # or the first batch would miss rows that older programs add meanwhile
-            self._db.run_transaction(self._opened)
+            self._db.run_transaction(partial(self._opened, purpose="rewrite"))
         if source is not None:
             convert = partial(converted, declared, source, change)
             self._try_out(name, convert)
@@ -278,7 +266,10 @@ class Jobs(Generic[R]):
             made = rows.update(convert, partial(self._rows_in_the_way, batch, marks, set()))
             job.rows += len(made)
             if made and source is not None:
-                rows.redefine(with_class(rows.definition, declared.fields, replaces=True))
+                new = with_class(rows.definition, declared.fields, replaces=True)
+                own = {field.name: field.encodings for field in declared.fields}
+                fields = tuple(replace(each, encodings=own.get(each.name, each.encodings)) for each in new.fields)
+                rows.redefine(replace(new, fields=fields))
             rows.write()
             txn.delete_many(passed)
             txn.put_many({marks + key: b"" for key in made if job.start <= key < job.end})
@@ -408,7 +399,7 @@ class Jobs(Generic[R]):
             if job.is_done:
                 return job
             if is_followed:
-                client_of(self._db)._run(_wait(FOLLOW_MS), LONG_CALL_S)
+                client_of(self._db)._run(wait(FOLLOW_MS), LONG_CALL_S)
 
     def _next_rows(self, reader: Transaction | Snapshot, job: Job, limit: int) -> tuple[dict[bytes, bytes], bool]:
         """The stored rows of a batch by their keys, and whether more may follow."""
@@ -423,7 +414,3 @@ class Jobs(Generic[R]):
         rows = self._layout.rows
         names = txn.scan(rows + job.start, rows + job.end, keys_only=True, reverse=reverse, limit=limit)
         return [name[len(rows) :] for name in names]
-
-
-def _wait(ms: int) -> Plan[None]:
-    yield Wait(ms)

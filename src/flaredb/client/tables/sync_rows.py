@@ -20,15 +20,13 @@ from flaredb.client.core.errors import (
 from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.stored import Definition, Row, StoredIndex, encode_row, shown_key, span
 from flaredb.client.tables.sync_definition import store_definition
+from flaredb.client.tables.sync_trial import Purpose, require_trial
 from flaredb.client.tables.traps import warn_of_traps
 from flaredb.client.txn.sync_transaction import Transaction
 
 R = TypeVar("R")
 
 Keys = list[bytes]
-
-TRIED_ROWS = 100
-"""A new row does not raise the table's version if the upgrades fail on so many first rows, or on all."""
 
 
 @dataclass
@@ -73,6 +71,8 @@ class Rows(Generic[R]):
     _guard: _Guard
     _stored = b""
     _is_assumed = False
+    needs_rewrite = False
+    """``read`` has replaced the definition for a job, which must now save all rows."""
 
     def __init__(self, txn: Transaction, declared: Declaration[R]) -> None:
         self._txn = txn
@@ -80,7 +80,7 @@ class Rows(Generic[R]):
         self._layout = declared.layout
         self.changes: dict[bytes, Change] = {}
 
-    def read(self, keys: Iterable[bytes], is_put: bool = False) -> None:
+    def read(self, keys: Iterable[bytes], purpose: Purpose = "write") -> None:
         """Lock and read rows into ``changes``, and read the definition. This creates or upgrades the table."""
         txn, layout, declared = self._txn, self._layout, self._declared
         wanted = [key for key in keys if key not in self.changes]
@@ -91,29 +91,15 @@ class Rows(Generic[R]):
             is_empty = not txn.count(*span(layout.rows))  # a delete of a range around it may have left rows
             stored = msgspec.json.encode(declared.new_definition(txn.start_ts, is_empty))
             txn.put(layout.definition, stored)
-        upgraded = declared.definition(stored, txn.start_ts)
+        upgraded = (declared.overriding if purpose == "redefine" else declared.definition)(stored, txn.start_ts)
         self.definition, self._stored = layout.parse(stored), stored
         self._guard = txn.join().add(layout.definition, _Guard(layout.definition, stored))
-        if is_put and upgraded.version > self.definition.version and not any(found):  # else it may correct a row
-            self._try_upgrades()
+        if upgraded.version > self.definition.version or purpose == "redefine":
+            self.needs_rewrite = require_trial(txn, declared, self.definition, upgraded, purpose)
         self.redefine(upgraded)
         for key, name, data in zip(wanted, names, found, strict=True):
             row, error = (None, None) if data is None else self._upgraded(key, data)
             self.changes[key] = Change(data, row, row, txn.join().expiry_of(name), error)
-
-    def _try_upgrades(self) -> None:
-        """A new row needs no upgrade, but would prevent the rollback of a faulty one. Errors: CodecError."""
-        layout, error = self._layout, None
-        for name, data in self._txn.unchecked.scan(*span(layout.rows), limit=TRIED_ROWS):
-            key = name[len(layout.rows) :]
-            try:
-                self._declared.as_read(key, *layout.versioned_row(key, data))
-                return
-            except CodecError as found:
-                error = error or found
-        if error is not None:
-            error.args = (f"{error}. No row that was tried fits, so the table keeps version {self.definition.version}",)
-            raise error
 
     def assume_new(self, keys: Iterable[bytes], stored: bytes) -> None:
         """In place of ``read``: take it that the table has this definition, and lacks these rows and their unique

@@ -12,8 +12,9 @@ from msgspec import UNSET
 
 from flaredb.client.core.errors import IndexNotReadyError, TableError
 from flaredb.client.tables.aio_rows import Rows
+from flaredb.client.tables.aio_trial import Purpose
 from flaredb.client.tables.declaration import Declaration
-from flaredb.client.tables.stored import Column, Definition, Field, Layout, Row, described
+from flaredb.client.tables.stored import Column, Definition, Field, Layout, Row, described, version_of
 from flaredb.tuples import Key, unpack
 
 _PLACE = re.compile(rb"\x02table\x00(\x02(?:[^\x00]|\x00\xff)++\x00)\x02(definition|row|index|build|drop)\x00(?!\xff)")
@@ -73,9 +74,9 @@ class StoredRows(Rows[VersionedRow]):
     is_copy = False
     """The rows are from a table with the same indexes, so they have no duplicates in one that is being rebuilt."""
 
-    async def read(self, keys: Iterable[bytes], is_put: bool = False) -> None:
+    async def read(self, keys: Iterable[bytes], purpose: Purpose = "write") -> None:
         """As Rows.read. Errors: TableError if the table is gone, or has another version."""
-        await super().read(keys := list(keys), is_put)
+        await super().read(keys := list(keys), purpose)
         for key in keys:
             if (change := self.changes[key]).data is not None:
                 self.replace(key, *self._layout.versioned_row(key, change.data))
@@ -89,7 +90,8 @@ class StoredRows(Rows[VersionedRow]):
         return self._layout.row(key, data), None
 
     async def _admit(self, *_arguments: Any, **_named: Any) -> None:
-        if all(change.new is None for change in self.changes.values()):
+        version, changes = self.definition.version, self.changes.values()
+        if all(c.new is None or (c.new, c.version or version) == (c.old, version_of(c.data or b"")) for c in changes):
             return
         for index in self.definition.indexes:
             if index.rebuilding and index.unique and not self.is_copy:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from inspect import iscoroutinefunction
 from typing import Any
 
@@ -34,18 +34,21 @@ class Versions:
             raise ValueError(f"upgrades must count from 2 or later to version={version}, but has {list(upgrades)}")
         self._upgrades = dict(upgrades)
         self.declared = {number: _described(number, upgrades[number]) for number in sorted(upgrades)}
+        self.utf8_fields: list[str] = []
+        """Where the class reads bytes from text, and so would misread the base64 of bytes that an upgrade returns."""
         self._key = [column.name for column in key]
         for number, upgrade in upgrades.items():
             if isinstance(upgrade, Mapping) and upgrade.keys() & self._key:
                 raise ValueError(f"the upgrade to version {number} cannot change the key: use rewrite for that")
 
-    def row(self, version: int, row: Row) -> Row:
-        """A row of an earlier version in the current form. Errors: ValueError, whose text continues "row 1 ..."."""
+    def row(self, version: int, row: Row, until: int = 0) -> Row:
+        """A row in the current form, or that of ``until``. Errors: ValueError, whose text continues "row 1 ..."."""
         if version < self.oldest:
             raise ValueError(f"has version {version}, and this program has no upgrade to version {version + 1}")
-        for number in range(version + 1, self.current + 1):
+        for number in range(version + 1, (until or self.current) + 1):
             try:
-                made = _applied(self._upgrades[number], row)
+                texts = [name for name in self.utf8_fields if not self.changes(number, {name})]
+                made = _applied(self._upgrades[number], row, texts)
             except Exception as error:
                 raise ValueError(f"cannot be upgraded to version {number}: {type(error).__name__}: {error}") from error
             if any(made.get(name) != row.get(name) for name in self._key):
@@ -102,6 +105,18 @@ class Versions:
             made |= dict.fromkeys(upgrade.sets, number)
         return made
 
+    def sets(self, version: int, name: str) -> bool:
+        """True if an upgrade of a row of this version has a function for this very field."""
+        return any(number > version and name in upgrade.sets for number, upgrade in self.declared.items())
+
+    def keeps(self, number: int, name: str, row: Row) -> bool:
+        """True if the function for a field, in the upgrade to this version, gives the value that a row has."""
+        upgrade: Any = self._upgrades[number]
+        try:
+            return _applied({name: upgrade[name]}, row) == row
+        except Exception:
+            return False
+
     def changes(self, version: int, names: set[str]) -> bool:
         """True if an upgrade of a row of this version may change one of these fields."""
         upgrades = (self._upgrades[number] for number in range(version + 1, self.current + 1))
@@ -130,7 +145,7 @@ def _is_function(function: Any) -> bool:
     return callable(function) and not iscoroutinefunction(function)
 
 
-def _applied(upgrade: Upgrade, row: Row) -> Row:
+def _applied(upgrade: Upgrade, row: Row, texts: Iterable[str] = ()) -> Row:
     """Each function gets a copy of its own, so that it changes nothing but its result."""
     made: Any
     if isinstance(upgrade, Mapping):
@@ -140,6 +155,9 @@ def _applied(upgrade: Upgrade, row: Row) -> Row:
         made = upgrade(_as_json(row))
     if not isinstance(made, dict):
         raise TypeError(f"the function must return the row as a dict, not {made!r:.80}")
+    for name in texts:
+        if isinstance(made.get(name), bytes | bytearray) and made[name]:
+            raise TypeError(f"the class stores {name} as text, so the function must return text, not bytes")
     plain = _as_json(made)
     _check_finite(made, plain)
     return plain

@@ -1,0 +1,80 @@
+"""Judges a stored row, for ``check`` and for the trial of a release."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+import msgspec
+
+from flaredb.client.core.errors import CodecError
+from flaredb.client.tables.declaration import CHANGING, Declaration
+from flaredb.client.tables.fields import zones_in
+from flaredb.client.tables.stored import Definition, Layout, Row, StoredIndex, key_of, shown_key
+
+PROBLEMS_MAX = 100
+
+
+class RowCheck:
+    """``definition``: at the version of the class, if one is ``declared``. ``indexes``: those that queries will use."""
+
+    def __init__(
+        self, layout: Layout, definition: Definition, indexes: Iterable[StoredIndex], declared: Declaration[Any] | None
+    ) -> None:
+        self._layout = layout
+        self._definition = definition
+        self._declared = declared
+        columns = (*definition.key, *(column for index in indexes for column in index.columns))
+        self._zones: dict[str, dict[str, bytes]] = {c.name: {} for c in columns if c.type == "datetime"}
+        """For the datetimes in keys and indexes: the first row of each kind."""
+
+    def judge(self, key: bytes, version: int, stored: Row, warns: bool = True) -> tuple[Row, CodecError | None]:
+        """The row with the values that its record has, and a fault that a rewrite would correct.
+
+        Errors: CodecError for any other fault.
+        """
+        layout, declared, read, why = self._layout, self._declared, stored, ""
+        if (own := self._key_of(key, stored)) != key:
+            raise layout.unfit(key, f"has the fields of the key {shown_key(own)}")
+        if declared is not None:
+            row = declared.upgraded(key, version, stored)
+            record = declared.record(key, json := msgspec.json.encode(row))
+            if misread := declared.misread(version, stored, row):
+                raise layout.unfit(key, misread)
+            if warns:
+                declared.warn_of_factories(record, json)
+            read = declared.as_read(row, record)
+            why = self._missed(key, stored, read)
+            if not why and row is not stored and row != declared.upgraded(key, version, stored):
+                why = CHANGING.format(version)
+        for field, first in self._zones.items():
+            for zone in zones_in([read], field):
+                first.setdefault(zone, key)
+        return read, layout.unfit(key, why) if why else None
+
+    def _missed(self, key: bytes, stored: Row, read: Row) -> str:
+        """Why a query for the record's values would miss it."""
+        entries = self._layout.entries
+        if (own := self._key_of(key, read)) != key:
+            return f"is read with the key {shown_key(own)}: a rewrite would move it there"
+        for index in self._definition.indexes if read != stored else ():
+            if index.ready and set(entries(index, key, read)) != set(entries(index, key, stored)):
+                old, new = ({c.name: each[c.name] for c in index.columns} for each in (stored, read))
+                why = f"is in the index {index.name!r} with {old!r:.200}, but is read with {new!r:.200}"
+                return f"{why}: correct the row, or save all by a rewrite with a new name"
+        return ""
+
+    def _key_of(self, key: bytes, row: Row) -> bytes:
+        try:
+            return key_of(self._definition.key, row)
+        except TypeError as error:
+            raise self._layout.unfit(key, f"has no key: {error}") from None
+
+    def mixed_zones(self) -> list[str]:
+        """The fields in which every bound of a query would be refused, by the rows so far."""
+        return [
+            f"the field {name} has naive datetimes, as in row {shown_key(first['naive'])}, and aware ones, as in row "
+            f"{shown_key(first['aware'])}"
+            for name, first in self._zones.items()
+            if len(first) > 1
+        ]
