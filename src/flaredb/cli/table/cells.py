@@ -27,6 +27,10 @@ JSON = "json"
 AS_JSON = ":json"
 """Ends the heading of a column whose cells are stored as they are, whatever the table says of its field."""
 
+UNCHECKED = "flaredb_unchecked"
+"""In a line of jsonl, lists the fields that are stored as they are, or left out, in the same way."""
+
+_PLAIN = {"str": str, "int": int, "float": float, "bool": bool, "object": dict, "array": list}
 _TEXTS = ("str", "utf8", "bytes")
 _MISSING = frozenset(("na", "n/a", "#n/a", "<na>", "nan", "nat", "null", "none", "\\n"))
 """What R, pandas, spreadsheets and databases write for a missing value, in lower case."""
@@ -207,10 +211,13 @@ def _is_missing(field: Field, found: Any) -> bool:
     return field.nullable and isinstance(found, str | float) and str(found).strip().lower() in _MISSING
 
 
-def fits(field: Field, value: Any) -> bool:
+def fits(field: Field, value: Any, cells: Cells | None = None) -> bool:
     """Whether a value that is stored as it is has the type of its field."""
+    if type(value) is _PLAIN.get(field.detail or field.type) and not (field.each or field.choices):
+        return True
     try:
-        return bool(Cells(Spelling(".")).of_json(field, exact_json.load(json.dumps(value))) == value)
+        read = (cells or Cells(Spelling("."))).of_json(field, exact_json.load(json.dumps(value)))
+        return bool(read == value and isinstance(read, bool) == isinstance(value, bool))
     except ValueError:
         return False
 

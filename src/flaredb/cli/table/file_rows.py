@@ -17,7 +17,7 @@ from flaredb.cli.kv.formats import Entry, read_expiry, read_records
 from flaredb.cli.kv.kinds import TXN
 from flaredb.cli.kv.lines import BadFile, BadLine, Lines, MisreadLines
 from flaredb.cli.table import header
-from flaredb.cli.table.cells import AS_JSON, JSON, Cells, fits, other_zone
+from flaredb.cli.table.cells import AS_JSON, JSON, UNCHECKED, Cells, fits, other_zone
 from flaredb.cli.table.opening import VERSION
 from flaredb.cli.table.spelling import Misread
 from flaredb.client.tables.records import suggestion
@@ -57,6 +57,8 @@ class FileRows:
         self.cells = cells
         self.is_new = table is None
         self.note: Note = lambda _topic, _line, _sentence: None
+        self.unchecked: dict[int, list[str]] = {}
+        """For lines that are not written yet: the fields that the file gives as they are to be stored."""
         self._is_defined = table is not None
         self._has_rows = False
         self._left_out = {VERSION, EXPIRES}
@@ -103,12 +105,22 @@ class FileRows:
                 raise BadLine(line, f"a column has text but no name in the header row: {advice}")
         version = self._version(line, cells.get(VERSION), is_csv)
         expires_ms = read_expiry(line, cells.get(EXPIRES))
+        unchecked = [] if is_csv else cells.pop(UNCHECKED, [])
+        if not isinstance(unchecked, list) or not all(isinstance(name, str) for name in unchecked):
+            raise BadLine(line, f'"{UNCHECKED}" must be a list of the names of fields')
         if self._is_defined and version != self.table.stored.version:  # only the application knows its fields
             columns = {name: Field(name, JSON) for name in cells if name not in self._left_out}
         else:
             if list(cells) != self._names:
                 self._match(line, cells, is_csv)
             columns = self._columns
+            if is_csv:
+                unchecked = [field.name for name, field in columns.items() if name == field.name + AS_JSON]
+            elif unchecked and not self.is_new:
+                columns = columns | {name: Field(name, JSON) for name in unchecked if name in columns}
+                self.note("unfit", line, f"not verified: {', '.join(unchecked):.200}, which {UNCHECKED} lists")
+            if unchecked:
+                self.unchecked[line] = unchecked
         row = self._row(line, columns, cells, is_csv)
         try:
             key = self._layout.rows + key_of(self.table.key, row)

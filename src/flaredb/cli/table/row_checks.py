@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Collection
 from contextlib import suppress
 from typing import Any
 
@@ -41,7 +42,7 @@ class RowChecks:
         """What could not be verified in the rows so far."""
         return [text.format(", ".join(sorted(names))[:200]) for text, names in self._unverified.items()]
 
-    async def check(self, line: int, version: int, row: Row) -> None:
+    async def check(self, line: int, version: int, row: Row, unchecked: Collection[str]) -> None:
         """Check the fields that a file has given. Errors: BadLine."""
         stored = self._table.stored
         if version != stored.version:
@@ -52,7 +53,13 @@ class RowChecks:
         for field in self._times:
             for text in _texts(row.get(field.name)):
                 if (zone := zone_of(text)) != field.zone and not await self._may_have(field, zone):
+                    if field.name in unchecked:
+                        self._unverified["whether the application expects a time zone in {}"].add(field.name)
+                        continue
                     raise BadLine(line, f'"{text:.60}" {other_zone(field.name, zone == "aware")}', field.name)
+        for name in unchecked:
+            if name not in row and name in self._fields and self._fields[name].required:
+                self._unverified["whether the class reads rows that lack {}"].add(name)
         for name, value in row.items():
             if name in self._fields and (doubt := self._doubt(self._fields[name], value)):
                 self._unverified[doubt].add(name)
@@ -83,7 +90,8 @@ class RowChecks:
         if not found and not field.zone:
             self._unverified["whether the application expects a time zone in {}"].add(field.name)
             return True
-        return len(found) > 1 if field.zone else zone in found
+        is_key = any(column.name == field.name for column in self._table.key)
+        return len(found) > 1 if field.zone and not is_key else zone in found
 
     async def _sample(self, field: Field) -> set[str]:
         table, found, count = self._table, set[str](), 0

@@ -87,7 +87,9 @@ class RowWrites(TablePairs):
         table = self._rows.table
         if self._checks is not None:
             for entry in entries:
-                await self._checks.check(entry.line, *table.decode(None, entry.value))
+                await self._checks.check(
+                    entry.line, *table.decode(None, entry.value), self._rows.unchecked.get(entry.line, ())
+                )
 
         async def work(txn: Any) -> set[bytes]:
             if self._is_missing:
@@ -98,6 +100,8 @@ class RowWrites(TablePairs):
             return await self._write_rows(txn, table, self._one_per_key(entries), bytes_max)
 
         stored = await self._transact(work)
+        for entry in entries:
+            self._rows.unchecked.pop(entry.line, None)
         same = repeating(entries, stored)
         self._is_missing = False
         self.existing += 0 if self._if_absent else len(same)
@@ -110,9 +114,10 @@ class RowWrites(TablePairs):
         row = given if change.data is None else self._merged(table, key, version, given, change.data)
         if version != table.stored.version:
             return version, row
-        fields = fields_of(table.stored)
+        absent = set(self._rows.unchecked.get(entry.line, ())) - row.keys()
+        fields = {name: field for name, field in fields_of(table.stored).items() if name not in absent}
         for column in (column for index in table.indexes.values() for column in index.columns):
-            if (column.derived or fields[column.name].computed) and column.name not in given:
+            if column.name in fields and (column.derived or fields[column.name].computed) and column.name not in given:
                 why = f"needs a value for {column.name}, which the application computes for an index"
                 raise table.layout.unfit(key, why)
         if lacking := [name for name, field in fields.items() if field.required and name not in row]:
