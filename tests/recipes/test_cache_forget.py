@@ -10,8 +10,7 @@ import pytest
 
 from flaredb.recipes import Cache
 from flaredb.recipes import cache as cache_module
-from flaredb.recipes.closures import digest
-from tests.recipes.test_cache_keys import Request, capturing, decorated, fresh, helper
+from tests.recipes.test_cache_keys import Request, capturing, decorated, fresh
 
 
 @pytest.fixture
@@ -91,27 +90,22 @@ def test_it_reaches_a_running_computation(rig, cache, is_computed_meanwhile):
     assert [role(), role()] == [b"admin", None]
 
 
-SETTINGS_IN_0_6 = f"{__name__}.Settings", digest([1, None, None, ("builtins.tuple", digest(["port", 1]))])
+@pytest.mark.parametrize("spelling", [(("ada",), {}), ((), {"user": "ada"})])
+@pytest.mark.parametrize(("settings", "scalars"), [(Settings(1), ()), (1, (1,))])
+def test_the_key_that_earlier_releases_delete_ends_a_result(rig, cache, spelling, settings, scalars):
+    role = app(cache, settings)
+    before = role("ada")
+    rig.db.delete(old_key(*spelling, *scalars))
+    assert role("ada") != before
 
 
-@pytest.mark.parametrize(("settings", "described"), [(Settings(1), SETTINGS_IN_0_6), (1, 1)])
-def test_a_result_has_the_key_that_0_6_reads_and_deletes(rig, cache, settings, described):
-    result = app(cache, settings)(user="ada")
-    assert msgspec.msgpack.decode(rig.db.get(old_key(["ada"], {}, described))) == result
-
-
-@pytest.mark.parametrize("page", [4, 5])
-def test_it_searches_all_results_beside_earlier_releases_or_warns(rig, cache, monkeypatch, caplog, page):
-    monkeypatch.setattr(cache_module, "SEARCHED_KEYS", page)
-    cache_module._warn_of_search.cache_clear()
-    role, scans, scan = app(cache, 1), [], rig.db.scan
-    role.forget("ada")
-    assert not caplog.records
-    monkeypatch.setattr(rig.db, "scan", lambda **named: scans.append(named) or scan(**named))
+def test_it_reads_all_markers_only_beside_earlier_releases(rig, cache, monkeypatch):
+    monkeypatch.setattr(cache_module, "SAMPLE_ROWS", 4)
+    role, scans, scan = app(cache, Settings(1)), [], rig.db.scan
+    monkeypatch.setattr(rig.db, "scan", lambda *args, **named: scans.append(args) or scan(*args, **named))
     kept = list(map(role, range(8)))
-    rig.db.put(same_closure := old_key(["ada"], {}, 1), b"\x01")
     role.forget("ada")
-    assert (len(scans), rig.db.get(same_closure), caplog.text.count("forget can miss")) == (2, None, 1)
+    assert len(scans) == 1
     first, last = (old_key()[:-64] + digit * 64 for digit in (b"0", b"f"))
     for keys in ([first, last + b"/state"], [last]):
         rig.db.put_many(dict.fromkeys(keys, b"\x01"))
@@ -120,29 +114,14 @@ def test_it_searches_all_results_beside_earlier_releases_or_warns(rig, cache, mo
     assert list(map(role, range(8))) == kept
 
 
-def test_a_release_with_a_shorter_ttl_leaves_a_result_in_the_index(rig, monkeypatch):
-    def beside_the_other(user):
-        with pytest.raises(ZeroDivisionError):
-            brief(user)
-        return fresh()
-
-    lasting, brief = (app(Cache(rig.db, b"cache/", ttl=ttl), 1) for ttl in (9_000, 1))
-    monkeypatch.setattr(brief, "_function", lambda user: 1 / 0)
-    monkeypatch.setattr(lasting, "_function", beside_the_other)
-    before = lasting("ada")
-    rig.now_s += 8_000
-    assert lasting("ada") == before
-    assert rig.db.count(prefix=old_key()[:-64] + b"index/") == 1
-
-
-def test_each_result_lasts_its_ttl_and_the_index_expires(rig, cache):
+def test_each_result_lasts_its_ttl_and_markers_expire(rig, cache):
     role = app(cache, 1)
     role("ada")
     rig.now_s += 650
     second = role("ada")
     rig.now_s += 59
     assert role("ada") == second
-    rig.now_s += 720
+    rig.now_s += 660
     assert not rig.db.count(prefix=b"cache/")
 
 
@@ -167,43 +146,15 @@ def test_a_closure_that_is_made_for_each_call_can_count_its_calls(cache):
     assert calls == 1
 
 
-def test_a_result_is_not_kept_for_a_value_that_was_assigned_meanwhile(rig):
-    def elsewhere():
+def test_a_result_is_not_kept_for_a_value_that_was_assigned_meanwhile(cache):
+    @cache
+    def owner():
         nonlocal tenant
-        tenant = next(tenants)
+        found, tenant = tenant, "b"
+        return found
 
-    tenant, tenants = "a", iter("ba")
-    owner = Cache(rig.db, b"cache/", ttl=60, ignore="elsewhere")(lambda: elsewhere() or tenant)
-    assert owner() == "b"
     tenant = "a"
-    assert owner() == "a"
-
-
-def test_a_result_is_not_shared_if_contents_have_changed_meanwhile(cache):
-    def shop(prices):
-        return cache(lambda: prices.setdefault("tea", fresh()) + fresh())
-
-    ours = shop({})
-    assert ours() == ours() != shop({})()
-
-
-def test_inner_functions_of_one_name_share_nothing(cache):
-    assert [cache(helper(n))() for n in (1, 2, 1)] == [1, 2, 1]
-
-
-def test_closures_that_record_their_calls_share_results(cache):
-    def worker(calls):
-        return cache(lambda user: calls.append(user) or fresh())
-
-    assert list(map(worker([]), "abc")) == list(map(worker([]), "abc"))
-
-
-def test_large_data_is_shared_until_it_changes(cache):
-    data = list(range(2_000))
-    ours, theirs = app(cache, data), app(cache, data.copy())
-    assert ours("ada") == theirs("ada")
-    data[0] = 1
-    assert ours("bob") != theirs("bob")
+    assert [owner(), owner()] == ["a", "b"]
 
 
 class Watched(list):
@@ -223,10 +174,10 @@ def test_hits_do_not_walk_captured_data(cache):
     assert Watched.walks == before
 
 
-def test_large_data_is_walked_once_and_not_kept_alive(cache):
+def test_large_data_is_never_walked_and_not_kept_alive(cache):
     large, before = Watched(range(2_000)), Watched.walks
     assert capturing(cache, large)() == capturing(cache, large)()
-    assert Watched.walks == before + 1
+    assert Watched.walks == before
     member = Request(1)
     capturing(cache, [member] * 2_000)()
     member = weakref.ref(member)

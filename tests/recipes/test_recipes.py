@@ -243,7 +243,7 @@ def test_a_cache(rig: Rig) -> None:
     def fail(*_arguments: object, **_named: object) -> None:
         raise ConnectionError("away")
 
-    rig.db.get = rig.db.put = fail  # type: ignore[method-assign]
+    rig.db.get_dict = rig.db.put_many = fail  # type: ignore[method-assign]
     assert report("mon") == Report("mon", [7])
     assert len(calls) == 5
 
@@ -332,7 +332,7 @@ def test_times_can_be_timedeltas(rig: Rig) -> None:
     assert limiter.allow("a")
     assert limiter.wait("a") == pytest.approx(60, abs=1)
     assert Cache(rig.db, b"c/", ttl=minute)(lambda: 1)() == 1
-    assert [rig.db.ttl(key) for key in rig.db.scan(prefix=b"c/", keys_only=True)] == pytest.approx([60], abs=1)
+    assert [rig.db.ttl(key) for key in rig.db.scan(prefix=b"c/", keys_only=True)] == pytest.approx([660, 60], abs=1)
 
     queue = Queue(rig.db, b"q/", deadline=minute)
     queue.put(b"job")

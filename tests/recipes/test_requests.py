@@ -8,7 +8,7 @@ import pytest
 
 from flaredb.recipes import Cache, Counter, Lock, Queue, RateLimiter, Semaphore, database_jobs
 from flaredb.recipes.lease import Lease
-from tests.client.test_conditional_writes import ONE_READ, ONE_WRITE, at_next_write, open_database, requests_of
+from tests.client.test_conditional_writes import ONE_WRITE, at_next_write, open_database, requests_of
 from tests.client.test_txn_expiry import Clock
 
 LOOK = ["timestamp", "KvScan"]
@@ -185,11 +185,15 @@ def test_counting_is_one_write(db):
     assert requests_of(db, lambda: RateLimiter(db, b"r/", 5, 60).allow("ada")) == ONE_WRITE
 
 
-def test_a_hit_of_a_cache_is_one_get(db):
-    cached = Cache(db, b"c/", ttl=60)(lambda: 7)
+def test_a_hit_of_a_cache_is_one_read(db):
+    @Cache(db, b"c/", ttl=60)
+    def cached():
+        return 7
+
     db.get(b"a")
+    read = ["timestamp", "KvBatchGet"]
     assert [requests_of(db, call) for call in (cached, cached, cached.forget)] == [
-        ONE_READ + 2 * ONE_WRITE,
-        ONE_READ,
-        2 * LOOK + ONE_WRITE,
+        read + 2 * ONE_WRITE,
+        read,
+        ONE_WRITE,
     ]

@@ -16,12 +16,12 @@ import msgspec
 
 from flaredb import codecs
 from flaredb.client.clock import now_s
-from flaredb.client.views.joining import client_of
 from flaredb.client.views.sync_view import View
 from flaredb.errors import ClientError
 from flaredb.recipes.arguments import check_at_least, seconds_of
-from flaredb.recipes.cache_keys import INDEXED, CacheKeys
+from flaredb.recipes.cache_keys import CacheKeys, Call
 from flaredb.recipes.calls import DbOrView, Key, locate
+from flaredb.recipes.closures import Closure
 from flaredb.recipes.threads import Db
 from flaredb.values.comparing import warn_if_converted
 from flaredb.values.formats import has_model, to_builtin
@@ -31,11 +31,13 @@ R = TypeVar("R")
 
 log = logging.getLogger(__name__)
 
-LEASE = b"\xc1"
-"""Begins the value of a result that is being computed. It is no MessagePack, so every release sees a miss."""
+MARKER = b"\xc1"
+"""Begins a marker's value. MessagePack never uses this byte, so earlier releases see a miss."""
 
-LEASE_S = 600
-SEARCHED_KEYS = 1_000
+COMPUTING_S = 600
+"""Markers outlive ``ttl`` by this, so that they last through the computation. A slower function extends it."""
+
+SAMPLE_ROWS = 500
 UPGRADE_S = 3_600
 
 
@@ -51,8 +53,8 @@ class Cache:
     annotation says how to decode the result. Without one, a tuple becomes a list and a dataclass a dict, even at the
     first call. If the cluster does not answer within ``timeout`` seconds, the function is called.
 
-    The key is the function's module and name, its arguments with their defaults, and what it has captured from an
-    enclosing function. ``ignore`` names captured variables on which the result does not depend.
+    A result belongs to the function's module and name, its arguments, and what it has captured from an enclosing
+    function. ``ignore`` names captured variables on which the result does not depend.
     """
 
     def __init__(
@@ -91,24 +93,39 @@ class Cached(typing.Generic[P, R]):
         self._function = function
         self._db = db
         self._name = f"{function.__module__}.{function.__qualname__}"
-        self._keys = CacheKeys(function, prefix, ignore, functools.partial(_stand_in, db))
+        self._keys = CacheKeys(function, prefix)
+        self._describe = functools.partial(Closure, function, ignore, functools.partial(_stand_in, db))
+        self._closure: Closure | None = None
+        self._computing: set[object] = set()
+        """The running computations of the current closure."""
+        self._computing_s: float = COMPUTING_S
         self._ttl = ttl
         self._timeout = timeout
-        self._lease_s = ttl + LEASE_S
         self._failure: type[ClientError] | None = None
         kind = typing.get_type_hints(function).get("return", object)
         self._codec = codecs.msgpack(kind)
         self._refuses_changes = has_model(kind)  # for other results, programs rely on the annotation's conversion
 
     def __call__(self, *args: P.args, **named: P.kwargs) -> R:
-        call, closure = b"".join(self._keys.of(args, named)), self._keys.captured()
-        asked, found = self._keys.variant(call), None
-        with contextlib.suppress(ClientError, msgspec.DecodeError, ValueError):  # away, a lease, or of another type
-            if (found := self._db.get(asked, timeout=self._timeout)) is not None:
-                return self._codec.decode_value(found)  # type: ignore[no-any-return]
-        key, began_s, lease_s = self._keys.variant(call, is_missing=True), now_s(), self._lease_s
-        lease = self._lease(key, args, named, found if key == asked else None)
-        made = self._function(*args, **named)
+        call, closure = self._keys.of(args, named), self._closure
+        if closure is None or closure.is_reassigned():
+            closure = self._read_closure()
+        key, found = call.results + closure.digest, {}
+        with contextlib.suppress(ClientError, ValueError):  # away, or written by another version of the function
+            found = self._db.get_dict([key, *call.markers], timeout=self._timeout)
+            if (data := self._valid_result(call, closure, found)) is not None:
+                return self._codec.decode_value(data)  # type: ignore[no-any-return]
+        version = self._mark(call, found)
+        self._read_closure()
+        began_s, computation = now_s(), object()
+        self._computing.add(computation)
+        try:
+            made = self._function(*args, **named)
+        finally:
+            closure = self._read_closure()
+            is_current = computation in self._computing
+            self._computing.discard(computation)
+        self._computing_s = max(self._computing_s, 2 * (now_s() - began_s))
         try:
             data = msgspec.msgpack.encode(made, enc_hook=to_builtin)  # dicts keep their order
             result: R = self._codec.decode_value(data)  # so that the first caller gets what the others get
@@ -116,35 +133,55 @@ class Cached(typing.Generic[P, R]):
                 (self._codec.check_value if self._refuses_changes else warn_if_converted)(made, result)
         except (TypeError, ValueError, msgspec.ValidationError) as error:
             with contextlib.suppress(ClientError):
-                rows = self._keys.index_rows(key, args, named, lease_s + self._ttl)
-                self._db.delete_many([key, *rows], timeout=self._timeout, idempotent=True)
+                self._db.delete_many(set(call.markers) - found.keys(), timeout=self._timeout, idempotent=True)
             raise TypeError(f"the result of {self._name} cannot be cached: {error}") from error
-        self._lease_s = max(self._lease_s, 2 * (now_s() - began_s))
-        if not lease or now_s() - began_s > lease_s or self._keys.captured() is not closure:
-            return result
-        try:
-            if (own := self._keys.variant(call, is_missing=True)) != key:  # captured contents have changed meanwhile
-                shared, lease = lease, self._lease(own, args, named, None)
-                if not lease or self._db.get(key, timeout=self._timeout) != shared:
-                    return result
-            self._db.compare_and_swap(own, lease, data, ttl=self._ttl, timeout=self._timeout)
-            self._failure = None
-        except ClientError as error:
-            self._report(error)
+        if version is not None and is_current:
+            key, data = call.results + closure.digest, b"%b %d %b" % (version, closure.read_at_ns, data)
+            try:
+                self._db.put(key, data, ttl=self._ttl, timeout=self._timeout, idempotent=True)
+                self._failure = None
+            except ClientError as error:
+                self._report(error)
         return result
 
-    def _lease(self, key: bytes, args: Any, named: Any, found: bytes | None) -> bytes | None:
-        """Write the index rows, and a lease unless one was found. Returns the lease, or None if the cluster is away."""
-        ttl = self._lease_s + self._ttl  # the index must outlive the result
-        rows = dict.fromkeys(self._keys.index_rows(key, args, named, ttl), b"1")
-        if found is None or not found.startswith(LEASE):
-            rows[key] = found = LEASE + secrets.token_hex(12).encode()
-        try:  # a repeated put could bring back a forgotten lease
-            self._db.put_many(rows, ttl=ttl, timeout=self._timeout, idempotent=False)
+    def _valid_result(self, call: Call, closure: Closure, found: dict[bytes, bytes]) -> bytes | None:
+        if call.old_result and not found.get(call.old_result, MARKER).startswith(MARKER):
+            return found[call.old_result]
+        if (stored := found.get(call.results + closure.digest)) is None:
+            return None
+        version, written_at, data = stored.split(b" ", 2)
+        shared = [key for key in call.markers if key[-16:] in version]  # those for 0.6 vary with ignored variables
+        if any(_version_of(key, found.get(key, b"")) not in version for key in shared):
+            return None
+        if int(written_at) > closure.read_at_ns:  # by a closure that was equal once, but this one may have changed
+            current = self._read_closure()
+            current.read_at_ns = max(current.read_at_ns, int(written_at))
+            return data if current.digest == closure.digest else None
+        return data
+
+    def _mark(self, call: Call, found: dict[bytes, bytes]) -> bytes | None:
+        """Create or renew the markers before a computation. Returns their values, or None if the cluster is away."""
+        kept = {key: found[key] for key in call.markers if found.get(key, b"").startswith(MARKER)}
+        new = dict.fromkeys(set(call.markers) - kept.keys(), MARKER + secrets.token_hex(12).encode())
+        ttl = self._ttl + self._computing_s
+        try:
+            if new:  # a repeated put could bring back a forgotten marker
+                self._db.put_many(new, ttl=ttl, timeout=self._timeout, idempotent=False)
+            for key, value in kept.items():
+                self._db.compare_and_swap(key, value, value, ttl=ttl, timeout=self._timeout)
         except ClientError as error:
             self._report(error)
             return None
-        return found
+        return b"".join(_version_of(*each) for each in (kept | new).items())
+
+    def _read_closure(self) -> Closure:
+        known, closure = self._closure, self._describe()
+        if known is not None and self._computing and known.digest != closure.digest:
+            if not known.identify_changes(closure):
+                self._computing.clear()
+            closure = self._describe()
+        self._closure = closure
+        return closure
 
     def _report(self, error: ClientError) -> None:
         if type(error) is not self._failure:
@@ -157,53 +194,35 @@ class Cached(typing.Generic[P, R]):
 
     def forget(self, *args: P.args, **named: P.kwargs) -> None:
         """Make every closure and process compute this call again, however it is spelled. Errors: ClientError."""
-        key, state = self._keys.of(args, named)
-        keys, prefixes = self._keys.to_forget(args, named)
-        keys |= {key, self._keys.variant(key + state, is_missing=True)}
-        timeout_s, began_s = client_of(self._db).options.timeout_ms / 1000, now_s()
-        for prefix in prefixes:  # index rows stay, since a concurrent miss may rely on them
-            keys.update(row.removeprefix(prefix).split(b" ", 2)[2] for row in self._scan(prefix=prefix))
-        if state:
-            keys.update(row for row in self._scan(prefix=key) if not row.endswith(INDEXED))
-        first = self._page(self._keys.stem) if self._keys.varies() else []
-        left_s = max(timeout_s / 10, began_s + timeout_s - now_s())
-        self._db.delete_many(keys | _unindexed(first), timeout=left_s, idempotent=True)
-        if len(first) == SEARCHED_KEYS:
-            self._search_on(first)
+        call = self._keys.of(args, named)
+        keys = {call.results + self._read_closure().digest, *call.markers, *self._keys.as_spelled(args, named)}
+        self._db.delete_many(keys, idempotent=True)
+        if self._keys.has_unknown_old_keys:
+            self._delete_old_results()
 
-    def _search_on(self, rows: list[bytes]) -> None:
-        """Delete the other results without an index row, if the first page has had one lately."""
-        flag = self._keys.stem + INDEXED
-        if not _unindexed(rows) and flag not in rows:
-            _warn_of_search(self._name)
-            return
+    def _delete_old_results(self) -> None:
+        """Delete all results that releases up to 0.6 have of this function, since their keys do not show the call.
+
+        They lie among the markers in the order of hashes. So the first rows are a sample, and the others are read only
+        if it has such a result, or the flag which says that there was one recently.
+        """
+        flag, end = self._keys.stem + b"0", self._keys.stem + b"g"
+        start, is_upgrading = flag, False
         while True:
-            if keys := _unindexed(rows):
-                self._db.put(flag, b"1", ttl=UPGRADE_S, idempotent=True)
-                self._db.delete_many(keys, idempotent=True)
-            if len(rows) < SEARCHED_KEYS:
+            rows = {}
+            for key, value in self._db.scan(start, end, limit=SAMPLE_ROWS):
+                rows[key] = value.startswith(MARKER)
+            if old := [key for key, is_marker in rows.items() if not is_marker]:
+                self._db.put(flag, MARKER, ttl=UPGRADE_S, idempotent=True)
+                self._db.delete_many(old, idempotent=True)
+            is_upgrading |= bool(old) or flag in rows
+            if len(rows) < SAMPLE_ROWS or not is_upgrading:
                 return
-            rows = self._page(rows[-1])
-
-    def _page(self, start: bytes) -> list[bytes]:
-        return self._scan(start=start, end=self._keys.stem + b"g", limit=SEARCHED_KEYS)
-
-    def _scan(self, **bounds: Any) -> list[bytes]:
-        return [bytes(key) for key in self._db.scan(keys_only=True, **bounds)]
+            start = max(rows) + b"\0"
 
 
-def _unindexed(page: list[bytes]) -> set[bytes]:
-    """Its results that may belong to any call. The last key of a full page is judged with the next page."""
-    return set(page[: SEARCHED_KEYS - 1]) - {each for key in page if key.endswith(INDEXED) for each in (key, key[:-1])}
-
-
-@functools.cache
-def _warn_of_search(function: str) -> None:
-    log.warning(
-        "%s has too many results to search them all: if workers of FlareDB 0.6 or older still run it with other "
-        "captured values or defaults, forget can miss their results",
-        function,
-    )
+def _version_of(marker: bytes, value: bytes) -> bytes:
+    return b"%b=%b," % (marker[-16:], value)
 
 
 def _decoder_name(decode: Any) -> str:

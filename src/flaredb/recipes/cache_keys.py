@@ -1,136 +1,127 @@
-"""The keys of a cached call (ADR 59). After the prefix and the function's name they are:
+"""The keys of a cached call (ADR 59).
 
-RESULT              a digest of the arguments and captured constants, then one of other captured values, if any
-index/CALL TTL KEY  leads from a digest of the arguments alone to a result's key; no other ``ttl`` shortens its life
-RESULT#             says that the result is in the index, unlike those of earlier releases
+A result is valid while the markers of its call keep their random values, and ``forget`` deletes them. Their keys are
+those under which releases up to 0.6 keep and forget results.
 """
 
 from __future__ import annotations
 
-import contextlib
 import copy
-import functools
 import inspect
-import logging
-import os
-import secrets
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Iterator
 from enum import Enum
+from functools import cached_property
 from pathlib import PurePath
-from typing import Any
+from typing import Any, NamedTuple
 
 from msgspec.msgpack import Ext
 
-from flaredb.recipes.closures import Closure, digest, name_of, scalars_of
+from flaredb.recipes.closures import SCALARS, digest, is_global, name_of, value_in
 from flaredb.values.comparing import field_names
 from flaredb.values.formats import encode_msgpack
-
-log = logging.getLogger(__name__)
 
 OMITTED = Ext(0, b"")
 """Stands for a default that cannot be encoded, such as a connection."""
 
-INDEXED = b"#"
-SHARED_KEYS_MAX = 1_024
+SCALAR_BYTES_MAX = 16_384
+"""Every call hashes the captured text that is part of the keys of 0.6."""
+
+
+class Call(NamedTuple):
+    """The keys of one call."""
+
+    results: bytes
+    """The closure's digest follows."""
+    markers: list[bytes]
+    old_result: bytes | None
+    """The marker in whose place 0.6 keeps the result, if that is certain."""
 
 
 class CacheKeys:
     """The keys of one function."""
 
-    def __init__(self, function: Any, prefix: bytes, ignored: Collection[str], stand_in: Callable[[Any], Any]) -> None:
-        self._describe = functools.partial(Closure, function, ignored, stand_in)
-        self._name = name_of(function)
-        self.stem = prefix + f"{self._name}/".encode()
+    def __init__(self, function: Any, prefix: bytes) -> None:
+        self._function = function
+        self.stem = prefix + f"{name_of(function)}/".encode()
+        self._stems = {self.stem, prefix + f"{_imported_as(function)}.{function.__qualname__}/".encode()}
         self._signature = _signature_of(function)
-        self._home = prefix + f"{_imported_as(function)}.{function.__qualname__}/".encode()
-        parameters = self._signature.parameters
-        self._defaults = {name: each.default for name, each in parameters.items() if each.default is not each.empty}
+        parameters = self._signature.parameters.values()
+        self._defaults = {each.name: each.default for each in parameters if each.default is not each.empty}
         self._is_wrapper = hasattr(function, "__wrapped__")
-        self._scalars = scalars_of(function)
-        self._closure: tuple[Closure, bytes] | None = None
-        self._shared: set[bytes] = set()
-        """Keys that were used before the captured contents changed."""
-        self._suffix = b""
-        """Random, once they have changed."""
+        self._cells = getattr(function, "__closure__", None) or ()
+        self._scalars = _fixed([each for each in map(value_in, self._cells) if issubclass(type(each), SCALARS)])
+        if self._scalars is OMITTED or len(encode_msgpack(self._scalars)) > SCALAR_BYTES_MAX:
+            self._scalars = [digest(ascii(self._scalars))]
 
-    def of(self, args: tuple[Any, ...], named: dict[str, Any]) -> tuple[bytes, bytes]:
-        """The two parts of a call's key; the second is often empty. Errors: TypeError."""
-        closure, state = self.captured()
-        if self._is_wrapper and self._defaults:  # a decorator may add an argument, or pass another default
-            state += b"/%d" % max(len(args), list(self._signature.parameters).index(next(iter(self._defaults))))
-            state += "".join(f",{name}" for name in self._defaults if name in named).encode()
-        with contextlib.suppress(TypeError):  # the function reports that, or its decorator takes the argument
-            bound = self._signature.bind_partial(*args, **named)
-            bound.apply_defaults()
-            args, named = bound.args, bound.kwargs
+    def of(self, args: tuple[Any, ...], named: dict[str, Any]) -> Call:
+        """Errors: TypeError."""
         try:
-            return self.stem + digest((args, named, *closure.constants, *_classes_in((args, named)))), state
+            full, short, by_name, ordered = self._spellings(args, named)
+            own = digest((*full, *self._scalars, *_classes_in(full)))
+            markers = {stem + digest(each) for stem in self._stems for each in (short, ordered)} | {self.stem + own}
+            if self.has_unknown_old_keys:  # 0.6 also forgets the key of the call as it is spelled
+                markers |= {self.stem + digest((*each, *self._scalars)) for each in (short, by_name)}
         except (TypeError, ValueError) as error:
             wanted = "they must be what MessagePack can hold"
-            raise TypeError(f"{self._name} cannot be cached for these arguments: {wanted}") from error
+            raise TypeError(f"{name_of(self._function)} cannot be cached for these arguments: {wanted}") from error
+        passed = []
+        if self._is_wrapper:  # a decorator may pass other defaults
+            names = enumerate(self._signature.parameters)
+            passed = [at < len(args) or name in named for at, name in names if name in self._defaults]
+        scalars = self._scalars if self._is_global else []  # the arguments of its decorator
+        results = self.stem + b"result/" + digest((full, short, passed, scalars, *_classes_in(full)))
+        return Call(results, sorted(markers), self.stem + own if self._is_plain() and not passed else None)
 
-    def variant(self, key: bytes, is_missing: bool = False) -> bytes:
-        """Where a call's result is kept. Once captured contents have changed, new results are no longer shared."""
-        closure, _ = self.captured()
-        if not closure.mutable or (key in self._shared and not is_missing):
-            return key
-        if not self._suffix and self._describe(is_missing).state != closure.state:
-            self._suffix = b"/" + secrets.token_hex(16).encode()
-            _warn_once(self._name, tuple(closure.mutable))
-        if self._suffix:
-            self._shared.discard(key)
-            return b"%b%b%x" % (key, self._suffix, os.getpid())
-        if len(self._shared) < SHARED_KEYS_MAX:
-            self._shared.add(key)
-        return key
+    def as_spelled(self, args: tuple[Any, ...], named: dict[str, Any]) -> list[bytes]:
+        """The keys that do not depend on the signature, which another release of the program may have changed."""
+        return [stem + digest((args, named, *more)) for stem in self._stems for more in ((), self._scalars)]
 
-    def index_rows(self, key: bytes, args: tuple[Any, ...], named: dict[str, Any], ttl: float) -> list[bytes]:
-        """The rows by which every ``forget`` of this call finds ``key``; none if it does so anyway."""
-        calls = self._calls(args, named)
-        is_obvious = not self.varies() and {key} == {self._home + call for call in calls}
-        if is_obvious or (self.stem == self._home and not (self._signature.parameters or args or named)):
-            return []
-        return [key + INDEXED, *(self._home + b"index/%b %d %b" % (call, ttl, key) for call in calls)]
+    @property
+    def has_unknown_old_keys(self) -> bool:
+        """True if the keys of 0.6 contain values that can differ between processes or releases of the program."""
+        return bool(self._scalars or self._defaults) or not self._is_plain()
 
-    def to_forget(self, args: tuple[Any, ...], named: dict[str, Any]) -> tuple[set[bytes], list[bytes]]:
-        """The keys that this call can have without an index row, and its prefixes in the index."""
-        calls = self._calls(args, named) | {digest((args, named))}
-        keys = {self._home + call for call in calls}
-        with contextlib.suppress(TypeError, ValueError, OverflowError):
-            keys.add(self.stem + digest((args, named, *self._scalars)))  # of releases up to 0.5
-        return keys, [self._home + b"index/" + call for call in sorted(calls)]
+    @cached_property
+    def _is_global(self) -> bool:
+        return is_global(self._function)  # not yet while it is being decorated
 
-    def varies(self) -> bool:
-        """True if the keys of a call can contain more than its arguments."""
-        closure, state = self.captured()
-        return bool(closure.constants or state or self._defaults or not self._signature.parameters)
+    def _is_plain(self) -> bool:
+        """True if its name and the captured scalars are all that 0.6 knows the function by."""
+        function = self._function
+        if self._is_global:
+            return True
+        if not inspect.isfunction(function) or function.__name__ == "<lambda>" or self._is_wrapper or self._defaults:
+            return False
+        return [id(value_in(cell)) for cell in self._cells] == list(map(id, self._scalars))
 
-    def _calls(self, args: tuple[Any, ...], named: dict[str, Any]) -> set[bytes]:
-        """Digests of the arguments with and without defaults, which another release of the program may have changed."""
+    def _spellings(self, args: tuple[Any, ...], named: dict[str, Any]) -> list[Any]:
+        """With defaults; without them, by position and by name; with them, by position."""
         try:
             bound = self._signature.bind_partial(*args, **named)
-        except TypeError:
-            return {digest((args, named))}
+        except TypeError:  # the function reports that, or its decorator takes the argument
+            return [(args, named)] * 4
         bound.apply_defaults()
         given, parameters = bound.arguments, self._signature.parameters
+        usual = {name for name, default in self._defaults.items() if digest(given[name]) == digest(default)}
         names = [name for name in given if parameters[name].kind <= inspect.Parameter.POSITIONAL_OR_KEYWORD]
         ordered, rest = list(bound.args), bound.kwargs
         ordered += [rest.pop(name) for name in names[len(ordered) :]]  # those after one that a decorator passes
-        full = digest((ordered, rest))
-        usual = {name for name, default in self._defaults.items() if digest(given[name]) == digest(default)}
-        while len(ordered) == len(names) and usual.intersection(names):
-            rest[names.pop()] = ordered.pop()
-        return {full, digest((ordered, {name: rest[name] for name in rest.keys() - usual}))}
 
-    def captured(self) -> tuple[Closure, bytes]:
-        """Described at the first call, and again when an enclosing function has assigned a variable."""
-        known = self._closure
-        if known is None or known[0].is_reassigned():
-            found = self._describe(False)
-            self._closure = known = found, b"/" + digest(found.state) if found.state else b""
-            if found.opaque:
-                _warn_once(self._name, tuple(found.opaque))
-        return known
+        def without_defaults(leading: int) -> Any:
+            leading = leading if len(ordered) == len(names) else len(ordered)  # *args have no names
+            others = {name: given[name] for name in names[leading:]} | rest
+            return ordered[:leading], {name: others[name] for name in others.keys() - usual}
+
+        first_usual = next((at for at, name in enumerate(names) if name in usual), len(names))
+        return [(bound.args, bound.kwargs), without_defaults(first_usual), without_defaults(0), (ordered, rest)]
+
+
+def _imported_as(function: Any) -> str:
+    """The name of its module in processes that do not run it as their script."""
+    if function.__module__ not in ("__main__", "__mp_main__"):
+        return str(function.__module__)
+    module = getattr(inspect.unwrap(function), "__globals__", {})
+    return getattr(module.get("__spec__"), "name", PurePath(module.get("__file__", "__main__")).stem)
 
 
 def _signature_of(function: Any) -> inspect.Signature:
@@ -152,14 +143,6 @@ def _fixed(default: Any) -> Any:
         return OMITTED
 
 
-def _imported_as(function: Any) -> str:
-    """The name of its module in processes that do not run it as their script."""
-    if function.__module__ not in ("__main__", "__mp_main__"):
-        return str(function.__module__)
-    module = getattr(inspect.unwrap(function), "__globals__", {})
-    return getattr(module.get("__spec__"), "name", PurePath(module.get("__file__", "__main__")).stem)
-
-
 def _classes_in(value: Any) -> Iterator[str]:
     """The classes of records and enums, which MessagePack encodes by their values alone."""
     kind: Any = type(value)
@@ -177,14 +160,3 @@ def _classes_in(value: Any) -> Iterator[str]:
         members = [getattr(value, name, None) for name in names or ()]
     for member in members:
         yield from _classes_in(member)
-
-
-@functools.cache
-def _warn_once(function: str, variables: tuple[str, ...]) -> None:
-    log.warning(
-        "%s has captured %s, which changes or is no plain value, so its results are not shared with other processes: "
-        "pass what they depend on as arguments, and use Cache(..., ignore=%r)",
-        function,
-        " and ".join(variables),
-        list(variables),
-    )
