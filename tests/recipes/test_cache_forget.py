@@ -10,7 +10,7 @@ import pytest
 
 from flaredb.recipes import Cache
 from flaredb.recipes import cache as cache_module
-from tests.recipes.test_cache_keys import Request, capturing, decorated, fresh
+from tests.recipes.test_cache_keys import Request, capturing, decorated, fresh, helper
 
 
 @pytest.fixture
@@ -29,6 +29,10 @@ def app(cache, settings):
         return [fresh(), settings is None]
 
     return role
+
+
+def fresh_role(_user):
+    return fresh()
 
 
 def release(cache, parameters):
@@ -99,13 +103,24 @@ def test_the_key_that_earlier_releases_delete_ends_a_result(rig, cache, spelling
     assert role("ada") != before
 
 
-def test_it_reads_all_markers_only_beside_earlier_releases(rig, cache, monkeypatch):
+def test_it_reaches_a_hit_between_its_two_reads(rig, cache, monkeypatch):
+    role, get = cache(fresh_role), rig.db.get
+    before = role("ada")
+    monkeypatch.setattr(rig.db, "get", lambda key, **named: (get(key, **named), role.forget("ada"))[0])
+    assert role("ada") != before
+
+
+def test_it_searches_all_markers_beside_earlier_releases_or_warns_once(rig, cache, monkeypatch, caplog):
+    cache_module._warn_of_search.cache_clear()
     monkeypatch.setattr(cache_module, "SAMPLE_ROWS", 4)
     role, scans, scan = app(cache, Settings(1)), [], rig.db.scan
+    role.forget("ada")
+    assert not caplog.records
     monkeypatch.setattr(rig.db, "scan", lambda *args, **named: scans.append(args) or scan(*args, **named))
     kept = list(map(role, range(8)))
     role.forget("ada")
-    assert len(scans) == 1
+    role.forget("bob")
+    assert (len(scans), caplog.text.count("forget can miss")) == (2, 1)
     first, last = (old_key()[:-64] + digit * 64 for digit in (b"0", b"f"))
     for keys in ([first, last + b"/state"], [last]):
         rig.db.put_many(dict.fromkeys(keys, b"\x01"))
@@ -155,6 +170,30 @@ def test_a_result_is_not_kept_for_a_value_that_was_assigned_meanwhile(cache):
 
     tenant = "a"
     assert [owner(), owner()] == ["a", "b"]
+
+
+def test_a_result_is_not_kept_for_a_value_that_another_function_assigned_meanwhile(rig):
+    def elsewhere():
+        nonlocal tenant
+        tenant = next(tenants)
+
+    tenant, tenants = "a", iter("ba")
+    owner = Cache(rig.db, b"cache/", ttl=60, ignore="elsewhere")(lambda: elsewhere() or tenant)
+    assert owner() == "b"
+    tenant = "a"
+    assert owner() == "a"
+
+
+def test_a_result_is_not_shared_if_contents_have_changed_meanwhile(cache):
+    def shop(prices):
+        return cache(lambda: prices.setdefault("tea", fresh()) + fresh())
+
+    ours = shop({})
+    assert ours() == ours() != shop({})()
+
+
+def test_inner_functions_of_one_name_share_nothing(cache):
+    assert [cache(helper(n))() for n in (1, 2, 1)] == [1, 2, 1]
 
 
 class Watched(list):

@@ -243,7 +243,7 @@ def test_a_cache(rig: Rig) -> None:
     def fail(*_arguments: object, **_named: object) -> None:
         raise ConnectionError("away")
 
-    rig.db.get_dict = rig.db.put_many = fail  # type: ignore[method-assign]
+    rig.db.get = rig.db.get_dict = rig.db.put_many = fail  # type: ignore[method-assign]
     assert report("mon") == Report("mon", [7])
     assert len(calls) == 5
 

@@ -8,7 +8,7 @@ import pytest
 
 from flaredb.recipes import Cache, Counter, Lock, Queue, RateLimiter, Semaphore, database_jobs
 from flaredb.recipes.lease import Lease
-from tests.client.test_conditional_writes import ONE_WRITE, at_next_write, open_database, requests_of
+from tests.client.test_conditional_writes import ONE_READ, ONE_WRITE, at_next_write, open_database, requests_of
 from tests.client.test_txn_expiry import Clock
 
 LOOK = ["timestamp", "KvScan"]
@@ -185,15 +185,21 @@ def test_counting_is_one_write(db):
     assert requests_of(db, lambda: RateLimiter(db, b"r/", 5, 60).allow("ada")) == ONE_WRITE
 
 
-def test_a_hit_of_a_cache_is_one_read(db):
+def test_a_hit_of_a_cache_needs_no_timestamp(db):
     @Cache(db, b"c/", ttl=60)
     def cached():
         return 7
 
     db.get(b"a")
-    read = ["timestamp", "KvBatchGet"]
+    read = 2 * ONE_READ
     assert [requests_of(db, call) for call in (cached, cached, cached.forget)] == [
         read + 2 * ONE_WRITE,
         read,
         ONE_WRITE,
     ]
+
+
+def test_a_hit_with_several_markers_is_one_batch(db):
+    cached = Cache(db, b"c/", ttl=60)(lambda user, site=1: 7)
+    cached("ada")
+    assert requests_of(db, lambda: cached("ada")) == ["timestamp", "KvBatchGet"]

@@ -112,7 +112,7 @@ class Cached(typing.Generic[P, R]):
             closure = self._read_closure()
         key, found = call.results + closure.digest, {}
         with contextlib.suppress(ClientError, ValueError):  # away, or written by another version of the function
-            found = self._db.get_dict([key, *call.markers], timeout=self._timeout)
+            found = self._read(key, call.markers)
             if (data := self._valid_result(call, closure, found)) is not None:
                 return self._codec.decode_value(data)  # type: ignore[no-any-return]
         version = self._mark(call, found)
@@ -143,6 +143,16 @@ class Cached(typing.Generic[P, R]):
             except ClientError as error:
                 self._report(error)
         return result
+
+    def _read(self, key: bytes, markers: list[bytes]) -> dict[bytes, bytes]:
+        """The rows of a result and its markers. Unlike a batch, a get needs no timestamp from PD."""
+        if len(markers) > 1:
+            return self._db.get_dict([key, *markers], timeout=self._timeout)
+        began_s = now_s()
+        rows = {key: self._db.get(key, timeout=self._timeout)}
+        left_s = self._timeout and max(0.001, began_s + seconds_of(self._timeout) - now_s())
+        rows[markers[0]] = self._db.get(markers[0], timeout=left_s)  # last, to see a forget between the two
+        return {each: value for each, value in rows.items() if value is not None}
 
     def _valid_result(self, call: Call, closure: Closure, found: dict[bytes, bytes]) -> bytes | None:
         if call.old_result and not found.get(call.old_result, MARKER).startswith(MARKER):
@@ -195,8 +205,8 @@ class Cached(typing.Generic[P, R]):
     def forget(self, *args: P.args, **named: P.kwargs) -> None:
         """Make every closure and process compute this call again, however it is spelled. Errors: ClientError."""
         call = self._keys.of(args, named)
-        keys = {call.results + self._read_closure().digest, *call.markers, *self._keys.as_spelled(args, named)}
-        self._db.delete_many(keys, idempotent=True)
+        self._read_closure()  # captured contents may have changed
+        self._db.delete_many({*call.markers, *self._keys.as_spelled(args, named)}, idempotent=True)
         if self._keys.has_unknown_old_keys:
             self._delete_old_results()
 
@@ -216,9 +226,21 @@ class Cached(typing.Generic[P, R]):
                 self._db.put(flag, MARKER, ttl=UPGRADE_S, idempotent=True)
                 self._db.delete_many(old, idempotent=True)
             is_upgrading |= bool(old) or flag in rows
-            if len(rows) < SAMPLE_ROWS or not is_upgrading:
+            if len(rows) < SAMPLE_ROWS:
+                return
+            if not is_upgrading:
+                _warn_of_search(self._name)
                 return
             start = max(rows) + b"\0"
+
+
+@functools.cache
+def _warn_of_search(function: str) -> None:
+    log.warning(
+        "%s has too many results to search them all: if workers of FlareDB 0.6 or older still run it, "
+        "forget can miss their results",
+        function,
+    )
 
 
 def _version_of(marker: bytes, value: bytes) -> bytes:
