@@ -44,7 +44,7 @@ class Changes:
         self.begun: dict[RegionId, set[StoreId]] = {}
         """The regions that have got an operator, and the stores whose load that changes."""
         for region in plan.regions:
-            if any(part.place != region.place for part in region.parts):
+            if [part.place for part in region.parts] != [region.place]:
                 self.waiting += region.parts
             else:
                 self._keep_load(region.parts[0], region.record)

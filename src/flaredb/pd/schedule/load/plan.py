@@ -48,6 +48,8 @@ class LoadPlan:
         self._sources = {at for at in self._idlest if self.before.cpus[at].is_busy}
         self._parts: dict[StoreId, dict[Part, None]] = defaultdict(dict)
         """The parts that may move, by the stores on which they have load."""
+        self._prepared: set[StoreId] = set()
+        """The stores with a region that is split only so that the next reports offer finer cuts."""
         for region in self.regions:
             if region.place.leader not in unsettled and not move_refusal(view, region):
                 self._enter(region.parts[0])
@@ -77,13 +79,20 @@ class LoadPlan:
                 stuck.add(source)  # it holds clients back, so others need not become much emptier
                 floor = max(floor, min(usages.of(source) / UNEVEN**2, BUSY_SHARE))
         for region in self.regions:
-            self._join_parts(region)
+            if region.place.leader in stuck and self._is_too_coarse(region):
+                region.parts[0].source = region.place.leader
+                self._prepared.add(region.place.leader)
+            else:
+                self._join_parts(region)
 
     def relieves(self, stores: Collection[StoreId]) -> bool:
         """True if one of the stores gains enough, and no other becomes as full as that one was."""
         before, after = self.before, self.after
         raised = max((after.of(at) for at in before.cpus if after.of(at) > STEP_GAIN_MIN * before.of(at)), default=0.0)
-        return any(before.of(at) >= max(GAIN_MIN * after.of(at), raised) for at in stores)
+        return any(
+            before.of(at) >= raised and (before.of(at) >= GAIN_MIN * after.of(at) or at in self._prepared)
+            for at in stores
+        )
 
     def cuts(self, region: LoadedRegion) -> tuple[list[Cut], str]:
         """Where the region may be split, or why nowhere."""
@@ -195,6 +204,17 @@ class LoadPlan:
                 self._divide(whole, [*whole.parts[:at], left, right, *whole.parts[at + 1 :]])
                 return True
         return False
+
+    def _is_too_coarse(self, region: LoadedRegion) -> bool:
+        """True if the region was split in vain, at little cost, because even its smallest part fits nowhere."""
+        leader = region.place.leader
+        return (
+            len(region.parts) > 1
+            and region.factor < UNEVEN
+            and self.before.cpus[leader].is_saturated
+            and self.after.of(leader) >= LEVEL * UNEVEN * self.after.even
+            and all(part.place == region.place and part.share >= PART_SHARE_MIN for part in region.parts)
+        )
 
     def _join_parts(self, region: LoadedRegion) -> None:
         joined = region.parts[:1]
