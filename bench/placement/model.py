@@ -170,7 +170,7 @@ class Model(FakeCluster):
             pool = store.number if store.host.share == 1 else -at
             store.requests_per_period = calls * (store.duty.reads + store.duty.writes)
             store.followed.keys_written += round(calls * store.followed_rows)
-            store.window.steps = round(store.duty.steps_per_s * PERIOD_MS / 1000)
+            store.window.count_steps(round(store.duty.steps_per_s * PERIOD_MS / 1000))
             cpu = CpuLoad(loads[at], len(used[pool]) * store.host.share - sum(used[pool]), sum(used[pool]), pool)
             if store.window.end_period(cpu) and self.stores[at].alive:
                 self.report_store(self.stores[at])

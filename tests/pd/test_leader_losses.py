@@ -66,3 +66,11 @@ def test_load_avoids_such_a_store_and_an_eviction_takes_it_only_as_the_last():
     for is_stopping, target in (False, 3), (True, 2):
         rig.stores.get(3).stats.is_stopping = is_stopping
         assert EvictLeader({1}).schedule(rig.view).operators[0].step.at.store_id == target
+
+
+def test_a_steady_store_outside_the_leader_zones_is_preferred():
+    rig = test_relief.cluster(leader_zones=("a",))
+    for store, zone in zip(rig.stores, "aab", strict=True):
+        rig.stores.set_labels(store, (("zone", zone),), replace_all=True)
+    rig.view.losses.review([2], rig.view.now_ms, is_wary=True)
+    assert EvictLeader({1}).schedule(rig.view).operators[0].step.at.store_id == 3

@@ -224,6 +224,20 @@ def test_explicit_settings_keep_their_meaning():
     assert decided(rig, [READS]) is None
 
 
+@pytest.mark.parametrize(("closed", "limits", "stores"), [(4, (0, None), [2, 3, 5]), (1, (None, 0), [1, 3, 4])])
+def test_the_plan_goes_around_a_store_limit(closed, limits, stores):
+    rig = cluster(5)
+    rig.settings.set_limits(closed, *limits)
+    beat(rig, [RegionLoad(1, 1, 0.4)], {1: 0.95, 2: 0.9, 3: 0.9})
+    assert plan(rig)[0][0] == stores
+
+
+def test_a_region_whose_halves_fit_nowhere_is_split_for_finer_cuts():
+    rig = cluster()
+    assert decided(rig, [READS], {2: 0.6, 3: 0.6}).desc == "split-region"
+    assert plan(rig) == [([1, 2, 3], 1)] * 2
+
+
 def test_zones_hold():
     def zoned(zones, **settings):
         rig = cluster(len(zones), **settings)

@@ -189,7 +189,7 @@ class Store(StoreState):
         """
         self.set_time(now_ms)
         self.time.advance(now_ms, wall_ms)
-        self.load.steps += 1
+        self.load.count_steps()
         try:
             for item in inputs:
                 self._take(item)

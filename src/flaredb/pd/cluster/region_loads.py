@@ -87,8 +87,10 @@ class RegionLoads:
     def _renew(self, region_id: RegionId, load: LoadRecord) -> None:
         kept = self.of(region_id)
         if self.is_kept(region_id) and 2 * load.leading >= kept.leading:
-            has_grown = load.leading + load.following > _GROWTH * (kept.leading + kept.following)
-            self.keep(region_id, load if has_grown else kept)
+            if load.leading > _GROWTH * kept.leading:  # the plan has measured the followers' share
+                share = kept.following / kept.leading if kept.leading else FOLLOWER_SHARE
+                kept = LoadRecord(load.leading, min(load.following, share * load.leading))
+            self.keep(region_id, kept)
 
     def keep(self, region_id: RegionId, load: LoadRecord) -> None:
         """Keep this load for the region, from now on."""

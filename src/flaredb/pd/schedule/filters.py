@@ -157,7 +157,10 @@ LEADER_TARGET: tuple[Filter, ...] = (
     is_special,
     rejects_leaders,
 )
-BALANCE_TARGET: tuple[Filter, ...] = (*LEADER_TARGET, says_slow, is_catching_up, keeps_losing_leaders)
+STEADY_TARGET: tuple[Filter, ...] = (*LEADER_TARGET, keeps_losing_leaders)
+"""Reasons against a leader that has another place to go."""
+
+BALANCE_TARGET: tuple[Filter, ...] = (*STEADY_TARGET, says_slow, is_catching_up)
 """Reasons against a leader that need not move."""
 
 LEADER_SOURCE: tuple[Filter, ...] = (is_tombstone, is_down, is_disconnected)

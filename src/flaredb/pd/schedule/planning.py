@@ -5,7 +5,7 @@ from __future__ import annotations
 from flaredb.model.ids import StoreId
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.schedule.builder import BuildContext, Plan, Wanted, build
-from flaredb.pd.schedule.filters import is_catching_up, keeps_losing_leaders, leader_target_refusal
+from flaredb.pd.schedule.filters import STEADY_TARGET, is_catching_up, leader_target_refusal
 from flaredb.pd.schedule.operator import Kind, Operator, Priority
 from flaredb.pd.schedule.view import View
 
@@ -44,16 +44,16 @@ def operator_of(record: RegionRecord, desc: str, plan: Plan, priority: Priority,
 
 
 def _leader_load(view: View, store_id: StoreId) -> float:
-    """A store that catches up, or keeps losing its leaders, is the last choice."""
-    if leader_target_refusal(view, store_id, (is_catching_up, keeps_losing_leaders)):
+    """A store that catches up is the last choice."""
+    if leader_target_refusal(view, store_id, (is_catching_up,)):
         return float("inf")
     coming = view.controller.leading_to(store_id)
     return (len(view.tally(store_id).leaders) + coming + 1) / view.settings.weights(store_id)[0]
 
 
-def leader_rank(view: View, store_id: StoreId) -> tuple[bool, bool, float]:
+def leader_rank(view: View, store_id: StoreId) -> tuple[int, bool, float]:
     """The store with the lowest rank is the best one for a leader that has to move."""
-    refuses = bool(leader_target_refusal(view, store_id))
+    refuses = bool(leader_target_refusal(view, store_id)) + bool(view.losses.wait_ms(store_id, view.now_ms))
     return refuses, view.locations().is_remote(store_id), _leader_load(view, store_id)
 
 
@@ -61,7 +61,7 @@ def build_context(view: View) -> BuildContext:
     """The facts that the builder needs, taken from the view."""
     return BuildContext(
         is_live=view.is_live,
-        leader_refusal=lambda store_id: leader_target_refusal(view, store_id),
+        leader_refusal=lambda store_id: leader_target_refusal(view, store_id, STEADY_TARGET),
         leader_load=lambda store_id: _leader_load(view, store_id),
         take_id=view.take_id,
         joint=view.config.enable_joint_consensus,

@@ -14,7 +14,7 @@ from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.region import PeerRole
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.schedule.builder import BuildError, counts_for_quorum
-from flaredb.pd.schedule.filters import lasting_refusal, leader_target_refusal, passing_refusal
+from flaredb.pd.schedule.filters import STEADY_TARGET, lasting_refusal, leader_target_refusal, passing_refusal
 from flaredb.pd.schedule.operator import Kind, Operator, Priority
 from flaredb.pd.schedule.planning import planned
 from flaredb.pd.schedule.space import region_weight
@@ -144,7 +144,7 @@ class Scatterer:
         for store_id in stores:
             peer = record.region.peer_on(store_id)
             lags = peer is not None and (record.is_pending(peer.id) or record.is_down(peer.id))
-            if not lags and not leader_target_refusal(self._view, store_id):
+            if not lags and not leader_target_refusal(self._view, store_id, STEADY_TARGET):
                 able.append(store_id)
         now = record.leader.store_id
         return min(

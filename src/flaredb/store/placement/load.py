@@ -54,8 +54,7 @@ class LoadWindow:
 
     def __init__(self, awake: Mapping[RegionId, Peer], peers: Mapping[RegionId, Peer | Hibernated]) -> None:
         self.sampler = Sampler()
-        self.steps = 0
-        """Of the store, in this period."""
+        self._steps = 0
         self._awake = awake
         self._peers = peers
         self._was_on = False
@@ -64,6 +63,10 @@ class LoadWindow:
         self._written: dict[RegionId, int] = {}
         """Leaders' counts of bytes read and followers' of rows written, when the period began."""
         self._was_saturated = False
+
+    def count_steps(self, count: int = 1) -> None:
+        """The store has taken a step."""
+        self._steps += count
 
     def end_period(self, cpu: CpuLoad, seconds: float = PERIOD_MS / 1000) -> bool:
         """Take what was measured in a period, which a busy loop ends late. True if it has just become saturated."""
@@ -76,9 +79,9 @@ class LoadWindow:
         self._keep_for_heat_map(samples, stride)
         samples, self._was_on = samples if self._was_on else [], is_on
         self._periods.append(
-            _Period(cpu, seconds, samples, stride, _growth(self._read, read), followed_rows, self.steps)
+            _Period(cpu, seconds, samples, stride, _growth(self._read, read), followed_rows, self._steps)
         )
-        self._read, self._written, self.steps = read, written, 0
+        self._read, self._written, self._steps = read, written, 0
         was_saturated, self._was_saturated = self._was_saturated, self._mean().is_saturated
         return self._was_saturated and not was_saturated
 

@@ -8,18 +8,16 @@ from dataclasses import replace
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.orders import SplitPolicy
 from flaredb.model.region import PeerRole
-from flaredb.pd.cluster.region_loads import FOLLOWER_SHARE
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.schedule.builder import BuildError
 from flaredb.pd.schedule.filters import (
-    LEADER_TARGET,
-    keeps_losing_leaders,
+    STEADY_TARGET,
     lasting_refusal,
     leader_target_refusal,
     passing_refusal,
 )
 from flaredb.pd.schedule.load.parts import Part, is_ready, place_of
-from flaredb.pd.schedule.load.plan import LoadPlan
+from flaredb.pd.schedule.load.plan import BEGIN_MS, LoadPlan
 from flaredb.pd.schedule.operator import Kind, Operator, Priority
 from flaredb.pd.schedule.planning import planned
 from flaredb.pd.schedule.splitter import split_operator
@@ -28,9 +26,6 @@ from flaredb.wire.pd_states import LoadRecord
 
 TRANSFER_DESC = "transfer-hot-leader"
 MOVE_DESC = "move-hot-region"
-
-BEGIN_MS = 20_000
-"""What has not begun in this time is left to the next plan."""
 
 
 class Changes:
@@ -75,8 +70,7 @@ class Changes:
     def _keep_load(self, part: Part, record: RegionRecord) -> None:
         whole = part.whole
         share = part.share / self._usages.cpus[whole.place.leader].core
-        following = FOLLOWER_SHARE * whole.leading * whole.load.write_share  # as later reports will count it
-        self._view.loads.keep(record.region.id, LoadRecord(share * whole.leading, share * following))
+        self._view.loads.keep(record.region.id, LoadRecord(share * whole.leading, share * whole.following))
 
     def _begin(self, part: Part, operator: Operator) -> Operator:
         self.begun[operator.region_id] = {*part.whole.place.stores, *part.place.stores}
@@ -101,10 +95,7 @@ class Changes:
                 for store in new
             )
             or view.locations().total(place.stores) < view.locations().total(now.stores)
-            or (
-                place.leader != now.leader
-                and leader_target_refusal(view, place.leader, (*LEADER_TARGET, keeps_losing_leaders))
-            )
+            or (place.leader != now.leader and leader_target_refusal(view, place.leader, STEADY_TARGET))
         ):
             return None
         desc, wanted = MOVE_DESC if new else TRANSFER_DESC, dict.fromkeys(place.stores, PeerRole.VOTER)

@@ -17,6 +17,7 @@ from flaredb.pd.schedule.filters import BALANCE_TARGET, REGION_TARGET, leader_ta
 from flaredb.pd.schedule.load.parts import LoadedRegion, Part, Place, loaded_regions, move_refusal, worthwhile_cuts
 from flaredb.pd.schedule.load.usages import UNEVEN, Usages, Work
 from flaredb.pd.schedule.space import calm_refusal, low_space
+from flaredb.pd.schedule.store_limits import Direction
 from flaredb.pd.schedule.view import View
 
 LEVEL = 1.04
@@ -27,6 +28,9 @@ GAIN_MIN, GAIN_MAX = 1.05, 5.0
 store does not show how much more its clients want."""
 
 STEP_GAIN_MIN = 1.01
+
+BEGIN_MS = 20_000
+"""A change that has not begun in this time is left to the next plan."""
 
 COPY_MIB = 256
 """A move must be twice as good as a transfer of a leader, and once more as good for each so many MiB that it copies."""
@@ -119,7 +123,11 @@ class LoadPlan:
         if self._may_copy and view.config.region_schedule_limit:
             for old in place.stores if leads else (source,):
                 others = [at for at in place.stores if at != old]
-                new = self._idlest_for(source, part, old, others) if view.is_live(old) else None
+                new = (
+                    self._idlest_for(source, part, old, others)
+                    if view.is_live(old) and self._has_tokens(old, Direction.REMOVE)
+                    else None
+                )
                 if new is not None:
                     yield Place(tuple(sorted([*others, new])), new if leads else place.leader)
 
@@ -137,11 +145,15 @@ class LoadPlan:
                 and (part.place.leader != source or self._can_lead(part, at))
                 and (store := view.store(at)) is not None
                 and self._may_hold(at)
+                and self._has_tokens(at, Direction.ADD)
                 and not low_space(view, store, int(size_bytes * (part.high - part.low)))
                 and self.after.of(at) < self._offered(part, source, at) * self.after.of(source)
             ):
                 return at
         return None
+
+    def _has_tokens(self, store_id: StoreId, direction: Direction) -> bool:
+        return self._view.limits.allows(store_id, direction, 1, self._view.now_ms + BEGIN_MS)
 
     def _can_lead(self, part: Part, store_id: StoreId) -> bool:
         is_remote = self._view.locations().is_remote
@@ -207,13 +219,15 @@ class LoadPlan:
 
     def _is_too_coarse(self, region: LoadedRegion) -> bool:
         """True if the region was split in vain, at little cost, because even its smallest part fits nowhere."""
-        leader = region.place.leader
+        leader, first, usage = region.place.leader, region.parts[0], self.after.of
+        targets = (place.leader for place in self._places(leader, first))
         return (
             len(region.parts) > 1
             and region.factor < UNEVEN
             and self.before.cpus[leader].is_saturated
-            and self.after.of(leader) >= LEVEL * UNEVEN * self.after.even
+            and usage(leader) >= LEVEL * UNEVEN * self.after.even
             and all(part.place == region.place and part.share >= PART_SHARE_MIN for part in region.parts)
+            and any(UNEVEN**2 * usage(at) < self._offered(first, leader, at) * usage(leader) for at in targets)
         )
 
     def _join_parts(self, region: LoadedRegion) -> None:

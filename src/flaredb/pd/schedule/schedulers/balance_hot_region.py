@@ -58,7 +58,7 @@ class BalanceHotRegion:
                 uneven, saturated = uneven & still[0], saturated & still[1]
             while uneven and (plan := (yield from self._plan(view, uneven, saturated))):
                 yield from self._carry_out(view, Changes(view, plan))
-                uneven, saturated = _uneven_stores(view)
+                uneven, saturated = _uneven_stores(view) if saturated else (set(), set())
             summary = f"no split or move would relieve store {min(uneven)}" if uneven else ""
 
     def _plan(
