@@ -23,6 +23,12 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[1]
 PLAN = "tests/releases/last_release.toml"
+CONFTEST_END = """
+from hypothesis import Phase, settings
+settings.register_profile("last-release", settings(), derandomize=True, phases=[Phase.explicit, Phase.generate])
+settings.load_profile("last-release")
+"""
+"""A listed random test must fail in every run, and shrinking its example would take minutes."""
 
 
 class ExpectedFailures:
@@ -82,6 +88,8 @@ def check_out(commit: str, target: Path) -> None:
     with tarfile.open(fileobj=io.BytesIO(archive.stdout)) as files:
         files.extractall(target, filter="data")
     (target / "src").symlink_to(ROOT / "src")
+    with (target / "tests" / "conftest.py").open("a", encoding="utf-8") as conftest:
+        conftest.write(CONFTEST_END)
 
 
 def main(arguments: list[str]) -> int:
