@@ -60,3 +60,22 @@ def test_an_export_imports_while_a_unique_index_waits_for_its_build(rig, db):
     program(db, [("a", int)], dict)[0].delete(9)
     assert load(rig, done("export", "it", "-"), name="it").code == 0
     assert load(rig, "id,a,flaredb_version\n2,1,2\n", name="it").code == 1
+
+
+@pytest.mark.parametrize("upgrade", [{"a": lambda row: row["a"] * 2}, lambda row: row | {"a": row["a"] * 2}])
+@pytest.mark.parametrize("indexes", [{}, {"a": "a"}, {"b": flaredb.Unique("b")}])
+def test_an_export_with_older_rows_is_restored_without_the_indexes_that_their_upgrade_changes(rig, db, indexes, upgrade):
+    fields = [("a", int), ("b", int)]
+    old, kind = program(db, fields, indexes=indexes)
+    old.put_many(kind(n, n, n) for n in range(3))
+    new, kind = program(db, fields, upgrade, indexes=indexes)
+    new.delete(9)
+    records, text = list(new.scan()), done("export", "it", "-")
+    assert load(rig, text, name="it").code == 0
+    new.delete_range(everything=True)
+    if "a" in indexes or (indexes and callable(upgrade)):
+        assert "call drop_index()" in load(rig, text, name="it").err
+        new.drop_index(*indexes)
+    assert load(rig, text, name="it").code == 0
+    new.build_indexes()
+    assert (list(new.scan()), new.check().problems) == (records, [])

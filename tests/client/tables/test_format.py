@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field, make_dataclass, replace
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
+from enum import Enum
 from pathlib import Path
 from uuid import UUID
 
@@ -131,6 +132,23 @@ def test_a_stored_contract_is_enforced_and_its_version_can_be_lowered(db):
     with pytest.warns(TableWarning, match="has aware datetimes"):
         second.put(replace(VISIT, id=2, at=datetime(2026, 1, 5)))
     assert second.rewrite("save") == 1
+
+
+def parcels(db, sizes):
+    kind = make_dataclass("Parcel", [("id", int), ("size", Enum("Size", sizes)), ("seals", dict[str, bytes])])
+    return db.table("parcels", kind, key="id")
+
+
+def test_stored_encodings_are_compared_with_the_class(db):
+    """The file never changes."""
+    pairs = json.loads(STORED.with_name("format-1-encodings.json").read_text())
+    db.put_many({bytes.fromhex(key): value.encode() for key, value in pairs.items()})
+    table, stored = parcels(db, "S L"), list(db.scan())
+    table.put(parcel := table.get(1))
+    table.build_indexes()
+    assert (parcel.size.name, parcel.seals, list(db.scan())) == ("L", {"a": b"\xff"}, stored)
+    with pytest.warns(TableWarning, match="stores L as 2"):
+        parcels(db, "S M L").get(1)
 
 
 def test_a_later_format_is_refused(db):
