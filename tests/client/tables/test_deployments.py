@@ -104,7 +104,7 @@ class Deployments(RuleBasedStateMachine):
         assert (problems, len(problems)) == (table.check().problems, number in self.model)
         starts = [partial(table.delete, 99), table.build_indexes, partial(table.rewrite, "save")]
         if problems:
-            writes = [partial(table.put, account(version + 1, 0, "z@z", 1)), partial(table.update, 1, paid)]
+            writes = [partial(table.put, account(version + 1, number + 1, "z@z", 1)), partial(table.update, 1, paid)]
             for call in writes + (starts[:1] if fault == "changing" else starts):  # jobs would save such values
                 with pytest.raises(CodecError, match="The table is unchanged"):
                     call()

@@ -5,13 +5,14 @@ from __future__ import annotations
 
 from dataclasses import replace
 from datetime import datetime
+from itertools import count
 from uuid import UUID, uuid4
 
 import pytest
 
 import flaredb
 from flaredb.client.tables import sync_rows, sync_trial
-from flaredb.errors import CodecError, TableWarning, UniqueError
+from flaredb.errors import CodecError, TableError, TableWarning, UniqueError
 from tests.client.tables.test_changes import one_batch
 from tests.client.tables.test_contract import (
     AWARE,
@@ -52,23 +53,49 @@ def test_no_write_raises_the_version_if_the_upgrade_fails_on_one_row(db):
     new.put(kind(1))
 
 
-def test_writes_continue_a_long_trial_while_it_is_recent(db, monkeypatch):
-    def upgrade(row):
-        tried.add(row["id"])
-        return 1 // (8 - row["id"])
+@pytest.mark.parametrize("timeout", [None, 1000])
+def test_a_write_ends_its_trial_in_time_and_a_build_tries_all_rows(db, monkeypatch, timeout):
+    def slow_clock(trial, *given):
+        init(trial, *given)
+        trial._now_ms = count(trial._now_ms(), 2500 if timeout else 50).__next__
 
-    monkeypatch.setattr(sync_trial, "LONG_ROWS", 5)
-    (old, kind), (new, _) = program(db, [KILOS]), program(db, [GRAMS], {"grams": upgrade})
-    old.put_many(map(kind, range(10)))
-    for resume_s, expected in [(10**6, range(9)), (-1, range(9)), (10**6, [8])]:
-        monkeypatch.setattr(sync_trial, "RESUME_S", resume_s)
-        tried = set()
-        with pytest.raises(CodecError):
-            new.delete(99)
-        assert tried == set(expected)
-    old.delete(8)
-    new.delete(99)
-    assert tried == {8, 9}
+    init = sync_trial.Trial.__init__
+    monkeypatch.setattr(sync_trial.Trial, "__init__", slow_clock)
+    if timeout:
+        monkeypatch.setattr(sync_trial, "WRITE_MS", 10**9)
+    old, kind = program(db, [KILOS])
+    old.put_many(map(kind, range(300)))
+    new, kind = program(db, [GRAMS], {"grams": lambda row: 1 // (299 - row["id"])})
+    with pytest.raises(CodecError, match="keeps version 1"):
+        new.build_indexes()
+    with pytest.warns(TableWarning, match=r"only 1\d\d rows"), db.transaction() as txn:
+        new.within(txn).put(kind(500), timeout=timeout)
+    assert new.get(500) == kind(500)
+
+
+def test_the_new_release_deletes_and_replaces_the_rows_that_its_upgrade_cannot_take(db):
+    old, kind = program(db, [KILOS, NOTE], indexes={"kilos": "kilos", "note": flaredb.Unique("note")})
+    old.put_many(kind(number, number // 3, str(number)) for number in range(4))
+    new, kind = program(db, [KILOS, NOTE], {"kilos": lambda row: 2 / row["kilos"]})
+    with pytest.raises(CodecError, match=r"row \(1\)"):
+        new.put(kind(0, 5, "0"))
+    new.delete(0)
+    new.delete(1)
+    with pytest.raises(TableError, match="half way"), db.transaction() as txn, pytest.raises(UniqueError):
+        new.within(txn).put(kind(2, 5, "3"))
+    assert old.check() == flaredb.TableCheck(2, {"kilos": 2, "note": 2}, [], [])
+    new.put(kind(2, 5, "2"))
+    new.build_indexes()
+    assert ([each.kilos for each in new.scan()], new.check().problems) == ([5, 2], [])
+
+
+def test_the_new_release_deletes_a_row_that_its_upgrade_makes_a_duplicate(db):
+    old, kind = program(db, [NOTE], indexes={"note": flaredb.Unique("note")})
+    old.put_many([kind(1, "a"), kind(2, "A")])
+    new, _ = program(db, [NOTE], {"note": lambda row: row["note"].lower()})
+    new.delete(2)
+    new.build_indexes()
+    assert new.check().entries == {"note": 1}
 
 
 def test_changing_values_stop_a_write_and_are_saved_by_a_build_even_after_a_crash(db, first):

@@ -71,6 +71,9 @@ class Rows(Generic[R]):
     _guard: _Guard
     _stored = b""
     _is_assumed = False
+    _must_write = False
+    """The version may rise only if ``write`` replaces the rows that the trial has skipped."""
+
     needs_rewrite = False
     """``read`` has replaced the definition for a job, which must now save all rows."""
 
@@ -94,12 +97,17 @@ class Rows(Generic[R]):
         upgraded = (declared.overriding if purpose == "redefine" else declared.definition)(stored, txn.start_ts)
         self.definition, self._stored = layout.parse(stored), stored
         self._guard = txn.join().add(layout.definition, _Guard(layout.definition, stored))
-        if upgraded.version > self.definition.version or purpose == "redefine":
-            self.needs_rewrite = await require_trial(txn, declared, self.definition, upgraded, purpose)
-        await self.redefine(upgraded)
         for key, name, data in zip(wanted, names, found, strict=True):
             row, error = (None, None) if data is None else self._upgraded(key, data)
             self.changes[key] = Change(data, row, row, txn.join().expiry_of(name), error)
+        if upgraded.version > self.definition.version or purpose == "redefine":
+            unreadable = {change.error is not None for change in self.changes.values() if change.data is not None}
+            if purpose == "delete" and unreadable == {True}:
+                return  # the version stays, so such rows can be deleted one by one
+            self.needs_rewrite = await require_trial(txn, declared, self.definition, upgraded, purpose, set(names))
+            self._must_write = True in unreadable
+            self._guard.unfinished += self._must_write
+        await self.redefine(upgraded)
 
     def assume_new(self, keys: Iterable[bytes], stored: bytes) -> None:
         """In place of ``read``: take it that the table has this definition, and lacks these rows and their unique
@@ -124,7 +132,7 @@ class Rows(Generic[R]):
         stored: Row = {}
         try:
             version, stored = self._layout.versioned_row(key, data)
-            if version == self.definition.version:
+            if version == declared.versions.current:
                 return stored, None
             row = declared.upgraded(key, version, stored)
             declared.record(key, msgspec.json.encode(row))  # or a faulty upgrade would be saved
@@ -298,4 +306,4 @@ class Rows(Generic[R]):
         except (ValueError, NotSupportedError, TransactionError):  # the call that raises these has written nothing
             self._guard.unfinished -= not has_written
             raise
-        self._guard.unfinished -= 1
+        self._guard.unfinished -= 1 + self._must_write

@@ -2,21 +2,19 @@
 
 from __future__ import annotations
 
-import time
 from array import array
 from collections import Counter, defaultdict
+from collections.abc import Container
 from functools import partial
 from itertools import islice
-from threading import RLock
 from typing import Any, Literal
 
 from msgspec import UNSET
 from msgspec.structs import replace
 
 from flaredb.client.core.deadlines import Deadline
-from flaredb.client.core.errors import ClientError, CodecError, KeyTooLargeError, TableWarning, TimeoutError
+from flaredb.client.core.errors import ClientError, CodecError, KeyTooLargeError, TableWarning
 from flaredb.client.core.limits import check_key
-from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.tables.contract import Redefinition
 from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.results import TableCheck
@@ -28,35 +26,24 @@ from flaredb.values.errors import warn_caller
 
 BUCKETS = 1024
 
-LONG_ROWS = 1000
-RESUME_S = 60
-"""A write continues the trial of an earlier one, if that has passed LONG_ROWS and has advanced within this time."""
+WRITE_MS = 5_000
+WRITE_ROWS_MIN = 100
+"""A write tries so many rows, and more for WRITE_MS or a quarter of its timeout. It must end in a table of any size."""
 
-FOLLOW_MS = 500
-"""A write waits so long when it finds that another one advances their trial."""
-
-Purpose = Literal["check", "write", "rewrite", "build", "redefine"]
+Purpose = Literal["check", "write", "put", "delete", "rewrite", "build", "redefine"]
+"""A "put" or "delete" is a write that needs nothing of the rows that it replaces."""
 
 
 async def require_trial(
-    txn: Transaction, declared: Declaration[Any], stored: Definition, new: Definition, purpose: Purpose
+    txn: Transaction, declared: Declaration[Any], stored: Definition, new: Definition, purpose: Purpose, own: set[bytes]
 ) -> bool:
     """Call this before ``new`` replaces ``stored``. True if the caller must rewrite the rows for them to be right.
 
-    Errors: that of the first row that does not fit.
+    ``own``: the stored keys of the rows that the caller writes. Errors: that of the first row that does not fit.
     """
-    trial: Trial | None = declared.trial if purpose == "write" else None
-    if trial is None or trial.stored != stored or time.monotonic() > trial.advanced + RESUME_S:
-        trial = Trial(txn, declared, stored, new, purpose)
-        declared.trial = trial if purpose == "write" else None
-    try:
-        found = await trial.run(txn.unchecked, txn._operations.txn.limit)
-    except TimeoutError as error:
-        error.args = (f"{error}. A new version of a table is first tried on all rows: call build_indexes() for that",)
-        raise
-    finally:
-        if trial.rows < LONG_ROWS:
-            declared.trial = None
+    replaces = purpose in ("put", "delete")
+    trial = Trial(txn, declared, stored, new, "write" if replaces else purpose)
+    found = await trial.run(txn.unchecked, txn._operations.txn.limit, own if replaces else ())
     for text in found.problems:
         warn_caller(f"table {declared.layout.name!r}: {text}", TableWarning)
     if purpose == "redefine" and (stored.fields, stored.upgrades) != (new.fields, new.upgrades):
@@ -95,25 +82,28 @@ class Trial:
         self._versions = Counter[int]()
         self._hashes: defaultdict[int, array[int]] = defaultdict(partial(array, "q"))
         self._problems: list[str] = []
-        self._lock = RLock()
-        self._next, self._end = span(declared.layout.rows)
-        self.rows = 0
-        self.advanced = time.monotonic()
+        self._now_ms = source._operations.core.now_ms
         self.needs_rewrite = False
 
-    async def run(self, reader: Snapshot | UncheckedReads, deadline: Deadline | None = None) -> TableCheck:
-        """Try the rows that are left."""
-        while self._next < self._end:
-            async for name, data in reader.scan(self._next, self._end):
-                if not self._take(name, data) and self.rows >= LONG_ROWS:
-                    await reader._run(wait(FOLLOW_MS))
-                    break
-                if deadline is not None:  # a slow upgrade may need longer for one page than a transaction has
-                    deadline.note_progress()
-            else:
-                with self._lock:
-                    self._next = self._end
-        await self._find_duplicates(reader)
+    async def run(
+        self, reader: Snapshot | UncheckedReads, deadline: Deadline | None = None, skipped: Container[bytes] = ()
+    ) -> TableCheck:
+        """Try the rows, except those under the ``skipped`` keys."""
+        rows, begun_ms = 0, self._now_ms()
+        until_ms = begun_ms + (WRITE_MS if deadline is None else min(WRITE_MS, (deadline.ms - begun_ms) // 4))
+        async for name, data in reader.scan(*span(self._declared.layout.rows)):
+            if self._purpose == "write" and rows >= WRITE_ROWS_MIN and self._now_ms() >= until_ms:
+                self._problems.append(
+                    f"a write raises the version to {self._new.version}, but had time to try only {rows:,} rows: "
+                    "call check() now, and build_indexes() when a release starts"
+                )
+                break
+            if name not in skipped:
+                self._take(name, data)
+                rows += 1
+            if deadline is not None:  # a slow upgrade may need longer for one page than a transaction has
+                deadline.note_progress()
+        await self._find_duplicates(reader, skipped)
         names, current = {field.name for field in self._declared.fields}, self._declared.versions.current
         lacking = [
             f"the class lacks the field {column.name}, without which the index {index.name!r} takes no new row: "
@@ -125,25 +115,19 @@ class Trial:
         problems = self._problems + self._check.mixed_zones() + lacking
         counts = {index.name: self._counts[index.name] for index in self._indexes if not index.ready}
         old = {version: rows for version, rows in sorted(self._versions.items()) if version < current}
-        return TableCheck(self.rows, counts, [], problems[:PROBLEMS_MAX], old)
+        return TableCheck(rows, counts, [], problems[:PROBLEMS_MAX], old)
 
-    def _take(self, name: bytes, data: bytes) -> bool:
-        """Try the next row. False if another write has done that."""
+    def _take(self, name: bytes, data: bytes) -> None:
         layout = self._declared.layout
-        with self._lock:
-            if name < self._next:
-                return False
-            try:
-                version, stored = layout.versioned_row(key := name[len(layout.rows) :], data)
-                self._versions[version] += 1
-                for index, entry in self._entries(key, version, stored):
-                    self._counts[index.name] += 1
-                    if index.unique:
-                        self._hashes[hash(entry) % BUCKETS].append(hash(entry))
-            except (CodecError, KeyTooLargeError) as error:
-                self._fail(error)
-            self.rows, self._next, self.advanced = self.rows + 1, name + b"\x00", time.monotonic()
-        return True
+        try:
+            version, stored = layout.versioned_row(key := name[len(layout.rows) :], data)
+            self._versions[version] += 1
+            for index, entry in self._entries(key, version, stored):
+                self._counts[index.name] += 1
+                if index.unique:
+                    self._hashes[hash(entry) % BUCKETS].append(hash(entry))
+        except (CodecError, KeyTooLargeError) as error:
+            self._fail(error)
 
     def _entries(self, key: bytes, version: int, stored: Row) -> list[tuple[StoredIndex, bytes]]:
         """Errors: CodecError or KeyTooLargeError if the row does not fit."""
@@ -168,7 +152,7 @@ class Trial:
             return True
         return False
 
-    async def _find_duplicates(self, reader: Snapshot | UncheckedReads) -> None:
+    async def _find_duplicates(self, reader: Snapshot | UncheckedReads, skipped: Container[bytes]) -> None:
         """Only 8 bytes of each unique value are kept, its hash. This pass compares those whose hashes are equal."""
         layout, holders = self._declared.layout, dict[bytes, bytes]()
         repeated = (each for bucket in self._hashes.values() for each, times in Counter(bucket).items() if times > 1)
@@ -176,7 +160,7 @@ class Trial:
             async for name, data in reader.scan(*span(layout.rows)):
                 key = name[len(layout.rows) :]
                 try:
-                    entries = self._entries(key, *layout.versioned_row(key, data))
+                    entries = [] if name in skipped else self._entries(key, *layout.versioned_row(key, data))
                 except (CodecError, KeyTooLargeError):  # it is listed already
                     continue
                 for index, entry in entries:
@@ -189,8 +173,3 @@ class Trial:
             error.args = (f"{error}. The table is unchanged, and keeps version {self.stored.version}{advice}",)
             raise error
         self._problems += [str(error)] * (len(self._problems) < PROBLEMS_MAX)
-
-
-def wait(ms: int) -> Plan[None]:
-    """A pause, for either kind of client."""
-    yield Wait(ms)

@@ -81,9 +81,6 @@ class Declaration(Generic[R]):
     new_puts = 0
     """How many puts in a row have replaced no row."""
 
-    trial: Any = None
-    """The trial that writes share while the table has an earlier version."""
-
     row_bytes = 0
     """The mean size of the rows that a query of an index has last read; 0: none yet."""
 
@@ -171,8 +168,6 @@ class Declaration(Generic[R]):
         self.versions.utf8_fields = [
             field.name for field in self.fields if field.encodings.get("") == field.type == "utf8"
         ]
-        if stored.version == self.versions.current:
-            self.trial = None
 
     def _check_usable(self, stored: Definition) -> None:
         name, records = self.layout.name, self.records

@@ -21,6 +21,7 @@ from flaredb.client.core.errors import (
     UniqueError,
 )
 from flaredb.client.core.limits import Timeout
+from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.fields import with_class
 from flaredb.client.tables.old_class import converted
@@ -30,7 +31,7 @@ from flaredb.client.tables.stored import Definition, Job, Row, StoredIndex, show
 from flaredb.client.tables.sync_definition import lower_version
 from flaredb.client.tables.sync_rows import Rows
 from flaredb.client.tables.sync_source import Source
-from flaredb.client.tables.sync_trial import Purpose, wait
+from flaredb.client.tables.sync_trial import Purpose
 from flaredb.client.txn.sync_transaction import Snapshot, Transaction
 from flaredb.client.views.joining import client_of
 from flaredb.model.limits import MIB
@@ -399,7 +400,7 @@ class Jobs(Generic[R]):
             if job.is_done:
                 return job
             if is_followed:
-                client_of(self._db)._run(wait(FOLLOW_MS), LONG_CALL_S)
+                client_of(self._db)._run(_wait(FOLLOW_MS), LONG_CALL_S)
 
     def _next_rows(self, reader: Transaction | Snapshot, job: Job, limit: int) -> tuple[dict[bytes, bytes], bool]:
         """The stored rows of a batch by their keys, and whether more may follow."""
@@ -414,3 +415,7 @@ class Jobs(Generic[R]):
         rows = self._layout.rows
         names = txn.scan(rows + job.start, rows + job.end, keys_only=True, reverse=reverse, limit=limit)
         return [name[len(rows) :] for name in names]
+
+
+def _wait(ms: int) -> Plan[None]:
+    yield Wait(ms)

@@ -16,6 +16,7 @@ from flaredb.client.tables.stored import Row
 from flaredb.client.tables.sync_deletes import DELETED_AT_ONCE, Deletion, IndexWrites, RangeDeletes
 from flaredb.client.tables.sync_reads import TableReads
 from flaredb.client.tables.sync_rows import Rows
+from flaredb.client.tables.sync_trial import Purpose
 from flaredb.client.txn.sync_transaction import Transaction
 from flaredb.client.views.joining import client_of
 
@@ -76,7 +77,7 @@ class TableWrites(TableReads[R], RangeDeletes[R]):
             change.new = None
             return change.old is not None
 
-        return self._write([self._declared.packed_key(key)], work, timeout)
+        return self._write([self._declared.packed_key(key)], work, timeout, "delete")
 
     def delete_many(self, keys: Iterable[Any], *, timeout: Timeout = None) -> int:
         """Remove the records of many keys, all or none, and return how many there were."""
@@ -121,7 +122,7 @@ class TableWrites(TableReads[R], RangeDeletes[R]):
         def work(txn: Transaction) -> None:
             rows, assumed = Rows(txn, declared), guesses.pop() if guesses else None
             if assumed is None:
-                rows.read(given)
+                rows.read(given, "write" if is_insert else "put")
             else:
                 rows.assume_new(given, assumed)
             try:
@@ -143,10 +144,12 @@ class TableWrites(TableReads[R], RangeDeletes[R]):
         """Counts what a call is given, so that it reads no more than a transaction can hold."""
         return WriteBuffer(client_of(self._source).options)
 
-    def _write(self, keys: list[bytes], work: Callable[[Rows[R]], T], timeout: Timeout) -> T:
+    def _write(
+        self, keys: list[bytes], work: Callable[[Rows[R]], T], timeout: Timeout, purpose: Purpose = "write"
+    ) -> T:
         def in_transaction(txn: Transaction) -> T:
             rows = Rows(txn, self._declared)
-            rows.read(keys)
+            rows.read(keys, purpose)
             result = work(rows)
             rows.write()
             return result
