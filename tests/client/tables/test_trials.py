@@ -80,7 +80,7 @@ def test_the_new_release_deletes_and_replaces_the_rows_that_its_upgrade_cannot_t
     with pytest.raises(CodecError, match=r"row \(1\)"):
         new.put(kind(0, 5, "0"))
     new.delete(0)
-    new.delete(1)
+    new.delete_many([1])
     with pytest.raises(TableError, match="half way"), db.transaction() as txn, pytest.raises(UniqueError):
         new.within(txn).put(kind(2, 5, "3"))
     assert old.check() == flaredb.TableCheck(2, {"kilos": 2, "note": 2}, [], [])

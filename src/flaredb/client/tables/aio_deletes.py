@@ -63,10 +63,7 @@ class RangeDeletes(Query[R]):
             await txn._run(txn._operations.follow_abandoned((), [rows]))
 
         if in_batches:
-            if isinstance(self._source, Transaction):
-                raise ValueError("a delete in batches cannot be a part of a transaction")
-            await self._transact(follow_abandoned, timeout)
-            return await self._delete_in_batches(wanted, timeout)
+            return await self._delete_in_batches(wanted, follow_abandoned, timeout)
 
         async def work(txn: Transaction) -> int:
             await follow_abandoned(txn)
@@ -77,8 +74,11 @@ class RangeDeletes(Query[R]):
 
         return await self._transact(work, timeout)
 
-    async def _delete_in_batches(self, wanted: Bounds, timeout: Timeout) -> int:
-        assert not isinstance(self._source, Transaction)
+    async def _delete_in_batches(
+        self, wanted: Bounds, follow_abandoned: Callable[[Transaction], Awaitable[None]], timeout: Timeout
+    ) -> int:
+        if isinstance(self._source, Transaction):
+            raise ValueError("a delete in batches cannot be a part of a transaction")
         deleted, layout = 0, self._declared.layout
 
         async def table_id(reader: Reader) -> int | None:
@@ -106,6 +106,8 @@ class RangeDeletes(Query[R]):
         try:
             async with self._source.snapshot(timeout=timeout) as moment:
                 first_id = await table_id(moment)
+            await self._transact(follow_abandoned, timeout)
+            async with self._source.snapshot(timeout=timeout) as moment:
                 async for keys in self._keys(moment, wanted, timeout):
                     await delete(keys)
         except ClientError as error:
@@ -143,7 +145,7 @@ class RangeDeletes(Query[R]):
             names = [layout.definition, *(layout.rows + key for key in keys)]
             await txn._run(txn._operations.follow_abandoned(names[1:]))
             left = await txn._run(txn._operations.prefetch_some(names, BYTES_AT_ONCE))
-        await rows.read(key for key in keys if layout.rows + key not in left)
+        await rows.read((key for key in keys if layout.rows + key not in left), "delete")
         doomed = {key: change for key, change in rows.changes.items() if change.old is not None}
         if wanted is not None and self._index is not None:
             index = self._declared.ready_index(rows.definition, self._index)
