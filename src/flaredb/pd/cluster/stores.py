@@ -113,7 +113,7 @@ class Stores:
         if self._settings.is_forgotten(store.id) or (known is not None and known.meta.state == StoreState.TOMBSTONE):
             raise PdError(
                 PdErrorKind.STORE_TOMBSTONE,
-                f"store {store.id} was removed from the cluster, and its replicas are on other stores; "
+                f"store {store.id} was removed from the cluster; keep its files if that was an unsafe recovery, and "
                 "start it with an empty --data-dir to join as a new store",
             )
         self._check_identity(store)

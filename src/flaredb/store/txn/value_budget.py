@@ -62,7 +62,7 @@ class ValueBudget:
         resumed = 0
         for client, queue in list(self.waiters.items()):
             for pending in queue.values():
-                if resumed == RESUMED_MAX or not self._has_room(pending.request.client):
+                if resumed == RESUMED_MAX or not self.has_room(pending.request.client):
                     break
                 if (txns := _queue_of(pending, awake)) is None:
                     continue
@@ -74,7 +74,8 @@ class ValueBudget:
                     self._first = pending
                     self.waiters[client] = self.waiters.pop(client)
 
-    def _has_room(self, client: Client | None) -> bool:
+    def has_room(self, client: Client | None) -> bool:
+        """True if the store and this client may hold another long value."""
         config = self._config
         if self._clients().unsent_bytes + self.held_bytes >= config.answers_bytes_max:
             return False
@@ -93,7 +94,7 @@ class ValueBudget:
         size_bytes = len(value or b"")
         self._step_bytes += size_bytes
         pending.read_bytes += size_bytes
-        if may_wait and pending.read_bytes > UNCHARGED_BYTES and not self._has_room(pending.request.client):
+        if may_wait and pending.read_bytes > UNCHARGED_BYTES and not self.has_room(pending.request.client):
             raise NoRoom
         if earlier_bytes and pending.read_bytes > (limit := self._read_bytes_max(pending.request)):
             raise AnswerTooLarge(pending.request.region_id, pending.read_bytes, limit)

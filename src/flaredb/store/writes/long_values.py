@@ -49,7 +49,7 @@ def take_proposable(store: StoreState, peer: Peer) -> WriteQueue:
         client, command = id(request.client), request.command
         assert isinstance(command, (Write, LongWrite))
         if client not in stopped and (operation := _copying_operation(request)) is not None:
-            has_room = budget._has_room(request.client)
+            has_room = budget.has_room(request.client)
             must_read = has_room or id(request) not in known_long
             if must_read and lengths.step_bytes >= STEP_BYTES:
                 stopped[client] = 0
