@@ -15,7 +15,7 @@ DOCUMENTED = {Status.INVALID_ARGUMENT, Status.UNIMPLEMENTED, Status.FAILED_PRECO
 class FakeCall:
     """Stands for a Stream whose client takes every answer at once."""
 
-    is_paused = False
+    is_paused = is_closed = False
     unsent_bytes = 0
     remaining_s = 1.0
     caller = Caller()

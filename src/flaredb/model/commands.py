@@ -280,12 +280,18 @@ WRITES = frozenset((Write, LongWrite, TxnWrite))
 
 
 class Client(Protocol):
-    """The client connection that a request came from."""
+    """One client connection, or all of them together."""
 
     @property
     def unsent_bytes(self) -> int:
         """Bytes of answers that the client has not received yet."""
         ...
+
+
+class ClientConnection(Client, Protocol):
+    """The connection that a request came from."""
+
+    is_closed: bool
 
 
 @dataclass(slots=True)
@@ -311,7 +317,7 @@ class Request:
     deadline_ms: int = 0
     """Set by the store when it first holds the request; 0: not held yet."""
 
-    client: Client | None = None
+    client: ClientConnection | None = None
     """The store delays reads of a client that has too many unsent answers. None: not known."""
 
     only_in_term: bool = False

@@ -3,7 +3,7 @@
 import pytest
 
 from flaredb.model.commands import COMPARE_AND_SWAP, MODIFY, SWAP_EXPIRING, CasResult, Write
-from flaredb.model.errors import EpochNotMatch, NotLeader
+from flaredb.model.errors import EpochNotMatch, NotLeader, ServerIsBusy
 from flaredb.model.limits import KIB
 from flaredb.model.modify import Action
 from flaredb.model.orders import TransferLeader
@@ -16,6 +16,10 @@ SIZE = 512 * KIB
 LONG = b"x" * SIZE
 KEYS = [b"k%02d" % number for number in range(20)]
 LIMITS = CONFIG.changed(answer_bytes_max=6 * SIZE, client_answers_bytes_max=4 * SIZE, answers_bytes_max=8 * SIZE)
+
+
+class Connection(Clients):
+    is_closed = False
 
 
 def swap(key):
@@ -45,8 +49,8 @@ def held_bytes(result):
 
 
 def check_unread_responses(rig, commands, is_one_client=True):
-    unread = rig.leader.store.clients = Clients()
-    tokens = [rig.ask(each, client=unread if is_one_client else Clients()) for each in commands]
+    unread = rig.leader.store.clients = Connection()
+    tokens = [rig.ask(each, client=unread if is_one_client else Connection()) for each in commands]
     for _ in range(80):
         rig.round()
         unread.unsent_bytes = sum(held_bytes(rig.leader.answers.get(token)) for token in tokens)
@@ -97,7 +101,7 @@ def test_without_room_short_swaps_of_other_clients_share_one_entry(rig, monkeypa
     store, reads = rig.leader.store, []
     store.clients, get = Clients(LIMITS.answers_bytes_max), type(store.engine).get
     monkeypatch.setattr(type(store.engine), "get", lambda *given: reads.append(given) or get(*given))
-    waiting, index = rig.ask(change(Action.REMOVE)(KEY), client=Clients()), store.peers[1].last_index
+    waiting, index = rig.ask(change(Action.REMOVE)(KEY), client=Connection()), store.peers[1].last_index
     for token in [rig.ask(swap(key)) for key in KEYS]:
         assert rig.answered(token) == CasResult(False, None)
     assert store.peers[1].last_index == index + 1
@@ -108,7 +112,7 @@ def test_without_room_short_swaps_of_other_clients_share_one_entry(rig, monkeypa
 
 
 def test_a_waiting_write_does_not_replace_a_later_one_of_its_client(rig):
-    client = Clients(LIMITS.client_answers_bytes_max)
+    client = Connection(LIMITS.client_answers_bytes_max)
     first = rig.ask(change(Action.REPLACE)(KEY), client=client)
     rig.run_for(50)
     second = rig.ask(put(KEY, b"later"), client=client)
@@ -120,10 +124,23 @@ def test_a_waiting_write_does_not_replace_a_later_one_of_its_client(rig):
 
 @pytest.mark.parametrize("error", [EpochNotMatch, NotLeader])
 def test_a_waiting_write_is_checked_again(rig, error):
-    token = rig.ask(swap(KEY), client=Clients(LIMITS.client_answers_bytes_max))
+    token = rig.ask(swap(KEY), client=Connection(LIMITS.client_answers_bytes_max))
     rig.round()
     if error is EpochNotMatch:
         rig.split(rig.region, b"m")
     else:
         rig.order(1, TransferLeader((rig.region.peer_on(rig.leader.id % 3 + 1),)))
     assert isinstance(rig.answered(token), error)
+
+
+@pytest.mark.parametrize("key", [KEY, OTHER])
+def test_the_waiting_writes_of_a_closed_connection_are_never_applied(rig, key):
+    old = Connection(LIMITS.client_answers_bytes_max)
+    waiting = [rig.ask(each, client=old) for each in (change(Action.REPLACE)(KEY), put(OTHER, b"1"))]
+    rig.run_for(50)
+    old.is_closed = True
+    assert rig.answered(rig.ask(put(key, LONG + b"later"), client=Connection())) is None
+    old.unsent_bytes = 0
+    rig.run_for(100)
+    assert dict(rig.rows(rig.leader.id))[key][-5:] == b"later"
+    assert all(isinstance(rig.answered(token), ServerIsBusy) for token in waiting)

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import Any, Literal, Protocol
 
 from flaredb.lazy_dataclasses import dataclass
-from flaredb.model.commands import Client
+from flaredb.model.commands import ClientConnection
 from flaredb.security.rights import Right
 from flaredb.wire.http2 import Status as Status
 
@@ -29,7 +29,7 @@ class Reply(Protocol):
         ...
 
     @property
-    def client(self) -> Client | None:
+    def client(self) -> ClientConnection | None:
         """The client's connection, if known."""
         ...
 

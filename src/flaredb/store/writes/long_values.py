@@ -3,6 +3,7 @@
 A swap or an exchange returns the stored value, and an append writes it again. That happens when the log entry is
 applied, which cannot wait. So the leader charges the longest value that such a write can meet before it proposes it.
 Without room the write stays in the region's queue. So do its client's later writes, which keeps them in order.
+If their connection closes they are dropped, because the client may write newer values over its next one.
 """
 
 from __future__ import annotations
@@ -48,6 +49,9 @@ def take_proposable(store: StoreState, peer: Peer) -> WriteQueue:
     for request in queue.take():
         client, command = id(request.client), request.command
         assert isinstance(command, (Write, LongWrite))
+        if request.deadline_ms and request.client is not None and request.client.is_closed:
+            store.answer(request, ServerIsBusy(_NO_ROOM, BUSY_BACKOFF_MS))
+            continue
         if client not in stopped and (operation := _copying_operation(request)) is not None:
             has_room = budget.has_room(request.client)
             must_read = has_room or id(request) not in known_long
