@@ -219,3 +219,24 @@ def test_a_database_in_memory_keeps_the_order():
         assert await db.get(b"b") == b"12"
 
     asyncio.run(test())
+
+
+def test_a_retry_leaves_its_local_latch_to_the_commit_that_it_waits_for():
+    async def test(rig):
+        db, attempts = await rig.open(), []
+
+        async def append(txn):
+            await txn.put(b"a", await txn.get(b"a", b"") + b"+")
+
+        async def work(txn):
+            await append(txn)
+            attempts.append(txn)
+            if len(attempts) == 1:
+                await rig.other.put(b"a", b"0")
+            elif len(attempts) == 2:
+                await abandon(db.run_transaction(append))
+
+        await db.run_transaction(work, timeout=0.25)
+        assert await db.get(b"a") == b"0++"
+
+    Rig().run(test)

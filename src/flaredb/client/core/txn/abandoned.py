@@ -26,7 +26,7 @@ OVERDUE_MS = 1_000
 def overlapping(txn: TxnState, writes: WriteSet) -> dict[RunningCommit, bytes]:
     """The commits that must end before these writes, each with a shared key. Not those that wait for its own locks."""
     found = {each: key for each in list(txn.earlier or ()) if (key := each.writes.shared_key(writes)) is not None}
-    if not found:
+    if all(each.has_ended for each in found):
         return found
     held = WriteSet([*txn.attempt.locks, *txn.attempt.asked], txn.attempt.asked_ranges)
     return {each: key for each, key in found.items() if each.has_ended or each.writes.shared_key(held) is None}

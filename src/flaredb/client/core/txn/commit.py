@@ -193,6 +193,7 @@ class _Commit:
             yield Background(release(core, attempt, unused, is_final=True))
         try:
             if self._earlier:
+                retries.unlatch(core)  # they may be queued behind its place
                 yield from abandoned.wait_for(core, self._earlier, deadline_ms)
                 txn.note_followed(self._earlier)
                 self._earlier = None
