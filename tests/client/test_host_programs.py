@@ -37,7 +37,7 @@ def use(db):
 """
 
 GREEN = """
-protocol.LOCK_TTL_MS = protocol.TTL_MS_MIN = 3_600_000
+protocol.LOCK_TTL_MS = protocol.TxnState.commit_ttl_ms = 3_600_000
 db, keys, locks = connect(), [], []
 
 def pessimistic():

@@ -39,7 +39,7 @@ class Interrupt(BaseException):
 def db(shared_cluster, monkeypatch):
     """A lock that it leaves behind outlasts the test."""
     monkeypatch.setattr(protocol, "LOCK_TTL_MS", HOUR_MS)
-    monkeypatch.setattr(protocol, "TTL_MS_MIN", HOUR_MS)
+    monkeypatch.setattr(protocol.TxnState, "commit_ttl_ms", HOUR_MS)
     with flaredb.open(shared_cluster.url, timeout=HANG_S) as db:
         yield db
 

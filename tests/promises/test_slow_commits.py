@@ -8,7 +8,7 @@ from flaredb.errors import ConflictError
 from flaredb.model.limits import KIB, MIB
 from flaredb.recipes.aio.lease import Lease
 from flaredb.sim.world import MS, SECOND
-from flaredb.txn.commands import Commit, Op, Prewrite
+from flaredb.txn.commands import Commit, Op, Prewrite, TxnHeartBeat
 from tests.promises.rig import Rig, outcome
 from tests.promises.slow_link import SlowLink
 
@@ -106,6 +106,25 @@ def test_a_dead_clients_locks_end_as_soon_after_a_large_commit(kind, monkeypatch
             await rig.other.put(b"a", b"1", timeout=3.5)
             task.cancel()
 
+    Rig().run(test)
+
+
+@pytest.mark.parametrize("has_counter", [False, True])
+@pytest.mark.parametrize("has_many_keys", [False, True])
+def test_only_a_commit_of_very_many_keys_outlasts_a_gap_in_its_heartbeats(has_many_keys, has_counter, monkeypatch):
+    async def test(rig):
+        db = await rig.open(timeout=30)
+        link, late = SlowLink(rig, db), delay_of(b"a" if has_counter else b"z", 5)
+        link.extra_s = lambda command: 30 if isinstance(command, TxnHeartBeat) else late(command)
+        txn = db.transaction()
+        await txn.get(b"b")
+        await txn.put_many({b"a": b"1", b"c": b"1", b"z": b"1"})
+        if has_counter:
+            await txn.add(b"d")
+        error, _ = await read_beside(rig, outcome(txn.commit()), [b"a", b"z"])
+        assert error is None if has_many_keys else isinstance(error, ConflictError)
+
+    monkeypatch.setattr("flaredb.client.core.txn.state.TTL_KEYS", 1 if has_many_keys else 4)
     Rig().run(test)
 
 

@@ -20,7 +20,9 @@ LOCK_TTL_MS = 20_000
 """How long the locks of a pessimistic transaction outlive its client."""
 
 TTL_MS_MIN = 3_000
-"""The same for a single call, and for an optimistic commit of any size."""
+"""The same for a single call, and for an optimistic commit of up to TTL_KEYS keys."""
+
+TTL_KEYS = 100_000
 
 
 class HeldLock(Struct):

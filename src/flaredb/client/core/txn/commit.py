@@ -23,7 +23,6 @@ from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClientError, ConflictError, shown
 from flaredb.client.core.steps import Background, GivenUp, Plan, Wait, shielded
 from flaredb.client.core.txn import abandoned, reads
-from flaredb.client.core.txn.attempt import TTL_MS_MIN
 from flaredb.client.core.txn.conditional import Declined, try_conditional
 from flaredb.client.core.txn.expiry import check_unexpired
 from flaredb.client.core.txn.forms import valid_until_ms
@@ -227,7 +226,7 @@ def _lock(core: TxnCore, txn: TxnState, has_read: bool, deadline_ms: int) -> Pla
             yield from lock_keys(core, txn, list(buffer.writes), txn.was_read, deadline_ms)
     elif counters or attempt.for_update_ts:
         if not attempt.shared and not attempt.locks:
-            attempt.limit_locks(TTL_MS_MIN)
+            attempt.limit_locks(txn.commit_ttl_ms)
         has_large_turn = attempt.shared or len(attempt.locks) > ONE_BY_ONE_MAX
         if has_large_turn or (counters and len(buffer.writes) + len(buffer.checked) > 1):  # it may wait with locks
             yield _prolong(core, txn)
@@ -246,7 +245,7 @@ def _lock_since_snapshot(core: TxnCore, txn: TxnState, first: bytes, deadline_ms
     """
     attempt, buffer = txn.attempt, txn.buffer
     keys = sorted({*buffer.writes, *buffer.checked})
-    attempt.limit_locks(TTL_MS_MIN)
+    attempt.limit_locks(txn.commit_ttl_ms)
     attempt.begin((yield from core.timestamp(deadline_ms)), core.now_ms())
     # If a lock lapses, the prewrite notices the commits above start_ts. After this read no commit can come below it.
     yield from reads.get_many(core, ReadView(attempt.start_ts), [*keys, *buffer.adds], deadline_ms)

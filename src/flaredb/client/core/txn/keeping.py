@@ -11,7 +11,7 @@ from collections.abc import Callable
 
 from flaredb.client.core.errors import RequestRefusedError, SnapshotTooOldError, TimeoutError
 from flaredb.client.core.steps import Background, KeepVersions, Plan, Wait
-from flaredb.client.core.txn.attempt import LOCK_TTL_MS, TTL_MS_MIN, Attempt
+from flaredb.client.core.txn.attempt import LOCK_TTL_MS, Attempt
 from flaredb.client.core.txn.regions import TxnCore, ask_region
 from flaredb.client.core.txn.releasing import release_all
 from flaredb.client.core.txn.state import Phase, TxnState
@@ -104,7 +104,7 @@ def _tend_transactions(core: TxnCore) -> Plan[None]:
         elif txn.attempt.primaries and now_ms - txn.began_ms <= LIFE_MS_MAX:
             ttl_ms = txn.attempt.prewrite_ttl_ms or LOCK_TTL_MS
             if txn.phase is Phase.COMMITTING and not (txn.is_pessimistic or txn.attempt.prewrite_ttl_ms):
-                ttl_ms = TTL_MS_MIN
+                ttl_ms = txn.commit_ttl_ms
             if now_ms - txn.kept_ms >= RENEWAL_MS * ttl_ms // LOCK_TTL_MS:
                 txn.kept_ms = now_ms
                 yield from beat(core, txn, ttl_ms)

@@ -375,7 +375,7 @@ def _lock_ttl_ms(core: TxnCore, job: _Job) -> Plan[int]:
     if upload_ms > TTL_MS_MIN:
         if not (yield from has_feature(core, Feature.CONDITIONAL_WRITES, job.primary, job.deadline.ms)):
             return upload_ms
-    return TTL_MS_MIN
+    return job.txn.commit_ttl_ms
 
 
 # ---------------------------------------------------------------- second phase

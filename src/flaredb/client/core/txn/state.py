@@ -10,7 +10,7 @@ from msgspec import Struct, field
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClosedError, ConflictError, shown
 from flaredb.client.core.txn.adds import Summing
-from flaredb.client.core.txn.attempt import Attempt, HeldLock
+from flaredb.client.core.txn.attempt import LOCK_TTL_MS, TTL_KEYS, TTL_MS_MIN, Attempt, HeldLock
 from flaredb.client.core.txn.key_errors import AGAIN
 from flaredb.client.core.txn.key_ranges import NO_RANGES, Range, holds
 from flaredb.client.core.txn.own_rows import NO_ROWS, Entry, OwnRows
@@ -188,6 +188,13 @@ class TxnState(Struct, eq=False):
     def commit_bytes(self) -> int:
         """The size of what its commit writes, and of what it reads again."""
         return self.buffer.size_bytes + (0 if self.reads is None else self.reads.size_bytes)
+
+    @property
+    def commit_ttl_ms(self) -> int:
+        """How long the locks of an optimistic commit last. No heartbeat leaves while the client sorts all its keys."""
+        buffer, read = self.buffer, 0 if self.reads is None else len(self.reads.keys)
+        keys = max(len(buffer.writes) + len(buffer.adds), len(buffer.checked), read)
+        return min(max(TTL_MS_MIN * keys // TTL_KEYS, TTL_MS_MIN), LOCK_TTL_MS)
 
     @property
     def protects_scans(self) -> bool:

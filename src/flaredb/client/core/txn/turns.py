@@ -16,7 +16,6 @@ from flaredb.client.core.errors import RequestRefusedError
 from flaredb.client.core.limits import overlap
 from flaredb.client.core.retry import is_denial
 from flaredb.client.core.steps import Plan
-from flaredb.client.core.txn.attempt import TTL_MS_MIN
 from flaredb.client.core.txn.keeping import prolong
 from flaredb.client.core.txn.key_ranges import NO_RANGES, KeyRanges, Range, holds
 from flaredb.client.core.txn.locking import lock_keys
@@ -76,7 +75,7 @@ class Turn:
         if len(wanted) > EXACT_KEYS_MAX or sum(not _is_key(each) for each in wanted) > PROTECTED_MAX:
             wanted = list(_fewer(self.wanted))
         if txn.phase is Phase.COMMITTING:  # no code of the program can hold up its heartbeats
-            turn_ms = min(turn_ms, TTL_MS_MIN)
+            turn_ms = min(turn_ms, txn.commit_ttl_ms)
         if not txn.is_pessimistic:  # else the work's own locks would lapse with the first of these
             txn.attempt.limit_locks(turn_ms)
         if not all(map(_is_key, wanted)) and not (yield from can_lock_ranges(core, wanted[0][0], deadline_ms)):
