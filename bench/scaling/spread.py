@@ -79,8 +79,8 @@ class Work:
 
 
 WORKS = {
-    "gets": Work(0.75, (1, 13), in_flight=170),
-    "puts": Work(0.9, (1, 13), in_flight=170),
+    "gets": Work(0.9, (1, 11), in_flight=128),
+    "puts": Work(1.125, (1, 11), in_flight=75),
     "transfers": Work(0.9, (2, 5), in_flight=32),
     "inserts": Work(0.9, (2, 5), in_flight=32),
     "orders-tenants": Work(0.72, (4, 12), warehouses=8),

@@ -102,7 +102,7 @@ def test_writes_that_keep_their_followers_busy_are_split_only_for_further_stores
     followers = {2: 0.45, 3: 0.45}
     rig = cluster(3)
     assert decided(rig, [WRITES], followers) is None
-    assert "smaller batches of writes would add 50% to the work" in why(rig)
+    assert "smaller batches of writes could add 50% to the work" in why(rig)
     for stores in 4, 6:
         rig = cluster(stores)
         assert decided(rig, [replace(WRITES, cuts=EIGHTHS)], followers).desc == "split-region"
@@ -122,7 +122,7 @@ def test_writes_that_keep_their_followers_busy_are_split_only_for_further_stores
         ("too few idle cores", replace(WRITES, load=0.6), {2: 0.25, 3: 0.25}, (0.1, 1.9)),
         ("too few idle cores", replace(WRITES, load=0.85), {2: 0.3, 3: 0.3}, (0.4, 1.6)),
         ("too few idle cores", replace(READS, load=0.3), {}, (0.0, 2.0)),
-        ("keys in both parts would add 270% to the work", replace(READS, cuts=(Cut(KEY, 0.95, 0.95),)), {}, None),
+        ("keys in both parts could add 603% to the work", replace(READS, cuts=(Cut(KEY, 0.95, 0.95),)), {}, None),
         ("one key", replace(READS, cuts=(), obstacle=Obstacle.ONE_KEY), {}, None),
         ("appends", replace(WRITES, cuts=(), obstacle=Obstacle.APPENDS), {}, None),
         ("one after the other", replace(READS, cuts=(), obstacle=Obstacle.SERIAL), {}, None),
@@ -163,12 +163,13 @@ def test_a_busy_store_gives_a_leader_away_before_it_is_saturated(load, moves):
     assert (operator and operator.desc) == ("transfer-hot-leader" if moves else None)
 
 
-def test_a_store_that_is_busy_with_small_batches_takes_load():
-    for step_share, target in (0.0, None), (0.8, 2):
+def test_a_store_that_is_busy_with_small_batches_takes_load_from_one_with_a_long_queue():
+    for step_share, target in (0.2, None), (0.01, 2):
         rig = cluster()
         test_merges.report(rig, 3)
         beat(rig, [RegionLoad(at, 1, 0.48) for at in (1, 3)], {2: 0.96, 3: 0.96})
-        rig.stores.get(2).stats.cpu = replace(rig.view.cpu(2), step_share=step_share)
+        rig.stores.get(2).stats.cpu = replace(rig.view.cpu(2), step_share=0.8)
+        rig.stores.get(1).stats.cpu = replace(rig.view.cpu(1), step_share=step_share)
         operator = lasting(rig)
         assert (operator and operator.step.at.store_id) == target
 

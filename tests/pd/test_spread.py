@@ -91,7 +91,7 @@ def test_a_host_that_joins_during_a_pause_gets_data_and_the_load_stays_even():
 def test_a_small_cluster_takes_no_split_that_slows_it(work, callers):
     model = scenarios.ramp(Setup(layout(3, 1), work, callers=callers))[0]
     (region_id,) = model.regions
-    assert "requests with keys in both parts would add" in model.ask(Why(region_id=region_id))
+    assert "requests with keys in both parts could add" in model.ask(Why(region_id=region_id))
 
 
 @THOROUGH

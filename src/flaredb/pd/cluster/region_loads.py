@@ -86,7 +86,7 @@ class RegionLoads:
 
     def _renew(self, region_id: RegionId, load: LoadRecord) -> None:
         kept = self.of(region_id)
-        if self.is_kept(region_id) and 2 * load.leading >= kept.leading:
+        if self.is_kept(region_id) and 2 * self.measured(region_id) >= kept.leading:
             if load.leading > _GROWTH * kept.leading:  # the plan has measured the followers' share
                 share = kept.following / kept.leading if kept.leading else FOLLOWER_SHARE
                 kept = LoadRecord(load.leading, min(load.following, share * load.leading))

@@ -87,6 +87,10 @@ class LoadedRegion:
         """The factor by which a split there multiplies its work."""
         return self.batch_factor * (1 + SPANNING_COST * cut.added)
 
+    def split_factor_max(self, cut: Cut) -> float:
+        """The same with a margin, because a split is not undone. The more requests span, the rougher the estimate."""
+        return self.split_factor(cut) * (1 + cut.added)
+
 
 def place_of(record: RegionRecord) -> Place:
     """Pre: the leader is known."""
@@ -106,20 +110,21 @@ def loaded_regions(view: View, usages: Usages) -> list[LoadedRegion]:
                 and load.region_id in view.tally(store_id).leaders
                 and record.region.epoch.version == load.version
             ):
-                leading = load.load * (1 - cpu.step_share)
+                leading = load.load * usages.counted[store_id]
                 regions.append(LoadedRegion(record, load, place_of(record), leading, leading * load.write_share))
                 for at in regions[-1].place.followers:
                     followed[at] += regions[-1].following
     # What a store does not spend on the regions that it leads, it spends on the writes that it follows.
     shares = {
-        at: max(cpu.load - sum(each.load for each in cpu.regions), 0.0) * (1 - cpu.step_share) / followed[at]
+        at: max(cpu.load - sum(each.load for each in cpu.regions), 0.0) * usages.counted[at] / followed[at]
         for at, cpu in usages.cpus.items()
         if followed[at]
     }
     writes = max(sum(region.following for region in regions), LOAD_MIN)
     for region in regions:
         region.batch_factor = 1 + BATCH_COST * region.load.write_share * (region.following / writes) ** 2
-        region.following *= min([FOLLOWER_SHARE, *(shares[at] for at in region.place.followers if at in shares)])
+        measured = [min(shares[at], FOLLOWER_SHARE) for at in region.place.followers if at in shares]
+        region.following *= sum(measured) / len(measured) if measured else FOLLOWER_SHARE
         region.parts = [Part(region, region.record.region.start_key, 0.0, 1.0, region.place)]
     return regions
 
@@ -153,8 +158,8 @@ def worthwhile_cuts(view: View, region: LoadedRegion, gain: float) -> tuple[list
         return [], _OBSTACLES[region.load.obstacle]
     # A cut near an end adds little, but only because little leaves with it. The middle shows what a spread costs.
     middle = min(cuts, key=lambda cut: max(cut.left, cut.right) if cut.added < 0.1 else 1 + abs(cut.below - 0.5))
-    factor = region.split_factor(middle)
+    factor = region.split_factor_max(middle)
     if gain >= UNEVEN * factor:
-        return [cut for cut in cuts if gain >= UNEVEN * region.split_factor(cut)], ""
+        return [cut for cut in cuts if gain >= UNEVEN * region.split_factor_max(cut)], ""
     cause = "requests with keys in both parts" if factor > region.batch_factor**2 else "smaller batches of writes"
-    return [], f"{cause} would add {factor - 1:.0%} to the work, and an even spread gains only {max(gain - 1, 0):.0%}"
+    return [], f"{cause} could add {factor - 1:.0%} to the work, and an even spread gains only {max(gain - 1, 0):.0%}"

@@ -1,8 +1,7 @@
 """How full the stores are: by their last reports, and after the changes of a plan.
 
 A *usage* is the share that is taken of a store's core, or of a pool of cores that stores share, such as a machine.
-It leaves out the fixed cost of steps, which shrinks as a store gets more to do. Throughput can grow until the
-highest usage is 1.
+Throughput can grow until the highest usage is 1.
 """
 
 from __future__ import annotations
@@ -16,6 +15,10 @@ from flaredb.pd.schedule.view import View
 
 UNEVEN = 1.1
 """Usages that differ by less than this factor count as even. That keeps the noise of reports from moving anything."""
+
+QUEUED_STEP_SHARE = 0.05
+"""A saturated store that spends less on the fixed cost of steps has a long queue. If those callers waited elsewhere,
+other stores would take larger batches too, so that cost is then left out of all usages. Few callers make no batches."""
 
 LOAD_MIN = 0.001
 
@@ -57,7 +60,10 @@ class Usages:
         self._loads = dict.fromkeys(self.cpus, 0.0)
         self.even = LOAD_MIN
         """The highest usage if all load were spread evenly."""
-        self.add({at: cpu.load * (1 - cpu.step_share) for at, cpu in self.cpus.items()})
+        has_queue = any(cpu.is_saturated and 0 < cpu.step_share < QUEUED_STEP_SHARE for cpu in self.cpus.values())
+        self.counted = {at: 1 - cpu.step_share * has_queue for at, cpu in self.cpus.items()}
+        """The share of each store's reported load that counts."""
+        self.add({at: cpu.load * self.counted[at] for at, cpu in self.cpus.items()})
 
     def of(self, store_id: StoreId) -> float:
         """The usage of the store's core, or of its pool if that is higher."""
@@ -77,7 +83,7 @@ class Usages:
 
         Its steps become fewer only as far as other stores have time left. Otherwise they only become shorter.
         """
-        usage, fixed = max(self.of(store_id), LOAD_MIN), self.cpus[store_id].step_share
+        usage, fixed = max(self.of(store_id), LOAD_MIN), 1 - self.counted[store_id]
         return max(self.cpus[store_id].share / self._even_with_steps, 1 / (fixed + (1 - fixed) * self.even / usage))
 
     def is_limited_by_pool(self, store_id: StoreId) -> bool:
