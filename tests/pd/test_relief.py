@@ -239,6 +239,10 @@ def test_a_region_whose_halves_fit_nowhere_is_split_for_finer_cuts():
     assert plan(rig) == [([1, 2, 3], 1)] * 2
 
 
+def test_a_region_that_would_fill_any_store_stays_where_it_is():
+    assert decided(cluster(), [RegionLoad(1, 1, 0.8, obstacle=Obstacle.ONE_KEY)], {1: 0.95}) is None
+
+
 def test_zones_hold():
     def zoned(zones, **settings):
         rig = cluster(len(zones), **settings)

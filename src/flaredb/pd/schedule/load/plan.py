@@ -27,7 +27,10 @@ GAIN_MIN, GAIN_MAX = 1.05, 5.0
 """A plan divides the usage of an uneven store by at least the first, and aims no further than the second: a saturated
 store does not show how much more its clients want."""
 
-STEP_GAIN_MIN = 1.01
+MOVE_ERROR = 0.2
+"""A move must help even if its target gets this much more load than estimated. Otherwise it might only move back."""
+
+_ROUNDING = 1e-9
 
 BEGIN_MS = 20_000
 """A change that has not begun in this time is left to the next plan."""
@@ -92,7 +95,7 @@ class LoadPlan:
     def relieves(self, stores: Collection[StoreId]) -> bool:
         """True if one of the stores gains enough, and no other becomes as full as that one was."""
         before, after = self.before, self.after
-        raised = max((after.of(at) for at in before.cpus if after.of(at) > STEP_GAIN_MIN * before.of(at)), default=0.0)
+        raised = max((after.of(at) for at in before.cpus if after.of(at) > 1.01 * before.of(at)), default=0.0)
         return any(
             before.of(at) >= raised and (before.of(at) >= GAIN_MIN * after.of(at) or at in self._prepared)
             for at in stores
@@ -171,7 +174,7 @@ class LoadPlan:
     # ------------------------------------------------------------ their ranks
 
     def _rank(self, source: StoreId, part: Part, place: Place) -> float:
-        """By how much the move lowers the fuller of its two stores, for its cost; 0 if hardly at all."""
+        """How much the move evens out, for its cost; 0 if its target would be about as full as the source is."""
         self._view.examined += len(place.stores)
         old, new = self._work(part, part.place), self._work(part, place)
         changes = {at: new.get(at, 0.0) - old.get(at, 0.0) for at in old | new}
@@ -181,10 +184,10 @@ class LoadPlan:
             set(place.stores) & set(part.whole.place.stores)
         )
         cost = 2 + part.whole.record.size_mib * (part.high - part.low) / COPY_MIB if copies > 0 else 1
-        # A move of a small region gains little however empty its target is, so it is judged by the target alone.
-        is_gain = after[source] < now - 1e-9 and (fuller == after[source] or now >= STEP_GAIN_MIN * fuller)
+        moved = now - after[source]
+        is_gain = moved > _ROUNDING and now - fuller >= MOVE_ERROR * moved
         evened = sum(self.after.of(at) ** 2 - usage**2 for at, usage in after.items())
-        return max(evened, 1e-9) / cost if is_gain else 0.0
+        return max(evened, _ROUNDING) / cost if is_gain else 0.0
 
     # ------------------------------------------------------------ changes of the plan
 
