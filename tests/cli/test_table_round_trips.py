@@ -64,7 +64,9 @@ def test_an_export_imports_while_a_unique_index_waits_for_its_build(rig, db):
 
 @pytest.mark.parametrize("upgrade", [{"a": lambda row: row["a"] * 2}, lambda row: row | {"a": row["a"] * 2}])
 @pytest.mark.parametrize("indexes", [{}, {"a": "a"}, {"b": flaredb.Unique("b")}])
-def test_an_export_with_older_rows_is_restored_without_the_indexes_that_their_upgrade_changes(rig, db, indexes, upgrade):
+def test_an_export_with_older_rows_is_restored_without_the_indexes_that_their_upgrade_changes(
+    rig, db, indexes, upgrade
+):
     fields = [("a", int), ("b", int)]
     old, kind = program(db, fields, indexes=indexes)
     old.put_many(kind(n, n, n) for n in range(3))
