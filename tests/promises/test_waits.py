@@ -130,7 +130,10 @@ def test_callers_that_miss_the_moment_between_two_holders_take_no_locks():
     Rig().run(test)
 
 
-def test_a_pessimistic_delete_of_many_rows_takes_its_snapshot_after_its_locks():
+@pytest.mark.parametrize("at_once", [1, 2])
+def test_a_pessimistic_delete_of_many_rows_takes_its_snapshot_after_its_locks(at_once, monkeypatch):
+    monkeypatch.setattr("flaredb.client.tables.aio_writes.DELETED_AT_ONCE", at_once)
+
     async def test(rig):
         table = await pages(db := await rig.open())
 
@@ -139,7 +142,7 @@ def test_a_pessimistic_delete_of_many_rows_takes_its_snapshot_after_its_locks():
                 return await table.within(txn).delete_many([1, 2]), await txn.get(b"total")
 
         async with rig.other.transaction(pessimistic=True) as holder:
-            await pages_of(rig.other).within(holder).delete(1)
+            await pages_of(rig.other).within(holder).delete(2)
             await holder.put(b"total", b"4")
             task = asyncio.create_task(delete())
             await asyncio.sleep(0.5)

@@ -86,6 +86,9 @@ class TableWrites(TableReads[R], RangeDeletes[R]):
         wanted = [name[len(stem) :] for name in names]
 
         def work(txn: Transaction) -> int:
+            if txn._operations.txn.is_pessimistic:  # the first read fixes its snapshot, which must follow all locks
+                for at in range(0, len(wanted), DELETED_AT_ONCE):
+                    txn.lock(*(stem + key for key in wanted[at : at + DELETED_AT_ONCE]))
             with Deletion(txn).all_or_none() as deletion:
                 for at in range(0, len(wanted), DELETED_AT_ONCE):
                     self._delete_all(txn, wanted[at : at + DELETED_AT_ONCE], deletion)
