@@ -98,6 +98,32 @@ def test_the_new_release_deletes_a_row_that_its_upgrade_makes_a_duplicate(db):
     assert new.check().entries == {"note": 1}
 
 
+def test_no_write_raises_the_version_if_a_new_unique_index_would_have_duplicates(db, first):
+    new, kind = program(db, [GRAMS], {"grams": lambda _: 0}, indexes={"grams": flaredb.Unique("grams")})
+    stored = list(db.scan())
+    for call in (lambda: new.put(kind(9, 1)), lambda: new.update(1, replace), lambda: new.delete(9)):
+        with pytest.raises(UniqueError, match="keeps version 1"):
+            call()
+    assert (list(db.scan()), first.count()) == (stored, 2)
+    with pytest.warns(TableWarning, match="not enforced yet"):
+        new.put(kind(2, 1))
+    new.build_indexes()
+    assert new.check().entries == {"grams": 2}
+
+
+def test_duplicates_in_a_new_index_stop_neither_a_write_of_the_same_version_nor_a_rewrite(db):
+    old, kind = program(db, [NOTE])
+    old.put_many([kind(1, "a"), kind(2, "a")])
+    same, kind = program(db, [NOTE], indexes=(indexes := {"note": flaredb.Unique("note")}))
+    with pytest.warns(TableWarning, match="not enforced yet"):
+        same.put(kind(3, "a"))
+    new, _ = program(db, [NOTE], {}, indexes=indexes)
+    with pytest.warns(TableWarning, match="not enforced yet"):
+        new.rewrite("number", lambda it: replace(it, note=str(it.id)))
+    new.build_indexes()
+    assert new.check().entries == {"note": 3}
+
+
 def test_changing_values_stop_a_write_and_are_saved_by_a_build_even_after_a_crash(db, first):
     new, kind = program(db, [("token", UUID)], {"token": lambda _: uuid4()})
     assert new.check_upgrade().problems == new.check().problems != []
@@ -174,3 +200,13 @@ def test_redefine_notices_a_row_that_is_saved_after_its_trial(db, first, monkeyp
     with pytest.raises(CodecError, match=r"row \(9\)"):
         program(db, [MASS], TO_MASS)[0].redefine()
     assert one.get(9).grams == 7
+
+
+def test_a_superseded_upgrade_serves_gets_only_until_a_call_reads_the_definition(db, first):
+    one, kind = program(db, [GRAMS], TO_GRAMS)
+    one.build_indexes()
+    program(db, [MASS], TO_MASS)[0].redefine()
+    assert [one.get(1)] == one.get_many([1]) == [kind(1, 1500)]
+    for call in (lambda: one.put(kind(1)), lambda: list(one.scan()), lambda: one.get(1), lambda: one.get_many([1])):
+        with pytest.raises(TableError):
+            call()
