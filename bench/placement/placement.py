@@ -64,18 +64,21 @@ def main(argv: list[str] | None = None) -> None:
     """Print a line and write a plot for each run."""
     scenarios = "\n".join(f"{name:11}{each.__doc__}" for name, each in SCENARIOS.items())
     parser = argparse.ArgumentParser(
-        description=__doc__, epilog=scenarios, formatter_class=argparse.RawDescriptionHelpFormatter
+        prog="python -m bench placement",
+        description=__doc__,
+        epilog=scenarios,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument("scenarios", nargs="*", metavar="SCENARIO")
     parser.add_argument("--hosts", nargs="+", type=_hosts, default=[SMALL], help="hosts x the stores of each; 3x4")
-    parser.add_argument("--work", nargs="+", choices=WORKS, default=["mixed"])
-    parser.add_argument("--zones", action="store_true")
-    parser.add_argument("--seeds", nargs="+", type=int, default=[1])
+    parser.add_argument("--work", nargs="+", choices=WORKS, default=["mixed"], help="mixed has 20%% puts")
+    parser.add_argument("--zones", action="store_true", help="label the hosts with zones")
+    parser.add_argument("--seeds", nargs="+", type=int, default=[1], help="one run for each")
     parser.add_argument("--draw", action="store_true", help="let each seed choose the hosts and the work")
     parser.add_argument("--callers", type=int, default=0, help="calls in flight; 256 for each store")
     parser.add_argument("--share", type=float, default=1.0, help="of a core for each store, as in bench spread")
     parser.add_argument("--mib", type=int, default=800, help="the size of the database")
-    parser.add_argument("--plots", type=Path, default=Path("build/placement"), help="their directory")
+    parser.add_argument("--plots", type=Path, default=Path("build/placement"), help="the directory for the plots")
     given = parser.parse_args(argv)
     if unknown := set(given.scenarios) - SCENARIOS.keys():
         parser.error(f"there is no scenario {min(unknown)}; there are {', '.join(SCENARIOS)}")

@@ -314,7 +314,8 @@ def test_why_gives_size_and_load_beside_the_thresholds():
     beat(rig, [replace(READS, load=0.3)], {1: 0.4})
     rig.scheduling.splitter.explain(7, [1], is_by_size=True)
     assert why(rig).endswith(
-        "It was last split because it had reached region-max-size or region-max-keys. It has 10 MiB and 1,234 keys, "
+        "It was last split because it had reached region-max-size or region-max-keys. "
+        "It has about 10 MiB and 1,234 keys, "
         "and splits at 384 MiB or 3,840,000 keys. Regions of up to 54 MiB and 640,000 keys may merge. Leading it "
         "takes 30% of a core. Store 1 uses 40% of the CPU time that it can get; regions are split by load from 80%."
     )

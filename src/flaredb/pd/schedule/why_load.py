@@ -20,7 +20,10 @@ def size_sentences(view: View, record: RegionRecord) -> str:
     store = view.store(record.leader.store_id) if record.leader else None
     if store is None or store.stats is None or not record.is_reported:
         return ""
-    stats, text = store.stats, f" It has {record.size_mib:,} MiB and {record.approximate_keys:,} keys"
+    stats, text = (
+        store.stats,
+        f" It has about {_mib(record.approximate_size_bytes)} and {record.approximate_keys:,} keys",
+    )
     if cause := view.splits.causes.get(record.region.id):
         text = f" It was last split because {cause}.{text}"
     if stats.split_size_bytes == NO_SPLITS:
@@ -87,4 +90,4 @@ def _split_refusal(view: View, plan: LoadPlan, region: LoadedRegion) -> str:
 
 
 def _mib(size_bytes: int) -> str:
-    return f"{size_bytes // MIB:,} MiB" if size_bytes >= 10 * MIB else f"{size_bytes / MIB:.2g} MiB"
+    return f"{size_bytes // MIB:,} MiB" if size_bytes >= 10 * MIB else f"{round(size_bytes / MIB, 2):g} MiB"

@@ -185,7 +185,10 @@ class _Run:
     def _planned(self, source: StoreId, target: StoreId, record: RegionRecord) -> Operator | None:
         wanted = roles(record)
         wanted[target] = wanted.pop(source)
-        cause = f"they held {self._view.tally(source).peer_mib} and {self._view.tally(target).peer_mib} MiB"
+        ours, theirs = (
+            self._view.tally(at).peer_mib + self._coming.get(at, NO_INFLUENCE).peer_mib for at in (source, target)
+        )
+        cause = f"they would have held {ours} and {theirs} MiB"
         try:
             return replace(planned(self._view, record, DESC, wanted, Priority.BALANCE), cause=cause)
         except BuildError as error:
