@@ -59,7 +59,8 @@ def test_a_call_ends_with_an_error_that_names_the_cause(shared_cluster, monkeypa
                 with pytest.raises((MemoryError, flaredb.ClientError)) as raised:
                     await done(db.get(key) if call == "get" else db.put(key, value))
             assert MemoryError in (raised.type, type(raised.value.__cause__)) or "out of memory" in str(raised.value)
-            await done(db.delete(key))
+            # A write of the same key would wait for as long as the undetermined put can still commit.
+            await done(db.delete(key if call == "get" else key + b"/other"))
         finally:
             await done(db.close())
 
