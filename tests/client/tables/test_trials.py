@@ -98,17 +98,15 @@ def test_the_new_release_deletes_a_row_that_its_upgrade_makes_a_duplicate(db):
     assert new.check().entries == {"note": 1}
 
 
-def test_no_write_raises_the_version_if_a_new_unique_index_would_have_duplicates(db, first):
+def test_a_release_can_fill_the_field_of_a_new_unique_index_row_by_row(db, first):
     new, kind = program(db, [GRAMS], {"grams": lambda _: 0}, indexes={"grams": flaredb.Unique("grams")})
-    stored = list(db.scan())
-    for call in (lambda: new.put(kind(9, 1)), lambda: new.update(1, replace), lambda: new.delete(9)):
-        with pytest.raises(UniqueError, match="keeps version 1"):
-            call()
-    assert (list(db.scan()), first.count()) == (stored, 2)
+    assert new.check_upgrade().problems
+    with pytest.warns(TableWarning, match="not enforced yet"):
+        new.put(kind(9, 9))
     with pytest.warns(TableWarning, match="not enforced yet"):
         new.put(kind(2, 1))
     new.build_indexes()
-    assert new.check().entries == {"grams": 2}
+    assert new.check().entries == {"grams": 3}
 
 
 def test_duplicates_in_a_new_index_stop_neither_a_write_of_the_same_version_nor_a_rewrite(db):

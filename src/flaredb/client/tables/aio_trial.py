@@ -73,10 +73,8 @@ class Trial:
         self._indexes = [index for index in new.indexes if index.rebuilding]
         if purpose not in ("write", "rewrite"):
             self._indexes += [index for index in new.indexes if index.ready and index.unique]
-        if purpose != "rewrite":  # which may be what makes the rows fit a new index
             for name, own in declared.indexes.items():
-                index = new.index(name) if purpose == "write" else declared.stored_index(new, name)
-                index = index or replace(own, version=new.id, ready=False)
+                index = declared.stored_index(new, name) or replace(own, version=new.id, ready=False)
                 self._indexes += [index] * (not index.ready and not index.rebuilding)
         self._check = RowCheck(declared.layout, new, (*new.indexes, *self._indexes), declared)
         self._redefinition = Redefinition(stored, declared.versions, declared.fields) if purpose == "redefine" else None
