@@ -144,12 +144,12 @@ class _Run:
             self.examined += 1
             if not self._is_better(source.meta.id, target_id, record):
                 continue
+            if not _load_allows(view, record, source.meta.id, target_id):
+                self.why_not = self.why_not or _LOAD_FIRST
+                continue
             target = view.stores.get(target_id)
             reason = self._obstacle(target, record)
             if (reason and self.why_not) or lasting_refusal(view, record, target, source.meta.id):
-                continue
-            if not _load_allows(view, record, source.meta.id, target_id):
-                self.why_not = self.why_not or _LOAD_FIRST
                 continue
             if reason:
                 self.why_not = f"store {target_id} could take a replica, but {reason}"
