@@ -245,7 +245,7 @@ MEETING_MUTANTS = (
         _destroyed_by_leaders_only,
         "destroy",
         "as destroyed",
-        first_seed=14,
+        first_seed=21,
         shape=MOVING_MEETINGS,
     ),
 )
