@@ -1,6 +1,6 @@
 """How PD spreads load, by simulation: python -m bench placement [SCENARIO ...] [--hosts 3x16] [--work puts] [--zones].
 
-Without a scenario it runs those of the published table, with and without zones. model.py says what is modelled.
+Without a scenario it runs them all, with and without zones. model.py says what is modelled.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from bench.placement.scenarios import SCENARIOS, Setup, drawn, layout
 from bench.placement.workloads import WORKS
 
 SMALL, LARGE, HUGE = (3, 4), (3, 16), (10, 20)
-PUBLISHED = [
+ALL_RUNS = [
     *product(["ramp"], [SMALL, LARGE, HUGE], ["gets", "puts", "tenants"]),
     *product(["pause", "steady"], [SMALL, LARGE], ["tenants"]),
     ("night", SMALL, "tenants"),
@@ -55,7 +55,7 @@ def _runs(given: argparse.Namespace) -> Iterator[tuple[str, Setup]]:
         return
     chosen = list(product(given.scenarios, given.hosts, given.work))
     for (name, hosts, work), zones, seed in product(
-        chosen or PUBLISHED, [given.zones] if chosen else [False, True], given.seeds
+        chosen or ALL_RUNS, [given.zones] if chosen else [False, True], given.seeds
     ):
         yield name, Setup(layout(*hosts, zones=zones, share=given.share), work, seed, given.callers, given.mib)
 
