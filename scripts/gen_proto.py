@@ -63,7 +63,23 @@ def generate() -> dict[str, str]:
     with tempfile.TemporaryDirectory() as scratch:
         out_dir = Path(scratch) / "out"
         _compile(out_dir, f"--python_out={out_dir}", f"--pyi_out={out_dir}")
-        return {path.name: _valid(path.read_text(encoding="utf-8")) for path in (out_dir / PACKAGE_PATH).iterdir()}
+        texts = {path.name: path.read_text(encoding="utf-8") for path in (out_dir / PACKAGE_PATH).iterdir()}
+    return {name: _valid(text) if name.endswith(".pyi") else _in_own_pool(text) for name, text in texts.items()}
+
+
+def _in_own_pool(text: str) -> str:
+    """A module that leaves protobuf's default pool alone. The compiler has no option for that."""
+    for old, new in (
+        ("from google.protobuf import descriptor_pool as _descriptor_pool\n", ""),
+        ("from google.protobuf import symbol_database as _symbol_database\n", ""),
+        ("_sym_db = _symbol_database.Default()", "from flaredb.wire.pb import POOL, define_types"),
+        ("_descriptor_pool.Default()", "POOL"),
+        ("_builder.BuildTopDescriptorsAndMessages", "define_types"),
+    ):
+        if text.count(old) != 1:
+            raise RuntimeError(f"protoc's output should have {old!r} once")
+        text = text.replace(old, new)
+    return text
 
 
 def _valid(text: str) -> str:

@@ -5,11 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from google.protobuf import descriptor_pool
 from google.protobuf.descriptor_pb2 import FieldDescriptorProto, FileDescriptorProto
 from google.protobuf.message_factory import GetMessageClass
 
-from flaredb.wire.pb import tikvpb_pb2
+from flaredb.wire.pb import POOL, tikvpb_pb2
 from flaredb.wire.replies import member_tag, varint
 
 _ENTRY_TAG = member_tag(tikvpb_pb2.BatchCommandsRequest.DESCRIPTOR.fields_by_name["requests"].number)
@@ -36,9 +35,8 @@ def _build() -> Any:
         ("request_ids", FieldDescriptorProto.TYPE_UINT64),
     ):
         message.field.add(name=name, number=original[name].number, label=FieldDescriptorProto.LABEL_REPEATED, type=kind)
-    pool = descriptor_pool.Default()
-    pool.AddSerializedFile(file.SerializeToString())
-    return GetMessageClass(pool.FindMessageTypeByName("flaredb.client.BatchCommandsResponse"))
+    POOL.AddSerializedFile(file.SerializeToString())
+    return GetMessageClass(POOL.FindMessageTypeByName("flaredb.client.BatchCommandsResponse"))
 
 
 _Response: Any = _build()

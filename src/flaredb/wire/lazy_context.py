@@ -9,12 +9,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from google.protobuf import descriptor_pool
 from google.protobuf.descriptor_pb2 import DescriptorProto, FieldDescriptorProto, FileDescriptorProto
 from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
 
-from flaredb.wire.pb import tikvpb_pb2
+from flaredb.wire.pb import POOL, tikvpb_pb2
 from flaredb.wire.services import TIKV_METHODS
 
 _PACKAGE = "flaredb.lazy"
@@ -45,9 +44,8 @@ def _build() -> dict[str, type[Message]]:
     requests.type_name = f".{_PACKAGE}.{frame.name}.{entry.name}"
     for member in entry.field:
         member.type_name = renamed.get(member.type_name, member.type_name)
-    pool = descriptor_pool.Default()
-    pool.AddSerializedFile(file.SerializeToString())
-    built = pool.FindFileByName(file.name)
+    POOL.AddSerializedFile(file.SerializeToString())
+    built = POOL.FindFileByName(file.name)
     return {name: GetMessageClass(descriptor) for name, descriptor in built.message_types_by_name.items()}
 
 

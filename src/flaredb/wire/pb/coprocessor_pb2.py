@@ -5,9 +5,7 @@
 # Protobuf Python Version: 5.27.2
 """Generated protocol buffer code."""
 from google.protobuf import descriptor as _descriptor
-from google.protobuf import descriptor_pool as _descriptor_pool
 from google.protobuf import runtime_version as _runtime_version
-from google.protobuf import symbol_database as _symbol_database
 from google.protobuf.internal import builder as _builder
 _runtime_version.ValidateProtobufRuntimeVersion(
     _runtime_version.Domain.PUBLIC,
@@ -19,18 +17,18 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 )
 # @@protoc_insertion_point(imports)
 
-_sym_db = _symbol_database.Default()
+from flaredb.wire.pb import POOL, define_types
 
 
 from flaredb.wire.pb import errorpb_pb2 as flaredb_dot_wire_dot_pb_dot_errorpb__pb2
 from flaredb.wire.pb import kvrpcpb_pb2 as flaredb_dot_wire_dot_pb_dot_kvrpcpb__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!flaredb/wire/pb/coprocessor.proto\x12\x0b\x63oprocessor\x1a\x1d\x66laredb/wire/pb/errorpb.proto\x1a\x1d\x66laredb/wire/pb/kvrpcpb.proto\",\n\x07Request\x12!\n\x07\x63ontext\x18\x01 \x01(\x0b\x32\x10.kvrpcpb.Context\"K\n\x08Response\x12$\n\x0cregion_error\x18\x02 \x01(\x0b\x32\x0e.errorpb.Error\x12\x13\n\x0bother_error\x18\x04 \x01(\tJ\x04\x08\n\x10\x0b\"1\n\x0c\x42\x61tchRequest\x12!\n\x07\x63ontext\x18\x01 \x01(\x0b\x32\x10.kvrpcpb.Context\"$\n\rBatchResponse\x12\x13\n\x0bother_error\x18\x02 \x01(\t\"4\n\x0f\x44\x65legateRequest\x12!\n\x07\x63ontext\x18\x01 \x01(\x0b\x32\x10.kvrpcpb.Context\"M\n\x10\x44\x65legateResponse\x12$\n\x0cregion_error\x18\x03 \x01(\x0b\x32\x0e.errorpb.Error\x12\x13\n\x0bother_error\x18\x05 \x01(\tb\x06proto3')
+DESCRIPTOR = POOL.AddSerializedFile(b'\n!flaredb/wire/pb/coprocessor.proto\x12\x0b\x63oprocessor\x1a\x1d\x66laredb/wire/pb/errorpb.proto\x1a\x1d\x66laredb/wire/pb/kvrpcpb.proto\",\n\x07Request\x12!\n\x07\x63ontext\x18\x01 \x01(\x0b\x32\x10.kvrpcpb.Context\"K\n\x08Response\x12$\n\x0cregion_error\x18\x02 \x01(\x0b\x32\x0e.errorpb.Error\x12\x13\n\x0bother_error\x18\x04 \x01(\tJ\x04\x08\n\x10\x0b\"1\n\x0c\x42\x61tchRequest\x12!\n\x07\x63ontext\x18\x01 \x01(\x0b\x32\x10.kvrpcpb.Context\"$\n\rBatchResponse\x12\x13\n\x0bother_error\x18\x02 \x01(\t\"4\n\x0f\x44\x65legateRequest\x12!\n\x07\x63ontext\x18\x01 \x01(\x0b\x32\x10.kvrpcpb.Context\"M\n\x10\x44\x65legateResponse\x12$\n\x0cregion_error\x18\x03 \x01(\x0b\x32\x0e.errorpb.Error\x12\x13\n\x0bother_error\x18\x05 \x01(\tb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
-_builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'flaredb.wire.pb.coprocessor_pb2', _globals)
+define_types(DESCRIPTOR, 'flaredb.wire.pb.coprocessor_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_REQUEST']._serialized_start=112

@@ -5,9 +5,7 @@
 # Protobuf Python Version: 5.27.2
 """Generated protocol buffer code."""
 from google.protobuf import descriptor as _descriptor
-from google.protobuf import descriptor_pool as _descriptor_pool
 from google.protobuf import runtime_version as _runtime_version
-from google.protobuf import symbol_database as _symbol_database
 from google.protobuf.internal import builder as _builder
 _runtime_version.ValidateProtobufRuntimeVersion(
     _runtime_version.Domain.PUBLIC,
@@ -19,16 +17,16 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 )
 # @@protoc_insertion_point(imports)
 
-_sym_db = _symbol_database.Default()
+from flaredb.wire.pb import POOL, define_types
 
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x66laredb/wire/pb/deadlock.proto\x12\x08\x64\x65\x61\x64lock\"\x7f\n\x0cWaitForEntry\x12\x0b\n\x03txn\x18\x01 \x01(\x04\x12\x14\n\x0cwait_for_txn\x18\x02 \x01(\x04\x12\x10\n\x08key_hash\x18\x03 \x01(\x04\x12\x0b\n\x03key\x18\x04 \x01(\x0c\x12\x1a\n\x12resource_group_tag\x18\x05 \x01(\x0c\x12\x11\n\twait_time\x18\x06 \x01(\x04\"c\n\x0f\x44\x65\x61\x64lockRequest\x12)\n\x02tp\x18\x01 \x01(\x0e\x32\x1d.deadlock.DeadlockRequestType\x12%\n\x05\x65ntry\x18\x02 \x01(\x0b\x32\x16.deadlock.WaitForEntry\"\x96\x01\n\x10\x44\x65\x61\x64lockResponse\x12%\n\x05\x65ntry\x18\x01 \x01(\x0b\x32\x16.deadlock.WaitForEntry\x12\x19\n\x11\x64\x65\x61\x64lock_key_hash\x18\x02 \x01(\x04\x12*\n\nwait_chain\x18\x03 \x03(\x0b\x32\x16.deadlock.WaitForEntry\x12\x14\n\x0c\x64\x65\x61\x64lock_key\x18\x04 \x01(\x0c*B\n\x13\x44\x65\x61\x64lockRequestType\x12\n\n\x06\x44\x65tect\x10\x00\x12\x12\n\x0e\x43leanUpWaitFor\x10\x01\x12\x0b\n\x07\x43leanUp\x10\x02\x62\x06proto3')
+DESCRIPTOR = POOL.AddSerializedFile(b'\n\x1e\x66laredb/wire/pb/deadlock.proto\x12\x08\x64\x65\x61\x64lock\"\x7f\n\x0cWaitForEntry\x12\x0b\n\x03txn\x18\x01 \x01(\x04\x12\x14\n\x0cwait_for_txn\x18\x02 \x01(\x04\x12\x10\n\x08key_hash\x18\x03 \x01(\x04\x12\x0b\n\x03key\x18\x04 \x01(\x0c\x12\x1a\n\x12resource_group_tag\x18\x05 \x01(\x0c\x12\x11\n\twait_time\x18\x06 \x01(\x04\"c\n\x0f\x44\x65\x61\x64lockRequest\x12)\n\x02tp\x18\x01 \x01(\x0e\x32\x1d.deadlock.DeadlockRequestType\x12%\n\x05\x65ntry\x18\x02 \x01(\x0b\x32\x16.deadlock.WaitForEntry\"\x96\x01\n\x10\x44\x65\x61\x64lockResponse\x12%\n\x05\x65ntry\x18\x01 \x01(\x0b\x32\x16.deadlock.WaitForEntry\x12\x19\n\x11\x64\x65\x61\x64lock_key_hash\x18\x02 \x01(\x04\x12*\n\nwait_chain\x18\x03 \x03(\x0b\x32\x16.deadlock.WaitForEntry\x12\x14\n\x0c\x64\x65\x61\x64lock_key\x18\x04 \x01(\x0c*B\n\x13\x44\x65\x61\x64lockRequestType\x12\n\n\x06\x44\x65tect\x10\x00\x12\x12\n\x0e\x43leanUpWaitFor\x10\x01\x12\x0b\n\x07\x43leanUp\x10\x02\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
-_builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'flaredb.wire.pb.deadlock_pb2', _globals)
+define_types(DESCRIPTOR, 'flaredb.wire.pb.deadlock_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_DEADLOCKREQUESTTYPE']._serialized_start=427

@@ -5,9 +5,7 @@
 # Protobuf Python Version: 5.27.2
 """Generated protocol buffer code."""
 from google.protobuf import descriptor as _descriptor
-from google.protobuf import descriptor_pool as _descriptor_pool
 from google.protobuf import runtime_version as _runtime_version
-from google.protobuf import symbol_database as _symbol_database
 from google.protobuf.internal import builder as _builder
 _runtime_version.ValidateProtobufRuntimeVersion(
     _runtime_version.Domain.PUBLIC,
@@ -19,16 +17,16 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 )
 # @@protoc_insertion_point(imports)
 
-_sym_db = _symbol_database.Default()
+from flaredb.wire.pb import POOL, define_types
 
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n flaredb/wire/pb/disk_usage.proto\x12\ndisk_usage*8\n\tDiskUsage\x12\n\n\x06Normal\x10\x00\x12\x0e\n\nAlmostFull\x10\x01\x12\x0f\n\x0b\x41lreadyFull\x10\x02\x62\x06proto3')
+DESCRIPTOR = POOL.AddSerializedFile(b'\n flaredb/wire/pb/disk_usage.proto\x12\ndisk_usage*8\n\tDiskUsage\x12\n\n\x06Normal\x10\x00\x12\x0e\n\nAlmostFull\x10\x01\x12\x0f\n\x0b\x41lreadyFull\x10\x02\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
-_builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'flaredb.wire.pb.disk_usage_pb2', _globals)
+define_types(DESCRIPTOR, 'flaredb.wire.pb.disk_usage_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_DISKUSAGE']._serialized_start=48

@@ -5,9 +5,7 @@
 # Protobuf Python Version: 5.27.2
 """Generated protocol buffer code."""
 from google.protobuf import descriptor as _descriptor
-from google.protobuf import descriptor_pool as _descriptor_pool
 from google.protobuf import runtime_version as _runtime_version
-from google.protobuf import symbol_database as _symbol_database
 from google.protobuf.internal import builder as _builder
 _runtime_version.ValidateProtobufRuntimeVersion(
     _runtime_version.Domain.PUBLIC,
@@ -19,16 +17,16 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 )
 # @@protoc_insertion_point(imports)
 
-_sym_db = _symbol_database.Default()
+from flaredb.wire.pb import POOL, define_types
 
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n(flaredb/wire/pb/replication_modepb.proto\x12\x12replication_modepb\"\x84\x01\n\x11ReplicationStatus\x12\x31\n\x04mode\x18\x01 \x01(\x0e\x32#.replication_modepb.ReplicationMode\x12\x34\n\x0c\x64r_auto_sync\x18\x02 \x01(\x0b\x32\x1e.replication_modepb.DRAutoSyncJ\x06\x08\xe8\x07\x10\xb0\t\"\xbb\x01\n\nDRAutoSync\x12\x11\n\tlabel_key\x18\x01 \x01(\t\x12\x32\n\x05state\x18\x02 \x01(\x0e\x32#.replication_modepb.DRAutoSyncState\x12\x10\n\x08state_id\x18\x03 \x01(\x04\x12\x1e\n\x16wait_sync_timeout_hint\x18\x04 \x01(\x05\x12\x18\n\x10\x61vailable_stores\x18\x05 \x03(\x04\x12\x1a\n\x12pause_region_split\x18\x06 \x01(\x08\"f\n\x17RegionReplicationStatus\x12\x39\n\x05state\x18\x01 \x01(\x0e\x32*.replication_modepb.RegionReplicationState\x12\x10\n\x08state_id\x18\x02 \x01(\x04\"]\n\x15StoreDRAutoSyncStatus\x12\x32\n\x05state\x18\x01 \x01(\x0e\x32#.replication_modepb.DRAutoSyncState\x12\x10\n\x08state_id\x18\x02 \x01(\x04*1\n\x0fReplicationMode\x12\x0c\n\x08MAJORITY\x10\x00\x12\x10\n\x0c\x44R_AUTO_SYNC\x10\x01*H\n\x0f\x44RAutoSyncState\x12\x08\n\x04SYNC\x10\x00\x12\x0e\n\nASYNC_WAIT\x10\x01\x12\t\n\x05\x41SYNC\x10\x02\x12\x10\n\x0cSYNC_RECOVER\x10\x03*T\n\x16RegionReplicationState\x12\x0b\n\x07UNKNOWN\x10\x00\x12\x13\n\x0fSIMPLE_MAJORITY\x10\x01\x12\x18\n\x14INTEGRITY_OVER_LABEL\x10\x02\x62\x06proto3')
+DESCRIPTOR = POOL.AddSerializedFile(b'\n(flaredb/wire/pb/replication_modepb.proto\x12\x12replication_modepb\"\x84\x01\n\x11ReplicationStatus\x12\x31\n\x04mode\x18\x01 \x01(\x0e\x32#.replication_modepb.ReplicationMode\x12\x34\n\x0c\x64r_auto_sync\x18\x02 \x01(\x0b\x32\x1e.replication_modepb.DRAutoSyncJ\x06\x08\xe8\x07\x10\xb0\t\"\xbb\x01\n\nDRAutoSync\x12\x11\n\tlabel_key\x18\x01 \x01(\t\x12\x32\n\x05state\x18\x02 \x01(\x0e\x32#.replication_modepb.DRAutoSyncState\x12\x10\n\x08state_id\x18\x03 \x01(\x04\x12\x1e\n\x16wait_sync_timeout_hint\x18\x04 \x01(\x05\x12\x18\n\x10\x61vailable_stores\x18\x05 \x03(\x04\x12\x1a\n\x12pause_region_split\x18\x06 \x01(\x08\"f\n\x17RegionReplicationStatus\x12\x39\n\x05state\x18\x01 \x01(\x0e\x32*.replication_modepb.RegionReplicationState\x12\x10\n\x08state_id\x18\x02 \x01(\x04\"]\n\x15StoreDRAutoSyncStatus\x12\x32\n\x05state\x18\x01 \x01(\x0e\x32#.replication_modepb.DRAutoSyncState\x12\x10\n\x08state_id\x18\x02 \x01(\x04*1\n\x0fReplicationMode\x12\x0c\n\x08MAJORITY\x10\x00\x12\x10\n\x0c\x44R_AUTO_SYNC\x10\x01*H\n\x0f\x44RAutoSyncState\x12\x08\n\x04SYNC\x10\x00\x12\x0e\n\nASYNC_WAIT\x10\x01\x12\t\n\x05\x41SYNC\x10\x02\x12\x10\n\x0cSYNC_RECOVER\x10\x03*T\n\x16RegionReplicationState\x12\x0b\n\x07UNKNOWN\x10\x00\x12\x13\n\x0fSIMPLE_MAJORITY\x10\x01\x12\x18\n\x14INTEGRITY_OVER_LABEL\x10\x02\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
-_builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'flaredb.wire.pb.replication_modepb_pb2', _globals)
+define_types(DESCRIPTOR, 'flaredb.wire.pb.replication_modepb_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_REPLICATIONMODE']._serialized_start=588
