@@ -155,9 +155,14 @@ class Store(StoreState):
         heartbeat_ms = config.raftstore.raft_heartbeat_ticks * config.raftstore.raft_base_tick_interval_ms
         self._round_patience_ms = min(2 * heartbeat_ms, config.read_timeout_ms // 4)
         self._executor = ReadExecutor(
-            engine, config, self.answer, self.emit, lambda: self.clients.unsent_bytes + self.value_budget.held_bytes
+            engine,
+            config,
+            self.answer,
+            self.emit,
+            lambda: self.clients.unsent_bytes + self.value_budget.held_bytes,
+            self.empty_ranges,
         )
-        self.upkeep = Upkeep(self, self._executor.empty_ranges)
+        self.upkeep = Upkeep(self, self.empty_ranges)
         self._slow_disks = SlowDisks()
         self._was_full = False
         self._load()
@@ -204,7 +209,7 @@ class Store(StoreState):
             self.wall_ms = self.time.settle(self.now_ms, self.liveness, self.emit)
             propose(self)
             if self.installer:
-                self._executor.empty_ranges.clear()
+                self.empty_ranges.clear()
                 continue_installs(self)
             if self.installer.fillings:
                 tell_leaders(self)
@@ -561,9 +566,9 @@ class Store(StoreState):
             self._untrimmed_bytes = 0
             trim_log_caches(self)
         if step.applier.may_uncover:
-            self._executor.empty_ranges.clear()
-        elif self._executor.empty_ranges:
-            self._executor.empty_ranges.written(step.applier.rows.written)
+            self.empty_ranges.clear()
+        elif self.empty_ranges:
+            self.empty_ranges.written(step.applier.rows.written)
         self.upkeep.note_written(self.now_ms, step.applier.rows)
         if step.applier.rows.vanishing:
             self.upkeep.survey.note(step.applier.rows.vanishing)

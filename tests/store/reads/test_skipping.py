@@ -173,7 +173,7 @@ def test_a_store_keeps_its_ranges_up_to_date():
     rig.do(write(Prewrite([Mutation(Op.DELETE, key) for key in keys], keys[0], ts, 9)))
     rig.do(commit(ts, rig.take_ts(), *keys))
     assert first() == []
-    assert rig.leader.store._executor.empty_ranges.sparse
+    assert rig.leader.store.empty_ranges.sparse
     rig.put(b"050")
     assert first() == [b"050"]
 
@@ -220,5 +220,5 @@ def test_every_replica_knows_of_mass_deletes():
     rig.do(commit(ts, rig.take_ts(), *keys))
     rig.do(write(Prewrite([Mutation(Op.PUT, b"other", b"")], b"other", rig.take_ts(), 9)))
     for node in rig.nodes.values():
-        sparse = node.store._executor.empty_ranges.sparse
+        sparse = node.store.empty_ranges.sparse
         assert all(family.covers(reads.encode_key(b"050")) for family in (sparse.latest, sparse.locks))

@@ -4,12 +4,14 @@ from copy import deepcopy
 
 import pytest
 
+from flaredb.model.commands import TxnRead
 from flaredb.model.features import STORE_VERSION
 from flaredb.model.modify import Action
+from flaredb.store.reads.moment import Moment
 from flaredb.txn.answers import Abort, ConflictReason, PrewriteAnswer
-from flaredb.txn.commands import ConditionalWrite, Mutation, Op, PessimisticRollback
+from flaredb.txn.commands import ConditionalWrite, KvScan, Mutation, Op, PessimisticRollback
 from flaredb.txn.terms import Change, RangeCondition, RowsDigest, Terms, ValueCondition
-from tests.store.txn.rig import KEY, OTHER, Rig, lock, prewrite, write
+from tests.store.txn.rig import KEY, OTHER, Rig, commit, lock, prewrite, write
 
 
 @pytest.fixture
@@ -119,6 +121,25 @@ def test_a_condition_on_a_locked_key_is_declined(rig, condition):
 def test_wrong_terms_are_refused(rig, terms):
     assert isinstance(rig.do(conditional(*timestamps(rig, 1), KEY, b"v", terms)).errors[0], Abort)
     assert rig.read() is None
+
+
+@pytest.mark.parametrize("reverse", [False, True])
+def test_a_condition_skips_deleted_rows_but_none_that_came_back(rig, monkeypatch, reverse):
+    deletes = [Mutation(Op.DELETE, b"task/%03d" % number) for number in range(300)]
+    rig.do(write(ConditionalWrite(deletes, deletes[0].key, *timestamps(rig, 1), 0, try_one_pc=True)))
+    first, second, third = timestamps(rig, 3)
+    assert not rig.do(TxnRead(KvScan(b"task/", b"task/z", 1, first))).pairs
+    terms, passed, scan = empty(b"task/"), [], Moment.scan
+    terms.ranges[0].reverse = reverse
+    monkeypatch.setattr(Moment, "scan", lambda *a, **k: (passed.append(row) or row for row in scan(*a, **k)))
+    assert rig.do(conditional(first, KEY, b"v", terms)).one_pc_commit_ts
+    assert len(passed) < 10
+
+    assert not rig.do(prewrite(third, b"task/150")).errors
+    assert rig.do(conditional(second, OTHER, b"v", terms)) == PrewriteAnswer()
+    rig.do(commit(third, rig.take_ts(), b"task/150"))
+    assert rig.read(b"task/150")
+    assert rig.do(conditional(second, OTHER, b"v", terms)).errors[0].reason == ConflictReason.RC_CHECK_TS
 
 
 def patient(asked):

@@ -47,6 +47,7 @@ class ReadExecutor:
         "_answer",
         "_config",
         "_emit",
+        "_empty_ranges",
         "_engine",
         "_finished",
         "_has_put_off",
@@ -64,7 +65,6 @@ class ReadExecutor:
         "_shared_until_ms",
         "_unsent_bytes",
         "_wall_ms",
-        "empty_ranges",
         "held_bytes",
         "may_have_expired",
         "met_errors",
@@ -77,6 +77,7 @@ class ReadExecutor:
         answer: Callable[[Request, Any], None],
         emit: Callable[[Any], None],
         unsent_bytes: Callable[[], int],
+        empty_ranges: EmptyRanges,
     ) -> None:
         """``unsent_bytes``: size of the answers that clients have not read yet."""
         self._engine = engine
@@ -107,7 +108,7 @@ class ReadExecutor:
         self._large_bytes = config.client_answers_bytes_max // JOBS_MAX
         self._purged: dict[tuple[RegionId, int], list[Request]] = {}
         """Scans that wait until deleted rows are purged, by region and column family."""
-        self.empty_ranges = EmptyRanges()
+        self._empty_ranges = empty_ranges
         self.held_bytes = 0
         self.may_have_expired: list[tuple[Request, Any, int]] = []
         """Reads at MAX_TS with values that expire, their answers, and the earliest expiry. The caller answers them."""
@@ -285,7 +286,7 @@ class ReadExecutor:
         return first
 
     def _begin(self, peer: Peer, request: Request, deleted_max: int) -> None:
-        job = ReadJob(self._engine, self._config, self.empty_ranges, peer, request, deleted_max, self._wall_ms)
+        job = ReadJob(self._engine, self._config, self._empty_ranges, peer, request, deleted_max, self._wall_ms)
         if self._go_on(job):
             job.is_new = self._jobs_wait = False
             self._jobs_begun += 1
@@ -371,7 +372,7 @@ class ReadExecutor:
             start = job.rows[0][0] + b"\0" if job.rows else start
         else:
             end = job.rows[0][0] if job.rows else end
-        self.empty_ranges.add(scan.cf, start, end)
+        self._empty_ranges.add(scan.cf, start, end)
 
     def _waits_for_purge(self, request: Request) -> bool:
         """True if an equal scan waits for a purge already. The new one then waits, too."""
