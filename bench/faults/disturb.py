@@ -14,6 +14,7 @@ from bench.harness.routes import find_routes
 from hpack import Encoder
 
 import flaredb
+from flaredb.client.core.txn.forms import CONDITIONAL_KEYS_MAX
 from flaredb.server.grpc import frames
 from flaredb.wire.pb import kvrpcpb_pb2
 from flaredb.wire.services import TIKV_METHODS
@@ -89,6 +90,16 @@ def delete(client: flaredb.Client) -> None:
     client.count(prefix=SMALL)
 
 
+def commits(pd_address: str) -> None:
+    """The largest commits that take one phase. Every second one overwrites the keys of the one before."""
+    end = time.monotonic() + SECONDS
+    with flaredb.open(pd_address, timeout=600) as db:
+        while time.monotonic() < end:
+            stem = LOADED + os.urandom(8)
+            for value in (b"a small value", b"another value"):
+                db.put_many({b"%b%d" % (stem, number): value for number in range(CONDITIONAL_KEYS_MAX)})
+
+
 def read_nothing(pd_address: str) -> None:
     """Many scans at once on a connection whose answers nobody takes."""
     route = [route for route in find_routes(pd_address) if route.start_key <= SMALL + b"row-000001000"][-1]
@@ -118,9 +129,10 @@ CALLS: dict[str, Callable[[flaredb.Client], None]] = {
 def main() -> None:
     """Do it once."""
     what, pd_address = sys.argv[1:]
-    if what == read_nothing.__name__:
-        read_nothing(pd_address)
-        return
+    for function in (commits, read_nothing):
+        if what == function.__name__:
+            function(pd_address)
+            return
     # By default our client puts 512 rows in a call; others put in whatever they are given.
     options = flaredb.ClientOptions(batch_keys_max=LOADED_AT_ONCE) if what == load.__name__ else None
     with flaredb.connect(pd_address, timeout=600, options=options) as client:

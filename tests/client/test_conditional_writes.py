@@ -7,8 +7,9 @@ from random import Random
 import pytest
 
 import flaredb
+from flaredb.client.core.txn.forms import CONDITIONAL_KEYS_MAX
 from flaredb.errors import ConflictError, KeyExistsError, RequestRefusedError, UniqueError
-from flaredb.model.outcomes import ResponseLost
+from flaredb.model.outcomes import Cause, Refusal, ResponseLost
 from flaredb.recipes import Queue
 from flaredb.testing import MemoryDatabase
 from flaredb.testing.memory_txn import MemoryTransactions
@@ -206,6 +207,45 @@ def test_a_job_takes_eight_requests_at_most(db, monkeypatch, is_own):
 
     work()
     assert requests_of(db, work) == [*ONE_WRITE, "timestamp", "KvScan", *reads, "ConditionalWrite", *ONE_WRITE]
+
+
+def load_of(count):
+    return {b"load/%d" % number: b"v" for number in range(count)}
+
+
+@pytest.mark.parametrize(("chosen", "keys_max"), [({}, CONDITIONAL_KEYS_MAX), ({"batch_keys_max": 512}, 512)])
+def test_a_load_is_one_request_up_to_a_limit(db, chosen, keys_max):
+    db._operations.core().options = deepcopy(flaredb.ClientOptions(**chosen))
+    assert requests_of(db, lambda: db.put_many(load_of(keys_max))) == ONE_WRITE
+    assert db.count(prefix=b"load/") == keys_max
+    assert requests_of(db, lambda: db.put_many(load_of(keys_max + 1))).count("Prewrite") == keys_max // 512 + 1
+
+
+def test_the_load_of_a_table_is_one_write(db):
+    table = orders_in(db, slug=flaredb.Unique("slug"))
+    sent = requests_of(db, lambda: table.put_many(Order(number, f"s{number}") for number in range(10, 400)))
+    assert (sent[-1], sent.count("Prewrite")) == ("ConditionalWrite", 0)
+    assert table.index("slug").count() == table.count() >= 390
+
+
+def test_a_load_that_meets_a_lock_goes_on_in_batches(db):
+    holder, sent = db.transaction(pessimistic=True), []
+    holder.lock(b"load/7")
+
+    def release_after_the_first_request(command):
+        sent.append(type(command).__name__)
+        if len(sent) == 2:
+            holder.rollback()
+
+    db.store.before = release_after_the_first_request
+    db.put_many(load_of(600))
+    assert (sent.count("ConditionalWrite"), sent.count("Prewrite"), db.count(prefix=b"load/")) == (1, 2, 600)
+
+
+def test_a_load_that_no_log_entry_holds_is_sent_in_batches(db):
+    at_next_write(db, lambda _command: Refusal(Cause.RAFT_ENTRY_TOO_LARGE, "too large"))
+    db.put_many(load_of(600))
+    assert db.count(prefix=b"load/") == 600
 
 
 def test_a_view_of_bytes_exchanges_by_one_write(db):

@@ -301,7 +301,7 @@ class TxnBehaviour:
             db.transaction(timeout=0)
 
     def test_many_keys(self, db: Any) -> None:
-        pairs = {b"%06d" % number: b"v" * (number % 50) for number in range(3_000)}
+        pairs = {b"%06d" % number: b"v" * (number % 50) for number in range(4_200)}  # too many for one phase
         put(db, pairs)
         assert content(db) == pairs
         with db.transaction() as txn:

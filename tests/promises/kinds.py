@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 
 import flaredb
 from flaredb import tuples
+from flaredb.client.core.limits import DefaultLimit
 from flaredb.recipes.aio import Cache, Counter, Election, Lock, Queue, RateLimiter, Semaphore
 from flaredb.store.txn.lease_demand import PREWRITES_MIN
 
@@ -69,6 +70,13 @@ CALLS = {
 REPEATING = ("put", "put_many", "put_many across regions", "get_and_set", "increment", "add", "append")
 
 
+async def small_batches(db):
+    """As if that were the default, so that a few keys are a load."""
+    core = (await keys(db))._operations.core()
+    core.options = replace(core.options, batch_keys_max=DefaultLimit(1))
+    return db
+
+
 async def view(db):
     return (await keys(db)).view("", "json")
 
@@ -80,6 +88,7 @@ KINDS |= {
     "Database.delete_range in batches": Kind(
         keys, lambda db, t: db.delete_range(prefix=b"lot/", in_batches=True, timeout=t), commits=2
     ),
+    "Database.put_many of several batches": Kind(small_batches, CALLS["put_many"], repeats=True),
     "View.update": Kind(view, lambda it, t: it.update("a", lambda n: n + 1, timeout=t), repeats=True),
     "View.append": Kind(view, lambda it, t: it.append("list", [1], timeout=t), repeats=True),
     "View.get_and_set": Kind(view, lambda it, t: it.get_and_set("a", 2, timeout=t), repeats=True),

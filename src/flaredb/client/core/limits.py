@@ -40,6 +40,13 @@ class DefaultEndpoints(tuple[str, ...]):
 
 DEFAULT_ENDPOINTS = DefaultEndpoints(["127.0.0.1:2379"])
 
+
+class DefaultLimit(int):
+    """A limit that the caller did not choose, so a request may exceed it where that saves work."""
+
+
+DEFAULT_BATCH_KEYS = DefaultLimit(512)
+
 _POSITIONS_OF_0_1 = (
     *("endpoints", "timeout_ms", "cf", "idempotent", "atomic", "key_size_bytes_max", "write_size_bytes_max"),
     *("batch_keys_max", "batch_bytes_max", "batches_at_once", "calls_max", "read_try_ms", "page_rows_max"),
@@ -97,8 +104,9 @@ class ClientOptions:
     write_size_bytes_max: int = ENTRY_SIZE_BYTES_MAX + ENTRY_ROOM_BYTES
     """Largest key plus value of one put: the servers' raftstore.raft-entry-max-size, and 64 KiB for the key."""
 
-    batch_keys_max: int = 512
-    """Keys in one request of a batch; larger batches are split."""
+    batch_keys_max: int = DEFAULT_BATCH_KEYS
+    """Keys in one request of a batch; larger batches are split. If you leave it out, a commit in one region can
+    have 4,096."""
 
     batch_bytes_max: int = MIB
     """Bytes of keys and values in one request of a batch."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 
-from flaredb.client.core.errors import ConflictError, RequestRefusedError
+from flaredb.client.core.errors import ConflictError, RequestRefusedError, ValueTooLargeError
 from flaredb.client.core.history import History
 from flaredb.client.core.retry import AnswerTooLarge, Moved
 from flaredb.client.core.steps import Plan
@@ -71,7 +71,8 @@ def try_conditional(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[bool
     if isinstance(refusal, Abort):  # a store may have gone back to an older release
         yield from probe_features(core, command.primary, deadline_ms)
     locks = [error.lock for error in answer.errors if isinstance(error, Locked)]
-    if locks or answer.is_cancelled:
+    # A load does not try again: it is costly to send, and its keys may never be free together, unlike its batches.
+    if answer.is_cancelled or (locks and len(keys) <= core.options.batch_keys_max):
         raise Declined(locks, command.primary if answer.is_cancelled else None)
     return False
 
@@ -155,7 +156,7 @@ def _send(
     try:
         sending = core.call_with_retry(low, make, deadline_ms, fits=holds_all, history=history, prepare=take_timestamp)
         return (yield from sending)
-    except (AnswerTooLarge, Moved):
+    except (AnswerTooLarge, Moved, ValueTooLargeError):  # the batches of a standard commit may fit into log entries
         return PrewriteAnswer()
 
 

@@ -17,6 +17,7 @@ from enum import IntEnum
 
 from msgspec import Struct
 
+from flaredb.client.core.limits import DefaultLimit
 from flaredb.client.core.txn.adds import decimal_sum
 from flaredb.client.core.txn.expiry import last_commit_ts
 from flaredb.client.core.txn.key_ranges import holds
@@ -32,6 +33,9 @@ from flaredb.txn.times import upload_ms
 
 LARGE_BYTES = MIB
 """From this size on the commit may take long, so readers must be able to pass its locks."""
+
+CONDITIONAL_KEYS_MAX = 4_096
+"""The leader decides them in one step, for which its other clients wait (``python -m bench neighbour``)."""
 
 ONE_PHASE_BYTES_MAX = 2 * MIB
 """At 10 Mbit/s, this takes most of a reader's timeout to reach two followers."""
@@ -94,7 +98,8 @@ def _has_locks(it: Candidate) -> bool:
 def _is_large(it: Candidate) -> bool:
     options = it.core.options
     size_bytes_max = min(LARGE_BYTES, options.batch_bytes_max, options.transaction_bytes_max)
-    return it.txn.commit_bytes >= size_bytes_max or len(it.keys) > options.batch_keys_max
+    keys_max = CONDITIONAL_KEYS_MAX if type(options.batch_keys_max) is DefaultLimit else options.batch_keys_max
+    return it.txn.commit_bytes >= size_bytes_max or len(it.keys) > keys_max
 
 
 def _needs_client_for_sums(it: Candidate) -> bool:
