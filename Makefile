@@ -133,7 +133,7 @@ service-soak: $(DEV) ## the sample service under load and faults: make service-s
 seeds: $(RUN) ## many runs of the simulator, on two cores: make seeds SEED=1 RUNS=10000 SIM_SECONDS=20
 	@$(BIN)/flaredb sim --seed $(SEED) --runs $(RUNS) --seconds $(SIM_SECONDS) --jobs 2
 
-interop: $(RUN) ## official Go, Java and Rust clients, and JuiceFS, against a demo cluster, as far as they are installed
+interop: $(RUN) ## official Go, Java and Rust clients, tikv-python and JuiceFS against a demo cluster, as far as they are installed
 	@VENV=$(VENV) scripts/interop.sh $(CLIENTS)
 
 clean: ## remove the virtual environment and caches

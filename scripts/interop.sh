@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs other languages' TiKV clients against a demo cluster, without and with TLS; see interop/README.md.
-# usage: interop.sh [go] [java] [rust] [juicefs]   default: all whose tools are installed; one that is named must run
+# Runs other TiKV clients against a demo cluster, without and with TLS; see interop/README.md.
+# usage: interop.sh [go] [python] [java] [rust] [juicefs]   default: all whose tools are installed; one that is named must run
 set -eu
 cd "$(dirname "$0")/.."
 python=${VENV:-.venv}/bin/python
@@ -21,6 +21,7 @@ trap finish EXIT
 tools_of() {
     case $1 in
         go) echo go ;;
+        python) echo "$python" ;;
         java) echo java mvn ;;
         rust) echo cargo ;;
         juicefs) echo juicefs ;;
@@ -30,6 +31,8 @@ tools_of() {
 build() {
     case $1 in
         go) (cd interop/go && go build -o "$scratch/go-client" .) ;;
+        python) "$python" -m pip install --quiet --disable-pip-version-check --no-compile --no-deps \
+            --target "$scratch/python" -r interop/python/requirements.txt ;;
         java) (cd interop/java && mvn -q -B dependency:copy-dependencies -DoutputDirectory="$scratch/jars") ;;
         rust) (cd interop/rust && cargo build --quiet --release --locked --target-dir "${CARGO_TARGET_DIR:-$scratch/rust}") ;;
     esac
@@ -38,6 +41,7 @@ build() {
 call() {
     case $1 in
         go) "$scratch/go-client" "${@:2}" ;;
+        python) PYTHONPATH=${PYTHONPATH:+$PYTHONPATH:}$scratch/python "$python" interop/python/main.py "${@:2}" ;;
         java) java -cp "$scratch/jars/*" interop/java/Interop.java "${@:2}" ;;
         rust) "${CARGO_TARGET_DIR:-$scratch/rust}/release/interop" "${@:2}" ;;
         juicefs) interop/juicefs.sh "${@:2}" ;;
@@ -46,9 +50,9 @@ call() {
 
 languages=()
 skipped=
-for language in ${@:-go java rust juicefs}; do
+for language in ${@:-go python java rust juicefs}; do
     tools=$(tools_of "$language")
-    [ -n "$tools" ] || { echo "interop: unknown language $language; there are go, java, rust and juicefs" >&2; exit 2; }
+    [ -n "$tools" ] || { echo "interop: unknown language $language; there are go, python, java, rust and juicefs" >&2; exit 2; }
     missing=
     for tool in $tools; do
         command -v "$tool" >/dev/null || missing+=" $tool"
