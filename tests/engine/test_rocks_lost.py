@@ -5,14 +5,13 @@ from __future__ import annotations
 import os
 import shutil
 from collections.abc import Callable
-from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from flaredb.engine.base import CF_DEFAULT, CF_LOCK, EngineCorrupted
 from flaredb.engine.rocks import open_rocks
-from flaredb.engine.rocks_mark import MARK_FILE, log_damage
+from flaredb.engine.rocks_mark import MARK_FILE
 from flaredb.engine.rocks_options import RocksOptions
 from tests.engine.killed import copy_live
 
@@ -203,57 +202,8 @@ def test_zeros_in_the_middle_of_a_log(tmp_path: Path) -> None:
         open_rocks(tmp_path / "copy")
 
 
-@pytest.mark.parametrize("is_marked", [True, False])
-def test_zeros_at_the_end_of_an_older_log_are_damage_if_it_was_synced(tmp_path, is_marked):
-    engine = open_rocks(tmp_path / "live", RocksOptions(mark_every_s=0 if is_marked else 3600))
-    for key in (b"a", b"b", b"c"):
-        batch = engine.batch()
-        batch.put(CF_DEFAULT, key, b"v")
-        engine.write(batch)
-        engine.sync()
-    copy_live(tmp_path / "live", tmp_path / "copy")
-    engine.close()
-    log = only(tmp_path / "copy", "*.log")
-    data = log.read_bytes()
-    third = len(data) // 3
-    log.write_bytes(data[:third] + bytes(third))
-    log.with_name("000099.log").write_bytes(data[2 * third :])
-    if is_marked:
-        with pytest.raises(EngineCorrupted, match=rf"{log.name} has zeros at {third}"):
-            open_rocks(tmp_path / "copy")
-    else:
-        with closing(open_rocks(tmp_path / "copy", RocksOptions(mark_every_s=0))) as engine:
-            batch = engine.batch()
-            batch.put(CF_DEFAULT, b"d", b"v")
-            engine.write(batch)
-            engine.sync()
-            copy_live(tmp_path / "copy", tmp_path / "again")
-        (tmp_path / "again" / "000099.log").write_bytes(bytes(third))  # as if it had crashed before the deletion
-        open_rocks(tmp_path / "again").close()
-
-
 def record(kind: int, size_bytes: int) -> bytes:
     return b"crc." + size_bytes.to_bytes(2, "little") + bytes([kind]) + b"x" * size_bytes
-
-
-@pytest.mark.parametrize(
-    ("sentence", "data", "wrong"),
-    [
-        ("an empty log", b"", None),
-        ("only zeros", bytes(100), None),
-        ("records", record(1, 10) * 3, None),
-        ("a record in three parts", record(2, 10) + record(3, 10) + record(4, 10), None),
-        ("records, then zeros", record(1, 10) * 3 + bytes(5000), None),
-        ("a record that was cut", record(1, 10) * 3 + record(1, 50)[:20], None),
-        ("the rest of a block, too short for a header", record(1, BLOCK_BYTES - 10) + bytes(3) + record(1, 5), None),
-        ("zeros between records", record(1, 10) + bytes(40) + record(1, 10), "zeros at 17"),
-        ("zeros at the beginning", bytes(4096) + record(1, 10), "zeros at 0"),
-        ("a kind over which the library hangs", record(1, 10) + record(11, 9999)[:50], "kind 11 at 17"),
-    ],
-)
-def test_logs(sentence: str, data: bytes, wrong: str | None) -> None:
-    told = log_damage(data)
-    assert told == wrong if wrong is None else wrong in (told or "")
 
 
 @pytest.mark.parametrize("pattern", ["*.log", "MANIFEST-*"])

@@ -6,8 +6,7 @@ from contextlib import closing
 from random import Random
 
 from flaredb.engine.rocks import open_rocks
-from flaredb.engine.rocks_log import BLOCK_BYTES, encode_records, has_bad_fragment, read_records
-from flaredb.engine.rocks_mark import log_damage
+from flaredb.engine.rocks_log import BLOCK_BYTES, Ending, encode_records, read_records, scan_log
 from flaredb.engine.rocks_verify import damage_of_logs, damage_of_table
 
 
@@ -47,14 +46,14 @@ def test_logs_are_written_as_the_library_writes_them(tmp_path):
     assert (len(records), is_whole, encode_records(records) == log) == (5, True, True)
 
 
-def test_any_damaged_byte_of_a_log_is_found_but_a_growing_log_is_sound():
+def test_any_damaged_byte_of_a_log_is_found_but_a_growing_log_is_sound(tmp_path):
     records = [b"first", b"second", b"third"]
     sound = bytes(encode_records(records))
     for at in range(len(sound)):
         damaged = sound[:at] + bytes([sound[at] ^ 64]) + sound[at + 1 :]
-        assert has_bad_fragment([damaged])
-        assert not has_bad_fragment([sound[:at]])
+        for content, endings in ((damaged, {Ending.DAMAGED}), (sound[:at], {Ending.NOTHING, Ending.SHORT})):
+            (tmp_path / "log").write_bytes(content)
+            assert scan_log(tmp_path / "log").ending in endings
         found, is_whole = read_records(damaged)
         assert {*found} <= {*records}
         assert len(found) == 2 + is_whole
-        assert not is_whole or "wrong size" in log_damage(damaged)

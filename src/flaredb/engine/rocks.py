@@ -31,6 +31,7 @@ import time
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 from types import TracebackType
 from typing import Any, NoReturn, Self
 from weakref import WeakSet
@@ -56,8 +57,6 @@ from flaredb.engine.base import (
 from flaredb.engine.rocks_deleted import DeletedRanges
 from flaredb.engine.rocks_errors import (
     check_files,
-    check_logs,
-    check_records,
     damage_in,
     file_size_bytes,
     make_private,
@@ -70,6 +69,7 @@ from flaredb.engine.rocks_mark import SyncMark
 from flaredb.engine.rocks_memtables import Memtables
 from flaredb.engine.rocks_options import RocksOptions
 from flaredb.engine.rocks_range import RocksRangeReader
+from flaredb.engine.rocks_recovery import recover_logs
 from flaredb.engine.rocks_scan import ByName, Reader
 from flaredb.engine.rocks_setup import library_options
 from flaredb.engine.rocks_size import Span, size_in_range, uncompressed_bytes
@@ -128,12 +128,9 @@ def open_rocks(path: str | os.PathLike[str], options: RocksOptions | None = None
         )
         clear_loading(directory)
         check_files(directory)
-        if options.accepts_bad_tables:
-            check_records(directory)
         mark = SyncMark(directory, options.mark_every_s)
         opened.append(mark)
-        check_logs(directory, mark.sequence)
-        mark.check_files()
+        recover_logs(Path(directory), mark)
         common, families = library_options(options, directory)
         database = rd.Rdict(directory, common, families)
         opened.append(database)
@@ -279,8 +276,10 @@ class RocksEngine(Reader):
         "_purge_lock",
         "_snapshots",
         "_sync_lock",
+        "_synced_sequence",
         "_table_size_bytes",
         "_unlimited_until_s",
+        "marking_thread",
         "room",
     )
 
@@ -290,6 +289,9 @@ class RocksEngine(Reader):
         super().__init__(path, ByName((cf, database.get_column_family(cf)) for cf in ALL_CFS))
         self._database: Any | None = database
         self._mark = mark
+        self._synced_sequence = database.latest_sequence_number()
+        self.marking_thread: int | None = None
+        """The id of a thread that calls ``mark_synced`` itself after each of its syncs."""
         self._family_options = ByName(family_options)
         self._table_size_bytes = options.sst_file_size_bytes
         self._memtables = Memtables(options)
@@ -406,8 +408,18 @@ class RocksEngine(Reader):
             sequence, written_bytes = database.latest_sequence_number(), self.room.written_bytes
             try:
                 database.flush_wal(True)
-                self.room.synced_bytes = written_bytes
-                self._mark.note(sequence)
+                self._synced_sequence, self.room.synced_bytes = sequence, written_bytes
+            except Exception as error:
+                self._fail("sync", error)
+        if threading.get_ident() != self.marking_thread:
+            self.mark_synced()
+
+    def mark_synced(self) -> None:
+        """Record how far the last sync has reached, so that no start takes damage before that for a torn write."""
+        with self._sync_lock:
+            try:
+                if not self._failure:
+                    self._mark.note(self._synced_sequence)
             except Exception as error:
                 self._fail("sync", error)
 

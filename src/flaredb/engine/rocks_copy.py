@@ -7,7 +7,6 @@ writes to the original, which may be read-only.
 from __future__ import annotations
 
 import contextlib
-import errno
 import fcntl
 import re
 from collections.abc import Iterable, Iterator
@@ -18,7 +17,7 @@ import rocksdict as rd
 
 from flaredb.engine.base import ALL_CFS, EngineLocked
 from flaredb.engine.rocks_errors import damage_in
-from flaredb.engine.rocks_log import BLOCK_BYTES, encode_records, read_records
+from flaredb.engine.rocks_log import BLOCK_BYTES, UNREADABLE, encode_records, read_records
 from flaredb.engine.rocks_manifest import added_family, deleted_table
 from flaredb.engine.rocks_mark import MARK_FILE, DataLost, SyncMark
 from flaredb.engine.rocks_tables import Table
@@ -157,7 +156,7 @@ def _readable(path: Path) -> bytes:
                 file.seek(at)
                 blocks.append(file.read(BLOCK_BYTES))
             except OSError as error:
-                if error.errno != errno.EIO:
+                if error.errno not in UNREADABLE:
                     raise
                 blocks.append(bytes(BLOCK_BYTES))
     return b"".join(blocks)

@@ -6,8 +6,6 @@ import errno
 import os
 import re
 from contextlib import suppress
-from functools import partial
-from mmap import ACCESS_READ, mmap
 from typing import NoReturn
 
 from flaredb.engine.base import (
@@ -20,17 +18,17 @@ from flaredb.engine.base import (
     ScanPlace,
     TooManyDeleted,
 )
-from flaredb.engine.rocks_log import BLOCK_BYTES, has_bad_fragment
-from flaredb.engine.rocks_mark import DataLost, first_sequence, log_damage, manifest_number
+from flaredb.engine.rocks_log import UNREADABLE
+from flaredb.engine.rocks_mark import DataLost
+
+_READS = "While pread|While reading file|While open a file for random read|While opening a file for sequentially"
+"""As in env/io_posix.cc and env/fs_posix.cc. The same error of a write or a sync is no damage."""
 
 _DAMAGE = (
+    (rf"(?:{_READS}).*/([^/]+): ({'|'.join(map(os.strerror, UNREADABLE))})", "{0} cannot be read: {1}"),
     (
         r"Missing WAL with log number: (\d+)",
         "write-ahead log {0:0>6}.log is missing, and writes in it were synced",
-    ),
-    (
-        r"WAL \(log number: (\d+)\) in MANIFEST is (\d+) bytes , but actually is (\d+) bytes",
-        "write-ahead log {0:0>6}.log was cut short: {1} bytes of it were synced, and {2} are left",
     ),
     (
         r"Sst file size mismatch: (\S+)\. Expected (\d+), actual size (\d+)",
@@ -74,7 +72,7 @@ def damage_in(text: str) -> str:
     for pattern, words in _DAMAGE:
         match = re.search(pattern, text)
         if match is not None:
-            return words.format(*map(os.path.basename, match.groups()))
+            return words.format(os.path.basename(match[1]), *match.groups()[1:])
     return text if "Corruption" in text else ""
 
 
@@ -98,14 +96,14 @@ def raise_read_error(path: str, error: Exception, place: ScanPlace | None = None
 def raise_open_error(path: str, error: Exception) -> NoReturn:
     """Raise EngineLocked, EngineCorrupted, EngineFailed or EngineError for an error of opening `path`."""
     text = str(error)
-    if "lock hold by current process" in text or "While lock file" in text:
+    if isinstance(error, EngineLocked) or "lock hold by current process" in text or "While lock file" in text:
         raise EngineLocked(
             f"{path}: in use by another process or another engine of this one; "
             "stop that one or choose another data directory"
         ) from error
     damage = text if isinstance(error, DataLost) else damage_in(text)
     if damage:
-        if damage.startswith("Corruption") and ".sst" in damage:  # the rest of its text wrongly suspects the MANIFEST
+        if re.match(r"Corruption.*\.sst|\d+\.sst cannot be read", damage):  # the rest wrongly suspects the MANIFEST
             raise BadTable(f"{path}: stored data is damaged: {damage.partition('  The file ')[0]}") from error
         raise EngineCorrupted(f"{path}: stored data is damaged: {damage}{_likely_log(path, damage)}") from error
     kind = EngineFailed if any(failure in text for failure in _DISK_FAILURES) else EngineError
@@ -121,34 +119,6 @@ def check_files(path: str) -> None:
         data = [name for name, file in files.items() if name.endswith((".sst", ".log")) and file_size_bytes(file)]
         if data:
             raise DataLost(f"CURRENT is missing, and there is data in {', '.join(sorted(data)[:5])}")
-
-
-def check_logs(path: str, synced: int) -> None:
-    """Look for such damage in the logs. All writes up to number ``synced`` were synced. Errors: DataLost; OSError.
-
-    Opening creates a log and then a MANIFEST. It has replayed the logs before that one, but deletes them only later.
-    """
-    with os.scandir(path) as entries:
-        files = {entry.name: entry for entry in entries}
-    is_synced, first_log = False, manifest_number(path) - 1
-    for name in sorted(files, key=lambda name: (len(name), name), reverse=True):
-        file, number = files[name], name.removesuffix(".log")
-        is_current_wal = number.isdecimal() and int(number) >= first_log
-        if (not name.endswith(".log") and not name.startswith("MANIFEST-")) or not file_size_bytes(file):
-            continue
-        with open(file.path, "rb") as log, mmap(log.fileno(), 0, access=ACCESS_READ) as content:
-            wrong = log_damage(content, is_current_wal and is_synced)
-            is_synced |= is_current_wal and 0 < first_sequence(content) <= synced
-        if wrong is not None:
-            raise DataLost(f"{name} {wrong}")
-
-
-def check_records(path: str) -> None:
-    """Verify the logs: without paranoid checks the library skips bad records. Errors: DataLost; OSError."""
-    for entry in wal_files(path):
-        with open(entry.path, "rb") as log:
-            if has_bad_fragment(iter(partial(log.read, BLOCK_BYTES), b"")):
-                raise DataLost(f"{entry.name} has a damaged record")
 
 
 def _likely_log(path: str, damage: str) -> str:

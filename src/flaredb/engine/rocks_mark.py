@@ -1,12 +1,9 @@
-"""Finds losses of synced data that RocksDB does not notice: old or shortened files, and holes in a log.
+"""Finds losses of synced data that RocksDB does not notice: old or shortened files.
 
 The library checks only the logs that are no longer written (rocks.py). If the newest log or the list of table files
 (MANIFEST) was cut or damaged at its end, that looks like a write that a power cut interrupted, and the library opens
 without the rest, synced or not. So a mark file holds the number of the last synced write and a checksum of the
 MANIFEST, and opening compares them with what is there.
-
-The library's reader of logs (9.8) skips a page of zeros in the middle of a log, together with the records in it, and
-loops for ever over a record of an unknown kind. ``log_damage`` finds both before the library reads the log.
 """
 
 from __future__ import annotations
@@ -15,30 +12,37 @@ import os
 import struct
 import time
 import zlib
-from contextlib import suppress
-from mmap import mmap
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 
-from flaredb.engine.rocks_log import BLOCK_BYTES, checked_size
+from flaredb.engine.rocks_log import UNREADABLE
 
 MARK_FILE = "SYNCED"
 MARK_EVERY_S = 1.0
-"""Maximum age of the mark. Losing only writes newer than the mark goes undetected."""
+"""How often the mark follows the MANIFEST, and is sent to the disk."""
 
 _MARK = struct.Struct(">QQQI")
 _CRC = struct.Struct(">I")
 _CURRENT, _MANIFEST = "CURRENT", "MANIFEST-"
-_HEADER_BYTES = 7
-_ZERO_KIND = 0
-_KINDS = range(1, 5)
-"""Whole records, and first, middle and last parts. Other kinds need options that are not set here."""
 
 
 class DataLost(Exception):
     """The files of the database hold less than was synced; the text says what."""
 
 
+@contextmanager
+def reading(name: str) -> Iterator[None]:
+    """Errors: DataLost if the disk cannot read this file."""
+    try:
+        yield
+    except OSError as error:
+        if error.errno in UNREADABLE:
+            raise DataLost(f"{name} cannot be read: {error.strerror}") from error
+        raise
+
+
 class SyncMark:
-    """The mark file: what was synced up to at most ``every_s`` ago.
+    """The mark file: what was synced. After a power cut it can be ``every_s`` old, or older.
 
     It is overwritten in place and never synced, because every version of it stays true.
     """
@@ -70,7 +74,7 @@ class SyncMark:
         if current != number or not number:
             return
         try:
-            with open(self._manifest_path(number), "rb") as manifest:
+            with reading(f"{_MANIFEST}{number:06}"), open(self._manifest_path(number), "rb") as manifest:
                 data = manifest.read(size_bytes)
         except FileNotFoundError:
             raise DataLost(f"{_MANIFEST}{number:06} is missing") from None
@@ -89,17 +93,18 @@ class SyncMark:
             raise DataLost(f"writes up to number {synced} were synced, and the files hold them up to {found} only")
 
     def note(self, sequence: int, *, at_once: bool = False) -> None:
-        """Record that all writes up to ``sequence`` are durable, if the mark is old enough or ``at_once``.
+        """Record that all writes up to ``sequence`` are durable. ``at_once``: as if ``every_s`` had passed.
 
         Errors: OSError.
         """
         now_s = time.monotonic()
-        if now_s < self._next_s and not at_once:
-            return
-        self._next_s = now_s + self._every_s
-        self._follow_manifest()
+        if is_due := at_once or now_s >= self._next_s:
+            self._next_s = now_s + self._every_s
+            self._follow_manifest()
         facts = _MARK.pack(sequence, self._manifest, self._manifest_bytes, self._manifest_crc)
         os.pwrite(self._file, facts + _CRC.pack(zlib.crc32(facts)), 0)
+        if is_due and hasattr(os, "posix_fadvise"):  # Linux then begins the write, and keeps the partial page
+            os.posix_fadvise(self._file, 0, 1, os.POSIX_FADV_DONTNEED)
 
     def close(self) -> None:
         """Close the file."""
@@ -107,7 +112,8 @@ class SyncMark:
 
     def _read(self) -> tuple[int, int, int, int]:
         """Number of the write, number of the MANIFEST, its length and CRC-32; zeros if there is no valid mark."""
-        data = os.pread(self._file, _MARK.size + _CRC.size, 0)
+        with reading(MARK_FILE):
+            data = os.pread(self._file, _MARK.size + _CRC.size, 0)
         if len(data) < _MARK.size + _CRC.size or _CRC.pack(zlib.crc32(data[: _MARK.size])) != data[_MARK.size :]:
             return 0, 0, 0, 0
         sequence, number, size_bytes, crc = _MARK.unpack_from(data)
@@ -142,47 +148,12 @@ def _sync_directory(path: str) -> None:
         os.close(directory)
 
 
-def _only_zeros_from(data: bytes | mmap, start: int) -> bool:
-    return not any(data[at : at + BLOCK_BYTES].strip(b"\0") for at in range(start, len(data), BLOCK_BYTES))
-
-
 def manifest_number(directory: str) -> int:
     """Number of the MANIFEST that CURRENT names; 0 if there is none, or the name is invalid."""
     try:
-        with open(os.path.join(directory, _CURRENT), "rb") as current:
+        with reading(_CURRENT), open(os.path.join(directory, _CURRENT), "rb") as current:
             name = current.read(64).decode(errors="replace").strip()
     except FileNotFoundError:
         return 0
     number = name.removeprefix(_MANIFEST)
     return int(number) if name.startswith(_MANIFEST) and number.isdecimal() else 0
-
-
-def first_sequence(log: bytes | mmap) -> int:
-    """The number of the first write in a write-ahead log; 0 if it has no sound first record."""
-    is_sound = len(log) >= _HEADER_BYTES + 8 and checked_size(log, 0)
-    return int.from_bytes(log[_HEADER_BYTES : _HEADER_BYTES + 8], "little") if is_sound else 0
-
-
-def log_damage(data: bytes | mmap, is_synced: bool = False) -> str | None:
-    """Damage in a log that the library would skip silently, or at which it would hang; None if there is none.
-
-    Write-ahead logs and the MANIFEST have the same format. The library itself checks checksums and everything else.
-    ``is_synced``: the whole log was, so zeros at its end are not the result of a power cut.
-    """
-    at = 0
-    while at + _HEADER_BYTES <= len(data):
-        left_bytes = BLOCK_BYTES - at % BLOCK_BYTES
-        if left_bytes < _HEADER_BYTES:
-            at += left_bytes
-            continue
-        kind, size_bytes = data[at + 6], data[at + 4] | data[at + 5] << 8
-        if kind == _ZERO_KIND and size_bytes == 0:
-            return (
-                f"has zeros at {at}, and records behind them" if is_synced or not _only_zeros_from(data, at) else None
-            )
-        if kind not in _KINDS:
-            return f"has a record of the unknown kind {kind} at {at}"
-        if at + _HEADER_BYTES + size_bytes > len(data) and checked_size(data, at) is not None:
-            return f"has a record with a wrong size at {at}"  # the library takes it for an interrupted write
-        at += _HEADER_BYTES + size_bytes
-    return None

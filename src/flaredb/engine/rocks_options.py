@@ -68,7 +68,7 @@ class RocksOptions:
     """`lz4`, `zstd`, `snappy` or `none`."""
 
     mark_every_s: float = 1.0
-    """How often the number of the last synced write is recorded (rocks_mark.py)."""
+    """How often the mark of what is synced is sent to the disk (rocks_mark.py)."""
 
     is_compaction_paused: bool = False
     """RocksDB begins no compactions at first (rocks_space.py)."""

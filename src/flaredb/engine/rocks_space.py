@@ -191,6 +191,12 @@ class RocksSpace:
             self.damaged.add(cf)
             self._set_compactions()
 
+    def forget_damage(self) -> None:
+        """Compact all column families again."""
+        if self.damaged:
+            self.damaged.clear()
+            self._set_compactions()
+
     def _set_compactions(self) -> None:
         self.make_room_to_sync(FILES_BYTES)
         for cf, family in self._families.items():

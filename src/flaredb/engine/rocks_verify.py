@@ -5,14 +5,13 @@ from __future__ import annotations
 import tempfile
 from collections.abc import Iterator
 from contextlib import suppress
-from functools import partial
 from pathlib import Path
 
 import rocksdict as rd
 
 from flaredb.engine.base import EngineError
 from flaredb.engine.rocks_errors import is_lack_of_resources
-from flaredb.engine.rocks_log import BLOCK_BYTES, encode_records, has_bad_fragment
+from flaredb.engine.rocks_log import Ending, encode_records, scan_log
 from flaredb.engine.rocks_manifest import only_table
 from flaredb.engine.rocks_tables import Table
 
@@ -39,9 +38,9 @@ def damage_of_table(directory: str, table: Table) -> str:
 def damage_of_logs(directory: str) -> Iterator[str]:
     """What is wrong with the write-ahead logs and the MANIFEST, which may be growing. Errors: OSError."""
     for path in (*Path(directory).glob("[0-9]*[0-9].log"), *Path(directory).glob("MANIFEST-*")):
-        with suppress(FileNotFoundError), path.open("rb") as file:
-            if has_bad_fragment(iter(partial(file.read, BLOCK_BYTES), b"")):
-                yield f"{path.name} has a damaged record"
+        with suppress(FileNotFoundError):
+            if (scan := scan_log(path)).ending in (Ending.TORN, Ending.DAMAGED):
+                yield f"{path.name} {scan.flaw}"
 
 
 def _read_all(home: str) -> None:

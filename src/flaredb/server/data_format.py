@@ -13,6 +13,7 @@ from pathlib import Path
 from flaredb import __version__
 from flaredb.engine.ballast import make_room_to_start
 from flaredb.engine.rocks_errors import make_private, raise_open_error
+from flaredb.engine.rocks_mark import DataLost, reading
 from flaredb.model.errors import ConfigError
 from flaredb.model.features import Feature
 from flaredb.wire.records import StateCorrupted
@@ -37,9 +38,12 @@ def check_format(directory: str | os.PathLike[str]) -> int:
     """Return a directory's format. Errors: ConfigError for that of a newer version; StateCorrupted; EngineError."""
     path = Path(directory, VERSION_FILE)
     try:
-        text = path.read_text(encoding="utf-8", errors="replace")
+        with reading(VERSION_FILE):
+            text = path.read_text(encoding="utf-8", errors="replace")
     except FileNotFoundError:
         return 1
+    except DataLost as error:
+        raise StateCorrupted(f"{directory}: stored data is damaged: {error}") from error
     except OSError as error:
         raise_open_error(os.fspath(directory), error)
     content = _CONTENT.fullmatch(text)

@@ -12,7 +12,8 @@ long one. If one hangs on the event loop, only the thread can still act: it repo
 
 A sync for which the disk has no room is not begun, because it would fail. It waits, like one on a disk that hangs.
 
-The engine marks only some of its syncs (engine/rocks_mark.py). So when writes pause, one more sync marks the last ones.
+The thread marks a sync (engine/rocks_mark.py) after it has reported it, to spare the writes one more wait for the
+interpreter lock. When writes pause, one more sync sends the last mark to the disk.
 """
 
 from __future__ import annotations
@@ -23,9 +24,10 @@ from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from queue import Empty, SimpleQueue
-from threading import Thread
+from threading import Thread, get_ident
 
 from flaredb.engine.base import CF_META, Engine, EngineError
+from flaredb.engine.rocks import RocksEngine
 from flaredb.engine.rocks_mark import MARK_EVERY_S
 from flaredb.model.keys import PROBE_KEY
 from flaredb.model.limits import KIB
@@ -205,6 +207,9 @@ class Syncer:
 
     def _serve(self) -> None:
         """Body of the thread. Results are dropped if the event loop is closed."""
+        rocks = self._engine if isinstance(self._engine, RocksEngine) else None
+        if rocks is not None:
+            rocks.marking_thread = get_ident()
         while (order := self._next_order()) is not None:
             error: Exception | None = None
             try:
@@ -213,6 +218,9 @@ class Syncer:
                 error = trouble
             with suppress(RuntimeError):
                 self._loop.call_soon_threadsafe(self._finish, error, *order)
+            if rocks is not None:
+                with suppress(EngineError):  # the engine's next call raises it again
+                    rocks.mark_synced()
 
     def _next_order(self) -> tuple[int, Done] | None:
         """Wait for an order, and watch the event loop meanwhile. It counts looks, so a pause is no hang."""
