@@ -11,7 +11,7 @@ STATE = {
     "": "config footprints messages parked rows scan_queue settings",
     "expiry": "rows timekeeping",
     "health": "findings links readiness space speed stuck",
-    "hibernation": "hibernated idleness schedule store_liveness",
+    "hibernation": "hibernated idleness schedule store_liveness suspects",
     "index": "change_index",
     "placement": "cuts heartbeat load reports routes samples",
     "ranges": "cutters expected split_check split_keys",

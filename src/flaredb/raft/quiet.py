@@ -111,7 +111,7 @@ def resume(r: Raft, missed_ticks: int, silent: Container[int] = ()) -> None:
     """
     if r.state is not StateRole.Leader:
         r.ticks += missed_ticks
-        r.election_elapsed = missed_ticks
+        r.election_elapsed += missed_ticks
         r.ticks_since_leader += missed_ticks
         return
     r.ticks += missed_ticks

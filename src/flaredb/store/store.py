@@ -38,6 +38,7 @@ from flaredb.store.hibernation.sleep import (
     wake_affected,
     wake_all,
 )
+from flaredb.store.hibernation.store_beats import send_beats
 from flaredb.store.index.backfill import find_unindexed
 from flaredb.store.messages import (
     FULL,
@@ -488,11 +489,7 @@ class Store(StoreState):
         self._ticks_to_beat -= 1
         if self._ticks_to_beat <= 0:
             self._ticks_to_beat = self.config.raftstore.raft_heartbeat_ticks
-            for beat in self.liveness.beats(self.store_id, self.now_ms):
-                self.speed.tell(beat)
-                self.space.tell(beat)
-                self.time.tell(self.outbox, beat.to_store)
-                self.outbox.put(beat)
+            send_beats(self)
         report_hibernated(self)
         check_membership(self)
 
@@ -500,6 +497,7 @@ class Store(StoreState):
         self.space.tick()
         if self.space.is_full != self._was_full:
             self._was_full, self._ticks_to_beat = self.space.is_full, 0
+            self.liveness.monitor_all()
             event, level = (FULL, "WARNING") if self._was_full else (NOT_FULL, "INFO")
             self.note(event, level, size_bytes=self.space.disk.available_bytes, limit=self.space.disk.reserve_bytes)
 

@@ -55,9 +55,9 @@ class Beat(_Compact):
     is read, and most receivers do not need it.
 
     Region 0 marks a heartbeat of a store itself. It reuses the fields: ``term`` is a random number that the sender drew
-    at its start, ``index``, ``commit`` and ``version`` are clock readings (store/hibernation/store_liveness.py).
-    ``conf_ver`` and ``hibernate`` say how slow its disk is (store/health/speed.py), ``is_answer`` that it is full
-    (store/health/space.py).
+    at its start, ``index``, ``commit`` and ``version`` are clock readings, and ``from_peer`` says whether it asks for
+    heartbeats (store/hibernation/store_liveness.py). ``conf_ver`` and ``hibernate`` say how slow its disk is
+    (store/health/speed.py), ``is_answer`` that it is full (store/health/space.py).
     """
 
     region_id: Annotated[RegionId, _COUNT]

@@ -79,6 +79,19 @@ async def test_a_second_process_of_a_connected_store_is_refused(
     second.close()
 
 
+@pytest.mark.parametrize(("missed_ms", "is_refused"), [(0, True), (5_000, False), (None, False)])
+async def test_a_quiet_process_keeps_its_place_until_it_is_missed(monkeypatch, missed_ms, is_refused) -> None:
+    monkeypatch.setattr("flaredb.server.peers.server._Inbound.silent_seconds", lambda _self: 60)
+    server = PeerServer("127.0.0.1", 0, CLUSTER, TWO, lambda *_: None, missed_ms=lambda _store_id: missed_ms)
+    server.start()
+    _, first = await greet(server, StoreProcess(4, 11))
+    refusal, second = await greet(server, StoreProcess(5, 22))
+    first.close()
+    second.close()
+    await server.stop()
+    assert bool(refusal) is is_refused
+
+
 def hello(generation: int, token: int) -> Hello:
     return Hello(CLUSTER, ONE, TWO, process=StoreProcess(generation, token))
 

@@ -9,6 +9,7 @@ import pytest
 from flaredb.model.limits import KIB, MIB
 from flaredb.raft.types import MessageType
 from flaredb.wire.peer_stream import FrameKind
+from tests.patience import HANG_S
 from tests.server.peers.test_link import TWO, Net, eventually
 from tests.wire.test_send_queue import message
 
@@ -74,9 +75,9 @@ class Rig(Net):
         self.out.send(TWO, [envelope])
         await eventually(lambda: self.has(envelope.region_id))
 
-    async def look(self):
+    async def look(self, echo=0):
         """One look. The timer of the next one is hours away, so round trips add nothing to the patience."""
-        self.out.watch(lambda _store_id: 0, 100_000_000, self.measured.append)
+        self.out.watch(lambda _store_id: echo, 100_000_000, self.measured.append)
         for _ in range(5):
             await asyncio.sleep(0.001)
 
@@ -124,6 +125,23 @@ async def test_a_dead_data_connection_is_replaced_within_an_election_timeout_and
     assert rig.unreached == [TWO]
     await rig.deliver(message(2, b"again"))
     assert rig.hellos == [FrameKind.HELLO, FrameKind.DATA_HELLO, FrameKind.DATA_HELLO]
+
+
+async def test_a_link_to_a_quiet_store_is_pinged_only_after_it_was_used(rig):
+    await rig.start()
+    async with asyncio.timeout(HANG_S):
+        while rig.out.in_use:
+            await rig.look(None)
+    before = [left for (left,) in rig.allowed.values()]
+    for _ in range(10):
+        await rig.look(None)
+    assert [left for (left,) in rig.allowed.values()] == before
+    assert list(rig.measured[-1].round_trips_ms) == [TWO]
+    rig.allow(0)
+    rig.out.send(TWO, [message(2, b"lost")])
+    for _ in range(6):
+        await rig.look(None)
+    assert rig.unreached == [TWO]
 
 
 async def test_a_dead_control_connection_is_replaced_without_a_loss_of_appends(rig):

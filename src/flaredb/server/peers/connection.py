@@ -16,6 +16,7 @@ from flaredb.wire.peer_stream import FrameKind, FrameReader, encode_frame
 from flaredb.wire.send_queue import PIECE_BYTES
 
 ROUND_TRIPS_KEPT = 8
+JITTER_MS = 100
 
 
 class PeerConnection(asyncio.Protocol):
@@ -33,6 +34,8 @@ class PeerConnection(asyncio.Protocol):
         self._is_welcomed = False
         self._pings_s: deque[float] = deque()
         """When the pings were sent that have no response yet."""
+        self._has_written = False
+        """Since the last ping."""
         self.is_writable = False
         self.is_extended = False
         """The other store knows data connections, pieces and pings."""
@@ -54,6 +57,7 @@ class PeerConnection(asyncio.Protocol):
 
     def write(self, frames: bytes | bytearray) -> None:
         """Send without waiting, unless the connection is closing."""
+        self._has_written = True
         if self.transport.is_closing():
             self.is_writable = False
         else:
@@ -64,11 +68,19 @@ class PeerConnection(asyncio.Protocol):
         """True while a ping has no response."""
         return bool(self._pings_s)
 
+    @property
+    def is_in_doubt(self) -> bool:
+        """True until pings have confirmed all that was written, and that the round trip has not become longer."""
+        trips_ms = self.round_trips_ms
+        is_measured = len(trips_ms) == ROUND_TRIPS_KEPT and trips_ms[-1] <= min(trips_ms) + JITTER_MS
+        return self._has_written or self.awaits_pong or not is_measured
+
     def ping(self, padding_bytes: int = 0) -> None:
         """Ask for a response, if the other store knows pings."""
         if self.is_extended:
             self._pings_s.append(self._loop.time())
             self.write(encode_frame(FrameKind.PING, bytes(padding_bytes)))
+            self._has_written = False
 
     def abort(self) -> None:
         """Close at once; what is unsent is lost."""

@@ -24,7 +24,7 @@ class KnownProcesses:
     def refusal(self, hello: Hello, silent_seconds: float | None) -> str | None:
         """Return why the process must not connect; None if it may.
 
-        ``silent_seconds`` is the time since the last bytes on the store's open connection; None if there is none.
+        ``silent_seconds`` is how long bytes have been missed on the store's open connection; None if there is none.
         """
         said, latest = hello.process, self._latest.get(hello.from_store, NO_PROCESS)
         if said == NO_PROCESS:

@@ -102,6 +102,8 @@ class PeerLinks:
         self._peer_address = peer_address
         self.what = what
         self._links: dict[StoreId, _Link] = {}
+        self.in_use: dict[StoreId, _Link] = {}
+        """The links that ``watch`` looks at. The others cost nothing until they send or fail."""
         self._stopped = False
         self._measured = LinksMeasured({}, ())
         self._watch_timer: asyncio.TimerHandle | None = None
@@ -114,9 +116,17 @@ class PeerLinks:
         loop = asyncio.get_running_loop()
         self._watch_timer = loop.call_later(look_ms / 1000, self.watch, echo_of, election_ms, report)
         sending: list[tuple[StoreId, RegionId]] = []
-        for store_id, link in self._links.items():
-            sending += [(store_id, region_id) for region_id in link.look(echo_of(store_id), look_ms)]
-        measured = LinksMeasured({key: int(each) for key, each in self.round_trips_ms().items()}, tuple(sending))
+        round_trips_ms = dict(self._measured.round_trips_ms)
+        for store_id, link in list(self.in_use.items()):
+            echo = echo_of(store_id)
+            sending += [(store_id, region_id) for region_id in link.look(echo, look_ms)]
+            if (control := link.control.connection) is not None and control.is_extended:
+                round_trips_ms[store_id] = int(min(control.round_trips_ms))
+            else:
+                round_trips_ms.pop(store_id, None)
+            if echo is None and link.is_at_rest:
+                del self.in_use[store_id]
+        measured = LinksMeasured(round_trips_ms, tuple(sending))
         if sending or measured != self._measured:
             self._measured = measured
             report(measured)
@@ -201,6 +211,7 @@ class _Link:
     # ------------------------------------------------ sending
 
     def send(self, envelopes: list[RaftEnvelope]) -> None:
+        self._links.in_use[self._to_store] = self
         control, appends = self.control.connection, self._appends.connection
         if control is None and appends is None:
             self._keep_first(envelopes)
@@ -279,10 +290,18 @@ class _Link:
 
     # ------------------------------------------------ watching
 
+    @property
+    def is_at_rest(self) -> bool:
+        """True if nothing is being sent, confirmed or connected."""
+        return not self._queue.size_bytes and not any(
+            channel.dialling or (channel.connection and channel.connection.is_in_doubt)
+            for channel in (self.control, self._data)
+        )
+
     def look(self, echo: int | None, look_ms: float) -> tuple[RegionId, ...]:
         """Close what is silent. Returns the regions that wait for a connection that delivers.
 
-        ``echo`` changes whenever the other store confirms a heartbeat; None if it shares no region with this one.
+        ``echo`` changes whenever the other store confirms a heartbeat; None if it is sent none regularly.
         """
         self._looks += 1
         control, data = self.control.connection, self._data.connection
@@ -315,7 +334,8 @@ class _Link:
         if connection is None:
             return
         if connection.is_extended:
-            if self._looks % 2 and not connection.awaits_pong and (echo is not None or self._queue.size_bytes):
+            is_wanted = echo is not None or self._queue.size_bytes or connection.is_in_doubt
+            if self._looks % 2 and is_wanted and not connection.awaits_pong:
                 is_on_trial = channel is self._data and channel.failures >= DATA_FAILURES_MAX
                 connection.ping(PIECE_BYTES if is_on_trial else 0)
             echo = connection.receipts if connection.awaits_pong else None
@@ -405,6 +425,7 @@ class _Link:
             self._failed(channel, str(connection.end))
 
     def _failed(self, channel: _Channel, reason: str) -> None:
+        self._links.in_use[self._to_store] = self
         channel.failures += 1
         if reason != channel.last_failure and (channel is self.control or self._offers_data()):
             channel.last_failure = reason

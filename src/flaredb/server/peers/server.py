@@ -66,6 +66,7 @@ class PeerServer:
         counters: PeerCounters | None = None,
         connections: ConnectionLimits = ANY_CONNECTIONS,
         judge: Callable[[Hello], str | None] = lambda _hello: None,
+        missed_ms: Callable[[StoreId], int | None] = lambda _store_id: None,
         needed: Right = Right.STORE,
         hello_timeout_ms: int = HELLO_TIMEOUT_MS,
         setting: str = "server.peer-addr",
@@ -74,6 +75,7 @@ class PeerServer:
 
         ``on_address`` is called with the peer address of each store that connects. ``judge`` returns why a connection
         is refused, or None. ``needed`` is the right to send messages. ``setting`` has the address.
+        ``missed_ms``: for how long a store has been missed, if it does not have to send all the time.
         """
         self.needed = needed
         self.cluster_id = cluster_id
@@ -94,6 +96,7 @@ class PeerServer:
         """By store, and by the kind of their hello."""
         self._processes = KnownProcesses()
         self._judge = judge
+        self._missed_ms = missed_ms
         self._emptied = asyncio.Event()
 
     @property
@@ -128,8 +131,10 @@ class PeerServer:
         refusal = hello.refusal(self.cluster_id, self.store_id) or self._judge(hello)
         if refusal is not None:
             return refusal
-        streams = self._streams.get(hello.from_store, {}).values()
-        return self._processes.refusal(hello, min((stream.silent_seconds() for stream in streams), default=None))
+        silences = [stream.silent_seconds() for stream in self._streams.get(hello.from_store, {}).values()]
+        if silences and (missed_ms := self._missed_ms(hello.from_store)) is not None:
+            silences.append(missed_ms / 1000)
+        return self._processes.refusal(hello, min(silences, default=None))
 
     def settle(self, connection: _Inbound, from_store: StoreId, kind: int) -> None:
         """Add a connection of ``from_store``. Close its previous one of that kind, and any of another process."""

@@ -308,6 +308,7 @@ class StoreNode:
             self._on_envelopes,
             on_snapshot=self._snapshots.receiver.accept,
             on_address=self._addresses.heard,
+            missed_ms=self.loop.store.liveness.missed_ms,
             process=self._generation.process,
             counters=self.counters.peers,
             connections=self._connection_limits("peer", PEER_CONNECTIONS_MAX, "a fixed limit"),

@@ -194,6 +194,8 @@ def wake_affected(store: StoreState) -> None:
     a store may lead thousands of regions.
     """
     changed = set(store.liveness.take_changes())
+    if changed and store.liveness.has_many:
+        _count_earlier_silence(store, changed)
     if changed and len(store.awake) < len(store.peers):
         for region_id, replica in store.peers.items():
             if _depends_on(replica, changed):
@@ -201,6 +203,16 @@ def wake_affected(store: StoreState) -> None:
     for region_id in store.hibernation.take_wakes():
         if region_id in store.peers:
             wake(store, store.peers[region_id])
+
+
+def _count_earlier_silence(store: StoreState, stores: set[StoreId]) -> None:
+    """A follower that woke before its leader's store was suspected has counted only the ticks since then."""
+    for peer in store.awake.values():
+        leader_store = peer.contacts.store_of.get(peer.node.leader_id)
+        if leader_store in stores:
+            uncounted = store.liveness.silent_ticks(leader_store) - peer.node.ticks_since_leader - 1  # its tick follows
+            if uncounted > 0:
+                peer.node.resume(uncounted)
 
 
 def _depends_on(replica: Peer | Hibernated, stores: set[StoreId]) -> bool:
@@ -225,7 +237,7 @@ def update_partners(store: StoreState) -> None:
     """Find the stores that share a region with this one, if members have changed."""
     partners = store.replicas.take_member_stores()
     if partners is not None:
-        store.liveness.set_partners(partners - {store.store_id})
+        store.liveness.set_partners(partners - {store.store_id}, (each.region for each in store.peers.values()))
         store.time.clock.expect("peer", partners - {store.store_id})
 
 

@@ -1,10 +1,14 @@
 """Which other stores are alive, as seen from here.
 
-Replicas that hibernate send nothing, so none would notice that their leader is gone. Therefore each store sends a
-heartbeat of its own (a Beat of region 0) to every store that it shares a region with, once per heartbeat interval,
-whatever the number of regions. Any other message from a store shows that it is alive, too. Silence is counted in
-the ticks of this store, like election timeouts: after a pause of this process, waiting messages are read before any
-store is taken for dead.
+Replicas that hibernate send nothing, so none would notice that their leader is gone. Therefore *partners*, stores that
+share a region, *monitor* each other: they exchange a heartbeat of their own (a Beat of region 0) once per heartbeat
+interval, for as long as either of them asks for it. Any other message from a store shows that it is alive, too. Silence
+is counted in the ticks of this store, like election timeouts: after a pause of this process, waiting messages are read
+before any store is taken for dead.
+
+A store with many partners asks only a few of them all the time. The others are *quiet*, and count as alive. If a
+monitored partner is late, both ends of that link become *suspects*, which every store passes on to its partners. All
+partners of a suspect monitor it, and count its silence from when it was first missed (docs/adr/0017).
 
 A store may get heartbeats from one that it shares no region with as far as it knows, because its replica has not been
 created yet. It answers for a while, so that neither it nor its connection is taken for dead.
@@ -19,13 +23,33 @@ when that came.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections import deque
+from collections.abc import Callable, Iterable
 from dataclasses import field
+from itertools import filterfalse, islice
+from random import Random
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import PeerId, RegionId, StoreId
+from flaredb.model.region import Region
+from flaredb.store.hibernation.suspects import Suspects
 from flaredb.store.reads.clock_watch import ClockWatch, Sample
+from flaredb.store.settings import RaftstoreConfig
 from flaredb.wire.envelopes import Beat
+
+FEW_PARTNERS = 4
+"""A store with no more than these monitors them all."""
+
+MONITORS = 2
+"""Partners that any other store asks for heartbeats all the time."""
+
+SUSPECT_MEMORY = 5
+SUSPECT_MONITORED = 7
+"""Election timeouts. A suspect is monitored for longer than it is remembered, because it is no news until then."""
+
+UNSTATED, ASKS_ALL, ASKS, ASKS_NOTHING = map(PeerId, range(4))
+"""``from_peer`` of a heartbeat: its sender is older than 0.7, and monitors all its partners; it has few, and does the
+same; it asks the receiver for heartbeats; it does not."""
 
 STRANGERS_MAX = 256
 """Stores answered at most that share no region with this one."""
@@ -37,6 +61,19 @@ NO_REGION = RegionId(0)
 @dataclass(slots=True)
 class _Partner:
     silent_ticks: int = 0
+    """Invariant: no more than have passed since ``heard_tick``, because followers' promises end by it; 0 if quiet."""
+
+    heard_tick: int = 0
+    sent_tick: int = 0
+    asked_until: int | None = None
+    """This store asks for heartbeats until a message comes at that tick or later. So a silent store is never quiet."""
+
+    grace_ticks: int = 0
+    """How much later than usual the next message may come without suspicion, because it takes a round trip."""
+
+    request: PeerId = ASKS_ALL
+    """What its last heartbeat said."""
+
     start_id: int = 0
     """0: not known yet."""
 
@@ -51,25 +88,59 @@ class _Partner:
 class StoreLiveness:
     """The stores that share a region with this one, and since when they are silent.
 
-    Invariant: ``_known`` holds exactly the partners of the last ``set_partners``.
+    Invariant: ``_known`` holds exactly the partners of the last ``set_partners``, and ``_monitored`` some of them.
     """
 
-    __slots__ = ("_changes", "_known", "_patience_ticks", "_start_id", "_started_ms", "_strangers")
-
-    def __init__(self, patience_ticks: int, start_id: int, now_ms: int) -> None:
-        """``patience_ticks``: a store is silent after so many without a message. ``start_id``: random, above 0."""
-        self._patience_ticks = patience_ticks
+    def __init__(
+        self, own_id: StoreId, config: RaftstoreConfig, start_id: int, now_ms: int, delay_ms: Callable[[StoreId], int]
+    ) -> None:
+        """``start_id``: random, above 0. ``delay_ms``: the allowance for a slow link to a store."""
+        self._own_id = own_id
+        self._tick_ms = config.raft_base_tick_interval_ms
+        self._beat_ticks = config.raft_heartbeat_ticks
+        self._patience_ticks = config.election_timeout_ticks_min
+        """A store is silent after so many without a message."""
+        self._late_ticks = self._patience_ticks // 2
         self._start_id = start_id
         self._started_ms = now_ms
+        self._delay_ms = delay_ms
+        self._tick = self._next_turn_tick = 0
         self._known: dict[StoreId, _Partner] = {}
+        self._monitored: dict[StoreId, _Partner] = {}
+        self._preferred: list[StoreId] = []
+        """All partners. The first that are not silent are this store's monitors."""
+        self._turns: deque[StoreId] = deque()
         self._strangers: dict[StoreId, _Partner] = {}
-        """Other stores that sent a heartbeat. They are answered until they are silent."""
+        """Other stores that ask for heartbeats. They are answered until they are silent."""
         self._changes: list[StoreId] = []
+        self.suspects = Suspects(SUSPECT_MEMORY * self._patience_ticks)
+        self.has_many = False
+        """True if partners may be quiet."""
 
-    def set_partners(self, store_ids: Iterable[StoreId]) -> None:
-        """Set the stores that share a region with this one."""
-        known = self._known
-        self._known = {store_id: known.get(store_id) or _Partner() for store_id in sorted(store_ids)}
+    def set_partners(self, store_ids: Iterable[StoreId], regions: Iterable[Region]) -> None:
+        """Set the stores that share one of ``regions`` with this one.
+
+        The monitors are members of one region, because placement keeps those from failing together.
+        """
+        known, tick = self._known, self._tick
+        self._known = {each: known.get(each) or _Partner(heard_tick=tick) for each in sorted(store_ids)}
+        if self.has_many:  # former partners must hear that this store asks for nothing more
+            self._strangers |= {each: _Partner() for each in self._monitored if each not in self._known}
+        self.has_many = len(self._known) > FEW_PARTNERS and self._late_ticks > 2 * self._beat_ticks
+        self._monitored = {
+            store_id: partner
+            for store_id, partner in self._known.items()
+            if store_id in self._monitored or store_id not in known or not self.has_many
+        }
+        if self.has_many:
+            shuffled = Random(self._start_id).sample(list(self._known), len(self._known))
+            chosen = max(regions, key=lambda each: (len(each.peers) > MONITORS, hash((self._start_id, each.id, 0))))
+            self._preferred = sorted(shuffled, key=lambda store_id: chosen.peer_on(store_id) is None)
+            self._turns = deque(each for each in dict.fromkeys((*self._turns, *shuffled)) if each in self._known)
+        for store_id in self._monitored:
+            self._ask(store_id, self._patience_ticks if store_id not in known else 0)
+
+    # ------------------------------------------------ what comes
 
     def heard(self, store_id: StoreId) -> None:
         """Note that a message came from a store."""
@@ -77,7 +148,8 @@ class StoreLiveness:
         if partner is not None:
             if partner.silent_ticks >= self._patience_ticks:
                 self._changes.append(store_id)
-            partner.silent_ticks = 0
+            partner.silent_ticks = partner.grace_ticks = 0
+            partner.heard_tick = self._tick
 
     def came_back(self, store_id: StoreId) -> None:
         """Note that a store works again which was never silent."""
@@ -87,15 +159,32 @@ class StoreLiveness:
         """Take a store's own heartbeat. True if its clock is now judged differently."""
         self.heard(beat.from_store)
         partner = self._known.get(beat.from_store)
-        if partner is None and len(self._strangers) < STRANGERS_MAX:
-            self._strangers[beat.from_store] = _Partner(beat_ms=beat.index, beat_came_ms=now_ms)
-        if partner is not None and partner.start_id != beat.term:
+        if partner is None:
+            if beat.from_peer != ASKS_NOTHING and len(self._strangers) < STRANGERS_MAX:
+                self._strangers[beat.from_store] = _Partner(beat_ms=beat.index, beat_came_ms=now_ms)
+            return False
+        if partner.start_id != beat.term:
             if partner.start_id:
                 self._changes.append(beat.from_store)
             partner.start_id = beat.term
             partner.beat_ms = 0
             partner.watch.restart()
-        return partner is not None and self._compare_clocks(partner, beat, now_ms)
+        is_judged_anew = self._compare_clocks(partner, beat, now_ms)
+        if beat.index == partner.beat_ms:
+            partner.request = beat.from_peer
+        if partner.watch.is_fast:
+            self._ask(beat.from_store, self._patience_ticks)
+        elif partner.request != ASKS_NOTHING:
+            self._monitored[beat.from_store] = partner
+        elif partner.asked_until is None and self.has_many:
+            self._monitored.pop(beat.from_store, None)
+        return is_judged_anew
+
+    def heard_suspects(self, suspects: dict[StoreId, int]) -> None:
+        """Take the suspects of another store. However old the news is, they get some time to respond."""
+        for store_id, missed_ticks in suspects.items():
+            if not self.suspects.is_known(store_id):
+                self._suspect(store_id, min(missed_ticks, self._late_ticks + self._beat_ticks))
 
     def _compare_clocks(self, partner: _Partner, beat: Beat, now_ms: int) -> bool:
         shown_ms, sent_ms, noted_ms = beat.index, beat.commit, beat.version
@@ -106,16 +195,94 @@ class StoreLiveness:
             return False  # it has not had a heartbeat since this store started
         return partner.watch.take(Sample(sent_ms, noted_ms, shown_ms, now_ms))
 
+    # ------------------------------------------------ who is monitored
+
+    def _ask(self, store_id: StoreId, ticks: int) -> _Partner:
+        """Monitor a partner for so many ticks, and then until it is heard."""
+        partner = self._known[store_id]
+        if store_id not in self._monitored:
+            self._monitored[store_id] = partner
+            partner.grace_ticks = self._delay_ms(store_id) // self._tick_ms
+        partner.asked_until = max(partner.asked_until or 0, self._tick + ticks)
+        return partner
+
+    def _suspect(self, store_id: StoreId, missed_ticks: int) -> None:
+        self.suspects.add(store_id, self._tick, missed_ticks)
+        for other in self._known if store_id == self._own_id else self._known.keys() & {store_id}:
+            partner = self._ask(other, SUSPECT_MONITORED * self._patience_ticks)
+            partner.silent_ticks = max(partner.silent_ticks, min(missed_ticks, self._tick - partner.heard_tick))
+
+    def monitor_all(self) -> None:
+        """Exchange heartbeats with all partners for an election timeout: this store has news, or needs some."""
+        for store_id in self._known:
+            self._ask(store_id, self._patience_ticks)
+
+    def note_sending(self, store_id: StoreId, is_append: bool) -> bool:
+        """Note that Raft messages go to a store. True if a heartbeat is to join them; rarely with appends, which take
+        another connection. A quiet store that has sent nothing lately is monitored until it does.
+        """
+        partner = self._known.get(store_id)
+        if partner is None or store_id in self._monitored:
+            return False
+        if self._tick - partner.heard_tick > self._late_ticks:
+            self._ask(store_id, 0)
+            return True
+        return self._tick - partner.sent_tick >= (self._late_ticks if is_append else self._beat_ticks)
+
+    def take_receivers(self) -> list[StoreId]:
+        """The stores that get a heartbeat in this interval. For some it is the last, which tells them so."""
+        if self.has_many:
+            self._ask_regulars()
+        receivers = list(dict.fromkeys((*self._monitored, *self._strangers)))
+        for store_id, partner in list(self._monitored.items()) if self.has_many else ():
+            if partner.asked_until is not None and partner.asked_until <= partner.heard_tick:
+                partner.asked_until = None
+                if partner.request == ASKS_NOTHING:
+                    partner.silent_ticks = 0
+                    del self._monitored[store_id]
+        return receivers
+
+    def _ask_regulars(self) -> None:
+        """Ask the monitors, and one more partner in turn, which finds a failed link that nothing uses."""
+        if any(partner.request == UNSTATED for partner in self._monitored.values()):
+            self.monitor_all()  # older stores pass no suspects on
+        for store_id in islice(filterfalse(self.is_silent, self._preferred), MONITORS):
+            self._ask(store_id, self._beat_ticks)
+        if self._tick >= self._next_turn_tick:
+            self._next_turn_tick = self._tick + self._patience_ticks
+            self._turns.rotate()
+            self._ask(self._turns[0], 0)
+
     def tick(self) -> None:
-        """Count one tick of silence for every store."""
-        for store_id, partner in self._known.items():
+        """Count one tick of silence for every monitored store."""
+        self._tick += 1
+        self.suspects.expire(self._tick)
+        late = []
+        for store_id, partner in self._monitored.items():
             partner.silent_ticks += 1
             if partner.silent_ticks == self._patience_ticks:
                 self._changes.append(store_id)
+            is_late = partner.silent_ticks in (self._late_ticks + partner.grace_ticks, self._patience_ticks)
+            if is_late and (self.has_many or partner.request in (ASKS, ASKS_NOTHING)):
+                late.append(store_id)
+        for store_id in late:
+            if not self.suspects.is_known(store_id):
+                self._suspect(store_id, self._late_ticks)
+                self._suspect(self._own_id, self._late_ticks)
         for store_id, stranger in list(self._strangers.items()):
             stranger.silent_ticks += 1
             if stranger.silent_ticks >= self._patience_ticks:
                 del self._strangers[store_id]
+
+    # ------------------------------------------------ results
+
+    def take_suspects(self) -> dict[StoreId, int]:
+        """The suspects that all partners are to be told of now."""
+        return self.suspects.take_untold(self._tick)
+
+    def is_quiet(self, store_id: StoreId) -> bool:
+        """True for a partner of which no heartbeats are expected."""
+        return store_id not in self._monitored and store_id in self._known
 
     @property
     def has_changes(self) -> bool:
@@ -128,18 +295,23 @@ class StoreLiveness:
         return changes
 
     def silent_ticks(self, store_id: StoreId | None) -> int:
-        """How many ticks ago the last message came from a store; 0 for one that shares no region with this one."""
+        """For how many ticks a store has been missed; 0 for one that is not monitored."""
         partner = self._known.get(store_id) if store_id is not None else None
         return partner.silent_ticks if partner is not None else 0
 
+    def missed_ms(self, store_id: StoreId) -> int | None:
+        """The same as a time, for a partner that may be quiet; None for any other store."""
+        return self.silent_ticks(store_id) * self._tick_ms if self.has_many and store_id in self._known else None
+
     def echo_ms(self, store_id: StoreId) -> int | None:
-        """When the last heartbeat was sent that a store has confirmed; None if it shares no region with this one."""
-        partner = self._known.get(store_id)
+        """When the last heartbeat was sent that a store has confirmed; None if it is not monitored."""
+        partner = self._monitored.get(store_id)
         return partner.echo_ms if partner is not None else None
 
     def silent_for(self, ticks: int) -> tuple[StoreId, ...]:
-        """The stores that have sent nothing for so many ticks."""
-        return tuple(store_id for store_id, partner in self._known.items() if partner.silent_ticks >= ticks)
+        """The stores that have been missed for so many ticks; all partners for 0."""
+        partners = self._monitored if ticks else self._known
+        return tuple(sorted(store_id for store_id, partner in partners.items() if partner.silent_ticks >= ticks))
 
     def is_silent(self, store_id: StoreId | None) -> bool:
         """True for a store that is probably down or cut off."""
@@ -154,16 +326,14 @@ class StoreLiveness:
         """Stores whose clocks run faster than leases allow, compared with this one's. Silent stores grant no leases."""
         return [
             store_id
-            for store_id, partner in self._known.items()
+            for store_id, partner in self._monitored.items()
             if partner.watch.is_fast and partner.silent_ticks < self._patience_ticks
         ]
 
-    def beats(self, own_id: StoreId, now_ms: int) -> list[Beat]:
-        """This store's own heartbeats, one for each store that expects one."""
-        return [self._beat(own_id, store_id, now_ms) for store_id in dict.fromkeys((*self._known, *self._strangers))]
-
-    def _beat(self, own_id: StoreId, store_id: StoreId, now_ms: int) -> Beat:
+    def beat(self, store_id: StoreId, now_ms: int) -> Beat:
+        """This store's own heartbeat for a partner or a stranger."""
         partner = self._known.get(store_id) or self._strangers[store_id]
-        theirs_ms, came_ms = partner.beat_ms, partner.beat_came_ms
-        nobody = PeerId(0)
-        return Beat(NO_REGION, nobody, own_id, nobody, store_id, 0, came_ms, False, self._start_id, now_ms, theirs_ms)
+        partner.sent_tick = self._tick
+        request = ASKS_NOTHING if partner.asked_until is None else ASKS if self.has_many else ASKS_ALL
+        address = (NO_REGION, request, self._own_id, PeerId(0), store_id)
+        return Beat(*address, 0, partner.beat_came_ms, False, self._start_id, now_ms, partner.beat_ms)

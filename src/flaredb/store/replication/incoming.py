@@ -11,10 +11,10 @@ from flaredb.raft import Message, MessageType, RaftError, SnapshotStatus
 from flaredb.store.health.slow_disks import steps_aside
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.hibernation.sleep import accept_hibernate, is_known_to, on_accepted, on_awake, respond, wake
+from flaredb.store.hibernation.store_beats import take_store_beat
 from flaredb.store.hibernation.store_liveness import NO_REGION
 from flaredb.store.messages import SnapshotReceived, SnapshotSent
 from flaredb.store.ranges.piece_sizes import hear_pieces
-from flaredb.store.reads.lease_trust import update_lease_trust
 from flaredb.store.replicas.lifecycle import empty_region, empty_replica, merged_into, read_tombstone
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.replicas.removal import (
@@ -38,6 +38,7 @@ from flaredb.store.writes.full_disks import drops_append
 from flaredb.wire.envelopes import Beat, Flat, RaftEnvelope
 from flaredb.wire.records import StateCorrupted
 from flaredb.wire.states import decode_region
+from flaredb.wire.suspects import suspects_in
 
 CONTRADICTION = "raft message contradicts what is stored here"
 """Event name of the log line. In the simulator no store misbehaves, so there it is a failure."""
@@ -57,16 +58,14 @@ def take_envelope(store: StoreState, envelope: RaftEnvelope) -> None:
         envelope = envelope.expanded()
     elif type(envelope) is Beat:
         if envelope.region_id == NO_REGION:
-            store.space.hear(envelope)
-            if store.speed.hear(envelope):
-                store.liveness.came_back(envelope.from_store)
-            if store.liveness.heard_beat(envelope, store.now_ms):
-                update_lease_trust(store)
+            take_store_beat(store, envelope)
             return
         if _take_beat(store, envelope):
             return
     if envelope.region_id == NO_REGION:
-        if not store.time.hear(envelope):
+        if (suspects := suspects_in(envelope)) is not None:
+            store.liveness.heard_suspects(suspects)
+        elif not store.time.hear(envelope):
             on_waits(store, envelope)
         return
     if envelope.is_tombstone:

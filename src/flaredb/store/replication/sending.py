@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from flaredb.store.hibernation.store_beats import join_messages, tell_suspects
 from flaredb.store.messages import SendRaft
 from flaredb.store.state import StoreState
 from flaredb.store.writes.full_disks import withhold_commits, withhold_responses
@@ -9,6 +10,8 @@ from flaredb.store.writes.full_disks import withhold_commits, withhold_responses
 
 def send_outbox(store: StoreState) -> None:
     """Add all messages and snapshots to the result of the step."""
+    if store.liveness.suspects.untold:
+        tell_suspects(store)
     if store.outbox.by_store:
         _send_messages(store)
     if store.outbox.snapshots:
@@ -22,6 +25,8 @@ def _send_messages(store: StoreState) -> None:
         withhold_commits(store)
     if store.space.muted:
         withhold_responses(store)
+    if store.liveness.has_many:
+        join_messages(store)
     for store_id, envelopes in store.outbox.take_messages().items():
         if envelopes:
             store.emit(SendRaft(store_id, envelopes))

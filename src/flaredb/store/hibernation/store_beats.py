@@ -1,0 +1,57 @@
+"""Sends and takes the heartbeats of stores, with all that they carry. store_liveness.py says who gets them."""
+
+from __future__ import annotations
+
+from flaredb.model.ids import StoreId
+from flaredb.store.health.speed import LONG_WAIT
+from flaredb.store.reads.lease_trust import update_lease_trust
+from flaredb.store.state import StoreState
+from flaredb.wire.envelopes import Beat, Flat
+from flaredb.wire.suspects import suspects_envelope
+
+
+def send_beats(store: StoreState) -> None:
+    """Send the heartbeats of one interval. All partners need them if the disk is slow, or the time is in doubt."""
+    speed = store.speed
+    if speed.own.is_slow or speed.own.lag_ms >= LONG_WAIT * speed.election_ms or not store.time.is_known:
+        store.liveness.monitor_all()
+    for other in store.liveness.take_receivers():
+        store.time.tell(store.outbox, other)
+        _send_beat(store, other)
+
+
+def take_store_beat(store: StoreState, beat: Beat) -> None:
+    """Take the heartbeat of another store. One that begins to monitor this store gets a response at once."""
+    liveness, other = store.liveness, beat.from_store
+    was_quiet = liveness.is_quiet(other)
+    store.space.hear(beat)
+    if store.speed.hear(beat):
+        liveness.came_back(other)
+    if liveness.heard_beat(beat, store.now_ms):
+        update_lease_trust(store)
+    if was_quiet and not liveness.is_quiet(other):
+        store.time.tell(store.outbox, other)
+        _send_beat(store, other)
+
+
+def join_messages(store: StoreState) -> None:
+    """Add heartbeats to the Raft messages for quiet partners: awake regions depend on their clocks and disks."""
+    for other, envelopes in store.outbox.by_store.items():
+        if envelopes and envelopes[0].region_id and store.liveness.note_sending(other, type(envelopes[-1]) is Flat):
+            _send_beat(store, other)
+
+
+def tell_suspects(store: StoreState) -> None:
+    """Pass new suspects on to all partners."""
+    if suspects := store.liveness.take_suspects():
+        for other in store.liveness.silent_for(0):
+            store.outbox.put(suspects_envelope(store.store_id, other, suspects))
+            if other in suspects or store.store_id in suspects:
+                _send_beat(store, other)
+
+
+def _send_beat(store: StoreState, other: StoreId) -> None:
+    beat = store.liveness.beat(other, store.now_ms)
+    store.speed.tell(beat)
+    store.space.tell(beat)
+    store.outbox.put(beat)
