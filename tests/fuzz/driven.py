@@ -16,6 +16,7 @@ class FakeCall:
     """Stands for a Stream whose client takes every answer at once."""
 
     is_paused = is_closed = False
+    description = ""
     unsent_bytes = 0
     remaining_s = 1.0
     caller = Caller()

@@ -211,6 +211,8 @@ class TxnRead:
     signed_ts: bytes = b""
     """The client's proof of how far PD's timestamps have got (signed_timestamps.py), if it has sent one."""
 
+    awaits_lock: bool = False
+
 
 @dataclass(slots=True)
 class TxnWrite:
@@ -292,6 +294,8 @@ class ClientConnection(Client, Protocol):
     """The connection that a request came from."""
 
     is_closed: bool
+    description: str
+    """Who the client is, for operators."""
 
 
 @dataclass(slots=True)

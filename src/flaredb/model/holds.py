@@ -1,4 +1,4 @@
-"""A hold: something that keeps garbage collection or the continuous backup behind."""
+"""A hold: something that keeps garbage collection, the continuous backup or other transactions behind."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 GC = "gc"
 BACKUP = "backup"
+LOCKS = "locks"
 
 
 class Cause(StrEnum):
@@ -20,6 +21,7 @@ class Cause(StrEnum):
     LOCK = "lock"
     BACKLOG = "backlog"
     ERROR = "error"
+    TRANSACTION = "transaction"
 
 
 CAUSES = {GC: (Cause.BARRIER, Cause.CLIENT, Cause.ERROR), BACKUP: (Cause.LOCK, Cause.BACKLOG, Cause.ERROR)}
@@ -29,7 +31,7 @@ class Hold(NamedTuple):
     """One hold, as PD's page /holds shows it."""
 
     work: str
-    """GC or BACKUP."""
+    """GC, BACKUP or LOCKS."""
 
     cause: str
     delay_s: float

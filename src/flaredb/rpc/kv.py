@@ -26,11 +26,13 @@ from flaredb.rpc.errors import RpcError, received_text, sent_text
 from flaredb.rpc.kv_outcomes import decoded, is_pd, is_refusal, late, outcome_of_status
 from flaredb.rpc.kv_settings import KvLinkSettings
 from flaredb.rpc.pulse import Pulse
+from flaredb.rpc.this_process import this_process
 from flaredb.rpc.watch_channels import WatchChannels, is_at_limit
 from flaredb.security.tls import NO_TLS, Tls
 from flaredb.wire.client_frames import SHORT_IDS, entry, frame, frame_of_one, read_frame
 from flaredb.wire.http2 import Status
 from flaredb.wire.link_metadata import link_metadata
+from flaredb.wire.process_metadata import holder_metadata
 from flaredb.wire.raw_client import RawMethod
 from flaredb.wire.response_chunks import ACCEPTS_CHUNKS, CHUNK_MARK, Downloads, cancellation
 from flaredb.wire.services import TIKV_METHODS
@@ -157,7 +159,7 @@ class KvLink:
         self, links: KvLinks, store_id: int, metadata: tuple[tuple[str, str], ...], *, is_silent: bool
     ) -> None:
         self.store_id = store_id
-        self._metadata = (*metadata, ACCEPTS_CHUNKS)
+        self._metadata = (*metadata, ACCEPTS_CHUNKS, *holder_metadata(this_process()))
         self._links = links
         self._settings = links.settings
         self._pending: deque[KvCall] = deque()

@@ -22,7 +22,17 @@ REFUSAL = (
 )
 
 
-_OPEN_AT_PD = ("ping", "version", "status", "members", "leader", "health", "min-resolved-ts", "rights/own")
+_OPEN_AT_PD = (
+    "ping",
+    "version",
+    "status",
+    "members",
+    "leader",
+    "health",
+    "min-resolved-ts",
+    "rights/own",
+    "contention",
+)
 OPEN_PAGES = frozenset(
     {"/metrics", "/status", "/ready", "/engine_type", *(f"/pd/api/v1/{name}" for name in _OPEN_AT_PD)}
 )

@@ -42,6 +42,7 @@ def cause_of(hold: Hold) -> str:
         Cause.BARRIER: f"{holder or f'the barrier {hold.name}'} needs old versions",
         Cause.CLIENT: f"{holder or 'a client'} has taken it over from PD",
         Cause.LOCK: f"{error}; it seems to be {holder}" if holder else error,
+        Cause.TRANSACTION: f"{holder or 'a client'} {hold.error}",
         Cause.BACKLOG: "it has a backlog of changes to copy, or its place is slow",
     }
     return printable(texts.get(hold.cause, error))

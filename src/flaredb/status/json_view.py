@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from dataclasses import asdict
 from typing import Any
 
+from flaredb.status.contention import contention_json
 from flaredb.status.facts import ClusterFacts, PdMemberFacts, StoreFacts
 from flaredb.status.failure_domains import Survival
 from flaredb.status.poller import View
@@ -56,12 +57,13 @@ def json_view(facts: ClusterFacts | None, verdict: Verdict) -> dict[str, Any]:
 
 
 def json_of_view(view: View) -> dict[str, Any]:
-    """The view in the form of ``flaredb status -o json``, plus each store's rates (or null) and the busiest clients."""
+    """The view in the form of ``flaredb status -o json``, plus stores' rates (or null), clients and contended keys."""
     found = json_view(view.facts, view.verdict)
     for store in found["stores"]:
         known = view.rates.get(store["id"])
         store["rates"] = None if known is None else rates_json(known)
     found["clients"] = [asdict(load) for load in view.clients]
+    found["contention"] = [contention_json(each) for each in view.contention]
     found["at"] = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(view.at_s))
     return found
 

@@ -5,9 +5,12 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 
+from flaredb.model.contention import KeyContention
 from flaredb.status.clients import ClientLoad, busiest_clients
+from flaredb.status.contention import SHOWN_MAX, contended_keys, contention_in
 from flaredb.status.facts import ClusterFacts
 from flaredb.status.gather import facts_of, held_regions, list_regions, list_stores, reaches, status_addresses
 from flaredb.status.pd_answers import (
@@ -45,6 +48,9 @@ class View:
     clients: tuple[ClientLoad, ...] = ()
     """The busiest first."""
 
+    contention: tuple[KeyContention, ...] = ()
+    """The most contended key first."""
+
 
 class Poller:
     """Collects the state of a cluster on each ``poll``. Not thread-safe."""
@@ -61,10 +67,14 @@ class Poller:
     def poll(self) -> View:
         """Ask PD and all stores once. It raises nothing: the view shows which of them do not answer."""
         failure = ""
+        own_keys: list[KeyContention] = []
         try:
             self._listed = list_stores(self._pd)
         except (PdUnreachable, PdRefused) as error:
             failure = str(error)
+            if isinstance(error, PdRefused) and error.status == 403:  # rights confine the viewer
+                with suppress(PdUnreachable, PdRefused):
+                    own_keys = [contention_in(each) for each in self._pd.get("/contention")]
         addresses = status_addresses(self._listed, self._pd.hosts)
         pages = ask_stores(addresses, "/metrics", self._pd.tls)
         found: dict[int, Rates] = {}
@@ -79,6 +89,7 @@ class Poller:
         self._samples = samples
         answering = {store_id: addresses[store_id] for store_id in samples}
         clients = busiest_clients(ask_stores(answering, "/clients", self._pd.tls).values())
+        contended = own_keys or contended_keys(ask_stores(answering, "/contention", self._pd.tls).values())
         if not failure:
             try:
                 began_s = time.monotonic()
@@ -91,7 +102,7 @@ class Poller:
             except (PdUnreachable, PdRefused) as error:
                 failure = str(error)
         verdict = judge(self._facts) if self._facts is not None and not failure else unreachable(failure)
-        return View(verdict, self._facts, found, self._regions, time.time(), clients)
+        return View(verdict, self._facts, found, self._regions, time.time(), clients, tuple(contended[:SHOWN_MAX]))
 
 
 class PollingThread:

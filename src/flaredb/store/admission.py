@@ -43,7 +43,7 @@ from flaredb.store.txn.waiting import expire_waits
 from flaredb.store.watches.gap_times import date_gaps
 from flaredb.store.writes.full_disks import check_space
 from flaredb.store.writes.write import check_room, collect_write
-from flaredb.txn.commands import TxnHeartBeat
+from flaredb.txn.commands import KvGet, TxnHeartBeat
 from flaredb.txn.issued import REQUIRED_TS, refuse_ahead
 
 
@@ -71,6 +71,8 @@ def take_request(store: StoreState, request: Request) -> None:
     if type(command) is not TxnRead and type(command) is not TxnWrite:
         admit(store, request)
     elif (answer := answer_by_version(store.features, command.command)) is not None:
+        if type(command.command) is KvGet and command.command.contention:
+            store.contention.add(command.command.contention, store.now_ms)
         store.answer(request, answer)
     elif _is_early(store, command):
         await_timestamp(store, request, store.pd_time.request())

@@ -15,14 +15,17 @@ from flaredb.status.words import ago
 
 @click.group(cls=CommonGroup, short_help="what delays garbage collection or the backup: show, end")
 def hold() -> None:
-    """What keeps garbage collection or the continuous backup behind, such as a client's snapshot or lock."""
+    """What delays garbage collection, the continuous backup or transactions, such as a client's snapshot or lock."""
 
 
 @hold.command("show")
 @pass_session
 def show_holds(session: Session) -> None:
-    """Show all holds, including those that delay nothing yet."""
-    found = session.pd.get("/holds")
+    """Show all holds, including those that delay nothing yet.
+
+    A transaction is listed as txn-START_TS once another has waited for its lock, or it has held one for some seconds.
+    """
+    found = session.pd.get("/holds?locks")
     table = Table([Column("name"), Column("holds"), Column("delay", True), Column("late"), Column("cause")])
     for each in decode_holds(found):
         late = "yes" if each.is_late else "no"

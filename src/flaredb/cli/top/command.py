@@ -35,7 +35,7 @@ POLLS_MAX = 3
 )
 @pass_session
 def top(session: Session, once: bool, sort: str, interval: float) -> int:
-    """Watch a cluster live: its health, each store's load, moving replicas, and the busiest clients and regions.
+    """Watch a cluster live: its health, each store's load, moves, contended keys, and the busiest clients and regions.
 
     A store's calls and bytes per second cover the last interval. A region's load is from its last report to PD.
 

@@ -12,6 +12,7 @@ from flaredb.cli.output import Column
 from flaredb.cli.output import Table as Rows
 from flaredb.cli.status.view import LEVEL_STYLES, size
 from flaredb.status.clients import printable
+from flaredb.status.contention import contention_json
 from flaredb.status.facts import StoreFacts
 from flaredb.status.json_view import json_of_view, rates_json
 from flaredb.status.pd_answers import (
@@ -32,6 +33,7 @@ FIXED_LINES = 14
 
 MOVES_MAX = 6
 CLIENTS_MAX = 5
+CONTENDED_MAX = 5
 REGIONS_MIN = 3
 
 StoreKey = Callable[[StoreFacts, Rates | None], float]
@@ -66,11 +68,17 @@ def frame(view: View, sort: str, height: int, width: int, keys: str = "") -> Ren
         if moves:
             parts += [_move_table(view, moves), Text()]
         room = height - FIXED_LINES - stores - (moves + 2 if moves else 0)
+        if view.contention:
+            contended = min(len(view.contention), CONTENDED_MAX, max((room - REGIONS_MIN - 4) // 2, 1))
+            parts += [_contention_table(view, contended, width), Text()]
+            room -= contended + 2
         if view.clients:
             clients = min(len(view.clients), CLIENTS_MAX, max(room - REGIONS_MIN - 2, 1))
             parts += [_client_table(view, clients), Text()]
             room -= clients + 2
         parts.append(_region_table(view, max(REGIONS_MIN, room)))
+    elif view.contention:
+        parts.append(_contention_table(view, max(height - FIXED_LINES, 1), width))
     if keys:
         parts.append(Text(keys, style="dim"))
     return Group(*parts)
@@ -200,6 +208,18 @@ def _client_table(view: View, most: int) -> Table:
             f"{load.waiting:,}",
             "yes" if load.limited else "",
         )
+    return table
+
+
+def _contention_table(view: View, most: int, width: int) -> Table:
+    from rich.text import Text
+
+    numbers = ("conflicts", "lock waits", "waited s")
+    table = _table([("contended key (5 min)", False), *((text, True) for text in numbers)])
+    table.columns[0].max_width = max(width - sum(len(text) + GAP for text in numbers) - GAP, 1)
+    for each in view.contention[:most]:
+        key = Text(contention_json(each)["key"])
+        table.add_row(key, f"{each.conflicts:,}", f"{each.lock_waits:,}", f"{each.waited_ms / 1000:,.2f}")
     return table
 
 

@@ -151,6 +151,9 @@ class TransactionError(ClientError):
     _is_range_protected = False
     """That lock protects a whole range, so its holder need not be changing ``key``."""
 
+    _is_counted = False
+    """A store has counted this conflict, or will be told of it (txn/contention.py)."""
+
     _is_overtaken = False
     """Its holder has got the key while this commit waited for an earlier one. Neither need have changed it."""
 

@@ -22,6 +22,7 @@ class SyncTxnCore(TxnCore):
     _finished = loop_local("_finished", dict)
     read_leases = loop_local("read_leases", dict)
     latches = loop_local("latches", lambda: None)
+    contention = loop_local("contention", lambda: None)
     is_keeping = loop_local("is_keeping", bool)
     barrier = loop_local("barrier", Barrier)
     commits = loop_local("commits", int)

@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import os
-import socket
-import sys
 from typing import Any
 
 from flaredb.client.core.steps import AskPd, AskTimestamp, AskTxnPd, AskTxnStore, Background, KeepVersions
+from flaredb.client.core.txn.contention import ContentionReports
 from flaredb.client.core.txn.keeping import keep_all, stop_keeping
 from flaredb.client.core.txn.local_latches import LocalLatches
 from flaredb.client.core.txn.releasing import release_all
@@ -24,6 +22,7 @@ from flaredb.model.pd_errors import PdRefused
 from flaredb.rpc.kv import KvLinks
 from flaredb.rpc.pd import PdClient
 from flaredb.rpc.pd_errors import not_sent
+from flaredb.rpc.this_process import this_process
 from flaredb.rpc.timestamps import Timestamps
 from flaredb.wire.raw_client import context_of
 from flaredb.wire.txn_client import encode_txn_request
@@ -44,6 +43,7 @@ class TxnPerformer:
         self._core.offset = lambda: pd.offset
         self._core.is_restored = lambda: pd.is_restored
         self._core.latches = LocalLatches(self._core.now_ms)
+        self._core.contention = self._contention = ContentionReports(self._core, driver.begin_background)
         self._lookups = _TxnLookups(pd, self._core, self._core.now_ms)
         self._tasks: set[asyncio.Task[None]] = set()
 
@@ -76,6 +76,7 @@ class TxnPerformer:
         """Wait a moment for commits, then end everything."""
         loop = asyncio.get_running_loop()
         deadline_s = loop.time() + CLOSE_WAIT_S
+        self._contention.flush()
         if self._driver.core.is_closing:
             self._give_up_open_ones()
         while (self._driver.unfinished or self._core.commits) and loop.time() < deadline_s:
@@ -95,7 +96,7 @@ class TxnPerformer:
 
     async def _keep_versions(self, step: KeepVersions, run: PlanRun) -> None:
         outcome: int | NotSent | Rejected
-        holder = step.purpose and f"{step.purpose} in {_this_process()}"
+        holder = step.purpose and f"{step.purpose} in {this_process()}"
         try:
             outcome = await self._pd.update_service_safe_point(step.reader, step.ttl_s, step.ts, holder)
         except FlareDBError as error:
@@ -121,10 +122,3 @@ class _TxnLookups(Lookups):
             if not key or plain_key_from(key) < step.key:
                 return [found]
         return []
-
-
-def _this_process() -> str:
-    """For operators, as in "report.py (pid 4711 on web-1)". Arguments are left out, because they may be secret."""
-    spec = getattr(sys.modules.get("__main__"), "__spec__", None)
-    program = spec.name.removesuffix(".__main__") if spec else os.path.basename(next(iter(sys.argv), ""))
-    return f"{'python' if program in ('', '-', '-c') else program} (pid {os.getpid()} on {socket.gethostname()})"

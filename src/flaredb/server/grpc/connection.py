@@ -67,6 +67,7 @@ class Connection(Sender):
         super().__init__(limits.turn_bytes_max, on_output, held or Held())
         self.limits = limits
         self.caller = NOBODY
+        self.description = ""
         self._receive_window = limits.connection_window_bytes
         self._uncredited_bytes = 0
         self._is_withheld = False

@@ -58,6 +58,7 @@ class Http2Protocol(asyncio.Protocol):
         self._transport: asyncio.Transport = transport  # type: ignore[assignment]
         self._transport.set_write_buffer_limits(high=self._limits.write_buffer_bytes_max)
         self.connection.caller = self._security.caller_of(transport)
+        self.connection.description = self.connection.caller.described()
         self._socket = transport.get_extra_info("socket")
         limit_unsent(self._socket)
         self._server.protocols.add(self)

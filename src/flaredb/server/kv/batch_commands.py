@@ -26,6 +26,7 @@ from flaredb.txn.doubts import InDoubt
 from flaredb.wire import lazy_context
 from flaredb.wire.encoded_bounds import ROUNDED_IDS
 from flaredb.wire.pb import tikvpb_pb2 as pb
+from flaredb.wire.process_metadata import holder_in
 from flaredb.wire.raw_calls import EMPTY_ENTRY, RawCall, frame, frame_entry
 from flaredb.wire.replies import member_tag, refusal
 from flaredb.wire.requests import Immediate, Route, WriteParts, WrongCluster
@@ -105,6 +106,8 @@ class BatchStream:
         self._request_ids: list[int] = []
         self._closed = False
         self._has_chunks = ACCEPTS_CHUNKS in stream.head.metadata
+        if said := holder_in(stream.head.metadata):
+            stream.connection.description = stream.connection.caller.described(said)
 
     # ------------------------------------------------------------ StreamHandler
 

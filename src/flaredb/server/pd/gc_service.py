@@ -96,9 +96,7 @@ class GcCalls:
 
 def holder_of(stream: Stream) -> str:
     """Describe the caller to operators: what it says of itself, the name in its certificate, and its address."""
-    caller, said = caller_of(stream), holder_in(stream.head.metadata)
-    certificate = f" with the certificate {caller.name}" if caller.name else ""
-    return f"{said or 'a client'} at {caller.host or 'this machine'}{certificate}"
+    return caller_of(stream).described(holder_in(stream.head.metadata))
 
 
 def _barrier_to_pb(barrier: m.GcBarrier, own: bytes) -> pdpb_pb2.GCBarrierInfo:

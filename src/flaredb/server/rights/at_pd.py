@@ -5,7 +5,7 @@ from __future__ import annotations
 from urllib.parse import quote
 
 from flaredb.engine.base import CF_DEFAULT
-from flaredb.model.grants import RIGHTS, Rights
+from flaredb.model.grants import RIGHTS, Access, Rights
 from flaredb.pd.cluster.gc import GC_WORKER
 from flaredb.pd.cluster.policies import UNSURE
 from flaredb.pd.cluster.state import POLICIES_KEY, POLICIES_UNSURE_KEY, RIVALS_KEY
@@ -55,6 +55,10 @@ class PdRights:
     def rights(self) -> Rights:
         """The rights in force."""
         return self._current().rights
+
+    def access_of(self, caller: Caller) -> Access | None:
+        """What a caller may do; None: everything."""
+        return self._current().access_of(caller)
 
     def refusal_of_page(self, caller: Caller, path: str) -> str:
         """Why a caller may not read an HTTP page about the whole cluster; "" if it may."""

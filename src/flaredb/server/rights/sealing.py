@@ -78,6 +78,8 @@ def without_foreign_keys(answer: Any, access: Access, secret: bytes) -> Any:
         return answer
 
     def lock_of(lock: LockInfo) -> LockInfo:
+        if lock.holder and not access.readable.has(b""):  # as for the pages that name other clients
+            lock = replace(lock, holder="")
         if is_within(lock, access.writable):
             return lock
         # A lock on a range is shown on its first key, which may lie before the keys that were asked for.

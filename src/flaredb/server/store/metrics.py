@@ -51,6 +51,7 @@ def store_metrics(
     store = loop.store
     peers = store.peers.values()
     reads, traffic = store.read_counts, store.traffic()
+    contended = store.contention.total
     for direction, keys, size in (
         ("read", traffic.keys_read, traffic.bytes_read),
         ("written", traffic.keys_written, traffic.bytes_written),
@@ -84,6 +85,9 @@ def store_metrics(
         counter(
             "flaredb_busy_total", "Requests refused with ServerIsBusy", _from_zero(BUSY, store.busy_counts), "full"
         ),
+        plain("flaredb_txn_conflicts_total", "counter", "Conflicts and deadlocks of transactions", contended.conflicts),
+        plain("flaredb_txn_lock_waits_total", "counter", "Waits for another transaction's lock", contended.lock_waits),
+        plain("flaredb_txn_lock_wait_seconds_total", "counter", "Time of waits for locks", contended.waited_ms / 1000),
         disk_stalled(store.speed.own.is_slow),
         plain(
             "flaredb_stuck_replicas",

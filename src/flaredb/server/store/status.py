@@ -11,6 +11,7 @@ from aiohttp import web
 
 from flaredb.model.errors import ConfigError
 from flaredb.model.keys import format_key
+from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.security.tls import NO_TLS, Tls
 from flaredb.server.browser_guard import guard
 from flaredb.server.door import NO_SECURITY, Security
@@ -19,6 +20,7 @@ from flaredb.server.observe import logs
 from flaredb.server.observe.prometheus import CONTENT_TYPE
 from flaredb.server.store.metrics import render_store_metrics
 from flaredb.server.store.status_port import Sources
+from flaredb.store.txn.holders import lock_holders
 
 ENGINE_TYPE = "raft-kv"
 """TiKV's name for one storage engine shared by all regions of a store."""
@@ -32,6 +34,7 @@ _LACKS = {
 
 BODY_BYTES_MAX = 4096
 CLIENTS_MAX = 50
+CONTENDED_MAX = 50
 _REGIONS_NAMED_MAX = 20
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
@@ -57,6 +60,8 @@ def make_app(
             web.get("/region/{id}", pages.region),
             web.get("/slow", pages.slow),
             web.get("/clients", pages.clients),
+            web.get("/contention", pages.contention),
+            web.get("/lock-holders", pages.holders),
             web.get("/engine_type", pages.engine_type),
             web.put("/log-level", pages.set_log_level),
         ]
@@ -114,6 +119,21 @@ class StatusPages:
     async def clients(self, _request: web.Request) -> web.Response:
         """The busiest clients of the last seconds."""
         return _json(self._sources.counters.clients.report(CLIENTS_MAX, asyncio.get_running_loop().time()))
+
+    async def contention(self, request: web.Request) -> web.Response:
+        """The most contended keys of the last minutes. With ?all every one that is remembered."""
+        store = self._sources.loop.store
+        keys = store.contention.recent(store.now_ms)[: None if "all" in request.query else CONTENDED_MAX]
+        counts = ("conflicts", "lock_waits", "waited_ms")
+        return web.json_response([{"key_hex": it.key.hex(), **{n: getattr(it, n) for n in counts}} for it in keys])
+
+    async def holders(self, _request: web.Request) -> web.Response:
+        """The transactions that hold a lock for which another has waited, or that have held one for some seconds."""
+        store, found = self._sources.loop.store, []
+        for start_ts, key, client in lock_holders(store):
+            age_s = (max(store.read_times.issued_ts - start_ts, 0) >> LOGICAL_BITS) / 1000
+            found.append({"start_ts": start_ts, "age_s": age_s, "key_hex": key.hex(), "client": client})
+        return _json(found)
 
     async def engine_type(self, _request: web.Request) -> web.Response:
         """TiKV's name for this kind of storage."""

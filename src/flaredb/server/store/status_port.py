@@ -15,6 +15,8 @@ from flaredb.server.settings.addresses import read_address
 if TYPE_CHECKING:
     from aiohttp import web
 
+    from flaredb.server.store.loop import StoreLoop
+
 CONNECTIONS_MAX = 1_024
 SETTING = "server.status-addr"
 
@@ -25,6 +27,11 @@ class Sources(Protocol):
     @property
     def counters(self) -> Counters:
         """The counters of the process."""
+        ...
+
+    @property
+    def loop(self) -> StoreLoop:
+        """It has the store's core."""
         ...
 
     def measure(self) -> list[Metric]:
@@ -56,8 +63,8 @@ def open_status_port(
     advertised: str = "",
     refusal_of_page: PageRefusal = refuse_no_page,
 ) -> PortMux:
-    """Serve GET /metrics, /status, /ready, /config, /regions, /region/{id}, /slow, /clients and /engine_type,
-    and PUT /log-level.
+    """Serve GET /metrics, /status, /ready, /config, /regions, /region/{id}, /slow, /clients, /contention,
+    /lock-holders and /engine_type, and PUT /log-level.
 
     ``address`` is host:port to bind, port 0 any free one. ``advertised`` is the address that others use, if it differs.
     Errors: ConfigError naming address and setting if that is not possible.

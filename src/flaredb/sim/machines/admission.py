@@ -45,6 +45,7 @@ class _Connection:
     caller: Caller
     streams: dict[int, Any] = field(default_factory=dict)
     is_closed: bool = False
+    description: str = ""
     uncounted_bytes: int = 0
     unsent_bytes: int = 0
 

@@ -18,7 +18,7 @@ from flaredb.store.reads.executor import ReadExecutor
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
 from flaredb.store.txn.single_gets import refuse_get
-from flaredb.store.txn.waiting import read_waits
+from flaredb.store.txn.waiting import end_read_wait, read_waits
 from flaredb.store.watches.commits import meet_gaps, run_commits, tend_feeds
 from flaredb.store.watches.watching import run_watch
 from flaredb.txn.commands import MAX_TS, Isolation, KvGet, ReadCommand, ScanLock
@@ -43,6 +43,8 @@ def run_reads(store: StoreState, executor: ReadExecutor, handled: Sequence[Regio
         if peer.txns is not None and peer.txns.released_reads:
             again, peer.txns.released_reads = peer.txns.released_reads, []
             for request in again:
+                if type(request.command) is TxnRead and request.command.awaits_lock:
+                    end_read_wait(store, request.command)
                 _run(store, executor, peer, request)
         if not peer.reads.confirmed and not peer.reads.waiting:
             continue

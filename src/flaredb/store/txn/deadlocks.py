@@ -114,6 +114,7 @@ def _break(store: StoreState, circle: list[Wait]) -> None:
     for pending in peer.txns.waiting_at(encoded):
         if pending.wait is not None and (pending.wait.txn, pending.wait.key) == (wait.txn, wait.key):
             peer.txns.drop(pending)
+            store.contention.note_conflict(wait.key, store.now_ms)
             store.answer(pending.request, PessimisticLockAnswer([_error(circle)]))
 
 

@@ -93,6 +93,7 @@ def _expire(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -
     elif type(request.command) is TxnWrite:
         txns.drop(pending)
         txns.expect_return(pending, store.now_ms)
+        store.contention.note_waited(pending.command.start_ts, store.now_ms)
         answer_as_read(peer, request, store.now_ms + store.config.read_timeout_ms)
     else:
         txns.resume(pending)  # the read meets the lock again, and has no time left to wait
@@ -103,6 +104,7 @@ def add_waited_time(store: StoreState, pending: Pending) -> None:
     command = pending.command
     command.lock_ttl = min(command.lock_ttl + store.now_ms - pending.awaited_since_ms, LOCK_TTL_MS_MAX)
     pending.awaited_since_ms = 0
+    store.contention.note_waited(command.start_ts, store.now_ms)
 
 
 def read_waits(store: StoreState, request: Request, answer: Any) -> bool:
@@ -112,10 +114,12 @@ def read_waits(store: StoreState, request: Request, answer: Any) -> bool:
     lock = next((error.lock for error in errors if type(error) is Locked), None)
     if lock is None or peer is None or not peer.is_leader:
         return False
+    read: Any = request.command
+    store.contention.note_wait(read.command.version, lock, store.now_ms)
     txns = txns_of(peer)
     if txns.hurry():
         store.touched.add(request.region_id)
-    resolved_locks = request.command.command.resolved_locks  # type: ignore[union-attr]
+    resolved_locks = read.command.resolved_locks
     until_ms = request.deadline_ms - store.config.read_timeout_ms + READ_WAIT_MS
     if until_ms <= store.now_ms or lock.txn_size > SMALL_TXN_KEYS:
         return False
@@ -125,9 +129,16 @@ def read_waits(store: StoreState, request: Request, answer: Any) -> bool:
     present = lock_on(store.engine, encoded)  # a long read has seen the rows of an earlier step
     if present is None or present.start_ts != lock.start_ts or _is_abandoned(store, lock, 0):
         return False
+    read.awaits_lock = True
     txns.await_unlock(request, lock.key, until_ms)
     store.with_deadlines.add(request.region_id)
     return True
+
+
+def end_read_wait(store: StoreState, read: Any) -> None:
+    """Count the time that a TxnRead has waited for a lock."""
+    read.awaits_lock = False
+    store.contention.note_waited(read.command.version, store.now_ms)
 
 
 def _is_abandoned(store: StoreState, lock: LockInfo, known_ts: int) -> bool:

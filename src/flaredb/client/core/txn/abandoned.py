@@ -38,6 +38,7 @@ def wait_for(core: TxnCore, commits: dict[RunningCommit, bytes], deadline_ms: in
     for commit, key in reversed(commits.items()):
         if is_here := commit.driver == core.driver():
             commit.waiters.append(waiter)
+        since_ms, is_waiting = core.now_ms(), not commit.has_ended
         while not commit.has_ended:
             if not is_here and core.now_ms() >= commit.deadline.ms + OVERDUE_MS:
                 core.running.end(commit)
@@ -45,11 +46,14 @@ def wait_for(core: TxnCore, commits: dict[RunningCommit, bytes], deadline_ms: in
             yield AnyOf(waiter, (), deadline_ms if is_here else min(core.now_ms() + POLL_MS, deadline_ms))
             yield Wait(1)  # or a long line of waiters could wake each other recursively
             if core.now_ms() >= deadline_ms:
+                core.count_wait(key, since_ms)
                 raise LockTimeoutError(
                     f"an earlier write of key {shown(key)}, which this client has given up, was under way until the "
                     "deadline; nothing of this call was applied. To wait longer, pass timeout=",
                     key=key,
                 )
+        if is_waiting:
+            core.count_wait(key, since_ms)
 
 
 def before_lock(

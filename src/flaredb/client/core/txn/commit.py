@@ -80,7 +80,8 @@ def _check_reads(core: TxnCore, txn: TxnState, retries: RetryPolicy, deadline: D
         check_unexpired(txn, txn.attempt.for_update_ts)
         if txn.is_pessimistic and txn.attempt.locks:
             yield from validate_locked_reads(core, txn, deadline)
-    except ClientError:
+    except ClientError as error:
+        core.count_conflict(txn, error)
         yield from _end(core, txn, retries, Phase.ROLLED_BACK)
         raise
     yield from _end(core, txn, retries, Phase.COMMITTED)

@@ -16,7 +16,7 @@ from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.expiry import TOLERANCE_MS_MIN
 from flaredb.client.core.txn.features import probe_features
 from flaredb.client.core.txn.forms import Candidate, Form, max_commit_ts, valid_until_ms
-from flaredb.client.core.txn.key_errors import changed_since_start, error_of
+from flaredb.client.core.txn.key_errors import changed_since_start, counted, error_of
 from flaredb.client.core.txn.protocol import MAYBE_DONE, WAITING_LEFT_MS
 from flaredb.client.core.txn.read_set import ReadSet
 from flaredb.client.core.txn.regions import TxnCore
@@ -79,7 +79,7 @@ def try_conditional(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[bool
 
 def _conflict(reads: ReadSet | None, terms: Terms, conflict: WriteConflict) -> ConflictError:
     if conflict.reason != ConflictReason.RC_CHECK_TS or reads is None:
-        return changed_since_start(conflict.key)
+        return counted(changed_since_start(conflict.key))
     scan = next((each for each in terms.ranges if each.low == conflict.key), None)
     return value_changed(reads, conflict.key) if scan is None else range_changed(reads, scan.low, scan.high)
 

@@ -35,8 +35,8 @@ def error_of(error: TxnKeyError, key: bytes) -> ClientError:
     """The exception for an error that a repetition of the request cannot mend. ``key``: if the error names none."""
     if isinstance(error, WriteConflict):
         if error.reason == ConflictReason.SELF_ROLLED_BACK:
-            return rolled_back(error.key or key)
-        return changed_since_start(error.key or key)
+            return counted(rolled_back(error.key or key))
+        return counted(changed_since_start(error.key or key))
     if isinstance(error, AlreadyExist):
         return key_exists(error.key or key)
     if isinstance(error, Deadlock):
@@ -53,6 +53,12 @@ def error_of(error: TxnKeyError, key: bytes) -> ClientError:
     if "GC safe point" in text:
         return SnapshotTooOldError(text, key=key)
     return refused(text, key, 0)
+
+
+def counted(error: ConflictError) -> ConflictError:
+    """``error``, for a conflict that a store has found, and therefore counted."""
+    error._is_counted = True
+    return error
 
 
 def protects_range(lock: LockInfo) -> bool:

@@ -65,6 +65,10 @@ class LocalLatches:
                 place.blocked_at += 1
         return place
 
+    def busiest_key(self, place: Place) -> bytes:
+        """The key of a waiting place that has the longest queue."""
+        return max(place.keys, key=lambda key: len(self._queues[key]))
+
     def wait(self, place: Place, deadline_ms: int) -> Plan[None]:
         """Wait until ``place`` is the first at its keys. It leaves them after half of the time that the call has."""
         until_ms = (self._now_ms() + deadline_ms) // 2

@@ -9,7 +9,7 @@ from flaredb.client.core.steps import Background, GivenUp, Plan
 from flaredb.client.core.txn import abandoned, reads
 from flaredb.client.core.txn.attempt import HeldLock
 from flaredb.client.core.txn.keeping import keep_alive
-from flaredb.client.core.txn.key_errors import error_of
+from flaredb.client.core.txn.key_errors import counted, error_of
 from flaredb.client.core.txn.locks import LockWait, clear_way
 from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region
 from flaredb.client.core.txn.releasing import release
@@ -157,7 +157,7 @@ def _lock_part(
         elif not isinstance(error, WriteConflict):
             raise error_of(error, keys[0])
         elif read:
-            raise changed_since_read(error.key or keys[0])
+            raise counted(changed_since_read(error.key or keys[0]))
         elif len(keys) > 1 and error.key in keys:
             # Only a request for one key keeps its place in the queue when the holder commits.
             at = keys.index(error.key)

@@ -139,9 +139,11 @@ class LockWait:
 
 def lock_timeout(lock: LockInfo) -> ClientError:
     """The error for a lock that was held until the deadline."""
+    who = f"Its client is {repr(lock.holder)[1:-1]}. " if lock.holder else ""  # without control characters
     error = LockTimeoutError(
         f"another transaction (start_ts {lock.start_ts}) held the lock on key {shown(lock.key)} until the deadline; "
-        "nothing was applied. To wait longer, pass timeout="
+        f"nothing was applied. {who}While it holds the lock, flaredb ctl hold show lists it as txn-{lock.start_ts}. "
+        "To wait longer, pass timeout="
     )
     return caused_by(lock, error)
 
@@ -259,6 +261,8 @@ def status_of(core: TxnCore, lock: LockInfo, caller_start_ts: int, deadline_ms: 
             return Status(commit_ts=answer.commit_version)
         left_ms = _ttl_left_ms(lock, answer.lock_ttl, current_ts)
         primary = answer.lock
+        if primary is not None and primary.holder:
+            lock.holder = primary.holder
         if primary is None or not primary.use_async_commit or left_ms > 0:
             return Status(max(left_ms, 1), is_pushed=answer.action == Action.MIN_COMMIT_TS_PUSHED)
         decided = yield from _decide_async(core, primary, deadline_ms)

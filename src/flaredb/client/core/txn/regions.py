@@ -11,6 +11,7 @@ from flaredb.client.core.errors import RequestRefusedError
 from flaredb.client.core.history import History
 from flaredb.client.core.retry import AnswerTooLarge, Core, Moved
 from flaredb.client.core.steps import AskTimestamp, AskTxnPd, AskTxnStore, KeepVersions, Plan, Query, T, Together
+from flaredb.client.core.txn.contention import ContentionReports
 from flaredb.client.core.txn.key_ranges import Range
 from flaredb.client.core.txn.local_latches import LocalLatches
 from flaredb.client.core.txn.running_commits import RunningCommits
@@ -70,6 +71,8 @@ class TxnCore(Core):
 
         self.latches: LocalLatches | None = None
         """Set by a driver that runs all plans on one thread. Clients in memory have none."""
+        self.contention: ContentionReports | None = None
+        """Set by a driver that has connections."""
 
         self.driver: Callable[[], object] = lambda: core.on_drop_store
         """Identifies the driver that runs this plan, by its callback. A fallback or a fork has another."""
@@ -101,6 +104,16 @@ class TxnCore(Core):
         if len(self._finished) >= FINISHED_MAX:
             del self._finished[next(iter(self._finished))]
         self._finished[start_ts] = commit_ts
+
+    def count_conflict(self, txn: TxnState, error: Exception) -> None:
+        """Have an attempt's error counted, if it is a conflict that no store has seen."""
+        if self.contention is not None:
+            self.contention.note_failure(txn, error)
+
+    def count_wait(self, key: bytes, since_ms: int) -> None:
+        """Have a wait within this client counted, which ends now."""
+        if self.contention is not None:
+            self.contention.note_wait(key, since_ms)
 
     def forget_outcome(self, start_ts: int) -> None:
         """Let the next question about a transaction go to its primary."""

@@ -101,6 +101,7 @@ class RetryPolicy:
         """Decide what follows a failed attempt, and wait for its time. Errors: ``error`` if nothing can help."""
         if isinstance(error, Declined):
             return (yield from self._after_conditional(core, txn, error, has_read))
+        core.count_conflict(txn, error)
         waits, self._lock_wait = self._lock_wait, None
         if waits is not None and isinstance(error, ClientError) and isinstance(error, TimeoutError):
             if not txn.attempt.may_be_committed:
@@ -194,6 +195,7 @@ class RetryPolicy:
         """
         now_ms = core.now_ms()
         left_ms, took_ms = self.deadline.ms - now_ms, now_ms - self._began_ms
+        core.count_conflict(txn, error)
         self._lost += 1
         self.deadline.is_fixed |= self._lost >= PROLONGED_ATTEMPTS
         self.awaited_key = None
@@ -253,7 +255,9 @@ class RetryPolicy:
         elif latches is not None and 0 < len(buffer.writes) <= KEYS_MAX:
             self._place = place = latches.join(buffer.writes, self._place)
             if place.blocked_at:
+                busiest, since_ms = latches.busiest_key(place), core.now_ms()
                 yield from latches.wait(place, self.deadline.ms)
+                core.count_wait(busiest, since_ms)
             if (key := latches.changed_since(buffer.writes, attempt.start_ts)) is not None:
                 raise changed_since_start(key)
 

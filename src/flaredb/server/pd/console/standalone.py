@@ -30,6 +30,7 @@ FORWARDED = (
     *(f"{CONSOLE_DATA}{name}" for name in ("overview", "keys", "slow", "why")),
     f"{API}/operators/records",
     f"{API}/rights/own",
+    f"{API}/contention",
 )
 """The pages of PD that the console reads. Nothing else is passed on."""
 

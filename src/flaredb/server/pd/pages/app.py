@@ -21,6 +21,7 @@ from flaredb.server.pd.pages.answers import API, Ask, json_answer, not_found, re
 from flaredb.server.pd.pages.api import PdApi
 from flaredb.server.pd.pages.bodies import BadRequest
 from flaredb.server.pd.pages.client_limits import ClientLimitPages
+from flaredb.server.pd.pages.contention import ContentionPages
 from flaredb.server.pd.pages.gc import GcPages
 from flaredb.server.pd.pages.holds import HoldPages
 from flaredb.server.pd.pages.members import MemberPages
@@ -72,6 +73,7 @@ def make_app(
         ConfigPages(ask, api),
         RegionOrderPages(ask, api),
         TrafficPages(api),
+        ContentionPages(api, security),
         GcPages(ask),
         HoldPages(ask, api, security.outgoing),
         RightsPages(api.loop, policies, security),

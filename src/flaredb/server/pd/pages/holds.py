@@ -16,6 +16,8 @@ from flaredb.security.tls import Tls
 from flaredb.server.pd.gc_worker import end_txn
 from flaredb.server.pd.pages.answers import API, Ask, json_answer, not_found, refusal
 from flaredb.server.pd.pages.api import PdApi
+from flaredb.status.contention import ask_all_stores, lock_holds
+from flaredb.status.pd_http import Pd
 
 FIRST_SEGMENT_LOOKS, LOOK_S = 100, 0.05
 
@@ -33,14 +35,21 @@ class HoldPages:
         yield web.get(f"{API}/holds", self.show)
         yield web.delete(f"{API}/holds/{{name:.+}}", self.end)
 
-    async def show(self, _request: web.Request) -> web.Response:
-        """All holds. A log is not late because a directory was closed, so its follower gets a moment to begin."""
+    async def show(self, request: web.Request) -> web.Response:
+        """All holds; with ?locks also those on other transactions, for which the stores are asked.
+
+        A log is not late because a directory was closed, so its follower gets a moment to begin.
+        """
         for _ in range(FIRST_SEGMENT_LOOKS):
             backups = self._api.core.backups
             if not (backups.timeline and backups.window_ms) or backups.running_log or backups.log.error:
                 break
             await asyncio.sleep(LOOK_S)
-        return json_answer([hold._asdict() for hold in self._api.holds()])
+        holds = [*self._api.holds()]
+        if "locks" in request.query:
+            pd = Pd(address_of_url(self._api.client_url), tls=self._tls)
+            holds += lock_holds(await asyncio.to_thread(ask_all_stores, pd, "/lock-holders"))
+        return json_answer([hold._asdict() for hold in holds])
 
     async def end(self, request: web.Request) -> web.Response:
         """End a barrier, a client's turn at garbage collection, or a transaction."""

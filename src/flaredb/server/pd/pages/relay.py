@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from flaredb.server.pd.loop import PdLoop
     from flaredb.wire.pd_members import MemberRecord
 
-LOCAL = frozenset({f"{API}/ping", f"{API}/status", f"{API}/version", f"{API}/members", f"{API}/rights/own"})
+LOCAL = frozenset(f"{API}/{name}" for name in ("ping", "status", "version", "members", "rights/own", "contention"))
 """Pages of the API that every member answers itself, as it does /status, /metrics and the console's files."""
 
 RELAYED = "PD-Redirector"

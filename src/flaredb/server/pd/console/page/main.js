@@ -1,6 +1,7 @@
 // Starts the console: asks PD regularly how the cluster is, and hands the answer to the parts of the page.
 
 import { showClients } from "./clients.js";
+import { startContention } from "./contention.js";
 import { ask } from "./data.js";
 import { showMoves, startEnded } from "./moves.js";
 import { byId, clock, element } from "./show.js";
@@ -53,4 +54,5 @@ function showTrouble(error) {
 look();
 startSpace();
 startSlow();
+startContention();
 startEnded();
