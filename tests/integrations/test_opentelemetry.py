@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 import flaredb
 from flaredb import aio
 from flaredb.local.ports import PortPicker
+from flaredb.recipes import Queue
 from flaredb.testing import Cluster
+from tests.patience import HANG_S
+from tests.promises.kinds import Page, hit, pages_of
 
 pytest.importorskip("opentelemetry.sdk")
 
@@ -80,7 +84,7 @@ def test_a_call_is_a_span_of_the_caller(cluster: Cluster, traces: Traces) -> Non
         assert set(traces.take_names()) == {"scan"}
         with db.transaction() as txn:
             txn.put(b"t", b"1")
-        assert traces.take_names()[-1] == "commit"
+        assert traces.take_names() == ["put", "commit", "transaction"]
         with db.snapshot() as snapshot:
             snapshot.get(b"t")
         assert traces.take_names() == ["open_snapshot", "get", "roll_back"]
@@ -138,4 +142,28 @@ async def test_the_calls_of_a_directory_have_their_names(tmp_path, traces):
             txn.put(b"n", b"2")
         async with aio.open(tmp_path / "db") as other:
             await other.increment(b"n")
-    assert traces.take_names() == ["increment", "get_and_set", "put", "commit", "increment"]
+    spans = traces.take()
+    assert [span.name for span in spans] == ["increment", "get_and_set", "put", "commit", "transaction", "increment"]
+    assert all(span.attributes["flaredb.requests"] for span in spans if span.name != "put")
+
+
+@pytest.mark.process
+def test_a_synchronous_transaction_has_its_calls_and_conflicts(cluster, traces):
+    with flaredb.open(cluster.url, timeout=HANG_S) as db, ThreadPoolExecutor(1) as thread:
+        table, queue, rivals = pages_of(db), Queue(db, b"jobs/"), [Page(1, "/", 7)]
+        table.put(Page(1, "/"))
+
+        def work(txn):
+            (page,) = table.within(txn).scan()
+            if rivals:
+                thread.submit(table.put, rivals.pop()).result()
+            thread.submit(table.within(txn).put, hit(page)).result()
+            queue.put(b"job", txn=txn)
+
+        traces.take()
+        db.view("", "json").run_transaction(work)
+    *spans, txn = traces.take()
+    assert [span.name for span in spans if span.parent] == ["scan", "put", "Queue.put", "commit"] * 2
+    assert {span.parent.span_id for span in spans if span.parent} == {txn.context.span_id}
+    assert txn.attributes["flaredb.attempts"] == 2
+    assert [(event.name, event.attributes["db.collection.name"]) for event in txn.events] == [("conflict", "pages")]

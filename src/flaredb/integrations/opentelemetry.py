@@ -4,46 +4,56 @@
 
     FlareDBInstrumentor().instrument()
 
-From then on each call of every client, synchronous or asyncio, is a span: get, put, scan, commit. The program
+From then on each call and each transaction of every client, synchronous or asyncio, is a span. The program
 ``opentelemetry-instrument`` does the same without a change of code.
 """
 
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Sequence
-from types import GeneratorType
-from typing import Any, cast
+import weakref
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import contextmanager, nullcontext
+from contextvars import ContextVar
+from functools import partial, wraps
+from importlib import import_module
+from inspect import isasyncgenfunction, iscoroutinefunction, isfunction
+from types import FrameType
+from typing import Any
 
-from opentelemetry.trace import Span, SpanKind, StatusCode, TracerProvider, get_tracer
+from opentelemetry.trace import Tracer, TracerProvider, get_tracer, set_span_in_context, use_span
 
 from flaredb import __version__, aio
+from flaredb.client.core.errors import ClientError, ConflictError, shown
 from flaredb.client.core.limits import Timeout
-from flaredb.client.core.steps import AskStore, Plan, Together, Wait
+from flaredb.client.core.steps import Immediate, Plan
+from flaredb.client.core.txn.conditional import Declined
+from flaredb.client.core.txn.retries import RetryPolicy
+from flaredb.client.core.txn.state import TxnState
 from flaredb.client.sync_client import Client
-from flaredb.model.outcomes import FAILURES
+from flaredb.integrations.call_spans import TRANSACTIONS, CallSpan, TracedPlan
 
-IDS_MAX = 16
-"""A span names at most this many regions and stores."""
+_Method = Callable[..., Any]
 
-_METHODS = ((Client, "_begin"), (Client, "_run"), (aio.Client, "_begin"), (aio.Client, "_run"))
-"""The methods that start the plans of calls. They run in the caller's context, which has the parent span."""
+_CLASSES = {
+    "client.aio_client": ("Client",),
+    "client.database.aio_database": ("Database",),
+    "client.txn.aio_transaction": ("Transaction", "Snapshot"),
+    "client.views.aio_view": ("View",),
+    "client.views.aio_transaction": ("TypedTransaction", "TypedSnapshot"),
+    "client.tables.aio_table": ("Table",),
+    "client.tables.aio_deletes": ("IndexWrites",),
+    "recipes.aio": ("Counter", "Election", "Job", "Lock", "Queue", "RateLimiter", "Semaphore"),
+    "recipes.aio.cache": ("Cached",),
+}
+"""The public coroutines and scans of these classes are traced, and those of their synchronous twins."""
 
-_SHARED_BY_CALLS = (
-    "AsyncRunner._",
-    "_Client._",
-    "Database._",
-    "_Reads._",
-    "Transaction._run",
-    "Transaction._change",
-    "AsyncWrites._",
-    "SyncWrites._",
-    "AsyncCallOrder.",
-    "SyncCallOrder.",
-)
-"""Methods through which calls of many names pass."""
+_SCANS = ("scan", "scan_with_expiry", "keys", "values", "items")
+_UNTRACED = ("close", "run")
+"""An election runs for as long as its program."""
 
-_originals: dict[tuple[type, str], Callable[..., Any]] = {}
+_current: ContextVar[CallSpan | None] = ContextVar("flaredb_call", default=None)
+_originals: dict[tuple[type, str], _Method] = {}
 
 
 class FlareDBInstrumentor:
@@ -54,23 +64,13 @@ class FlareDBInstrumentor:
 
     def instrument(self, tracer_provider: TracerProvider | None = None, **_: Any) -> None:
         """Trace all calls from now on. Without a provider, the global one is used. Doing it twice changes nothing."""
-        tracer = get_tracer("flaredb", __version__, tracer_provider)
-
-        def traced(start: Callable[..., Any]) -> Callable[..., Any]:
-            def start_traced(client: Any, plan: Plan[object], timeout: Timeout = None) -> Any:
-                name = _name_of_call(plan)
-                if name:
-                    span = tracer.start_span(name, kind=SpanKind.CLIENT)
-                    if span.is_recording():
-                        plan = cast("Plan[object]", _TracedCall(plan, span, name))
-                return start(client, plan, timeout)
-
-            return start_traced
-
-        if not _originals:
-            for owner, name in _METHODS:
-                _originals[owner, name] = getattr(owner, name)
-                setattr(owner, name, traced(getattr(owner, name)))
+        if _originals:
+            return
+        for cls, name, replace in [*_replacements(get_tracer("flaredb", __version__, tracer_provider))]:
+            for owner in cls.__mro__:
+                if isfunction(method := vars(owner).get(name)) and (owner, name) not in _originals:
+                    _originals[owner, name] = method
+                    setattr(owner, name, wraps(method)(replace(method)))
 
     def uninstrument(self, **_: Any) -> None:
         """Trace no further calls."""
@@ -79,113 +79,303 @@ class FlareDBInstrumentor:
             setattr(owner, name, original)
 
 
-def _name_of_call(plan: Plan[object]) -> str:
-    """The name of the client's method that the program has called, such as "get"; "" if the client itself made the
-    call."""
-    caller = sys._getframe(2)  # behind this function and start_traced
-    while caller.f_back is not None and caller.f_code.co_qualname.startswith(_SHARED_BY_CALLS):
-        caller = caller.f_back
-        if caller.f_code.co_name == "_exchange" and caller.f_back is not None:  # of a view
-            caller = caller.f_back
-    owner, _, method = caller.f_code.co_qualname.partition(".")
-    if owner.endswith("Watch"):
-        return ""  # it waits for changes for as long as there are none
-    method = method.partition(".")[0]
-    if method.startswith("_"):
-        return cast("GeneratorType[Any, Any, Any]", plan).__name__.strip("_")
-    return method
+def _replacements(tracer: Tracer) -> Iterator[tuple[type, str, Callable[[_Method], _Method]]]:
+    for module, names in _CLASSES.items():
+        for twins in (_twins(module, name) for name in names):
+            prefix = f"{twins[0].__name__}." if module.startswith("recipes") else ""
+            for name in dir(twins[0]):
+                method = getattr(twins[0], name, None)
+                if name in _UNTRACED or (name.startswith("_") and name != "__call__"):
+                    continue
+                if name in _SCANS or isasyncgenfunction(method):
+                    yield from ((cls, name, partial(_traced_scan, tracer, prefix + name)) for cls in twins)
+                elif name == "transaction":
+                    yield from ((cls, name, partial(_traced_block, tracer)) for cls in twins)
+                elif iscoroutinefunction(method):
+                    yield from ((cls, name, partial(_traced_call, tracer, prefix + name)) for cls in twins)
+    for cls, name in zip(_twins("client.txn.aio_transaction", "Transaction"), ("__aexit__", "__exit__"), strict=True):
+        yield cls, name, _ending_block
+    for cls in (aio.Client, Client):
+        yield cls, "_run", partial(_traced_run, tracer)
+        yield cls, "_begin", _traced_begin
+    yield Client, "_fetch_events", partial(_traced_run, tracer)
+    yield RetryPolicy, "__init__", _remembering_call
+    yield RetryPolicy, "prepare", _traced_retry
+    yield RetryPolicy, "pause", _traced_retry
+    yield from ((cls, "note_lost", _traced_lost_swap) for cls in _twins("client.views.aio_calls", "_Attempts"))
 
 
-class _TracedPart:
-    """A plan whose requests are noted. It stands in for the plan where plans are run."""
-
-    def __init__(self, plan: Plan[object], notes: _Notes) -> None:
-        self._plan = plan
-        self._notes = notes
-        self._step: Any = None
-
-    def send(self, outcome: Any) -> Any:
-        """Pass an outcome to the plan. Returns its next step."""
-        if isinstance(self._step, AskStore) and type(outcome) in FAILURES:
-            self._notes.failed(self._step, outcome)
-        step = self._step = self._plan.send(outcome)
-        if isinstance(step, AskStore):
-            self._notes.asked(step)
-        elif isinstance(step, Wait):
-            self._notes.waited_ms += step.duration_ms
-        elif isinstance(step, Together):
-            step.plans = cast("Sequence[Plan[object]]", [_TracedPart(plan, self._notes) for plan in step.plans])
-        return step
-
-    def throw(self, error: BaseException) -> Any:
-        """Raise an error in the plan. Returns its next step."""
-        self._step = None
-        return self._plan.throw(error)
-
-    def close(self) -> None:
-        """Give the plan up."""
-        self._plan.close()
+def _twins(module: str, name: str) -> list[type]:
+    twin = module.replace(".aio_", ".sync_").replace(".aio", "")
+    return [getattr(import_module(f"flaredb.{each}"), name) for each in (module, twin)]
 
 
-class _TracedCall(_TracedPart):
-    """The plan of a whole call. Its end is the end of the span."""
+# ---------------------------------------------------------------- calls
 
-    def __init__(self, plan: Plan[object], span: Span, name: str) -> None:
-        super().__init__(plan, _Notes(span))
-        span.set_attributes({"db.system.name": "flaredb", "db.operation.name": name})
 
-    def send(self, outcome: Any) -> Any:
-        """Pass an outcome to the plan. Returns its next step."""
+def _running_call() -> CallSpan | None:
+    """A task may have inherited a call that is over."""
+    call = _current.get()
+    return None if call is None or call.has_returned else call
+
+
+def _is_internal(name: str, caller: FrameType) -> bool:
+    """True if the client makes this call itself, as a part of the running one."""
+    if (outer := _running_call()) is None:
+        return False
+    package = caller.f_globals.get("__name__", "").partition(".")[0]
+    if outer.name in TRANSACTIONS:
+        return package == "flaredb" and caller.f_code.co_name == name == outer.name  # a view passes it on
+    # The standard library calls what was made a task: by a recipe, or by the program's cached function.
+    return package == "flaredb" or (package in sys.stdlib_module_names and outer.name != "Cached.__call__")
+
+
+def _retries_of(subject: Any) -> RetryPolicy | None:
+    """Those of a transaction, or of the one that a view or table is within."""
+    for link in ("_source", "_calls", "_operations"):
+        subject = getattr(subject, link, subject)
+    return getattr(subject, "_retries", None)
+
+
+def _transaction_of(subject: Any) -> CallSpan | None:
+    call: CallSpan | None = getattr(_retries_of(subject), "_call", None)
+    return call if call is not None and call.name in TRANSACTIONS and not call.has_returned else None
+
+
+def _new_call(tracer: Tracer, name: str, subject: Any) -> CallSpan:
+    txn, declared = _transaction_of(subject), getattr(subject, "_declared", None)
+    is_below = txn is _current.get() and txn is not None and txn.name == "run_transaction"
+    parent = None if txn is None or is_below else set_span_in_context(txn.span)
+    return CallSpan(tracer, name, "" if declared is None else declared.layout.name, txn, parent)
+
+
+@contextmanager
+def _running(call: CallSpan) -> Iterator[None]:
+    call.start()
+    outer, failure = _current.get(), None
+    _current.set(call)
+    try:
+        with use_span(call.span, record_exception=False, set_status_on_exception=False):
+            yield
+    except BaseException as error:
+        failure = error
+        raise
+    finally:
+        if _current.get() is call:  # the collector closes a forgotten coroutine in any context
+            _current.set(outer)
+        call.finish(failure)
+        if call.name in ("commit", "rollback") and call.txn is not None and call.txn.name == "transaction":
+            call.txn.finish(failure)
+        failure = None  # its traceback refers to this frame
+
+
+def _around(method: _Method, context_of: Callable[..., Any]) -> _Method:
+    """``context_of`` takes the caller's frame and the arguments. It returns a context manager for the call, or None."""
+
+    def called(*arguments: Any, **named: Any) -> Any:
+        with context_of(sys._getframe(1), *arguments, **named) or nullcontext():
+            return method(*arguments, **named)
+
+    async def awaited(*arguments: Any, **named: Any) -> Any:
+        with context_of(sys._getframe(1), *arguments, **named) or nullcontext():
+            return await method(*arguments, **named)
+
+    return awaited if iscoroutinefunction(method) else called
+
+
+def _traced_call(tracer: Tracer, name: str, method: _Method) -> _Method:
+    def context_of(caller: FrameType, subject: Any, /, *_arguments: Any, **named: Any) -> Any:
+        if _is_internal(name, caller):
+            return None
+        return _running(_new_call(tracer, name, subject if named.get("txn") is None else named["txn"]))
+
+    return _around(method, context_of)
+
+
+# ---------------------------------------------------------------- transactions
+
+
+def _traced_block(tracer: Tracer, begin: _Method) -> _Method:
+    """Its span is never the current one, because another task or thread may end the transaction."""
+
+    def transaction(*arguments: Any, **named: Any) -> Any:
+        txn = begin(*arguments, **named)
+        caller = sys._getframe(1)
+        is_passed_on = caller.f_code.co_qualname == "View.transaction"
+        if not is_passed_on and not _is_internal("transaction", caller):
+            call = vars(retries := _retries_of(txn))["_call"] = CallSpan(tracer, "transaction")
+            call.start()
+            weakref.finalize(retries, call.finish).atexit = False  # one that only reads may just be dropped
+        return txn
+
+    return transaction
+
+
+def _ending_block(leave: _Method) -> _Method:
+    @contextmanager
+    def ending(call: CallSpan, error: BaseException | None) -> Iterator[None]:
+        with _running(call):
+            yield
+            call.finish(error)
+
+    def context_of(_caller: FrameType, txn: Any, _kind: object, error: BaseException | None, _at: object) -> Any:
+        call = _transaction_of(txn)
+        return ending(call, error) if call is not None and call.name == "transaction" else None
+
+    return _around(leave, context_of)
+
+
+def _remembering_call(init: _Method) -> _Method:
+    """The policy is made in the caller's context, and later runs on the I/O thread."""
+
+    def remember(retries: RetryPolicy, *arguments: Any, **named: Any) -> None:
+        init(retries, *arguments, **named)
+        call = _running_call()
+        # Later policies within run_transaction are those of the program's snapshots.
+        is_foreign = call is not None and call.name in TRANSACTIONS and sys._getframe(1).f_code.co_name != "run"
+        vars(retries)["_call"] = None if is_foreign else call
+
+    return remember
+
+
+def _traced_retry(decide: _Method) -> _Method:
+    """For the plans that take an attempt's error, and return only if another attempt follows. One may run the other."""
+
+    def retry(retries: RetryPolicy, core: Any, txn: TxnState, error: Exception, *more: Any) -> Plan[Any]:
+        call: CallSpan | None = vars(retries).get("_call")
+        if call is None or isinstance(error, Declined):  # the same attempt goes on in another form
+            return (yield from decide(retries, core, txn, error, *more))
+        is_guess = txn.reads is not None and txn.reads.has_guesses and txn.reads.is_outdated
+        call.note_conflict(error, "wrong guess" if is_guess else "conflict")
+        attempts = call.attempts
+        result = yield from decide(retries, core, txn, error, *more)
+        call.attempts = attempts + 1
+        return result
+
+    return retry
+
+
+def _traced_lost_swap(note_lost: _Method) -> _Method:
+    def lost(attempts: Any) -> None:
+        call, key = None if attempts.needs_turn else _running_call(), attempts._name
+        if call is not None:
+            call.note_conflict(ConflictError(f"key {shown(key)} has changed since this call read it", key=key))
+        note_lost(attempts)
+        if call is not None:
+            call.attempts += 1
+
+    return lost
+
+
+# ---------------------------------------------------------------- scans
+
+
+class _Scan:
+    """Stands in for an iterator. A step that fetches rows is a span, so a scan that is dropped leaves none open."""
+
+    def __init__(self, new_call: Callable[[], CallSpan]) -> None:
+        self._new_call, self._call = new_call, new_call()
+        self._rows: Any = None
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(vars(self).get("_rows"), name)
+
+    def _enter(self) -> CallSpan | None:
+        outer = _current.get()
+        _current.set(self._call)
+        return outer
+
+    def _leave(self, outer: CallSpan | None, error: BaseException | None = None) -> None:
+        if _current.get() is self._call:
+            _current.set(outer)
+        if self._call.is_started:
+            self._call.finish(None if isinstance(error, StopIteration | StopAsyncIteration) else error)
+            self._call = self._new_call()
+
+    def _step(self, step: Callable[[], Any]) -> Any:
+        outer = self._enter()
         try:
-            return super().send(outcome)
-        except StopIteration:
-            self._notes.end()
+            result = step()
+        except BaseException as error:
+            self._leave(outer, error)
             raise
-        except Exception as error:
-            self._notes.end(error)
+        self._leave(outer)
+        return result
+
+
+class _SyncScan(_Scan, Iterator[Any]):
+    def __next__(self) -> Any:
+        return self._step(self._rows.__next__)
+
+
+class _AsyncScan(_Scan, AsyncIterator[Any]):
+    async def __anext__(self) -> Any:
+        outer = self._enter()
+        try:
+            row = await anext(self._rows)
+        except BaseException as error:
+            self._leave(outer, error)
+            raise
+        self._leave(outer)
+        return row
+
+
+def _traced_scan(tracer: Tracer, name: str, method: _Method) -> _Method:
+    def scan(subject: Any, /, *arguments: Any, **named: Any) -> Any:
+        if _is_internal(name, sys._getframe(1)):
+            return method(subject, *arguments, **named)
+        new_call = partial(_new_call, tracer, name, subject)
+        rows = _Scan(new_call)._step(partial(method, subject, *arguments, **named))
+        if not isinstance(rows, Iterator | AsyncIterator):
+            return rows
+        traced = (_SyncScan if isinstance(rows, Iterator) else _AsyncScan)(new_call)
+        traced._rows = rows
+        return traced
+
+    return scan
+
+
+# ---------------------------------------------------------------- plans
+
+
+def _counted(plan: Plan[object], holds_span: bool = False) -> Plan[object]:
+    if (call := _running_call()) is None or type(plan) is Immediate:
+        return plan
+    call.start()
+    return TracedPlan(plan, call, holds_span and call.name in _SCANS) if call.span.is_recording() else plan
+
+
+def _traced_run(tracer: Tracer, run: _Method) -> _Method:
+    def called(client: Any, plan: Plan[object], timeout: Timeout = None) -> Any:
+        return run(client, _counted(plan), timeout)
+
+    async def awaited(client: Any, plan: Plan[object], timeout: Timeout = None) -> Any:
+        return await run(client, _counted(plan), timeout)
+
+    def context_of(caller: FrameType, _client: Any, plan: Plan[object], *_timeout: Timeout) -> Any:
+        name = _running_call() is None and _name_of_plan(plan, caller)
+        return _running(CallSpan(tracer, name)) if name else None
+
+    return _around(awaited if iscoroutinefunction(run) else called, context_of)
+
+
+def _name_of_plan(plan: Plan[object], caller: FrameType | None) -> str:
+    """For one outside all traced calls: the ends of a snapshot, or a method that was bound before tracing began."""
+    name = "_"
+    while caller is not None and caller.f_globals.get("__name__", "").startswith("flaredb."):
+        if caller.f_code.co_qualname.partition(".")[0].endswith("Watch"):
+            return ""  # it waits for changes for as long as there are none
+        name, caller = caller.f_code.co_name, caller.f_back
+    return str(getattr(plan, "__name__", "")).strip("_") if name.startswith("_") else name
+
+
+def _traced_begin(begin: _Method) -> _Method:
+    def begun(client: Any, plan: Plan[object], timeout: Timeout = None) -> Any:
+        plan = _counted(plan, holds_span=True)
+        try:
+            return begin(client, plan, timeout)
+        except ClientError:  # it was not started
+            plan.close()
             raise
 
-    def close(self) -> None:
-        """Give the plan up: the caller does not wait any more, or the client is closed."""
-        super().close()
-        self._notes.end()
-
-
-class _Notes:
-    """Collects the attributes of a call's span."""
-
-    def __init__(self, span: Span) -> None:
-        self._span = span
-        self._requests = 0
-        self._regions: dict[int, None] = {}
-        self._stores: dict[int, None] = {}
-        self.waited_ms = 0
-
-    def asked(self, step: AskStore) -> None:
-        self._requests += 1
-        if len(self._regions) < IDS_MAX:
-            self._regions[step.route.region.id] = None
-        if len(self._stores) < IDS_MAX:
-            self._stores[step.route.store_id] = None
-
-    def failed(self, step: AskStore, failure: Any) -> None:
-        cause = str(getattr(failure, "cause", "")) or type(failure).__name__
-        ids = {"flaredb.region": step.route.region.id, "flaredb.store": step.route.store_id}
-        self._span.add_event("request failed", {"error.type": cause, **ids})
-
-    def end(self, error: Exception | None = None) -> None:
-        if not self._span.is_recording():
-            return
-        self._span.set_attributes(
-            {
-                "flaredb.requests": self._requests,
-                "flaredb.regions": [*self._regions],
-                "flaredb.stores": [*self._stores],
-                "flaredb.backoff_ms": self.waited_ms,
-            }
-        )
-        if error is not None:
-            self._span.set_attribute("error.type", type(error).__name__)
-            self._span.record_exception(error)
-            self._span.set_status(StatusCode.ERROR, str(error))
-        self._span.end()
+    return begun

@@ -33,6 +33,14 @@ def shown_key(packed: bytes) -> str:
     return f"({text:.200}{'...' * (len(text) > 200)})"
 
 
+def table_of(key: bytes) -> str:
+    """The name of the table that has this key, under any view's prefix; "" if there is none."""
+    match unpack_leading(key[max(key.find(pack(("table",))), 0) :])[0]:
+        case ("table", str(name), str(kind), *_) if kind in _KINDS:
+            return name
+    return ""
+
+
 def shown_in_table(key: bytes, alone: bool) -> str | None:
     """For ``readable_key``: a key without its view's prefix, which may end anywhere. None if no table has it."""
     parts, rest = unpack_leading(key)

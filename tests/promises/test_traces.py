@@ -1,0 +1,136 @@
+"""A trace has the names of the program's calls, all of their requests, and the story of each transaction."""
+
+import asyncio
+
+import pytest
+
+from flaredb.errors import ConflictError, LockTimeoutError
+from tests.integrations.test_opentelemetry import traces  # noqa: F401
+from tests.promises.kinds import hit, keys, pages, pages_of
+from tests.promises.rig import Rig, outcome
+from tests.promises.test_table import kinds, play
+
+# ruff: noqa: F811
+
+ROOTS = {
+    "Transaction.commit": {"transaction"},
+    "Transaction.insert": {"run_transaction"},
+    "Table.insert under the leader's lease": {"run_transaction"},
+    "Table.put_many after a scan": {"run_transaction"},
+    "Election.run": {"Lock.acquire", "Lock.release"},
+}
+"""Of the rows that are not named after their outermost call."""
+
+IN_TRANSACTIONS = {"get", "scan", "put", "put_many", "insert", "increment", "add", "append", "delete_range", "commit"}
+
+
+def children(spans, parent):
+    return [span for span in spans if span.parent is not None and span.parent.span_id == parent.context.span_id]
+
+
+def conflicts(span):
+    return [event.attributes for event in span.events if event.name == "conflict"]
+
+
+@kinds(is_costly=True)
+def test_a_write_is_one_span_with_all_its_requests(name, off, traces):
+    async def test(_rig, db, call):
+        traces.take()
+        await call()
+        return len(db.link.sent), traces.take()
+
+    sent, spans = play(name, off, test)
+    roots, method = [span for span in spans if span.parent is None], name.split()[0]
+    if name in ROOTS:
+        assert {span.name for span in roots} == ROOTS[name]
+    else:
+        assert [span.name for span in roots] in ([method], [method.partition(".")[2]])
+    assert sum(span.attributes["flaredb.requests"] for span in roots) == sent > 0
+    assert all(span.attributes["flaredb.regions"] for span in roots)
+    if roots[0].name.endswith("transaction"):
+        assert {span.name for span in children(spans, roots[0])} <= IN_TRANSACTIONS
+        assert sum(span.attributes["flaredb.requests"] for span in children(spans, roots[0])) == sent
+    else:
+        assert spans == roots
+        assert ("db.collection.name" in roots[0].attributes) == name.startswith(("Table", "Index"))
+
+
+def test_attempts_and_conflicts(off, traces):
+    async def test(rig):
+        db, rivals = await rig.open(), [1, 2]
+        table = await pages(db)
+
+        async def work(txn):
+            page = await table.within(txn).get(3)
+            if rivals and rivals.pop():
+                await pages_of(rig.other).update(3, hit)
+            await table.within(txn).put(hit(page))
+
+        traces.take()
+        await db.run_transaction(work)
+        return traces.take()
+
+    *spans, txn = Rig(off).run(test)
+    assert (txn.name, txn.attributes["flaredb.attempts"], txn.status.is_ok) == ("run_transaction", 3, True)
+    assert children(spans, txn) == spans
+    own = [(span.attributes["flaredb.attempt"], span.name) for span in spans if span.name != "update"]
+    assert own == [(attempt, name) for attempt in (1, 2, 3) for name in ("get", "put", "commit")]
+    assert [(it["flaredb.attempt"], it["db.collection.name"]) for it in conflicts(txn)] == [(1, "pages"), (2, "pages")]
+    assert all("(3) of table 'pages'" in each["exception.message"] for each in conflicts(txn))
+
+
+def test_a_block_that_loses_names_its_key_only_in_messages(off, traces):
+    async def test(rig):
+        view = (await rig.open()).view("", "json")
+
+        async def lose():
+            async with view.transaction() as txn:
+                await txn.put("z", await txn.get("secret"))
+                await rig.other.put(b"secret", b"1")
+
+        traces.take()
+        assert isinstance(await outcome(lose()), ConflictError)
+        async with rig.locked([b"secret"]):
+            assert isinstance(await outcome(view.put("secret", 2, timeout=1)), LockTimeoutError)
+        return traces.take()
+
+    spans = Rig(off).run(test)
+    txn = next(span for span in spans if span.name == "transaction")
+    assert [span.name for span in children(spans, txn)] == ["get", "put", "commit"]
+    assert (txn.attributes["error.type"], len(conflicts(txn))) == ("ConflictError", 1)
+    waiter = [span for span in spans if span.name == "put"][-1]
+    assert [event.name for event in waiter.events] == ["lock wait", "conflict", "exception"]
+    told = [item for span in spans for each in (span, *span.events) for item in each.attributes.items()]
+    assert {name for name, value in told if "secret" in str(value)} == {"exception.message", "exception.stacktrace"}
+
+
+@pytest.mark.parametrize("name", ["View.update", "Table.update", "Database.put_many across regions"])
+def test_calls_that_retry_by_themselves_tell_each_conflict(name, traces):
+    async def test(_rig, _db, call):
+        traces.take()
+        await asyncio.gather(*(call() for _ in range(6)))
+        return traces.take()
+
+    spans = play(name, (), test, timeout_s=30)
+    assert len(spans) == 6
+    assert any(map(conflicts, spans))
+    assert all(span.attributes["flaredb.attempts"] == len(conflicts(span)) + 1 for span in spans)
+
+
+def test_spans_end_however_their_calls_do(traces):
+    async def test(rig):
+        db = await keys(await rig.open())
+        table = await pages(db)
+        traces.take()
+        await anext(table.scan())
+        await db.transaction().get(b"a")
+        with pytest.raises(KeyError):
+            async with db.transaction() as txn:
+                await txn.pop(b"missing")
+        db.link.prewrite_delay_s = 0.5
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(db.put(b"a", b""), 0.1)
+        await asyncio.sleep(2)
+        return traces.take_names()
+
+    assert sorted(Rig().run(test)) == ["get", "pop", "put", "scan", "transaction", "transaction"]
