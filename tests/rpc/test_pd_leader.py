@@ -3,9 +3,10 @@
 import asyncio
 from contextlib import AsyncExitStack
 
+import grpc
 import pytest
 
-from flaredb.rpc.pd import PdClient, PdClientTimes
+from flaredb.rpc.pd import PdClient, PdClientTimes, PdUnavailable
 from tests.server.fake_pd import FakePd, eventually
 from tests.silent_relay import SilentRelay
 
@@ -18,6 +19,7 @@ class Group:
         first.advertised = second.advertised = [relay.address]
         first.others = second.others = [second.address]
         second.next_id = 200
+        second.abort["IsBootstrapped"] = grpc.StatusCode.UNAVAILABLE, "no leader"  # it forwards nothing
 
     def elect_second(self):
         self.second.advertised, self.second.others = [self.second.address], [self.relay.address]
@@ -90,3 +92,19 @@ async def test_an_idle_client_learns_of_a_new_member_and_outlives_the_old_one(gr
     else:
         await group.first.stop()
     assert await client.alloc_id() == 201
+
+
+async def test_a_pd_that_is_slow_to_accept_gets_more_time_and_no_second_connection(group):
+    times = PdClientTimes(call_timeout_ms=100, retry_window_ms=0, refresh_ms=3_600_000, slow_timeout_ms=3_600_000)
+    client = PdClient([group.relay.address], times)
+    group.stack.push_async_callback(client.close)
+    group.relay.freeze()
+    for longer_s in (0.4, 1.6):
+        with pytest.raises(PdUnavailable):
+            await client.alloc_id()
+        assert client.timeout_s == pytest.approx(longer_s)
+    group.relay.heal()
+    assert (await client.alloc_id(), group.relay.connections) == (101, 1)
+    for _ in range(10):
+        client.note_response(group.relay.address, asyncio.get_running_loop().time())
+    assert client.timeout_s == 0.1

@@ -39,7 +39,9 @@ TIKV_FAMILIES = (
     "write to the default one; only FlareDB takes raw values in all three"
 )
 
-PD_TIMES = PdClientTimes(call_timeout_ms=1_500, retry_window_ms=0, connect_window_ms=0, refresh_ms=3_000)
+PD_TIMES = PdClientTimes(
+    call_timeout_ms=1_500, retry_window_ms=0, connect_window_ms=0, refresh_ms=3_000, slow_timeout_ms=6_000
+)
 """One attempt per request: the plans decide whether to retry."""
 
 
@@ -161,7 +163,7 @@ class Driver(PlanDriver):
     async def _ask_address(self, store_id: int) -> str:
         """Ask PD for a store's address, or use the last known one while PD is away. The first call fetches all."""
         try:
-            async with asyncio.timeout(PD_TIMES.call_timeout_ms / 1000 * 2):
+            async with asyncio.timeout(PD_TIMES.call_timeout_ms / 1000 * 2 if self._last_addresses else None):
                 if self._last_addresses:
                     store = await self.pd.get_store(StoreId(store_id))
                     self._last_addresses[store_id] = store.address

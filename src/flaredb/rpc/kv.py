@@ -162,6 +162,8 @@ class KvLink:
         self._metadata = (*metadata, ACCEPTS_CHUNKS, *holder_metadata(this_process()))
         self._links = links
         self._settings = links.settings
+        self._connect_s = self._settings.connect_timeout_ms / 1000 * (3 if is_silent else 1)
+        """A store that was silent may be overloaded, and each new connection would go to the end of its queue."""
         self._pending: deque[KvCall] = deque()
         self._pending_unary: deque[KvCall] = deque()
         self._pending_watches: deque[KvCall] = deque()
@@ -354,16 +356,14 @@ class KvLink:
     async def _connect(self, channel: Channel) -> None:
         """Wait until the connection is established. Errors: ConnectionError."""
         try:
-            await channel.connect(step_timeout=self._settings.connect_timeout_ms / 1000)
+            await channel.connect(step_timeout=self._connect_s)
         except RpcError as error:
             reason = "" if isinstance(error.dial, ConnectionRefusedError) else f": {error.dial or error}"
             if not isinstance(error.dial, TimeoutError) and error.code is not Status.DEADLINE_EXCEEDED:
                 raise ConnectionError(f"{self._name()} refuses connections{reason}") from None
         else:
             return
-        raise ConnectionError(
-            f"{self._name()} does not take a connection within {self._settings.connect_timeout_ms / 1000:g} s"
-        )
+        raise ConnectionError(f"{self._name()} does not take a connection within {self._connect_s:g} s")
 
     def _on_stream_end(self, error: RpcError | None) -> None:
         self._stream = None

@@ -56,7 +56,7 @@ from flaredb.wire.http2 import Status
 from flaredb.wire.pb import pdpb_pb2 as pdpb
 from flaredb.wire.pd_convert import route_from_pb, stats_to_pb
 from flaredb.wire.process_metadata import holder_metadata, process_metadata
-from flaredb.wire.services import PD_METHODS
+from flaredb.wire.services import FORWARDED_HOST, PD_METHODS
 
 if TYPE_CHECKING:
     from flaredb.model.clocks import ClockReport
@@ -83,6 +83,9 @@ log = logging.getLogger(__name__)
 _BOUNDS = (BOUNDS_KEY, PLAIN)
 """Transactions of our own client read plain bounds, too."""
 
+SLOWDOWN = 4
+"""An attempt may take this many times as long as the last one took."""
+
 
 @dataclass(frozen=True, slots=True)
 class PdClientTimes:
@@ -102,6 +105,9 @@ class PdClientTimes:
 
     refresh_ms: int = 1_000
     """How often the leader is asked for the members. This also finds a frozen leader or a silent connection."""
+
+    slow_timeout_ms: int = 0
+    """Up to this the timeout of an attempt grows while PD is slow, because connecting again would add to its load."""
 
 
 class PdClient:
@@ -137,7 +143,15 @@ class PdClient:
         if not isinstance(endpoints, MovingEndpoints | AdvisedEndpoints):  # those are a directory's
             endpoints = tuple(map(address_of_url, endpoints))
         self.endpoints: tuple[str, ...] = endpoints
-        self.tracker = PdLeader(self.endpoints, self._get_members, self._on_found, self.times.refresh_ms / 1000)
+        refresh_s = self.times.refresh_ms / 1000
+        self.tracker = PdLeader(self.endpoints, self._get_members, self._probe, self._on_found, refresh_s)
+        self.tracker.is_busy = lambda: self.has_proxy or self.timeout_s > self.times.call_timeout_ms / 1000
+        self.has_proxy = False
+        """Timestamps come from a store, because PD is crowded."""
+
+        self._took_s = 0.0
+        """How long the last attempt took. Quick ones only halve it."""
+
         self._heard_s: dict[str, float] = {}
         """Time of the last answer of each member."""
 
@@ -174,7 +188,7 @@ class PdClient:
         await self.channels.close()
 
     async def leader(self) -> str:
-        """host:port of the leader. Asks the members if it is not known.
+        """host:port of the leader, or of a member that forwards to it. Asks the members if it is not known.
 
         Errors: PdUnavailable if no member names a leader; PdClusterMismatch.
         """
@@ -188,8 +202,33 @@ class PdClient:
         """The connection to a member."""
         return self.channels.to(address)
 
-    def note_timeout(self, address: str, began_s: float) -> None:
+    def forwarding(self, address: str) -> Metadata:
+        """The metadata that a stream to ``address`` needs, if that member is to forward it."""
+        leader = self.tracker.forwarders.get(address)
+        return () if leader is None else self._forwarded_to(leader)
+
+    def _forwarded_to(self, leader: str) -> Metadata:
+        return ((FORWARDED_HOST, f"{'https' if self.tls else 'http'}://{leader}"),)
+
+    async def _probe(self, follower: str, leader: str) -> None:
+        await self._attempt(follower, "IsBootstrapped", {}, more=self._forwarded_to(leader))
+
+    @property
+    def timeout_s(self) -> float:
+        """The timeout of an attempt."""
+        return max(self.times.call_timeout_ms / 1000, min(SLOWDOWN * self._took_s, self.times.slow_timeout_ms / 1000))
+
+    def note_response(self, address: str, began_s: float) -> None:
+        """Note that a call has got its response."""
+        now_s = self._heard_s[address] = asyncio.get_running_loop().time()
+        self._took_s = max(now_s - began_s, self._took_s / 2)
+
+    def note_timeout(self, address: str, began_s: float, is_connecting: bool = False) -> None:
         """Note that a call got no answer in time. If no other call has got one since it began, connect again."""
+        if address not in self.tracker.forwarders.values():
+            self._took_s = self.timeout_s
+        if is_connecting and self.times.slow_timeout_ms:
+            return  # that has its own time limits, and a new connection would go to the end of PD's queue
         if self._heard_s.get(address, 0.0) < began_s:
             self.channels.drop(address)
             self.forget_leader(address)
@@ -348,7 +387,7 @@ class PdClient:
     async def _call_leader(self, name: str, timeout_ms: int, fields: dict[str, Any], more: Metadata = ()) -> Any:
         address = await self.leader()
         try:
-            return await self._attempt(address, name, fields, timeout_ms, more)
+            return await self._attempt(address, name, fields, timeout_ms, (*more, *self.forwarding(address)))
         except PdUnavailable:
             self.forget_leader(address)
             raise
@@ -382,18 +421,18 @@ class PdClient:
         loop = asyncio.get_running_loop()
         began_s = loop.time()
         metadata = (_BOUNDS, *process_metadata(self.process()), *more)
-        timeout_s = (timeout_ms or self.times.call_timeout_ms) / 1000
+        timeout_s = timeout_ms / 1000 or self.timeout_s
         call = method.on(self.channel(address))(request, timeout=timeout_s, metadata=metadata, is_extended=True)
         try:
             with self.channels.using(address, call):
                 response = await call
         except RpcError as error:
             if error.code is Status.DEADLINE_EXCEEDED:
-                self.note_timeout(address, began_s)
+                self.note_timeout(address, began_s, error.is_unsent)
             raise error_of_status(name, address, error) from error
         finally:
             self._on_called(name, loop.time() - began_s)
-        self._heard_s[address] = loop.time()
+        self.note_response(address, began_s)
         refusal = error_of_header(name, response.header)
         if refusal is not None:
             raise refusal

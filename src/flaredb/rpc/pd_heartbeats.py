@@ -107,7 +107,9 @@ class HeartbeatStream:
     async def _stream_once(self) -> None:
         """Open one stream and use it until it ends, which always raises a PdError."""
         address = await self._client.leader()
-        call = PD_METHODS["RegionHeartbeat"].on(self._client.channel(address))()
+        call = PD_METHODS["RegionHeartbeat"].on(self._client.channel(address))(
+            metadata=self._client.forwarding(address)
+        )
         self.connects += 1
         self._on_connected()
         halves = [asyncio.create_task(self._write(call)), asyncio.create_task(self._read(call))]

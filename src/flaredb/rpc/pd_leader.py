@@ -10,6 +10,8 @@ from flaredb.model.pd_errors import PdAbsent, PdUnavailable
 from flaredb.rpc.background import Background
 from flaredb.rpc.pd_search import LeaderSearch, Membership
 
+SKIPPED_REFRESHES_MAX = 9
+
 log = logging.getLogger(__name__)
 
 
@@ -43,16 +45,24 @@ class PdLeader:
         self,
         endpoints: Sequence[str],
         ask: Callable[[str], Awaitable[Membership]],
+        probe: Callable[[str, str], Awaitable[object]],
         on_found: Callable[[str], None],
         refresh_s: float,
     ) -> None:
-        """``on_found`` is called with the leader's address after each search that found one."""
+        """``ask`` and ``probe``: see LeaderSearch. ``on_found`` gets the address to use after each search."""
         self.members: tuple[str, ...] = ()
         """The addresses that the leader named last. They are asked after ``endpoints``."""
 
         self.on_members: Callable[[tuple[str, ...]], None] = lambda _members: None
         """Called when they have changed."""
 
+        self.forwarders: dict[str, str] = {}
+        """While the leader cannot be reached: the member that is used instead, with the leader's address."""
+
+        self.is_busy: Callable[[], bool] = lambda: False
+        """While PD is, it is asked for its members less often."""
+
+        self._probe = probe
         self._endpoints = endpoints
         self._ask = ask
         self._on_found = on_found
@@ -67,7 +77,7 @@ class PdLeader:
         self._is_closed = False
 
     async def address(self) -> str:
-        """host:port of the leader. Errors: PdError; ConfigError if the certificates cannot be read."""
+        """host:port of the leader or a forwarder. Errors: PdError; ConfigError if certificates cannot be read."""
         if self._is_closed:
             raise PdUnavailable("the client was closed")
         if self._address:
@@ -104,13 +114,15 @@ class PdLeader:
         try:
             if isinstance(self._endpoints, MovingEndpoints):
                 ordered = [await self._endpoints.locate()]
-            self._address, said = await LeaderSearch(self._ask, self.members).run(ordered)
+            search = LeaderSearch(self._ask, self._probe, self.members, lambda: self._address in self.forwarders)
+            self._address, said = await search.run(ordered)
         except Exception as error:
             if isinstance(error, PdAbsent) and isinstance(self._endpoints, AdvisedEndpoints):
                 error.args = (f"{error}; {self._endpoints.advice}",)
             self._end(error)
             return
         self._failed = ""
+        self.forwarders = {self._address: said.leader[0]} if said.is_forwarded else {}
         self._end(self._address)
         self._on_found(self._address)
         if said.addresses != self.members:
@@ -122,4 +134,10 @@ class PdLeader:
         if search is not None:
             search.set_result(outcome)
         if (self.members or self._address) and not self._is_closed:
-            self._timer = asyncio.get_running_loop().call_later(self._refresh_s, self._refresh)
+            self._timer = asyncio.get_running_loop().call_later(self._refresh_s, self._refresh_if_due, 0)
+
+    def _refresh_if_due(self, skipped: int) -> None:
+        if self.is_busy() and skipped < SKIPPED_REFRESHES_MAX:
+            self._timer = asyncio.get_running_loop().call_later(self._refresh_s, self._refresh_if_due, skipped + 1)
+        else:
+            self._refresh()

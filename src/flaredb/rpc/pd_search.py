@@ -11,6 +11,9 @@ from flaredb.model.pd_errors import PdAbsent, PdClusterMismatch, PdDenied, PdErr
 STAGGER_S = 0.25
 """If a member has not answered after this time, the next one is asked as well."""
 
+FORWARD_AFTER_S = 1.0
+"""If the leader has not responded after this time, followers are asked to forward a call to it."""
+
 
 class Membership(NamedTuple):
     """What a member says of PD."""
@@ -21,29 +24,46 @@ class Membership(NamedTuple):
     addresses: tuple[str, ...]
     """Those of all members."""
 
+    is_forwarded: bool = False
+    """The member does not lead, but the leader has responded through it."""
+
 
 class LeaderSearch:
     """Asks members until one names itself as the leader, or all have answered or failed.
 
-    Followers may still name a leader that is frozen, so they are asked again while any answer is missing.
+    Followers may still name a leader that is frozen, so they are asked again while any answer is missing. A follower
+    is used only once it has forwarded a call, which neither a dead leader nor a frozen one would answer.
     """
 
-    def __init__(self, ask: Callable[[str], Awaitable[Membership]], members: Sequence[str]) -> None:
-        """``members``: the addresses that PD named last; empty if it has never answered."""
+    def __init__(
+        self,
+        ask: Callable[[str], Awaitable[Membership]],
+        probe: Callable[[str, str], Awaitable[object]],
+        members: Sequence[str],
+        has_forwarder: Callable[[], bool],
+    ) -> None:
+        """``probe`` makes a call through a follower to a leader. ``members``: the addresses that PD named last; empty
+        if it has never answered. While the caller ``has_forwarder``, the leader gets all its time to respond."""
         self._ask = ask
+        self._probe = probe
+        self._has_forwarder = has_forwarder
+        self._probed: set[tuple[str, str]] = set()
+        self._probes: dict[asyncio.Task[Membership | PdError], str] = {}
         self._members = members
         self._outcomes: dict[str, Membership | PdError] = {}
         self._asking: dict[asyncio.Task[Membership | PdError], str] = {}
 
     async def run(self, addresses: Sequence[str]) -> tuple[str, Membership]:
         """The address to use, and what it said. ``addresses`` are tried in their order. Errors: PdError."""
-        wanted = list(addresses)
+        wanted, now_s = list(addresses), asyncio.get_running_loop().time
+        forward_s = now_s() + FORWARD_AFTER_S
         try:
-            while missing := [address for address in wanted if address not in self._outcomes]:
+            while (missing := [address for address in wanted if address not in self._outcomes]) or self._probes:
                 if unasked := [address for address in missing if address not in self._asking.values()]:
                     self._begin(unasked[0], 0)
-                done, _ = await asyncio.wait(self._asking, timeout=STAGGER_S, return_when=asyncio.FIRST_COMPLETED)
-                for task in done:
+                tasks = [*self._asking, *self._probes]
+                done, _ = await asyncio.wait(tasks, timeout=STAGGER_S, return_when=asyncio.FIRST_COMPLETED)
+                for task in done.intersection(self._asking):
                     address = self._asking.pop(task)
                     outcome = self._outcomes[address] = task.result()
                     if isinstance(outcome, Membership):
@@ -51,11 +71,37 @@ class LeaderSearch:
                             return address, outcome
                         wanted.insert(0, outcome.leader[0])
                     self._begin(address, STAGGER_S)
+                for task in done.intersection(self._probes):
+                    address = self._probes.pop(task)
+                    if isinstance(outcome := task.result(), Membership):
+                        if outcome.is_forwarded or address in outcome.leader:
+                            return address, outcome
+                        wanted.insert(0, outcome.leader[0])
+                        self._outcomes.pop(outcome.leader[0], None)
+                self._probe_followers(is_late=now_s() >= forward_s and not self._has_forwarder())
             return self._without_leader()
         finally:
-            for task in self._asking:
+            for task in (*self._asking, *self._probes):
                 task.cancel()
-            await asyncio.gather(*self._asking, return_exceptions=True)
+            await asyncio.gather(*self._asking, *self._probes, return_exceptions=True)
+
+    def _probe_followers(self, is_late: bool) -> None:
+        """Try one follower at a time, so that a forwarder, which is asked first, stays in use."""
+        for address, said in self._outcomes.items():
+            if not self._probes and isinstance(said, Membership) and said.addresses != said.leader:
+                of_leader = self._outcomes.get(said.leader[0])
+                is_unreached = is_late if of_leader is None else isinstance(of_leader, PdUnavailable)
+                if is_unreached and (address, said.leader[0]) not in self._probed:
+                    self._probed.add((address, said.leader[0]))
+                    self._probes[asyncio.create_task(self._forwarded(address, said))] = address
+
+    async def _forwarded(self, address: str, said: Membership) -> Membership | PdError:
+        try:
+            await self._probe(address, said.leader[0])
+            now = await self._ask(address)  # the response may be that of a new leader, which can be reached
+        except PdError as error:
+            return error
+        return now._replace(is_forwarded=now.leader == said.leader)
 
     def _begin(self, address: str, delay_s: float) -> None:
         self._asking[asyncio.create_task(self._outcome(address, delay_s))] = address

@@ -17,6 +17,9 @@ from flaredb.security.tls import Tls
 
 HEALTH_CHECK = "/grpc.health.v1.Health/Check"
 
+SLOWDOWN_MAX = 6
+"""An overloaded store is checked up to this many times later. The checks of many clients would take all its time."""
+
 
 class Pulse:
     """The signs of life on one connection. Its times advance only by ``advance``."""
@@ -27,7 +30,7 @@ class Pulse:
         self.bypassed_ms = 0
         """For how long this connection has stayed silent since the store responded on a new one."""
 
-        self._quiet_ms_max = quiet_ms
+        self._quiet_ms_max = self._usual_ms = quiet_ms
         self._on_revived = on_revived
         self.quiet_ms = 0
         self._connection: tuple[Channel, str, Tls] | None = None
@@ -47,6 +50,8 @@ class Pulse:
 
     def heard(self) -> None:
         """Note a response."""
+        if self._check is not None or self._quiet_ms_max > self._usual_ms:
+            self._adapt()
         self.quiet_ms = 0
         if self.is_silent:
             self.is_silent, self.bypassed_ms = False, 0
@@ -81,6 +86,12 @@ class Pulse:
         if self._bypass is not None:
             self._bypass.cancel()
             await asyncio.gather(self._bypass, return_exceptions=True)
+
+    def _adapt(self) -> None:
+        """Wait longer after a check that was slow but not in vain, and less again with each quicker response."""
+        usual_ms, limit_ms = self._usual_ms, SLOWDOWN_MAX * self._usual_ms
+        is_slow = usual_ms * 3 // 2 <= self.quiet_ms <= 2 * limit_ms
+        self._quiet_ms_max = max(min(2 * self.quiet_ms, limit_ms) if is_slow else usual_ms, self._quiet_ms_max * 4 // 5)
 
     def _has_moved(self) -> bool:
         """True if bytes have moved that the health check, or its response, waits behind.

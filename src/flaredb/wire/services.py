@@ -14,6 +14,9 @@ from google.protobuf.message_factory import GetMessageClass
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.wire.pb import etcdserverpb_pb2, keyspacepb_pb2, pdpb_pb2, tikvpb_pb2
 
+FORWARDED_HOST = "pd-forwarded-host"
+"""Header in which clients of PD name the member that is to handle the call."""
+
 Arity = Literal["unary_unary", "unary_stream", "stream_unary", "stream_stream"]
 
 

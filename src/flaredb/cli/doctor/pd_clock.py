@@ -26,7 +26,8 @@ async def _samples(addresses: Sequence[str], tls: Tls) -> list[ClockSample]:
     pd = PdClient(list(addresses), PdClientTimes(connect_window_ms=int(TIMEOUT_S * 1_000)), tls=tls)
     try:
         await asyncio.wait_for(pd.connect(), 2 * TIMEOUT_S)  # it includes the handshakes
-        stream = PD_METHODS["Tso"].on(pd.channel(await asyncio.wait_for(pd.leader(), TIMEOUT_S)))()
+        address = await asyncio.wait_for(pd.leader(), TIMEOUT_S)
+        stream = PD_METHODS["Tso"].on(pd.channel(address))(metadata=pd.forwarding(address))
         samples = []
         for _ in range(ROUNDS):
             asked_s = time.time()

@@ -25,9 +25,7 @@ from flaredb.server.grpc.frames import (
 )
 from flaredb.server.grpc.inflating import inflating
 from flaredb.server.grpc.unknown_methods import unknown_method_text
-
-FORWARDED_HOST = "pd-forwarded-host"
-"""Header in which clients of PD name the member that is to handle the call."""
+from flaredb.wire.services import FORWARDED_HOST
 
 _KEPT = (b"flaredb-", FORWARDED_HOST.encode())
 _CACHED_MAX = 256

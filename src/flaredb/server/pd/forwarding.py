@@ -22,7 +22,6 @@ from flaredb.rpc.errors import RpcError
 from flaredb.security.tls import NO_TLS, Tls
 from flaredb.server.grpc.call import Route, Status
 from flaredb.server.grpc.coroutines import CallFailed, Coroutines, UnaryHandler
-from flaredb.server.grpc.heads import FORWARDED_HOST
 from flaredb.server.grpc.stream import Stream
 from flaredb.server.pd.bounds import FORWARDED, ClientBounds
 from flaredb.server.pd.deposed import Deposed, unless_deposed
@@ -30,7 +29,7 @@ from flaredb.server.pd.lookup_service import keys_looked_up
 from flaredb.server.pd.loop import NOT_LEADER, PdLoop
 from flaredb.server.rights.at_pd import FOR_CLIENT, passed_on_for
 from flaredb.wire.pd_members import MemberRecord
-from flaredb.wire.services import PD_METHODS
+from flaredb.wire.services import FORWARDED_HOST, PD_METHODS
 
 LEADER_WAIT_SECONDS = 3.0
 """How long a call waits for a leader to be known."""

@@ -1,0 +1,25 @@
+"""Health checks do not add to the load of an overloaded store, and still find one that has gone silent."""
+
+from unittest.mock import Mock
+
+from flaredb.rpc.pulse import Pulse
+from flaredb.security.tls import NO_TLS
+
+
+def checks_during(pulse, channel, response_times_ms):
+    channel.begin.reset_mock()
+    for took_ms in response_times_ms:
+        for _ in range(took_ms // 50):
+            pulse.advance(50, only_watches=False)
+        pulse.heard()
+        if pulse.is_checking:
+            channel.begin.call_args.args[2](None)
+    return channel.begin.call_count
+
+
+async def test_a_store_that_is_slow_again_and_again_is_checked_once():
+    channel, pulse = Mock(), Pulse(500, lambda: None, is_silent=False)
+    channel.traffic.return_value = 0, 0
+    pulse.connected(channel, "unix:nowhere", NO_TLS)
+    assert checks_during(pulse, channel, [900, 1_500, 2_000] * 10) == 1
+    assert checks_during(pulse, channel, [*[0] * 10, 500]) == 1
