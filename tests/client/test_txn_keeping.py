@@ -256,3 +256,13 @@ def test_the_barrier_says_what_it_is_for(monkeypatch):
         rig.idle(7)
         end()
     assert list(dict.fromkeys(said)) == ["a watch", "a snapshot", "a transaction"]
+
+
+def test_a_crowded_pd_gets_no_barriers_of_transactions_that_it_has_slowed_down():
+    rig = Rig()
+    rig.txns.unguarded_ms = lambda: 15_000
+    snapshot = rig.open()
+    rig.idle(14)
+    assert rig.claims == 0
+    rig.idle(2)
+    assert rig.barriers() == [snapshot.txn.start_ts - 1]

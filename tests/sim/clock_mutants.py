@@ -5,6 +5,7 @@ from dataclasses import replace
 from msgspec import structs
 
 from flaredb.client.core.txn import operations
+from flaredb.model.timestamp_batches import TimestampBatches
 from flaredb.pd.cluster.gc import GcSafePoints
 from flaredb.pd.cluster.timekeeping import Timekeeper
 from flaredb.pd.cluster.tso import TimestampOracle
@@ -34,6 +35,25 @@ def calm_gc(life_ms):
 
 
 QUICK_GC = calm_gc(1_000)
+
+
+def _proxy_fetches_early():
+    """It asks for one timestamp more than it needs, for whoever comes while the request is under way."""
+    begin, finish = TimestampBatches.begin, TimestampBatches.finish
+
+    def begin_with_one_more(self):
+        begin(self)
+        self.count += 1
+
+    def finish_for_one_more(self, last_ts):
+        self._asked, self.waiting = self._asked + self.waiting[:1], self.waiting[1:]
+        finish(self, last_ts)
+
+    return [(TimestampBatches, "begin", begin_with_one_more), (TimestampBatches, "finish", finish_for_one_more)]
+
+
+def _with_proxies(options):
+    return replace(options, timestamp_proxies=3, workload=Workload(writers=1, pinned=0, transactional=6))
 
 
 def _store_trusts_its_clock():
@@ -111,5 +131,6 @@ CLOCK_MUTANTS = (
     Mutant(
         "an idle snapshot without a barrier", _idle_snapshot_has_no_barrier, 10, "open snapshot", calm_gc(4_000), 16
     ),
+    Mutant("a timestamp fetched before it is asked for", _proxy_fetches_early, 10, "received before", _with_proxies, 5),
     Mutant("PD overrules a client's GC", _pd_overrules_client, 5, "garbage itself", QUICK_GC, seconds=10),
 )

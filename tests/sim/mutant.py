@@ -49,6 +49,7 @@ class Mutant:
         options = draw(seed, self.seconds, dict.fromkeys(OPTIMISATIONS, True) | varied)
         options.faults.fill_ms, options.disk_spread, options.full_disks = 0, 1, False
         options.workload.continuous_backup, options.workload.table_writers = False, 0
+        options.timestamp_proxies = 0
         return self.shape(
             replace(options, zones=0, zone_outage=False, sickness=0, uneven_disks=False, slow_links=False)
         )

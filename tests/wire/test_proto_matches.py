@@ -102,6 +102,8 @@ OWN = {
     "pdpb.StoreHeartbeatRequest 1001 clock bytes",
     "pdpb.StoreHeartbeatResponse 1001 clock bytes",
     "pdpb.TsoResponse 1001 signed_ts bytes",
+    "pdpb.TsoResponse 1002 proxy string",
+    "pdpb.TsoResponse 1003 unguarded_ms uint32",
     "pdpb.GetMinTSResponse 1001 signing_key bytes",
     "pdpb.GetMinTSResponse 1002 gc_safe_point uint64",
     "pdpb.GetMinTSResponse 1003 spare uint32",

@@ -149,6 +149,11 @@ class PdCore:
         """The GC safe points."""
         return self._handlers.gc
 
+    @property
+    def versions_kept_ms(self) -> int:
+        """How long old versions stay without a barrier; 0 if that is up to a client that collects garbage."""
+        return 0 if self.gc.is_left_to_client else self._handlers.gc_life_ms
+
     def holds(self, now_ms: int) -> list[Hold]:
         """What keeps garbage collection and the continuous backup behind."""
         from flaredb.pd.cluster.holds import gc_holds, log_holds  # here, because a directory opens without it

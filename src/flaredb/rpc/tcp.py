@@ -18,6 +18,8 @@ UNSENT_BYTES_MAX = 32 * KIB
 _SEGMENTS = Struct("=152xI36xI")
 """tcpi_data_segs_in and tcpi_delivered of struct tcp_info."""
 
+_MIN_RTT = Struct("=148xI")
+
 
 def limit_unsent(sock: socket.socket | None) -> None:
     """Keep the kernel from queueing megabytes that nothing can overtake or cancel. Bytes in flight do not count."""
@@ -33,6 +35,15 @@ def segments(sock: socket.socket) -> tuple[int, int]:
             info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _SEGMENTS.size)
             return _SEGMENTS.unpack(info.ljust(_SEGMENTS.size, b"\0"))
     return 0, 0
+
+
+def round_trip_us(sock: socket.socket | None) -> int:
+    """The shortest round trip so far. The kernels measure it, so busy processes do not add to it."""
+    if sys.platform == "linux" and sock is not None:
+        with suppress(OSError):
+            info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _MIN_RTT.size)
+            return int(_MIN_RTT.unpack(info.ljust(_MIN_RTT.size, b"\0"))[0])
+    return 0
 
 
 def unacknowledged_bytes(sock: socket.socket) -> int:

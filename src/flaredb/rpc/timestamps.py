@@ -1,4 +1,7 @@
-"""Timestamps from PD. Callers that ask at the same time share one request on one stream."""
+"""Timestamps from PD. Callers that ask at the same time share one request on one stream.
+
+The request goes to PD, or to a store that PD has named as a proxy. If that fails in any way, it goes to PD again.
+"""
 
 from __future__ import annotations
 
@@ -9,17 +12,16 @@ from typing import Any
 from google.protobuf.message import DecodeError
 
 from flaredb.model.outcomes import Cause, NotSent
+from flaredb.model.timestamp_batches import PROXY_WAIT_MS, TimestampBatches
 from flaredb.rpc.background import before_waiting
 from flaredb.rpc.connection import Stream
 from flaredb.rpc.errors import RpcError
 from flaredb.rpc.pd import PdClient, PdUnavailable
 from flaredb.rpc.pd_errors import error_of_header, error_of_status, not_sent
+from flaredb.rpc.timestamp_proxy import TAKES_PROXY, ProxyLink
 from flaredb.wire.encoded_bounds import BOUNDS_KEY, PLAIN
 from flaredb.wire.pb import pdpb_pb2 as pdpb
 from flaredb.wire.services import PD_METHODS
-
-BATCH_MAX = 10_000
-"""Most timestamps in one request."""
 
 COALESCE_S = 0.002
 """How long a request waits for more callers, if the last ones had more than there are now and at least CROWD. A request
@@ -33,23 +35,19 @@ CHECK_S = 0.05
 
 _LATE = "PD gave no timestamp in time"
 
-_Caller = tuple[Callable[[Any], None], float]
-"""What takes the outcome, and the deadline in the loop's time."""
-
 
 class Timestamps:
     """The timestamp oracle of one cluster, for one event loop. Every caller gets one outcome."""
 
-    def __init__(self, pd: PdClient) -> None:
+    def __init__(self, pd: PdClient, *, takes_proxy: bool = False) -> None:
         self._pd = pd
         self._loop = asyncio.get_running_loop()
         self._before_waiting = before_waiting(self._loop)
-        self._waiting: list[_Caller] = []
-        self._asked: list[_Caller] = []
-        """The callers of the request that is under way, without those whose deadline has passed."""
-
-        self._count = 0
-        """How many timestamps that request asks for; 0: there is none."""
+        self._batches = TimestampBatches()
+        self._metadata = ((BOUNDS_KEY, PLAIN), TAKES_PROXY) if takes_proxy else ((BOUNDS_KEY, PLAIN),)
+        self._proxy = ProxyLink(pd.tls, self._take_from_proxy, self._on_proxy_left)
+        self._is_at_proxy = False
+        """A request is under way, and the proxy has it."""
 
         self._asked_s = 0.0
         self._expected = 0
@@ -67,12 +65,15 @@ class Timestamps:
         self.signed_ts = b""
         """The newest timestamp with PD's MAC, which saves stores a call to PD (ADR 79). TiKV's PD sends none."""
 
-    def ask(self, callback: Callable[[Any], None], timeout_ms: int) -> None:
-        """Call ``callback`` with a new timestamp, or with NotSent if none comes within ``timeout_ms``."""
-        self._waiting.append((callback, self._loop.time() + timeout_ms / 1000))
+        self.response = pdpb.TsoResponse()
+        """The newest."""
+
+    def ask(self, callback: Callable[[Any], None], timeout_ms: int, count: int = 1) -> None:
+        """Call ``callback`` with the last of ``count`` new timestamps, or with NotSent after ``timeout_ms``."""
+        self._batches.add(callback, count, self._loop.time() + timeout_ms / 1000)
         if self._checker is None:
             self._checker = self._loop.call_later(CHECK_S, self._check)
-        if not self._count:
+        if not self._batches.count:
             self._wake()
 
     def close(self) -> None:
@@ -82,6 +83,7 @@ class Timestamps:
                 running.cancel()
         self._opening = self._checker = None
         self._address = ""
+        self._proxy.leave()
         self._fail(NotSent("the client was closed", Cause.PD_UNREACHABLE))
 
     def _wake(self) -> None:
@@ -91,11 +93,11 @@ class Timestamps:
 
     def _consider(self) -> None:
         self._is_woken = False
-        if self._count or not self._waiting:
+        if self._batches.count or not self._batches.waiting:
             return
-        if self._stream is None:
+        if self._stream is None and self._proxy.stream is None:
             self._opening = self._opening or self._loop.create_task(self._open())
-        elif CROWD <= self._expected > len(self._waiting):
+        elif CROWD <= self._expected > len(self._batches.waiting):
             self._coalescer = self._coalescer or self._loop.call_later(COALESCE_S, self._request)
         else:
             self._request()
@@ -114,49 +116,61 @@ class Timestamps:
             if self._stream is stream:
                 self._on_end(error)
 
-        path, metadata = PD_METHODS["Tso"].path, ((BOUNDS_KEY, PLAIN),)
-        stream = self._stream = channel.begin(path, self._take, on_end, metadata=metadata)
+        path, metadata = PD_METHODS["Tso"].path, (*self._metadata, *self._pd.forwarding(self._address))
+        stream = self._stream = channel.begin(path, self._take_from_pd, on_end, metadata=metadata)
         self._pd.channels.track(self._address, stream)
         self._wake()
 
     def _request(self) -> None:
-        """Ask for as many timestamps as there are callers."""
+        """Ask for the timestamps of those who wait."""
         if self._coalescer is not None:
             self._coalescer.cancel()
             self._coalescer = None
-        if self._stream is None or not self._waiting:
+        stream = self._proxy.stream or self._stream
+        if stream is None or not self._batches.waiting:
             return
-        self._asked, self._waiting = self._waiting[:BATCH_MAX], self._waiting[BATCH_MAX:]
-        count = self._count = len(self._asked)
-        self._expected = (self._expected + count) // 2
+        self._expected = (self._expected + self._batches.begin()) // 2
+        count, self._is_at_proxy = self._batches.count, stream is not self._stream
         self._asked_s = self._loop.time()
         request = self._requests.get(count)
         if request is None:
             header = pdpb.RequestHeader(cluster_id=self._pd.cluster_id)
             request = self._requests[count] = pdpb.TsoRequest(header=header, count=count).SerializeToString()
-        self._stream.send(request)
+        stream.send(request)
 
-    def _take(self, data: bytes) -> None:
+    def _take_from_pd(self, data: bytes) -> None:
+        self._pd.note_response(self._address, self._asked_s)
+        if (error := self._take(data, 0 if self._is_at_proxy else self._batches.count)) is not None:
+            self._fail(not_sent(error))
+        elif self.response.proxy and self._stream is not None:
+            self._proxy.offer(self.response.proxy)
+
+    def _take_from_proxy(self, data: bytes) -> None:
+        self._pd.has_proxy = True
+        if self._take(data, self._batches.count if self._is_at_proxy else 0) is not None:
+            self._proxy.leave(has_failed=True)
+
+    def _on_proxy_left(self) -> None:
+        self._pd.has_proxy = False
+        if self._is_at_proxy:
+            self._is_at_proxy = False
+            self._batches.abandon()
+        self._wake()
+
+    def _take(self, data: bytes, count: int) -> Exception | None:
+        """Distribute the response to a request for ``count`` timestamps, or return what is wrong with it."""
         try:
             response = pdpb.TsoResponse.FromString(data)
         except DecodeError as error:
-            self._fail(not_sent(error))
-            return
+            return error
         refusal = error_of_header("Tso", response.header)
-        if refusal is None and not 0 < self._count == response.count:
-            refusal = PdUnavailable(f"PD gave {response.count} timestamps in place of {self._count}")
-        if refusal is not None:
-            self._fail(not_sent(refusal))
-            return
-        # The answer has the last of ``count`` consecutive timestamps.
-        timestamp = self._pd.read_timestamp(response.timestamp) - self._count
-        self.signed_ts = response.signed_ts
-        asked, self._asked, self._count = self._asked, [], 0
-        for callback, _ in asked:
-            timestamp += 1
-            callback(timestamp)
-        if self._waiting:
+        if refusal is not None or not 0 < count == response.count:
+            return refusal or PdUnavailable(f"PD gave {response.count} timestamps in place of {count}")
+        self.response, self.signed_ts, self._is_at_proxy = response, response.signed_ts, False
+        self._batches.finish(self._pd.read_timestamp(response.timestamp))
+        if self._batches.waiting:
             self._wake()
+        return None
 
     def _on_end(self, error: RpcError | None) -> None:
         if error is None:
@@ -168,26 +182,23 @@ class Timestamps:
         self._fail(failure)
 
     def _check(self) -> None:
-        now_s = self._loop.time()
-        self._checker = self._loop.call_later(CHECK_S, self._check) if self._count or self._waiting else None
-        if self._count and now_s - self._asked_s >= self._pd.times.call_timeout_ms / 1000:
+        now_s, batches = self._loop.time(), self._batches
+        self._checker = self._loop.call_later(CHECK_S, self._check) if batches.count or batches.waiting else None
+        if self._is_at_proxy:
+            if now_s - self._asked_s >= PROXY_WAIT_MS / 1000:
+                self._proxy.leave(has_failed=True)
+        elif batches.count and now_s - self._asked_s >= self._pd.timeout_s:
             self._pd.note_timeout(self._address, self._asked_s)
-            if self._count:
+            if batches.count:
                 self._fail(NotSent(_LATE, Cause.PD_UNREACHABLE))
-        late = [callback for callback, due_s in (*self._asked, *self._waiting) if due_s <= now_s]
-        if late:
-            self._asked = [caller for caller in self._asked if caller[1] > now_s]
-            self._waiting = [caller for caller in self._waiting if caller[1] > now_s]
-            for callback in late:
-                callback(NotSent(_LATE, Cause.PD_UNREACHABLE))
+        for callback in batches.take_due(now_s):
+            callback(NotSent(_LATE, Cause.PD_UNREACHABLE))
 
     def _fail(self, failure: NotSent) -> None:
-        """End the stream. The next caller opens another."""
+        """End the stream to PD. The next caller opens another."""
         stream, self._stream = self._stream, None
         if stream is not None:
             stream.cancel()
         self._pd.forget_leader(self._address)
-        callers = [*self._asked, *self._waiting]
-        self._asked, self._waiting, self._count = [], [], 0
-        for callback, _ in callers:
-            callback(failure)
+        if not self._is_at_proxy:
+            self._batches.fail(failure)

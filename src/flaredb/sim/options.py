@@ -300,6 +300,8 @@ class SimOptions:
     disk: DiskSpeed = field(default_factory=DiskSpeed)
     faults: Faults = field(default_factory=Faults)
     workload: Workload = field(default_factory=Workload)
+    timestamp_proxies: int = 0
+    """Number of stores from which FlareDB's clients get their timestamps, as they do while PD is crowded."""
 
     def describe(self) -> str:
         """One line for people."""
@@ -383,6 +385,7 @@ def draw(seed: int, seconds: int = 60, optimisations: dict[str, bool] | None = N
         options.links, options.slow_links = draw_links(Random(f"{seed}/links")), True
     if seed >= 1_000:
         options.sizes, options.workload.long_ttls = draw_sizes(seed), options.workload.transactional > 0
+        options.timestamp_proxies = Random(f"{seed}/timestamp proxies").choice((0, 0, 1, 2, 3))
     return options
 
 

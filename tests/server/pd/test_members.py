@@ -18,16 +18,20 @@ import pytest
 
 from flaredb.client.driver import PD_TIMES
 from flaredb.local.ports import PortPicker
+from flaredb.model.cluster import RegionHeartbeat
 from flaredb.model.region import PeerRole
 from flaredb.pd_member.membership import MEMBERS_MAX
 from flaredb.pd_member.start import REGION_ID
+from flaredb.rpc import channels
 from flaredb.rpc.pd import PdClient, PdClientTimes
+from flaredb.rpc.timestamps import Timestamps
 from flaredb.server.pd import backup_worker
 from flaredb.server.pd.node import PdNode
 from flaredb.status.pd_http import Pd
 from flaredb.wire.services import ETCD_CLUSTER_METHODS, PD_METHODS
 from tests.patience import HANG_S
 from tests.server.pd_rig import PdRig, pd_node, until
+from tests.silent_relay import SilentRelay
 
 QUICK = {"tick-interval": "50ms", "election-interval": "500ms"}
 
@@ -339,3 +343,35 @@ async def test_an_idle_client_follows_when_the_only_member_is_replaced_at_once(t
         await old.stop()
         assert new.address in client.tracker.members
         assert await client.alloc_id()
+
+
+async def test_a_caller_that_is_cut_off_from_the_leader_goes_through_a_follower_and_returns(members, monkeypatch):
+    leader = await members.await_leader()
+    async with calling(leader) as rig:
+        first = await rig.bootstrap()
+    async with SilentRelay(leader.address) as relay, contextlib.AsyncExitStack() as stack:
+        monkeypatch.setattr(
+            "flaredb.rpc.pd_channels.open_channel",
+            lambda address, tls: channels.open_channel(relay.address if address == leader.address else address, tls),
+        )
+        pd = PdClient([leader.address], PdClientTimes(retry_window_ms=int(HANG_S * 1000), refresh_ms=50))
+        stack.push_async_callback(pd.close)
+        await pd.connect()
+        pd.heartbeats.start(lambda: None)
+        relay.freeze()
+        before = await pd.min_ts()
+        assert await pd.leader() != leader.address
+
+        timestamps, got = Timestamps(pd), []
+        stack.callback(timestamps.close)
+        timestamps.ask(got.append, int(HANG_S * 1000))
+        await until(lambda: got and pd.heartbeats.connects > 1)
+        assert got[0] > before
+        pd.heartbeats.send(RegionHeartbeat(first, first.peers[0], term=6))
+        async with asyncio.timeout(HANG_S):
+            while (await pd.get_region_by_id(first.id)).leader is None:
+                await asyncio.sleep(0.01)
+
+        relay.heal()
+        await until(lambda: not pd.tracker.forwarders)
+        assert await pd.leader() == (await members.await_leader()).address

@@ -114,6 +114,7 @@ VISIBLE_AT_PD = {
 FOR_CLIENTS = {
     *(f"/tikvpb.Tikv/{name}" for name in CHECKED | WITHOUT_KEYS),
     *(f"/pdpb.PD/{name}" for name in GC_CALLS | BARRIER_CALLS | VISIBLE_AT_PD),
+    "/flaredb.Timestamps/Take",
     *("/grpc.health.v1.Health/Check", "/grpc.health.v1.Health/Watch", "/meta_storagepb.MetaStorage/Get"),
     *("/etcdserverpb.Cluster/MemberList", "/etcdserverpb.KV/Range", "/etcdserverpb.KV/Put"),
 }

@@ -39,9 +39,10 @@ class TxnPerformer:
         self._core = txn_core(driver.core)
         self._pd = pd
         self._links = links
-        self._timestamps = Timestamps(pd)
+        timestamps = self._timestamps = Timestamps(pd, takes_proxy=True)
         self._core.offset = lambda: pd.offset
         self._core.is_restored = lambda: pd.is_restored
+        self._core.unguarded_ms = lambda: timestamps.response.unguarded_ms
         self._core.latches = LocalLatches(self._core.now_ms)
         self._core.contention = self._contention = ContentionReports(self._core, driver.begin_background)
         self._lookups = _TxnLookups(pd, self._core, self._core.now_ms)

@@ -81,6 +81,11 @@ class GcSafePoints:
         """The first millisecond whose timestamps are all above the txn safe point."""
         return (self._txn >> LOGICAL_BITS) + 1
 
+    @property
+    def is_left_to_client(self) -> bool:
+        """True while a client collects garbage, and PD does not."""
+        return bool(self._client_until_ms)
+
     def view(self, wall_ms: int) -> GcState:
         """The safe points and the barriers in force, by name."""
         now_s = wall_ms // 1_000

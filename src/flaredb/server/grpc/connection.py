@@ -68,6 +68,7 @@ class Connection(Sender):
         self.limits = limits
         self.caller = NOBODY
         self.description = ""
+        self.round_trip_us: Callable[[], int] = int
         self._receive_window = limits.connection_window_bytes
         self._uncredited_bytes = 0
         self._is_withheld = False

@@ -13,9 +13,10 @@ import os
 import socket
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from functools import partial
 
 from flaredb.model.address import Address
-from flaredb.rpc.tcp import limit_unsent
+from flaredb.rpc.tcp import limit_unsent, round_trip_us
 from flaredb.security.rights import Right
 from flaredb.server.door import NO_SECURITY, Security
 from flaredb.server.grpc.call import Route
@@ -61,6 +62,7 @@ class Http2Protocol(asyncio.Protocol):
         self.connection.description = self.connection.caller.described()
         self._socket = transport.get_extra_info("socket")
         limit_unsent(self._socket)
+        self.connection.round_trip_us = partial(round_trip_us, self._socket)
         self._server.protocols.add(self)
         self._handshake = self._loop.call_later(self._limits.handshake_seconds, self._on_handshake_time)
         self.flush()

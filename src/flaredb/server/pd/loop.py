@@ -154,11 +154,11 @@ class PdLoop:
             raise result
         return result
 
-    def begin(self, call: pd.Call | MemberCall) -> asyncio.Future[Any]:
+    def begin(self, call: pd.Call | MemberCall, at_once: bool = True) -> asyncio.Future[Any]:
         """Pass a call to PD's core without waiting. NotLeading and PdError are results, too."""
         future: asyncio.Future[Any] = self._loop.create_future()
         called = pd.Called(future, call)  # type: ignore[arg-type]
-        if type(call) is pd.TakeTimestamps and self._is_started and not self._is_scheduled:
+        if at_once and type(call) is pd.TakeTimestamps and self._is_started and not self._is_scheduled:
             # Every transaction waits for these. A step now saves two rounds of the event loop.
             self._inbox.append(called)
             self._run()

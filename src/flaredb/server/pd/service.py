@@ -16,12 +16,13 @@ from flaredb.model.ids import ClusterId, StoreId
 from flaredb.model.signed_timestamps import KEY_BYTES
 from flaredb.pd.cluster import messages as m
 from flaredb.pd.cluster.messages import PdError
+from flaredb.pd.cluster.stores import StoreRecord
 from flaredb.pd_member.messages import NotLeading
 from flaredb.security.tls import NO_TLS, Tls
 from flaredb.server.grpc.call import Route, Status
 from flaredb.server.grpc.coroutines import CallFailed, Coroutines, UnaryCoroutine
 from flaredb.server.grpc.stream import Stream
-from flaredb.server.pd.bounds import ClientBounds
+from flaredb.server.pd.bounds import FORWARDED, ClientBounds
 from flaredb.server.pd.foreign_cluster import ForeignCluster
 from flaredb.server.pd.gc_service import GcCalls
 from flaredb.server.pd.kind_urls import as_seen_by, kind_of
@@ -31,9 +32,11 @@ from flaredb.server.pd.method_rights import with_right
 from flaredb.server.pd.order_streams import OrderStream, OrderStreams
 from flaredb.server.pd.scheduling_service import WAIT_MS_MAX, SchedulingCalls, wait_ms_of
 from flaredb.server.pd.store_survey import StoreSurvey
+from flaredb.server.pd.timestamp_proxies import TimestampProxies
 from flaredb.server.pd.timestamp_stream import TimestampStream, put_timestamp
 from flaredb.server.peers.identify import identify
 from flaredb.server.rights.at_pd import caller_of
+from flaredb.server.store.loop import monotonic_ms
 from flaredb.wire import pd_convert
 from flaredb.wire.clocks import decode_clock, encode_clock
 from flaredb.wire.convert import region_from_pb, store_from_pb, store_to_pb
@@ -65,6 +68,7 @@ class PdService:
         self._tls = tls
         self._signing_key = os.urandom(KEY_BYTES)
         self.survey = StoreSurvey(lambda: (record.meta for record in loop.core.stores), tls)
+        self.proxies = TimestampProxies(self._connected_stores, monotonic_ms)
         self.bounds = ClientBounds(self.survey)
         self._lookups = LookupCalls(loop, self.bounds)
         self._unary: dict[str, UnaryCoroutine] = {
@@ -107,7 +111,8 @@ class PdService:
     def _route(self, method: Method, coroutines: Coroutines) -> Route:
         name = method.name
         if name == "Tso":
-            return Route("stream", partial(TimestampStream, self._loop, self._signing_key, self._admit_timestamps))
+            serve = partial(TimestampStream, self._loop, self._signing_key, self.proxies, self._admit_timestamps)
+            return Route("stream", serve)
         if name in self._streams:
             return coroutines.stream(self._streams[name], method.request)
         if name in self._unary:
@@ -232,7 +237,9 @@ class PdService:
             report = await self._loop.call(m.CompareClocks(store_id, asked))
             return pdpb_pb2.StoreHeartbeatResponse(clock=report and encode_clock(store_id, report))
         process = process_of(stream.head.metadata)
+        trip_us = None if FORWARDED in dict(stream.head.metadata) else stream.connection.round_trip_us()
         orders = await self._loop.call(m.ReportStore(pd_convert.stats_from_pb(request.stats), process))
+        self.proxies.round_trips_us[StoreId(request.stats.store_id)] = trip_us
         return pdpb_pb2.StoreHeartbeatResponse(
             cluster_version=orders.cluster_version,
             state=int(orders.node_state),  # type: ignore[arg-type]
@@ -272,6 +279,10 @@ class PdService:
             response.signing_key, response.spare = self._signing_key, stamp.spare
             response.gc_safe_point = await self._loop.call(m.GetGcSafePoint())
         return response
+
+    def _connected_stores(self) -> list[StoreRecord]:
+        stores, now_ms = self._loop.core.stores, monotonic_ms()
+        return [store for store in stores if not stores.is_disconnected(store, now_ms)]
 
     def _admit_timestamps(self, request: pdpb_pb2.TsoRequest, stream: Stream) -> None:
         self._check_cluster(request)

@@ -6,6 +6,7 @@ A coroutine would need two more rounds: one to wake up, and one to flush its res
 from __future__ import annotations
 
 import asyncio
+import math
 import time
 from collections import deque
 from collections.abc import Callable
@@ -15,6 +16,7 @@ from flaredb.model.signed_timestamps import sign
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.pd.cluster.messages import PdError, TakeTimestamps, Timestamps
 from flaredb.pd_member.messages import NotLeading
+from flaredb.rpc.timestamp_proxy import TAKES_PROXY
 from flaredb.server.grpc.call import Status
 from flaredb.server.grpc.coroutines import (
     LARGE_REQUEST_BYTES,
@@ -25,16 +27,32 @@ from flaredb.server.grpc.coroutines import (
 )
 from flaredb.server.grpc.stream import Stream
 from flaredb.server.pd.loop import NOT_LEADER, PdLoop
+from flaredb.server.pd.timestamp_proxies import TimestampProxies
 from flaredb.wire.pb import pdpb_pb2
+
+OFFER_SECONDS = 1.0
+"""Time between two proxies that are named to one client. It keeps asking while it connects to the first."""
+
+UNGUARDED_MS_MAX = 15_000
+"""A barrier costs PD two writes. If each slow transaction set one, a crowded PD would get slower and slower."""
 
 
 class TimestampStream:
     """The StreamHandler of one Tso stream. Requests are answered in their order, so PD has one at a time."""
 
-    def __init__(self, loop: PdLoop, signing_key: bytes, admit: Callable[[Any, Stream], None], stream: Stream) -> None:
+    def __init__(
+        self,
+        loop: PdLoop,
+        signing_key: bytes,
+        proxies: TimestampProxies,
+        admit: Callable[[Any, Stream], None],
+        stream: Stream,
+    ) -> None:
         """``admit`` gets each request first, and raises CallFailed to end the stream."""
         self._loop, self._admit, self._stream = loop, admit, stream
         self._signing_key = signing_key
+        self._proxies = proxies
+        self._next_offer_s = 0.0 if TAKES_PROXY in stream.head.metadata else math.inf
         self._waiting: deque[bytes] = deque()
         self._is_asking = False
         """PD has not answered the last request yet."""
@@ -70,7 +88,12 @@ class TimestampStream:
             except CallFailed as error:
                 stream.fail(error.status, str(error))
                 return
-            asked = self._loop.begin(TakeTimestamps(request.count, time.time_ns() // 1_000))
+            proxies = self._proxies
+            if not proxies.queued:
+                asyncio.get_running_loop().call_soon(proxies.end_round)
+            proxies.queued += 1
+            call = TakeTimestamps(request.count, time.time_ns() // 1_000)
+            asked = self._loop.begin(call, at_once=proxies.queued == 1)  # the others share one step
             if asked.done():
                 self._respond(asked.result())
             else:
@@ -99,7 +122,14 @@ class TimestampStream:
             put_timestamp(response.timestamp, result)
             reached_ts = (result.physical_ms << LOGICAL_BITS | result.logical) + result.spare
             response.signed_ts = sign(reached_ts, self._signing_key)
+            if self._proxies.is_crowded and self._loop.serves:
+                self._advise(response)
             self._stream.send(response.SerializeToString())
+
+    def _advise(self, response: pdpb_pb2.TsoResponse) -> None:
+        response.unguarded_ms = min(self._loop.core.versions_kept_ms // 4, UNGUARDED_MS_MAX)
+        if (now_s := time.monotonic()) >= self._next_offer_s:
+            response.proxy, self._next_offer_s = self._proxies.choose(), now_s + OFFER_SECONDS
 
 
 def put_timestamp(into: pdpb_pb2.Timestamp, stamp: Timestamps) -> None:

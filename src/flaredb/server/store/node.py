@@ -31,7 +31,7 @@ from flaredb.model.grants import RIGHTS
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.raft import MessageType
 from flaredb.rpc.admin import StoreAdmin
-from flaredb.rpc.pd import PdClient, PdStoreDuplicate
+from flaredb.rpc.pd import PdClient, PdClientTimes, PdStoreDuplicate
 from flaredb.security.rights import Right
 from flaredb.server.admin.checking import CheckService
 from flaredb.server.admin.service import AdminService
@@ -44,6 +44,7 @@ from flaredb.server.kv.health import HealthService
 from flaredb.server.kv.limits import KvServiceSettings
 from flaredb.server.kv.referrals import Referrals
 from flaredb.server.kv.service import KvService
+from flaredb.server.kv.timestamp_proxy import TimestampProxy
 from flaredb.server.listening import ConnectionLimits
 from flaredb.server.machine import disk_id, machine_id
 from flaredb.server.observe.counters import RAFT_MESSAGE_TYPES, Counters, add
@@ -180,6 +181,7 @@ class StoreNode:
         ident = read_store_ident(engine)
         client = self._pd_client = PdClient(
             list(settings.pd_addresses),
+            PdClientTimes(slow_timeout_ms=6_000),
             on_called=self.counters.count_pd_call,
             cluster_id=ident[0] if ident else 0,
             tls=self._security.outgoing,
@@ -374,14 +376,16 @@ class StoreNode:
             self._engine, lambda reason: self.loop.submit(ReadFailed(BadBlock(reason))), self._checks.compare_now
         )
         self._closers.append(checking.stop)
-        routes |= checking.routes()
+        proxy = TimestampProxy(self._pd_client)
+        self._closers.append(proxy.timestamps.close)
+        routes |= checking.routes() | proxy.routes()
         server = Http2Server(routes, service.submit_gathered, limits, connections)
         self.loop.store.clients = server.held
         self._flush_answers = server.flush
         self._syncer.on_blocked = partial(on_blocked, self.loop.store, server)
         port = server.start(*address, "server.addr")
         self._closers.append(lambda: _stop_grpc(server, health, self.shutdown_grace_s))
-        self._closers.append(admin.stop)
+        self._closers += [admin.stop, proxy.send_away]
         return port
 
     def _connection_limits(self, port: str, connections_max: int, setting: str) -> ConnectionLimits:

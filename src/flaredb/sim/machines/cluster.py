@@ -29,6 +29,7 @@ from flaredb.sim.machines.pd_node import PdNode
 from flaredb.sim.machines.referees import Referees
 from flaredb.sim.machines.snapshots import SnapshotCarrier
 from flaredb.sim.machines.store_node import StoreNode, summary
+from flaredb.sim.machines.timestamp_proxies import SimProxies
 from flaredb.sim.optimisations import switch_store
 from flaredb.sim.options import SimOptions
 from flaredb.sim.workloads.admin import Admin
@@ -68,6 +69,7 @@ class SimCluster:
         self.wall_clocks = WallClocks(self)
         self.zones = Zones(self)
         self.pd = PdGroup(self)
+        self.proxies = SimProxies(self)
         self.pd_clients = PdClients(self)
         self.gc = SimGcWorker(self)
         self.referees = Referees(self)

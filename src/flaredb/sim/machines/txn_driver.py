@@ -95,6 +95,15 @@ class TxnDriver(Driver):
 
     def perform(self, step: Any, run: PlanRun) -> None:
         """See PlanDriver."""
+        proxies = self._cluster.proxies
+        newest_ts = proxies.newest_ts
+
+        def from_proxy(stamp: Timestamps | None) -> None:
+            if stamp is None:
+                self._call_pd(TakeTimestamps(1), step.due_ms, answered)
+            else:
+                proxies.check(self._name, stamp.physical_ms << LOGICAL_BITS | stamp.logical, newest_ts)
+                answered(stamp)
 
         def answered(found: Any) -> None:
             if isinstance(found, Timestamps):
@@ -104,8 +113,10 @@ class TxnDriver(Driver):
             else:
                 run.answered(found if isinstance(found, int) else _unreachable(found))
 
-        if isinstance(step, AskTimestamp):
-            self._call_pd(TakeTimestamps(1), step.due_ms, answered)
+        if isinstance(step, AskTimestamp) and self.follows_rule:
+            proxies.ask(self._name, from_proxy, max(step.due_ms - self.core.now_ms(), 0))
+        elif isinstance(step, AskTimestamp):
+            from_proxy(None)
         elif not isinstance(step, KeepVersions):
             super().perform(step, run)
         elif not self.sets_barriers:

@@ -139,10 +139,11 @@ def prolong(core: TxnCore, txn: TxnState, ttl_ms: int, is_needed: Callable[[], b
 def _oldest_needed(core: TxnCore) -> int:
     """Where the barrier belongs; 0: nowhere. Those that are too old already must not hinder the others."""
     now_ms, kept_from = core.now_ms(), core.barrier.kept_from
+    short_ms = max(SHORT_MS, core.unguarded_ms())
     starts = [
         txn.past_ts + 1 if txn.past_ts else txn.start_ts
         for txn in list(core.kept.values())
-        if (txn.past_ts >= kept_from if txn.past_ts else now_ms - txn.began_ms >= SHORT_MS)
+        if (txn.past_ts >= kept_from if txn.past_ts else now_ms - txn.began_ms >= short_ms)
     ]
     oldest = min((ts for ts in starts if ts and ts >= kept_from), default=0)
     # Garbage collection rolls back transactions that began at the safe point itself.

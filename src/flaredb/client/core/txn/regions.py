@@ -86,6 +86,8 @@ class TxnCore(Core):
         """Returns how far timestamps are ahead of the clock, as PD said with the last one."""
         self.is_restored: Callable[[], bool] = lambda: False
         """Returns whether a backup was ever restored into the cluster, likewise."""
+        self.unguarded_ms: Callable[[], int] = lambda: 0
+        """Returns for how long a transaction should do without a GC barrier, because PD is crowded; likewise."""
 
     def learn(self, found: list[RegionRoute]) -> None:
         """Put regions into the cache. Leave out those that hold no key of a transaction."""

@@ -1,0 +1,83 @@
+"""A store as the proxy for its clients' timestamps: all their requests share one to PD (ADR 79)."""
+
+from __future__ import annotations
+
+from flaredb.model.outcomes import NotSent
+from flaredb.model.timestamp_batches import BATCH_MAX, PROXY_WAIT_MS
+from flaredb.model.timestamps import LOGICAL_BITS
+from flaredb.rpc.pd import PdClient
+from flaredb.rpc.timestamp_proxy import TAKE_TIMESTAMPS
+from flaredb.rpc.timestamps import Timestamps
+from flaredb.server.grpc.call import Route, Status
+from flaredb.server.grpc.coroutines import UNSENT_BYTES_MAX, CallFailed, read_request
+from flaredb.server.grpc.stream import Stream
+from flaredb.wire.pb import pdpb_pb2
+
+
+class TimestampProxy:
+    """Any failure ends a client's stream, and that client then asks PD itself."""
+
+    def __init__(self, pd: PdClient) -> None:
+        self.cluster_id = pd.cluster_id
+        self.timestamps = Timestamps(pd)
+        self.clients: set[_Client] = set()
+
+    def routes(self) -> dict[str, Route]:
+        """The route by its path."""
+        return {TAKE_TIMESTAMPS: Route("stream", lambda stream: _Client(self, stream))}
+
+    def send_away(self) -> None:
+        """End all streams, which would otherwise delay the store's stop."""
+        for client in list(self.clients):
+            client.fail(Status.UNAVAILABLE, "the store is stopping")
+
+
+class _Client:
+    """The StreamHandler of one client."""
+
+    def __init__(self, proxy: TimestampProxy, stream: Stream) -> None:
+        self._proxy, self._stream = proxy, stream
+        self._count = 0
+        """Of the request that waits for PD; 0: there is none."""
+        proxy.clients.add(self)
+        stream.send(b"")
+
+    def on_message(self, data: bytes) -> None:
+        if self._stream.is_over:
+            return
+        try:
+            request = read_request(pdpb_pb2.TsoRequest, data)
+        except CallFailed as error:
+            self.fail(error.status, str(error))
+            return
+        if request.header.cluster_id != self._proxy.cluster_id:
+            self.fail(Status.FAILED_PRECONDITION, f"this store belongs to cluster {self._proxy.cluster_id}")
+        elif self._count or self._stream.unsent_bytes > UNSENT_BYTES_MAX or not 0 < request.count <= BATCH_MAX:
+            self.fail(Status.INVALID_ARGUMENT, f"ask for 1 to {BATCH_MAX} timestamps, and wait for the response")
+        else:
+            self._count = request.count
+            self._proxy.timestamps.ask(self._respond, PROXY_WAIT_MS, self._count)
+
+    def on_end(self) -> None:
+        self.fail(Status.CANCELLED, "the client has ended the stream")
+
+    def on_cancel(self) -> None:
+        self._proxy.clients.discard(self)
+
+    def on_drain(self) -> None:
+        pass
+
+    def fail(self, status: Status, text: str) -> None:
+        self.on_cancel()
+        if not self._stream.is_over:
+            self._stream.fail(status, text)
+
+    def _respond(self, outcome: int | NotSent) -> None:
+        """Pass PD's response on, with this client's part of its timestamps. All are of one millisecond."""
+        if isinstance(outcome, NotSent):
+            self.fail(Status.UNAVAILABLE, outcome.reason)
+        elif not self._stream.is_over:
+            response = self._proxy.timestamps.response
+            response.count, self._count = self._count, 0
+            response.timestamp.logical = outcome % (1 << LOGICAL_BITS)
+            self._stream.send(response.SerializeToString())

@@ -1,0 +1,77 @@
+"""Notices that requests for timestamps queue up at PD, and chooses the stores that combine them (ADR 79)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+
+from flaredb.model.ids import StoreId
+from flaredb.pd.cluster.stores import StoreRecord
+
+QUEUE_MIN = 12
+"""A round of the event loop with this many requests is crowded: they have waited longer than a proxy would take."""
+
+EXCESS_MAX = 256
+ROUNDS_MIN = 4
+"""PD is crowded once crowded rounds have had EXCESS_MAX more requests than the others. It takes at least ROUNDS_MIN
+rounds, so that the burst after one pause does not count."""
+
+CROWDED_MS = 60_000
+"""How long PD names proxies from then on. Afterwards clients return one by one, until it is crowded again."""
+
+CLIENTS_IN_A_ROW = 16
+"""So many clients get the same proxy, which needs several to have anything to combine."""
+
+DETOUR_US_MAX = 2_000
+"""A store is no proxy if its round trip to PD is longer than the nearest store's by more than this."""
+
+
+class TimestampProxies:
+    """The state of one PD process. Nothing in it has to survive a change of leader."""
+
+    def __init__(self, connected: Callable[[], Iterable[StoreRecord]], now_ms: Callable[[], int]) -> None:
+        """``connected`` returns the stores with a recent heartbeat."""
+        self._connected, self._now_ms = connected, now_ms
+        self.round_trips_us: dict[StoreId, int | None] = {}
+        """By the connection of each store's last heartbeat; None if another member has forwarded it."""
+
+        self.queued = 0
+        """Requests in this round of the event loop."""
+
+        self.is_crowded = False
+        self._excess = self._crowded_until_ms = self._named = 0
+        self._address = ""
+
+    def end_round(self) -> None:
+        """Judge the round that has had ``queued`` requests."""
+        queued, self.queued = self.queued, 0
+        self._excess = max(
+            0, self._excess + (min(queued, EXCESS_MAX // ROUNDS_MIN) if queued >= QUEUE_MIN else -queued)
+        )
+        if self._excess >= EXCESS_MAX:
+            self._excess, self._crowded_until_ms, self.is_crowded = 0, self._now_ms() + CROWDED_MS, True
+        elif self.is_crowded and self._now_ms() >= self._crowded_until_ms:
+            self.is_crowded, self._named = False, 0
+
+    def choose(self) -> str:
+        """The address of the next client's proxy; "" if no store is suitable."""
+        turn, place = divmod(self._named, CLIENTS_IN_A_ROW)
+        self._named += 1
+        if not place:
+            stores = self._suitable()
+            self._address = stores[turn % len(stores)].meta.address if stores else ""
+        return self._address
+
+    def _suitable(self) -> list[StoreRecord]:
+        stores = [store for store in self._connected() if store.is_up]
+        if len(stores) < 2:  # a single store has more to do than PD
+            return []
+        healthy = [
+            (store, trip_us)
+            for store in stores
+            if (trip_us := self.round_trips_us.get(store.meta.id)) is not None
+            if store.stats and not (store.stats.is_stopping or store.stats.health.is_slow)
+        ]
+        limit_us = min((trip_us for _, trip_us in healthy), default=0) + DETOUR_US_MAX
+        near = [store for store, trip_us in healthy if trip_us <= limit_us]
+        free = [store for store in near if not (store.stats and store.stats.cpu and store.stats.cpu.is_saturated)]
+        return free if 2 * len(free) >= len(near) else near
