@@ -22,6 +22,7 @@ from flaredb.backup.committing import Committer
 from flaredb.backup.log_upkeep import LogUpkeep, Pace
 from flaredb.backup.plan import read_plan
 from flaredb.backup.storage import DirectoryStorage, StorageError
+from flaredb.errors import WatchLostError
 from flaredb.local.waiting import wait_until
 from tests.backup.shop import CENTURY_S, LONG
 from tests.backup.test_restore import cluster, shop  # noqa: F401
@@ -190,7 +191,14 @@ class History:
         self.states.append((self.states[-1][0] + 1, rows))
         self.saved()
         assert "has forked" in self.command("status", code=1)
+        with pytest.raises(WatchLostError, match="forked"):
+            self.db.watch(after=self.states[-1][0])
+        own = "restore", self.place, "--as-of", "latest", "--replace", "--cluster", self.own.cluster_id
+        assert "more than one history" in self.target.backup(*own, code=1)
         self.command("ctl", "config", "set", "backup-place", self.place)
+        self.target.backup(*own)
+        with self.target.db.snapshot() as snapshot:
+            assert rows_in(snapshot) == rows
 
     def clean_by_age(self):
         """All files are old but for what a last backup writes or renews, if there is one."""
@@ -259,7 +267,8 @@ class History:
         assert (ran := run("backup", "verify", str(self.place))).code == 0, ran
         for history, rows in self.others.items():
             assert self.restored("latest", history) == rows
-        for words in ((), ("--as-of", "latest"), ("--prefix", "a/")) if self.others else ():
+        is_shared = any(each.cluster_id != self.own.cluster_id for each in self.others)  # the forks are acknowledged
+        for words in ((), ("--as-of", "latest"), ("--prefix", "a/")) if is_shared else ():
             assert "more than one history" in self.target.backup("restore", self.place, "--replace", *words, code=1)
         for ts, base in sorted(set(self.offered()) - self.checked):
             assert self.restored(ts) == self.state_at(ts), f"at {ts}, from {base}"

@@ -254,3 +254,16 @@ def test_a_watch_keeps_versions_until_it_is_closed_or_collected():
 def test_a_watch_does_not_begin_after_a_unix_time(per_second):
     with MemoryDatabase() as db, pytest.raises(ValueError, match="is a Unix time in"):
         db.watch(prefix=b"k", after=1_800_000_000 * per_second)
+
+
+def test_a_watch_is_lost_once_at_a_fork():
+    with MemoryDatabase() as db, db.watch() as running:
+        saved, forked_ts = running.revision, commit(db, {b"a": b"1"})
+        txn_core(db._client._core).forked_ts = lambda: forked_ts
+        with pytest.raises(flaredb.errors.WatchLostError, match="forked"):
+            running.next(HANG_S)
+        with pytest.raises(flaredb.errors.WatchLostError, match="forked") as lost:
+            db.watch(after=saved)
+        with db.watch(after=lost.value.revision) as resumed, db.watch() as new:
+            db.put(b"b", b"2")
+            assert [pairs(take(each, 1)) for each in (running, resumed, new)] == [[(b"b", b"2")]] * 3

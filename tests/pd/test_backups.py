@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 
 import pytest
 
+from flaredb.model.restores import Ancestor
 from flaredb.model.version_gaps import VersionGap
 from flaredb.pd.cluster.backups import BASE_RETRY_MS, RETRY_MS
 from flaredb.pd.cluster.messages import (
@@ -18,6 +19,7 @@ from flaredb.pd.cluster.messages import (
     ReportLog,
     SetTimeline,
     SetVersionGaps,
+    TakeTimestamps,
 )
 from flaredb.pd.cluster.schedule_messages import SetScheduleConfig
 from flaredb.pd.cluster.version_gaps import GAPS_MAX
@@ -172,6 +174,24 @@ def test_a_branch_has_the_time_of_the_fork_although_no_timestamp_was_issued():
     driver = scheduled("2026-12-23T18:00")
     driver.ask(ReportHistory(HistoryReport(0, PLACE, 0)))
     assert driver.core.backups.writer(7, 0).branch >> 18 == driver.core.time.time_ms
+
+
+def test_ancestors_and_the_time_of_an_acknowledgement_are_kept():
+    driver, ancestors = scheduled("2026-12-23T18:00"), (Ancestor(6, 0, 5, "id", "", ""),)
+    for report in (HistoryReport(ancestors=ancestors), HistoryReport(9), HistoryReport(0, PLACE, 0)):
+        driver.ask(ReportHistory(report))
+    assert not driver.core.backups.writer(7, 0).acknowledged_ts
+    driver.ask(ConfirmPlace(PLACE, is_empty=False))
+    writer = driver.restart().core.backups.writer(7, 0)
+    assert writer.acknowledged_ts >= writer.branch > 0
+    assert writer.ancestors == ancestors
+
+
+def test_timestamps_tell_of_a_fork_in_the_same_millisecond():
+    driver = scheduled("2026-12-23T18:00")
+    before = driver.ask(TakeTimestamps(1))
+    driver.ask(ReportHistory(HistoryReport(0, PLACE, 0)))
+    assert before.forked_ts == 0 < before.physical_ms < driver.ask(TakeTimestamps(1)).forked_ts >> 18
 
 
 def test_only_the_last_claims_are_kept():

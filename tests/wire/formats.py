@@ -25,7 +25,7 @@ from flaredb.model.commands import PUT, TXN_LATEST
 from flaredb.model.ids import ClusterId, PeerId, RegionId, StoreId
 from flaredb.model.orders import ChangeKind, ChangePeers, PeerChange
 from flaredb.model.region import Peer, PeerRole, Region, RegionEpoch
-from flaredb.model.restores import Restore
+from flaredb.model.restores import Ancestor, Restore
 from flaredb.model.version_gaps import VersionGap
 from flaredb.pd.cluster import state as pd_keys
 from flaredb.pd_member import members as member_keys
@@ -318,7 +318,13 @@ def pd_directory() -> dict[str, Sample]:
         ),
         "version gaps": (dump_record([VersionGap("61", "62", 5, 6)]), partial(load_record, kind=list[VersionGap])),
         "timeline": (
-            dump_record(full(pd_states.TimelineRecord("12-34.5", "/b", True, 5, (6, 7), "/c"))),
+            dump_record(
+                full(
+                    pd_states.TimelineRecord(
+                        "12-34.5", "/b", True, 5, (6, 7), "/c", 8, (Ancestor(1, 2, 3, "i", "", "62"),)
+                    )
+                )
+            ),
             partial(load_record, kind=pd_states.TimelineRecord),
         ),
         "layout": (dump_record(pd_states.LayoutRecord(3, (b"m",))), partial(load_record, kind=pd_states.LayoutRecord)),

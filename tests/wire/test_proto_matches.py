@@ -99,6 +99,7 @@ OWN = {
     "pdpb.Timestamp 1001 offset_ms int64",
     "pdpb.Timestamp 1002 offset_since_ms int64",
     "pdpb.Timestamp 1003 is_restored bool",
+    "pdpb.Timestamp 1004 forked_ts uint64",
     "pdpb.StoreHeartbeatRequest 1001 clock bytes",
     "pdpb.StoreHeartbeatResponse 1001 clock bytes",
     "pdpb.TsoResponse 1001 signed_ts bytes",

@@ -15,6 +15,7 @@ from flaredb.backup.replay import Replay
 from flaredb.backup.restore import CannotRestore
 from flaredb.backup.segments import list_segments, read_content
 from flaredb.backup.storage import OWNERS, FileMissing, Storage
+from flaredb.backup.succession import rivals_among
 from flaredb.backup.windows import Window, offset_of, unbroken
 from flaredb.model.timestamps import LOGICAL_BITS, NO_OFFSET, SMALL_OFFSET_MS, Offset
 
@@ -46,14 +47,14 @@ class Choice(NamedTuple):
 def choose(
     storage: Storage, moment: Moment | None, backup_id: str = "", cluster_id: int = 0, branch: int | None = None
 ) -> Choice:
-    """Without a moment, the newest backup. The other arguments limit the choice, and must leave one history.
+    """Without a moment, the newest backup. The other arguments limit the choice, and must leave no rivals.
 
     Errors: CannotRestore, BackupDamaged, StorageError.
     """
     named = find_backup(storage, backup_id) if backup_id else None
     if named and moment is None and not cluster_id and branch is None:
         return Choice(named)
-    plan = _one_history(storage, read_plan(storage), backup_id, cluster_id, branch)
+    plan = _one_history(storage, read_plan(storage), moment, backup_id, cluster_id, branch)
     windows = plan.windows
     if moment is None:
         _check_no_copy([] if named else windows)
@@ -104,10 +105,10 @@ def exact_time(ts: int, offset: Offset, margin_ms: int = 0) -> str:
     return moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
-def shown_histories(storage: Storage, plan: RestorePlan) -> list[str]:
+def shown_histories(storage: Storage, plan: RestorePlan, histories: set[History]) -> list[str]:
     """A line for each history: the options that choose it, and what it has. Errors: StorageError."""
     lines = []
-    for history in sorted(set(plan.histories.values())):
+    for history in sorted(histories):
         own = plan._replace(damaged={}).of(history)
         newest = own.newest()
         line = f"{_options(plan, history)}: newest backup {newest.id}, rows: {newest.rows:,}"
@@ -127,29 +128,48 @@ def _options(plan: RestorePlan, history: History) -> str:
 
 
 def _one_history(
-    storage: Storage, plan: RestorePlan, backup_id: str, cluster_id: int, branch: int | None
+    storage: Storage, plan: RestorePlan, moment: Moment | None, backup_id: str, cluster_id: int, branch: int | None
 ) -> RestorePlan:
-    """The part of the plan that the user has named. Errors: CannotRestore, which lists the histories."""
+    """The part of the plan that the user means. Errors: CannotRestore, which lists the histories."""
     if not plan.backups:
         return plan
-    found = {
+    named = {
         each
         for each_id, each in plan.histories.items()
         if backup_id in ("", each_id) and cluster_id in (0, each.cluster_id) and branch in (None, each.branch)
     }
+    found = rivals_among(storage, plan, named)
+    if len(found) == 1 < len(named) and moment and moment.kind != "latest":
+        found = _histories_at(storage, plan, moment, named, min(found))
+    restored = {each.backup_id for backup in plan.backups.values() for each in backup.ancestors}
+    damage = next((text for each, text in reversed(plan.damaged.items()) if each not in restored), "")
     options = " or ".join(_options(plan, each) for each in sorted(found))
     if not found:
         wanted = [f"cluster {cluster_id}"] * bool(cluster_id) + [f"branch {branch}"] * (branch is not None)
         problem = f"no such backup is of {', '.join(wanted) or 'this location'}"
     elif len(found) > 1:
         problem = f"this location has more than one history, so nothing was changed: choose {options}, or name a backup"
-    elif plan.damaged and not (backup_id or cluster_id) and len([*storage.names(OWNERS)]) > 1:
-        problem = f"{plan.damaged[max(plan.damaged)]}. It may be another cluster's: confirm {options}, or name a backup"
-    elif plan.damaged and not backup_id and branch is None and min(found).branch:
-        problem = f"{plan.damaged[max(plan.damaged)]}. It may be another branch's: confirm {options}, or name a backup"
+    elif damage and not (backup_id or cluster_id) and len([*storage.names(OWNERS)]) > 1:
+        problem = f"{damage}. It may be another cluster's: confirm {options}, or name a backup"
+    elif damage and not backup_id and branch is None and min(found).branch:
+        problem = f"{damage}. It may be another branch's: confirm {options}, or name a backup"
     else:
         return plan.of(found.pop())
-    raise CannotRestore("\n  ".join([problem, *shown_histories(storage, plan)]))
+    raise CannotRestore("\n  ".join([problem, *shown_histories(storage, plan, found or set(plan.histories.values()))]))
+
+
+def _histories_at(
+    storage: Storage, plan: RestorePlan, moment: Moment, line: set[History], last: History
+) -> set[History]:
+    """Which of a line of histories may be meant. An ancestor's log may have gone on beside its successor."""
+    found: set[History] = set()
+    for window in plan.windows:
+        history = plan.histories[window.bases[0].id]
+        if history in line and (choice := _in_window(storage, window, moment)):
+            ends = [each.until for backup in plan.backups.values() for each in backup.ancestors if each[:2] == history]
+            ends += [each.branch for each in line if each.cluster_id == history.cluster_id and each > history]
+            found |= {history} if choice.as_of <= min(ends, default=0) else {history, last}
+    return found or {last}
 
 
 def _latest(storage: Storage, plan: RestorePlan, windows: Sequence[Window], newest: Manifest, backup_id: str) -> Choice:

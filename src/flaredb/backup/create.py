@@ -44,6 +44,7 @@ from flaredb.model.errors import FlareDBError
 from flaredb.model.keys import rows_range
 from flaredb.model.notation import readable_range
 from flaredb.model.region import Region
+from flaredb.model.restores import Ancestor
 from flaredb.model.timestamps import NO_OFFSET, Offset
 from flaredb.model.version_gaps import VersionGap
 from flaredb.rpc.backup import BackupDenied, BackupFailed, StoreBackup
@@ -107,6 +108,9 @@ class Options:
 
     claim: Callable[[str, int], int | None] = lambda _leader, _timestamp: None
     """Called like ``read_gaps`` with the backup's timestamp, just before it is published. Returns its branch."""
+
+    ancestors: tuple[Ancestor, ...] = ()
+    """Pre: their restores have ended."""
 
 
 @dataclass(slots=True)
@@ -220,6 +224,7 @@ async def _copy_moment(pd: PdClient, copy: _Copy, moment: _Moment, backup_id: st
         log_since=moment.log_since if is_base else 0,
         is_extra=options.is_extra,
         branch=branch,
+        ancestors=options.ancestors,
         version_gaps=gaps_of_backup(gaps_in(gaps, options.start, options.end), versions_since, moment.versions_until),
     )
 

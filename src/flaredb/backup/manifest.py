@@ -4,6 +4,7 @@ backups/ID.json         manifest: a line with the SHA-256 of the rest, then JSON
 chunks/AB/ABCDEF...     rows (wire/snapshots.py) compressed by zlib, named by the SHA-256 of the uncompressed bytes
 running/...             markers of backups and of pruning under way (markers.py)
 owners/...              who may write here (ownership.py)
+acknowledged/...        forks that an operator has acknowledged (succession.py)
 log/...                 continuous backups (segments.py)
 """
 
@@ -22,6 +23,7 @@ import msgspec
 from flaredb.backup.storage import FileMissing, Storage, StorageError
 from flaredb.engine.base import CF_EXPIRY
 from flaredb.model.errors import FlareDBError
+from flaredb.model.restores import Ancestor
 from flaredb.model.timestamps import NO_OFFSET, Offset
 from flaredb.model.version_gaps import VersionGap
 from flaredb.wire.records import StateCorrupted
@@ -169,6 +171,9 @@ class Manifest(msgspec.Struct, frozen=True):
 
     branch: int | None = None
     """See histories.py. None: the program or PD was older than 0.6, so PD has not noted this backup."""
+
+    ancestors: tuple[Ancestor, ...] = ()
+    """See succession.py."""
 
     @property
     def rows(self) -> int:

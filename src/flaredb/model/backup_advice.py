@@ -18,7 +18,7 @@ def fork_found(place: str) -> str:
     return (
         f"The history in {place} has forked: it has backups of this database that PD does not know. The database was "
         "started from an old image or a copy, and may lack data, or PD was rebuilt. Those backups are kept, and new "
-        'ones go to a new branch; "flaredb backup list" shows both.'
+        'ones go to a new branch, which restores take once the fork is acknowledged; "flaredb backup list" shows both.'
     )
 
 

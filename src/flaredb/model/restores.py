@@ -1,10 +1,13 @@
-"""What PD records of a restore, from before its first change until its end (ADR 91)."""
+"""What PD records of a restore, from before its first change until its end (ADR 91), and afterwards."""
 
 from __future__ import annotations
 
 from typing import NamedTuple
 
 from flaredb.model.notation import readable_range
+
+ANCESTORS_MAX = 100
+"""Earlier ones than the parent matter only once the backups between have been deleted."""
 
 
 class Restore(NamedTuple):
@@ -33,3 +36,17 @@ class Restore(NamedTuple):
         """True if it replaces everything that the other may have changed."""
         reaches = not self.end_key or "" < other.end_key <= self.end_key
         return self.start_key <= other.start_key and reaches and self.has_raw >= other.has_raw
+
+
+class Ancestor(NamedTuple):
+    """The part of a history of backups that a cluster continues, because it was restored from there (ADR 106)."""
+
+    cluster_id: int
+    branch: int
+    until: int
+    """The timestamp that was restored."""
+
+    backup_id: str
+    start_key: str
+    end_key: str
+    """The range of that backup."""

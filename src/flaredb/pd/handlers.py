@@ -301,7 +301,9 @@ class Handlers:
 
     def _take_timestamps(self, request: TakeTimestamps) -> Timestamps:
         # In an idle cluster the safe point passes the newest timestamp. A clock that is behind must not lead below it.
-        return self.tso.take(request.count, self.gc.readable_from_ms, request.asked_us, self.restores.is_restored)
+        return self.tso.take(
+            request.count, self.gc.readable_from_ms, request.asked_us, self.restores.is_restored, self.backups.forked_ts
+        )
 
     def _raise_timestamps(self, request: RaiseTimestamps) -> None:
         # The leap expires values, so only a cluster that has never had any takes over a backup's offset of any size.

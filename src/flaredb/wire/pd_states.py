@@ -10,6 +10,7 @@ import msgspec
 from flaredb.model.cluster import NodeState, StoreMeta, StoreProcess, StoreState
 from flaredb.model.ids import StoreId
 from flaredb.model.region import PeerRole, Region
+from flaredb.model.restores import Ancestor
 from flaredb.wire.records import StateCorrupted, dump_record, load_record
 
 
@@ -93,6 +94,9 @@ class HistoryReport(msgspec.Struct, frozen=True):
     branch: int = 0
     """That location has more of this branch than PD knows."""
 
+    ancestors: tuple[Ancestor, ...] = ()
+    """All of them, after the restore of a whole backup."""
+
 
 class TimelineRecord(msgspec.Struct, array_like=True, frozen=True):
     """Which copy of a cluster this is, and where its backups must be found (ADR 90). 0.4 ignores it."""
@@ -110,6 +114,11 @@ class TimelineRecord(msgspec.Struct, array_like=True, frozen=True):
 
     forked_place: str = ""
     """Where a fork was found that no operator has acknowledged yet."""
+
+    acknowledged_ts: int = 0
+    """When an operator has last done that. 0.6 ignores the fields from here on."""
+
+    ancestors: tuple[Ancestor, ...] = ()
 
 
 class BackupWriter(msgspec.Struct, frozen=True):
@@ -129,6 +138,11 @@ class BackupWriter(msgspec.Struct, frozen=True):
     branch: int | None = None
     claims: tuple[int, ...] = ()
     """See TimelineRecord. Without a branch, backups are not compared with the claims."""
+
+    acknowledged_ts: int = 0
+    """0 unless the branch is a fork, and that is acknowledged."""
+
+    ancestors: tuple[Ancestor, ...] = ()
 
 
 class ServiceClaim(msgspec.Struct, array_like=True, frozen=True):

@@ -76,7 +76,9 @@ def create(
 
         gaps = partial(read_gaps, session.pd)
         warn_once = cache(warn)  # every attempt can fail in the same way
-        options = Options(low, high, rate_bytes, __version__, tell, warn_once, gaps, base_of, extra, own.claim)
+        options = Options(
+            low, high, rate_bytes, __version__, tell, warn_once, gaps, base_of, extra, own.claim, own.ancestors
+        )
         attempt = partial(run_with_pd, session, lambda pd: create_backup(pd, storage, options), tidies_up=True)
         try:
             manifest: Manifest = attempt()

@@ -7,11 +7,14 @@ from collections.abc import Callable
 
 import msgspec
 
-from flaredb.backup.histories import ForkCheck
+from flaredb.backup.histories import ForkCheck, History
+from flaredb.backup.manifest import Manifest
 from flaredb.backup.ownership import OwnedStorage
 from flaredb.backup.storage import Location, Storage
+from flaredb.backup.succession import acknowledge, ancestors_after
 from flaredb.cli.backup.gaps import ask_members
 from flaredb.model.backup_advice import fork_note
+from flaredb.model.restores import Ancestor
 from flaredb.status.clients import printable
 from flaredb.status.pd_http import Pd
 from flaredb.wire.pd_states import BackupWriter, HistoryReport
@@ -25,6 +28,17 @@ def owned(storage: Location, place: str, pd: Pd, leader: str) -> tuple[Storage, 
     if not own_place or os.path.realpath(own_place) != os.path.realpath(place):
         writer = BackupWriter(writer.cluster_id, writer.timeline)
     return OwnedStorage(storage, place, writer), writer
+
+
+def note_ancestor(pd: Pd, backup: Manifest, until: int) -> None:
+    """Tell PD that the cluster continues a backup's history from ``until``. Errors: PdUnreachable, PdRefused."""
+    _, writer = _place_and_writer(pd, pd.addresses[0])
+    _report(pd, pd.addresses[0], HistoryReport(ancestors=ancestors_after(writer, backup, until)))
+
+
+def _report(pd: Pd, leader: str, report: HistoryReport) -> bool:
+    body = msgspec.structs.asdict(report)
+    return ask_members(pd, leader, lambda members: members.post("/backups/history", body)) is not None
 
 
 def _place_and_writer(pd: Pd, leader: str) -> tuple[str, BackupWriter]:
@@ -41,7 +55,8 @@ class OwnBranch:
     def __init__(self, storage: Storage, place: str, pd: Pd, leader: str, warn: Callable[[str], None]) -> None:
         self._check, self._pd, self._leader, self._warn = ForkCheck(storage), pd, leader, warn
         self._place = printable(place if "://" in place else os.path.abspath(place))
-        self._scheduled = ""
+        self._storage, self._scheduled = storage, ""
+        self.ancestors: tuple[Ancestor, ...] = ()
         self.branch: int | None = None
         """What PD said last. None: it is older than 0.6."""
 
@@ -59,13 +74,14 @@ class OwnBranch:
         """Tell PD of a backup that is about to be published. Returns its branch."""
         self._leader = leader
         self.fork_if_behind()
+        if self.branch and (writer := self._ask()).acknowledged_ts:
+            acknowledge(self._storage, History(writer.cluster_id, self.branch), writer.acknowledged_ts)
         return self.branch if self.branch is not None and self._tell(HistoryReport(timestamp)) else None
 
     def _ask(self) -> BackupWriter:
         self._scheduled, writer = _place_and_writer(self._pd, self._leader)
-        self.branch = writer.branch
+        self.branch, self.ancestors = writer.branch, writer.ancestors
         return writer
 
     def _tell(self, report: HistoryReport) -> bool:
-        body = msgspec.structs.asdict(report)
-        return ask_members(self._pd, self._leader, lambda members: members.post("/backups/history", body)) is not None
+        return _report(self._pd, self._leader, report)

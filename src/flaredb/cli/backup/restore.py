@@ -11,7 +11,7 @@ import click
 
 from flaredb.backup.choice import Choice, Moment, choose, exact_time, has_hole_after, span_of
 from flaredb.backup.live_rows import KINDS, other_backup
-from flaredb.backup.manifest import BackupDamaged, Manifest
+from flaredb.backup.manifest import BackupDamaged, Manifest, all_chunks
 from flaredb.backup.new_prefix import NewPrefix
 from flaredb.backup.outcomes import holds
 from flaredb.backup.plan import read_plan
@@ -20,15 +20,17 @@ from flaredb.backup.storage import Storage, open_storage
 from flaredb.backup.times import timestamp_of
 from flaredb.backup.windows import base_of
 from flaredb.cli.backup.gaps import is_logged, note_restore, set_gaps
+from flaredb.cli.backup.location import note_ancestor
 from flaredb.cli.backup.running import bounds_of, range_of, run_with_pd, shown_range, shown_size, warn
 from flaredb.cli.grammar import CommonCommand, Session, pass_session
 from flaredb.cli.kv.calls import Bounds, range_options
 from flaredb.cli.kv.progress import Progress
 from flaredb.cli.notation import PREFIX, TuplePrefix
 from flaredb.client.core.limits import prefix_end
+from flaredb.model.commands import CLIENT_CFS
 from flaredb.model.limits import KEY_SIZE_BYTES_MAX
 from flaredb.model.notation import readable_range
-from flaredb.status.pd_http import PdRefused
+from flaredb.status.pd_http import PdRefused, PdUnreachable
 
 
 class _Moment(click.ParamType[Moment]):
@@ -96,8 +98,8 @@ def restore(
     """Write a backup, by default the newest, into the cluster, or with --db into a directory.
 
     The range must be empty, unless you give --replace. Keep clients away from it until the command ends, because the
-    rows appear one after the other. Other ranges can stay in use. If PLACE has several clusters, or a fork of one, the
-    command lists them, and needs --cluster, --branch or an ID.
+    rows appear one after the other. Other ranges can stay in use. If PLACE has several clusters or branches, and none
+    continues all others, the command lists them, and needs --cluster, --branch or an ID.
 
     --as-of restores the database as it was at any moment in a window of the continuous backup ("backup list" shows
     them), or in the gc-life-time before a periodic backup (10 minutes by default; see "backup show"). It leaves raw
@@ -137,6 +139,8 @@ def restore(
         )
         told: Told = run_with_pd(session, lambda pd: restore_backup(pd, storage, manifest, options), tidies_up=True)
         summary = progress.summary(told.rows)
+    if not new_prefix and _is_whole(choice, low, high):
+        _note_succession(session, choice)
     raw = {"id": manifest.id, "rows": told.rows, "bytes": told.size_bytes, "seconds": round(progress.took_s, 3)}
     sentence = f"{manifest.id}: {summary}, {shown_size(told.size_bytes)}"
     raw |= {"expired": told.expired, "not_restored": ["rights", "limits", "settings"]}
@@ -152,6 +156,23 @@ def restore(
     if as_of is not None:
         sentence += f"; {_kinds(choice)}"
     session.show(raw, sentence + (f"; the backup {lack}" if lack else ""))
+
+
+def _is_whole(choice: Choice, start: bytes, end: bytes) -> bool:
+    """True if a restore of that range leaves nothing of the backup out."""
+    first, last = range_of(choice.manifest)
+    lacks_raw = choice.as_of and any(chunk.family in CLIENT_CFS for chunk in all_chunks(choice.manifest))
+    return not lacks_raw and start <= first and (not end or b"" < last <= end)
+
+
+def _note_succession(session: Session, choice: Choice) -> None:
+    """Have the cluster's own backups name what was restored as their ancestor."""
+    backup = choice.raw or choice.manifest
+    until = choice.as_of or max(backup.timestamp, choice.replay.ts if choice.replay else 0)
+    try:
+        note_ancestor(session.pd, backup, until)
+    except (PdRefused, PdUnreachable) as error:
+        warn(f"PD has not noted the source, so a restore of this cluster's backups may need --cluster: {error}")
 
 
 def _kinds(choice: Choice) -> str:

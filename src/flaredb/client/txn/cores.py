@@ -28,6 +28,7 @@ class SyncTxnCore(TxnCore):
     commits = loop_local("commits", int)
     offset = loop_local("offset", lambda: lambda: NO_OFFSET)
     is_restored = loop_local("is_restored", lambda: lambda: False)
+    forked_ts = loop_local("forked_ts", lambda: lambda: 0)
 
 
 def timestamp_at(at: datetime | int | None) -> Moment | int | None:

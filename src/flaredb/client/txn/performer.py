@@ -42,6 +42,7 @@ class TxnPerformer:
         timestamps = self._timestamps = Timestamps(pd, takes_proxy=True)
         self._core.offset = lambda: pd.offset
         self._core.is_restored = lambda: pd.is_restored
+        self._core.forked_ts = lambda: pd.forked_ts
         self._core.unguarded_ms = lambda: timestamps.response.unguarded_ms
         self._core.latches = LocalLatches(self._core.now_ms)
         self._core.contention = self._contention = ContentionReports(self._core, driver.begin_background)

@@ -57,6 +57,11 @@ class BackupSchedule:
         return self._own.timeline
 
     @property
+    def forked_ts(self) -> int:
+        """Above all timestamps that were issued before the last fork was found; 0: none was."""
+        return self._own.branch and self._own.branch + (1 << LOGICAL_BITS)
+
+    @property
     def forked_place(self) -> str:
         """See TimelineRecord."""
         return self._own.forked_place
@@ -83,7 +88,9 @@ class BackupSchedule:
             max(0, self._tso().offset.physical_ms(wall_ms - self.window_ms)) << LOGICAL_BITS if self.window_ms else 0
         )
         log = record.log, record.claimed_ts, since
-        return BackupWriter(cluster_id, own.timeline, self.has_used_place, *log, own.is_copy, own.branch, own.claims)
+        acknowledged_ts = 0 if own.forked_place else max(own.acknowledged_ts, own.branch)  # 0.6 has saved no time
+        history = own.branch, own.claims, acknowledged_ts, own.ancestors
+        return BackupWriter(cluster_id, own.timeline, self.has_used_place, *log, own.is_copy, *history)
 
     @property
     def window_ms(self) -> int:
@@ -156,12 +163,16 @@ class BackupSchedule:
         report = call.report
         if report.forked_place and report.branch == self._own.branch:
             self._forget()
-            tso = self._tso()  # its last timestamp may be as old as the disk image
-            now_ms = max(tso.physical_ms, tso.offset.physical_ms(self._time.time_ms))
-            branch = max(now_ms << LOGICAL_BITS, report.branch + 1)
+            branch = max(self._now_ts(), report.branch + 1)
             self._save_own(branch=branch, forked_place=report.forked_place[:ERROR_CHARACTERS_MAX])
         if report.claim:
             self._save_own(claims=tuple(sorted({*self._own.claims, report.claim})[-CLAIMS_MAX:]))
+        if report.ancestors:
+            self._save_own(ancestors=report.ancestors)
+
+    def _now_ts(self) -> int:
+        tso = self._tso()  # its last timestamp may be as old as a disk image
+        return max(tso.physical_ms, tso.offset.physical_ms(self._time.time_ms)) << LOGICAL_BITS
 
     def _set_timeline(self, call: SetTimeline) -> None:
         if self.timeline not in ("", call.timeline):
@@ -172,7 +183,9 @@ class BackupSchedule:
     def _confirm_place(self, call: ConfirmPlace) -> None:
         if call.place != self.place:
             return
-        self._save_own(used_place=self.place, is_copy=False, forked_place="")
+        if self.forked_place:
+            self._save_own(forked_place="", acknowledged_ts=self._now_ts())
+        self._save_own(used_place=self.place, is_copy=False)
         if call.is_empty and self.newest.ended_at_ms:
             self._forget()
         elif self.newest.error:  # it is repeated at once

@@ -523,6 +523,8 @@ class Timestamps:
     spare: int = 0
     """So many timestamps after the last one are given to nobody."""
 
+    forked_ts: int = 0
+
 
 @dataclass(frozen=True, slots=True)
 class GcBarrier:

@@ -100,6 +100,16 @@ class BackupWorker:
             raise ConfigError(_reason(status, errors))
         return output == "empty"
 
+    async def acknowledge_fork(self, place: str) -> None:
+        """Note in a location that its fork is acknowledged. If PD cannot reach it, the next backup there does that."""
+        writer, deadline_s = self.writer(), time.monotonic() + TRIAL_SECONDS_MAX / 2
+        numbers = writer.cluster_id, writer.branch, writer.acknowledged_ts
+        command = ["flaredb.backup.acknowledging", place, *map(str, numbers)]
+        ended = await self._run_process(command, lambda: time.monotonic() < deadline_s)
+        if ended is None or ended[0]:
+            error = _reason(ended[0], ended[2]) if ended else f"{place} did not answer"
+            log_event(log, logging.WARNING, "restores need --branch until the next backup", error=error)
+
     @property
     def is_following(self) -> bool:
         """Whether a follower's process runs."""

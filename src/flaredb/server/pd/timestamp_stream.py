@@ -137,5 +137,7 @@ def put_timestamp(into: pdpb_pb2.Timestamp, stamp: Timestamps) -> None:
     into.physical, into.logical = stamp.physical_ms, stamp.logical
     if stamp.is_restored:
         into.is_restored = True
+    if stamp.forked_ts:
+        into.forked_ts = stamp.forked_ts
     if stamp.offset.ms:
         into.offset_ms, into.offset_since_ms = stamp.offset

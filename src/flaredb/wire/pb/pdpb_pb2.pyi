@@ -356,20 +356,22 @@ class TsoResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ..., count: _Optional[int] = ..., timestamp: _Optional[_Union[Timestamp, _Mapping]] = ..., signed_ts: _Optional[bytes] = ..., proxy: _Optional[str] = ..., unguarded_ms: _Optional[int] = ...) -> None: ...
 
 class Timestamp(_message.Message):
-    __slots__ = ("physical", "logical", "suffix_bits", "offset_ms", "offset_since_ms", "is_restored")
+    __slots__ = ("physical", "logical", "suffix_bits", "offset_ms", "offset_since_ms", "is_restored", "forked_ts")
     PHYSICAL_FIELD_NUMBER: _ClassVar[int]
     LOGICAL_FIELD_NUMBER: _ClassVar[int]
     SUFFIX_BITS_FIELD_NUMBER: _ClassVar[int]
     OFFSET_MS_FIELD_NUMBER: _ClassVar[int]
     OFFSET_SINCE_MS_FIELD_NUMBER: _ClassVar[int]
     IS_RESTORED_FIELD_NUMBER: _ClassVar[int]
+    FORKED_TS_FIELD_NUMBER: _ClassVar[int]
     physical: int
     logical: int
     suffix_bits: int
     offset_ms: int
     offset_since_ms: int
     is_restored: bool
-    def __init__(self, physical: _Optional[int] = ..., logical: _Optional[int] = ..., suffix_bits: _Optional[int] = ..., offset_ms: _Optional[int] = ..., offset_since_ms: _Optional[int] = ..., is_restored: bool = ...) -> None: ...
+    forked_ts: int
+    def __init__(self, physical: _Optional[int] = ..., logical: _Optional[int] = ..., suffix_bits: _Optional[int] = ..., offset_ms: _Optional[int] = ..., offset_since_ms: _Optional[int] = ..., is_restored: bool = ..., forked_ts: _Optional[int] = ...) -> None: ...
 
 class GetMinTSRequest(_message.Message):
     __slots__ = ("header",)

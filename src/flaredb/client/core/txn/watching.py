@@ -55,6 +55,8 @@ LATE_LOOKS = 2
 AHEAD_MS_MAX = 10_000
 """A position that is further ahead of PD's clock is not of this cluster's past."""
 
+FORKED = "the history has forked since, so the database may have lost commits that were already reported"
+
 
 @dataclass(slots=True, eq=False)
 class _Part:
@@ -474,9 +476,11 @@ class CommitWatching:
         """Errors: WatchLostError."""
         self._newest_ts = done.ts
         self._parts = parts = [new for part in self._parts for new in _renewed(part, done.parts.get(part))]
+        if self._complete[0] < self._core.forked_ts() <= done.ts:
+            raise self._skip(parts, done.ts, FORKED)
         lost = [part for part in parts if part.last.lost]
         if lost:
-            raise self._skip(lost, done.ts)
+            raise self._skip(lost, done.ts, lost[0].last.lost)
         for deleted in (each for made in done.parts.values() for new in made for each in new.last.deleted):
             heappush(self._ranges, deleted)
         if not self._ready:
@@ -507,7 +511,7 @@ class CommitWatching:
             self._read_at(self._core.now_ms() + HELD_MS)
         self._parts = joined
 
-    def _skip(self, lost: list[_Part], ts: int) -> WatchLostError:
+    def _skip(self, lost: list[_Part], ts: int, why: str) -> WatchLostError:
         """Go on in the present, behind a gap."""
         first = lost[0]
         self._position = self._complete = max(behind(ts), *(part.reached for part in lost))
@@ -515,7 +519,7 @@ class CommitWatching:
         self._ready.clear()
         self._ranges.clear()
         self._read_at(0)
-        text = f"changes are missing: {first.last.lost}. Read the range again, and watch from this error's revision"
+        text = f"changes are missing: {why}. Read the range again, and watch from this error's revision"
         return WatchLostError(text, self.revision, key=first.start)
 
 

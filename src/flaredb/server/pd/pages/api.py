@@ -165,6 +165,11 @@ class PdApi:
         """See BackupWorker.try_place."""
         return await self._backups.try_place(place) if place and self._backups else False
 
+    async def acknowledge_fork(self, place: str) -> None:
+        """See BackupWorker.acknowledge_fork."""
+        if self._backups:
+            await self._backups.acknowledge_fork(place)
+
     def metrics(self) -> str:
         """Prometheus text."""
         store = self.loop.member.store

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 import msgspec
 from aiohttp import web
 
+from flaredb.model.restores import ANCESTORS_MAX
 from flaredb.pd.cluster.gc import FOREVER_S, GC_WORKER
 from flaredb.pd.cluster.messages import (
     EndGcBarrier,
@@ -82,13 +83,20 @@ class GcPages:
         return json_answer("The backup is noted.")
 
     async def report_history(self, request: web.Request) -> web.Response:
-        """Take note of a backup that is about to be published, or of a fork. Not in PD."""
+        """Take note of a backup that is about to be published, of a fork, or of ancestors. Not in PD."""
         try:
             report = msgspec.convert(await bodies.read_object(request), HistoryReport)
         except msgspec.ValidationError as error:
             raise bodies.BadRequest(str(error)) from error
         if not 0 <= report.claim < 1 << 63 or not report.forked_place.isprintable():
             raise bodies.BadRequest("claim must be a timestamp, and forked_place printable")
+        for each in report.ancestors:
+            _check_keys(each.start_key, each.end_key)
+            is_sound = all(0 <= number < 1 << 64 for number in each[:3]) and each.backup_id.isprintable()
+            if not is_sound or len(report.ancestors) > ANCESTORS_MAX:
+                raise bodies.BadRequest(
+                    f"name at most {ANCESTORS_MAX} ancestors, by unsigned numbers and a backup's id"
+                )
         await self._ask(ReportHistory(report))
         return json_answer("It is noted.")
 

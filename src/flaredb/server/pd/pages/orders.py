@@ -227,8 +227,11 @@ class ConfigPages:
             tried = [ConfirmPlace(place, await self._api.try_backup_place(place)) for place in places]
         except ConfigError as error:
             raise BadRequest(str(error)) from error
+        former, forked = self._api.core.backups.place, self._api.core.backups.forked_place
         for call in (SetScheduleConfig(tuple(body.items())), *tried):
             await self._ask(call)
+        if forked and places and places[-1] in (former, forked):  # a copy that leaves does not replace the original
+            await self._api.acknowledge_fork(forked)
         return json_answer("The config is updated.")
 
 

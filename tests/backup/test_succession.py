@@ -1,0 +1,160 @@
+"""A restore follows a line of successors, and never chooses between rivals."""
+
+import pytest
+from msgspec.structs import replace
+
+from flaredb.backup.choice import Choice, Moment, choose
+from flaredb.backup.gaps import gaps_after_restore
+from flaredb.backup.histories import History
+from flaredb.backup.manifest import Chunk, RegionBackup, find_backup, write_manifest
+from flaredb.backup.restore import CannotRestore
+from flaredb.backup.segments import Segment, write_segment
+from flaredb.backup.storage import DirectoryStorage
+from flaredb.backup.succession import acknowledge, ancestors_after
+from flaredb.cli.backup.restore import _is_whole
+from flaredb.model.restores import ANCESTORS_MAX
+from flaredb.wire.pd_states import BackupWriter
+from tests.backup.bucket import Bucket
+from tests.backup.logs import LOG, add_base, add_segments, changes_of, ts
+from tests.backup.test_restore import PREFIX, cluster, rewrite, shop  # noqa: F401
+
+LATEST = Moment("latest")
+
+
+@pytest.fixture(params=["directory", "bucket"])
+def storage(request, tmp_path):
+    return DirectoryStorage(tmp_path) if request.param == "directory" else Bucket().storage
+
+
+def back_up(storage, cluster_id, second, *restored, until=0, branch=0, keys=None, **more):
+    """A backup of a cluster into which these backups were restored, one after the other."""
+    ancestors = ()
+    for each in restored:
+        ancestors = ancestors_after(BackupWriter(cluster_id, ancestors=ancestors), each, until)
+    storage.put(f"owners/{cluster_id}", b"")
+    made = add_base(storage, ts(second), f"{cluster_id}-{branch + 1}", branch=branch, ancestors=ancestors, **more)
+    if keys:
+        write_manifest(storage, made := replace(made, log="", start_key=keys[0], end_key=keys[1]))
+    return made
+
+
+def assert_rivals(storage, first, second, moments=(None, LATEST)):
+    for moment in moments:
+        with pytest.raises(CannotRestore, match=f"choose --cluster {first} or --cluster {second}, or"):
+            choose(storage, moment)
+
+
+def test_a_line_is_followed_past_deleted_and_damaged_backups(storage):
+    line = [back_up(storage, 9, 1)]
+    for second in (2, 3, 4):
+        line.append(back_up(storage, 10 - second, second, choose(storage, None).manifest))
+    assert choose(storage, None, cluster_id=9).manifest == line[0]
+    storage.delete(f"backups/{line[1].id}.json")
+    storage.put(f"backups/{line[2].id}.json", b"")
+    assert choose(storage, None).manifest == choose(storage, LATEST).manifest == line[3]
+    storage.put(f"backups/{ts(3) + 1:020d}.json", b"")
+    with pytest.raises(CannotRestore, match="may be another cluster's"):
+        choose(storage, None)
+
+
+def test_a_line_may_be_longer_than_a_manifest_tells():
+    last = back_up(storage := Bucket().storage, 1, 1)
+    for number in range(2, ANCESTORS_MAX + 4):
+        last = back_up(storage, number, number, last)
+    assert (choose(storage, None).manifest, len(last.ancestors)) == (last, ANCESTORS_MAX)
+
+
+def test_two_successors_are_rivals_until_one_is_restored_from_the_other(storage):
+    parent = back_up(storage, 7, 1)
+    first = back_up(storage, 8, 2, parent)
+    back_up(storage, 9, 3, parent)
+    assert_rivals(storage, 8, 9)
+    assert back_up(storage, 9, 4, parent, first) == choose(storage, None).manifest
+
+
+@pytest.mark.parametrize("second", [2, 4])
+@pytest.mark.parametrize("keys", [None, ("61", "62")])
+def test_a_parent_with_a_later_backup_is_a_rival(storage, second, keys):
+    back_up(storage, 8, 3, back_up(storage, 7, 1))
+    back_up(storage, 7, second, keys=keys)
+    assert_rivals(storage, 7, 8)
+
+
+def test_a_parents_log_makes_it_a_rival_only_by_later_changes(storage):
+    child = back_up(storage, 8, 5, back_up(storage, 7, 1), until=ts(3))
+    write_segment(storage, Segment(LOG, ts(1), ts(8), 2), changes_of(1, 3))
+    assert choose(storage, LATEST).manifest == child
+    assert_rivals(storage, 7, 8, [Moment("timestamp", ts(5))])
+    add_segments(storage, 8, 9)
+    assert_rivals(storage, 7, 8)
+
+
+def test_a_moment_is_taken_from_the_cluster_of_its_time(storage):
+    back_up(storage, 8, 5, back_up(storage, 7, 1), until=ts(3))
+    add_segments(storage, 1, 3)
+    add_segments(storage, 5, 7, log="8-1")
+    moments = Moment("timestamp", ts(2)), Moment("timestamp", ts(6)), LATEST
+    assert [choose(storage, each).manifest.cluster_id for each in moments] == [7, 8, 8]
+    with pytest.raises(CannotRestore, match="does not have"):
+        choose(storage, Moment("timestamp", ts(4)))
+
+
+def test_a_restore_replaces_the_ancestors_unless_it_goes_back_among_them(storage):
+    parent = back_up(storage, 6, 1)
+    child = back_up(storage, 7, 2, parent)
+    assert back_up(storage, 8, 3, child, parent) == choose(storage, None).manifest
+    back_up(storage, 8, 5, child, back_up(storage, 9, 4))
+    assert_rivals(storage, 7, 8)
+
+
+def test_a_range_continues_only_a_history_without_other_keys(storage):
+    keys = "61", "62"
+    assert back_up(storage, 8, 3, back_up(storage, 7, 2, keys=keys), keys=keys) == choose(storage, None).manifest
+    back_up(storage, 7, 1)
+    assert_rivals(storage, 7, 8)
+    back_up(storage, 8, 5, back_up(storage, 7, 4), keys=keys)
+    assert_rivals(storage, 7, 8)
+
+
+def test_a_restore_that_leaves_raw_data_out_is_partial(tmp_path):
+    backup = back_up(DirectoryStorage(tmp_path), 7, 1)
+    with_raw = replace(backup, regions=[RegionBackup(1, "", "", 1, 1, 1, 1, [Chunk("", "default", 1, 1)])])
+    choices = Choice(backup, ts(1)), Choice(with_raw), Choice(with_raw, ts(1))
+    assert [_is_whole(each, b"", b"") for each in choices] == [True, True, False]
+
+
+def test_the_gap_of_a_whole_restore_shows_the_parent_of_an_old_backup(storage):
+    parent = back_up(storage, 7, 1, versions_since=0)
+    back_up(storage, 8, 3, version_gaps=gaps_after_restore(parent, b"a", b"b", 0, ts(2)))
+    assert_rivals(storage, 7, 8)
+    child = back_up(storage, 8, 3, version_gaps=gaps_after_restore(parent, b"", b"", 0, ts(2)))
+    assert choose(storage, None).manifest == child
+
+
+@pytest.mark.parametrize("other", [0, ts(5)])
+def test_an_acknowledged_fork_is_chosen_until_another_branch_goes_on(storage, other):
+    former, fork = back_up(storage, 7, 1), back_up(storage, 7, 3, branch=ts(2))
+    assert_rivals(storage, "7 --branch 0", f"7 --branch {ts(2)}")
+    acknowledge(storage, History(7, ts(2)), ts(4))
+    assert (choose(storage, None).manifest, choose(storage, None, branch=0).manifest) == (fork, former)
+    back_up(storage, 7, 6, branch=other)
+    assert_rivals(storage, *(f"7 --branch {each}" for each in sorted((other, ts(2)))))
+
+
+def test_nothing_is_acknowledged_in_a_location_that_the_cluster_has_not_used(storage):
+    acknowledge(storage, History(7, ts(2)), ts(4))
+    assert not [*storage.names("acknowledged/")]
+
+
+@pytest.mark.process
+@pytest.mark.thorough
+def test_only_a_whole_restore_makes_a_cluster_the_successor(shop, tmp_path):  # noqa: F811
+    shop.write(b"1")
+    shop.backup("create", tmp_path)
+    rewrite(tmp_path, cluster_id=1)
+    parent = find_backup(DirectoryStorage(tmp_path), "").id
+    for words in (PREFIX, ("--into-prefix", "copy/"), ()):
+        shop.backup("restore", tmp_path, parent, "--replace", *words)
+        shop.backup("create", tmp_path)
+        assert ("more than one history" in shop.backup("show", tmp_path)) == bool(words)
+    assert parent not in shop.backup("restore", tmp_path, "--replace")
