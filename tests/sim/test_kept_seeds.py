@@ -14,7 +14,7 @@ from tests.sim.kept_seeds import KEPT_SEEDS, KeptSeed
 REPOSITORY = Path(__file__).parents[2]
 
 
-@pytest.mark.thorough
+@pytest.mark.nightly
 @pytest.mark.parametrize("kept", KEPT_SEEDS, ids=lambda kept: str(kept.seed))
 def test_a_kept_seed_holds_every_promise(kept: KeptSeed) -> None:
     report = run(draw(kept.seed, kept.seconds))

@@ -15,6 +15,7 @@ from .conditional_mutants import CONDITIONAL_MUTANTS
 from .database_mutants import DATABASE_MUTANTS
 from .expiry_mutants import EXPIRY_MUTANTS
 from .feature_mutants import FEATURE_MUTANTS
+from .frequent_bugs import FREQUENT, short_run
 from .index_mutants import INDEX_MUTANTS
 from .link_mutants import LINK_MUTANTS
 from .merge_mutants import MERGE_MUTANTS
@@ -38,12 +39,17 @@ def _parameter(mutant: Mutant) -> object:
 @pytest.mark.thorough
 @pytest.mark.parametrize("mutant", [_parameter(mutant) for mutant in ALL])
 def test_a_known_bug_is_found(mutant: Mutant) -> None:
+    def is_expected(failure: str) -> bool:
+        return bool(failure) and any(part in failure for part in mutant.told.split("|"))
+
     with mutant.installed():
+        if mutant.name in FREQUENT and is_expected(run(short_run(mutant)).failure):
+            return
         for seed in range(mutant.first_seed, mutant.first_seed + mutant.seeds):
             failure = run(mutant.options(seed)).failure
             if failure:
                 print(f"{mutant.name}: found by seed {seed}")
-                assert any(part in failure for part in mutant.told.split("|")), failure
+                assert is_expected(failure), failure
                 return
     raise AssertionError(f"{mutant.seeds} seeds found nothing")
 
@@ -64,6 +70,15 @@ def test_without_the_bug_the_same_options_pass(mutant: Mutant) -> None:
     assert not report.failure, report.summary()
 
 
+@pytest.mark.nightly
+@pytest.mark.parametrize(
+    "mutant", list({(each.shape, each.first_seed): _parameter(each) for each in ALL if each.name in FREQUENT}.values())
+)
+def test_without_the_bug_the_short_run_passes(mutant: Mutant) -> None:
+    report = run(short_run(mutant))
+    assert not report.failure, report.summary()
+
+
 def test_every_known_bug_can_be_inserted() -> None:
     """Bugs replace functions by name. This quick test fails if one of those functions was renamed."""
     for mutant in ALL:
@@ -73,3 +88,4 @@ def test_every_known_bug_can_be_inserted() -> None:
 
 def test_there_are_at_least_twenty() -> None:
     assert len({mutant.name for mutant in ALL}) == len(ALL) >= 32
+    assert not FREQUENT - {mutant.name for mutant in ALL}
