@@ -118,6 +118,9 @@ THOROUGH = (
 ALONE = ("sim", "raft")
 """Folders whose tests are handed to workers one by one."""
 
+IN_VIRTUAL_TIME = tuple(f"{Path(__file__).parent}/{name}/" for name in ("sim", "raft", "txn", "store", "pd"))
+"""Folders whose tests only compute, so that CI can run their long ones while other tests wait."""
+
 TOGETHER = ("tidy",)
 """Folders that one worker runs."""
 
@@ -134,7 +137,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             item.add_marker(pytest.mark.thorough)
         if (folder := item.path.parent).name not in ALONE:
             item.add_marker(pytest.mark.xdist_group(str(folder if folder.name in TOGETHER else item.path)))
-        if folder.name == "sim" and not _starts_processes(item):
+        if str(item.path).startswith(IN_VIRTUAL_TIME) and not _starts_processes(item):
             item.add_marker(pytest.mark.simulated)
     starts_processes = {item.path for item in items if _starts_processes(item)}
     items.sort(key=lambda item: (item.path.parent.name not in ("sim", *TOGETHER), item.path not in starts_processes))
