@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fcntl
 import io
 import subprocess
 import tarfile
@@ -55,13 +56,27 @@ def test_a_cluster_of_the_first_format_goes_on(tmp_path: Path) -> None:
 
 
 def environment_of(commit: str, tmp_path: Path) -> dict[str, str]:
-    """The environment in which a process runs that commit."""
+    """The environment in which a process runs that commit. Tests share its files, so that they are compiled once."""
+    shared = ROOT / "build" / "releases" / commit[:8]
+    shared.mkdir(parents=True, exist_ok=True)
+    with (shared / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not (shared / "src").exists():
+            _unpack(commit, shared / "partial")
+            (shared / "partial" / "src").rename(shared / "src")
+    link = tmp_path / "former" / commit[:8]
+    if not link.exists():
+        link.parent.mkdir(parents=True, exist_ok=True)
+        link.symlink_to(shared / "src")
+    return {"PYTHONPATH": str(link)}
+
+
+def _unpack(commit: str, target: Path) -> None:
     archive = subprocess.run(["git", "archive", commit, "src"], cwd=ROOT, capture_output=True, check=False)
     if archive.returncode:
         pytest.skip(f"needs the project's history: {archive.stderr.decode().strip()}")
     with tarfile.open(fileobj=io.BytesIO(archive.stdout)) as source:
-        source.extractall(tmp_path / "former", filter="data")
-    return {"PYTHONPATH": str(tmp_path / "former" / "src")}
+        source.extractall(target, filter="data")
 
 
 def drop_memory_limits(directory: Path) -> None:
