@@ -144,12 +144,13 @@ class StaleCommand(RegionError):
 
 
 class ServerIsBusy(RegionError):
-    """A bounded queue is full; try again after ``backoff_ms``."""
+    """A bounded queue is full; try again after ``backoff_ms``. That takes about ``estimated_wait_ms``, if known."""
 
-    def __init__(self, reason: str, backoff_ms: int) -> None:
+    def __init__(self, reason: str, backoff_ms: int, estimated_wait_ms: int = 0) -> None:
         super().__init__(f"{reason}; try again in {backoff_ms} ms")
         self.reason = reason
         self.backoff_ms = backoff_ms
+        self.estimated_wait_ms = estimated_wait_ms
 
 
 class DiskFull(RegionError):

@@ -75,6 +75,9 @@ class Refusal:
     size_bytes: int = 0
     """RAFT_ENTRY_TOO_LARGE: size of the refused entry."""
 
+    estimated_wait_ms: int = 0
+    """SERVER_IS_BUSY: how long another attempt would take, 0 if not said."""
+
 
 NO_ROOM_FOR_WATCH = "this watch needs a further connection"
 """How the message of a Rejected begins if a limit of connections or open files is reached."""

@@ -477,6 +477,15 @@ def _step_transfer_leader(r: Raft, m: Message) -> None:
         send_append(r, to, pr)
 
 
+def hurry_transfer(r: Raft) -> None:
+    """Let the transferee campaign as soon as it has the committed entries. It needs the votes of other followers then.
+
+    This is as safe as any election. The entries that it lacks are lost.
+    """
+    if r.lead_transferee is not None and r.prs.progress[r.lead_transferee].matched >= r.raft_log.committed:
+        _send_timeout_now(r, r.lead_transferee)
+
+
 def _send_timeout_now(r: Raft, to: int) -> None:
     # The request may arrive at any time from now on, and its receiver wins votes in spite of all promises: no lease
     # of this leadership proves anything any more, even if the transfer is given up.

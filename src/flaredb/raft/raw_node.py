@@ -258,6 +258,10 @@ class RawNode(SteadyNode):
         """Hand leadership over; given up after an election timeout. Refused for anyone but a voter."""
         self.raft.step(Message(MessageType.MsgTransferLeader, from_=transferee))
 
+    def hurry_transfer(self) -> None:
+        """Complete a transfer without the uncommitted entries."""
+        leader.hurry_transfer(self.raft)
+
     def extend_transfer(self) -> None:
         """Give a transfer one more election timeout if entries are uncommitted: proposals would wait behind those."""
         if self.is_transferring and self.committed < self.last_index:

@@ -41,10 +41,14 @@ from flaredb.store.txn.latches import WaitReason
 from flaredb.store.txn.safe_point import stage_safe_point
 from flaredb.store.txn.waiting import expire_waits
 from flaredb.store.watches.gap_times import date_gaps
+from flaredb.store.writes.flow import SMALL_BYTES
 from flaredb.store.writes.full_disks import check_space
-from flaredb.store.writes.write import check_room, collect_write
-from flaredb.txn.commands import KvGet, TxnHeartBeat
+from flaredb.store.writes.write import check_room, checked_size_bytes
+from flaredb.txn.commands import KvGet, Prewrite, TxnHeartBeat
 from flaredb.txn.issued import REQUIRED_TS, refuse_ahead
+
+HELD_HORIZONS = 2.5
+"""How long a large write may wait for room on the links; and about how long one takes in all while they are full."""
 
 
 def take_request(store: StoreState, request: Request) -> None:
@@ -189,12 +193,19 @@ def _queue(store: StoreState, peer: Peer, request: Request) -> None:
         peer.reads.add(request)
     elif type(command) is Write or type(command) is LongWrite:
         check_space(store, peer, command, command.size_bytes)
-        collect_write(store.config, peer, request)
+        is_large = command.size_bytes >= SMALL_BYTES
+        held_bytes = store.windows.held_bytes.get(request.region_id, 0) if is_large else 0
+        size_bytes = checked_size_bytes(store.config, peer, command, held_bytes)
+        if not (is_large and _holds_back(store, peer, request, command.size_bytes)):
+            peer.writes.add(request, size_bytes, peer.term)
     elif isinstance(command, TxnWrite):
         if type(command.command) is TxnHeartBeat:
             store.txn_heartbeats.note(command.command)
-        check_room(store.config, peer, command.size_bytes)
-        collect_txn(peer, request, store.now_ms + store.config.read_timeout_ms)
+        is_large = command.size_bytes >= SMALL_BYTES and isinstance(command.command, Prewrite)
+        held_bytes = store.windows.held_bytes.get(request.region_id, 0) if is_large else 0
+        check_room(store.config, peer, command.size_bytes, 0, held_bytes)
+        if not (is_large and _holds_back(store, peer, request, command.size_bytes)):
+            collect_txn(peer, request, store.now_ms + store.config.read_timeout_ms)
     elif isinstance(command, TxnDelete):
         collect_deletion(peer, request, store.now_ms + store.config.read_timeout_ms)
     elif isinstance(command, Split):
@@ -202,6 +213,37 @@ def _queue(store: StoreState, peer: Peer, request: Request) -> None:
     else:
         assert isinstance(command, ChangeMembers), command
         propose_change(peer, request, store.now_ms)
+
+
+def _holds_back(store: StoreState, peer: Peer, request: Request, size_bytes: int) -> bool:
+    """True if a large write is parked until the links have room. Errors: ServerIsBusy if that would take long."""
+    windows = store.windows
+    if windows.admit(peer, request, size_bytes, store.now_ms):
+        return False
+    if windows.is_overloaded(peer, store.now_ms):
+        raise _refusal(store, Awaited.LINKS, request.region_id)
+    windows.hold(request.region_id, size_bytes)
+    _park(store, Awaited.LINKS, Parked(request, store.now_ms + int(HELD_HORIZONS * windows.horizon_ms)))
+    return True
+
+
+def admit_held_back(store: StoreState) -> None:
+    """Admit the large writes for which the links have room now, oldest first."""
+    windows = store.windows
+    windows.forget_held()
+    for parked in store.parked.take(Awaited.LINKS):
+        request, region_id = parked.request, parked.request.region_id
+        peer, size_bytes = store.awake.get(region_id), request.command.size_bytes  # type: ignore[union-attr]
+        if request.client is not None and request.client.is_closed:  # it must not replace its client's later writes
+            store.answer(request, _refusal(store, Awaited.LINKS, region_id))
+        elif region_id in windows.held_bytes or (
+            peer is not None and peer.is_leader and not windows.admit(peer, request, size_bytes, store.now_ms)
+        ):
+            windows.hold(region_id, size_bytes)
+            store.parked.add(Awaited.LINKS, parked)
+        else:
+            request.deadline_ms = 0
+            admit(store, request)
 
 
 def _admit_unknown(store: StoreState, request: Request) -> None:
@@ -267,6 +309,9 @@ def _refusal(store: StoreState, reason: Reason, region_id: RegionId) -> RegionEr
     if reason is Awaited.CLOCK:
         text = f"store {store.store_id} cannot tell what has expired until PD or another store confirms its clock"
         return ServerIsBusy(text, BUSY_BACKOFF_MS)
+    if reason is Awaited.LINKS:
+        text = f"the links of store {store.store_id} to the other replicas of region {region_id} are full"
+        return ServerIsBusy(text, store.windows.horizon_ms // 2, int(HELD_HORIZONS * store.windows.horizon_ms))
     if region_id not in store.peers:
         return RegionNotFound(region_id, store.store_id)
     leader = store.peers[region_id].leader()  # a wrong hint makes old clients use up their retries quickly

@@ -159,6 +159,9 @@ class Applier:
                 self._apply_entry(peer, entry, proposal)
             elif proposal is not None:
                 self._answer_all(proposal, StaleCommand("Raft put an empty entry in the place of the command"))
+            if not entry.data and peer.proposals.by_index:
+                for lost in peer.proposals.pop_before_term(entry.term, peer.txns):
+                    self._answer_all(lost, StaleCommand())
             if peer.is_destroyed:
                 return
             peer.applied_index = storage.apply_state.applied_index = index

@@ -24,6 +24,7 @@ def check_store(store: StoreState) -> None:
     assert store.waiting_requests >= 0, "more answers than requests"
     assert store.waiting_write_bytes >= 0, "more write bytes answered than taken"
     assert len(store.value_budget.charges) <= store.waiting_requests, "an answered request holds room for values"
+    assert len(store.windows.admitted) <= store.waiting_requests, "an answered request holds room on a link"
     awake = {region_id: peer for region_id, peer in store.peers.items() if isinstance(peer, Peer)}
     assert awake == store.awake, "replicas that do not hibernate and those that are ticked differ"
     assert store.syncs.unsaved_changes.keys() <= awake.keys(), (

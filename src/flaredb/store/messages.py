@@ -113,6 +113,8 @@ class LinksMeasured:
     round_trips_ms: dict[StoreId, int]
     sending: tuple[tuple[StoreId, RegionId], ...]
     """Stores whose connection is delivering bytes, with each region whose entries wait for it."""
+    congested: tuple[tuple[StoreId, int], ...] = ()
+    """Stores whose appends wait or get lost, now or at the previous look, with the bytes sent to each since then."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -427,6 +429,8 @@ class Note:
 
 SLOW = "the disk is slow or hangs"
 RECOVERED = "the disk is fast again"
+SLOW_LINKS = "the links to other stores are much slower than theirs"
+FAST_LINKS = "the links to other stores no longer count as slow"
 STUCK = "regions have no leader or cannot commit"
 NOT_STUCK = "all regions have a leader and commit again"
 UNHEARD = "the silent peers have changed"
@@ -435,7 +439,9 @@ INSTALLED = "snapshot is installed"
 FULL = "the disk is full: this store takes no more data"
 NOT_FULL = "the disk has room again"
 DAMAGE_FOUND = "stored data is damaged"
-HEALTH_EVENTS = frozenset({FULL, NOT_FULL, SLOW, RECOVERED, STUCK, NOT_STUCK, UNHEARD, INSTALLING, INSTALLED})
+HEALTH_EVENTS = frozenset(
+    {FULL, NOT_FULL, SLOW, RECOVERED, SLOW_LINKS, FAST_LINKS, STUCK, NOT_STUCK, UNHEARD, INSTALLING, INSTALLED}
+)
 """Events of Notes after which PD should get a store heartbeat at once."""
 
 

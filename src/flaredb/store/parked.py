@@ -18,6 +18,7 @@ class Awaited(Enum):
     REGIONS = "the store's first regions"
     TIMESTAMP = "a timestamp of PD"
     CLOCK = "the time by which rows expire"
+    LINKS = "room on the links to other stores"
 
 
 Reason = Awaited | RegionId

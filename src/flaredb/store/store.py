@@ -17,6 +17,7 @@ from flaredb.model.exits import EXIT_STATE_CORRUPT
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.region import Region, has_majority
 from flaredb.store.admission import (
+    admit_held_back,
     admit_parked,
     expire,
     expire_parked,
@@ -29,6 +30,7 @@ from flaredb.store.checks import epoch_not_match
 from flaredb.store.config import StoreConfig
 from flaredb.store.health.damage import report_damage
 from flaredb.store.health.slow_disks import SlowDisks, steps_aside
+from flaredb.store.health.slow_links import SlowLinks
 from flaredb.store.hibernation.sleep import (
     check_membership,
     report_all,
@@ -165,6 +167,7 @@ class Store(StoreState):
         )
         self.upkeep = Upkeep(self, self.empty_ranges)
         self._slow_disks = SlowDisks()
+        self._slow_links = SlowLinks()
         self._was_full = False
         self._load()
         self.split_checks.fit_limits(len(self.peers))
@@ -197,6 +200,8 @@ class Store(StoreState):
         self.time.advance(now_ms, wall_ms)
         self.load.count_steps()
         try:
+            if self.windows.may_have_room:
+                admit_held_back(self)
             for item in inputs:
                 self._take(item)
                 if self.early.released:
@@ -268,6 +273,7 @@ class Store(StoreState):
         return (
             bool(self.touched or self.hibernation.to_wake)
             or self.syncs.is_wanted
+            or self.windows.may_have_room
             or self._executor.has_work()
             or (self.upkeep.due_ms is not None and self.upkeep.due_ms <= self.now_ms)
             or self.installer.has_work()
@@ -481,6 +487,8 @@ class Store(StoreState):
         self._tick_space()
         self.time.log_changes(self.note)
         wake_affected(self)
+        self.windows.tick(self.now_ms, self.config.raftstore.raft_base_tick_interval_ms)
+        self._slow_links.tick(self)
         self._slow_disks.tick(self, self.syncs.oldest_running, self.syncs.sequence)
         # The others may hibernate without a replica that steps aside, so it is not stuck if it hears no leader.
         needed = (peer for peer in self.awake.values() if peer.is_leader or not steps_aside(self, peer.region))

@@ -49,7 +49,9 @@ MEMBERS: dict[type[errors.RegionError], tuple[str, Callable[[Any], Any]]] = {
     errors.StaleCommand: ("stale_command", lambda _error: pb.StaleCommand()),
     errors.ServerIsBusy: (
         "server_is_busy",
-        lambda error: pb.ServerIsBusy(reason=error.reason, backoff_ms=error.backoff_ms),
+        lambda error: pb.ServerIsBusy(
+            reason=error.reason, backoff_ms=error.backoff_ms, estimated_wait_ms=error.estimated_wait_ms
+        ),
     ),
     errors.DiskFull: ("disk_full", lambda error: pb.DiskFull(store_id=error.store_ids, reason=str(error))),
     errors.RaftEntryTooLarge: (

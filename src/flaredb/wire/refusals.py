@@ -48,6 +48,7 @@ def refusal_from_pb(error: pb.Error) -> Refusal | Rejected:
         refusal.regions = tuple(region_from_pb(region) for region in error.epoch_not_match.current_regions)
     elif member == "server_is_busy":
         refusal.backoff_ms = error.server_is_busy.backoff_ms
+        refusal.estimated_wait_ms = error.server_is_busy.estimated_wait_ms
     elif member == "raft_entry_too_large":
         refusal.size_bytes = error.raft_entry_too_large.entry_size
     return refusal

@@ -263,7 +263,11 @@ class Core:
             return
         if history.misses > len(route.region.peers):
             yield from self._recheck(key, route, history, deadline_ms)
-        asked_ms = outcome.backoff_ms if isinstance(outcome, Refusal) else 0
+        asked_ms, needed_ms = (
+            (outcome.backoff_ms, outcome.estimated_wait_ms) if isinstance(outcome, Refusal) else (0, 0)
+        )
+        if needed_ms and now_ms + asked_ms + needed_ms > deadline_ms:  # another attempt would end undetermined
+            raise self._given_up(key, region_id, history)
         yield from self.pause(rule, cause, tries_before, history, deadline_ms, key, region_id, asked_ms)
 
     def _recheck(self, key: bytes, route: Route, history: History, deadline_ms: int) -> Plan[None]:

@@ -116,6 +116,7 @@ class PeerLinks:
         loop = asyncio.get_running_loop()
         self._watch_timer = loop.call_later(look_ms / 1000, self.watch, echo_of, election_ms, report)
         sending: list[tuple[StoreId, RegionId]] = []
+        congested: list[tuple[StoreId, int]] = []
         round_trips_ms = dict(self._measured.round_trips_ms)
         for store_id, link in list(self.in_use.items()):
             echo = echo_of(store_id)
@@ -124,10 +125,12 @@ class PeerLinks:
                 round_trips_ms[store_id] = int(min(control.round_trips_ms))
             else:
                 round_trips_ms.pop(store_id, None)
+            if link.congested_bytes is not None:
+                congested.append((store_id, link.congested_bytes))
             if echo is None and link.is_at_rest:
                 del self.in_use[store_id]
-        measured = LinksMeasured(round_trips_ms, tuple(sending))
-        if sending or measured != self._measured:
+        measured = LinksMeasured(round_trips_ms, tuple(sending), tuple(congested))
+        if sending or congested or measured != self._measured:
             self._measured = measured
             report(measured)
 
@@ -207,6 +210,10 @@ class _Link:
         """For how long appends have waited for a data connection to be made."""
         self._had_backlog = False
         """Appends were waiting when their connection last confirmed bytes."""
+        self._was_congested = False
+        self._written_bytes = 0
+        self.congested_bytes: int | None = None
+        """What was sent between the last two looks, if the link was congested at either of them."""
 
     # ------------------------------------------------ sending
 
@@ -241,6 +248,7 @@ class _Link:
     def _write(self, connection: PeerConnection, frames: bytes | bytearray) -> None:
         connection.write(frames)
         self._counters.bytes_sent += len(frames)
+        self._written_bytes += len(frames)
 
     def _flush(self) -> None:
         """Write from the queue while the connection takes it. The more it takes, the larger the pieces get."""
@@ -324,6 +332,11 @@ class _Link:
                 self._appends = self._data
         waiting = self._queue.region_ids()
         self._queue.readmit()
+        is_failing = self._appends is self._data and self._data.failures > 0
+        is_silent = self._appends.silence.silent_looks > 1 + more_looks / PATIENCE_ROUND_TRIPS
+        is_congested = self.control.connection is not None and (bool(waiting) or is_failing or is_silent)
+        self.congested_bytes = self._written_bytes if is_congested or self._was_congested else None
+        self._was_congested, self._written_bytes = is_congested, 0
         if self._appends.connection is None or self._appends.silence.silent_looks:
             return ()
         self._had_backlog = bool(waiting)

@@ -88,7 +88,7 @@ def store_metrics(
         plain("flaredb_txn_conflicts_total", "counter", "Conflicts and deadlocks of transactions", contended.conflicts),
         plain("flaredb_txn_lock_waits_total", "counter", "Waits for another transaction's lock", contended.lock_waits),
         plain("flaredb_txn_lock_wait_seconds_total", "counter", "Time of waits for locks", contended.waited_ms / 1000),
-        disk_stalled(store.speed.own.is_slow),
+        disk_stalled(store.speed.has_slow_disk),
         plain(
             "flaredb_stuck_replicas",
             "gauge",

@@ -54,7 +54,7 @@ class SimLinks:
     def __init__(self, node: StoreNode | PdNode, network: Network, speed: LinkSpeed, carry: Carry) -> None:
         self._node = node
         self._network = network
-        self._speed = speed
+        self.speed = speed
         self._carry = carry
         self._links: dict[StoreId, _Link] = {}
         self.sent_bytes = 0
@@ -67,14 +67,14 @@ class SimLinks:
         """As PeerLinks.send."""
         if to_store == self.without_data:
             envelopes = [each for each in envelopes if each.message.msg_type is not MessageType.MsgAppend]
-        if not self._speed.bytes_per_s:
+        if not self.speed.bytes_per_s:
             self._carry(to_store, encode_envelopes(envelopes))
             return
         if to_store not in self._links:
-            self._links[to_store] = _Link(to_store, SendQueue(self._speed.unsent_bytes_max), PieceJoiner())
+            self._links[to_store] = _Link(to_store, SendQueue(self.speed.unsent_bytes_max), PieceJoiner())
         link = self._links[to_store]
         was_idle = not link.queue.size_bytes
-        urgent, direct, _ = link.queue.route(envelopes, self._wait_us(link) <= self._speed.queue_us)
+        urgent, direct, _ = link.queue.route(envelopes, self._wait_us(link) <= self.speed.queue_us)
         for batch in filter(None, (urgent, direct)):
             self._write(link, bytes(encode_envelopes_frame(batch)))
         if was_idle:
@@ -84,10 +84,10 @@ class SimLinks:
         return max(link.free_us - self._node.world.now_us, 0)
 
     def _flush(self, link: _Link) -> None:
-        while link.queue.size_bytes and self._wait_us(link) <= self._speed.queue_us:
-            self._write(link, link.queue.take(self._speed.piece_bytes))
+        while link.queue.size_bytes and self._wait_us(link) <= self.speed.queue_us:
+            self._write(link, link.queue.take(self.speed.piece_bytes))
         if link.queue.size_bytes:
-            self._node.later(self._wait_us(link) - self._speed.queue_us, lambda: self._flush(link))
+            self._node.later(self._wait_us(link) - self.speed.queue_us, lambda: self._flush(link))
 
     def _write(self, link: _Link, frames: bytes) -> None:
         def cross() -> None:
@@ -98,15 +98,19 @@ class SimLinks:
 
         world = self._node.world
         self.sent_bytes += len(frames)
-        link.free_us = max(link.free_us, world.now_us) + len(frames) * SECOND // self._speed.bytes_per_s
+        link.written_bytes += len(frames)
+        link.free_us = max(link.free_us, world.now_us) + len(frames) * SECOND // self.speed.bytes_per_s
         world.at(link.free_us, cross)
 
     def _look(self) -> None:
         self._node.later(LOOK_US, self._look)
         round_trips_ms = dict.fromkeys(self._links, 2 * self._network.weather.delay_us_min // MS)
         sending = tuple((to, region_id) for to, link in self._links.items() for region_id in link.queue.region_ids())
-        self._node.submit(LinksMeasured(round_trips_ms, sending))
+        busy = [link for link in self._links.values() if link.was_congested or link.queue.size_bytes]
+        congested = tuple((link.to_store, link.written_bytes) for link in busy)
+        self._node.submit(LinksMeasured(round_trips_ms, sending, congested))
         for link in self._links.values():
+            link.was_congested, link.written_bytes = link.queue.size_bytes > 0, 0
             link.queue.readmit()
 
 
@@ -117,3 +121,6 @@ class _Link:
     pieces: PieceJoiner
     free_us: int = 0
     """When everything that was written will have crossed."""
+    was_congested: bool = False
+    written_bytes: int = 0
+    """At the last look, and since then."""

@@ -10,6 +10,7 @@ from random import Random
 from typing import Any
 
 from flaredb.model.commands import PUT, Get, Request, Write
+from flaredb.model.errors import ServerIsBusy
 from flaredb.model.ids import RegionId
 from flaredb.model.limits import KIB, MIB
 from flaredb.pd.cluster.config import PdConfig
@@ -100,15 +101,19 @@ class SlowLinksRun:
         command = Get(0, row + b"?") if value is None else Write([(PUT, 0, row, value)], len(row) + len(value))
 
         def done(answer: Any) -> None:
+            if is_large and isinstance(answer, ServerIsBusy):
+                self._world.at(self._world.now_us + answer.backoff_ms * MS, send)
+                return
             self._open_calls -= is_large
             if answer is not None:
                 raise Violation(f"a {'large write' if is_large else 'small call'} fails on a slow link: {answer!r}")
 
+        def send() -> None:
+            route = region_id, replica.region.epoch.version, replica.meta.id, self._leader.store_id
+            self._cluster.call_store("o0", Request(None, command, *route), done, timeout_ms)
+
         self._open_calls += is_large
-        request = Request(
-            None, command, region_id, replica.region.epoch.version, replica.meta.id, self._leader.store_id
-        )
-        self._cluster.call_store("o0", request, done, timeout_ms)
+        send()
 
     def _has_spread(self, region_ids: list[RegionId]) -> bool:
         stores = [node.store for node in self._cluster.stores if node.store]

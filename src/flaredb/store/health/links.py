@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.store.messages import LinksMeasured
 from flaredb.store.replicas.peer import Peer
+from flaredb.wire.link_probes import Probe
 
 SILENT_ROUND_TRIPS = 4
 """How long a lost packet may hold up the heartbeats behind it: TCP needs up to two round trips to repair the loss, and
@@ -14,9 +15,7 @@ the full queue that has caused it makes each of them twice as long."""
 
 
 class Links:
-    """The server's latest measurements. None of them affects safety: they only make waits longer."""
-
-    __slots__ = ("_delays_ms", "_election_ms", "_progress_ms", "_write_timeout_ms", "longest_delay_ms")
+    """The server's latest measurements. None of them affects safety."""
 
     def __init__(self, election_ms: int, write_timeout_ms: int) -> None:
         self._election_ms = election_ms
@@ -24,6 +23,11 @@ class Links:
         self._delays_ms: dict[StoreId | None, int] = {}
         self._progress_ms: dict[RegionId, int] = {}
         self.longest_delay_ms = 0
+        self.congested: dict[StoreId, int] = {}
+        """The links that do not keep up with their appends, and since when."""
+        self.congested_bytes = 0
+        """All that links have taken while they were congested."""
+        self._returned: list[tuple[Probe, int]] = []
 
     def learn(self, measured: LinksMeasured, awake: Mapping[RegionId, Peer], now_ms: int) -> None:
         """Take new measurements. Half of the election timeout is there for such delays anyway."""
@@ -32,6 +36,8 @@ class Links:
             for store_id, round_trip_ms in measured.round_trips_ms.items()
         }
         self.longest_delay_ms = max(self._delays_ms.values(), default=0)
+        self.congested = {store_id: self.congested.get(store_id, now_ms) for store_id, _ in measured.congested}
+        self.congested_bytes += sum(size_bytes for _, size_bytes in measured.congested)
         recent = {key: at_ms for key, at_ms in self._progress_ms.items() if now_ms - at_ms < self._write_timeout_ms}
         self._progress_ms = recent
         for store_id, region_id in measured.sending:
@@ -39,6 +45,15 @@ class Links:
             if peer is not None and _takes_entries(peer, store_id):
                 recent[region_id] = now_ms
                 peer.node.extend_transfer()
+
+    def note_returned(self, probe: Probe, now_ms: int) -> None:
+        """Keep a probe that has come back, until the next tick."""
+        self._returned.append((probe, now_ms))
+
+    def take_returned(self) -> list[tuple[Probe, int]]:
+        """Remove and return those probes, with the times of their arrival."""
+        returned, self._returned = self._returned, []
+        return returned
 
     def delay_ms(self, store_id: StoreId | None) -> int:
         """How much longer than the election timeout a store may be silent; 0 if there is no connection to it."""

@@ -1,4 +1,4 @@
-"""What a store does about slow disks, its own and those of others.
+"""What a store does about slow disks, its own and those of others. Slow links count alike (slow_links.py).
 
 If a region has a majority on much faster stores, its replica on a stalling store steps aside: it hands leadership
 over, and lets the others stand for election first. Otherwise another leader would not help, so everything waits for
@@ -17,6 +17,7 @@ from flaredb.model.region import Peer as PeerMeta
 from flaredb.model.region import PeerRole, Region
 from flaredb.raft import MessageType, majority
 from flaredb.store.health.report import unheard_stores
+from flaredb.store.health.slow_links import is_held_up
 from flaredb.store.messages import RECOVERED, SLOW, UNHEARD
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.replication.transfer_leader import transfer_leader
@@ -52,7 +53,7 @@ class SlowDisks:
     def tick(self, store: StoreState, running: int, last: int) -> None:
         """``running``, ``last``: sequences of the oldest sync that is not done (0: none), and of the newest sync."""
         speed = store.speed
-        was_slow = speed.own.is_slow
+        was_slow = speed.has_slow_disk
         speed.tick(store.now_ms, running)
         self._note_changes(store, was_slow)
         if speed.take_probe():
@@ -72,10 +73,10 @@ class SlowDisks:
             self._transfers.clear()
 
     def _note_changes(self, store: StoreState, was_slow: bool) -> None:
-        own = store.speed.own
-        if own.is_slow and not was_slow:
-            store.note(SLOW, level="WARNING", took_ms=own.lag_ms)
-        elif was_slow and not own.is_slow:
+        speed = store.speed
+        if speed.has_slow_disk and not was_slow:
+            store.note(SLOW, level="WARNING", took_ms=speed.own.lag_ms)
+        elif was_slow and not speed.has_slow_disk:
             store.note(RECOVERED)
         before, self._unheard = self._unheard, unheard_stores(store)
         if before != self._unheard:
@@ -88,8 +89,13 @@ class SlowDisks:
                 # They take turns: one may install a snapshot, or be demoted by an entry that cannot be applied here.
                 begun = self._transfers.get(peer.region.id, 0)
                 first = begun % max(len(successors), 1)
-                if successors and transfer_leader(peer, successors[first:] + successors[:first]) is None:
+                in_turn = successors[first:] + successors[:first]
+                if successors and transfer_leader(peer, in_turn, is_hurried=store.speed.has_slow_links) is None:
                     self._transfers[peer.region.id] = begun + 1
+                    store.touched.add(peer.region.id)
+            if peer.node.is_transferring and store.speed.has_slow_links and is_held_up(store, peer):
+                if steps_aside(store, peer.region):
+                    peer.node.hurry_transfer()
                     store.touched.add(peer.region.id)
         if store.now_ms >= self._next_wake_ms:
             self._next_wake_ms = store.now_ms + store.speed.election_ms

@@ -55,6 +55,9 @@ class StoreSpeed:
     def __init__(self, tick_ms: int, election_ticks: int, now_ms: int) -> None:
         self.election_ms = tick_ms * election_ticks
         self.own = FAST
+        self.has_slow_disk = self.has_slow_links = False
+        """Why it is slow. Other stores are not told."""
+        self._links_stall_until_ms = 0
         self.waiting_ms = 0
         """How long the running sync has taken so far; 0 if none was running at the previous tick."""
         self._tick_ms = tick_ms
@@ -86,11 +89,22 @@ class StoreSpeed:
             self._long_wait_ms = now_ms
         elif lag_ms < long_ms:
             self._strain_ms = 0
-        is_slow = self._judge(now_ms)
+        self.has_slow_disk = self._judge(now_ms)
+        is_slow = self.has_slow_disk or self.has_slow_links
+        if now_ms < self._links_stall_until_ms:
+            lag_ms = max(lag_ms, int(SLOW_AFTER * self.election_ms))
         self.own = SpeedReport(lag_ms, is_slow) if lag_ms or is_slow else FAST
         if self._others:
             since_ms = now_ms - RECOVERY * self.election_ms
             self._others = {store_id: heard for store_id, heard in self._others.items() if heard[0] > since_ms}
+
+    def note_slow_links(self) -> None:
+        """Count as slow from the next tick on, and for a while as stalling (slow_links.py)."""
+        self.has_slow_links, self._links_stall_until_ms = True, self._ticked_ms + MEMORY * self.election_ms
+
+    def note_fast_links(self) -> None:
+        """End that."""
+        self.has_slow_links, self._links_stall_until_ms = False, 0
 
     def _remember(self, now_ms: int, wait_ms: int) -> int:
         """Add a wait, and return the longest recent one."""
@@ -103,7 +117,7 @@ class StoreSpeed:
         return waits[0][1]
 
     def _judge(self, now_ms: int) -> bool:
-        if self.own.is_slow:
+        if self.has_slow_disk:
             self._recovered_ms = now_ms
             return now_ms - self._long_wait_ms < self._recovery * self.election_ms
         if self._strain_ms < SLOW_AFTER * self.election_ms:
@@ -131,7 +145,7 @@ class StoreSpeed:
 
         While any store lags, all do so often: an idle disk looks fast, but may be as slow as the others.
         """
-        is_wanted = self.own.is_slow or self.is_any_lagging
+        is_wanted = self.has_slow_disk or self.is_any_lagging
         if self._ticked_ms - self._synced_ms < (LONG_WAIT if is_wanted else IDLE_PROBE) * self.election_ms:
             return False
         self._synced_ms = self._ticked_ms

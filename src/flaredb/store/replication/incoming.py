@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from flaredb.raft import Message, MessageType, RaftError, SnapshotStatus
 from flaredb.store.health.slow_disks import steps_aside
+from flaredb.store.health.slow_links import take_probe
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.hibernation.sleep import accept_hibernate, is_known_to, on_accepted, on_awake, respond, wake
 from flaredb.store.hibernation.store_beats import take_store_beat
@@ -65,7 +66,7 @@ def take_envelope(store: StoreState, envelope: RaftEnvelope) -> None:
     if envelope.region_id == NO_REGION:
         if (suspects := suspects_in(envelope)) is not None:
             store.liveness.heard_suspects(suspects)
-        elif not store.time.hear(envelope):
+        elif not store.time.hear(envelope) and not take_probe(store, envelope):
             on_waits(store, envelope)
         return
     if envelope.is_tombstone:

@@ -93,6 +93,11 @@ class Proposals:
                 txns.done += proposal.txns
         return popped
 
+    def pop_before_term(self, term: int, txns: RegionTxns | None) -> list[Proposal]:
+        """Remove and return the proposals that cannot follow an applied entry of this term, since terms never fall."""
+        lost = [index for index, proposals in self.by_index.items() if proposals[-1].term < term]
+        return [proposal for index in lost for proposal in self.pop(index, txns)]
+
     def take_late(self, proposed_ms: int) -> list[Request]:
         """Remove and return the requests that were proposed until then. Their entries may still be applied."""
         late: list[Request] = []

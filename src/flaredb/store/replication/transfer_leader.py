@@ -21,8 +21,11 @@ LAG_BYTES_MAX = 8 * MIB
 """A transferee further behind would keep the region without proposals for too long."""
 
 
-def refusal(peer: Peer, transferee: PeerMeta) -> str | None:
-    """Why leadership is not handed to ``transferee`` now; None if it may be. Pre: the peer leads."""
+def refusal(peer: Peer, transferee: PeerMeta, *, is_hurried: bool = False) -> str | None:
+    """Why leadership is not handed to ``transferee`` now; None if it may be. Pre: the peer leads.
+
+    ``is_hurried``: the transfer need not wait for uncommitted entries.
+    """
     node = peer.node
     member = peer.region.peer(transferee.id)
     progress: Progress | None = node.progress.get(transferee.id)
@@ -36,9 +39,10 @@ def refusal(peer: Peer, transferee: PeerMeta) -> str | None:
         return f"peer {transferee.id} waits for a snapshot"
     if peer.reports.is_filling(transferee.id, peer.parts.clock.now):
         return f"peer {transferee.id} is installing a snapshot, or has much of its log to apply"
-    if progress.matched < node.pending_conf_index:
+    needed = node.committed if is_hurried else node.last_index
+    if progress.matched < min(node.pending_conf_index, needed):
         return f"peer {transferee.id} does not have the membership change under way"
-    lag = node.last_index - progress.matched
+    lag = needed - progress.matched
     if lag > LAG_ENTRIES_MAX:
         return f"peer {transferee.id} is {lag} entries behind, more than {LAG_ENTRIES_MAX}"
     if progress.next_idx <= peer.storage.apply_state.truncated_index:
@@ -49,7 +53,7 @@ def refusal(peer: Peer, transferee: PeerMeta) -> str | None:
     return None
 
 
-def transfer_leader(peer: Peer, transferees: Iterable[PeerMeta]) -> str | None:
+def transfer_leader(peer: Peer, transferees: Iterable[PeerMeta], *, is_hurried: bool = False) -> str | None:
     """Hand over to the transferee with the longest log. Returns None once the transfer has begun, or why it has not."""
     progress = peer.node.progress
     reasons: list[str] = []
@@ -57,7 +61,7 @@ def transfer_leader(peer: Peer, transferees: Iterable[PeerMeta]) -> str | None:
     for transferee in transferees:
         if transferee.id == peer.meta.id:
             return None
-        reason = refusal(peer, transferee)
+        reason = refusal(peer, transferee, is_hurried=is_hurried)
         if reason is not None:
             reasons.append(reason)
         elif best is None or progress[transferee.id].matched > progress[best.id].matched:

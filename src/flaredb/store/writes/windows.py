@@ -1,0 +1,131 @@
+"""Limits the large writes on each link to what it carries in about an election timeout (docs/adr/0094).
+
+A write in the log can no longer be refused, and all later ones of its region wait for it. So large writes wait in front
+of the log, where small ones pass them. The regions on a link share its window, which grows by what they commit and
+shrinks with time. A write stops counting soon if the link is not what it waits for, so disks and CPUs are not limited.
+"""
+
+from __future__ import annotations
+
+from flaredb.model.commands import Request
+from flaredb.model.ids import RegionId, StoreId
+from flaredb.model.limits import KIB, MIB
+from flaredb.model.region import PeerRole, has_majority
+from flaredb.raft import ProgressState
+from flaredb.store.health.links import Links
+from flaredb.store.replicas.peer import Peer
+
+FIRST_BYTES = 2 * MIB
+CONGESTED_BYTES_MIN = 64 * KIB
+
+OVERDUE = 1.5
+"""A window is closed while one of its writes is so many horizons old: the link may have become much slower."""
+
+FORGET_AFTER = 10
+"""Horizons without a write."""
+
+
+class _Window:
+    __slots__ = ("size_bytes", "used_bytes", "used_ms", "writes")
+
+    def __init__(self) -> None:
+        self.size_bytes = FIRST_BYTES
+        self.used_bytes = self.used_ms = 0
+        self.writes: dict[int, tuple[int, int]] = {}
+        """(time of admission, size) by the ``id`` of the request, oldest first."""
+
+    def remove(self, key: int, is_delivered: bool) -> None:
+        _, size_bytes = self.writes.pop(key, (0, 0))
+        self.used_bytes -= size_bytes
+        self.size_bytes += size_bytes * is_delivered
+
+
+class LinkWindows:
+    """Invariant: ``release`` has removed every request that is answered."""
+
+    def __init__(self, links: Links, election_ms: int) -> None:
+        self._links, self._election_ms = links, election_ms
+        self._windows: dict[StoreId, _Window] = {}
+        self.admitted: dict[int, list[_Window]] = {}
+        """By the ``id`` of the request."""
+        self.held_bytes: dict[RegionId, int] = {}
+        """Size of the writes that wait for room. They are parked (store/parked.py)."""
+        self.may_have_room = False
+        """Those writes should be looked at again."""
+
+    @property
+    def horizon_ms(self) -> int:
+        """About how long a link takes for a full window."""
+        return self._election_ms + self._links.longest_delay_ms
+
+    def admit(self, peer: Peer, request: Request, size_bytes: int, now_ms: int) -> bool:
+        """Count a write, if the links to a majority have any room. So no write is too large."""
+        if id(request) in self.admitted:
+            return True
+        overdue_ms = now_ms - OVERDUE * self.horizon_ms
+        roomy: dict[StoreId, _Window] = {}
+        for store_id in _followers(peer):
+            window = self._windows.get(store_id) or self._windows.setdefault(store_id, _Window())
+            oldest_ms, _ = next(iter(window.writes.values()), (now_ms, 0))
+            if window.used_bytes < window.size_bytes and oldest_ms > overdue_ms:
+                roomy[store_id] = window
+        if not has_majority(peer.region, (peer.meta.store_id, *roomy)):
+            return False
+        for window in roomy.values():
+            window.writes[id(request)] = now_ms, size_bytes
+            window.used_bytes += size_bytes
+            window.used_ms = now_ms
+        self.admitted[id(request)] = list(roomy.values())
+        return True
+
+    def release(self, request: Request, is_done: bool) -> None:
+        """Forget a request that is answered."""
+        for window in self.admitted.pop(id(request), ()):
+            window.remove(id(request), is_done)
+            self.may_have_room = bool(self.held_bytes)
+
+    def is_overloaded(self, peer: Peer, now_ms: int) -> bool:
+        """True if the region needs links that have been congested for a while, and a further window waits already."""
+        held_bytes, since_ms = sum(self.held_bytes.values()), now_ms - self.horizon_ms
+        free = [
+            store_id
+            for store_id in _followers(peer)
+            if self._links.congested.get(store_id, now_ms) > since_ms or held_bytes < self._windows[store_id].size_bytes
+        ]
+        return not has_majority(peer.region, (peer.meta.store_id, *free))
+
+    def hold(self, region_id: RegionId, size_bytes: int) -> None:
+        """Count a write that waits."""
+        self.held_bytes[region_id] = self.held_bytes.get(region_id, 0) + size_bytes
+
+    def forget_held(self) -> None:
+        """All writes that wait are being admitted anew."""
+        self.held_bytes, self.may_have_room = {}, False
+
+    def tick(self, now_ms: int, tick_ms: int) -> None:
+        """Shrink the windows, and stop counting the writes that have left."""
+        self.may_have_room, horizon_ms = bool(self.held_bytes), self.horizon_ms
+        for store_id, window in list(self._windows.items()):
+            shrunk_bytes = window.size_bytes - window.size_bytes * tick_ms // horizon_ms
+            if store_id in self._links.congested:
+                window.size_bytes = max(shrunk_bytes, CONGESTED_BYTES_MIN)
+            elif window.writes or now_ms - window.used_ms < FORGET_AFTER * horizon_ms:
+                window.size_bytes = max(shrunk_bytes, min(window.size_bytes, max(FIRST_BYTES, 2 * window.used_bytes)))
+                left_ms = now_ms - self._election_ms // 2
+                for key in [key for key, (at_ms, _) in window.writes.items() if at_ms <= left_ms]:
+                    window.remove(key, True)
+            else:
+                del self._windows[store_id]
+
+
+def _followers(peer: Peer) -> list[StoreId]:
+    """The stores of the other voters, without those that take no entries if the region can do without them."""
+    voters = [meta for meta in peer.region.peers if meta.id != peer.meta.id and meta.role is not PeerRole.LEARNER]
+    taking = [
+        meta.store_id
+        for meta in voters
+        if (progress := peer.node.progress.get(meta.id)) is not None
+        and progress.state is ProgressState.Replicate
+        and progress.is_alive()
+    ]
+    return taking if has_majority(peer.region, (peer.meta.store_id, *taking)) else [meta.store_id for meta in voters]
