@@ -25,8 +25,18 @@ MEMBERS = (PdMemberFacts("a"), PdMemberFacts("b"), PdMemberFacts("c", is_well=Fa
     ("facts", "sentence", "step"),
     [
         (SLOW, "Degraded: the disk of store 3 is slow or hangs;", "ctl store delete 3"),
+        (cluster((store(1), store(2), store(3, repeated_exits=6))), "Degraded: store 3 keeps exiting (6", "its log"),
+        (
+            cluster((store(1), store(2), store(3, is_slow=True, has_slow_links=True))),
+            "Degraded: the links from store 3",
+            "MTU",
+        ),
         (cluster(pd_members=MEMBERS), "Degraded: the disk of PD's member c is slow or hangs;", "check the disk"),
-        (cluster((stuck(1, 1), store(2), store(3))), "Unavailable for 1 of 2 regions: region 1 cannot", "the disks"),
+        (
+            cluster((stuck(1, 1), store(2), store(3))),
+            "Unavailable for 1 of 2 regions: region 1 cannot commit on store 1",
+            "the disks",
+        ),
         (cluster((store(1), stuck(2, 1), stuck(3, 1))), "Unavailable for 1 of 2 regions: region 1", "connections"),
         (
             cluster((store(1), store(2), stuck(3, 1, 2))),

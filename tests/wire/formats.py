@@ -226,6 +226,7 @@ def data_directory() -> dict[str, Sample]:
         "log entry": keys.log_key(region_id, 9),
         "gaps": keys.gaps_key(region_id),
         "copy of the generation": keys.GENERATION_COPY_KEY,
+        "starts": keys.STARTS_KEY,
         "safe point": keys.SAFE_POINT_KEY,
         "index cleanup": keys.CLEANUP_KEY,
         "collection mark": collection_mark(CollectGarbage(9, [b"k"]))[2],
@@ -237,6 +238,7 @@ def data_directory() -> dict[str, Sample]:
     }
     return {
         "store": (states.encode_store_ident(ClusterId(9), store_id), states.decode_store_ident),
+        "starts": (dump_record([21, 22]), partial(load_record, kind=list[int])),
         "generation": (dump_record(21), partial(load_record, kind=int)),
         "address": (dump_record("host:20170"), partial(load_record, kind=str)),
         "hard state": (states.encode_hard_state(full(HardState(4, 11, 8))), states.decode_hard_state),

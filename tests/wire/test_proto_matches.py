@@ -89,6 +89,8 @@ OWN = {
     "pdpb.StoreStats 1204 advancing_snap_count uint32",
     "pdpb.StoreStats 1205 region_max_size uint64",
     "pdpb.StoreStats 1206 region_max_keys uint64",
+    "pdpb.StoreStats 1207 has_slow_links bool",
+    "pdpb.StoreStats 1208 repeated_exits uint32",
     "pdpb.StoreStats 1210 reserve uint64",
     "pdpb.StoreStats 1211 is_full bool",
     "pdpb.StoreStats 1212 disk_id uint64",

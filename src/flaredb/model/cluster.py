@@ -115,13 +115,19 @@ class StoreHealth:
     """Trouble that only a store itself can see."""
 
     is_slow: bool = False
-    """Its disk hangs or is slow, or has not been fast again for long."""
+    """Its disk hangs or is slow, or has not been fast again for long; or it ``has_slow_links``."""
 
     stuck_regions: tuple[RegionId, ...] = ()
     """Its replicas that find no leader, or lead and cannot commit."""
 
     unheard_stores: tuple[StoreId, ...] = ()
     """Stores that share a region with it and send nothing."""
+
+    has_slow_links: bool = False
+    """It is slow only because of its links to other stores."""
+
+    repeated_exits: int = 0
+    """How often in a row its process has ended without being told to, if that may go on."""
 
 
 NO_SPLITS = 1 << 62

@@ -58,6 +58,8 @@ class StoreFacts:
     is_slow: bool = False
     stuck_regions: frozenset[int] = frozenset()
     unheard_stores: frozenset[int] = frozenset()
+    has_slow_links: bool = False
+    repeated_exits: int = 0
     """Its own report: model.cluster.StoreHealth."""
 
     is_full: bool = False

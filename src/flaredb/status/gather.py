@@ -193,6 +193,8 @@ def store_of(store: Store, reach: Mapping[int, Reach], now_s: float) -> StoreFac
         refused_copy=store.refused_copy,
         is_slow=store.is_slow,
         stuck_regions=store.stuck_regions,
+        has_slow_links=store.has_slow_links,
+        repeated_exits=store.repeated_exits,
         unheard_stores=store.unheard_stores,
         is_full=store.is_full,
         space=store.space,

@@ -62,6 +62,8 @@ class Store(NamedTuple):
     is_slow: bool
     stuck_regions: frozenset[int]
     unheard_stores: frozenset[int]
+    has_slow_links: bool
+    repeated_exits: int
     is_full: bool
     space: str
     raw: Json
@@ -111,6 +113,8 @@ def decode_store(raw: Json) -> Store:
         refused_copy=status.get("refused_copy", ""),
         is_slow=status.get("slow_score", 0) >= SLOW_SCORE_MIN,
         stuck_regions=frozenset(status.get("stuck_regions") or ()),
+        has_slow_links=bool(status.get("has_slow_links")),
+        repeated_exits=status.get("repeated_exits", 0),
         unheard_stores=frozenset(status.get("unheard_stores") or ()),
         is_full=bool(status.get("is_full")),
         space=status.get("space", ""),

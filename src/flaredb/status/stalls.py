@@ -1,4 +1,5 @@
-"""Judges what runs but gets nowhere: slow and full disks, frozen stores, stuck regions and moves, stranded replicas."""
+"""Judges what runs but gets nowhere: slow disks and links, full disks, stores that freeze or keep exiting, stuck
+regions and moves, stranded replicas."""
 
 from __future__ import annotations
 
@@ -49,7 +50,8 @@ def blocked_regions(facts: ClusterFacts, gone: Collection[int]) -> list[RegionFa
 
 def with_weak_replicas(facts: ClusterFacts, gone: Collection[int]) -> ClusterFacts:
     """The facts, with slow, full, damaged and stuck replicas counted as lagging: they cannot replace one that fails."""
-    slow = {store.id for store in facts.stores if store.is_slow or store.is_full} | still_damaged(facts.damage)
+    slow = {store.id for store in facts.stores if store.is_slow or store.is_full or store.repeated_exits}
+    slow |= still_damaged(facts.damage)
     stuck = _stuck_stores(facts, gone)
     if not slow and not stuck:
         return facts
@@ -59,7 +61,14 @@ def with_weak_replicas(facts: ClusterFacts, gone: Collection[int]) -> ClusterFac
 
 def stalls(facts: ClusterFacts, gone: Collection[int]) -> list[Stall]:
     """Everything that stalls, causes first."""
-    return [*_full_disks(facts, gone), *_slow_disks(facts, gone), *_stuck_replicas(facts, gone), *_stalled_moves(facts)]
+    return [
+        *_full_disks(facts, gone),
+        *_exits(facts),
+        *_slow_disks(facts, gone),
+        *_slow_links(facts, gone),
+        *_stuck_replicas(facts, gone),
+        *_stalled_moves(facts),
+    ]
 
 
 def stall_notes(facts: ClusterFacts, gone: Collection[int]) -> Iterator[str]:
@@ -109,7 +118,7 @@ def _full_disks(facts: ClusterFacts, gone: Collection[int]) -> Iterator[Stall]:
 
 def _slow_disks(facts: ClusterFacts, gone: Collection[int]) -> Iterator[Stall]:
     check = "check the disk and the load of the machine"
-    slow = [store.id for store in facts.stores if store.is_slow and store.id not in gone]
+    slow = [store.id for store in facts.stores if store.is_slow and not store.has_slow_links and store.id not in gone]
     if slow:
         can_leave = len(slow) == 1 and facts.replicas_wanted > 2 and not gone
         replace_it = f"; if the disk is failing, add a store and run flaredb ctl store delete {slow[0]}"
@@ -117,6 +126,24 @@ def _slow_disks(facts: ClusterFacts, gone: Collection[int]) -> Iterator[Stall]:
     if names := sorted(member.name for member in facts.pd_members if member.is_slow):
         who = f"PD's {'member' if len(names) == 1 else 'members'} {', '.join(names)}"
         yield Stall(_is_slow(who, len(names)), check)
+
+
+def _slow_links(facts: ClusterFacts, gone: Collection[int]) -> Iterator[Stall]:
+    if slow := [store.id for store in facts.stores if store.has_slow_links and store.id not in gone]:
+        yield Stall(
+            f"the links from {named('store', slow)} to other stores are slow",
+            "check the rate, the packet loss and the MTU of the network there",
+        )
+
+
+def _exits(facts: ClusterFacts) -> Iterator[Stall]:
+    """Also between two processes, but not once the store has stayed away."""
+    for store in facts.stores:
+        if store.repeated_exits and store.state != "Down":
+            yield Stall(
+                f"store {store.id} keeps exiting ({store.repeated_exits} times in a row)",
+                "its log says why; if it does not, check whether the process is killed for lack of memory",
+            )
 
 
 def _is_slow(who: str, disks: int) -> str:
@@ -127,8 +154,10 @@ def _stuck_replicas(facts: ClusterFacts, gone: Collection[int]) -> Iterator[Stal
     blocked = blocked_regions(facts, gone)
     # Where too many stores are gone, the verdict says so already.
     if unexplained := [region for region in blocked if _has_majority_without(region, gone)]:
+        waiting = _stuck_stores(facts, gone)
+        where = named("store", {store_id for region in unexplained for store_id in waiting[region.id]})
         yield Stall(
-            f"{some_regions([region.id for region in unexplained])} cannot commit",
+            f"{some_regions([region.id for region in unexplained])} cannot commit on {where}",
             f"check the disks and the peer connections of {named('store', unexplained[0].voters)}",
         )
     regions, blocked_ids = {region.id: region for region in facts.regions}, {region.id for region in blocked}

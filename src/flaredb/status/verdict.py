@@ -355,7 +355,9 @@ def store_state(store: StoreFacts, verdict: Verdict) -> str:
     if store.is_full and store.state == "Up":
         return "disk full"
     if store.is_slow and store.state == "Up":
-        return "slow disk"
+        return "slow links" if store.has_slow_links else "slow disk"
+    if store.repeated_exits and store.state == "Up":
+        return "keeps exiting"
     return {"Offline": "draining"}.get(store.state, store.state)
 
 

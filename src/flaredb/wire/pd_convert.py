@@ -34,6 +34,8 @@ def stats_to_pb(stats: StoreStats) -> pdpb_pb2.StoreStats:
         used_size=stats.used_size_bytes,
         slow_score=SLOW_SCORE if stats.health.is_slow else 1,
         stuck_regions=stats.health.stuck_regions,
+        has_slow_links=stats.health.has_slow_links,
+        repeated_exits=stats.health.repeated_exits,
         network_slow_scores=dict.fromkeys(stats.health.unheard_stores, SLOW_SCORE),
         region_count=stats.region_count,
         start_time=stats.start_time_s,
@@ -91,6 +93,8 @@ def stats_from_pb(stats: pdpb_pb2.StoreStats) -> StoreStats:
             stats.slow_score >= SLOW_SCORE_MIN,
             tuple(map(RegionId, stats.stuck_regions)),
             tuple(sorted(StoreId(other) for other, score in stats.network_slow_scores.items() if score >= SLOW_SCORE)),
+            stats.has_slow_links,
+            stats.repeated_exits,
         ),
     )
 

@@ -76,7 +76,9 @@ def is_slow(view: View, store: StoreRecord) -> str:
 
 
 def says_slow(_view: View, store: StoreRecord) -> str:
-    """The store reports a slow disk, whatever the others do."""
+    """The store reports a slow disk or slow links, whatever the others do."""
+    if store.stats is not None and store.stats.health.has_slow_links:
+        return "its links to other stores are slow"
     return "its disk is slow or hangs" if store.stats is not None and store.stats.health.is_slow else ""
 
 

@@ -62,6 +62,7 @@ from flaredb.server.settings.memory import warn_of_excess
 from flaredb.server.settings.settings import StoreSettings
 from flaredb.server.store.blocked import on_blocked
 from flaredb.server.store.cpu_meter import CpuMeter
+from flaredb.server.store.exits import ExitHistory
 from flaredb.server.store.identity import find_pd
 from flaredb.server.store.loop import LoopSettings, StoreLoop, monotonic_ms
 from flaredb.server.store.lost_writes import LostWrites
@@ -200,6 +201,7 @@ class StoreNode:
             is_accepted=settings.storage.accept_older_copy,
         )
         generation.used = frozenset(feature for feature, number in FEATURE_FORMATS.items() if number == data_format)
+        self._exits = ExitHistory(engine, self._started_s)
         client.process = lambda: generation.process
         self._addresses = StoreAddresses(client.get_store, engine=engine)
 
@@ -266,6 +268,8 @@ class StoreNode:
         except PdStoreDuplicate:
             generation.take_back()
             raise
+        self._exits.note_start()
+        self._closers.append(self._exits.note_stop)
         self.loop.start()
         for reason in known_damage:
             self.loop.submit(ReadFailed(BadBlock(reason)))
@@ -572,7 +576,7 @@ class StoreNode:
             is_stopping=self._is_stopping,
             interval_start_s=now_s - heartbeat_s,  # PD learns from it how often to expect a heartbeat
             interval_end_s=now_s,
-            health=health_of(self.loop.store),
+            health=health_of(self.loop.store, self._exits.repeated_exits(now_s)),
             disk_id=disk_id(self.settings.storage.data_dir),
         )
 

@@ -13,9 +13,11 @@ STUCK_REPORTED_MAX = 1_024
 """Those with the lowest ids, so that the stores of a region mostly agree."""
 
 
-def health_of(store: StoreState) -> StoreHealth:
+def health_of(store: StoreState, repeated_exits: int = 0) -> StoreHealth:
     """The part of a store heartbeat."""
-    return StoreHealth(store.speed.own.is_slow, store.stuck.region_ids[:STUCK_REPORTED_MAX], unheard_stores(store))
+    speed, stuck = store.speed, store.stuck.region_ids[:STUCK_REPORTED_MAX]
+    has_slow_links = speed.has_slow_links and not speed.has_slow_disk
+    return StoreHealth(speed.own.is_slow, stuck, unheard_stores(store), has_slow_links, repeated_exits)
 
 
 def unheard_stores(store: StoreState) -> tuple[StoreId, ...]:

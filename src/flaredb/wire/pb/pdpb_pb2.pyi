@@ -567,7 +567,7 @@ class StoreHeartbeatRequest(_message.Message):
     def __init__(self, header: _Optional[_Union[RequestHeader, _Mapping]] = ..., stats: _Optional[_Union[StoreStats, _Mapping]] = ..., store_report: _Optional[_Union[StoreReport, _Mapping]] = ..., dr_autosync_status: _Optional[_Union[_replication_modepb_pb2.StoreDRAutoSyncStatus, _Mapping]] = ..., clock: _Optional[bytes] = ...) -> None: ...
 
 class StoreStats(_message.Message):
-    __slots__ = ("store_id", "capacity", "available", "region_count", "sending_snap_count", "receiving_snap_count", "start_time", "applying_snap_count", "is_busy", "used_size", "bytes_written", "keys_written", "bytes_read", "keys_read", "interval", "cpu_usages", "read_io_rates", "write_io_rates", "op_latencies", "peer_stats", "query_stats", "slow_score", "damaged_regions_id", "is_apply_busy", "snapshot_stats", "slow_trend", "is_grpc_paused", "total_memory", "used_memory", "network_slow_scores", "dfs", "is_stopping", "stuck_regions", "region_split_size", "region_split_keys", "advancing_snap_count", "region_max_size", "region_max_keys", "reserve", "is_full", "disk_id", "cpu_load", "gc_safe_point")
+    __slots__ = ("store_id", "capacity", "available", "region_count", "sending_snap_count", "receiving_snap_count", "start_time", "applying_snap_count", "is_busy", "used_size", "bytes_written", "keys_written", "bytes_read", "keys_read", "interval", "cpu_usages", "read_io_rates", "write_io_rates", "op_latencies", "peer_stats", "query_stats", "slow_score", "damaged_regions_id", "is_apply_busy", "snapshot_stats", "slow_trend", "is_grpc_paused", "total_memory", "used_memory", "network_slow_scores", "dfs", "is_stopping", "stuck_regions", "region_split_size", "region_split_keys", "advancing_snap_count", "region_max_size", "region_max_keys", "has_slow_links", "repeated_exits", "reserve", "is_full", "disk_id", "cpu_load", "gc_safe_point")
     class NetworkSlowScoresEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -613,6 +613,8 @@ class StoreStats(_message.Message):
     ADVANCING_SNAP_COUNT_FIELD_NUMBER: _ClassVar[int]
     REGION_MAX_SIZE_FIELD_NUMBER: _ClassVar[int]
     REGION_MAX_KEYS_FIELD_NUMBER: _ClassVar[int]
+    HAS_SLOW_LINKS_FIELD_NUMBER: _ClassVar[int]
+    REPEATED_EXITS_FIELD_NUMBER: _ClassVar[int]
     RESERVE_FIELD_NUMBER: _ClassVar[int]
     IS_FULL_FIELD_NUMBER: _ClassVar[int]
     DISK_ID_FIELD_NUMBER: _ClassVar[int]
@@ -656,12 +658,14 @@ class StoreStats(_message.Message):
     advancing_snap_count: int
     region_max_size: int
     region_max_keys: int
+    has_slow_links: bool
+    repeated_exits: int
     reserve: int
     is_full: bool
     disk_id: int
     cpu_load: CpuLoad
     gc_safe_point: int
-    def __init__(self, store_id: _Optional[int] = ..., capacity: _Optional[int] = ..., available: _Optional[int] = ..., region_count: _Optional[int] = ..., sending_snap_count: _Optional[int] = ..., receiving_snap_count: _Optional[int] = ..., start_time: _Optional[int] = ..., applying_snap_count: _Optional[int] = ..., is_busy: bool = ..., used_size: _Optional[int] = ..., bytes_written: _Optional[int] = ..., keys_written: _Optional[int] = ..., bytes_read: _Optional[int] = ..., keys_read: _Optional[int] = ..., interval: _Optional[_Union[TimeInterval, _Mapping]] = ..., cpu_usages: _Optional[_Iterable[_Union[RecordPair, _Mapping]]] = ..., read_io_rates: _Optional[_Iterable[_Union[RecordPair, _Mapping]]] = ..., write_io_rates: _Optional[_Iterable[_Union[RecordPair, _Mapping]]] = ..., op_latencies: _Optional[_Iterable[_Union[RecordPair, _Mapping]]] = ..., peer_stats: _Optional[_Iterable[_Union[PeerStat, _Mapping]]] = ..., query_stats: _Optional[_Union[QueryStats, _Mapping]] = ..., slow_score: _Optional[int] = ..., damaged_regions_id: _Optional[_Iterable[int]] = ..., is_apply_busy: bool = ..., snapshot_stats: _Optional[_Iterable[_Union[SnapshotStat, _Mapping]]] = ..., slow_trend: _Optional[_Union[SlowTrend, _Mapping]] = ..., is_grpc_paused: bool = ..., total_memory: _Optional[int] = ..., used_memory: _Optional[int] = ..., network_slow_scores: _Optional[_Mapping[int, int]] = ..., dfs: _Optional[_Iterable[_Union[DfsStatItem, _Mapping]]] = ..., is_stopping: bool = ..., stuck_regions: _Optional[_Iterable[int]] = ..., region_split_size: _Optional[int] = ..., region_split_keys: _Optional[int] = ..., advancing_snap_count: _Optional[int] = ..., region_max_size: _Optional[int] = ..., region_max_keys: _Optional[int] = ..., reserve: _Optional[int] = ..., is_full: bool = ..., disk_id: _Optional[int] = ..., cpu_load: _Optional[_Union[CpuLoad, _Mapping]] = ..., gc_safe_point: _Optional[int] = ...) -> None: ...
+    def __init__(self, store_id: _Optional[int] = ..., capacity: _Optional[int] = ..., available: _Optional[int] = ..., region_count: _Optional[int] = ..., sending_snap_count: _Optional[int] = ..., receiving_snap_count: _Optional[int] = ..., start_time: _Optional[int] = ..., applying_snap_count: _Optional[int] = ..., is_busy: bool = ..., used_size: _Optional[int] = ..., bytes_written: _Optional[int] = ..., keys_written: _Optional[int] = ..., bytes_read: _Optional[int] = ..., keys_read: _Optional[int] = ..., interval: _Optional[_Union[TimeInterval, _Mapping]] = ..., cpu_usages: _Optional[_Iterable[_Union[RecordPair, _Mapping]]] = ..., read_io_rates: _Optional[_Iterable[_Union[RecordPair, _Mapping]]] = ..., write_io_rates: _Optional[_Iterable[_Union[RecordPair, _Mapping]]] = ..., op_latencies: _Optional[_Iterable[_Union[RecordPair, _Mapping]]] = ..., peer_stats: _Optional[_Iterable[_Union[PeerStat, _Mapping]]] = ..., query_stats: _Optional[_Union[QueryStats, _Mapping]] = ..., slow_score: _Optional[int] = ..., damaged_regions_id: _Optional[_Iterable[int]] = ..., is_apply_busy: bool = ..., snapshot_stats: _Optional[_Iterable[_Union[SnapshotStat, _Mapping]]] = ..., slow_trend: _Optional[_Union[SlowTrend, _Mapping]] = ..., is_grpc_paused: bool = ..., total_memory: _Optional[int] = ..., used_memory: _Optional[int] = ..., network_slow_scores: _Optional[_Mapping[int, int]] = ..., dfs: _Optional[_Iterable[_Union[DfsStatItem, _Mapping]]] = ..., is_stopping: bool = ..., stuck_regions: _Optional[_Iterable[int]] = ..., region_split_size: _Optional[int] = ..., region_split_keys: _Optional[int] = ..., advancing_snap_count: _Optional[int] = ..., region_max_size: _Optional[int] = ..., region_max_keys: _Optional[int] = ..., has_slow_links: bool = ..., repeated_exits: _Optional[int] = ..., reserve: _Optional[int] = ..., is_full: bool = ..., disk_id: _Optional[int] = ..., cpu_load: _Optional[_Union[CpuLoad, _Mapping]] = ..., gc_safe_point: _Optional[int] = ...) -> None: ...
 
 class CpuLoad(_message.Message):
     __slots__ = ("load", "idle_cores", "used_cores", "cores_id", "regions", "step_share")

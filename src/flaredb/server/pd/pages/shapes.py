@@ -76,6 +76,8 @@ def store_shape(status: StoreStatus) -> dict[str, Any]:
         "is_busy": stats.is_busy if stats else False,
         "stuck_regions": list(stats.health.stuck_regions) if stats else [],
         "unheard_stores": list(stats.health.unheard_stores) if stats else [],
+        "has_slow_links": stats.health.has_slow_links if stats else False,
+        "repeated_exits": stats.health.repeated_exits if stats else 0,
         "refused_copy": status.copy_address,
         "replaced_by": meta.replaced_by,
         "is_full": stats.is_full if stats else False,
