@@ -4,19 +4,29 @@ Each row has a new cluster of three stores and three members of PD with default 
 of its own, also with default settings, that calls in a loop. A cell is its longest time between two successes; ">"
 means that service had not returned at the end. "undetermined" is the longest that a call took to raise that error.
 A slow sync takes 2 s. Silent connections are all that the process has open; new ones work.
+
+The faults of links need root and iproute2. Crippled: the leading store's host has 2 Mbit/s to the others, while four
+more clients put values of 256 kB; writes count as served only once the store has lost its leadership. Cut off: the
+clients and that host cannot reach the host of PD's leader. --faults and --victims choose the rows.
 """
 
 from __future__ import annotations
 
 import argparse
+import multiprocessing
+import os
+import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
-from itertools import pairwise
+from functools import partial
+from itertools import pairwise, product
 
+from bench.faults.network_clusters import LEADER
 from bench.faults.sick_faults import FAULTS, inflict, prepare
+from bench.faults.sick_links import CRIPPLED, LINK_FAULTS, inflict_on_links, started_on_hosts
 from bench.harness.flare_cluster import FlareCluster
 from bench.harness.reporting import print_markdown
 
@@ -28,9 +38,11 @@ from flaredb.recipes.lease import Lease
 from flaredb.status.pd_http import Pd
 
 VICTIMS = ("store", "PD")
+WRITING = ("put", "idempotent put", "commit", "watch", "lease")
 READY_S = 60.0
 CALM_S = 2.0
 PAUSE_S = 0.05
+LARGE_WRITERS, LARGE_BYTES, LARGE_PAUSE_S = 4, 256_000, 0.5
 UNFINISHED_S = 2.0
 """A caller whose last success is longer ago at the end counts as not served again."""
 
@@ -41,13 +53,13 @@ Call = Callable[[], object]
 class Caller:
     """Repeats one kind of call."""
 
-    def __init__(self, call: Call) -> None:
-        self._call = call
+    def __init__(self, call: Call, pause_s: float = PAUSE_S) -> None:
+        self._call, self._pause_s = call, pause_s
         self.served_s: list[float] = []
         self.undetermined_s = 0.0
 
     def run(self, stop: threading.Event) -> None:
-        while not stop.wait(PAUSE_S):
+        while not stop.wait(self._pause_s):
             began_s = time.monotonic()
             try:
                 if self._call() is not False:
@@ -107,26 +119,74 @@ def started(fault: str) -> Iterator[local.LocalCluster]:
                 cluster.processes.kill_all()
 
 
+def observe(callers: list[Caller], begin_fault: Callable[[], None], seconds: float) -> float:
+    """Run the callers before and during a fault. Returns when it began."""
+    stop = threading.Event()
+    with ThreadPoolExecutor(len(callers)) as threads:
+        running = [threads.submit(caller.run, stop) for caller in callers]
+        try:
+            stop.wait(CALM_S)
+            begin_fault()
+            from_s = time.monotonic()
+            stop.wait(seconds)
+        finally:
+            stop.set()
+    for each in running:
+        each.result()
+    return from_s
+
+
 def measure(victim: str, fault: str, seconds: float) -> dict[str, str]:
     """One row, by column."""
     with started(fault) as cluster, ExitStack() as stack:
+
+        def begin_fault() -> None:
+            if victim == "PD":
+                inflict(cluster.pds[cluster.pd_leader_number(READY_S) - 1].child, fault)
+            else:
+                inflict(cluster.stores[cluster.leader_number(b"k", READY_S) - 1].child, fault)
+
         first = cluster.pds[cluster.pd_leader_number(READY_S) - 1]
         address = ",".join(member.ports.address for member in sorted(cluster.pds, key=lambda each: each is not first))
         callers = {name: Caller(call) for name, call in calls_of(address, stack).items()}
-        threads, stop = stack.enter_context(ThreadPoolExecutor(len(callers))), threading.Event()
-        stack.callback(stop.set)
-        running = [threads.submit(caller.run, stop) for caller in callers.values()]
-        stop.wait(CALM_S)
-        if victim == "PD":
-            child = cluster.pds[cluster.pd_leader_number(READY_S) - 1].child
-        else:
-            child = cluster.stores[cluster.leader_number(b"k", READY_S) - 1].child
-        inflict(child, fault)
-        from_s = time.monotonic()
-        stop.wait(seconds)
-        stop.set()
-        for each in running:
-            each.result()
+        from_s = observe([*callers.values()], begin_fault, seconds)
+    return row_of(victim, fault, callers, from_s, seconds)
+
+
+def measure_links(victim: str, fault: str, seconds: float) -> dict[str, str]:
+    """The same for a fault of links. It leaves this process in a network namespace."""
+    with started_on_hosts() as cluster, ExitStack() as stack:
+        callers = {name: Caller(call) for name, call in calls_of(cluster.url, stack).items()}
+        store_id, others = cluster.store_id(LEADER), []
+        handover = Caller(lambda: cluster.regions()[0].leader_store_id != store_id)
+        if fault == CRIPPLED:
+            clients = (stack.enter_context(flaredb.connect(cluster.url)) for _ in range(LARGE_WRITERS))
+            others = [Caller(partial(db.put, b"large", os.urandom(LARGE_BYTES)), LARGE_PAUSE_S) for db in clients]
+            others.append(handover)
+        begin_fault = partial(inflict_on_links, cluster.network, fault, stack)
+        from_s = observe([*callers.values(), *others], begin_fault, seconds)
+    if fault == CRIPPLED:
+        handed_s = min(handover.served_s, default=from_s + seconds)
+        for name in WRITING:
+            callers[name].served_s = [at_s for at_s in callers[name].served_s if at_s >= handed_s]
+    return row_of(victim, fault, callers, from_s, seconds)
+
+
+def rows_of(victims: list[str], faults: list[str], seconds: float) -> Iterator[dict[str, str]]:
+    """The chosen rows, without those that this machine cannot measure."""
+    for victim, fault in product(victims, faults):
+        if fault not in LINK_FAULTS:
+            yield measure(victim, fault, seconds)
+        elif LINK_FAULTS[fault] == victim:
+            with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as process:
+                try:
+                    yield process.submit(measure_links, victim, fault, seconds).result()
+                except SystemExit as error:
+                    print(f"{fault} is left out: {error}", file=sys.stderr)
+
+
+def row_of(victim: str, fault: str, callers: dict[str, Caller], from_s: float, seconds: float) -> dict[str, str]:
+    """The cells of a fault that began at ``from_s``."""
     undetermined_s = max(caller.undetermined_s for caller in callers.values())
     return {
         "fault": f"{victim}: {fault.replace('-', ' ')}",
@@ -138,9 +198,8 @@ def measure(victim: str, fault: str, seconds: float) -> dict[str, str]:
 def main(argv: list[str] | None = None) -> None:
     """Print the table, row by row."""
     parser = argparse.ArgumentParser(prog="python -m bench sick", description=__doc__)
-    parser.add_argument("--faults", nargs="+", choices=FAULTS, default=FAULTS)
+    parser.add_argument("--faults", nargs="+", choices=[*FAULTS, *LINK_FAULTS], default=[*FAULTS, *LINK_FAULTS])
     parser.add_argument("--victims", nargs="+", choices=VICTIMS, default=VICTIMS)
     parser.add_argument("--seconds", type=float, default=12.0, help="how long each fault lasts")
     arguments = parser.parse_args(argv)
-    rows = (measure(victim, fault, arguments.seconds) for victim in arguments.victims for fault in arguments.faults)
-    print_markdown(rows)
+    print_markdown(rows_of(arguments.victims, arguments.faults, arguments.seconds))
