@@ -129,6 +129,7 @@ class Network:
             return time.monotonic() - began_s
 
     def _forward(self, parent_pid: int) -> None:
+        os.setsid()  # Linux shares the CPUs among sessions, and the links must not wait for the clients
         sources = {device: host for host, device in self._devices.items()}
         targets = {socket.inet_aton(ip(host)): host for host in HOSTS}
         travelling: list[tuple[float, int, int, bytes]] = []

@@ -125,7 +125,7 @@ def _slow_disks(facts: ClusterFacts, gone: Collection[int]) -> Iterator[Stall]:
         yield Stall(_is_slow(named("store", slow), len(slow)), check + (replace_it if can_leave else ""))
     if names := sorted(member.name for member in facts.pd_members if member.is_slow):
         who = f"PD's {'member' if len(names) == 1 else 'members'} {', '.join(names)}"
-        yield Stall(_is_slow(who, len(names)), check)
+        yield Stall(_is_slow(who, len(names)), f"{check}; its log says if its links are slow instead")
 
 
 def _slow_links(facts: ClusterFacts, gone: Collection[int]) -> Iterator[Stall]:

@@ -91,6 +91,14 @@ def report_backlog(cluster, leader, looks):
         cluster.run_for(200)
 
 
+def test_a_region_is_stuck_in_the_end_although_bytes_trickle():
+    cluster, leader = started()
+    cluster.drop = lambda envelope: envelope.message.msg_type is MessageType.MsgAppend
+    cluster.send(leader, FOUND, put(b"k", b"slow"))
+    report_backlog(cluster, leader, 120)
+    assert leader.store.stuck.region_ids == (FOUND.id,)
+
+
 def test_entries_that_are_sent_again_and_again_are_no_progress():
     cluster, leader = started(write_timeout_ms=1_000)
     cluster.drop = lambda envelope: bool(envelope.message.entries)  # as followers without room do

@@ -173,7 +173,7 @@ class PdApi:
     def metrics(self) -> str:
         """Prometheus text."""
         store = self.loop.member.store
-        is_slow, is_full = store.speed.own.is_slow, store.space.lacks_reserve
+        is_slow, is_full = store.speed.has_slow_disk, store.space.lacks_reserve
         metrics = member_metrics(self.loop.serves, self.connections_refused, is_slow, is_full)
         metrics += process_metrics(self._tls)
         if self.loop.serves:
