@@ -95,6 +95,8 @@ def _replacements(tracer: Tracer) -> Iterator[tuple[type, str, Callable[[_Method
                     yield from ((cls, name, partial(_traced_call, tracer, prefix + name)) for cls in twins)
     for cls, name in zip(_twins("client.txn.aio_transaction", "Transaction"), ("__aexit__", "__exit__"), strict=True):
         yield cls, name, _ending_block
+    for cls in _twins("recipes.aio", "Lock"):
+        yield cls, "_acquire", partial(_traced_call, tracer, "Lock.acquire")  # as an election calls it
     for cls in (aio.Client, Client):
         yield cls, "_run", partial(_traced_run, tracer)
         yield cls, "_begin", _traced_begin
