@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 
-from flaredb.client.core.errors import ConflictError, RequestRefusedError, ValueTooLargeError
+from flaredb.client.core.errors import ConflictError, RequestRefusedError
 from flaredb.client.core.history import History
 from flaredb.client.core.retry import AnswerTooLarge, Moved
 from flaredb.client.core.steps import Plan
@@ -156,7 +156,7 @@ def _send(
     try:
         sending = core.call_with_retry(low, make, deadline_ms, fits=holds_all, history=history, prepare=take_timestamp)
         return (yield from sending)
-    except (AnswerTooLarge, Moved, ValueTooLargeError):  # the batches of a standard commit may fit into log entries
+    except (AnswerTooLarge, Moved):  # the batches of a standard commit may fit into log entries
         return PrewriteAnswer()
 
 
