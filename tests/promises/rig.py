@@ -59,7 +59,9 @@ class Link(TxnDriver):
     def __init__(self, cluster, name, core):
         self.loop = asyncio.get_running_loop()
         self.core, self.name = core, name
-        pd = SimpleNamespace(offset=NO_OFFSET, is_restored=False, forked_ts=0, forget_leader=lambda _address: None)
+        pd = SimpleNamespace(
+            offset=NO_OFFSET, is_restored=False, forked_ts=0, tls=None, forget_leader=lambda _address: None
+        )
         self._performer = TxnPerformer(self, pd, None)
         super().__init__(cluster, name, txn_core(core))
         self.sent, self._held, self._waiting = [], [], {}
