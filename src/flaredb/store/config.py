@@ -50,8 +50,8 @@ class StoreConfig(Section, frozen=True, kw_only=True):
     lease_kept_ms: int = 2_000
     """For this long after a read, a region sends all heartbeats, which renew its lease."""
 
-    apply_size_bytes_max: int = 4 * MIB
-    """Committed entries that one region applies in one step at most, so that a batch stays small."""
+    apply_size_bytes_max: int = 1 * MIB
+    """About how much of its committed entries one region applies in a step. Requests of others wait that long."""
 
     apply_operations_max: int = 1024
     """About how many puts, deletes and other operations a step applies: a few milliseconds. A write of more rows goes

@@ -95,7 +95,7 @@ class ReadyStep:
             self._apply_held(peer)
             if peer.is_destroyed:
                 return False
-        node = peer.node
+        node, full_bytes = peer.node, self._batch.size_bytes + self._apply_bytes_max
         if self.stage_steady(peer):
             committed = node.take_committed()
             if not committed:
@@ -106,6 +106,8 @@ class ReadyStep:
                 return False
             if not node.has_ready():
                 return peer.blocked_until > 0 and peer.install is None
+            if self._batch.size_bytes > full_bytes:
+                return True
             self._handle_one(peer, node.ready())
         return not peer.is_destroyed and (node.has_ready() or (peer.blocked_until > 0 and peer.install is None))
 

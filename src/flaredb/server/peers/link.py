@@ -45,6 +45,9 @@ PROVING_ROUND_TRIPS = 4
 """A data connection works if it has completed so many round trips. After repeated failures its pings are as large as
 pieces, because some faults let small packets pass."""
 
+TURN_BYTES = 2 * 1024 * 1024
+"""After writing so much of its queue, a link lets the event loop serve others."""
+
 log = logging.getLogger(__name__)
 
 
@@ -199,6 +202,7 @@ class _Link:
         """Where appends go: ``_data`` if the other store has that, and it does not keep failing."""
 
         self._queue = SendQueue(self._limits.write_buffer_bytes_max)
+        self._next_flush: asyncio.Handle | None = None
         self._pending: list[RaftEnvelope] = []
         self._pending_bytes = 0
         self._address = ""
@@ -252,8 +256,13 @@ class _Link:
 
     def _flush(self) -> None:
         """Write from the queue while the connection takes it. The more it takes, the larger the pieces get."""
+        if self._next_flush is not None:
+            self._next_flush.cancel()
         connection, written_bytes = self._appends.connection, 0
         while connection is not None and connection.is_writable and self._queue.size_bytes:
+            if written_bytes >= TURN_BYTES:
+                self._next_flush = asyncio.get_running_loop().call_soon(self._flush)
+                return
             frames = self._queue.take(max(PIECE_BYTES, written_bytes // 4), in_pieces=connection.is_extended)
             written_bytes += len(frames)
             self._write(connection, frames)

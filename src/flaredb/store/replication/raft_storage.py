@@ -30,6 +30,8 @@ INITIAL_TERM = 5
 """The log of a new region starts after index 5, term 5, so that an empty replica, at index 0, always differs from one
 that has the region's initial state (wire facts 4.9)."""
 
+_NO_TERM = (range(0), 0)
+
 SIZED_LOG_COUNT = 4096
 """From this number of entries on, the size of a log is looked up when it is loaded."""
 
@@ -52,6 +54,7 @@ class RaftStorage:
         "_cache_bytes_max",
         "_cache_first",
         "_engine",
+        "_uncached_term",
         "apply_state",
         "hard_state",
         "last",
@@ -78,6 +81,8 @@ class RaftStorage:
         self._cache: list[Entry] = []
         self._cache_bytes = 0
         self._cache_bytes_max = cache_bytes_max
+        self._uncached_term = _NO_TERM
+        """(indexes, term) of the entries that have left the cache last. An append needs the term before it."""
         self.last = self._load_log()
         self._cache_first = self.last - len(self._cache) + 1
         if self.last < self.hard_state.commit:
@@ -140,6 +145,10 @@ class RaftStorage:
         while size > bytes_max // 2 and count < len(cache) - 1:
             size -= entry_size_bytes(cache[count])
             count += 1
+        if count:
+            (known, term), last = self._uncached_term, cache[count - 1]
+            first = known.start if term == last.term else next(each.index for each in cache if each.term == last.term)
+            self._uncached_term = range(first, last.index + 1), last.term
         del cache[:count]
         self._cache_bytes = size
         if cache:
@@ -177,6 +186,8 @@ class RaftStorage:
         state = self.apply_state
         if idx == state.truncated_index:
             return state.truncated_term
+        if idx > state.truncated_index and idx in self._uncached_term[0]:
+            return self._uncached_term[1]
         return self.entries(idx, idx + 1, None)[0].term
 
     def entries(self, low: int, high: int, max_size: int | None) -> list[Entry]:
@@ -208,6 +219,8 @@ class RaftStorage:
             if entry.index != low + len(found):
                 raise StateCorrupted(f"region {region_id}: log entry {low + len(found)} is missing")
             found.append(entry)
+            if max_size is not None and size >= max_size:
+                return found
         if not found or (max_size is None and len(found) != high - low):
             raise StateCorrupted(f"region {region_id}: log entries from {low + len(found)} are missing")
         return found
@@ -243,6 +256,7 @@ class RaftStorage:
         batch.delete_range(CF_RAFT, log_key(self.region.id, first), log_key(self.region.id, last + 1))
 
     def _truncate_cache(self, first: int) -> None:
+        self._uncached_term = _NO_TERM
         keep = max(first - self._cache_first, 0)
         del self._cache[keep:]
         self._cache_bytes = sum(entry_size_bytes(entry) for entry in self._cache)
@@ -278,6 +292,7 @@ class RaftStorage:
         start, end = raft_range(self.region.id)
         batch.delete_range(CF_RAFT, start, end)
         self._cache.clear()
+        self._uncached_term = _NO_TERM
         self._cache_bytes = self.log_size_bytes = 0
         self._cache_first = index + 1
         self.last = index
