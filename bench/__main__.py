@@ -32,6 +32,7 @@ FOLDERS = {
     "scaling": {
         "spread": "a loaded database grows from three stores to six or more, beside one that does not",
         "store_costs": "the CPU time of a read, a write, a log entry and a sync, at a leader and a follower",
+        "partners": "the CPU time of an idle store among 18 stores, against that among three",
         "growth": "a cluster that grows, loses a store, gains one and is emptied; beside etcd",
         "steady": "a large database under a constant load for half an hour: latency, lag, memory and disk",
     },

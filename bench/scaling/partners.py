@@ -1,0 +1,64 @@
+"""What its partners cost an idle store: ``python -m bench partners [--stores 18] [--seconds 20]``.
+
+Two clusters with default settings run one after the other: three stores, and many. Each store has 12 replicas, which PD
+scatters, so that it shares regions with most of the others. Then all regions hibernate.
+"""
+
+from __future__ import annotations
+
+import argparse
+from itertools import permutations
+from pathlib import Path
+
+from bench.harness.demo import await_true, pause
+from bench.harness.flare_cluster import STORES, FlareCluster, keys_split_evenly
+from bench.harness.machine import cpu_seconds
+
+from flaredb.status.pd_http import PdRefused
+
+REGIONS_PER_STORE = 4
+MOVES_SECONDS_MAX = 300
+SETTLE_SECONDS = 15
+
+
+def idle_share(stores: int, seconds: float, source: Path | None) -> float:
+    """The share of a core that a store takes on average."""
+    with FlareCluster(
+        config={"memory-usage-limit": "512MiB"},
+        source=source,
+        stores=stores,
+        split_keys=keys_split_evenly(10_000, REGIONS_PER_STORE * stores),
+        schedule={"store-limit": 10_000},
+        has_defaults=True,
+    ) as cluster:
+        cluster.hold_still()
+        if stores > STORES:
+            _scatter(cluster)
+        pause(SETTLE_SECONDS)
+        regions = cluster.pd.get("/regions")["regions"]
+        pairs = {pair for each in regions for pair in permutations([peer["store_id"] for peer in each["peers"]], 2)}
+        before = cpu_seconds(cluster.pids)
+        pause(seconds)
+        share = (cpu_seconds(cluster.pids) - before) / seconds / stores
+    print(f"{stores} stores with {len(pairs) / stores:.1f} partners: each takes {share:.2%} of a core", flush=True)
+    return share
+
+
+def _scatter(cluster: FlareCluster) -> None:
+    for region in cluster.pd.get("/regions")["regions"]:
+        try:
+            cluster.pd.post("/operators", {"name": "scatter-region", "region_id": region["id"]})
+        except PdRefused as refusal:
+            print(f"region {region['id']} stays: {refusal}")
+    await_true(lambda: not cluster.pd.get("/operators"), MOVES_SECONDS_MAX, "the regions are scattered")
+
+
+def main(argv: list[str] | None = None) -> None:
+    """Print both shares and their ratio."""
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--stores", type=int, default=18)
+    parser.add_argument("--seconds", type=float, default=20)
+    parser.add_argument("--source", type=Path, help="the src folder of another version")
+    arguments = parser.parse_args(argv)
+    few, many = (idle_share(stores, arguments.seconds, arguments.source) for stores in (STORES, arguments.stores))
+    print(f"ratio {many / few:.2f}")
