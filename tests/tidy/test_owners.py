@@ -67,7 +67,7 @@ SHARED = {
     "with_deadlines": "whoever lets a request wait in a region that the step does not handle adds it",
 }
 
-OTHER_OBJECTS = {"_pending", "install", "last", "pending", "round", "txns"}
+OTHER_OBJECTS = {"_index", "_pending", "install", "last", "pending", "round", "scan", "txns"}
 """Names of objects that are not checked, but have fields with the same names."""
 
 READ_RAFT_DIRECTLY = {
