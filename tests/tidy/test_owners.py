@@ -129,9 +129,8 @@ def _targets(node):
     return []
 
 
-def _writes(tree):
+def _writes(tree, parts=()):
     """The attributes that are written. Calling a method of a part is no write: that asks the owner."""
-    _, parts = _fields()
     for node in ast.walk(tree):
         targets = _targets(node)
         if isinstance(node, ast.Call) and getattr(node.func, "attr", "") in CHANGING:
@@ -144,9 +143,9 @@ def _writes(tree):
 
 def _foreign_writes(file):
     """Writes to fields of the state that this module does not declare."""
-    homes, _ = _fields()
+    homes, parts = _fields()
     own = {field for home, definition in _classes().values() if home == file for field, _ in _declared(definition)}
-    for written in _writes(parsed(file)):
+    for written in _writes(parsed(file), parts):
         holder = ast.unparse(written.value)
         if holder.rpartition(".")[2] in OTHER_OBJECTS:
             continue
