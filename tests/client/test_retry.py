@@ -297,8 +297,9 @@ def test_no_try_begins_that_the_server_could_not_finish_in_time() -> None:
     read(script, deadline_ms=script.now_ms + 3_000)
     assert script.say(refusal(Cause.SERVER_IS_BUSY, backoff_ms=400, estimated_wait_ms=2_000)) == Wait(400)
     read(script, deadline_ms=script.now_ms + 2_000)
+    assert script.say(refusal(Cause.SERVER_IS_BUSY, backoff_ms=400, estimated_wait_ms=2_000)) == Wait(1_600)
     with pytest.raises(TimeoutError):
-        script.say(refusal(Cause.SERVER_IS_BUSY, backoff_ms=400, estimated_wait_ms=2_000))
+        script.say(None)
 
 
 def test_a_store_in_doubt_is_resolved_again() -> None:

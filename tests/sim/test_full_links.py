@@ -68,11 +68,18 @@ def test_links_that_are_all_slow_stay_full_and_keep_their_leaders(regions):
     assert sum(answer is None for answer, _ in large) * 512 * KIB > 0.8 * 8 * SLOW.bytes_per_s
     assert any(isinstance(answer, ServerIsBusy) and answer.estimated_wait_ms for answer, _ in large)
     writers.is_on = False
-    writers.run(3)
+    writers.run(5)
     assert not writers.first.store.waiting_requests
-    assert max(seconds for _, seconds in large) < 4.5
+    assert max(seconds for _, seconds in large) < 5
     assert all(answer is None and seconds < 2.5 for answer, seconds in small)
     assert writers.terms() == terms
+
+
+def test_a_load_that_slow_links_carry_within_the_default_timeout_is_not_refused():
+    writers = Writers(SLOW)
+    large = writers.start(9, 512 * KIB)
+    writers.run(8)
+    assert {answer for answer, _ in large} == {None}
 
 
 def test_a_burst_on_fast_links_is_not_refused_and_fills_them():

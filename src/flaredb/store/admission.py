@@ -43,12 +43,10 @@ from flaredb.store.txn.waiting import expire_waits
 from flaredb.store.watches.gap_times import date_gaps
 from flaredb.store.writes.flow import SMALL_BYTES
 from flaredb.store.writes.full_disks import check_space
+from flaredb.store.writes.windows import HELD_MAX, LATENCY_MAX
 from flaredb.store.writes.write import check_room, checked_size_bytes
 from flaredb.txn.commands import KvGet, Prewrite, TxnHeartBeat
 from flaredb.txn.issued import REQUIRED_TS, refuse_ahead
-
-HELD_HORIZONS = 2.5
-"""How long a large write may wait for room on the links; and about how long one takes in all while they are full."""
 
 
 def take_request(store: StoreState, request: Request) -> None:
@@ -220,10 +218,10 @@ def _holds_back(store: StoreState, peer: Peer, request: Request, size_bytes: int
     windows = store.windows
     if windows.admit(peer, request, size_bytes, store.now_ms):
         return False
-    if windows.is_overloaded(peer, store.now_ms):
+    if windows.is_overloaded(peer, size_bytes, store.awake, store.now_ms):
         raise _refusal(store, Awaited.LINKS, request.region_id)
     windows.hold(request.region_id, size_bytes)
-    _park(store, Awaited.LINKS, Parked(request, store.now_ms + int(HELD_HORIZONS * windows.horizon_ms)))
+    _park(store, Awaited.LINKS, Parked(request, store.now_ms + HELD_MAX * windows.horizon_ms))
     return True
 
 
@@ -311,7 +309,7 @@ def _refusal(store: StoreState, reason: Reason, region_id: RegionId) -> RegionEr
         return ServerIsBusy(text, BUSY_BACKOFF_MS)
     if reason is Awaited.LINKS:
         text = f"the links of store {store.store_id} to the other replicas of region {region_id} are full"
-        return ServerIsBusy(text, store.windows.horizon_ms // 2, int(HELD_HORIZONS * store.windows.horizon_ms))
+        return ServerIsBusy(text, store.windows.horizon_ms // 2, int(LATENCY_MAX * store.windows.horizon_ms))
     if region_id not in store.peers:
         return RegionNotFound(region_id, store.store_id)
     leader = store.peers[region_id].leader()  # a wrong hint makes old clients use up their retries quickly

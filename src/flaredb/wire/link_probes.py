@@ -41,6 +41,11 @@ def probe_envelope(from_store: StoreId, probe: Probe) -> RaftEnvelope:
     return RaftEnvelope(RegionId(0), PeerId(0), from_store, PeerId(0), to_store, 0, 0, message)
 
 
+def is_padded_probe(envelope: RaftEnvelope) -> bool:
+    """True for a message of region 0 that carries a probe from its source to its target."""
+    return envelope.message.msg_type is MessageType.MsgAppend
+
+
 def probe_in(envelope: RaftEnvelope) -> Probe | None:
     """The probe in a message of region 0; None if it has none."""
     try:

@@ -267,6 +267,7 @@ class Core:
             (outcome.backoff_ms, outcome.estimated_wait_ms) if isinstance(outcome, Refusal) else (0, 0)
         )
         if needed_ms and now_ms + asked_ms + needed_ms > deadline_ms:  # another attempt would end undetermined
+            yield Wait(max(deadline_ms - now_ms - asked_ms, 1))  # or callers in a loop would add to the overload
             raise self._given_up(key, region_id, history)
         yield from self.pause(rule, cause, tries_before, history, deadline_ms, key, region_id, asked_ms)
 

@@ -30,6 +30,7 @@ from flaredb.server.peers.silence import (
 from flaredb.server.settings.addresses import read_address
 from flaredb.store.messages import LinksMeasured
 from flaredb.wire.envelopes import RaftEnvelope
+from flaredb.wire.link_probes import is_padded_probe
 from flaredb.wire.peer_stream import FrameKind, Hello, encode_envelopes_frame
 from flaredb.wire.send_queue import PIECE_BYTES, QUEUE_BYTES_MAX, SendQueue, payload_bytes
 
@@ -227,6 +228,8 @@ class _Link:
         if control is None and appends is None:
             self._keep_first(envelopes)
             return
+        if self._appends is self.control:  # a probe's padding could block the heartbeats, which still arrive
+            envelopes = [each for each in envelopes if each.region_id or not is_padded_probe(each)]
         urgent, direct, dropped = self._queue.route(envelopes, appends is not None and appends.is_writable)
         self._counters.messages_sent += len(envelopes) - len(urgent) - dropped
         self._counters.messages_dropped += dropped

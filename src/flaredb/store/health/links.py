@@ -27,6 +27,9 @@ class Links:
         """The links that do not keep up with their appends, and since when."""
         self.congested_bytes = 0
         """All that links have taken while they were congested."""
+        self.bytes_per_ms: dict[StoreId, float] = {}
+        """The recent rate of each congested link, from its second measurement on."""
+        self._learned_ms = 0
         self._returned: list[tuple[Probe, int]] = []
 
     def learn(self, measured: LinksMeasured, awake: Mapping[RegionId, Peer], now_ms: int) -> None:
@@ -36,6 +39,7 @@ class Links:
             for store_id, round_trip_ms in measured.round_trips_ms.items()
         }
         self.longest_delay_ms = max(self._delays_ms.values(), default=0)
+        self._learn_rates(measured, now_ms)
         self.congested = {store_id: self.congested.get(store_id, now_ms) for store_id, _ in measured.congested}
         self.congested_bytes += sum(size_bytes for _, size_bytes in measured.congested)
         recent = {key: at_ms for key, at_ms in self._progress_ms.items() if now_ms - at_ms < self._write_timeout_ms}
@@ -45,6 +49,15 @@ class Links:
             if peer is not None and _takes_entries(peer, store_id):
                 recent[region_id] = now_ms
                 peer.node.extend_transfer()
+
+    def _learn_rates(self, measured: LinksMeasured, now_ms: int) -> None:
+        elapsed_ms, self._learned_ms = now_ms - self._learned_ms, now_ms
+        before, self.bytes_per_ms = self.bytes_per_ms, {}
+        for store_id, size_bytes in measured.congested:
+            if store_id in self.congested:
+                past_ms = min(now_ms - elapsed_ms - self.congested[store_id], 2 * self._election_ms)
+                past_bytes = before.get(store_id, 0) * past_ms
+                self.bytes_per_ms[store_id] = (past_bytes + size_bytes) / max(past_ms + elapsed_ms, 1)
 
     def note_returned(self, probe: Probe, now_ms: int) -> None:
         """Keep a probe that has come back, until the next tick."""

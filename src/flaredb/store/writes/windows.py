@@ -7,6 +7,8 @@ shrinks with time. A write stops counting soon if the link is not what it waits 
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from flaredb.model.commands import Request
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.limits import KIB, MIB
@@ -20,6 +22,10 @@ CONGESTED_BYTES_MIN = 64 * KIB
 
 OVERDUE = 1.5
 """A window is closed while one of its writes is so many horizons old: the link may have become much slower."""
+
+HELD_MAX = 4
+LATENCY_MAX = 5.5
+"""Horizons that a write may wait for room, and may be expected to take in all: a bit less than clients wait."""
 
 FORGET_AFTER = 10
 """Horizons without a write."""
@@ -84,14 +90,20 @@ class LinkWindows:
             window.remove(id(request), is_done)
             self.may_have_room = bool(self.held_bytes)
 
-    def is_overloaded(self, peer: Peer, now_ms: int) -> bool:
-        """True if the region needs links that have been congested for a while, and a further window waits already."""
-        held_bytes, since_ms = sum(self.held_bytes.values()), now_ms - self.horizon_ms
-        free = [
-            store_id
-            for store_id in _followers(peer)
-            if self._links.congested.get(store_id, now_ms) > since_ms or held_bytes < self._windows[store_id].size_bytes
-        ]
+    def is_overloaded(self, peer: Peer, size_bytes: int, awake: Mapping[RegionId, Peer], now_ms: int) -> bool:
+        """True if a write would take too long behind those that wait already. Pre: ``admit`` has returned False."""
+        links, free = self._links, []
+        for store_id in _followers(peer):
+            if now_ms - links.congested.get(store_id, now_ms) >= self.horizon_ms:
+                held_bytes = sum(
+                    size
+                    for key, size in self.held_bytes.items()
+                    if key in awake and awake[key].region.peer_on(store_id)
+                )
+                all_bytes = self._windows[store_id].used_bytes + held_bytes + size_bytes
+                if held_bytes and all_bytes > links.bytes_per_ms.get(store_id, 0) * LATENCY_MAX * self.horizon_ms:
+                    continue
+            free.append(store_id)
         return not has_majority(peer.region, (peer.meta.store_id, *free))
 
     def hold(self, region_id: RegionId, size_bytes: int) -> None:
