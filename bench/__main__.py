@@ -31,6 +31,8 @@ FOLDERS = {
     },
     "scaling": {
         "spread": "a loaded database grows from three stores to six or more, beside one that does not",
+        "timestamps": "what many clients lose if PD has only a small share of a core",
+        "scaling_plot": "draw throughput against stores, from what spread and placement have saved",
         "store_costs": "the CPU time of a read, a write, a log entry and a sync, at a leader and a follower",
         "partners": "the CPU time of an idle store among 18 stores, against that among three",
         "growth": "a cluster that grows, loses a store, gains one and is emptied; beside etcd",

@@ -11,6 +11,9 @@ from flaredb.server.cgroups import cgroup_directories, read_text
 PERIOD_US = 20_000
 """A process that has used its share waits for the rest of this time."""
 
+SHARE_MIN = 0.05
+"""The kernel takes no smaller quota."""
+
 
 class NoControlGroups(Exception):
     """This process may not limit others; the message says why."""

@@ -1,16 +1,19 @@
 """A loaded database grows from three stores to more, beside a control cluster that keeps its three.
 
-    python -m bench spread [--work WORK ...] [--stores 12 --hosts 3] [--json FILE]
+    python -m bench spread [--work WORK ...] [--stores 12 --hosts 3] [--save]
 
 gets, puts      one of 20,000 keys, with a value of 128 bytes
 transfers       two of these keys are read and written
-inserts         a table's records get ascending numbers, and have a unique and an ordered index
+pages           20 records of one table, from a random key on
+inserts         into one table with a unique and an ordered index; the key and the indexed fields are random
+appends         the same with an ascending key and time
 orders-tenants  the application of ``python -m bench orders``, with a view for each warehouse
 orders-tables   the same with tables that all warehouses share
 
-Each store gets the same share of a core, by a control group of its own, so that two cores carry all stores, PD and the
-clients. That needs Linux and root. Both clusters have the same load at the same time, so a change in the machine's
-speed affects them alike. They start with one region and PD's default settings, and PD is given no order.
+Each store and each PD gets the same share of a core, by a control group of its own, so that two cores carry them all
+and the clients. That needs Linux and root. Each client has one call at a time. Both clusters have the same load at the
+same time, so a change in the machine's speed affects them alike. They start with one region and PD's default settings,
+and PD is given no order. A run ends when neither PD has split or copied a region for three periods.
 """
 
 from __future__ import annotations
@@ -23,24 +26,23 @@ from contextlib import ExitStack, closing
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 from bench.applications.orders import Side, check_books, load
 from bench.applications.workers import SOURCE
 from bench.calls.transactions import KEYS, key_of
 from bench.harness.demo import pause
 from bench.harness.move_rig import MoveRig
-from bench.scaling.cpu_shares import CpuShares, NoControlGroups
-from bench.scaling.spread_calls import Caller
-from bench.scaling.spread_periods import observe, print_phase, print_scheduling
+from bench.scaling.cpu_shares import SHARE_MIN, CpuShares, NoControlGroups
+from bench.scaling.scaling_plot import Point, add_save_option, save_point
+from bench.scaling.spread_calls import Callers
+from bench.scaling.spread_periods import Period, has_settled, measured_rates, observe, print_phase, print_scheduling
 
 from flaredb.model.keys import encode_memcomparable
 from flaredb.server.settings.toml_file import merge
 
 FIRST_STORES = 3
-PERIOD_S = 15
 WORKERS_PER_WAREHOUSE = 2
-SHARE_MIN = 0.05
-"""The kernel takes no smaller quota."""
 
 CONFIG = {
     "coprocessor": {"region-split-size": "1GiB"},
@@ -60,31 +62,33 @@ LATE_ELECTIONS = {
         "raft-max-election-timeout-ticks": 40,
     }
 }
-"""With thousands of calls in one region, a step of a throttled store takes seconds."""
+"""With hundreds of calls in one region, a step of a throttled store takes seconds."""
 
 SCHEDULE = {"max-store-down-time": "30m", "split-merge-interval": "2m"}
 
 
 @dataclass(frozen=True, slots=True)
 class Work:
-    """The defaults of a workload. ``cores``: for the stores of both clusters together. They leave some of two cores
-    idle, because PD spreads no load on a machine without idle time."""
+    """The defaults of a workload. ``cores``: for the stores of both clusters together. With PD and the clients they
+    leave some of two cores idle, because PD spreads no load on a machine without idle time."""
 
     cores: float
-    periods: tuple[int, int]
-    in_flight: int = 0
-    """Both clusters get so many calls for each store of the grown one, whose batches would otherwise be small."""
+    period_s: int = 10
+    clients: int = 0
+    """Both clusters get so many for each store of the grown one."""
 
     warehouses: int = 0
 
 
 WORKS = {
-    "gets": Work(0.9, (1, 11), in_flight=128),
-    "puts": Work(1.125, (1, 11), in_flight=75),
-    "transfers": Work(0.9, (2, 5), in_flight=32),
-    "inserts": Work(0.9, (2, 5), in_flight=32),
-    "orders-tenants": Work(0.72, (4, 12), warehouses=8),
-    "orders-tables": Work(1.08, (4, 12), warehouses=12),
+    "gets": Work(0.75, clients=16),
+    "puts": Work(0.975, clients=32),
+    "transfers": Work(0.9, clients=16),
+    "pages": Work(0.75, clients=12),
+    "inserts": Work(0.825, clients=24),
+    "appends": Work(0.9, clients=24),
+    "orders-tenants": Work(0.72, 15, warehouses=8),
+    "orders-tables": Work(1.08, 15, warehouses=12),
 }
 
 
@@ -95,10 +99,11 @@ def even_cluster(stores: int, regions: int, data_dir: str | None, hosts: int = 0
     return MoveRig(stores, bounds, data_dir, CONFIG, schedule=SCHEDULE | limits, hosts=hosts)
 
 
+@patch("flaredb.local.cluster.QUICK_PD", {})  # the short ticks of a demo would take much of PD's share
 def _cluster(work: str, last_stores: int, arguments: argparse.Namespace) -> MoveRig:
     if arguments.even:
         return even_cluster(last_stores, arguments.even * last_stores, arguments.data_dir, arguments.hosts)
-    config = merge(CONFIG, LATE_ELECTIONS) if WORKS[work].in_flight else CONFIG
+    config = merge(CONFIG, LATE_ELECTIONS) if WORKS[work].clients else CONFIG
     return MoveRig(FIRST_STORES, (), arguments.data_dir, config, schedule=SCHEDULE, hosts=arguments.hosts)
 
 
@@ -116,9 +121,9 @@ def _grow(rig: MoveRig, stores: int, shares: CpuShares) -> None:
             start.result()
 
 
-def _clients(stack: ExitStack, name: str, url: str, work: str, arguments: argparse.Namespace) -> Side | Caller:
-    if WORKS[work].in_flight:
-        return Caller(stack, name, url, work, arguments.in_flight or WORKS[work].in_flight * arguments.stores)
+def _clients(stack: ExitStack, name: str, url: str, work: str, arguments: argparse.Namespace) -> Side | Callers:
+    if WORKS[work].clients:
+        return Callers(stack, name, url, work, arguments.clients or WORKS[work].clients * arguments.stores)
     layout, warehouses = work.removeprefix("orders-"), arguments.warehouses or WORKS[work].warehouses
     return Side(stack, name, SOURCE, WORKERS_PER_WAREHOUSE * warehouses, url=url, layout=layout, warehouses=warehouses)
 
@@ -126,7 +131,7 @@ def _clients(stack: ExitStack, name: str, url: str, work: str, arguments: argpar
 def _measure(work: str, arguments: argparse.Namespace) -> dict[str, Any]:
     """Print the figures of one workload, and return its periods."""
     share = arguments.share or max(WORKS[work].cores / (FIRST_STORES + arguments.stores), SHARE_MIN)
-    counts, period_s = arguments.periods or WORKS[work].periods, PERIOD_S * arguments.patience
+    counts, period_s = arguments.periods, WORKS[work].period_s * arguments.patience
     with closing(CpuShares(share)) as shares, ExitStack() as stack:
         clusters = []
         for name, stores in ("growing", arguments.stores), ("control", FIRST_STORES):
@@ -136,21 +141,27 @@ def _measure(work: str, arguments: argparse.Namespace) -> dict[str, Any]:
         load(shops)
         began_s = time.time()
         for rig, side in clusters:
-            for pid in rig.pids:
+            for pid in rig.all_pids:
                 shares.limit(pid)
             side.start()
         before = [observe(clusters, share, period_s) for _ in range(counts[0])]
         _grow(clusters[0][0], arguments.stores, shares)
-        after = [observe(clusters, share, period_s) for _ in range(counts[1])]
+        after: list[Period] = []
+        while len(after) < counts[1] and not has_settled(after):
+            after.append(observe(clusters, share, period_s))
         if not shops:  # the application's last calls count in its table of latencies
             shares.lift()
         for _, side in clusters:
             side.stop()
             for period in before + after:
                 period.states[side.name].rate = side.rate(period.from_s, period.to_s)
-        print(f"{work}, every {period_s:g} s: calls a second, regions, and each store's use of its {share:.3g} cores")
+        print(f"{work}, every {period_s:g} s: calls a second, regions, and the use of {share:.3g} cores by PD | stores")
         for phase in before, after:
             print_phase(work, phase)
+        if not has_settled(after):
+            print("  PD had not settled; more --periods may give another result")
+        if arguments.save:
+            save_point(arguments.save, Point(work, True, arguments.stores, *measured_rates(after)))
         for rig, side in clusters:
             side.print_calls()
             print_scheduling(side.name, rig, began_s)
@@ -165,16 +176,17 @@ def _parse(argv: list[str] | None) -> argparse.Namespace:
     parser.add_argument("--work", nargs="+", choices=list(WORKS), default=list(WORKS))
     parser.add_argument("--stores", type=int, default=6, help="the cluster grows to so many")
     parser.add_argument("--hosts", type=int, default=0, help="the stores get so many host labels in turn")
-    parser.add_argument("--in-flight", type=int, help="calls in each cluster, except for the application")
+    parser.add_argument("--clients", "--in-flight", type=int, help="of each cluster, except for the application")
     parser.add_argument("--warehouses", type=int, help="each has two worker processes; 12, or 8 for orders-tenants")
     parser.add_argument(
         "--periods",
         type=int,
         nargs=2,
         metavar=("BEFORE", "AFTER"),
-        help=f"the load runs so many times {PERIOD_S} s before the stores are added, and after",
+        default=(1, 14),
+        help="so many of 10 s (15 s for the application) pass before the stores are added, and at most so many after",
     )
-    parser.add_argument("--share", type=float, help="of a core for each store; by default, what two cores can carry")
+    parser.add_argument("--share", type=float, help="of a core for a store or PD; by default, what two cores carry")
     parser.add_argument("--patience", type=float, default=1.0, help="multiplies the length of a period")
     parser.add_argument(
         "--even",
@@ -183,17 +195,20 @@ def _parse(argv: list[str] | None) -> argparse.Namespace:
         help="measure an even spread instead of PD's: all stores run from the start, and each leads so many regions",
     )
     parser.add_argument("--json", type=Path, metavar="FILE", help="save the figures of every period")
+    add_save_option(parser)
     parser.add_argument("--data-dir", default=None, help="on the disk to measure")
     arguments = parser.parse_args(argv)
     if not (arguments.share is None or SHARE_MIN <= arguments.share <= 1) or not arguments.patience > 0:
         parser.error(f"--share must be from {SHARE_MIN} to 1, and --patience more than 0")
-    counts = arguments.warehouses, arguments.in_flight, arguments.even, *(arguments.periods or ())
+    counts = arguments.warehouses, arguments.clients, arguments.even, *arguments.periods
     if any(each is not None and each <= 0 for each in counts):
-        parser.error("--warehouses, --in-flight, --even and --periods must be above 0")
+        parser.error("--warehouses, --clients, --even and --periods must be above 0")
     if arguments.stores < FIRST_STORES or arguments.hosts < 0:
         parser.error(f"--stores must be at least {FIRST_STORES}, and --hosts at least 0")
     if arguments.even and not set(arguments.work) <= {"gets", "puts", "transfers"}:
         parser.error("--even needs --work with gets, puts or transfers")
+    if arguments.even and arguments.save:
+        parser.error("--save keeps only what PD has spread, so it cannot go with --even")
     if arguments.json and not arguments.json.parent.is_dir():
         parser.error(f"--json: there is no directory {arguments.json.parent}")
     return arguments

@@ -14,13 +14,14 @@ from bench.applications.orders import Side
 from bench.harness.demo import pause
 from bench.harness.machine import CLOCK_TICKS, cpu_seconds
 from bench.harness.move_rig import MoveRig
-from bench.scaling.spread_calls import Caller
+from bench.scaling.spread_calls import Callers
 
 MEASURED_PERIODS = 3
 """The last ones of a phase give its rates."""
 
+REPLICAS = 3
 IDLE_CORES_MIN = 0.15
-Clusters = Sequence[tuple[MoveRig, Side | Caller]]
+Clusters = Sequence[tuple[MoveRig, Side | Callers]]
 
 
 @dataclass(slots=True)
@@ -33,11 +34,16 @@ class State:
     replicas: list[int]
     client_cores: float
     pd_cores: float
+    pd_usage: float
+    epochs: int
+    """The sum of the regions' epochs, which any split, merge or copy changes."""
+
     rate: float = 0.0
     """Known only once the clients have stopped."""
 
     def __str__(self) -> str:
-        return f"{self.rate:8,.1f}, {self.regions:2} regions, {' '.join(f'{each:4.0%}' for each in self.usage)}"
+        stores = " ".join(f"{each:4.0%}" for each in self.usage)
+        return f"{self.rate:8,.1f}, {self.regions:2} regions, {self.pd_usage:4.0%} | {stores}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,8 +80,27 @@ def observe(clusters: Clusters, share: float, seconds: float) -> Period:
             [sum(store.store_id in rig.replicas(region) for region in regions) for store in rig.stores],
             sum(cores[worker.pid] for worker in side.workers),
             cores[rig.local.pd.pid],
+            cores[rig.local.pd.pid] / share,
+            sum(region.meta.region_epoch.version + region.meta.region_epoch.conf_ver for region in regions),
         )
     return period
+
+
+def has_settled(periods: Sequence[Period]) -> bool:
+    """True if no region was split or copied in the periods that would be measured, and no copy is under way."""
+    last = [period.states.values() for period in periods[-MEASURED_PERIODS - 1 :]]
+    return (
+        len(last) > MEASURED_PERIODS
+        and len({tuple(state.epochs for state in states) for states in last}) == 1
+        and all(sum(state.replicas) == REPLICAS * state.regions for state in last[-1])
+    )
+
+
+def measured_rates(periods: Sequence[Period]) -> tuple[float, float]:
+    """Of the growing cluster and the control, in the last periods."""
+    measured = periods[-MEASURED_PERIODS:]
+    growing, control = (fmean(period.states[name].rate for period in measured) for name in measured[0].states)
+    return growing, control
 
 
 def print_phase(work: str, periods: Sequence[Period]) -> None:
@@ -84,7 +109,7 @@ def print_phase(work: str, periods: Sequence[Period]) -> None:
         print("  " + "    ".join(f"{name} {state}" for name, state in period.states.items()))
     measured = periods[-MEASURED_PERIODS:]
     growing, control = ([period.states[name] for period in measured] for name in measured[0].states)
-    rate, control_rate = (fmean(state.rate for state in states) for states in (growing, control))
+    rate, control_rate = measured_rates(periods)
     print(
         f"{work}, {len(growing[0].usage)} stores: {rate:,.1f} a second, and {control_rate:,.1f} in the control cluster"
         + (f"; {rate / control_rate:.2f} times as many" if control_rate else "")

@@ -29,7 +29,7 @@ from bench.harness.demo import pause
 from bench.harness.move_rig import SETTLE_SECONDS_MAX, MoveRig
 from bench.harness.reporting import Table
 from bench.scaling.spread import even_cluster
-from bench.scaling.spread_calls import prepare
+from bench.scaling.spread_calls import fill
 
 from flaredb import aio
 from flaredb.local.cluster import StoreProcess
@@ -111,7 +111,7 @@ async def _rows(rig: MoveRig, arguments: argparse.Namespace, found: dict[tuple[s
             rig.order("transfer-leader", region.id, to_store_id=store_id)
     rig.await_idle()
     async with aio.open(rig.url, timeout=60) as db:
-        await prepare(db, "gets")
+        await fill(db, "gets")
         for work in ("get", "put", "inside", "across")[: 3 + (len(regions) > 1)]:
             for in_flight in arguments.in_flight:
                 operation = _operation(db, work, len(regions))
