@@ -1,4 +1,4 @@
-"""What requests cost the model's stores, and the rate at which callers that wait for each response are served.
+"""What requests cost the model's stores and PD, and the rate at which clients with one call each are served.
 
 The costs are CPU seconds of real stores, from ``python -m bench store_costs``. A store's loop takes all requests that
 have arrived as one batch. So the more wait, the fewer steps, log entries and syncs each of them costs.
@@ -14,6 +14,15 @@ FOLLOWED_ROW, FOLLOWED_ENTRY, FOLLOWED_SYNC = 33e-6, 80e-6, 700e-6
 STEPS_PER_SYNC, STEPS_PER_FOLLOWED_SYNC = 3.0, 1.3
 IDLE, IDLE_PER_PARTNER = 0.0055, 0.0012
 """Cores."""
+
+PD_REQUEST, PD_IDLE = 180e-6, 0.015
+"""For any number of timestamps, from ``python -m bench timestamps``. A heartbeat counts as two requests."""
+
+PROXIED, PROXY_REQUEST = 50e-6, 100e-6
+"""Estimates for a store as a proxy: a client's request for a timestamp, and its own request to PD."""
+
+CROWDED = 12
+"""PD names proxies once so many requests wait for it."""
 
 
 @dataclass(slots=True, eq=False)
@@ -32,17 +41,28 @@ class Duty:
     followed: list[tuple[Duty, float]] = field(default_factory=list)
     """The leader and the writes of each region that it follows."""
 
+    timestamps: float = 0.0
+    turn_s: float = 0.0
+    """The timestamps for which it is the proxy, and the time in which PD serves each proxy once."""
+
     cycle_s: float = 0.0
     """From one batch to the next; 0 while the loop keeps up with single requests."""
 
     busy: float = 0.0
     steps_per_s: float = 0.0
 
+    @property
+    def unbatched_s(self) -> float:
+        """``seconds``, with those of a proxy."""
+        return self.seconds + PROXIED * self.timestamps
+
     def serve(self, rate: float) -> float:
         """Find the shortest cycle that keeps up with the rate. Returns how many callers wait here."""
-        reads, writes, left = rate * self.reads, rate * self.writes, self.cores - rate * self.seconds
+        reads, writes, left = rate * self.reads, rate * self.writes, self.cores - rate * self.unbatched_s
+        timestamps = rate * self.timestamps
         entries = sum(rate * each / (1 + rate * each * leader.cycle_s) for leader, each in self.followed)
         kinds = (  # arrivals in a second, the queues among which they divide, and the cost and steps of a batch
+            (timestamps / max(1.0, timestamps * self.turn_s), 1, PROXY_REQUEST, 0.0),
             (reads, 1, READ_STEP, 1.0),
             (writes, max(self.written_regions, 1), ENTRY, 0.0),
             (writes, 1, SYNC - FOLLOWED_SYNC, STEPS_PER_SYNC - STEPS_PER_FOLLOWED_SYNC),
@@ -61,15 +81,42 @@ class Duty:
             cycle_s += spent * (spent / left - 1) / slope
         self.cycle_s, self.busy = cycle_s, min(1.0, 1 - (left - spent) / self.cores)
         # A request waits for half of the batch before its own.
-        return 1.5 * cycle_s * (reads + writes) + (reads * READ_STEP + writes * (SYNC + FOLLOWED_SYNC)) / self.cores
+        queued = 1.5 * (cycle_s * (reads + writes) + max(timestamps * cycle_s, timestamps * self.turn_s - 1))
+        return queued + (reads * READ_STEP + writes * (SYNC + FOLLOWED_SYNC)) / self.cores
 
 
-def serve(duties: list[Duty], callers: float, demand: float = float("inf")) -> float:
+@dataclass(frozen=True, slots=True)
+class PdDuty:
+    """``cores``: what PD has left for timestamps. ``timestamps``: of one transaction, on average."""
+
+    cores: float
+    timestamps: float
+    has_proxies: bool = True
+    """False for TiKV's clients, which always ask PD."""
+
+
+def serve(duties: list[Duty], pd: PdDuty, callers: float, demand: float = float("inf")) -> float:
     """The transactions a second, up to ``demand``. The duties are left with their cycles and loads at that rate."""
-    limit = min((duty.cores / duty.seconds for duty in duties if duty.seconds), default=0.0)
+    pd_s = PD_REQUEST * pd.timestamps / pd.cores
+    rate = _rate(duties, pd_s, callers, demand)
+    if not pd.has_proxies or _waiting_at_pd(rate * pd_s) < CROWDED:
+        return rate
+    for duty in duties:
+        duty.timestamps, duty.turn_s = pd.timestamps / len(duties), len(duties) * PD_REQUEST / pd.cores
+    return _rate(duties, 0.0, callers, demand)
+
+
+def _waiting_at_pd(busy: float) -> float:
+    return busy / (1 - busy)
+
+
+def _rate(duties: list[Duty], pd_s: float, callers: float, demand: float) -> float:
+    longest_s = max([pd_s, *(duty.unbatched_s / duty.cores for duty in duties)])
+    limit = 1 / longest_s if longest_s else 0.0
     low, high = 0.0, min(limit, demand)
     leaders_first = sorted(duties, key=lambda duty: -duty.writes)
     for _ in range(9):
         rate = (low + high) / 2
-        low, high = (rate, high) if sum(duty.serve(rate) for duty in leaders_first) < callers else (low, rate)
+        waiting = _waiting_at_pd(rate * pd_s) + sum(duty.serve(rate) for duty in leaders_first)
+        low, high = (rate, high) if waiting < callers else (low, rate)
     return rate

@@ -2,11 +2,14 @@
 
 PD's core, the stores' reports of their load and their choice of split keys are the product's, with default settings.
 Raft groups (fake_cluster.py) and CPU time (costs.py) are a model. A copy runs at the default rate limit and takes no
-CPU time, a change of leader interrupts nothing, and neither PD nor the clients limit the rate.
+CPU time, a change of leader interrupts nothing, and clients take no CPU time. PD has as much of a core as a store.
+Its timestamps and heartbeats can limit the rate. Its scheduling is only timed, so that a seed decides the result.
 """
 
 from __future__ import annotations
 
+import gc
+import time
 from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
@@ -18,7 +21,7 @@ from typing import Any
 from unittest.mock import patch
 
 from bench.placement import costs
-from bench.placement.costs import Duty
+from bench.placement.costs import Duty, PdDuty
 from bench.placement.fake_cluster import MIB, FakeCluster, FakeRegion, FakeStore
 from bench.placement.workloads import ROWS, Draw, Workload, row_key
 
@@ -110,6 +113,9 @@ class Model(FakeCluster):
         self.history: list[tuple[float, float, list[float]]] = []
         """For each period its end in seconds, the rate, and the share of each store's core that requests took."""
         self.callers, self.demand = 0, float("inf")
+        self._has_proxies = True
+        self.pd_s = self.longest_step_s = 0.0
+        """Real CPU time of PD's core."""
         self._workload: Workload | None = None
         self._traffic: dict[tuple[int, int], _Traffic] = {}
         self._copying_until_ms: Counter[int] = Counter()
@@ -125,10 +131,11 @@ class Model(FakeCluster):
             self.loaded[store_id] = _Store(number, host, self.rng)
             self.add_store(store_id, [("host", f"h{number}"), *[("zone", host.zone)] * bool(host.zone)])
 
-    def start(self, draw: Draw, callers: int = 0) -> None:
+    def start(self, draw: Draw, callers: int = 0, *, has_proxies: bool = True) -> None:
         """Let so many callers run a workload; by default enough to fill all stores."""
         self._workload = Workload(draw, TRANSACTIONS_PER_STORE * max(len(self.stores), 8), self.rng)
         self.callers, self._traffic = callers or CALLERS_PER_STORE * len(self.stores), {}
+        self._has_proxies = has_proxies
 
     def serve(self, seconds: float) -> float:
         """Let time pass. Returns the transactions a second."""
@@ -139,6 +146,23 @@ class Model(FakeCluster):
                 self._end_period()
                 self.answers.clear()
         return sum(rate for _, rate, _ in self.history[-periods:]) / periods
+
+    def step(self, *inputs: Any) -> None:
+        """Note its CPU time. A collection of the model's many objects must not count as PD's."""
+        gc.disable()
+        try:
+            began_s = time.thread_time()
+            super().step(*inputs)
+            took_s = time.thread_time() - began_s
+        finally:
+            gc.enable()
+        self.pd_s, self.longest_step_s = self.pd_s + took_s, max(self.longest_step_s, took_s)
+
+    def _pd_duty(self) -> PdDuty:
+        heartbeats = 1000 * (len(self.stores) / self.store_heartbeat_ms + len(self.regions) / self.heartbeat_ms)
+        share = self.loaded[1].host.share
+        cores = max(share - costs.PD_IDLE - 2 * costs.PD_REQUEST * heartbeats, share / 100)
+        return PdDuty(cores, self._workload.timestamps if self._workload else 0.0, self._has_proxies)
 
     def even_rate(self) -> float:
         """The rate if each live store led one region, and had its share of all the work of today's requests."""
@@ -151,7 +175,7 @@ class Model(FakeCluster):
             reads, writes, seconds = (total * duty.cores / cores for total in totals)
             even.append(Duty(duty.cores, reads, writes, seconds, 1))
             even[-1].followed = [(even[-1], writes)] * followers
-        return costs.serve(even, self.callers, self.demand)
+        return costs.serve(even, self._pd_duty(), self.callers, self.demand)
 
     def _end_period(self) -> None:
         layout = [(made.region, made.leader.store_id, len(made.catches_up_at)) for made in self.regions.values()]
@@ -204,7 +228,8 @@ class Model(FakeCluster):
                     follower.duty.followed.append((duty, traffic.writes))
         for at, store in self.loaded.items():
             store.duty.cores -= costs.IDLE + costs.IDLE_PER_PARTNER * len(partners[at])
-        self.rate = costs.serve([store.duty for store in self.loaded.values()], self.callers, self.demand)
+        duties = [store.duty for at, store in self.loaded.items() if self.stores[at].alive or store.duty.seconds]
+        self.rate = costs.serve(duties, self._pd_duty(), self.callers, self.demand)
 
     def _traffic_of(self, region: Region) -> _Traffic:
         if (region.id, region.epoch.version) not in self._traffic and self._workload is not None:

@@ -15,6 +15,7 @@ from bench.harness.reporting import Table
 from bench.placement.model import Model
 from bench.placement.scenarios import SCENARIOS, Setup, drawn, layout
 from bench.placement.workloads import WORKS
+from bench.scaling.scaling_plot import Point, add_save_option, save_point
 
 SMALL, LARGE, HUGE = (3, 4), (3, 16), (10, 20)
 ALL_RUNS = [
@@ -57,7 +58,8 @@ def _runs(given: argparse.Namespace) -> Iterator[tuple[str, Setup]]:
     for (name, hosts, work), zones, seed in product(
         chosen or ALL_RUNS, [given.zones] if chosen else [False, True], given.seeds
     ):
-        yield name, Setup(layout(*hosts, zones=zones, share=given.share), work, seed, given.callers, given.mib)
+        machines = layout(*hosts, zones=zones, share=given.share)
+        yield name, Setup(machines, work, seed, given.callers, given.mib, not given.tikv_clients)
 
 
 def main(argv: list[str] | None = None) -> None:
@@ -75,22 +77,31 @@ def main(argv: list[str] | None = None) -> None:
     parser.add_argument("--zones", action="store_true", help="label the hosts with zones")
     parser.add_argument("--seeds", nargs="+", type=int, default=[1], help="one run for each")
     parser.add_argument("--draw", action="store_true", help="let each seed choose the hosts and the work")
-    parser.add_argument("--callers", type=int, default=0, help="calls in flight; 256 for each store")
-    parser.add_argument("--share", type=float, default=1.0, help="of a core for each store, as in bench spread")
+    parser.add_argument("--callers", type=int, default=0, help="clients with one call each; 256 for each store")
+    parser.add_argument("--share", type=float, default=1.0, help="of a core for each store and PD, as in bench spread")
     parser.add_argument("--mib", type=int, default=800, help="the size of the database")
     parser.add_argument("--plots", type=Path, default=Path("build/placement"), help="the directory for the plots")
+    parser.add_argument("--tikv-clients", action="store_true", help="they ask PD for every timestamp")
+    add_save_option(parser)
     given = parser.parse_args(argv)
+    if given.save and (given.scenarios != ["growth"] or given.draw):
+        parser.error("--save needs the scenario growth alone, without --draw")
     if unknown := set(given.scenarios) - SCENARIOS.keys():
         parser.error(f"there is no scenario {min(unknown)}; there are {', '.join(SCENARIOS)}")
     if not 0.04 <= given.share <= 1 or given.callers < 0 or given.mib < 1:
         parser.error("--share must be from 0.04 to 1, and --callers and --mib above 0")
-    table = Table("simulated:<52", "figure:>7.2f", "per s:>11,.0f", "regions:>9", "MiB copied:>12,")
+    costs = "MiB copied:>12,", "PD's scheduling:>17.1%", "longest step, ms:>18.0f"
+    table = Table("simulated:<52", "figure:>7.2f", "per s:>11,.0f", "regions:>9", *costs)
     table.print_head()
     for name, setup in _runs(given):
         model, figure = SCENARIOS[name](setup)
         title = (
             f"{name}, {setup.stores} stores{' in zones' * bool(setup.hosts[0].zone)}, {setup.work}, seed {setup.seed}"
         )
-        table.print_row(title, figure, model.rate, len(model.regions), model.copied_mib)
+        pd = model.pd_s * 1000 / model.now_ms, model.longest_step_s * 1000
+        table.print_row(title, figure, model.rate, len(model.regions), model.copied_mib, *pd)
+        if given.save:
+            work = setup.work + " of TiKV's clients" * given.tikv_clients
+            save_point(given.save, Point(work, False, setup.stores, model.rate, model.rate / figure))
         plot(model, title, given.plots / (re.sub(r"\W+", "-", title) + ".png"))
     print(f"The plots are in {given.plots}.")

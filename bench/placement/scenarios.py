@@ -22,6 +22,7 @@ class Setup:
     seed: int = 1
     callers: int = 0
     mib: int = 800
+    has_proxies: bool = True
 
     @property
     def stores(self) -> int:
@@ -36,7 +37,7 @@ class Setup:
     def started(self) -> Model:
         """One region, whose load begins now."""
         model = Model(self.hosts, self.mib, seed=self.seed)
-        model.start(WORKS[self.work], self.callers)
+        model.start(WORKS[self.work], self.callers, has_proxies=self.has_proxies)
         return model
 
 
@@ -86,7 +87,8 @@ def warm(setup: Setup) -> Result:
     model = Model(setup.hosts, 600 * count, count, setup.seed)
     model.serve(30)
     regions = sorted(model.regions.values(), key=lambda made: made.region.start_key)
-    model.start(single_rows(0.2, [made.leader.store_id == 1 for made in regions]), setup.callers)
+    draw = single_rows(0.2, [made.leader.store_id == 1 for made in regions])
+    model.start(draw, setup.callers, has_proxies=setup.has_proxies)
     model.serve(300)  # for the copies
     return _spread(model, setup)
 
@@ -102,7 +104,7 @@ def host_down(setup: Setup) -> Result:
     for store_id in range(1, setup.hosts[0].stores + 1):
         model.kill(store_id)
     model.serve(720)
-    model.start(WORKS[setup.work], setup.callers)
+    model.start(WORKS[setup.work], setup.callers, has_proxies=setup.has_proxies)
     return _spread(model, setup)
 
 
@@ -110,7 +112,7 @@ def growth(setup: Setup) -> Result:
     """The rate ÷ that of three stores with as many callers."""
     model = ramp(setup)[0]
     three = tuple(replace(host, stores=1) for host in setup.hosts[:3])
-    return model, model.serve(45) / ramp(replace(setup, hosts=three, callers=model.callers))[0].serve(45)
+    return model, model.rate / ramp(replace(setup, hosts=three, callers=model.callers))[0].serve(45)
 
 
 def steady(setup: Setup, seconds: int = HOUR_S) -> Result:

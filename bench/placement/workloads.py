@@ -25,6 +25,12 @@ class Transaction(NamedTuple):
     scans: Sequence[tuple[bytes, int]] = ()
     """The first key, and the number of rows."""
 
+    @property
+    def timestamps(self) -> int:
+        """One for its reads and one for its commit. A single get needs none."""
+        is_single_get = not self.written and not self.scans and sum(map(len, self.gets)) == 1
+        return 0 if is_single_get else bool(self.gets or self.scans) + bool(self.written)
+
     def all_keys(self) -> set[bytes]:
         """All that it names."""
         return {*self.written, *(key for keys in self.gets for key in keys), *(key for key, _ in self.scans)}
@@ -64,6 +70,7 @@ class Workload:
 
     def __init__(self, draw: Draw, count: int, rng: Random) -> None:
         self.transactions = [draw(rng) for _ in range(count)]
+        self.timestamps = sum(each.timestamps for each in self.transactions) / count
         self._by_key = sorted((key, at) for at, each in enumerate(self.transactions) for key in each.all_keys())
 
     def requests(self, start: bytes, end: bytes) -> Iterator[tuple[TxnRead | TxnWrite, int]]:
@@ -93,6 +100,17 @@ def transfer(rng: Random) -> Transaction:
     """Reads and writes any two rows."""
     keys = [row_key(number) for number in rng.sample(range(ROWS), 2)]
     return Transaction([keys], keys)
+
+
+def page(rng: Random) -> Transaction:
+    """Scans 20 rows."""
+    return Transaction(scans=[(row_key(rng.randrange(ROWS)), 20)])
+
+
+def insert(rng: Random) -> Transaction:
+    """A row of a table and its entries in two indexes, all at random places."""
+    stems = ("row",), ("index", "by_owner"), ("index", "slug")
+    return Transaction(written=[pack(("table", "issues", *stem, rng.getrandbits(62))) for stem in stems])
 
 
 def order_entry(rng: Random, *, has_tenants: bool) -> Transaction:
@@ -135,6 +153,8 @@ WORKS: dict[str, Draw] = {
     "mixed": single_rows(0.2),
     "tenants": single_rows(0.2, [1 / rank for rank in Random(1).sample(range(1, TENANTS + 1), TENANTS)]),
     "transfers": transfer,
+    "pages": page,
+    "inserts": insert,
     "orders-tenants": partial(order_entry, has_tenants=True),
     "orders-tables": partial(order_entry, has_tenants=False),
 }
