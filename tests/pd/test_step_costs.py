@@ -91,7 +91,7 @@ def test_the_search_for_a_leader_to_move_takes_short_steps_and_ends():
     while (outcome := scheduler.schedule(rig.view)).is_unfinished:
         runs += 1
         assert runs < 1_000
-    assert runs > 5
+    assert runs > 300 / EXAMINED_MAX
     assert not outcome.operators
 
 
@@ -106,3 +106,16 @@ def test_balance_finds_its_move_behind_fuller_stores_that_have_none():
     assert outcome.operators
     assert runs > 20
     assert rig.view.examined / runs <= 2 * EXAMINED_MAX + STORES
+    assert any(scheduler.schedule(rig.view).operators for _ in range(3)), "the next move needs no second long search"
+
+
+@pytest.mark.parametrize("kind", [BalanceLeader, BalanceRegion])
+def test_a_long_search_pauses_in_proportion_to_the_stores(kind, monkeypatch):
+    rig, outcomes, schedule = zoned("abcccccccc", regions=0), [], kind.schedule
+    for number in range(600):  # thirty stores have all the replicas, and equal numbers of leaders
+        rig.region(number + 1, [number % 10 * 10 + 1 + (number // 10 + at) % 3 for at in range(3)])
+    monkeypatch.setattr(kind, "schedule", lambda *given: outcomes.append(schedule(*given)) or outcomes[-1])
+    for ms in range(0, STORES + STORES // 2, 5):
+        rig.at(NOW_MS + ms)
+        rig.scheduling.schedulers.run(0)
+    assert [outcome.is_unfinished for outcome in outcomes] == [True, True]

@@ -6,11 +6,12 @@ So neither merges nor balance undo a spread overnight, or under a new leader of 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
 from flaredb.model.cpu_load import CpuLoad
 from flaredb.model.ids import RegionId
 from flaredb.pd.cluster.state import PdState
+from flaredb.pd.cluster.store_tally import RegionSet
 from flaredb.wire.pd_states import LoadRecord
 
 FOLLOWER_SHARE = 0.5
@@ -57,9 +58,11 @@ class RegionLoads:
         """True if the region was placed by its load, which it still has or may get again."""
         return region_id in self._kept
 
-    def total(self, leaders: Iterable[RegionId], followers: Iterable[RegionId]) -> float:
+    def total(self, leaders: RegionSet, followers: RegionSet) -> float:
         """The load of a store with these replicas."""
-        return sum(self.of(each).leading for each in leaders) + sum(self.of(each).following for each in followers)
+        kept, reported = self._kept.keys(), self._reported.keys()
+        led, followed = (each.among(kept) | each.among(reported) for each in (leaders, followers))
+        return sum(self.of(each).leading for each in led) + sum(self.of(each).following for each in followed)
 
     def total_kept(self, replicas: int) -> float:
         """The sum of all kept loads, if each region has so many replicas."""

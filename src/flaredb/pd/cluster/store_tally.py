@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, KeysView
 from dataclasses import field
 from random import Random
 from typing import TYPE_CHECKING
@@ -33,6 +33,10 @@ class RegionSet:
 
     def __iter__(self) -> Iterator[RegionId]:
         return iter(self._ids)
+
+    def among(self, region_ids: KeysView[RegionId]) -> set[RegionId]:
+        """Those of the regions that are in the set. The cost follows the smaller of the two."""
+        return self._places.keys() & region_ids
 
     def add(self, region_id: RegionId) -> None:
         """Add a region. Pre: it is not in the set."""

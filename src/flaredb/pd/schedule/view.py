@@ -54,7 +54,9 @@ class View:
     disk_weights: dict[StoreId, float] | None = None
     shared_disks: dict[StoreId, list[StoreStats]] | None = None
     most_are_slow: bool | None = None
-    """space.py and filters.py work these three out once in a step."""
+    has_long_queue: bool | None = None
+    total_loads: dict[StoreId, float] = field(default_factory=dict)
+    """space.py, filters.py and load/ work these five out once in a step."""
 
     spreading_until_ms: int = 0
     """Until then, balance leaves the regions of the last plan by load to the next one."""
@@ -71,6 +73,7 @@ class View:
         """Set the time, and forget what was worked out about the stores."""
         self.now_ms = now_ms
         self._split_sizes = self._locations = self.disk_weights = self.shared_disks = self.most_are_slow = None
+        self.has_long_queue, self.total_loads = None, {}
 
     @property
     def config(self) -> ScheduleConfig:

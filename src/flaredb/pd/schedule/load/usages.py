@@ -26,6 +26,14 @@ Work = dict[StoreId, float]
 """Cores by store."""
 
 
+def counted_share(view: View, cpu: CpuLoad) -> float:
+    """The share of a store's reported load that counts."""
+    if view.has_long_queue is None:
+        reports = filter(None, (view.cpu(store.meta.id) for store in view.stores))
+        view.has_long_queue = any(0 < each.step_share < QUEUED_STEP_SHARE and each.is_saturated for each in reports)
+    return 1 - cpu.step_share * view.has_long_queue
+
+
 @dataclass(slots=True)
 class _Pool:
     stores: int
@@ -60,9 +68,7 @@ class Usages:
         self._loads = dict.fromkeys(self.cpus, 0.0)
         self.even = LOAD_MIN
         """The highest usage if all load were spread evenly."""
-        has_queue = any(cpu.is_saturated and 0 < cpu.step_share < QUEUED_STEP_SHARE for cpu in self.cpus.values())
-        self.counted = {at: 1 - cpu.step_share * has_queue for at, cpu in self.cpus.items()}
-        """The share of each store's reported load that counts."""
+        self.counted = {at: counted_share(view, cpu) for at, cpu in self.cpus.items()}
         self.add({at: cpu.load * self.counted[at] for at, cpu in self.cpus.items()})
 
     def of(self, store_id: StoreId) -> float:

@@ -6,7 +6,7 @@ from flaredb.model.cpu_load import BUSY_SHARE
 from flaredb.model.ids import StoreId
 from flaredb.pd.cluster.region_loads import NO_LOAD
 from flaredb.pd.cluster.region_tree import RegionRecord
-from flaredb.pd.schedule.load.usages import UNEVEN
+from flaredb.pd.schedule.load.usages import UNEVEN, counted_share
 from flaredb.pd.schedule.view import View
 
 MERGED_LOAD_MAX = 0.15
@@ -57,9 +57,11 @@ def allows_move(view: View, record: RegionRecord, source: StoreId, target: Store
 
 def _usage(view: View, store_id: StoreId) -> float:
     cpu = view.cpu(store_id)
-    return cpu.share * (1 - cpu.step_share) if cpu is not None else 0.0
+    return cpu.share * counted_share(view, cpu) if cpu is not None else 0.0
 
 
 def _total(view: View, store_id: StoreId) -> float:
-    tally = view.tally(store_id)
-    return view.loads.total(tally.leaders, tally.followers)
+    if store_id not in view.total_loads:
+        tally = view.tally(store_id)
+        view.total_loads[store_id] = view.loads.total(tally.leaders, tally.followers)
+    return view.total_loads[store_id]

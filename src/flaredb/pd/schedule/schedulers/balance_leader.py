@@ -17,6 +17,7 @@ from flaredb.pd.schedule.schedulers.base import (
     Outcome,
     best_leader_target,
     leader_scores,
+    paused,
     transfer_operator,
 )
 from flaredb.pd.schedule.view import EXAMINED_MAX, View
@@ -40,8 +41,11 @@ class BalanceLeader:
 
     def schedule(self, view: View) -> Outcome:
         """Return at most one transfer: away from a store with many leaders, or else to one with few."""
+        tried = self._tried.copy()
         outcome = self._search(view)
-        if not outcome.is_unfinished:
+        if outcome.operators:  # a long search need not begin anew for each transfer
+            self._tried = tried
+        elif not outcome.is_unfinished:
             self._tried.clear()
         return outcome
 
@@ -60,11 +64,12 @@ class BalanceLeader:
                 if (store_id, is_target) in self._tried:
                     continue
                 if left <= 0:
-                    return Outcome(is_unfinished=True)
-                left -= TRIES
+                    return paused(view)
                 self._tried.add((store_id, is_target))
                 tally = view.tally(store_id)
-                operator = run.move_one(tally.followers, store_id) if is_target else run.move_one(tally.leaders, None)
+                regions = tally.followers if is_target else tally.leaders
+                left -= min(1 + len(regions), TRIES)
+                operator = run.move_one(regions, store_id if is_target else None)
                 if operator is not None:
                     return Outcome([operator])
         return Outcome([], "leaders are balanced, as far as the replicas allow")
@@ -93,8 +98,7 @@ class _Run:
     def move_one(self, regions: RegionSet, wanted: StoreId | None) -> Operator | None:
         """Transfer the leader of one of ``regions``, to ``wanted`` or else to the best follower."""
         view = self._view
-        for _ in range(TRIES):
-            region_id = regions.pick(view.rng)
+        for region_id in dict.fromkeys(regions.pick(view.rng) for _ in range(TRIES)):
             record = view.regions.by_id(region_id) if region_id is not None else None
             if record is None:
                 return None

@@ -17,7 +17,7 @@ from flaredb.pd.schedule.load.veto import allows_leaving, allows_move
 from flaredb.pd.schedule.operator import Influence, Kind, Operator, Priority
 from flaredb.pd.schedule.placement import region_score
 from flaredb.pd.schedule.planning import planned
-from flaredb.pd.schedule.schedulers.base import TOLERANCE, TRIES, Outcome
+from flaredb.pd.schedule.schedulers.base import TOLERANCE, TRIES, Outcome, paused
 from flaredb.pd.schedule.space import calm_refusal, region_weight
 from flaredb.pd.schedule.store_limits import EMPTY_MIB, Direction, cost
 from flaredb.pd.schedule.view import EXAMINED_MAX, NO_INFLUENCE, View, roles
@@ -48,8 +48,11 @@ class BalanceRegion:
 
     def schedule(self, view: View) -> Outcome:
         """Return at most one move, from one of the fullest stores to one of the emptiest."""
+        tries = self._tries.copy()
         outcome = self._search(view)
-        if not outcome.is_unfinished:
+        if outcome.operators:  # a long search need not begin anew for each move
+            self._tries = Counter({at: count for at, count in tries.items() if count >= TRIES})
+        elif not outcome.is_unfinished:
             self._tries, self._why_not = Counter(), ""
         return outcome
 
@@ -75,7 +78,7 @@ class BalanceRegion:
                 return Outcome([operator])
             if run.examined >= EXAMINED_MAX:
                 self._why_not = run.why_not
-                return Outcome(is_unfinished=True)
+                return paused(view)
         return Outcome([], run.why_not or "stores are evenly filled, as far as whole regions allow")
 
 

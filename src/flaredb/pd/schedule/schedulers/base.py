@@ -22,6 +22,9 @@ TRIES = 10
 TOLERANCE = 0.02
 """Share of the average by which stores may differ. Differences that one move would not reduce are always tolerated."""
 
+PAUSE_MS_PER_STORE = 1
+"""Each run of a balancer ranks all stores. With this pause after it, a long search takes a few percent of a core."""
+
 
 @dataclass(slots=True)
 class Outcome:
@@ -45,6 +48,11 @@ class Scheduler(Protocol):
 
     def schedule(self, view: View) -> Outcome:
         """Return a few operators at most. The scheduler does not learn whether they were admitted."""
+
+
+def paused(view: View) -> Outcome:
+    """The outcome of a balancer whose search goes on later."""
+    return Outcome(is_unfinished=True, again_ms=PAUSE_MS_PER_STORE * len(view.stores.up_ids()))
 
 
 def transfer_operator(

@@ -78,7 +78,7 @@ class Schedulers:
                 entry.paused_at_ms = entry.resume_at_ms = 0
                 outcome = entry.scheduler.schedule(view)
                 if outcome.is_unfinished:
-                    entry.next_ms = view.now_ms + RESUME_MS
+                    entry.next_ms = view.now_ms + max(RESUME_MS, outcome.again_ms or 0)
                     continue
                 refused = ""
                 for operator in outcome.operators:
