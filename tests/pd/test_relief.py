@@ -174,6 +174,37 @@ def test_a_store_that_is_busy_with_small_batches_takes_load_from_one_with_a_long
         assert (operator and operator.step.at.store_id) == target
 
 
+@pytest.mark.parametrize(("step_share", "moves"), [(0.2, False), (0.01, True)])
+def test_balance_too_leaves_out_the_cost_of_steps_only_beside_a_long_queue(step_share, moves):
+    rig = cluster()
+    for region_id in range(1, 9):
+        test_merges.report(rig, region_id, keys_per_s=5)
+    beat(rig, [], dict.fromkeys((1, 2, 3), 0.96))
+    for at, share in (1, step_share), (2, 0.8), (3, 0.8):
+        rig.stores.get(at).stats.cpu = replace(rig.view.cpu(at), step_share=share)
+    assert bool(BalanceLeader().schedule(rig.view).operators) == moves
+
+
+@pytest.mark.parametrize(
+    ("stores", "added", "following", "step_share", "splits"),
+    [
+        (12, 1.5, 0.25, 0.18, True),
+        (12, 1.5, 0.25, 0.4, False),
+        (12, 1.5, 0.25, 0.0, False),  # a store of 0.6
+        (6, 1.5, 0.25, 0.18, False),
+        (3, 0.0, 0.47, 0.1, True),
+        (3, 0.0, 0.47, 0.4, False),
+    ],
+)
+def test_a_split_of_writes_costs_less_if_their_batches_are_large(stores, added, following, step_share, splits):
+    rig = cluster(stores)
+    cuts = tuple(Cut(cut.key, cut.left + added / 2, cut.right + added / 2) for cut in EIGHTHS)
+    beat(rig, [replace(WRITES, cuts=cuts)], {2: following, 3: following})
+    rig.stores.get(1).stats.cpu = replace(rig.view.cpu(1), step_share=step_share)
+    plan = LoadPlan(rig.view)
+    assert bool(plan.cuts(plan.regions[0])[0]) == splits
+
+
 @pytest.mark.parametrize(("elsewhere", "is_balanced"), [(0.8, False), (0.0, True)])
 def test_balance_moves_regions_that_were_placed_by_load_only_if_that_evens_it_out(elsewhere, is_balanced):
     rig = cluster(6)

@@ -3,9 +3,10 @@
 from dataclasses import replace
 
 import pytest
-from bench.placement import scenarios
-from bench.placement.model import Host
+from bench.placement import costs, scenarios
+from bench.placement.model import Host, Model
 from bench.placement.scenarios import Setup, layout
+from bench.placement.workloads import WORKS
 
 from flaredb.model.keys import plain_key_from
 from flaredb.pd.cluster.schedule_messages import Why
@@ -92,6 +93,20 @@ def test_a_small_cluster_takes_no_split_that_slows_it(work, callers):
     model = scenarios.ramp(Setup(layout(3, 1), work, callers=callers))[0]
     (region_id,) = model.regions
     assert "requests with keys in both parts could add" in model.ask(Why(region_id=region_id))
+
+
+def test_inserts_with_random_keys_spread_over_twelve_stores():
+    model = replace(TWELVE, work="inserts", callers=400, mib=20).started()
+    before = model.serve(6)
+    model.serve(54)
+    assert model.rate >= 1.5 * before
+
+
+@pytest.mark.parametrize(("work", "has_proxies"), [("puts", False), ("puts", True), ("gets", False)])
+def test_pd_limits_only_clients_that_ask_it_for_each_timestamp(work, has_proxies):
+    model = Model(TWELVE.hosts, regions=12)
+    model.start(WORKS[work], has_proxies=has_proxies)
+    assert (model.serve(3) * costs.PD_REQUEST < 1) == (work == "puts" and not has_proxies)
 
 
 @THOROUGH

@@ -17,11 +17,17 @@ from flaredb.pd.schedule.view import View, voter_stores
 
 BATCH_COST = 0.5
 """Writes take this much more CPU time once the only region is split, because fewer share a log entry. The cost falls
-quickly with the region's share of all writes."""
+quickly with the region's share of all writes, and by up to half if its batches are large."""
 
 SPANNING_COST = 3.0
 """A store says what one bound adds, by requests with keys on both sides. The splits that follow, and the locks of a
 second phase, make that so many times as much."""
+
+BATCHED_STEP_SHARE = 0.25
+"""A leader that spends less on the fixed cost of steps has enough callers to make batches in each part as well."""
+
+BATCHED_FACTOR_MAX = 3.5
+"""No spread then multiplies the work by more: at worst, each row needs a prewrite and a commit of its own."""
 
 _OBSTACLES = {
     Obstacle.NONE: "it has too small a share of its store's load",
@@ -78,6 +84,7 @@ class LoadedRegion:
     """Cores of the leader, and of each follower."""
 
     batch_factor: float = 1.0
+    factor_max: float = float("inf")
     factor: float = 1.0
     """By this the plan's splits multiply its work."""
 
@@ -85,11 +92,11 @@ class LoadedRegion:
 
     def split_factor(self, cut: Cut) -> float:
         """The factor by which a split there multiplies its work."""
-        return self.batch_factor * (1 + SPANNING_COST * cut.added)
+        return min(self.batch_factor * (1 + SPANNING_COST * cut.added), self.factor_max)
 
     def split_factor_max(self, cut: Cut) -> float:
         """The same with a margin, because a split is not undone. The more requests span, the rougher the estimate."""
-        return self.split_factor(cut) * (1 + cut.added)
+        return min(self.split_factor(cut) * (1 + cut.added), self.factor_max)
 
 
 def place_of(record: RegionRecord) -> Place:
@@ -122,7 +129,11 @@ def loaded_regions(view: View, usages: Usages) -> list[LoadedRegion]:
     }
     writes = max(sum(region.following for region in regions), LOAD_MIN)
     for region in regions:
-        region.batch_factor = 1 + BATCH_COST * region.load.write_share * (region.following / writes) ** 2
+        batch_cost, step_share = BATCH_COST, usages.cpus[region.place.leader].step_share
+        if 0 < step_share < BATCHED_STEP_SHARE:
+            batch_cost *= max(step_share / BATCHED_STEP_SHARE, 0.5)
+            region.factor_max = BATCHED_FACTOR_MAX
+        region.batch_factor = 1 + batch_cost * region.load.write_share * (region.following / writes) ** 2
         measured = [min(shares[at], FOLLOWER_SHARE) for at in region.place.followers if at in shares]
         region.following *= sum(measured) / len(measured) if measured else FOLLOWER_SHARE
         region.parts = [Part(region, region.record.region.start_key, 0.0, 1.0, region.place)]
