@@ -60,6 +60,8 @@ RESERVED = {
 
 OWN = {
     "kvrpcpb.GetRequest 1001 asks_expiry bool",
+    "kvrpcpb.GetRequest 1020 contention bytes",
+    "kvrpcpb.LockInfo 1001 holder string",
     "kvrpcpb.GetResponse 1001 expires_ms uint64",
     "kvrpcpb.GetResponse 1002 can_expire bool",
     "kvrpcpb.GetResponse 1003 cluster_version string",
