@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import time
+from contextlib import suppress
 from functools import partial
 from typing import Any, Literal
 
@@ -28,8 +29,10 @@ from flaredb.cli.kv.progress import Progress
 from flaredb.cli.notation import PREFIX, TuplePrefix
 from flaredb.client.core.limits import prefix_end
 from flaredb.model.commands import CLIENT_CFS
+from flaredb.model.errors import FlareDBError
 from flaredb.model.limits import KEY_SIZE_BYTES_MAX
 from flaredb.model.notation import readable_range
+from flaredb.status.damage import damage_troubles
 from flaredb.status.pd_http import PdRefused, PdUnreachable
 
 
@@ -149,6 +152,7 @@ def restore(
             "rights, limits of clients and settings such as backup-place were not restored, because a backup has only "
             'data. In a new database, rights, limits and backups are off until you set them with "flaredb ctl"'
         )
+    _warn_of_damage(session)
     if told.expired:
         sentence += f"; left out {told.expired:,} that had expired"
     if replay:
@@ -173,6 +177,15 @@ def _note_succession(session: Session, choice: Choice) -> None:
         note_ancestor(session.pd, backup, until)
     except (PdRefused, PdUnreachable) as error:
         warn(f"PD has not noted the source, so a restore of this cluster's backups may need --cluster: {error}")
+
+
+def _warn_of_damage(session: Session) -> None:
+    with suppress(FlareDBError):
+        for trouble in damage_troubles(session.pd.damage()):
+            warn(
+                f"{trouble}, and a restore does not mend damaged files. Unless flaredb status says that the store is "
+                "being replaced, it stays degraded and frees no space: restore into a new directory or cluster"
+            )
 
 
 def _kinds(choice: Choice) -> str:

@@ -21,14 +21,13 @@ from flaredb.cli.disk.losses import Salvaged
 from flaredb.cli.exits import EXIT_DONE, EXIT_NO
 from flaredb.cli.grammar import PrintingCommand, Session, pass_session
 from flaredb.cli.kv.progress import Progress
-from flaredb.cli.notation import key_cell
-from flaredb.cli.output import Column, Table, chosen
+from flaredb.cli.output import Column, Table
 from flaredb.cli.terminal import echo
 from flaredb.client.directory import layout
 from flaredb.client.directory.use import Directory, wait
 from flaredb.model.commands import DATA_CFS, EXPIRY, TXN_HISTORY
 from flaredb.model.errors import ConfigError
-from flaredb.model.notation import readable_end, shown_key
+from flaredb.model.notation import shown_key
 from flaredb.rpc.pd import PdClient
 from flaredb.status.words import count
 from flaredb.store.expiry.rows import encode_expiry
@@ -120,8 +119,7 @@ def _report(session: Session, found: Salvaged, losses: list[Loss], target: Path)
     for loss in losses:
         data, start, end, cause = loss
         tables = found.tables_in(loss)
-        high = readable_end(end, alone=True) if chosen(session.form) == "table" else shown_key(end)
-        bounds = key_cell(session.form, start) if start else "-inf", high if end else "+inf"
+        bounds = shown_key(start) if start else "-inf", shown_key(end) if end else "+inf"
         table.rows.append([data, *bounds, ", ".join(tables), cause])
         ranges.append({"data": data, "start_hex": start.hex(), "end_hex": end.hex(), "tables": tables, "cause": cause})
     session.show({"pairs": found.pairs, "ranges": ranges}, table if losses else f"{copied}; nothing is missing")
@@ -129,6 +127,7 @@ def _report(session: Session, found: Salvaged, losses: list[Loss], target: Path)
     if losses:
         where = count(len(losses), "key range")
         notes.append(f"{copied}; in {where}, rows may be missing or outdated, and deleted ones may be back")
+        notes += dict.fromkeys(_restore_note(loss, target) for loss in losses)
     if any(each["tables"] for each in ranges):
         notes.append(
             f"check the indexes of these tables: flaredb table check NAME --db {shlex.quote(str(target.absolute()))}"
@@ -136,3 +135,12 @@ def _report(session: Session, found: Salvaged, losses: list[Loss], target: Path)
     for note in notes:
         echo(f"flaredb: {note}", err=True)
     return EXIT_NO if losses else EXIT_DONE
+
+
+def _restore_note(loss: Loss, target: Path) -> str:
+    """A table may break long keys into lines, and no option takes "-inf" or "+inf"."""
+    bounds = [
+        word for flag, key in (("--start", loss.start), ("--end", loss.end)) if key for word in (flag, shown_key(key))
+    ]
+    options = shlex.join(["--as-of", "latest", *bounds, "--db", str(target.absolute())])
+    return f"if you have a backup: flaredb backup restore PLACE {options}"
