@@ -12,7 +12,7 @@ import pytest
 
 from flaredb.cli.disk.directory import open_store
 from flaredb.local.waiting import wait_until
-from flaredb.server.store.removal_guard import KEPT
+from flaredb.store.replacement.removal_guard import KEPT
 from flaredb.testing import Cluster
 from flaredb.testing.cluster import ClusterError
 from tests.patience import HANG_S

@@ -6,6 +6,7 @@ import contextlib
 import json
 import os
 import re
+import shlex
 import shutil
 from dataclasses import dataclass
 from pathlib import Path
@@ -249,6 +250,51 @@ def test_the_command_reports_after_damage_to_the_records_of_regions(sample, tmp_
     ran = run("disk", "salvage", str(shop), str(tmp_path / "new"), "-o", "json")
     assert ran.code in (0, 3), ran
     assert json.loads(ran.out)["pairs"] >= len(sample.rows)
+
+
+@pytest.mark.thorough
+def test_a_backup_fills_the_printed_ranges_but_mends_no_file(sample, tmp_path):
+    shop, new, safe = copy(sample.closed, tmp_path / "shop"), tmp_path / "new", str(tmp_path / "safe")
+    assert run("backup", "create", safe, "--db", str(shop)).code == 0
+    shop = copy(sample.closed, tmp_path / "damaged")
+    damage_value(shop / "store", sample.rows["database", key(603)])
+    damage_value(shop / "store", next(value for value in sample.rows.values() if value.startswith(b'{"id":200,')))
+    ran = run("disk", "salvage", str(shop), str(new), "-o", "table")
+    assert "after " not in ran.out
+    with opened(new) as db:
+        assert rows_of(db, new) != sample.rows
+        for options in re.findall("restore PLACE (.*)", ran.err):
+            restored = run("backup", "restore", safe, *shlex.split(options), "--replace")
+            assert (restored.code, "mend" in restored.err) == (0, False), restored
+        assert rows_of(db, new) == sample.rows
+    with opened(shop):
+        assert run("ctl", "check", "--db", str(shop)).code == 3
+        assert wait_until(lambda: run("status", "--db", str(shop)).code, HANG_S)
+        restored = run("backup", "restore", safe, "--prefix", "expiring", "--into-prefix", "z", "--db", str(shop))
+        assert "does not mend" in restored.err
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("by_restart", [False, True])
+def test_damage_ends_once_the_files_are_sound_again(sample, tmp_path, by_restart):
+    shop = copy(sample.closed, tmp_path / "shop")
+
+    def code(*words):
+        return run(*words, "--db", str(shop)).code
+
+    with opened(shop):
+        files = {file: file.read_bytes() for file in shop.glob("store/*.sst")}
+        damage_value(shop / "store", sample.rows["raw", key(601)])
+        assert code("ctl", "check") == 3
+        assert wait_until(lambda: code("status"), HANG_S)
+        (file,) = (file for file, content in files.items() if file.exists() and file.read_bytes() != content)
+        with file.open("r+b") as mended:
+            mended.write(files[file])
+        assert by_restart or (code("ctl", "check"), code("status")) == (0, 0)
+    with opened(shop) as db:
+        assert wait_until(lambda: code("status") == 0, HANG_S)
+        assert rows_of(db, shop) == sample.rows
+        assert (code("ctl", "compact"), file.exists()) == (0, False)
 
 
 @pytest.mark.thorough

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from flaredb.engine.memory import MemoryEngine
 from flaredb.model.cluster import StoreState
-from flaredb.model.damage import DamageReport
+from flaredb.model.damage import SOUND, DamageReport
 from flaredb.pd.cluster.damage import KEPT_MS, UNREPORTED_MS, DamagedStores
 from flaredb.pd.cluster.state import PdState
 from tests.pd.rig import Rig
@@ -41,6 +41,14 @@ def test_the_turn_outlasts_a_leader_and_ends_with_the_last_replica():
 def test_a_store_that_is_needed_gives_the_turn_back():
     pd = leader(Rig())
     assert [ask(pd, 1), ask(pd, 1, "needed"), ask(pd, 2)] == ["", "needed", ""]
+
+
+def test_a_clean_check_ends_damage_and_turn_but_a_rebuilt_replica_does_not():
+    pd = leader(Rig())
+    ask(pd, 1)
+    for obstacle, healed_ms in (("", 0), (SOUND, 5)):
+        pd.report(DamageReport(1, 1, "a reason", obstacle, is_repaired=True), 5)
+        assert (pd.records[1].healed_ms, bool(ask(pd, 2))) == (healed_ms, not healed_ms)
 
 
 def test_a_lost_disk_is_refilled_first():

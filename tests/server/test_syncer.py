@@ -7,6 +7,7 @@ import os
 import socket
 import threading
 from collections.abc import AsyncIterator
+from contextlib import closing
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -17,6 +18,7 @@ import pytest
 from flaredb.engine.base import CF_META, EngineCorrupted, EngineError
 from flaredb.engine.memory import MemoryDisk, MemoryEngine
 from flaredb.engine.rocks import open_rocks
+from flaredb.engine.rocks_mark import SyncMark
 from flaredb.engine.rocks_options import RocksOptions
 from flaredb.server import syncer
 from flaredb.server.grpc.server import Http2Server
@@ -343,3 +345,16 @@ async def test_a_sync_without_room_is_not_begun_and_waits(inline):
         await eventually(lambda: outcomes == [1])
     finally:
         syncer.close()
+
+
+@pytest.mark.parametrize("inline", [True, False])
+async def test_every_sync_is_marked(tmp_path, inline):
+    with closing(open_rocks(tmp_path)) as engine, closing(SyncMark(str(tmp_path))) as mark:
+        with closing(Syncer(engine, inline, Timeline())) as syncer:
+            for sequence in (1, 2, 3):
+                (batch := engine.batch()).put("default", b"k", b"v")
+                engine.write(batch)
+                done = asyncio.get_running_loop().create_future()
+                syncer.sync(sequence, done.set_result, done.set_exception)
+                await done
+        assert mark.sequence == 3

@@ -7,6 +7,9 @@ from typing import NamedTuple
 REPORT_DAMAGE = "/flaredb.PdDamage/Report"
 """The request is a DamageReport as a record. The response is what the store has to wait for; "": it has the turn."""
 
+SOUND = "a check has found no damage"
+"""The obstacle in the report of a repair that ends all damage of the store."""
+
 
 class DamageReport(NamedTuple):
     """A store repeats it every few seconds, for as long as it is damaged."""

@@ -9,7 +9,6 @@ from typing import Any
 
 import click
 
-from flaredb.cli.ctl.recovery_plan import Plan, Replica, make_plan
 from flaredb.cli.grammar import ID, CommonGroup, Session, pass_session
 from flaredb.cli.notation import bound_cells
 from flaredb.cli.output import Column, Table
@@ -23,6 +22,7 @@ from flaredb.rpc.pd import PdClient
 from flaredb.security.tls import Tls
 from flaredb.status import pd_answers
 from flaredb.status.pd_http import PdRefused
+from flaredb.store.replicas.recovery_plan import Plan, Replica, make_plan
 from flaredb.wire.admin import REPLICAS_MAX, CreateRegion, ForceSoleMember, ListReplicas, ReplicaState
 from flaredb.wire.states import encode_region
 

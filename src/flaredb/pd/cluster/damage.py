@@ -7,7 +7,7 @@ itself gives it back.
 from __future__ import annotations
 
 from flaredb.model.cluster import StoreState
-from flaredb.model.damage import Damage, DamageReport
+from flaredb.model.damage import SOUND, Damage, DamageReport
 from flaredb.model.ids import StoreId
 from flaredb.pd.cluster.live_settings import LiveSettings
 from flaredb.pd.cluster.region_tree import RegionTree
@@ -43,6 +43,8 @@ class DamagedStores:
             known = Damage(store.id, store.address, _printable(report.reason), wall_ms, "")
             if report.is_repaired:
                 self._save(known._replace(healed_ms=wall_ms))
+        elif report.is_repaired and report.obstacle == SOUND:
+            self._save(known._replace(healed_ms=wall_ms))
         if report.is_repaired:
             return ""
         self._unreported_since_ms.pop(store.id, None)

@@ -6,6 +6,7 @@ import asyncio
 import logging
 import time
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 
 from flaredb.engine.base import ALL_CFS, EngineError
 from flaredb.engine.rocks import RocksEngine
@@ -28,7 +29,12 @@ class CheckService:
         engine: RocksEngine,
         on_damage: Callable[[str], object],
         compare: Callable[[int], Awaitable[str]] | None = None,
+        known_damage: Callable[[], list[str]] = list,
+        on_sound: Callable[[list[str]], Awaitable[None]] | None = None,
     ) -> None:
+        """After a check that finds nothing, ``on_sound`` gets the damage that was known before it."""
+        self._known_damage = known_damage
+        self._on_sound = on_sound
         self._engine = engine
         self._on_damage = on_damage
         self._compare = compare
@@ -37,6 +43,15 @@ class CheckService:
     def routes(self) -> dict[str, Route]:
         """The routes by path."""
         return {CHECK_PATH: Route("unary", self._call, needed=Right.OPERATOR)}
+
+    def verify_damage(self) -> None:
+        """Begin to check whether the known damage is still there."""
+
+        async def verify() -> None:
+            with suppress(EngineError, OSError):
+                await self._check_files(ends_at_damage=True)
+
+        self._background.run("verifying damage", verify())
 
     async def stop(self) -> None:
         """End all calls."""
@@ -57,14 +72,17 @@ class CheckService:
         except (FlareDBError, EngineError, OSError, ValueError) as error:
             stream.fail(Status.FAILED_PRECONDITION, str(error))
 
-    async def _check_files(self) -> CheckedFiles:
+    async def _check_files(self, ends_at_damage: bool = False) -> CheckedFiles:
         """A file that a compaction replaces meanwhile needs no check: the compaction has read it."""
         from flaredb.engine.rocks_verify import damage_of_logs, damage_of_table
 
-        engine = self._engine
+        engine, known = self._engine, self._known_damage()
         tables = [table for cf in ALL_CFS for table in engine.tables(cf)]
         found = await asyncio.to_thread(lambda: list(damage_of_logs(engine.path)))
+        tables.sort(key=lambda table: not any(table.name.lstrip("/") in reason for reason in known))
         for table in tables:
+            if found and ends_at_damage:
+                break
             began_s = time.monotonic()
             damage = await asyncio.to_thread(damage_of_table, engine.path, table)
             if damage and any(table.name == live.name for live in engine.tables(table.cf)):
@@ -72,4 +90,6 @@ class CheckService:
             await asyncio.sleep(time.monotonic() - began_s)  # requests get at least half of the time
         for damage in found:
             self._on_damage(f"{engine.path}: stored data is damaged: {damage}")
+        if not found and self._on_sound is not None:
+            await self._on_sound(known)
         return CheckedFiles(len(tables), sum(table.size_bytes for table in tables), found)

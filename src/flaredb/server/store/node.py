@@ -73,7 +73,6 @@ from flaredb.server.store.policies import StorePolicies
 from flaredb.server.store.prefetch import Prefetcher
 from flaredb.server.store.purger import Purger
 from flaredb.server.store.reclaimer import Reclaimer
-from flaredb.server.store.removal_guard import RemovalGuard
 from flaredb.server.store.replacement import Replacement
 from flaredb.server.store.replica_checks import ReplicaChecks
 from flaredb.server.store.snapshots import StoreSnapshots, snapshot_limits
@@ -84,7 +83,7 @@ from flaredb.server.syncer import INLINE_SYNC_SECONDS_MAX, Syncer, measure_sync_
 from flaredb.server.turns.gate import Gate
 from flaredb.server.turns.limiter import Limiter
 from flaredb.store.admission import refusal_of_write
-from flaredb.store.health.damage import stall_replicas, stalled_replicas
+from flaredb.store.health.damage import forget_damage, stall_replicas, stalled_replicas
 from flaredb.store.health.report import health_of
 from flaredb.store.messages import (
     DAMAGE_FOUND,
@@ -103,6 +102,7 @@ from flaredb.store.pd_link.generation import Generation
 from flaredb.store.pd_link.link import LinkSettings, PdEffect, PdLink
 from flaredb.store.pd_link.registration import claim_store_id
 from flaredb.store.placement.split_sizes import with_split_sizes
+from flaredb.store.replacement.removal_guard import RemovalGuard
 from flaredb.store.replicas.bootstrap import read_store_ident
 from flaredb.store.replicas.comparison import REBUILT
 from flaredb.store.replication.incoming import LOST_ENTRIES
@@ -244,7 +244,7 @@ class StoreNode:
             driver,
             self._meta(),
             stats_provider=self._report_stats,
-            submit=RemovalGuard(client, driver, known, self.loop.submit).submit,
+            submit=RemovalGuard(client.get_store, driver, known, self.loop.submit).submit,
             settings=LinkSettings(settings.raftstore.pd_store_heartbeat_tick_interval_ms),
             has_regions=store.is_started,
             on_expelled=self._on_expelled,
@@ -273,6 +273,9 @@ class StoreNode:
         self.loop.start()
         for reason in known_damage:
             self.loop.submit(ReadFailed(BadBlock(reason)))
+        # Not right after the engine itself has met it: a compaction would end one process after the other.
+        if known_damage and not options.accepts_bad_tables and not self._replacement.health.stopped_by:
+            self._checking.verify_damage()
         self._replacement.start(client, self._leave_damaged)
         self._closers.append(self._replacement.stop)
         self._checks.start()
@@ -376,8 +379,12 @@ class StoreNode:
             is_readable=self._checks.is_readable,
         )
         routes = {**service.routes(), **service.routes_for_pd(self._engine), **health.routes(), **admin.routes()}
-        checking = CheckService(
-            self._engine, lambda reason: self.loop.submit(ReadFailed(BadBlock(reason))), self._checks.compare_now
+        checking = self._checking = CheckService(
+            self._engine,
+            lambda reason: self.loop.submit(ReadFailed(BadBlock(reason))),
+            self._checks.compare_now,
+            lambda: [*self._replacement.health.damage],
+            self._end_damage,
         )
         self._closers.append(checking.stop)
         proxy = TimestampProxy(self._pd_client)
@@ -506,6 +513,14 @@ class StoreNode:
         for handler in logging.getLogger().handlers:
             handler.flush()
         self._exit_process(exit_status)
+
+    async def _end_damage(self, known: list[str]) -> None:
+        assert self._engine is not None
+        if (report := self._replacement.note_sound(self._pd_client, known)) is not None:
+            forget_damage(self.loop.store)
+            self._engine.room.forget_damage()
+            log_event(log, logging.WARNING, "the damage is gone", reason=known[0])
+            await report  # if it fails, PD notices that the reports of damage have ended
 
     async def _leave_damaged(self, reason: str) -> None:
         """Hand over and stop, so that the next start replaces this store."""

@@ -1,38 +1,37 @@
-"""Tells PD of this store's damage, and has the store replaced once that loses nothing (ADR 103).
-
-A running store only stops. Files are given up by the next start alone, right after it has checked everything again.
-"""
+"""Records this store's damage, tells PD of it, and carries out what store/replacement/ decides (ADR 103)."""
 
 from __future__ import annotations
 
 import asyncio
-import logging
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
-from contextlib import asynccontextmanager
+import re
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from contextlib import aclosing, asynccontextmanager
+from functools import partial
+from typing import Any
 
 from flaredb.engine.rocks_options import RocksOptions
-from flaredb.model.damage import REPORT_DAMAGE, DamageReport
+from flaredb.model.cluster import RegionRoute, StoreMeta
+from flaredb.model.damage import REPORT_DAMAGE, SOUND, DamageReport
 from flaredb.model.errors import FlareDBError
 from flaredb.model.ids import ClusterId, StoreId
-from flaredb.model.region import Region
 from flaredb.rpc.admin import StoreAdmin
-from flaredb.rpc.background import Background
 from flaredb.rpc.errors import RpcError
 from flaredb.rpc.pd import PdClient
 from flaredb.security.tls import Tls
-from flaredb.server.observe.logs import log_event
 from flaredb.server.settings.settings import StoreSettings
 from flaredb.server.store.damaged_directory import Health, read_health, set_aside, stored_regions, write_health
-from flaredb.server.store.other_replicas import ANSWER_S, StillNeeded, check_dispensable, is_vouched_for
+from flaredb.server.store.pd_link import AsyncioDriver
 from flaredb.store.health.findings import REASONS_MAX
+from flaredb.store.replacement.decision import PAUSE_MS_MAX, Decision, Files
+from flaredb.store.replacement.ports import ANSWER_MS
+from flaredb.wire.admin import ListReplicas, ReadReplica
 from flaredb.wire.http2 import Status
 from flaredb.wire.records import dump_record, load_record
 
-PAUSE_S_MIN, PAUSE_S_MAX = 0.5, 5.0
-CHECKING = "the other replicas are not checked yet"
 TURNED_OFF = "it does not replace itself (storage.replace-damaged): see docs/recovery.md, Files are damaged"
 
-log = logging.getLogger(__name__)
+_IN_FILES = re.compile(r"Corruption|\d\.(sst|log)|MANIFEST-")
+"""Damage that a check of the files would find again, unlike lost writes or a record that does not decode."""
 
 
 class Replacement:
@@ -43,10 +42,11 @@ class Replacement:
         self._tls = tls
         self._directory = settings.storage.data_dir
         self._may_replace = settings.storage.replace_damaged
-        self._obstacle = CHECKING if self._may_replace else f"it has the only copy: {advice}" if advice else TURNED_OFF
-        self._logged = ""
+        self._driver = AsyncioDriver()
+        self._decision = Decision(self._driver)
+        if not self._may_replace:
+            self._decision.obstacle = f"it has the only copy: {advice}" if advice else TURNED_OFF
         self._is_damaged = asyncio.Event()
-        self._background = Background(log)
         self.health = Health()
 
     # ------------------------------------------------ start and stop
@@ -56,12 +56,12 @@ class Replacement:
         set_aside(self._directory)
         self.health = read_health(self._directory)
         if self.health.stopped_by and self._may_replace:
-            async with self._own_client() as pd:
-                if (checked := await self._get_turn(pd)) is not None:
-                    stored = stored_regions(self._directory, self.health, options)
-                    may_delete = stored is not None and is_vouched_for(stored, checked, StoreId(self.health.store_id))
-                    set_aside(self._directory, is_allowed=True, may_delete=may_delete)
-                    self.health, self._obstacle = Health(), CHECKING
+            stored = partial(stored_regions, self._directory, self.health, options)
+            async with self._own_client() as pd, aclosing(_Calls(pd, self._tls, self.health)) as calls:
+                files = await self._decision.judge_files(calls, StoreId(self.health.store_id), stored)
+                if files is not Files.NEEDED:
+                    set_aside(self._directory, is_allowed=True, may_delete=files is Files.REDUNDANT)
+                    self.health = Health()
 
     def identify(self, cluster_id: ClusterId, store_id: StoreId) -> None:
         """Note whose data the engine has."""
@@ -83,13 +83,13 @@ class Replacement:
         if self.health.stopped_by:
             self.health.stopped_by, self.health.stalled_regions = "", []
             write_health(self._directory, self.health)
-        self._background.keep_up("reporting damage", lambda: self._keep_reporting(pd))
+        self._driver.keep_up("reporting damage", lambda: self._keep_reporting(pd))
         if self._may_replace:
-            self._background.keep_up("leaving a damaged store", lambda: self._leave_when_possible(pd, leave))
+            self._driver.keep_up("leaving a damaged store", lambda: self._leave_when_possible(pd, leave))
 
     async def stop(self) -> None:
         """End the reports and checks."""
-        await self._background.stop()
+        await self._driver.stop()
 
     # ------------------------------------------------ damage
 
@@ -112,51 +112,34 @@ class Replacement:
 
         async def repeat() -> None:
             while await _call(pd, report):
-                await asyncio.sleep(PAUSE_S_MAX)
+                await self._driver.sleep(PAUSE_MS_MAX)
 
-        self._background.run("reporting a rebuilt replica", repeat())
+        self._driver.run("reporting a rebuilt replica", repeat())
+
+    def note_sound(self, pd: PdClient, known: list[str]) -> Awaitable[str] | None:
+        """End the damage that was ``known`` before a clean check. Returns the call that tells PD; None if it lasts."""
+        health = self.health
+        if not known or known != health.damage or not all(map(_IN_FILES.search, known)):
+            return None
+        health.damage = []
+        write_health(self._directory, health)
+        self._is_damaged.clear()
+        return _call(pd, DamageReport(health.cluster_id, health.store_id, known[0], SOUND, is_repaired=True))
 
     async def _keep_reporting(self, pd: PdClient) -> None:
-        await self._is_damaged.wait()
-        while True:
+        while await self._is_damaged.wait():
             await self._report(pd)
-            await asyncio.sleep(PAUSE_S_MAX)
+            await self._driver.sleep(PAUSE_MS_MAX)
 
     async def _leave_when_possible(self, pd: PdClient, leave: Callable[[str], Awaitable[None]]) -> None:
-        await self._is_damaged.wait()
-        pause_s = PAUSE_S_MIN
-        while await self._get_turn(pd) is None:
-            await asyncio.sleep(pause_s)
-            pause_s = min(2 * pause_s, PAUSE_S_MAX)
-        await leave(self.health.damage[0])
+        while await self._is_damaged.wait():
+            async with aclosing(_Calls(pd, self._tls, self.health)) as calls:
+                if await self._decision.await_turn(calls, StoreId(self.health.store_id), self._is_damaged.is_set):
+                    await leave(self.health.damage[0])
+                    return
 
-    async def _get_turn(self, pd: PdClient) -> list[Region] | None:
-        """The regions that other replicas have vouched for; None if the store must stay.
-
-        The first check can take long, and gets the turn. The second is quick, and is made with the turn.
-        """
-
-        async def connect(store_id: StoreId) -> StoreAdmin:
-            return StoreAdmin((await pd.get_store(store_id)).address, self._tls)
-
-        for _ in range(2):
-            try:
-                await pd.leader()
-                checked = await check_dispensable(pd, connect, StoreId(self.health.store_id))
-                self._obstacle = ""
-            except FlareDBError as error:
-                self._obstacle = str(error) if isinstance(error, StillNeeded) else f"{CHECKING}: {error}"
-            if obstacle := await self._report(pd) or self._obstacle:
-                if obstacle != self._logged:
-                    log_event(log, logging.ERROR, "a damaged store is still needed", reason=obstacle)
-                self._obstacle = self._logged = obstacle
-                return None
-        return checked
-
-    async def _report(self, pd: PdClient) -> str:
-        health = self.health
-        reason = health.stopped_by or health.damage[0]
-        return await _call(pd, DamageReport(health.cluster_id, health.store_id, reason, self._obstacle))
+    async def _report(self, pd: PdClient) -> None:
+        await _Calls(pd, self._tls, self.health).report(self._decision.obstacle)
 
     @asynccontextmanager
     async def _own_client(self) -> AsyncIterator[PdClient]:
@@ -167,11 +150,44 @@ class Replacement:
             await pd.close()
 
 
+class _Calls:
+    """Implements replacement.ports.Cluster. Each check has new connections, because addresses may change."""
+
+    def __init__(self, pd: PdClient, tls: Tls, health: Health) -> None:
+        self._pd = pd
+        self._tls = tls
+        self._health = health
+        self._admins: dict[StoreId, StoreAdmin] = {}
+
+    async def aclose(self) -> None:
+        while self._admins:
+            await self._admins.popitem()[1].close()
+
+    async def scan_regions(self, start_key: bytes, end_key: bytes, limit: int) -> Sequence[RegionRoute]:
+        await self._pd.leader()
+        return await self._pd.scan_regions(start_key, end_key, limit)
+
+    async def stores(self) -> Sequence[StoreMeta]:
+        await self.aclose()
+        return await self._pd.get_all_stores(exclude_tombstones=True)
+
+    async def ask(self, store_id: StoreId, question: ListReplicas | ReadReplica) -> Any:
+        if store_id not in self._admins:
+            self._admins[store_id] = StoreAdmin((await self._pd.get_store(store_id)).address, self._tls)
+        return await self._admins[store_id].call(question, ANSWER_MS / 1000)
+
+    async def report(self, obstacle: str) -> str:
+        health = self._health
+        if not (reason := health.stopped_by or next(iter(health.damage), "")):
+            return SOUND
+        return await _call(self._pd, DamageReport(health.cluster_id, health.store_id, reason, obstacle))
+
+
 async def _call(pd: PdClient, report: DamageReport) -> str:
     """What the store has to wait for; "" only if PD has said so."""
     try:
         call = pd.channel(await pd.leader()).unary_unary(REPORT_DAMAGE)
-        return load_record(await call(dump_record(report), timeout=ANSWER_S), str)
+        return load_record(await call(dump_record(report), timeout=ANSWER_MS / 1000), str)
     except (RpcError, FlareDBError) as error:
         if isinstance(error, RpcError) and error.code is Status.UNIMPLEMENTED:
             return "PD is too old to allow a replacement: upgrade it"

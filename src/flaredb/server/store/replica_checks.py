@@ -28,9 +28,9 @@ from flaredb.server.observe.counters import add
 from flaredb.server.observe.logs import log_event
 from flaredb.server.peers.snapshot_limits import Pace
 from flaredb.store.messages import AdminReceived, Input, RowsChecked
+from flaredb.store.replacement.other_replicas import replica_to_read
 from flaredb.store.replicas.comparison import StartComparison, differing_stores
 from flaredb.store.replicas.region_views import RegionView, RegionViews
-from flaredb.store.scans import has_rows
 from flaredb.store.store import Store
 from flaredb.wire.admin import AskSum, ReadReplica, RebuildReplica, RowsSum
 from flaredb.wire.snapshots import encode_chunk
@@ -94,20 +94,17 @@ class ReplicaChecks:
 
     def is_readable(self, question: ReadReplica) -> bool | None:
         """Whether a replica could be read lately; None while it is being read. Errors: RegionNotFound."""
-        replica = self._store.peers.get(RegionId(question.region_id))
-        if replica is None or not has_rows(replica) or replica.region.epoch.version != question.version:
-            raise RegionNotFound(RegionId(question.region_id), self._store.store_id)
-        if replica.stats.is_damaged:
+        if (region := replica_to_read(self._store, question)) is None:
             return False
-        if self._damage_count != len(self._store.damage.reasons):  # not all damage names its region
-            self._damage_count = len(self._store.damage.reasons)
+        if self._damage_count != self._store.damage.count:  # not all damage names its region
+            self._damage_count = self._store.damage.count
             self._read_s = {each: None for each, at_s in self._read_s.items() if at_s is None}
         since_s = asyncio.get_running_loop().time() - READ_VALID_S
         read_s = self._read_s.get(question, since_s)
         if read_s is not None and read_s <= since_s:
             self._read_s = {each: at_s for each, at_s in self._read_s.items() if at_s is None or at_s > since_s}
             read_s = self._read_s[question] = None
-            self._background.run("reading a replica", self._read_through(question, replica.region))
+            self._background.run("reading a replica", self._read_through(question, region))
         return None if read_s is None else True
 
     async def _read_through(self, question: ReadReplica, region: Region) -> None:

@@ -35,6 +35,13 @@ def report_damage(
             store.damage.want_handover(replica.region.id, replica.term)
 
 
+def forget_damage(store: StoreState) -> None:
+    """Note that a check has found all files sound. Pre: no step is running."""
+    store.damage.clear()
+    for replica in store.peers.values():
+        replica.stats.rows_checked(is_damaged=False)
+
+
 def refusal_for(store: StoreState, error: BadBlock, region_id: RegionId, *, is_awaited: bool = True) -> RegionError:
     """Report the damage that a request has met, and return its error. Clients retry if another replica can lead."""
     report_damage(store, str(error), region_id, is_awaited=is_awaited)

@@ -12,6 +12,8 @@ class Findings:
 
     def __init__(self) -> None:
         self.reasons: list[str] = []
+        self.count = 0
+        """How many reasons were ever added."""
         self.handovers: dict[RegionId, int] = {}
         """Regions whose leader here is to hand over, with its term."""
         self.failed_region: RegionId | None = None
@@ -23,7 +25,13 @@ class Findings:
         is_new = reason not in self.reasons and len(self.reasons) < REASONS_MAX
         if is_new:
             self.reasons.append(reason)
+            self.count += 1
         return is_new
+
+    def clear(self) -> None:
+        """Forget all damage."""
+        self.reasons.clear()
+        self.handovers.clear()
 
     def note_failed(self, region_id: RegionId) -> None:
         """Note the region at which a step has failed."""

@@ -6,29 +6,30 @@ their removal (store/replicas/removal.py), but can have the last copy of acknowl
 
 from __future__ import annotations
 
-import logging
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
-from flaredb.model.cluster import StoreState
+from flaredb.model.cluster import StoreMeta, StoreState
 from flaredb.model.ids import StoreId
 from flaredb.model.pd_errors import PdError, PdStoreTombstone
-from flaredb.rpc.pd import PdClient
-from flaredb.server.observe.logs import log_event
-from flaredb.store.messages import Input, RegionChecked
+from flaredb.store.messages import Input, Note, RegionChecked
 from flaredb.store.pd_link.ports import Driver
 
 KEPT = "a removed store keeps its replicas"
 _ADVICE = "stop it; if rows are missing after an unsafe recovery, save them with flaredb disk export"
 
-log = logging.getLogger(__name__)
-
 
 class RemovalGuard:
     """Passes on PD's responses. One that can confirm a removal passes only if the store is still in the cluster."""
 
-    def __init__(self, pd: PdClient, driver: Driver, store_id: StoreId, submit: Callable[[Input], None]) -> None:
-        self._pd = pd
+    def __init__(
+        self,
+        get_store: Callable[[StoreId], Awaitable[StoreMeta]],
+        driver: Driver,
+        store_id: StoreId,
+        submit: Callable[[Input], None],
+    ) -> None:
+        self._get_store = get_store
         self._driver = driver
         self._store_id = store_id
         self._submit = submit
@@ -45,9 +46,9 @@ class RemovalGuard:
         """A recovery removes the stores before it changes a region, so asking in the opposite order misses none."""
         with suppress(PdError):  # the core asks again
             with suppress(PdStoreTombstone):
-                if (await self._pd.get_store(self._store_id)).state is not StoreState.TOMBSTONE:
+                if (await self._get_store(self._store_id)).state is not StoreState.TOMBSTONE:
                     self._submit(response)
                     return
             if not self._is_logged:
                 self._is_logged = True
-                log_event(log, logging.WARNING, KEPT, store_id=self._store_id, advice=_ADVICE)
+                self._driver.note(Note(KEPT, (("store_id", self._store_id), ("advice", _ADVICE)), "WARNING"))

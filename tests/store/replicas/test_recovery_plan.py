@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from flaredb.cli.ctl.recovery_plan import make_plan
 from flaredb.model.ids import StoreId
 from flaredb.model.region import Region, RegionEpoch
+from flaredb.store.replicas.recovery_plan import make_plan
 from flaredb.wire.admin import ReplicaState
 from flaredb.wire.states import encode_region
 from tests.store.harness import region

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import nullcontext
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -10,8 +9,9 @@ import pytest
 
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.region import Peer, PeerRole, Region, RegionEpoch
-from flaredb.server.store import other_replicas
-from flaredb.server.store.other_replicas import StillNeeded, check_dispensable, is_vouched_for
+from flaredb.server.store.pd_link import AsyncioDriver
+from flaredb.store.replacement import other_replicas
+from flaredb.store.replacement.other_replicas import StillNeeded, check_dispensable, is_vouched_for
 from flaredb.store.replicas.recovery import replica_state
 from flaredb.wire.admin import ListReplicas
 from tests.store.harness import Cluster, region
@@ -23,25 +23,22 @@ async def check(made, known, store_id, sound, meanwhile=lambda: None):
     async def scan_regions(*_):
         return [RegionRoute(known, None)]
 
-    async def get_all_stores(**_):
+    async def stores():
         return list(made.nodes.values())
 
-    async def connect(other):
-        async def call(command, _timeout_s):
-            if not isinstance(command, ListReplicas):
-                return other in sound
-            meanwhile()
-            store = made.nodes[other].store
-            return [replica_state(store, peer) for peer in store.peers.values()]
+    async def ask(other, question):
+        if not isinstance(question, ListReplicas):
+            return other in sound
+        meanwhile()
+        store = made.nodes[other].store
+        return [replica_state(store, peer) for peer in store.peers.values()]
 
-        return nullcontext(SimpleNamespace(call=call))
-
-    pd = SimpleNamespace(scan_regions=scan_regions, get_all_stores=get_all_stores)
-    assert await check_dispensable(pd, connect, store_id) == [known]
+    cluster = SimpleNamespace(scan_regions=scan_regions, stores=stores, ask=ask)
+    assert await check_dispensable(cluster, AsyncioDriver(), store_id) == [known]
 
 
 async def test_a_replica_that_is_behind_does_not_vouch_for_the_rows(monkeypatch):
-    monkeypatch.setattr(other_replicas, "ANSWER_S", 0)
+    monkeypatch.setattr(other_replicas, "ANSWER_MS", 0)
     made = Cluster([region(1)])
     made.put(region(1), b"a", b"1")
     leader = made.await_leader(1).id
@@ -67,7 +64,7 @@ async def test_a_replica_that_pd_has_forgotten_counts():
 
 
 async def test_an_only_voter_is_not_told_to_wait_for_its_learner(monkeypatch):
-    monkeypatch.setattr(other_replicas, "ANSWER_S", 0)
+    monkeypatch.setattr(other_replicas, "ANSWER_MS", 0)
     alone = region(1, stores=(1,))
     known = Region(alone.id, alone.start_key, alone.end_key, alone.epoch, (*alone.peers, Peer(99, 2, PeerRole.LEARNER)))
     with pytest.raises(StillNeeded, match="only replica"):

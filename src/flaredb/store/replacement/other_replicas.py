@@ -5,28 +5,26 @@ It needs nothing from that store's engine, which may not open.
 
 from __future__ import annotations
 
-import asyncio
-import time
 from bisect import bisect_right
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 
 from flaredb.model.cluster import RegionRoute
-from flaredb.model.errors import FlareDBError
-from flaredb.model.ids import StoreId
+from flaredb.model.errors import FlareDBError, RegionNotFound
+from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.region import PeerRole, Region, has_majority
-from flaredb.rpc.admin import CommandRefused, StoreAdmin
-from flaredb.rpc.pd import PdClient
+from flaredb.store.pd_link.ports import Driver
+from flaredb.store.replacement.ports import ANSWER_MS, Cluster
+from flaredb.store.scans import has_rows
+from flaredb.store.state import StoreState
 from flaredb.wire.admin import NO_COMMAND, REPLICAS_MAX, ListReplicas, ReadReplica, ReplicaState
 from flaredb.wire.states import decode_region
 
 PAGE_REGIONS = 1_024
-ANSWER_S = 3.0
-LOOK_S = 0.05
-CATCH_UP_S = 0.5
+LOOK_MS = 50
+CATCH_UP_MS = 500
 _DRAIN = "if that lasts, add a store, and then drain this one with flaredb ctl store delete"
 
-Connect = Callable[[StoreId], Awaitable[StoreAdmin]]
 Replicas = Mapping[StoreId, Mapping[int, ReplicaState]]
 """By store and peer id. A store that does not respond has none."""
 
@@ -35,18 +33,20 @@ class StillNeeded(FlareDBError):
     """The store must keep its data. The text says why, and what an operator can do."""
 
 
-async def check_dispensable(pd: PdClient, connect: Connect, store_id: StoreId) -> list[Region]:
+async def check_dispensable(cluster: Cluster, driver: Driver, store_id: StoreId) -> list[Region]:
     """The store's regions, if each has a working majority elsewhere, in which one voter has read all its rows.
 
     Errors: StillNeeded; other FlareDBErrors if PD or a store does not respond.
     """
-    routes = await _all_routes(pd)
-    others = [store.id for store in await pd.get_all_stores(exclude_tombstones=True) if store.id != store_id]
-    replicas = await _all_replicas(connect, others)
+    routes = await _all_routes(cluster)
+    others = [store.id for store in await cluster.stores() if store.id != store_id]
+    replicas = await _all_replicas(cluster, driver, others)
     _check_routes(routes, replicas, store_id)
     own = [route for route in routes if route.region.peer_on(store_id)]
-    for route, voters in zip(own, await _await_majorities(connect, own, replicas), strict=True):
-        await _check_readable(connect, ReadReplica(route.region.id, route.region.epoch.version, store_id), voters)
+    for route, voters in zip(own, await _await_majorities(cluster, driver, own, replicas), strict=True):
+        await _check_readable(
+            cluster, driver, ReadReplica(route.region.id, route.region.epoch.version, store_id), voters
+        )
     return [route.region for route in own]
 
 
@@ -70,11 +70,19 @@ def is_vouched_for(stored: list[Region], checked: list[Region], store_id: StoreI
     return all(is_covered(each.start_key, each.end_key) for each in stored) if stored else is_covered(b"", b"")
 
 
-async def _all_routes(pd: PdClient) -> list[RegionRoute]:
+def replica_to_read(store: StoreState, question: ReadReplica) -> Region | None:
+    """What a store that is asked must read before it vouches; None if it knows of damage. Errors: RegionNotFound."""
+    replica = store.peers.get(RegionId(question.region_id))
+    if replica is None or not has_rows(replica) or replica.region.epoch.version != question.version:
+        raise RegionNotFound(RegionId(question.region_id), store.store_id)
+    return None if replica.stats.is_damaged else replica.region
+
+
+async def _all_routes(cluster: Cluster) -> list[RegionRoute]:
     routes: list[RegionRoute] = []
     end = b""
     while not routes or end:
-        page = await pd.scan_regions(end, b"", PAGE_REGIONS)
+        page = await cluster.scan_regions(end, b"", PAGE_REGIONS)
         ends = [end, *(route.region.end_key for route in page)]
         if not page or any(route.region.start_key > before for route, before in zip(page, ends, strict=False)):
             raise StillNeeded("PD does not know all regions yet")
@@ -92,30 +100,45 @@ def _check_routes(routes: list[RegionRoute], replicas: Replicas, store_id: Store
             raise StillNeeded(f"PD does not know the last change of region {region.id} yet")
 
 
-async def _await_majorities(connect: Connect, routes: list[RegionRoute], first: Replicas) -> list[list[StoreId]]:
+async def _await_majorities(
+    cluster: Cluster, driver: Driver, routes: list[RegionRoute], first: Replicas
+) -> list[list[StoreId]]:
     """The current voters of each region. Under writes they need a moment to reach each other's ``first`` state."""
-    now, until_s = first, time.monotonic() + ANSWER_S
+    now, until_ms = first, driver.now_ms() + ANSWER_MS
     while True:
         try:
             return [_current_voters(route, first, now) for route in routes]
         except StillNeeded:
-            if time.monotonic() >= until_s:
+            if driver.now_ms() >= until_ms:
                 raise
-        await asyncio.sleep(CATCH_UP_S)
-        now = {**first, **await _all_replicas(connect, [other for other in first if first[other]])}
+        await driver.sleep(CATCH_UP_MS)
+        now = {**first, **await _all_replicas(cluster, driver, [other for other in first if first[other]])}
 
 
-async def _all_replicas(connect: Connect, stores: list[StoreId]) -> Replicas:
-    return dict(zip(stores, await asyncio.gather(*(_replicas(connect, each) for each in stores)), strict=True))
+async def _all_replicas(cluster: Cluster, driver: Driver, stores: list[StoreId]) -> Replicas:
+    found: dict[StoreId, Mapping[int, ReplicaState]] = {}
+    responded = driver.signal()
+
+    async def ask(store_id: StoreId) -> None:
+        try:
+            found[store_id] = await _replicas(cluster, store_id)
+        finally:
+            found.setdefault(store_id, {})
+            responded.set()
+
+    for store_id in stores:
+        driver.run("listing the replicas of a store", ask(store_id))
+    while len(found) < len(stores):
+        await responded.take()
+    return found
 
 
-async def _replicas(connect: Connect, store_id: StoreId) -> dict[int, ReplicaState]:
+async def _replicas(cluster: Cluster, store_id: StoreId) -> dict[int, ReplicaState]:
     states: list[ReplicaState] = []
     with suppress(FlareDBError):
-        async with await connect(store_id) as admin:
-            states += (page := await admin.call(ListReplicas(), ANSWER_S))
-            while len(page) == REPLICAS_MAX:
-                states += (page := await admin.call(ListReplicas(decode_region(page[-1].region).id), ANSWER_S))
+        states += (page := await cluster.ask(store_id, ListReplicas()))
+        while len(page) == REPLICAS_MAX:
+            states += (page := await cluster.ask(store_id, ListReplicas(decode_region(page[-1].region).id)))
     return {state.peer_id: state for state in states}
 
 
@@ -143,14 +166,13 @@ def _current_voters(route: RegionRoute, first: Replicas, now: Replicas) -> list[
     raise StillNeeded(f"region {region.id} has no working majority without it: {cure}")
 
 
-async def _check_readable(connect: Connect, question: ReadReplica, voters: list[StoreId]) -> None:
+async def _check_readable(cluster: Cluster, driver: Driver, question: ReadReplica, voters: list[StoreId]) -> None:
     cure = _DRAIN
     for voter in voters:
         try:
-            async with await connect(voter) as admin:
-                while (is_readable := await admin.call(question, ANSWER_S)) is None:
-                    await asyncio.sleep(LOOK_S)
-        except CommandRefused as error:
+            while (is_readable := await cluster.ask(voter, question)) is None:
+                await driver.sleep(LOOK_MS)
+        except FlareDBError as error:
             if NO_COMMAND not in str(error):
                 raise
             is_readable, cure = False, f"upgrade store {voter}, which is too old to check its replica"
