@@ -59,13 +59,13 @@ def readable_range(start: bytes, end: bytes, *, bound: bool = False) -> str:
     return f"[{readable_key(start, bound=bound) if start else '-inf'}, {high if end else '+inf'})"
 
 
-def readable_end(end: bytes, *, alone: bool = False) -> str:
+def readable_end(end: bytes) -> str:
     """The end of a range. One that is a key and a NUL is shown as "after" that key, unless the NUL ends a tuple."""
     if end.endswith(b"\x00"):
         text = shown_key(end)
         if text.endswith(", None)") or not shown(end[:-1]).startswith(MARKS):
-            return f"after {readable_key(end[:-1], alone=alone)}"
-    return readable_key(end, alone=alone)
+            return f"after {readable_key(end[:-1])}"
+    return readable_key(end)
 
 
 def is_description(text: str) -> bool:
