@@ -51,7 +51,15 @@ class Mutant:
         options.workload.continuous_backup, options.workload.table_writers = False, 0
         options.timestamp_proxies = 0
         return self.shape(
-            replace(options, zones=0, zone_outage=False, sickness=0, uneven_disks=False, slow_links=False)
+            replace(
+                options,
+                zones=0,
+                zone_outage=False,
+                sickness=0,
+                uneven_disks=False,
+                damaged_disks=False,
+                slow_links=False,
+            )
         )
 
     @contextmanager

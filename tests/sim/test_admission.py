@@ -16,7 +16,7 @@ def admitting(seed):
     options = replace(draw(seed, 6), admission=True, splits_min=0, moves_min=0)
     options.faults.upgrade_ms = 0
     options.workload = replace(options.workload, transactional=4, client_deaths=0.2)
-    return replace(options, sickness=0, full_disks=False, zone_outage=False, uneven_disks=False)
+    return replace(options, sickness=0, full_disks=False, zone_outage=False, uneven_disks=False, damaged_disks=False)
 
 
 def test_ordinary_seeds_have_it():

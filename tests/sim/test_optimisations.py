@@ -135,7 +135,11 @@ def test_each_is_used_by_some_seeds_and_never_if_it_is_off(used: set[str]) -> No
         off = {name for name, is_on in options.optimisations.items() if not is_on}
         if options.workload.transactional and (never_used - off or never_off & off):
             used.clear()
-            report = run(replace(options, sickness=0, full_disks=False, zone_outage=False, uneven_disks=False))
+            report = run(
+                replace(
+                    options, sickness=0, full_disks=False, zone_outage=False, uneven_disks=False, damaged_disks=False
+                )
+            )
             assert not report.failure, report.summary()
             assert not used & off, report.summary()
             never_used -= used

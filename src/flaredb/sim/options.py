@@ -276,6 +276,9 @@ class SimOptions:
     uneven_disks: bool = False
     """After the run, check placement on disks of different sizes, of which one fills (uneven_disks.py)."""
 
+    damaged_disks: bool = False
+    """After the run, damage and lose disks, and check that no last copy is discarded (damaged_disks.py)."""
+
     full_disks: bool = False
     """After the run, check service while data fills the disks (full_disks.py)."""
 
@@ -375,7 +378,8 @@ def draw(seed: int, seconds: int = 60, optimisations: dict[str, bool] | None = N
     _let_values_expire(Random(f"{seed}/expiry"), options)
     _merge(Random(f"{seed}/merges"), options)
     _sicken(Random(f"{seed}/sickness"), options)
-    options.uneven_disks = Random(f"{seed}/uneven disks").random() < 1 / 8
+    options.damaged_disks = Random(f"{seed}/has damaged disks").random() < 1 / 2
+    options.uneven_disks = not options.damaged_disks and Random(f"{seed}/uneven disks").random() < 1 / 8
     _upgrade(Random(f"{seed}/upgrades"), options.faults)
     _add_zones(Random(f"{seed}/zones"), options)
     _fill_disks(Random(f"{seed}/full disks"), options)

@@ -15,6 +15,7 @@ from flaredb.sim.faults.nemesis import Nemesis
 from flaredb.sim.machines.cluster import SimCluster
 from flaredb.sim.optimisations import patched
 from flaredb.sim.options import Sickness, SimOptions
+from flaredb.sim.scenarios.damaged_disks import DamagedRun
 from flaredb.sim.scenarios.full_disks import FullRun
 from flaredb.sim.scenarios.sickness import SickRun
 from flaredb.sim.scenarios.slow_links import SlowLinksRun
@@ -108,6 +109,8 @@ def run(options: SimOptions, sink: Sink | None = None) -> Report:
                 ZoneOutage(options.seed, sink).run()
             if options.slow_links:
                 SlowLinksRun(options.seed, sink).run()
+            if options.damaged_disks:
+                DamagedRun(options.seed, sink).run()
             if options.uneven_disks:
                 UnevenRun(options.seed, sink).run()
     except Violation as violation:

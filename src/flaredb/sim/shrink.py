@@ -152,7 +152,16 @@ def _candidates(best: Shrunk) -> Iterator[tuple[int, tuple[str, ...]]]:
     for name in FAULTS:
         if getattr(options.faults, name):
             yield seconds, (f"faults.{name}=0",)
-    for name in ("splits_min", "moves_min", "sickness", "full_disks", "zone_outage", "slow_links", "zones"):
+    for name in (
+        "splits_min",
+        "moves_min",
+        "sickness",
+        "full_disks",
+        "damaged_disks",
+        "zone_outage",
+        "slow_links",
+        "zones",
+    ):
         if getattr(options, name):
             yield seconds, (f"{name}=0",)
     for stores in (1, 2, 3, 4):

@@ -169,7 +169,7 @@ class SimCluster:
     def make_store(self, node: StoreNode) -> Store:
         """Create the core of a store that starts."""
         rng = self.world.rng(f"{node.name}/core/{node.incarnation}")
-        store = Store(self.options.store, node.store_id, node.disk.engine, rng, node.clock.now_ms(), node.files)
+        store = Store(self.options.store, node.store_id, node.engine(), rng, node.clock.now_ms(), node.files)
 
         def check_txns(txns: list[Pending]) -> None:
             decide_again(node.disk.engine, txns)

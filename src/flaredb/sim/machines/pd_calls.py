@@ -15,6 +15,7 @@ from flaredb.model.cluster import (
     StoreProcess,
     StoreStats,
 )
+from flaredb.model.damage import DamageReport
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.orders import RegionOrder
 from flaredb.model.pd_errors import REFUSALS, PdAlreadyBootstrapped, PdRefused, PdUnavailable
@@ -76,6 +77,15 @@ class SimPd:
 
     async def put_store(self, store: StoreMeta) -> None:
         await self._call(m.PutStore(store, self.process()))
+
+    async def get_store(self, store_id: StoreId) -> StoreMeta:
+        return cast(StoreMeta, (await self._call(m.GetStore(store_id))).meta)
+
+    async def get_all_stores(self) -> Sequence[StoreMeta]:
+        return tuple(await self._call(m.GetAllStores(exclude_tombstones=True)))
+
+    async def report_damage(self, report: DamageReport) -> str:
+        return str(await self._call(m.ReportDamage(report)))
 
     async def store_heartbeat(self, stats: StoreStats) -> str:
         return str((await self._call(m.ReportStore(stats, self.process()))).cluster_version)

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from flaredb.engine.base import EngineError
+from flaredb.engine.base import Engine, EngineError
 from flaredb.engine.memory import Keep
 from flaredb.model.ids import StoreId
 from flaredb.raft import MessageType
@@ -138,6 +138,10 @@ class StoreNode(Process):
         self.links = SimLinks(self, cluster.network, cluster.options.links, partial(cluster.send_raft, self))
         self.link = SimLink(self)
         self.link.start(self.disk.open())
+
+    def engine(self) -> Engine:
+        """The engine as the core sees it."""
+        return self.disk.engine
 
     def open_store(self, store_id: StoreId) -> None:
         """Load the core. Called once the store's id is known."""

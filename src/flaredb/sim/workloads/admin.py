@@ -118,7 +118,7 @@ class Admin:
         if 0 < len(self._regions()) < self._cluster.options.regions_max:
             self._call(SplitRegions(tuple(sorted(keys)), 1_000))
 
-    def move(self) -> None:
+    def move(self, may_remove: bool = True) -> None:
         """Make PD add a new voter: move a replica, or remove one, which PD then replaces."""
         cluster = self._cluster
         regions = self._regions()
@@ -127,7 +127,7 @@ class Admin:
         if len(cluster.stores) < 2:
             cluster.add_store()
         region = self._rng.choice(regions)
-        spec = self._operator("move", region) or self._operator("shrink", region)
+        spec = self._operator("move", region) or (self._operator("shrink", region) if may_remove else None)
         if spec is not None:
             self._call(AddOperator(spec))
 
