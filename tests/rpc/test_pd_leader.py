@@ -108,3 +108,22 @@ async def test_a_pd_that_is_slow_to_accept_gets_more_time_and_no_second_connecti
     for _ in range(10):
         client.note_response(group.relay.address, asyncio.get_running_loop().time())
     assert client.timeout_s == 0.1
+
+
+async def test_a_silent_connection_is_replaced_also_if_it_takes_no_more_bytes(group):
+    client = PdClient([group.relay.address], PdClientTimes(retry_window_ms=0, refresh_ms=3_600_000, slow_timeout_ms=1))
+    group.stack.push_async_callback(client.close)
+    await client.connect()
+    silent = client.channel(group.relay.address)
+    group.relay.silence()
+    await asyncio.sleep(0.01)  # the loop's clock must have passed the last response
+    with pytest.raises(PdUnavailable):
+        await client.split_regions([bytes(16 << 20)], 50)
+    assert client.channel(group.relay.address) is not silent
+
+
+async def test_a_long_pause_of_the_caller_is_soon_forgotten():
+    client, now_s = PdClient([], PdClientTimes(1_500, slow_timeout_ms=6_000)), asyncio.get_running_loop().time
+    for took_s in (3_600, 0, 0, 0, 0):
+        client.note_response("", now_s() - took_s)
+    assert client.timeout_s == 1.5

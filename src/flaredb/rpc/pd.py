@@ -222,7 +222,7 @@ class PdClient:
     def note_response(self, address: str, began_s: float) -> None:
         """Note that a call has got its response."""
         now_s = self._heard_s[address] = asyncio.get_running_loop().time()
-        self._took_s = max(now_s - began_s, self._took_s / 2)
+        self._took_s = max(min(now_s - began_s, self.times.slow_timeout_ms / 1000), self._took_s / 2)
 
     def note_timeout(self, address: str, began_s: float, is_connecting: bool = False) -> None:
         """Note that a call got no answer in time. If no other call has got one since it began, connect again."""
@@ -429,7 +429,7 @@ class PdClient:
                 response = await call
         except RpcError as error:
             if error.code is Status.DEADLINE_EXCEEDED:
-                self.note_timeout(address, began_s, error.is_unsent)
+                self.note_timeout(address, began_s, is_connecting=not call.stream.id)
             raise error_of_status(name, address, error) from error
         finally:
             self._on_called(name, loop.time() - began_s)
