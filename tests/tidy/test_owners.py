@@ -17,7 +17,7 @@ from tests.tidy.sources import PACKAGE, of_rooms, parsed, place
 STORE = PACKAGE / "store"
 
 WRITERS = {
-    "admission.py": "busy_counts waiting_requests waiting_write_bytes",
+    "admission.py": "arrived_writes busy_counts waiting_requests waiting_write_bytes",
     "applier.py": "applied_index long_write",
     "hibernation/schedule.py": "is_report_queued",
     "hibernation/sleep.py": "accepted_by ticks wants_hibernate",

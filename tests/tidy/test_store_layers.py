@@ -24,7 +24,7 @@ STATE = {
         "safe_point value_budget wait_graph"
     ),
     "watches": "feeds followed gaps history queue range_index spans",
-    "writes": "delays first_uses flow long_write queue windows",
+    "writes": "delays first_uses flow long_write queue windows written_keys",
 }
 """By folder: the modules that StoreState is built from."""
 

@@ -333,6 +333,9 @@ class Request:
     footprint: Any = field(default=None, compare=False, repr=False)
     """What the command touches, once somebody has asked (store/footprints.py)."""
 
+    number: int = field(default=0, compare=False, repr=False)
+    """The store numbers writes as they arrive."""
+
 
 @dataclass(frozen=True, slots=True)
 class CasResult:

@@ -45,6 +45,7 @@ from flaredb.store.writes.flow import SMALL_BYTES
 from flaredb.store.writes.full_disks import check_space
 from flaredb.store.writes.windows import HELD_MAX, LATENCY_MAX
 from flaredb.store.writes.write import check_room, checked_size_bytes
+from flaredb.store.writes.written_keys import WrittenKeys
 from flaredb.txn.commands import KvGet, Prewrite, TxnHeartBeat
 from flaredb.txn.issued import REQUIRED_TS, refuse_ahead
 
@@ -68,6 +69,7 @@ def take_request(store: StoreState, request: Request) -> None:
         size_bytes = command.size_bytes  # type: ignore[union-attr]
         if not _has_room_for_write(store, request, size_bytes):
             return
+        request.number = store.arrived_writes = store.arrived_writes + 1
     store.waiting_requests += 1
     store.waiting_write_bytes += size_bytes
     if type(command) is not TxnRead and type(command) is not TxnWrite:
@@ -175,7 +177,8 @@ def admit(store: StoreState, request: Request) -> None:
         check(peer, store.store_id, request, store.region_map)
         _queue(store, peer, request)
     except LeaderUnknown as error:
-        await_region(store, request, error)
+        if not _follows_held_write(store, request):
+            await_region(store, request, error)
     except RegionError as error:
         if isinstance(error, ServerIsBusy):
             store.busy_counts["region"] = store.busy_counts.get("region", 0) + 1
@@ -194,7 +197,9 @@ def _queue(store: StoreState, peer: Peer, request: Request) -> None:
         is_large = command.size_bytes >= SMALL_BYTES
         held_bytes = store.windows.held_bytes.get(request.region_id, 0) if is_large else 0
         size_bytes = checked_size_bytes(store.config, peer, command, held_bytes)
-        if not (is_large and _holds_back(store, peer, request, command.size_bytes)):
+        if is_large and _holds_back(store, peer, request, command.size_bytes):
+            return
+        if not (store.windows.held_bytes and _follows_held_write(store, request)):
             peer.writes.add(request, size_bytes, peer.term)
     elif isinstance(command, TxnWrite):
         if type(command.command) is TxnHeartBeat:
@@ -220,9 +225,28 @@ def _holds_back(store: StoreState, peer: Peer, request: Request, size_bytes: int
         return False
     if windows.is_overloaded(peer, size_bytes, store.awake, store.now_ms):
         raise _refusal(store, Awaited.LINKS, request.region_id)
-    windows.hold(request.region_id, size_bytes)
-    _park(store, Awaited.LINKS, Parked(request, store.now_ms + HELD_MAX * windows.horizon_ms))
+    command = request.command
+    _hold(store, request, size_bytes, WrittenKeys(command) if isinstance(command, (Write, LongWrite)) else None)
     return True
+
+
+def _follows_held_write(store: StoreState, request: Request) -> bool:
+    """True if a raw write is parked behind an earlier one of its connection and keys, which may have timed out."""
+    command, written = request.command, None
+    if isinstance(command, (Write, LongWrite)) and request.client is not None:
+        for held in store.parked.queues.get(Awaited.LINKS, ()):
+            if held.written and held.request.client is request.client and held.request.number < request.number:
+                written = written or WrittenKeys(command)
+                if written.overlaps(held.written):
+                    _hold(store, request, command.size_bytes, written)
+                    return True
+    return False
+
+
+def _hold(store: StoreState, request: Request, size_bytes: int, written: WrittenKeys | None) -> None:
+    store.windows.withdraw(request)
+    store.windows.hold(request.region_id, size_bytes)
+    _park(store, Awaited.LINKS, Parked(request, store.now_ms + HELD_MAX * store.windows.horizon_ms, 0, written))
 
 
 def admit_held_back(store: StoreState) -> None:
@@ -234,8 +258,9 @@ def admit_held_back(store: StoreState) -> None:
         peer, size_bytes = store.awake.get(region_id), request.command.size_bytes  # type: ignore[union-attr]
         if request.client is not None and request.client.is_closed:  # it must not replace its client's later writes
             store.answer(request, _refusal(store, Awaited.LINKS, region_id))
-        elif region_id in windows.held_bytes or (
-            peer is not None and peer.is_leader and not windows.admit(peer, request, size_bytes, store.now_ms)
+        elif size_bytes >= SMALL_BYTES and (
+            region_id in windows.held_bytes
+            or (peer is not None and peer.is_leader and not windows.admit(peer, request, size_bytes, store.now_ms))
         ):
             windows.hold(region_id, size_bytes)
             store.parked.add(Awaited.LINKS, parked)

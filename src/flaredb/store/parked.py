@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from flaredb.model.commands import Request
 from flaredb.model.ids import RegionId
+from flaredb.store.writes.written_keys import WrittenKeys
 
 
 class Awaited(Enum):
@@ -32,6 +33,9 @@ class Parked(NamedTuple):
     until_ms: int
     pd_request: int = 0
     """The number of the request to PD that it waits for (txn/pd_time.py)."""
+
+    written: WrittenKeys | None = None
+    """Of a raw write that waits for the links."""
 
 
 class ParkedRequests:

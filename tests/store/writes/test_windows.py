@@ -4,11 +4,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from flaredb.model.commands import TxnWrite
+from flaredb.model.commands import DELETE_RANGE, TxnWrite, Write
 from flaredb.model.errors import ServerIsBusy
 from flaredb.model.limits import MIB
 from flaredb.raft import MessageType
 from flaredb.store.messages import LinksMeasured
+from flaredb.store.parked import Awaited
 from flaredb.wire.link_probes import probe_in
 from tests.store.harness import TICK_MS, put
 from tests.store.txn.rig import Rig, prewrite
@@ -65,3 +66,40 @@ def test_one_bad_link_or_a_lack_of_cpu_time_costs_no_leader(congested_links, ste
         rig.round(step_ms)
     assert any(map(probe_in, rig.sent)) == leaves
     assert rig.leader.store.peers[1].is_leader != leaves
+
+
+def holding(client):
+    """A large write of key k is held back. Its caller may time out, and go on."""
+    rig = stalled(2)
+    tokens = [rig.ask(raw(rig, key), client=client) for key in (b"a", b"b", b"k")]
+    rig.run_for(20)
+    return rig, tokens
+
+
+@pytest.mark.parametrize(
+    ("later", "value"),
+    [
+        ([put(b"k", b"later")], b"later"),
+        ([Write([(DELETE_RANGE, 0, b"j", b"")], 1)], None),
+        ([Write([(DELETE_RANGE, 0, b"k", b"l")], 2), put(b"k", b"1"), put(b"k", b"2")], b"2"),
+    ],
+)
+def test_a_held_write_does_not_replace_later_ones_of_its_connection(later, value):
+    client = SimpleNamespace(is_closed=False, unsent_bytes=0)
+    rig, tokens = holding(client)
+    tokens += [rig.ask(write, client=client) for write in later]
+    rig.run_for(200)
+    rig.drop = lambda _: False
+    assert not any(map(rig.answered, tokens))
+    stored = rig.get(rig.region, b"k")
+    assert (stored and stored[:10]) == value
+
+
+def test_other_keys_and_other_connections_pass_a_held_write():
+    client, other = (SimpleNamespace(is_closed=False, unsent_bytes=0) for _ in range(2))
+    rig, _ = holding(client)
+    rig.ask(put(b"k", b"v"), client=other)
+    rig.ask(Write([*put(b"j", b"v").operations, *put(b"l", b"v").operations], 4), client=client)
+    rig.ask(Write([(DELETE_RANGE, 0, b"j", b"k")], 2), client=client)
+    rig.run_for(20)
+    assert len(rig.leader.store.parked.queues[Awaited.LINKS]) == 1

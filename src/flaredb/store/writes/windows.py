@@ -90,6 +90,11 @@ class LinkWindows:
             window.remove(id(request), is_done)
             self.may_have_room = bool(self.held_bytes)
 
+    def withdraw(self, request: Request) -> None:
+        """Undo ``admit`` for a write that waits for an earlier one, whose room it must not take."""
+        for window in self.admitted.pop(id(request), ()):
+            window.remove(id(request), False)
+
     def is_overloaded(self, peer: Peer, size_bytes: int, awake: Mapping[RegionId, Peer], now_ms: int) -> bool:
         """True if a write would take too long behind those that wait already. Pre: ``admit`` has returned False."""
         links, free = self._links, []
