@@ -19,7 +19,6 @@ from bench.ab.workloads import (
     long_scan,
     orders,
     put,
-    slow_orders,
     splits,
     transfer,
 )
@@ -77,9 +76,8 @@ GAINS: dict[str, tuple[Workload, str]] = {
     "read_ahead": (SCAN, "ms, requests"),
     "parallel_regions": (SCAN, "ms, requests"),
     "read_cache": (ORDERS, "requests, ms"),
-    "prefetched_keys": (ORDERS, "requests, ms"),
+    "prefetched_keys": (Workload("order entry", partial(orders, layout="one")), "requests, ms"),
     "store_checks": (ORDERS, "requests, calls"),
-    "prewrite_leases": (Workload("order entry, a region per table, 8 slow clients", slow_orders), "requests, calls"),
     "read_leases": (Workload("inserts into a table of 3 regions", inserts), "requests, ms"),
     "sparse_ranges": (SCANS, "engine reads"),
     "survey": (FIRST_SCAN, "engine reads, engine reads of the deletes"),

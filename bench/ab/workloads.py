@@ -127,28 +127,14 @@ def dead_writer(off: Off, seed: int, rows: int = 400) -> Figures:
         return cluster.measure([lambda: db.get(key(cluster.rng.randrange(rows)))], 100)
 
 
-def orders(off: Off, seed: int) -> Figures:
-    """One terminal of ``bench orders``, with a region for each table."""
-    with virtual_cluster(off, seed, [pack(("table", name)) for name in SCHEMAS]) as cluster:
-        shop, rng = FlareShop(cluster.open(), "tables", Scale(warehouses=1, items=100, customers=6)), Random(seed)
+def orders(off: Off, seed: int, layout: str = "tables") -> Figures:
+    """One terminal of ``bench orders``, with a region for each table, or one for all."""
+    with virtual_cluster(off, seed, [pack(("table", name)) for name in SCHEMAS if layout == "tables"]) as cluster:
+        shop, rng = FlareShop(cluster.open(), layout, Scale(warehouses=1, items=100, customers=6)), Random(seed)
         shop.load()
         terminal = [lambda: shop.transact(draw_kind(rng), 0, rng.getrandbits(32))]
         cluster.run(terminal, 30, pause_ms=20)
         return cluster.measure(terminal, 60, pause_ms=20)
-
-
-def slow_orders(off: Off, seed: int) -> Figures:
-    """Eight terminals, each with a client that commits too seldom to take leases of its own."""
-    with virtual_cluster(off, seed, [pack(("table", name)) for name in SCHEMAS]) as cluster:
-        shops = [FlareShop(cluster.open(), "tables", Scale(warehouses=8, items=30, customers=3)) for _ in range(8)]
-        shops[0].load()
-
-        def transact(warehouse: int, rng: Random) -> None:
-            shops[warehouse].transact(draw_kind(rng), warehouse, rng.getrandbits(32))
-
-        terminals = [partial(transact, at, Random(f"{seed}/{at}")) for at in range(len(shops))]
-        cluster.run(terminals, 8, pause_ms=200)
-        return cluster.measure(terminals, 20, pause_ms=200)
 
 
 def inserts(off: Off, seed: int) -> Figures:

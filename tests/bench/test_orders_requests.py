@@ -33,11 +33,10 @@ def test_requests(layout, monkeypatch):
         return sent.total() - sent["KeepVersions"] - sent["Commit"]
 
     monkeypatch.setattr(Driver, "perform", counting)
-    monkeypatch.setattr("flaredb.client.core.txn.read_leases.COMMITS_PER_S_MIN", 10**9)
-    monkeypatch.setattr("flaredb.client.core.txn.read_leases._remove", lambda *_: (_ for _ in ()))
+    monkeypatch.setattr("flaredb.client.core.txn.read_leases.RENEWING_USES_PER_S_MIN", 0)
     with Cluster(stores=1, split_keys=split_keys(layout, SCALE)) as cluster, flaredb.open(cluster.url) as db:
         shop = FlareShop(db, layout, SCALE)
         shop.load()
         for kind, most in REQUESTS[layout].items():
-            tries = 100 if kind == "new_order" else 5  # until the orders come fast enough for the leaders' leases
+            tries = 300 if kind == "new_order" else 20  # until the client has leases
             assert any(requests_of(kind, seed) <= most for seed in range(tries)), (kind, sent)

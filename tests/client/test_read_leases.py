@@ -6,7 +6,7 @@ import pytest
 
 from flaredb.client.core.steps import AskTxnStore
 from flaredb.client.core.txn.old_locks import finish_old_locks
-from flaredb.client.core.txn.read_leases import RENEWAL_MS
+from flaredb.client.core.txn.read_leases import WINDOW_MS
 from flaredb.client.core.txn.single_calls import repeated
 from flaredb.client.txn.participation import Participation
 from flaredb.errors import ConflictError
@@ -66,7 +66,7 @@ def client():
 
 @pytest.fixture
 def holder(client):
-    keep_busy(client, RENEWAL_MS + 100)
+    keep_busy(client, LEASE_MS + 100)
     assert [lock.key for lock in client.locks()] == [KEY]
     return client
 
@@ -84,13 +84,13 @@ def test_a_commit_under_a_lease_does_not_read_the_key(holder, how, expected):
 
 
 def test_the_region_of_the_key_gets_requests_by_time_and_not_by_commits(holder):
-    sent = keep_busy(holder, 5 * RENEWAL_MS, pause_ms=5, keys=[b"row"])
-    assert sent.count("ConditionalWrite") == RENEWAL_MS
-    assert sent.count("LockRange") == sent.count("KvGet") == 5
+    sent = keep_busy(holder, 4 * LEASE_MS, pause_ms=5, keys=[b"row"])
+    assert sent.count("ConditionalWrite") == 4 * LEASE_MS // 5
+    assert 4 <= sent.count("LockRange") == sent.count("KvGet") / 2 <= 6
     assert len(holder.locks()) <= 2
 
 
-@pytest.mark.parametrize("how", [{"pause_ms": 200}, {"keys": [b"entry"]}], ids=["rare commits", "one region"])
+@pytest.mark.parametrize("how", [{"pause_ms": 900}, {"keys": [b"entry"]}], ids=["rare commits", "one region"])
 def test_a_lease_is_taken_only_where_it_pays(client, how):
     assert "LockRange" not in keep_busy(client, 3 * LEASE_MS, **how)
 
@@ -199,5 +199,5 @@ def test_a_key_at_the_very_end_of_its_region_gets_no_lease(monkeypatch, caplog):
     monkeypatch.setattr("tests.client.stepping.HALVES", (region(1, b"", bound), region(2, bound, b"")))
     client = Stepped()
     client.write({KEY: b"1"})
-    assert "LockRange" not in keep_busy(client, 2 * RENEWAL_MS)
+    assert "LockRange" not in keep_busy(client, WINDOW_MS)
     assert not caplog.records

@@ -8,7 +8,6 @@ import flaredb
 from flaredb import tuples
 from flaredb.client.core.limits import DefaultLimit
 from flaredb.recipes.aio import Cache, Counter, Election, Lock, Queue, RateLimiter, Semaphore
-from flaredb.store.txn.lease_demand import PREWRITES_MIN
 
 HOUR = 3_600
 
@@ -226,10 +225,12 @@ LEASED_BOUNDS = TABLE_BOUNDS[1:]
 
 
 async def busy_pages(db):
-    """The next transaction's prewrite places a lease on its definition."""
+    """Its reads have just taken a lease on the definition."""
     table = await pages(db)
-    for number in range(PREWRITES_MIN - 1):
-        await read_and_insert(table, 60, 10 + number)
+    for _ in range(7):
+        await asyncio.sleep(0.35)
+        await table.count()
+    await asyncio.sleep(0.05)
     return table
 
 
@@ -242,7 +243,7 @@ def read_and_insert(table, timeout, number=9):
 
 
 KINDS |= {
-    "Table.insert under the leader's lease": Kind(busy_pages, read_and_insert, LEASED_BOUNDS),
+    "Table.insert under a lease": Kind(busy_pages, read_and_insert, LEASED_BOUNDS),
     "Table.put_many after a scan": Kind(pages, scan_and_put),
     "Table.insert": Kind(pages, lambda it, t: it.insert(Page(9, "/9"), timeout=t)),
     "Table.insert across regions": Kind(pages, lambda it, t: it.insert(Page(9, "/9"), timeout=t), TABLE_BOUNDS),
@@ -380,5 +381,5 @@ SAMPLE = (
 """Rows that take different ways to their commit."""
 
 SHORTCUTS = ("conditional_writes", "one_phase_commit", "async_commit", "local_latches", "write_lock_waits")
-SHORTCUTS += ("single_gets", "outcome_cache", "read_cache", "prefetched_keys", "store_checks", "prewrite_leases")
+SHORTCUTS += ("single_gets", "outcome_cache", "read_cache", "prefetched_keys", "store_checks", "read_leases")
 """The simulator's switches that change what a client sends for a write."""

@@ -1,56 +1,161 @@
-"""A prewrite carries the check of a busy table's definition, and no change of the table is missed (ADR 93)."""
+"""Readers and writers share leases on a table's definition, and miss no change of it (ADR 93)."""
 
 import asyncio
-from collections import Counter
 from itertools import count
 
 import pytest
 
-from flaredb.errors import ConflictError
+from flaredb.errors import ConflictError, IndexNotReadyError
 from flaredb.sim.workloads.admin import Admin
-from flaredb.store.txn.lease_demand import PREWRITES_MIN
+from flaredb.tuples import pack
+from flaredb.txn.commands import ASKS_LEASE, KvGet, Mutation, Op, Prewrite
+from flaredb.txn.read_leases import OFFER_MS
 from flaredb.txn.rows import encode_key
-from tests.promises.kinds import LEASED_BOUNDS, TABLE_BOUNDS, Page, busy_pages, pages, pages_of, read_and_insert
+from tests.promises.kinds import LEASED_BOUNDS, TABLE_BOUNDS, Page, busy_pages, hit, pages, pages_of
 from tests.promises.rig import Rig, outcome
 from tests.promises.test_reads import listed, sent
+
+DEFINITION = pack(("table", "pages", "definition"))
 
 
 def leases(rig):
     return [span for peer in rig.cluster.stores[0].store.peers.values() if peer.spans for span in peer.spans.protecting]
 
 
-async def write(rig, numbers, times, pause_s):
-    db = await rig.open()
-    table = pages_of(db)
-    for _ in range(times):
-        await read_and_insert(table, 1, next(numbers))
-        assert len(leases(rig)) <= 2
+def of_definition(db):
+    """The number of requests that have named it."""
+    return sum("definition" in repr(command) for command in db.link.sent)
+
+
+def in_transaction(call):
+    return lambda table, number: table._source.run_transaction(lambda txn: call(table.within(txn), number))
+
+
+async def repeat(call, table, numbers, pause_s):
+    for number in numbers:
+        await call(table, number)
         await asyncio.sleep(pause_s)
-    await asyncio.sleep(3)
-    return sent(db)
 
 
-@pytest.mark.parametrize(("clients", "times", "pause_s"), [(1, 100, 0.02), (10, 10, 0.4)])
-def test_writers_save_the_check_together_and_leave_no_lock(clients, times, pause_s):
+CALLS = {
+    "scan": lambda table, _: listed(table.scan()),
+    "page": lambda table, _: table.page(limit=2),
+    "count": lambda table, _: table.count(),
+    "lookup": lambda table, _: table.index("url").get("/1"),
+    "insert": lambda table, number: table.insert(Page(number, f"/{number}")),
+    "update": lambda table, _: table.update(1, hit),
+}
+CALLS |= {f"{name} in a transaction": in_transaction(CALLS[name]) for name in ("lookup", "update")}
+
+
+@pytest.mark.parametrize("name", CALLS)
+def test_a_busy_client_does_not_ask_for_the_definition(name):
+    async def test(rig):
+        table = await pages(db := await rig.open())
+        await repeat(CALLS[name], table, range(10, 19), 0.3)
+        sent(db)
+        await repeat(CALLS[name], table, range(20, 40), 0.01)
+        assert of_definition(db) <= 3
+
+    Rig(bounds=TABLE_BOUNDS).run(test)
+
+
+@pytest.mark.parametrize("name", ["page", "insert"])
+def test_quiet_clients_share_leases_and_leave_no_lock(name):
     async def test(rig):
         await pages(rig.other)
-        numbers = count(10)
-        kinds = sum(await asyncio.gather(*(write(rig, numbers, times, pause_s) for _ in range(clients))), Counter())
-        assert kinds["CheckReads"] + kinds["CheckTxnStatus"] <= 100 + PREWRITES_MIN + 2 * clients
-        assert not kinds["LockRange"]
+        clients = [await rig.open() for _ in range(6)]
+
+        async def work(db, first):
+            await repeat(CALLS[name], table := pages_of(db), range(first, first + 8), 0.4)
+            sent(db)
+            await repeat(CALLS[name], table, range(first + 8, first + 28), 0.15)
+
+        await asyncio.gather(*map(work, clients, count(100, 100)))
+        assert sum(map(of_definition, clients)) < 0.45 * 20 * len(clients)
+        assert sum(sent(db)["LockRange"] for db in clients) <= 20 * 150 / OFFER_MS + 1
+        await asyncio.sleep(3)
         assert not leases(rig)
 
-    Rig(bounds=LEASED_BOUNDS).run(test)
+    Rig(bounds=TABLE_BOUNDS).run(test)
 
 
-def test_a_few_writes_take_no_lease():
+@pytest.mark.parametrize(
+    ("bounds", "pause_s"), [((), 0.3), (TABLE_BOUNDS, 0), (TABLE_BOUNDS, 1)], ids=["one region", "few", "rare"]
+)
+def test_reads_take_no_lease_where_it_would_only_delay_changes(bounds, pause_s):
     async def test(rig):
-        table = await busy_pages(rig.other)
-        assert not leases(rig)
-        await read_and_insert(table, 1)
+        await pages(rig.other)
+        await asyncio.sleep(1)
+        await repeat(CALLS["count"], pages_of(db := await rig.open()), range(9), pause_s)
+        assert not sent(db)["LockRange"]
+
+    Rig(bounds=bounds).run(test)
+
+
+@pytest.mark.parametrize(("wish", "gets"), [(ASKS_LEASE, 1), (0, 9)], ids=["read-only", "store of 0.6"])
+def test_a_client_that_is_offered_no_lease_uses_those_that_it_is_told(wish, gets):
+    async def test(rig):
+        db = await rig.open()
+        db.link.on_send = lambda: isinstance(get := db.link.sent[-1], KvGet) and setattr(get, "lease", wish)
+        await busy_pages(rig.other)
+        await repeat(CALLS["count"], table := pages_of(db), range(9), 0)
+        assert of_definition(db) == gets
+        await repeat(CALLS["count"], table, range(9), 0.3)
+        assert not sent(db)["LockRange"]
+
+    Rig(bounds=TABLE_BOUNDS).run(test)
+
+
+def test_each_snapshot_has_the_definition_of_its_time():
+    async def test(rig):
+        table = await busy_pages(db := await rig.open())
+        async with db.snapshot() as old:
+            assert await table.within(old).count()
+            await rig.other.table("pages", Page, key="id").drop_index("url")
+            for _ in range(9):
+                assert isinstance(await outcome(table.index("url").get("/1")), IndexNotReadyError)
+                assert await table.within(old).index("url").get("/1") == Page(1, "/1")
+                await asyncio.sleep(0.2)
+            assert leases(rig)
+
+    Rig(bounds=TABLE_BOUNDS).run(test)
+
+
+async def leave_lock(db, op):
+    """As a client does that dies before it has prewritten its primary."""
+    core = db.link.core
+
+    def plan():
+        due_ms = core.now_ms() + 1_000
+        prewrite = Prewrite([Mutation(op, DEFINITION)], b"primary", (yield from core.timestamp(due_ms)), 3_000)
+        assert not (yield from core.call_with_retry(DEFINITION, lambda _region: prewrite, due_ms)).errors
+
+    await db.snapshot()._run(plan())
+
+
+def test_a_get_does_not_wait_for_the_definition_that_it_prefetches():
+    async def test(rig):
+        table = await pages(db := await rig.open())
+        await leave_lock(rig.other, Op.DELETE)
+        await table.get(1)
+        sent(db)
+        async with db.transaction() as txn:
+            assert await table.within(txn).get(1) == Page(1, "/1")
+            assert sent(db) == {"KvBatchGet": 1}
+            assert await txn.get(DEFINITION)
+
+    Rig().run(test)
+
+
+def test_the_lock_of_a_dead_client_keeps_leases_out_only_until_it_expires():
+    async def test(rig):
+        table = await pages(rig.other)
+        await leave_lock(rig.other, Op.LOCK)
+        await repeat(CALLS["count"], table, range(15), 0.3)
         assert leases(rig)
 
-    Rig(bounds=LEASED_BOUNDS).run(test)
+    Rig(bounds=TABLE_BOUNDS).run(test)
 
 
 @pytest.mark.parametrize("splits", [False, True])
@@ -80,24 +185,24 @@ def test_an_index_that_is_added_between_prewrite_and_commit_misses_no_row(splits
 
 
 @pytest.mark.parametrize("change", ["build_indexes", "drop"])
-def test_busy_writers_do_not_starve_a_change(change):
+def test_busy_clients_do_not_starve_a_change(change):
     async def test(rig):
         await pages(rig.other)
         numbers, began_s = count(10), rig.now_s
 
-        async def keep_writing():
+        async def keep_calling(call):
             table = pages_of(await rig.open())
             while not changing.done():
-                assert rig.now_s < began_s + 7
-                await outcome(read_and_insert(table, 1, next(numbers)))
-                await asyncio.sleep(0.05)
+                assert rig.now_s < began_s + 5.5
+                await outcome(call(table, next(numbers)))
+                await asyncio.sleep(0.1)
 
         async def change_table():
-            await asyncio.sleep(1)
+            await asyncio.sleep(2.5)
             assert leases(rig)
             await getattr(pages_of(rig.other, hits="hits"), change)()
 
         changing = asyncio.create_task(change_table())
-        await asyncio.gather(changing, *(keep_writing() for _ in range(3)))
+        await asyncio.gather(changing, *(keep_calling(CALLS[name]) for name in ("insert", "count", "page")))
 
     Rig(bounds=LEASED_BOUNDS).run(test)

@@ -3,12 +3,13 @@
 from dataclasses import replace
 
 from flaredb.client.core.txn.attempt import Attempt
+from flaredb.client.core.txn.state import KnownValue
 from flaredb.sim.machines.disk import DiskSpeed
 from flaredb.sim.machines.network import Weather
 from flaredb.sim.options import Workload
-from flaredb.store.txn import hot_keys, leasing
+from flaredb.store.txn import hot_keys
 from flaredb.store.txn.region_txns import RegionTxns
-from flaredb.txn import conditional, decide, prewriting
+from flaredb.txn import conditional, decide, prewriting, reads
 from flaredb.txn.versions import UNKNOWN
 
 from .database_mutants import DATABASE
@@ -23,13 +24,9 @@ def IMPATIENT(options):
 
 
 def TABLES(options):
-    """Only a busy writer takes read leases, so all is fast. It is alone: the lease of another would protect it."""
+    """Only busy clients take read leases, so all is fast."""
     load = Workload(writers=1, once=0, pinned=0, table_writers=1)
     return replace(with_faults()(options), workload=load, weather=Weather(), disk=DiskSpeed())
-
-
-def SHARED_TABLES(options):
-    return replace(TABLES(options), workload=Workload(writers=1, once=0, pinned=0, table_writers=3))
 
 
 CONDITIONAL_MUTANTS = tuple(
@@ -57,20 +54,27 @@ CONDITIONAL_MUTANTS = tuple(
         (
             "a read lease that ends by force",
             (decide, "honouring_leases", lambda operations, *_: operations),
-            "was not the definition",
+            "definition",
             TABLES,
         ),
         ("an insert that checks nothing", (prewriting._Prewriting, "_exists", lambda *_: False), "twice", TABLES),
     ]
 )
 CONDITIONAL_MUTANTS += tuple(
-    Mutant(name, lambda patch=patch: [patch], 30, "was not the definition", SHARED_TABLES, seconds=8, first_seed=seed)
-    for name, patch, seed in [
-        ("a lease for any value", (leasing, "is_certain", lambda *_: True), 7),
+    Mutant(name, lambda patch=patch: [patch], 30, told, TABLES, seconds=8, first_seed=seed)
+    for name, patch, told, seed in [
         (
-            "a prewrite's lease that never ends",
-            (Attempt, "note_assured", lambda attempt, key, ts: attempt.assured_until_ts.update({key: 2 * ts})),
-            2,
+            "a reader's lease that never ends",
+            (KnownValue, "covers", lambda known, ts: known.first_ts <= ts),
+            "read the wrong definition",
+            0,
         ),
+        (
+            "a writer's lease that never ends",
+            (Attempt, "rely_on_lease", lambda attempt, key, _ts: setattr(attempt, "leased", (key,))),
+            "was not the definition",
+            1,
+        ),
+        ("a lease for an old version", (reads, "_lasts", lambda *_: True), "definition", 0),
     ]
 )

@@ -20,7 +20,7 @@ STATE = {
     "replication": "contacts dropped early_messages outbox proposals raft_storage roles syncs",
     "snapshots": "install outgoing",
     "txn": (
-        "contention expiring heartbeats latches lease_demand pd_time pushes read_times region_txns single_gets spans "
+        "contention expiring heartbeats latches pd_time pushes read_times region_txns single_gets spans "
         "safe_point value_budget wait_graph"
     ),
     "watches": "feeds followed gaps history queue range_index spans",

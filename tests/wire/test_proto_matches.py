@@ -44,6 +44,8 @@ SCALARS = {
 
 # Numbers that the protocol no longer uses: older peers would misread a new field with one of them.
 RESERVED = {
+    "kvrpcpb.PrewriteRequest": [(1002, 1002)],
+    "kvrpcpb.PrewriteResponse": [(1005, 1005), (1006, 1006)],
     "kvrpcpb.Context": [(4, 4), (26, 26)],
     "tikvpb.BatchCommandsRequest.Request": [(27, 32), (1000, 1199)],
     "tikvpb.BatchCommandsResponse.Response": [(27, 32)],
@@ -62,6 +64,9 @@ OWN = {
     "kvrpcpb.GetRequest 1001 asks_expiry bool",
     "kvrpcpb.GetRequest 1020 contention bytes",
     "kvrpcpb.LockInfo 1001 holder string",
+    "kvrpcpb.GetRequest 1002 lease uint32",
+    "kvrpcpb.GetResponse 1004 lease_ts uint64",
+    "kvrpcpb.GetResponse 1005 offers_lease bool",
     "kvrpcpb.GetResponse 1001 expires_ms uint64",
     "kvrpcpb.GetResponse 1002 can_expire bool",
     "kvrpcpb.GetResponse 1003 cluster_version string",
@@ -113,13 +118,10 @@ OWN = {
     "pdpb.GetMinTSResponse 1002 gc_safe_point uint64",
     "pdpb.GetMinTSResponse 1003 spare uint32",
     "kvrpcpb.PrewriteRequest 1001 terms bytes",
-    "kvrpcpb.PrewriteRequest 1002 stable bytes",
     "kvrpcpb.PrewriteResponse 1001 result repeated:bytes",
     "kvrpcpb.PrewriteResponse 1002 unchanged bool",
     "kvrpcpb.PrewriteResponse 1003 cancelled bool",
     "kvrpcpb.PrewriteResponse 1004 cluster_version string",
-    "kvrpcpb.PrewriteResponse 1005 leases repeated:uint64",
-    "kvrpcpb.PrewriteResponse 1006 new_lease_ts uint64",
     *(
         f"kvrpcpb.{name}Request 1100 signed_ts bytes"
         for name in (

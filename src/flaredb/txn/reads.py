@@ -27,6 +27,7 @@ from flaredb.txn.commands import (
     COUNT,
     ESTIMATE,
     MAX_TS,
+    WANTS_LEASE,
     CheckReads,
     Isolation,
     KvBatchGet,
@@ -37,6 +38,7 @@ from flaredb.txn.commands import (
     ScanLock,
 )
 from flaredb.txn.estimates import estimate
+from flaredb.txn.read_leases import OFFER_MS, PRIMARY_SUFFIX, UNCHANGED_MS_MIN, is_lease, last_ts_of
 from flaredb.txn.rows import (
     DELETE,
     EXPIRING_HEAD_BYTES,
@@ -174,9 +176,30 @@ def get(command: KvGet, view: View) -> bytes | GetAnswer | None:
     latest = view.get("txn-latest", encoded)
     if latest is None:
         return None
+    if command.lease and _lasts(latest, command.version):
+        return _with_lease(command, view, encoded, latest)
     if latest[0] == PUT and not command.need_commit_ts and int.from_bytes(latest[1:9], "big") <= command.version:
         return latest[HEAD_BYTES:]
     return _get_answer(command, _look_up(command, view, command.key, encoded, latest, False))
+
+
+def _lasts(latest: bytes, ts: int) -> bool:
+    """Whether a read at ``ts`` finds a value that stays until the key's next commit."""
+    return int.from_bytes(latest[1:9], "big") <= ts < MAX_TS and has_value(latest, ts) and not expiry_of(latest)
+
+
+def _with_lease(command: KvGet, view: View, encoded: bytes, latest: bytes) -> bytes | GetAnswer | None:
+    """A lease is placed only on an unlocked key, and keeps new locks out. So no commit of the key is under way."""
+    met = value, commit_ts, _ = _look_up(command, view, command.key, encoded, latest, False)
+    primary = command.key + PRIMARY_SUFFIX  # a leader of 0.6 has latched no other key of its lease's range
+    locks = spans_in(view).protecting.covering(encoded)
+    ts = max((lock.start_ts for lock in locks if is_lease(lock) and lock.primary == primary), default=0)
+    ts = ts if command.version <= last_ts_of(ts) else 0
+    due_ms = max(physical_ms(ts) + OFFER_MS, physical_ms(commit_ts) + UNCHANGED_MS_MIN)
+    offers = command.lease == WANTS_LEASE and physical_ms(command.version) >= due_ms
+    if not (ts or offers) or not isinstance(value, bytes):
+        return _get_answer(command, met)
+    return GetAnswer(value, commit_ts if command.need_commit_ts else 0, lease_ts=ts, offers_lease=offers)
 
 
 def _get_answer(command: KvGet, met: _Met) -> bytes | GetAnswer | None:

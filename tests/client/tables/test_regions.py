@@ -34,7 +34,7 @@ CUTS = ["hex:" + encode_memcomparable(pack(("table", "issues", part))).hex() for
 
 @pytest.mark.parametrize("release", nightly_after(3, [None, "0.6.0", "0.4.0", "0.5.0"]))
 def test_indexes_are_built_beside_writers_that_hold_leases(release, tmp_path, monkeypatch):
-    monkeypatch.setattr(read_leases, "COMMITS_PER_S_MIN", 0)
+    monkeypatch.setattr(read_leases, "USES_PER_S_MIN", 0)
     environment = os.environ | (environment_of(RELEASES[release], tmp_path) if release else {})
     numbers, is_over = count(), Event()
 
@@ -72,7 +72,7 @@ def test_indexes_are_built_beside_writers_that_hold_leases(release, tmp_path, mo
 
 
 def test_a_write_after_a_restore_follows_the_restored_definition(tmp_path, monkeypatch):
-    monkeypatch.setattr(read_leases, "COMMITS_PER_S_MIN", 0)
+    monkeypatch.setattr(read_leases, "USES_PER_S_MIN", 0)
     storage, numbers = open_storage(str(tmp_path)), count(1)
 
     async def with_pd(call, *arguments):

@@ -238,6 +238,7 @@ class Layout:
         self.stem = prefix + pack(("table", name))
         self.definition = self.below("definition")
         self.rows = self.below("row")
+        self.rows_end = self.rows + b"\xff"
 
     def below(self, *parts: Any) -> bytes:
         """The stored key that has these parts after the table's name."""

@@ -100,6 +100,7 @@ class Query(Generic[R]):
         with self._moment(timeout) as reader:
             # A transaction would depend on a wrong range too.
             if isinstance(reader, Snapshot) and self._index is not None and (assumed := self._assumed_range(wanted)):
+                self._allow_lease(reader)
                 with suppress(_IndexReplacedError, ValueError):  # the cursor may belong to a newer index
                     page = read(*assumed, is_assumed=True)
             first_rows = limit + 1 if after is None and type(limit) is int else 0
@@ -140,6 +141,10 @@ class Query(Generic[R]):
         finally:
             snapshot._operations.abandon()
 
+    def _allow_lease(self, reader: Reader) -> None:
+        layout = self._declared.layout
+        reader._operations.core.note_stable(layout.definition, layout.rows_end)
+
     def _assumed_range(self, wanted: Bounds) -> tuple[StoredIndex | None, bytes, bytes] | None:
         """What ``_range`` returns if the definition is as it was last seen."""
         known, layout, index = self._declared.confirmed, self._declared.layout, None
@@ -160,6 +165,7 @@ class Query(Generic[R]):
     ) -> tuple[StoredIndex | None, bytes, bytes]:
         """``reverse``, ``limit``: of the scan that follows. A transaction fetches a page with the definition."""
         layout = self._declared.layout
+        self._allow_lease(reader)
         will_scan = limit is None or (type(limit) is int and limit > 0)
         if will_scan and not isinstance(reader, Snapshot) and (assumed := self._assumed_range(wanted)):
             operations, scan = reader._operations.for_call(None, timeout), (assumed[1:], reverse, limit)

@@ -108,7 +108,11 @@ class Guard:
         """True if the request goes to the store, perhaps changed. Otherwise it is answered here."""
         asked = request.command
         command = _inner(asked)
-        if type(command) is KvGet and command.key.startswith(access.readable.all) and not command.contention:
+        if (
+            type(command) is KvGet
+            and command.key.startswith(access.readable.all)
+            and not (command.contention or command.lease)
+        ):
             request.token = (self, (request.token, asked, caller, access, None))
             return True
         if type(command) in (CheckTxnStatus, Cleanup):

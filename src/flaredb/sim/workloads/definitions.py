@@ -1,6 +1,6 @@
-"""Clients that insert rows as a table does: across regions, and only under the definition that they have seen.
+"""Clients that use a table: they read its definition, and insert rows across regions only under the one they have seen.
 
-They are busy enough for read leases (ADR 93). Another client changes the definition, and ends their locks by force.
+They share read leases (ADR 93). Another client changes the definition, and ends their locks by force.
 """
 
 from __future__ import annotations
@@ -11,10 +11,11 @@ from typing import TYPE_CHECKING, Any
 from flaredb.client.core.errors import ClientError
 from flaredb.client.core.limits import prefix_end
 from flaredb.client.core.steps import Plan, Wait
-from flaredb.client.core.txn import single_calls
+from flaredb.client.core.txn import reads, single_calls
 from flaredb.client.core.txn.old_locks import finish_all
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.regions import TxnCore, ask_first_region
+from flaredb.client.core.txn.view import ReadView
 from flaredb.client.txn.participation import Participation
 from flaredb.sim.machines.txn_driver import TxnDriver
 from flaredb.sim.world import MS, Violation
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
 DEFINITION = b"d/table/definition"
 ENTRIES, ROWS = b"d/table/entry/", b"x/table/row/"
 WRITE_PAUSE_MS_MAX = 40
+READ_PAUSE_MS_MAX = 200
 CHANGE_PAUSE_MS_MAX = 2_000
 SLOW_MS_MAX = 1_500
 
@@ -33,18 +35,20 @@ Client = tuple[TxnCore, TxnDriver]
 
 
 class Definitions:
-    """Runs the clients until the faults end, and checks the commits whose timestamps are known."""
+    """Runs the clients until the faults end, and checks the reads and the commits whose timestamps are known."""
 
     def __init__(self, cluster: SimCluster, connect: Callable[[str], Client]) -> None:
         self._cluster, self._world, self._connect = cluster, cluster.world, connect
         self._rng = cluster.world.rng("definitions")
         self._calls = 0
         self._reads_more = cluster.world.rng("definitions/reads").random() < 0.5
-        """Most commits check another key too, and so rely on the leader's leases instead of their own."""
+        """Most commits check another key too, and so have two phases."""
         self._changed_at: dict[int, int] = {}
         """The commit timestamp of each version of the definition."""
         self._inserts: list[tuple[int, int, int]] = []
         """The row, the version that it has followed, and its commit timestamp."""
+        self._reads: list[tuple[int, int]] = []
+        """The version that a snapshot has seen, and its timestamp."""
 
     def start(self) -> None:
         """Start the clients."""
@@ -54,17 +58,24 @@ class Definitions:
                 self._stall_timestamps(client[0])
             self._repeat(client, self._insert, WRITE_PAUSE_MS_MAX)
         if self._cluster.options.workload.table_writers:
+            self._repeat(self._connect("table-reader"), self._read, READ_PAUSE_MS_MAX)
             self._repeat(self._connect("table-change"), self._change, CHANGE_PAUSE_MS_MAX)
 
     def check(self) -> None:
         """Errors: Violation."""
+        for version, ts in () if self._cluster.drift.missed_us else self._reads:
+            if not self._held(version, ts):
+                raise Violation(f"table: a snapshot at {ts} has read the wrong definition, version {version}")
         rows: set[int] = set()
         for row, version, ts in () if self._cluster.drift.missed_us else self._inserts:
             if row in rows:
                 raise Violation(f"table: row {row} was inserted twice")
             rows.add(row)
-            if not self._changed_at.get(version, 0) <= ts < self._changed_at.get(version + 1, ts + 1):
+            if not self._held(version, ts):
                 raise Violation(f"table: row {row} committed at {ts}, when version {version} was not the definition")
+
+    def _held(self, version: int, ts: int) -> bool:
+        return self._changed_at.get(version, 0) <= ts < self._changed_at.get(version + 1, ts + 1)
 
     def _stall_timestamps(self, core: TxnCore) -> None:
         """Let some commits take their timestamp long after their prewrites."""
@@ -85,6 +96,13 @@ class Definitions:
 
         if not self._cluster.is_healing:
             client[1].start(call(client[0]), ended)
+
+    def _read(self, core: TxnCore) -> Plan[None]:
+        """Read now, or at the time of an earlier read."""
+        core.note_stable(DEFINITION, ROWS)
+        deadline_ms, is_old = core.now_ms() + core.options.timeout_ms, self._reads and self._rng.random() < 0.3
+        ts = self._rng.choice(self._reads[-20:])[1] if is_old else (yield from core.timestamp(deadline_ms))
+        self._reads.append((int((yield from reads.get(core, ReadView(ts), DEFINITION, deadline_ms)) or 0), ts))
 
     def _insert(self, core: TxnCore) -> Plan[None]:
         rng, txn = self._rng, TxnOperations(core, False, None)

@@ -21,6 +21,7 @@ from flaredb.store.config import BUSY_BACKOFF_MS, StoreConfig
 from flaredb.store.expiry.rows import is_expired, read_ttl
 from flaredb.store.messages import Note, PurgeRange
 from flaredb.store.reads.empty_ranges import EmptyRanges
+from flaredb.store.reads.lease_offers import LeaseOffers
 from flaredb.store.reads.slices import DELETED_MAX, GET_BYTES, ROOM_LOOK_MS, SLICE_BYTES, STEP_BYTES, ReadJob, clip
 from flaredb.store.replicas.peer import Peer
 from flaredb.txn.answers import GetAnswer, Locked, PairsAnswer
@@ -57,6 +58,7 @@ class ReadExecutor:
         "_jobs_wait",
         "_large_bytes",
         "_late",
+        "_lease_offers",
         "_left_bytes",
         "_next_look_ms",
         "_now_ms",
@@ -109,6 +111,7 @@ class ReadExecutor:
         self._purged: dict[tuple[RegionId, int], list[Request]] = {}
         """Scans that wait until deleted rows are purged, by region and column family."""
         self._empty_ranges = empty_ranges
+        self._lease_offers = LeaseOffers()
         self.held_bytes = 0
         self.may_have_expired: list[tuple[Request, Any, int]] = []
         """Reads at MAX_TS with values that expire, their answers, and the earliest expiry. The caller answers them."""
@@ -177,6 +180,8 @@ class ReadExecutor:
 
     def _get_version(self, peer: Peer, request: Request, command: KvGet) -> None:
         answer = get(command, self._engine if peer.spans is None else for_readers(self._engine, peer.spans, command))
+        if type(answer) is GetAnswer and answer.offers_lease:
+            answer.offers_lease = self._lease_offers.make(command.key, self._now_ms)
         value = answer.value if isinstance(answer, GetAnswer) else answer
         size_bytes = len(command.key) + len(value or b"")
         peer.stats.traffic.keys_read += 1

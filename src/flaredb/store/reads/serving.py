@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from flaredb.engine.base import BadBlock
 from flaredb.model.commands import Request, TxnRead
 from flaredb.model.errors import RegionError
+from flaredb.model.features import Feature
 from flaredb.model.ids import RegionId
 from flaredb.model.watch import Watch
 from flaredb.store.admission import admit, await_clock, await_timestamp
@@ -21,7 +22,7 @@ from flaredb.store.txn.single_gets import refuse_get
 from flaredb.store.txn.waiting import end_read_wait, read_waits
 from flaredb.store.watches.commits import meet_gaps, run_commits, tend_feeds
 from flaredb.store.watches.watching import run_watch
-from flaredb.txn.commands import MAX_TS, Isolation, KvGet, ReadCommand, ScanLock
+from flaredb.txn.commands import ASKS_LEASE, MAX_TS, Isolation, KvGet, ReadCommand, ScanLock
 from flaredb.txn.commits import AwaitCommits, ReadCommits
 from flaredb.txn.decide import ts_read
 from flaredb.txn.reads import refuse_old
@@ -117,6 +118,9 @@ def _run(store: StoreState, executor: ReadExecutor, peer: Peer, request: Request
                 store.expiring.set_present(command)
                 if type(command.command) is KvGet and not _may_get(store, peer, request, command.command):
                     return
+            elif type(command.command) is KvGet and command.command.lease:
+                if store.space.is_full or not store.features.has(Feature.CONDITIONAL_WRITES):
+                    command.command.lease = ASKS_LEASE  # reads must not use up the reserve, and 0.4 ends leases early
             if peer.txns is not None and peer.txns.bars(request):
                 return
             if isinstance(command.command, _OF_WATCHES):

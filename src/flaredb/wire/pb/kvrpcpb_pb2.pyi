@@ -770,13 +770,14 @@ class LockInfo(_message.Message):
     def __init__(self, primary_lock: _Optional[bytes] = ..., lock_version: _Optional[int] = ..., key: _Optional[bytes] = ..., lock_ttl: _Optional[int] = ..., txn_size: _Optional[int] = ..., lock_type: _Optional[_Union[Op, str]] = ..., lock_for_update_ts: _Optional[int] = ..., use_async_commit: bool = ..., min_commit_ts: _Optional[int] = ..., secondaries: _Optional[_Iterable[bytes]] = ..., duration_to_last_update_ms: _Optional[int] = ..., shared_lock_infos: _Optional[_Iterable[_Union[LockInfo, _Mapping]]] = ..., is_txn_file: bool = ..., holder: _Optional[str] = ...) -> None: ...
 
 class GetRequest(_message.Message):
-    __slots__ = ("context", "key", "version", "need_commit_ts", "asks_expiry", "contention", "signed_ts")
+    __slots__ = ("context", "key", "version", "need_commit_ts", "asks_expiry", "contention", "lease", "signed_ts")
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     NEED_COMMIT_TS_FIELD_NUMBER: _ClassVar[int]
     ASKS_EXPIRY_FIELD_NUMBER: _ClassVar[int]
     CONTENTION_FIELD_NUMBER: _ClassVar[int]
+    LEASE_FIELD_NUMBER: _ClassVar[int]
     SIGNED_TS_FIELD_NUMBER: _ClassVar[int]
     context: Context
     key: bytes
@@ -784,11 +785,12 @@ class GetRequest(_message.Message):
     need_commit_ts: bool
     asks_expiry: bool
     contention: bytes
+    lease: int
     signed_ts: bytes
-    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., key: _Optional[bytes] = ..., version: _Optional[int] = ..., need_commit_ts: bool = ..., asks_expiry: bool = ..., contention: _Optional[bytes] = ..., signed_ts: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., key: _Optional[bytes] = ..., version: _Optional[int] = ..., need_commit_ts: bool = ..., asks_expiry: bool = ..., contention: _Optional[bytes] = ..., lease: _Optional[int] = ..., signed_ts: _Optional[bytes] = ...) -> None: ...
 
 class GetResponse(_message.Message):
-    __slots__ = ("region_error", "error", "value", "not_found", "commit_ts", "expires_ms", "can_expire", "cluster_version")
+    __slots__ = ("region_error", "error", "value", "not_found", "commit_ts", "expires_ms", "can_expire", "cluster_version", "lease_ts", "offers_lease")
     REGION_ERROR_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
@@ -797,6 +799,8 @@ class GetResponse(_message.Message):
     EXPIRES_MS_FIELD_NUMBER: _ClassVar[int]
     CAN_EXPIRE_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_VERSION_FIELD_NUMBER: _ClassVar[int]
+    LEASE_TS_FIELD_NUMBER: _ClassVar[int]
+    OFFERS_LEASE_FIELD_NUMBER: _ClassVar[int]
     region_error: _errorpb_pb2.Error
     error: KeyError
     value: bytes
@@ -805,7 +809,9 @@ class GetResponse(_message.Message):
     expires_ms: int
     can_expire: bool
     cluster_version: str
-    def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., error: _Optional[_Union[KeyError, _Mapping]] = ..., value: _Optional[bytes] = ..., not_found: bool = ..., commit_ts: _Optional[int] = ..., expires_ms: _Optional[int] = ..., can_expire: bool = ..., cluster_version: _Optional[str] = ...) -> None: ...
+    lease_ts: int
+    offers_lease: bool
+    def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., error: _Optional[_Union[KeyError, _Mapping]] = ..., value: _Optional[bytes] = ..., not_found: bool = ..., commit_ts: _Optional[int] = ..., expires_ms: _Optional[int] = ..., can_expire: bool = ..., cluster_version: _Optional[str] = ..., lease_ts: _Optional[int] = ..., offers_lease: bool = ...) -> None: ...
 
 class ScanRequest(_message.Message):
     __slots__ = ("context", "start_key", "limit", "version", "key_only", "reverse", "end_key", "sample_step", "tally", "left_out", "may_stop", "page_bytes", "extra_key", "checks", "signed_ts")
@@ -912,7 +918,7 @@ class ForUpdateTSConstraint(_message.Message):
     def __init__(self, index: _Optional[int] = ..., expected_for_update_ts: _Optional[int] = ...) -> None: ...
 
 class PrewriteRequest(_message.Message):
-    __slots__ = ("context", "mutations", "primary_lock", "start_version", "lock_ttl", "skip_constraint_check", "pessimistic_actions", "txn_size", "for_update_ts", "min_commit_ts", "use_async_commit", "secondaries", "try_one_pc", "max_commit_ts", "assertion_level", "for_update_ts_constraints", "terms", "stable", "signed_ts")
+    __slots__ = ("context", "mutations", "primary_lock", "start_version", "lock_ttl", "skip_constraint_check", "pessimistic_actions", "txn_size", "for_update_ts", "min_commit_ts", "use_async_commit", "secondaries", "try_one_pc", "max_commit_ts", "assertion_level", "for_update_ts_constraints", "terms", "signed_ts")
     class PessimisticAction(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         SKIP_PESSIMISTIC_CHECK: _ClassVar[PrewriteRequest.PessimisticAction]
@@ -938,7 +944,6 @@ class PrewriteRequest(_message.Message):
     ASSERTION_LEVEL_FIELD_NUMBER: _ClassVar[int]
     FOR_UPDATE_TS_CONSTRAINTS_FIELD_NUMBER: _ClassVar[int]
     TERMS_FIELD_NUMBER: _ClassVar[int]
-    STABLE_FIELD_NUMBER: _ClassVar[int]
     SIGNED_TS_FIELD_NUMBER: _ClassVar[int]
     context: Context
     mutations: _containers.RepeatedCompositeFieldContainer[Mutation]
@@ -957,12 +962,11 @@ class PrewriteRequest(_message.Message):
     assertion_level: AssertionLevel
     for_update_ts_constraints: _containers.RepeatedCompositeFieldContainer[ForUpdateTSConstraint]
     terms: bytes
-    stable: bytes
     signed_ts: bytes
-    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., mutations: _Optional[_Iterable[_Union[Mutation, _Mapping]]] = ..., primary_lock: _Optional[bytes] = ..., start_version: _Optional[int] = ..., lock_ttl: _Optional[int] = ..., skip_constraint_check: bool = ..., pessimistic_actions: _Optional[_Iterable[_Union[PrewriteRequest.PessimisticAction, str]]] = ..., txn_size: _Optional[int] = ..., for_update_ts: _Optional[int] = ..., min_commit_ts: _Optional[int] = ..., use_async_commit: bool = ..., secondaries: _Optional[_Iterable[bytes]] = ..., try_one_pc: bool = ..., max_commit_ts: _Optional[int] = ..., assertion_level: _Optional[_Union[AssertionLevel, str]] = ..., for_update_ts_constraints: _Optional[_Iterable[_Union[ForUpdateTSConstraint, _Mapping]]] = ..., terms: _Optional[bytes] = ..., stable: _Optional[bytes] = ..., signed_ts: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., mutations: _Optional[_Iterable[_Union[Mutation, _Mapping]]] = ..., primary_lock: _Optional[bytes] = ..., start_version: _Optional[int] = ..., lock_ttl: _Optional[int] = ..., skip_constraint_check: bool = ..., pessimistic_actions: _Optional[_Iterable[_Union[PrewriteRequest.PessimisticAction, str]]] = ..., txn_size: _Optional[int] = ..., for_update_ts: _Optional[int] = ..., min_commit_ts: _Optional[int] = ..., use_async_commit: bool = ..., secondaries: _Optional[_Iterable[bytes]] = ..., try_one_pc: bool = ..., max_commit_ts: _Optional[int] = ..., assertion_level: _Optional[_Union[AssertionLevel, str]] = ..., for_update_ts_constraints: _Optional[_Iterable[_Union[ForUpdateTSConstraint, _Mapping]]] = ..., terms: _Optional[bytes] = ..., signed_ts: _Optional[bytes] = ...) -> None: ...
 
 class PrewriteResponse(_message.Message):
-    __slots__ = ("region_error", "errors", "min_commit_ts", "one_pc_commit_ts", "result", "unchanged", "cancelled", "cluster_version", "leases", "new_lease_ts")
+    __slots__ = ("region_error", "errors", "min_commit_ts", "one_pc_commit_ts", "result", "unchanged", "cancelled", "cluster_version")
     REGION_ERROR_FIELD_NUMBER: _ClassVar[int]
     ERRORS_FIELD_NUMBER: _ClassVar[int]
     MIN_COMMIT_TS_FIELD_NUMBER: _ClassVar[int]
@@ -971,8 +975,6 @@ class PrewriteResponse(_message.Message):
     UNCHANGED_FIELD_NUMBER: _ClassVar[int]
     CANCELLED_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_VERSION_FIELD_NUMBER: _ClassVar[int]
-    LEASES_FIELD_NUMBER: _ClassVar[int]
-    NEW_LEASE_TS_FIELD_NUMBER: _ClassVar[int]
     region_error: _errorpb_pb2.Error
     errors: _containers.RepeatedCompositeFieldContainer[KeyError]
     min_commit_ts: int
@@ -981,9 +983,7 @@ class PrewriteResponse(_message.Message):
     unchanged: bool
     cancelled: bool
     cluster_version: str
-    leases: _containers.RepeatedScalarFieldContainer[int]
-    new_lease_ts: int
-    def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., errors: _Optional[_Iterable[_Union[KeyError, _Mapping]]] = ..., min_commit_ts: _Optional[int] = ..., one_pc_commit_ts: _Optional[int] = ..., result: _Optional[_Iterable[bytes]] = ..., unchanged: bool = ..., cancelled: bool = ..., cluster_version: _Optional[str] = ..., leases: _Optional[_Iterable[int]] = ..., new_lease_ts: _Optional[int] = ...) -> None: ...
+    def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., errors: _Optional[_Iterable[_Union[KeyError, _Mapping]]] = ..., min_commit_ts: _Optional[int] = ..., one_pc_commit_ts: _Optional[int] = ..., result: _Optional[_Iterable[bytes]] = ..., unchanged: bool = ..., cancelled: bool = ..., cluster_version: _Optional[str] = ...) -> None: ...
 
 class CommitRequest(_message.Message):
     __slots__ = ("context", "start_version", "keys", "commit_version", "commit_role", "primary_key", "use_async_commit", "signed_ts")

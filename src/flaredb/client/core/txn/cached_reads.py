@@ -46,13 +46,15 @@ def get_many(
                 expiries[key] = expires_ms
     wanted, cache.wanted = cache.wanted, None
     if missing:
-        ahead = [wanted] if wanted is not None and _can_join(core, cache, view, wanted, min(missing)) else []
+        ahead = []
+        if wanted is not None and wanted not in missing and _can_join(core, cache, view, wanted, min(missing)):
+            ahead, view = [wanted], ReadView(view.ts, view.seen, expiries, optional_key=wanted)
         fetched = yield from reads.get_many(core, view, missing + ahead, deadline)
         for key in missing:
             value = found[key] = fetched.get(key)
             cache.add(key, value, expiries.get(key, 0))
-        for key in ahead:
-            cache.add(key, fetched.get(key), expiries.get(key, 0))
+        for key in fetched.keys() & ahead:
+            cache.add(key, fetched[key], expiries.get(key, 0))
     return found
 
 

@@ -54,17 +54,20 @@ OWN_PAGE_ROWS = 256
 """A page has up to so many rows more than were fetched for it."""
 
 
-def get(
-    core: TxnCore, view: ReadView, key: bytes, deadline_ms: int, uses_lease: bool = True, extended: bool = False
-) -> Plan[bytes | None]:
+def get(core: TxnCore, view: ReadView, key: bytes, deadline_ms: int, extended: bool = False) -> Plan[bytes | None]:
     """Read a value."""
-    if core.read_leases and uses_lease and (known := leased(core, key, view.ts)) is not None:
-        return known.value
+    lease = asked_ms = 0
+    if key in core.stable_keys or key in core.read_leases:
+        from flaredb.client.core.txn import read_leases  # here, because only tables need it
+
+        lease, asked_ms = (yield from read_leases.note_read(core, key, view.ts)), core.now_ms()
+        if (known := leased(core, key, view.ts)) is not None:
+            return known.value
     seen = view.seen
     waits: LockWait | None = None
 
     def make(_region: Region) -> KvGet:
-        return KvGet(key, view.ts, frozenset(seen.resolved), frozenset(seen.committed))
+        return KvGet(key, view.ts, frozenset(seen.resolved), frozenset(seen.committed), lease=lease)
 
     while True:
         read = core.call_with_retry(key, make, deadline_ms, extended=extended)
@@ -73,6 +76,8 @@ def get(
             return answer
         if answer.error is None:
             view.expiries[key] = answer.expires_ms
+            if lease:
+                yield from read_leases.learn(core, key, view.ts, answer, asked_ms)
             return answer.value
         if not isinstance(answer.error, Locked):
             raise error_of(answer.error, key)
@@ -91,6 +96,9 @@ def get_many(
         return {}
     for key in [key for key in keys if key in core.read_leases] if core.read_leases else ():
         if (known := leased(core, key, view.ts)) is not None:
+            from flaredb.client.core.txn import read_leases  # here, because only tables need it
+
+            yield from read_leases.note_read(core, key, view.ts)
             others = yield from get_many(core, view, [each for each in keys if each != key], deadline, enough_bytes)
             return others | {key: known.value}
     due = Deadline(core.now_ms, deadline - core.now_ms(), True) if isinstance(deadline, int) else deadline
@@ -144,6 +152,8 @@ def _get_part(
 ) -> Plan[None]:
     """Add the pairs of one region to ``found``. ``at_once``: how many such plans share the read window."""
     extended = deadline.follows_progress
+    if keys == [view.optional_key]:
+        return
     if len(keys) == 1 and not enough_bytes:  # a get costs the store half of what a batch of one costs
         if (value := (yield from get(core, view, keys[0], deadline.ms, extended=extended))) is not None:
             found[keys[0]] = value
@@ -164,6 +174,8 @@ def _get_part(
         read = ask_region(core, [(asked[0],), (asked[-1],)], make, deadline.ms, extended=extended)
         answer = yield from waits.blaming(read)
         pairs, locks = sorted_out(answer, asked[0])
+        if locks and answer.error is None:
+            locks = [lock for lock in locks if lock.key != view.optional_key]
         found.update(pairs)
         view.expiries.update(answer.expiries)
         size_bytes, count = size_of_rows(pairs), count * GROWTH

@@ -26,6 +26,8 @@ from flaredb.model.timestamps import NO_OFFSET, Offset
 FINISHED_MAX = 2_048
 """Most transactions whose outcome the client remembers."""
 
+STABLE_KEYS_MAX = 1_024
+
 Items = Sequence[tuple[bytes, ...]]
 """Tuples whose first element is the key, in ascending order."""
 
@@ -57,6 +59,8 @@ class TxnCore(Core):
 
         self.read_leases: dict[bytes, ReadLease] = {}
         """By key: see read_leases.py."""
+        self.stable_keys: dict[bytes, bytes] = {}
+        """See note_stable."""
 
         self.next_probe_ms = 0
         """When a single call may ask again for the ``features``."""
@@ -94,6 +98,15 @@ class TxnCore(Core):
     def learn(self, found: list[RegionRoute]) -> None:
         """Put regions into the cache. Leave out those that hold no key of a transaction."""
         super().learn([plain for route in found if (plain := _in_plain_keys(route)) is not None])
+
+    def note_stable(self, key: bytes, last: bytes) -> None:
+        """Say that a key rarely changes, and is read whenever the keys up to ``last`` are. Safe in any thread.
+
+        If these span regions, frequent reads of the key take leases.
+        """
+        if len(self.stable_keys) >= STABLE_KEYS_MAX:
+            self.stable_keys.clear()
+        self.stable_keys[key] = last
 
     def regions_at_once(self) -> int:
         """How many regions a count or a scan asks together. Their requests are smaller than those of a batch."""

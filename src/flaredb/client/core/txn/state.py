@@ -72,12 +72,16 @@ class KnownValue(Struct, frozen=True):
 
 
 class ReadLease(Struct):
-    """A client's lease on one key, and how much it is needed (read_leases.py)."""
+    """What a client knows of the leases on one key, and how much it needs them (read_leases.py)."""
 
     counted_from_ms: int
-    commits: int = 0
-    asked_ts: int = 0
-    """The ``start_ts`` of the newest lock that it has asked for or heard of."""
+    uses: int = 0
+    uses_per_s: float = 0
+    """0 while it is unknown, or if the key cannot be leased."""
+    renews_ms: int = 0
+    """When to ask for the next lease."""
+    taken_ts: int = 0
+    """The ``start_ts`` of the last one that this client has taken."""
 
     known: KnownValue | None = None
 

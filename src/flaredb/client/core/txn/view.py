@@ -52,3 +52,5 @@ class ReadView:
     """Key -> Unix time in milliseconds, of the values that gets have found and that expire."""
     replaced: ReplacedRanges | None = None
     """None until a scan has met rows that the transaction's own replace."""
+    optional_key: bytes | None = None
+    """A batch of gets leaves this key out if it is locked, or would need a request of its own."""
