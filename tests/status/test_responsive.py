@@ -6,7 +6,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from flaredb.model.pd_errors import NO_LEADER
+from flaredb.model.pd_errors import LEADERLESS, NO_LEADER
 from flaredb.status import responsive
 from flaredb.status.pd_http import Pd, PdRefused, PdUnreachable
 from tests.patience import HANG_S
@@ -21,6 +21,8 @@ class Member(BaseHTTPRequestHandler):
             return
         refusal = "" if self.path.endswith("/ping") else self.server.refusal
         self.send_response(503 if refusal else 200)
+        if self.server.is_leaderless:
+            self.send_header(LEADERLESS, "1")
         self.end_headers()
         self.wfile.write(refusal.encode() or b'"done"')
 
@@ -34,7 +36,7 @@ def members(monkeypatch):
         servers = [stack.enter_context(ThreadingHTTPServer(("127.0.0.1", 0), Member)) for _ in range(2)]
         for server in servers:
             server.asked, server.freezes_after, server.ended = [], float("inf"), threading.Event()
-            server.refusal = ""
+            server.refusal, server.is_leaderless = "", False
             threading.Thread(target=server.serve_forever, args=(0.01,)).start()
             stack.callback(server.shutdown)
             stack.callback(server.ended.set)
@@ -46,6 +48,15 @@ def test_an_order_is_not_sent_to_a_frozen_member(members):
     first.freezes_after = 0
     assert pd.post("/operators") == "done"
     assert "POST" not in first.asked
+
+
+@pytest.mark.parametrize("both", [False, True])
+def test_a_member_that_knows_the_leader_is_preferred(members, monkeypatch, both):
+    monkeypatch.setattr(responsive, "STAGGER_S", HANG_S)
+    pd, first, second = members
+    first.is_leaderless, second.is_leaderless = True, both
+    assert pd.post("/operators") == "done"
+    assert ("POST" in first.asked) == both
 
 
 def test_an_order_whose_member_freezes_is_reported_and_not_repeated(members):

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from flaredb.model.errors import FlareDBError
 
+LEADERLESS = "PD-Leaderless"
+"""Header of the response to an HTTP ping, from a member that knows no leader."""
+
 NO_LEADER = "PD has no leader now: try again, and look at the other members"
 """Body of the HTTP 503 for a request that was not carried out. Other versions compare this text."""
 

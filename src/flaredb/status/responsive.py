@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 
 from flaredb.model.address import Address
+from flaredb.model.pd_errors import LEADERLESS
 from flaredb.security.dialling import http_connection
 from flaredb.security.tls import Tls
 
@@ -24,18 +25,25 @@ PATIENCE_S = 2.5
 
 
 def responsive_first(places: list[Address], ping_path: str, tls: Tls) -> list[Address]:
-    """The addresses, from the first that responds to a ping in time. Unchanged if none does, or there is no choice."""
+    """The addresses, from the first that responds to a ping in time. Unchanged if none does, or there is no choice.
+
+    A member that knows no leader may be cut off from it, so the others are asked too.
+    """
     if len(places) == 1:
         return places
     outcomes: queue.SimpleQueue[int | None] = queue.SimpleQueue()
+    leaderless: list[int] = []
 
     def ping(number: int) -> None:
         responder = None
         try:
             with suppress(OSError, http.client.HTTPException), closing(connections[number]) as connection:
                 connection.request("GET", ping_path, headers={"Connection": "close"})
-                connection.getresponse().close()
-                responder = number
+                with connection.getresponse() as response:
+                    if response.getheader(LEADERLESS):
+                        leaderless.append(number)
+                    else:
+                        responder = number
         finally:
             outcomes.put(responder)
 
@@ -45,18 +53,22 @@ def responsive_first(places: list[Address], ping_path: str, tls: Tls) -> list[Ad
         if begun < len(places):
             threading.Thread(target=ping, args=(begun,), name="flaredb-ping", daemon=True).start()
             begun += 1
-        with suppress(queue.Empty):
+        try:
             if (first := outcomes.get(timeout=STAGGER_S)) is not None:
                 return places[first:] + places[:first]
             failed += 1
-    return places
+        except queue.Empty:
+            if leaderless and begun == len(places):
+                break
+    first = min(leaderless, default=0)
+    return places[first:] + places[:first]
 
 
 @contextmanager
 def unless_frozen(
     connected: socket.socket, place: Address, places: list[Address], ping_path: str, tls: Tls
 ) -> Iterator[None]:
-    """Break the connection to ``place`` if it stops responding to pings during the block, while another member does."""
+    """Break the connection to ``place`` if pings during the block find it frozen or cut off, and another member not."""
     ordered = [place, *(other for other in places if other != place)]
     is_over = threading.Event()
 

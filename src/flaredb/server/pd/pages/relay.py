@@ -11,7 +11,7 @@ from urllib.parse import quote
 import aiohttp
 from aiohttp import web
 
-from flaredb.model.pd_errors import NO_LEADER
+from flaredb.model.pd_errors import LEADERLESS, NO_LEADER
 from flaredb.rpc.channels import address_of_url
 from flaredb.security.tls import NO_TLS, Tls
 from flaredb.server.door import Security
@@ -58,7 +58,10 @@ def relay(loop: PdLoop, security: Security) -> Middleware:
                 answer = await relay_to_leader(loop, request, security.outgoing, author)
                 if not (loop.serves and _is_refused(answer)):
                     return answer
-        return await handler(request)
+        response = await handler(request)
+        if request.path == f"{API}/ping" and loop.leader() is None:
+            response.headers[LEADERLESS] = "1"
+        return response
 
     return pass_on
 
