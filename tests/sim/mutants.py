@@ -271,6 +271,7 @@ def _client_repeats_unknown_writes() -> Patches:
 def _overtaken_proposal_is_confirmed() -> Patches:
     """A proposal is confirmed when any entry is applied at its index, even one of another leader."""
     from flaredb.store.applier import Applier
+    from flaredb.store.replication.proposals import Proposals
 
     def _take_proposal(self: Any, peer: Any, entry: Any) -> Any:
         proposals = peer.proposals.by_index.pop(entry.index, ())
@@ -279,7 +280,7 @@ def _overtaken_proposal_is_confirmed() -> Patches:
                 self._answer(request, None)
         return proposals[-1] if proposals else None
 
-    return [(Applier, "_take_proposal", _take_proposal)]
+    return [(Applier, "_take_proposal", _take_proposal), (Proposals, "pop_before_term", lambda *_: [])]
 
 
 # ------------------------------------------------ elections and membership

@@ -36,7 +36,7 @@ def test_service_goes_on(seed):
 
 
 def run_some():
-    for seed in range(12):
+    for seed in (9, *range(12)):  # the first has the longest transfer of one entry
         SlowLinksRun(seed).run()
 
 
