@@ -113,10 +113,10 @@ def test_followers_give_up_their_leader_after_one_election_timeout(fault, state)
         mesh.crash(leader.id)
     else:
         mesh.drop = lambda each: each.from_store == leader.id or (fault == "cut" and each.to_store == leader.id)
-    mesh.run_for(3 * TICK_MS)
+    mesh.run_for(2 * TICK_MS)
     for node in followers * (state == "followers asked"):
         mesh.send(node, found, Get(0, found.start_key + b"0"))
-    mesh.run_until(lambda: have_timed_out(followers, found), ELECTION_MS - 3 * TICK_MS)
+    mesh.run_until(lambda: have_timed_out(followers, found), ELECTION_MS - 2 * TICK_MS)
     mesh.run_until(lambda: mesh.leader_of(found.id) in followers, 3 * ELECTION_MS)
     assert mesh.count(MessageType.MsgUnreachable) <= 5 * STORES * STORES
 
