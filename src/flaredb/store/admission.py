@@ -233,7 +233,7 @@ def _holds_back(store: StoreState, peer: Peer, request: Request, size_bytes: int
 def _follows_held_write(store: StoreState, request: Request) -> bool:
     """True if a raw write is parked behind an earlier one of its connection and keys, which may have timed out."""
     command, written = request.command, None
-    if isinstance(command, (Write, LongWrite)) and request.client is not None:
+    if isinstance(command, (Write, LongWrite)):  # those of restores have no client, and count as of one
         for held in store.parked.queues.get(Awaited.LINKS, ()):
             if held.written and held.request.client is request.client and held.request.number < request.number:
                 written = written or WrittenKeys(command)
