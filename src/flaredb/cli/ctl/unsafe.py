@@ -22,7 +22,7 @@ from flaredb.rpc.pd import PdClient
 from flaredb.security.tls import Tls
 from flaredb.status import pd_answers
 from flaredb.status.pd_http import PdRefused
-from flaredb.store.replicas.recovery_plan import Plan, Replica, make_plan
+from flaredb.store.replicas.recovery_plan import Plan, Survivor, make_plan
 from flaredb.wire.admin import REPLICAS_MAX, CreateRegion, ForceSoleMember, ListReplicas, ReplicaState
 from flaredb.wire.states import encode_region
 
@@ -166,7 +166,7 @@ def _stores(ids: Sequence[int]) -> str:
     return f"store {ids[0]}" if len(ids) == 1 else f"stores {', '.join(map(str, ids))}"
 
 
-def _export_advice(replica: Replica) -> str:
+def _export_advice(replica: Survivor) -> str:
     return f"stop store {replica.store_id} and see flaredb disk export"
 
 
@@ -181,7 +181,7 @@ def _question(lost: Sequence[StoreId]) -> str:
 
 
 def _plan_raw(plan: Plan, lost: Sequence[StoreId]) -> dict[str, Any]:
-    def shown(replica: Replica) -> dict[str, Any]:
+    def shown(replica: Survivor) -> dict[str, Any]:
         region, state = replica.region, replica.state
         return {
             "region_id": region.id,

@@ -17,7 +17,7 @@ Key = bytes
 
 
 @dataclass(frozen=True, slots=True)
-class Replica:
+class Survivor:
     """One replica that is left."""
 
     store_id: StoreId
@@ -41,27 +41,27 @@ class Plan:
     healthy: int = 0
     """Regions that keep a majority; nothing is done about them."""
 
-    forced: list[Replica] = field(default_factory=list)
+    forced: list[Survivor] = field(default_factory=list)
     """Replicas that become the only members of their regions."""
 
     holes: list[tuple[Key, Key]] = field(default_factory=list)
     """Ranges [start, end) without any whole replica; an empty end is no bound. Empty regions take their place."""
 
-    conflicts: list[Replica] = field(default_factory=list)
+    conflicts: list[Survivor] = field(default_factory=list)
     """Replicas that are left alone, because a newer region holds a part of their keys."""
 
 
 def make_plan(left: Mapping[StoreId, Iterable[ReplicaState]]) -> Plan:
     """Make the plan from the replicas on every store that is left."""
-    by_region: dict[RegionId, list[Replica]] = {}
+    by_region: dict[RegionId, list[Survivor]] = {}
     for store_id, states in left.items():
         for state in states:
             region = decode_region(state.region)
             if region.peers and state.is_whole:
-                by_region.setdefault(region.id, []).append(Replica(store_id, region, state))
+                by_region.setdefault(region.id, []).append(Survivor(store_id, region, state))
     plan = Plan()
     taken: list[Region] = []
-    stranded: list[Replica] = []
+    stranded: list[Survivor] = []
     for replicas in by_region.values():
         newest = max(replicas, key=lambda replica: (replica.region.epoch.conf_ver, replica.region.epoch.version))
         if has_majority(newest.region, _holders(newest.region, replicas)):
@@ -81,7 +81,7 @@ def make_plan(left: Mapping[StoreId, Iterable[ReplicaState]]) -> Plan:
     return plan
 
 
-def _holders(region: Region, replicas: Collection[Replica]) -> set[StoreId]:
+def _holders(region: Region, replicas: Collection[Survivor]) -> set[StoreId]:
     """Stores whose replica is the member that the region names."""
     return {replica.store_id for replica in replicas if region.peer(PeerId(replica.state.peer_id)) is not None}
 
