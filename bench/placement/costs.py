@@ -15,6 +15,9 @@ STEPS_PER_SYNC, STEPS_PER_FOLLOWED_SYNC = 3.0, 1.3
 IDLE, IDLE_PER_PARTNER = 0.0055, 0.0012
 """Cores."""
 
+MONITORED_MAX = 5
+"""Further partners cost an idle store nothing."""
+
 PD_REQUEST, PD_IDLE = 180e-6, 0.015
 """For any number of timestamps, from ``python -m bench timestamps``. A heartbeat counts as two requests."""
 

@@ -227,7 +227,7 @@ class Model(FakeCluster):
                     follower.duty.seconds += costs.FOLLOWED_ROW * traffic.rows_written
                     follower.duty.followed.append((duty, traffic.writes))
         for at, store in self.loaded.items():
-            store.duty.cores -= costs.IDLE + costs.IDLE_PER_PARTNER * len(partners[at])
+            store.duty.cores -= costs.IDLE + costs.IDLE_PER_PARTNER * min(len(partners[at]), costs.MONITORED_MAX)
         duties = [store.duty for at, store in self.loaded.items() if self.stores[at].alive or store.duty.seconds]
         self.rate = costs.serve(duties, self._pd_duty(), self.callers, self.demand)
 

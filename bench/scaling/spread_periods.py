@@ -19,6 +19,9 @@ from bench.scaling.spread_calls import Callers
 MEASURED_PERIODS = 3
 """The last ones of a phase give its rates."""
 
+UNUSED_PERIODS_MIN = 8
+"""PD gets at least so many while a store has no replica."""
+
 REPLICAS = 3
 IDLE_CORES_MIN = 0.15
 Clusters = Sequence[tuple[MoveRig, Side | Callers]]
@@ -93,6 +96,7 @@ def has_settled(periods: Sequence[Period]) -> bool:
         len(last) > MEASURED_PERIODS
         and len({tuple(state.epochs for state in states) for states in last}) == 1
         and all(sum(state.replicas) == REPLICAS * state.regions for state in last[-1])
+        and (len(periods) >= UNUSED_PERIODS_MIN or all(all(state.replicas) for state in last[-1]))
     )
 
 

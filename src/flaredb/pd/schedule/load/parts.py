@@ -84,7 +84,7 @@ class LoadedRegion:
     """Cores of the leader, and of each follower."""
 
     batch_factor: float = 1.0
-    factor_max: float = float("inf")
+    has_batches: bool = False
     factor: float = 1.0
     """By this the plan's splits multiply its work."""
 
@@ -92,11 +92,14 @@ class LoadedRegion:
 
     def split_factor(self, cut: Cut) -> float:
         """The factor by which a split there multiplies its work."""
-        return min(self.batch_factor * (1 + SPANNING_COST * cut.added), self.factor_max)
+        return self._limited(self.batch_factor * (1 + SPANNING_COST * cut.added))
 
     def split_factor_max(self, cut: Cut) -> float:
         """The same with a margin, because a split is not undone. The more requests span, the rougher the estimate."""
-        return min(self.split_factor(cut) * (1 + cut.added), self.factor_max)
+        return self._limited(self.split_factor(cut) * (1 + cut.added))
+
+    def _limited(self, factor: float) -> float:
+        return min(factor, BATCHED_FACTOR_MAX) if self.has_batches else factor
 
 
 def place_of(record: RegionRecord) -> Place:
@@ -132,7 +135,7 @@ def loaded_regions(view: View, usages: Usages) -> list[LoadedRegion]:
         batch_cost, step_share = BATCH_COST, usages.cpus[region.place.leader].step_share
         if 0 < step_share < BATCHED_STEP_SHARE:
             batch_cost *= max(step_share / BATCHED_STEP_SHARE, 0.5)
-            region.factor_max = BATCHED_FACTOR_MAX
+            region.has_batches = True
         region.batch_factor = 1 + batch_cost * region.load.write_share * (region.following / writes) ** 2
         measured = [min(shares[at], FOLLOWER_SHARE) for at in region.place.followers if at in shares]
         region.following *= sum(measured) / len(measured) if measured else FOLLOWER_SHARE

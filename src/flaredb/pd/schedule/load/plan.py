@@ -14,7 +14,15 @@ from functools import cache
 from flaredb.model.cpu_load import BUSY_SHARE, Cut
 from flaredb.model.ids import StoreId
 from flaredb.pd.schedule.filters import BALANCE_TARGET, REGION_TARGET, leader_target_refusal, refusal
-from flaredb.pd.schedule.load.parts import LoadedRegion, Part, Place, loaded_regions, move_refusal, worthwhile_cuts
+from flaredb.pd.schedule.load.parts import (
+    BATCHED_FACTOR_MAX,
+    LoadedRegion,
+    Part,
+    Place,
+    loaded_regions,
+    move_refusal,
+    worthwhile_cuts,
+)
 from flaredb.pd.schedule.load.usages import UNEVEN, Usages, Work
 from flaredb.pd.schedule.space import calm_refusal, low_space
 from flaredb.pd.schedule.store_limits import Direction
@@ -51,6 +59,9 @@ class LoadPlan:
         self._may_copy = may_copy
         self.before, self.after = Usages(view), Usages(view)
         self.regions = loaded_regions(view, self.before)
+        unused = self.before.cpus.keys() - {at for region in self.regions for at in region.place.stores}
+        self._idle = min((self.before.cpus[at].share for at in unused), default=0.0)
+        """What a store takes without load, as for its timers and as a proxy. No split multiplies that."""
         self._idlest = sorted(at for at in self.before.cpus if at not in unsettled)
         self._sources = {at for at in self._idlest if self.before.cpus[at].is_busy}
         self._parts: dict[StoreId, dict[Part, None]] = defaultdict(dict)
@@ -103,7 +114,8 @@ class LoadPlan:
 
     def cuts(self, region: LoadedRegion) -> tuple[list[Cut], str]:
         """Where the region may be split, or why nowhere."""
-        gain = max(map(self.before.even_gain, self._work(region.parts[0], region.place)), default=1.0)
+        idle = self._idle if region.has_batches else 0.0  # with few callers, it is a margin for their longer calls
+        gain = max((self.before.even_gain(at, idle) for at in self._work(region.parts[0], region.place)), default=1.0)
         return worthwhile_cuts(self._view, region, gain)
 
     def can_move(self, region: LoadedRegion) -> bool:
@@ -217,6 +229,8 @@ class LoadPlan:
                 left = Part(whole, part.start_key, part.low, cut.below, part.place, part.source)
                 right = Part(whole, cut.key, cut.below, part.high, part.place, part.source)
                 self._divide(whole, [*whole.parts[:at], left, right, *whole.parts[at + 1 :]])
+                if whole.factor >= BATCHED_FACTOR_MAX:  # so much added work fills the followers too
+                    self._sources.update(each for each in part.place.stores if each in self._idlest)
                 return True
         return False
 
