@@ -75,7 +75,8 @@ class Work:
     cores: float
     period_s: int = 10
     clients: int = 0
-    """Both clusters get so many for each store of the grown one."""
+    """Both clusters get so many for each store of the grown one. A table gets few, because each client reads its
+    definition about once a second, which weighs twenty times as much on a twentieth of a core."""
 
     warehouses: int = 0
 
@@ -84,9 +85,9 @@ WORKS = {
     "gets": Work(0.75, clients=16),
     "puts": Work(0.975, clients=32),
     "transfers": Work(0.9, clients=16),
-    "pages": Work(0.75, clients=12),
-    "inserts": Work(0.825, clients=24),
-    "appends": Work(0.9, clients=24),
+    "pages": Work(0.75, clients=4),
+    "inserts": Work(0.975, clients=8),
+    "appends": Work(0.9, clients=8),
     "orders-tenants": Work(0.72, 15, warehouses=8),
     "orders-tables": Work(1.08, 15, warehouses=12),
 }
