@@ -96,10 +96,10 @@ class LoadedRegion:
 
     def split_factor_max(self, cut: Cut) -> float:
         """The same with a margin, because a split is not undone. The more requests span, the rougher the estimate."""
-        return self._limited(self.split_factor(cut) * (1 + cut.added))
+        return self._limited(self.split_factor(cut) * (1 + cut.added), margin=1.25)
 
-    def _limited(self, factor: float) -> float:
-        return min(factor, BATCHED_FACTOR_MAX) if self.has_batches else factor
+    def _limited(self, factor: float, margin: float = 1.0) -> float:
+        return min(factor, margin * BATCHED_FACTOR_MAX) if self.has_batches else factor
 
 
 def place_of(record: RegionRecord) -> Place:
