@@ -13,8 +13,9 @@ from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.schedule_messages import BuryStores
 from flaredb.pd.cluster.settings import ScheduleConfig
 from flaredb.sim.checks.convergence import Convergence
-from flaredb.sim.checks.history import Kind, Outcome
+from flaredb.sim.checks.history import Outcome
 from flaredb.sim.checks.invariants import Invariants
+from flaredb.sim.checks.linearizability import Kind
 from flaredb.sim.faults.nemesis import Nemesis
 from flaredb.sim.machines.cluster import SimCluster
 from flaredb.sim.machines.damaged_node import DamagedNode, read_rows
@@ -36,13 +37,13 @@ PATIENCE_SECONDS = 90
 class _AfterRecovery(Invariants):
     """An unsafe recovery breaks the rules of Raft on purpose."""
 
-    def after_start(self, *_: object) -> None:  # type: ignore[override]
+    def after_start(self, *_: object) -> None:
         pass
 
-    def after_step(self, *_: object) -> None:  # type: ignore[override]
+    def after_step(self, *_: object) -> None:
         pass
 
-    def check_promises(self, *_: object) -> None:  # type: ignore[override]
+    def check_promises(self, *_: object) -> None:
         pass
 
 
