@@ -15,7 +15,7 @@ from tests.promises.test_table import kinds, play
 ROOTS = {
     "Transaction.commit": {"transaction"},
     "Transaction.insert": {"run_transaction"},
-    "Table.insert under the leader's lease": {"run_transaction"},
+    "Table.insert under a lease": {"run_transaction"},
     "Table.put_many after a scan": {"run_transaction"},
     "Election.run": {"Lock.acquire", "Lock.release"},
 }
@@ -37,19 +37,21 @@ def test_a_write_is_one_span_with_all_its_requests(name, off, traces):
     async def test(_rig, db, call):
         traces.take()
         await call()
-        return len(db.link.sent), traces.take()
+        probes = sum(getattr(command, "asks_version", False) for command in db.link.sent)
+        return len(db.link.sent), probes, traces.take()
 
-    sent, spans = play(name, off, test)
+    sent, probes, spans = play(name, off, test)
     roots, method = [span for span in spans if span.parent is None], name.split()[0]
     if name in ROOTS:
         assert {span.name for span in roots} == ROOTS[name]
     else:
         assert [span.name for span in roots] in ([method], [method.partition(".")[2]])
-    assert sum(span.attributes["flaredb.requests"] for span in roots) == sent > 0
+    counted = sum(span.attributes["flaredb.requests"] for span in roots)
+    assert 0 < sent - probes <= counted <= sent  # a probe of the version in the background serves the whole client
     assert all(span.attributes["flaredb.regions"] for span in roots)
     if roots[0].name.endswith("transaction"):
         assert {span.name for span in children(spans, roots[0])} <= IN_TRANSACTIONS
-        assert sum(span.attributes["flaredb.requests"] for span in children(spans, roots[0])) == sent
+        assert sum(span.attributes["flaredb.requests"] for span in children(spans, roots[0])) == counted
     else:
         assert spans == roots
         assert ("db.collection.name" in roots[0].attributes) == name.startswith(("Table", "Index"))
@@ -134,3 +136,24 @@ def test_spans_end_however_their_calls_do(traces):
         return traces.take_names()
 
     assert sorted(Rig().run(test)) == ["get", "pop", "put", "scan", "transaction", "transaction"]
+
+
+def test_the_programs_own_span_within_a_transaction_keeps_its_calls(traces):
+    async def work(txn):
+        await txn.get(b"a")
+        with traces.tracer.start_as_current_span("pricing"):
+            await txn.put(b"a", b"")
+
+    async def test(rig):
+        db = await rig.open()
+        traces.take()
+        with traces.tracer.start_as_current_span("request"):
+            async with db.transaction() as txn:
+                await work(txn)
+            in_block = traces.take()
+            await db.run_transaction(work)
+            return in_block, traces.take()
+
+    for get, put, pricing, commit, txn in Rig().run(test):
+        assert (get.parent, put.parent, commit.parent) == (txn.context, pricing.context, txn.context)
+        assert [link.context for link in (*get.links, *put.links, *commit.links)] == [txn.context]

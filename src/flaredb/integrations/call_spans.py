@@ -5,8 +5,16 @@ from __future__ import annotations
 from collections.abc import Generator
 from typing import Any
 
-from opentelemetry.context import Context
-from opentelemetry.trace import INVALID_SPAN, Span, SpanKind, StatusCode, Tracer
+from opentelemetry.trace import (
+    INVALID_SPAN,
+    Link,
+    Span,
+    SpanKind,
+    StatusCode,
+    Tracer,
+    get_current_span,
+    set_span_in_context,
+)
 
 from flaredb.client.core.errors import ConflictError, DeadlockError, LockTimeoutError
 from flaredb.client.core.steps import AnyOf, AskStore, Background, Plan, Shield, Step, Together, Wait
@@ -23,13 +31,12 @@ TRANSACTIONS = ("transaction", "run_transaction")
 class CallSpan:
     """Collects what the client does for one call of the program. Its caller and the I/O thread both use it."""
 
-    def __init__(
-        self, tracer: Tracer, name: str, table: str = "", txn: CallSpan | None = None, parent: Context | None = None
-    ) -> None:
-        """``txn``: the transaction that the call is part of. ``parent``: None for the current span."""
-        self._tracer, self._table, self._parent = tracer, table, parent
+    def __init__(self, tracer: Tracer, name: str, table: str = "", txn: CallSpan | None = None) -> None:
+        """``txn``: the transaction that the call is part of."""
+        self._tracer, self._table = tracer, table
         self.name, self.txn = name, txn
         self.span: Span = INVALID_SPAN
+        self._outer: Span = INVALID_SPAN
         self.is_started = self.has_returned = False
         self.attempts = 1
         self._requests = self._waited_ms = 0
@@ -47,11 +54,17 @@ class CallSpan:
         attributes: dict[str, str | int] = {"db.system.name": "flaredb", "db.operation.name": self.name}
         if self._table:
             attributes["db.collection.name"] = self._table
+        parent = self._outer = get_current_span()
+        links = []
         if self.txn is not None:
             attributes["flaredb.attempt"] = self.txn.attempts
+            if parent in (INVALID_SPAN, self.txn._outer, self.txn.span):
+                parent = self.txn.span
+            else:  # the program has begun a span of its own since
+                links.append(Link(self.txn.span.get_span_context()))
         self.is_started = True
         self.span = self._unended["span"] = self._tracer.start_span(
-            self.name, self._parent, SpanKind.CLIENT, attributes
+            self.name, set_span_in_context(parent), SpanKind.CLIENT, attributes, links
         )
 
     def finish(self, error: BaseException | None = None) -> None:

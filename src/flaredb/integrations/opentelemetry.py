@@ -21,7 +21,7 @@ from inspect import isasyncgenfunction, iscoroutinefunction, isfunction
 from types import FrameType
 from typing import Any
 
-from opentelemetry.trace import Tracer, TracerProvider, get_tracer, set_span_in_context, use_span
+from opentelemetry.trace import Tracer, TracerProvider, get_tracer, use_span
 
 from flaredb import __version__, aio
 from flaredb.client.core.errors import ClientError, ConflictError, shown
@@ -146,9 +146,7 @@ def _transaction_of(subject: Any) -> CallSpan | None:
 
 def _new_call(tracer: Tracer, name: str, subject: Any) -> CallSpan:
     txn, declared = _transaction_of(subject), getattr(subject, "_declared", None)
-    is_below = txn is _current.get() and txn is not None and txn.name == "run_transaction"
-    parent = None if txn is None or is_below else set_span_in_context(txn.span)
-    return CallSpan(tracer, name, "" if declared is None else declared.layout.name, txn, parent)
+    return CallSpan(tracer, name, "" if declared is None else declared.layout.name, txn)
 
 
 @contextmanager
