@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from flaredb.errors import ConflictError, DeadlockError, KeyExistsError, LockTimeoutError
+from flaredb.recipes.aio import Election, Lock, Queue, Semaphore
 from flaredb.store.txn.holders import lock_holders
 from tests.promises.kinds import SHORTCUTS, Page, keys, pages
 from tests.promises.rig import Rig, outcome
@@ -121,5 +122,43 @@ def test_a_lone_client_has_no_conflicts(without):
         assert not await db.put_if_absent(b"a", b"2")
         assert await db.compare_and_swap(b"a", b"1", b"1")
         assert not [each for each in (await counts(rig)).values() if each.conflicts]
+
+    Rig(without).run(test)
+
+
+def test_waits_for_locks_and_semaphores_count_but_not_those_of_candidates(without):
+    async def take(lock):
+        async with lock:
+            pass
+
+    async def test(rig):
+        db, stop = await rig.open(), asyncio.Event()
+        shared = Lock(db, b"shared")
+        async with shared, Lock(db, b"lock"), Semaphore(db, b"slots", 1), Lock(db, b"leader"):
+            waiters = shared, Lock(db, b"lock"), Semaphore(db, b"slots", 1)
+            assert not any([await each.acquire(0) for each in waiters[1:]])
+            waiting = asyncio.gather(Election(db, b"leader", "b").run(None, stop), *map(take, waiters))
+            await asyncio.sleep(0.5)
+            stop.set()
+        await waiting
+        found = await counts(rig)
+        assert b"leader" not in found
+        for key in (b"shared", b"lock", b"slots"):
+            assert found[key].lock_waits == 1
+            assert 450 < found[key].waited_ms < 900
+
+    Rig(without).run(test)
+
+
+def test_the_jobs_of_a_queue_count_together(without):
+    async def test(rig):
+        db = await rig.open()
+        for _ in range(3):
+            await Queue(db, b"mail/").put(b"")
+            jobs = await asyncio.gather(*(Queue(db, b"mail/").claim(0) for _ in range(2)))
+            assert jobs.count(None) == 1
+        found = await counts(rig)
+        assert [key for key in found if key.startswith(b"mail/due/")] == [b"mail/due/"]
+        assert found[b"mail/due/"].conflicts
 
     Rig(without).run(test)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from typing import Annotated
 
@@ -16,6 +17,9 @@ OTHER_KEYS = b""
 
 WAIT_MS_PER_CONFLICT = 10
 """For the ranking, a conflict costs about as much as a wait of this length."""
+
+_QUEUED_JOB = re.compile(rb"(?<=due/)[0-9a-f]{56}\Z")
+"""The end of the key that workers compete for. Each job has its own, so those of one queue are counted together."""
 
 Count = Annotated[int, Meta(ge=0, lt=2**48)]
 
@@ -54,7 +58,7 @@ class TopKeys:
 
     def add(self, more: KeyContention) -> None:
         """Count more for a key."""
-        counts, key = self.counts, more.key[:KEY_BYTES_MAX]
+        counts, key = self.counts, _QUEUED_JOB.sub(b"", more.key[:KEY_BYTES_MAX])
         if key not in counts:
             if len(counts) >= KEYS_MAX:
                 others = counts.setdefault(OTHER_KEYS, KeyContention(OTHER_KEYS))

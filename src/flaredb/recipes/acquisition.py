@@ -7,6 +7,7 @@ from typing import NamedTuple
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.adds import decimal_sum
 from flaredb.client.core.txn.operations import TxnOperations
+from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.view import Expiry
 from flaredb.recipes.tokens import least_token_at
 from flaredb.txn.times import physical_ms
@@ -22,6 +23,12 @@ class LineKeys(NamedTuple):
     def of(self, ticket: int) -> bytes:
         """The key of a waiter."""
         return self.waiters + b"%020d" % ticket
+
+
+def count_wait(core: TxnCore, key: bytes, waited_s: float) -> Plan[None]:
+    """Have a wait for a lock or slot counted as contention. Stores see only a watch."""
+    yield from ()  # a plan, because only the driver's thread may count
+    core.count_wait(key, core.now_ms() - round(waited_s * 1000))
 
 
 class Acquisition:

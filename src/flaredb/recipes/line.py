@@ -10,7 +10,7 @@ from typing import TypeVar
 from flaredb.client.clock import now_s
 from flaredb.client.database.sync_database import Database
 from flaredb.errors import ClientError, ConnectionError, DiskFullError
-from flaredb.recipes.acquisition import LineKeys
+from flaredb.recipes.acquisition import LineKeys, count_wait
 from flaredb.recipes.calls import POLL_S, Alarm, seconds_until
 from flaredb.recipes.threads import Db, Event, is_set_within, whole
 
@@ -34,7 +34,7 @@ class Line:
     """
 
     def __init__(self, db: Db, key: bytes, places: list[bytes], ttl: float) -> None:
-        self._db = db
+        self._db, self._name = db, key
         self._keys = LineKeys(*(key + b"/line/" + name for name in (b"first", b"last", b"wait/")))
         self._first, self._last, self._key = self._keys.first, self._keys.last, self._keys.of
         self._places = places
@@ -60,6 +60,7 @@ class Line:
         cure; DiskFullError. ConnectionError with ``never_connected``: after ``timeout``, or without one at once.
         """
         due_s = None if timeout is None else now_s() + timeout
+        since_s = None if stop else now_s()  # the candidates of an election are meant to wait
         stop = stop or Event()
         is_logged = False
         try:
@@ -84,7 +85,13 @@ class Line:
                         raise unreached
                     return None
         finally:
-            whole(self._leave)
+            whole(self._leave, since_s)
+
+    def note_wait(self, since_s: float) -> None:
+        """In a database, count a wait that ends now."""
+        if isinstance(self._db, Database):
+            with contextlib.suppress(ClientError):
+                self._db._run(count_wait(self._db._operations.core(), self._name, now_s() - since_s))
 
     def _step(self, attempt: Callable[[LineKeys | None], T | None], due_s: float | None, stop: Event) -> T | None:
         """Try if it is this waiter's turn; else wait until it may be."""
@@ -144,8 +151,10 @@ class Line:
             return key
         return None
 
-    def _leave(self) -> None:
+    def _leave(self, since_s: float | None = None) -> None:
         ticket, self._ticket = self._ticket, 0
         if ticket:
             with contextlib.suppress(ClientError):  # then it expires
                 self._db.delete(self._key(ticket), idempotent=True)
+            if since_s is not None:
+                self.note_wait(since_s)

@@ -94,12 +94,16 @@ class Lock:
             lease.keep()
             return token
 
-        token = None
+        token, since_s = None, now_s()
+        line = Line(self._db, self._key, [self._key], self._ttl)
         try:
             self._turns[lease] = called = Event()
-            if next(iter(self._turns.copy())) is lease or await is_set_within(called, timeout):
+            if not (has_turn := next(iter(self._turns.copy())) is lease):
+                has_turn = await is_set_within(called, timeout)
+                if timeout != 0:
+                    await line.note_wait(since_s)
+            if has_turn:
                 self._lease, self._user = lease, caller_id()
-                line = Line(self._db, self._key, [self._key], self._ttl)
                 token = await line.wait(attempt, None if due_s is None else due_s - now_s(), stop)
         finally:
             if token is None:
