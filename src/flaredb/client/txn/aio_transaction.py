@@ -106,6 +106,8 @@ class Snapshot(_Reads):
 class UncheckedReads(AsyncReads, Paging, AsyncDictReads):
     """The reads of ``txn.unchecked``, which cause no conflicts."""
 
+    _operations: TxnOperations
+
     def __init__(self, txn: Transaction) -> None:
         self._txn = txn
         self._client = txn._client
