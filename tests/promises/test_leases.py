@@ -9,7 +9,7 @@ from flaredb.errors import ConflictError, IndexNotReadyError
 from flaredb.sim.workloads.admin import Admin
 from flaredb.tuples import pack
 from flaredb.txn.commands import ASKS_LEASE, KvGet, Mutation, Op, Prewrite
-from flaredb.txn.read_leases import OFFER_MS
+from flaredb.txn.read_leases import OFFER_MS, lease_request
 from flaredb.txn.rows import encode_key
 from tests.promises.kinds import LEASED_BOUNDS, TABLE_BOUNDS, Page, busy_pages, hit, pages, pages_of
 from tests.promises.rig import Rig, outcome
@@ -122,6 +122,28 @@ def test_each_snapshot_has_the_definition_of_its_time():
     Rig(bounds=TABLE_BOUNDS).run(test)
 
 
+def test_a_lease_that_arrives_after_a_range_delete_does_not_prolong_the_deleted_definition():
+    async def test(rig):
+        await pages(db := await rig.open())
+        async with db.snapshot() as old:
+            await old.get(b"z")
+            await rig.other.delete_range(b"\x01", b"a")
+            core = rig.other.link.core
+
+            def take():
+                command = lease_request(DEFINITION, (yield from core.timestamp(due_ms := core.now_ms() + 1_000)))
+                yield from core.call_with_retry(DEFINITION, lambda _region: command, due_ms)
+
+            await rig.other.snapshot()._run(take())
+            assert any(peer.spans and peer.spans.tombstones for peer in rig.cluster.stores[0].store.peers.values())
+            assert leases(rig)
+            assert await old.get(DEFINITION)
+        async with db.snapshot() as new:
+            assert await new.get(DEFINITION) is None
+
+    Rig().run(test)
+
+
 async def leave_lock(db, op):
     """As a client does that dies before it has prewritten its primary."""
     core = db.link.core
@@ -206,3 +228,40 @@ def test_busy_clients_do_not_starve_a_change(change):
         await asyncio.gather(changing, *(keep_calling(CALLS[name]) for name in ("insert", "count", "page")))
 
     Rig(bounds=LEASED_BOUNDS).run(test)
+
+
+@pytest.mark.thorough
+def test_an_import_of_many_definitions_waits_for_their_leases_together():
+    names = [f"t{number}" for number in range(7)]
+
+    async def test(rig):
+        async def keep_reading(name):
+            await (table := rig.other.table(name, Page, key="id")).put(Page(1, "/1"))
+            while not importing.done():
+                await table.count()
+                await asyncio.sleep(0.09)
+
+        async def import_again():
+            db, keys = await rig.open(), [pack(("table", name, "definition")) for name in names]
+            await asyncio.sleep(2.5)
+            assert len(leases(rig)) >= len(names)
+            await db.put_many(dict(zip(keys, await db.get_many(keys), strict=True)), timeout=2.5)
+
+        importing = asyncio.create_task(import_again())
+        await asyncio.gather(importing, *map(keep_reading, names))
+
+    Rig(bounds=[pack(("table", name, "row")) for name in names]).run(test)
+
+
+@pytest.mark.parametrize(("pause_s", "takes"), [(0.25, False), (0.02, True)], ids=["quiet", "busy"])
+def test_only_a_busy_client_takes_leases_for_commits_to_several_tables(pause_s, takes):
+    async def test(rig):
+        tables = [rig.other.table(name, Page, key="id") for name in "ab"]
+        for number in range(40 if takes else 12):
+            async with rig.other.transaction() as txn:
+                for table in tables:
+                    await table.within(txn).put(Page(number, ""))
+            await asyncio.sleep(pause_s)
+        assert bool(sent(rig.other)["LockRange"]) == takes
+
+    Rig(bounds=[pack(("table", "b"))]).run(test)

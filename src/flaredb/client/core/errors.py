@@ -154,6 +154,9 @@ class TransactionError(ClientError):
     _is_counted = False
     """A store has counted this conflict, or will be told of it (txn/contention.py)."""
 
+    _is_leased = False
+    """The lock in the way is a read lease."""
+
     _is_overtaken = False
     """Its holder has got the key while this commit waited for an earlier one. Neither need have changed it."""
 

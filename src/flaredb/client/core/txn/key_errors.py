@@ -70,6 +70,10 @@ def caused_by(lock: LockInfo, error: TransactionError) -> TransactionError:
     """``error``, which then tells the retry policy what was in the way."""
     error.key, error._holder_ts = lock.key, lock.start_ts
     error._is_range_protected = protects_range(lock)
+    if error._is_range_protected:
+        from flaredb.txn.read_leases import PRIMARY_SUFFIX  # here, because short programs rarely need it
+
+        error._is_leased = lock.primary.endswith(PRIMARY_SUFFIX)
     return error
 
 

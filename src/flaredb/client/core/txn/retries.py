@@ -221,6 +221,8 @@ class RetryPolicy:
             return False
         turn = self._turn = self._turn or Turn()
         had_turn, is_new = self.needs_turn, key not in turn.wanted
+        turn.awaits_leases |= error._is_leased
+        is_slow |= error._is_leased
         turn.learn(core, txn, key, isinstance(error, DeadlockError), wants_all=is_slow or (had_turn and is_new))
         self._conflicts += CONFLICTS_BEFORE_TURN if is_slow or turn.deletes_ranges else 1
         return not had_turn or (is_new and self._conflicts <= TURN_KEYS_MAX)

@@ -42,6 +42,8 @@ class Turn:
         self.wanted = deleted
         """A range that holds one key only stands for the lock of that key."""
         self.deletes_ranges = bool(deleted)
+        self.awaits_leases = False
+        """Each leased key takes up to a second, so the locks are asked for together, and kept alive meanwhile."""
         self._has_deadlocked = False
         self._lost_on: list[bytes] = []
         """The keys of the last conflicts."""
@@ -80,7 +82,7 @@ class Turn:
             txn.attempt.limit_locks(turn_ms)
         if not all(map(_is_key, wanted)) and not (yield from can_lock_ranges(core, wanted[0][0], deadline_ms)):
             wanted = [_alone(key) for key in sorted(self._lost_on)]
-        is_waiting = _is_wide(wanted)
+        is_waiting = self.awaits_leases or _is_wide(wanted)
         try:
             if is_waiting and not txn.is_pessimistic:
                 txn.attempt.begin((yield from core.timestamp(deadline_ms)), core.now_ms())
@@ -107,7 +109,7 @@ class Turn:
                 parts += [[_alone(key) for (key,) in items] for items in requests]
             else:
                 parts += [[each] for each in alike]
-        if len(parts) <= ONE_BY_ONE_MAX or self._has_deadlocked:
+        if (len(parts) <= ONE_BY_ONE_MAX and not self.awaits_leases) or self._has_deadlocked:
             for part in parts:
                 yield from lock(part)
             return
