@@ -55,7 +55,7 @@ class Writers:
             results.append((answer, (self.world.now_us - began_us) / SECOND))
             self.world.at(self.world.now_us + 300 * MS, lambda: self.is_on and self._write(region_id, value, results))
 
-        write = Write([(PUT, 0, replica.region.start_key + b"!", value)], len(value))
+        write = Write([(PUT, 0, replica.region.start_key + b"!%d" % len(value), value)], len(value))
         request = Request(None, write, region_id, replica.region.epoch.version, replica.meta.id, store.store_id)
         self.cluster.call_store("o0", request, done, 60_000)
 
