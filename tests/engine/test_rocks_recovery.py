@@ -143,14 +143,30 @@ def test_other_files_that_were_being_written(tmp_path):
     assert image.rows() == ROWS
 
 
-def test_the_log_of_another_process_is_not_cut(tmp_path):
+@pytest.mark.parametrize("marked", [3, 6])
+def test_the_log_of_another_process_is_neither_cut_nor_judged(tmp_path, marked):
     image = Image(tmp_path)
+    image.mark(marked)
+    (loading := image.path / "loading" / "table").touch()
     image.zero(image.synced_bytes)
     code = "import fcntl, sys; fcntl.lockf(f := open('LOCK', 'a'), fcntl.LOCK_EX); print(); sys.stdin.read()"
     pipe = subprocess.PIPE
     with subprocess.Popen([sys.executable, "-Suc", code], cwd=image.path, stdin=pipe, stdout=pipe) as other:
         other.stdout.readline()
         image.check_refused(EngineLocked)
+    assert loading.exists()
+
+
+def test_a_second_opening_leaves_the_engine_its_load_and_its_lock(tmp_path):
+    with closing(open_rocks(tmp_path)) as engine:
+        (load := engine.bulk_load()).add("default", ROWS)
+        with pytest.raises(EngineLocked):
+            open_rocks(tmp_path)
+        load.finish()
+        assert list(engine.scan("default", b"", None)) == ROWS
+        code = "import fcntl; fcntl.lockf(open('LOCK', 'a'), fcntl.LOCK_EX | fcntl.LOCK_NB)"
+        other = subprocess.run([sys.executable, "-Sc", code], cwd=tmp_path, capture_output=True, check=False)
+        assert b"BlockingIOError" in other.stderr
 
 
 @pytest.mark.parametrize(("code", "error"), [(errno.EIO, EngineCorrupted), (errno.EMFILE, EngineFailed)])

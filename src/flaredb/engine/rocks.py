@@ -25,16 +25,18 @@ What the library does that this file works around (rocksdict 0.3.29):
 
 from __future__ import annotations
 
+import fcntl
 import os
 import threading
 import time
 from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from types import TracebackType
 from typing import Any, NoReturn, Self
-from weakref import WeakSet
+from weakref import WeakSet, WeakValueDictionary
 
 import rocksdict as rd
 
@@ -49,6 +51,7 @@ from flaredb.engine.base import (
     EngineCorrupted,
     EngineError,
     EngineFailed,
+    EngineLocked,
     Pressure,
     ScanPlace,
     TooManyDeleted,
@@ -106,6 +109,8 @@ _RECORD_HEADER_BYTES = 12
 _PURGED_BYTES = 64 * 1024 * 1024
 _UNLIMITED_SECONDS = 10.0
 
+_engines: WeakValueDictionary[str, RocksEngine] = WeakValueDictionary()
+
 
 def open_rocks(path: str | os.PathLike[str], options: RocksOptions | None = None) -> RocksEngine:
     """Open the engine in directory `path`, creating it where missing.
@@ -126,12 +131,13 @@ def open_rocks(path: str | os.PathLike[str], options: RocksOptions | None = None
         options = replace(
             options.for_disk(disk.capacity), is_compaction_paused=is_short or options.is_compaction_paused
         )
-        clear_loading(directory)
-        check_files(directory)
-        mark = SyncMark(directory, options.mark_every_s)
-        opened.append(mark)
-        recover_logs(Path(directory), mark)
-        common, families = library_options(options, directory)
+        with _locked(directory):
+            clear_loading(directory)
+            check_files(directory)
+            mark = SyncMark(directory, options.mark_every_s)
+            opened.append(mark)
+            recover_logs(Path(directory), mark)
+            common, families = library_options(options, directory)
         database = rd.Rdict(directory, common, families)
         opened.append(database)
         mark.check_sequence(database.latest_sequence_number())
@@ -139,7 +145,22 @@ def open_rocks(path: str | os.PathLike[str], options: RocksOptions | None = None
         for open_file in opened:
             open_file.close()
         raise_open_error(directory, error)
-    return RocksEngine(directory, database, families, options, mark)
+    engine = _engines[os.path.realpath(directory)] = RocksEngine(directory, database, families, options, mark)
+    return engine
+
+
+@contextmanager
+def _locked(directory: str) -> Iterator[None]:
+    """Hold the library's lock, which is one for the whole process. Errors: EngineLocked; OSError."""
+    engine = _engines.get(os.path.realpath(directory))
+    if engine is not None and engine._database is not None:
+        raise EngineLocked
+    with Path(directory, "LOCK").open("ab") as lock:
+        try:
+            fcntl.lockf(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except (BlockingIOError, PermissionError):
+            raise EngineLocked from None
+        yield
 
 
 class RocksBatch:
@@ -265,6 +286,7 @@ class RocksEngine(Reader):
     """An `Engine` in a directory. Made by `open_rocks`."""
 
     __slots__ = (
+        "__weakref__",
         "_database",
         "_failure",
         "_failure_kind",

@@ -6,12 +6,10 @@ goes on with the next log after one that lacks its end, and loops for ever over 
 
 from __future__ import annotations
 
-import fcntl
 import os
 import struct
 from pathlib import Path
 
-from flaredb.engine.base import EngineLocked
 from flaredb.engine.rocks_log import Ending, LogScan, scan_log
 from flaredb.engine.rocks_manifest import Durable, read_durable
 from flaredb.engine.rocks_mark import DataLost, SyncMark, manifest_number
@@ -25,7 +23,7 @@ _Cuts = list[tuple[Path, int]]
 def recover_logs(directory: Path, mark: SyncMark) -> None:
     """Leave a prefix of all writes that has every synced one. Damaged files are not changed.
 
-    Errors: DataLost, EngineLocked; OSError.
+    Pre: the directory is locked. The logs of a running engine can look torn or damaged. Errors: DataLost; OSError.
     """
     marked, number = mark.sequence, manifest_number(str(directory))
     mark.check_files()
@@ -43,8 +41,7 @@ def recover_logs(directory: Path, mark: SyncMark) -> None:
     for each in durable.log_bytes.keys() - logs.keys():
         if each >= durable.log_number:
             raise DataLost(f"write-ahead log {each:06}.log is missing, and writes in it were synced")
-    if cuts := cuts + _unsynced_ends(logs, durable, marked):
-        _cut(directory, cuts)
+    _cut(cuts + _unsynced_ends(logs, durable, marked))
 
 
 def _unsynced_ends(logs: dict[int, Path], durable: Durable, marked: int) -> _Cuts:
@@ -90,14 +87,9 @@ def _writes(record: bytes) -> range:
     return range(first, first + count)
 
 
-def _cut(directory: Path, cuts: _Cuts) -> None:
+def _cut(cuts: _Cuts) -> None:
     """The newest goes first, so that another power cut leaves no hole."""
-    with (directory / "LOCK").open("a") as lock:
-        try:
-            fcntl.lockf(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)  # as the library does
-        except BlockingIOError:
-            raise EngineLocked from None
-        for path, size_bytes in reversed(cuts):
-            with path.open("r+b") as file:
-                file.truncate(size_bytes)
-                os.fsync(file.fileno())
+    for path, size_bytes in reversed(cuts):
+        with path.open("r+b") as file:
+            file.truncate(size_bytes)
+            os.fsync(file.fileno())
