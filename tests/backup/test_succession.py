@@ -1,5 +1,7 @@
 """A restore follows a line of successors, and never chooses between rivals."""
 
+from pathlib import Path
+
 import pytest
 from msgspec.structs import replace
 
@@ -99,12 +101,42 @@ def test_a_moment_is_taken_from_the_cluster_of_its_time(storage):
         choose(storage, Moment("timestamp", ts(4)))
 
 
-def test_a_restore_replaces_the_ancestors_unless_it_goes_back_among_them(storage):
+def test_a_restore_replaces_the_ancestors(storage):
     parent = back_up(storage, 6, 1)
     child = back_up(storage, 7, 2, parent)
-    assert back_up(storage, 8, 3, child, parent) == choose(storage, None).manifest
+    back_up(storage, 8, 3, child, parent)
+    assert_rivals(storage, 7, 8)
     back_up(storage, 8, 5, child, back_up(storage, 9, 4))
     assert_rivals(storage, 7, 8)
+
+
+def test_going_back_to_an_own_backup_undoes_only_later_restores(storage):
+    own = back_up(storage, 8, 2, parent := back_up(storage, 6, 1))
+    assert back_up(storage, 8, 3, parent, own) == choose(storage, None).manifest
+    back_up(storage, 8, 5, back_up(storage, 7, 4), own)
+    assert_rivals(storage, 7, 8)
+
+
+def test_trying_both_branches_continues_only_the_last(storage):
+    back_up(storage, 8, 4, back_up(storage, 7, 1), back_up(storage, 7, 3, branch=ts(2)))
+    assert_rivals(storage, "7 --branch 0", 8)
+
+
+def test_a_commit_during_the_restored_backup_may_be_only_in_the_log(storage):
+    parent = back_up(storage, 7, 1, timestamp=ts(3))
+    write_segment(storage, Segment(LOG, ts(1), ts(4), 1), changes_of(1, 2))
+    back_up(storage, 8, 5, parent)
+    assert_rivals(storage, 7, 8)
+    assert back_up(storage, 8, 6, parent, until=ts(4)) == choose(storage, None).manifest
+
+
+def test_ancestors_and_acknowledgements_as_0_7_stored_them():
+    """Cluster 7 has an acknowledged fork, from which cluster 8 was restored. Never rewrite these files."""
+    storage = DirectoryStorage(Path(__file__).parent / "testdata" / "succession")
+    assert (choose(storage, None).manifest.cluster_id, choose(storage, None, cluster_id=7).manifest.branch) == (
+        8,
+        ts(2),
+    )
 
 
 def test_a_range_continues_only_a_history_without_other_keys(storage):

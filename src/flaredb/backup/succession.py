@@ -29,9 +29,8 @@ def ancestor_of(backup: Manifest, until: int = 0) -> Ancestor:
 
 
 def ancestors_after(writer: BackupWriter, backup: Manifest, until: int) -> tuple[Ancestor, ...]:
-    """Those of a cluster into which all of a backup was restored. Going back within its own line keeps the others."""
-    is_own = backup.cluster_id in (writer.cluster_id, *(each.cluster_id for each in writer.ancestors))
-    found = [each for each in writer.ancestors if is_own or not _covers(backup, each)]
+    """Those of a cluster into which all of a backup was restored. That has replaced the rows of earlier restores."""
+    found = [each for each in writer.ancestors if not _covers(backup, each)]
     found += [each for each in backup.ancestors if _covers(backup, each)]
     found.append(ancestor_of(backup, until))
     last = {(each.cluster_id, each.branch, each.start_key, each.end_key): each for each in sorted(found)}
@@ -86,8 +85,10 @@ def _is_all(storage: Storage, part: Ancestor, backups: Sequence[Manifest], windo
     """True if a history has nothing beyond that part. The log of an idle cluster grows without changes."""
     if any(each.timestamp > part.until or not _covers(part, each) for each in backups):
         return False
+    # A backup that was restored without its log may lack the commits just before its timestamp.
+    until = next((each.versions_until for each in backups if each.timestamp == part.until), part.until)
     with suppress(BackupDamaged, FileMissing):
-        later = (read_changes(storage, each, max(part.until, each.since), each.until) for each in windows)
+        later = (read_changes(storage, each, max(until, each.since), each.until) for each in windows)
         return not any(batch.changes or batch.ranges for batches in later for batch in batches)
     return False
 
