@@ -98,13 +98,15 @@ def test_copies_at_the_same_log_index_share_no_rows(tmp_path):
             db.put(b"key", directory.name.encode())
             assert command(directory, "backup", "create", place).code == 0
         regions += read_plan(DirectoryStorage(place)).newest().regions
-        shutil.rmtree(place / "owners")
+        if directory == first:
+            shutil.rmtree(place / "owners")
     assert regions[0].chunks != regions[1].chunks
     with opened(second):
         assert "--branch 0 or" in command(second, "backup", "restore", place, "--replace").err
         assert "has forked" in command(second, "status").out
         assert command(second, "ctl", "config", "set", "backup-place", "").code == 0
         assert "has forked" not in command(second, "status").out
+        assert command(second, "backup", "restore", place, "--replace").code == 0
 
 
 def test_an_upgraded_directory_claims_its_location_before_a_backup_is_due(tmp_path, monkeypatch):

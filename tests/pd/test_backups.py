@@ -187,6 +187,18 @@ def test_ancestors_and_the_time_of_an_acknowledgement_are_kept():
     assert writer.ancestors == ancestors
 
 
+@pytest.mark.parametrize("other", ["", "/elsewhere"])
+def test_a_fork_that_leaves_a_location_replaces_nothing_until_it_returns(other):
+    driver = scheduled("2026-12-23T18:00")
+    driver.ask(ReportHistory(HistoryReport(0, PLACE, 0)))
+    for place, is_changed in ((other, True), (other, False), (f"{PLACE}/", True)):
+        driver.ask(SetScheduleConfig((("backup-place", place),)))
+        driver.ask(ConfirmPlace(place, is_empty=False, is_changed=is_changed))
+        driver = driver.restart()
+        assert not driver.core.backups.forked_place
+        assert bool(driver.core.backups.writer(7, 0).acknowledged_ts) == (place != other)
+
+
 def test_timestamps_tell_of_a_fork_in_the_same_millisecond():
     driver = scheduled("2026-12-23T18:00")
     before = driver.ask(TakeTimestamps(1))

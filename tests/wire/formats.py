@@ -323,7 +323,7 @@ def pd_directory() -> dict[str, Sample]:
             dump_record(
                 full(
                     pd_states.TimelineRecord(
-                        "12-34.5", "/b", True, 5, (6, 7), "/c", 8, (Ancestor(1, 2, 3, "i", "", "62"),)
+                        "12-34.5", "/b", True, 5, (6, 7), "/c", 8, (Ancestor(1, 2, 3, "i", "", "62"),), "/d"
                     )
                 )
             ),

@@ -119,6 +119,8 @@ class TimelineRecord(msgspec.Struct, array_like=True, frozen=True):
     """When an operator has last done that. 0.6 ignores the fields from here on."""
 
     ancestors: tuple[Ancestor, ...] = ()
+    left_place: str = ""
+    """Where the fork was found, if the operator has chosen another location instead of acknowledging it."""
 
 
 class BackupWriter(msgspec.Struct, frozen=True):

@@ -88,7 +88,8 @@ class BackupSchedule:
             max(0, self._tso().offset.physical_ms(wall_ms - self.window_ms)) << LOGICAL_BITS if self.window_ms else 0
         )
         log = record.log, record.claimed_ts, since
-        acknowledged_ts = 0 if own.forked_place else max(own.acknowledged_ts, own.branch)  # 0.6 has saved no time
+        is_rival = own.forked_place or own.left_place
+        acknowledged_ts = 0 if is_rival else max(own.acknowledged_ts, own.branch)  # 0.6 has saved no time
         history = own.branch, own.claims, acknowledged_ts, own.ancestors
         return BackupWriter(cluster_id, own.timeline, self.has_used_place, *log, own.is_copy, *history)
 
@@ -183,8 +184,11 @@ class BackupSchedule:
     def _confirm_place(self, call: ConfirmPlace) -> None:
         if call.place != self.place:
             return
-        if self.forked_place:
-            self._save_own(forked_place="", acknowledged_ts=self._now_ts())
+        if found_in := self.forked_place or self._own.left_place:
+            if call.place.rstrip("/") == found_in.rstrip("/") or (self.forked_place and not call.is_changed):
+                self._save_own(forked_place="", left_place="", acknowledged_ts=self._now_ts())
+            else:  # a copy that leaves does not replace the original
+                self._save_own(forked_place="", left_place=found_in)
         self._save_own(used_place=self.place, is_copy=False)
         if call.is_empty and self.newest.ended_at_ms:
             self._forget()

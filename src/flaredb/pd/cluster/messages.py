@@ -391,6 +391,7 @@ class ConfirmPlace:
 
     place: str
     is_empty: bool
+    is_changed: bool = False
 
 
 @dataclass(frozen=True, slots=True)

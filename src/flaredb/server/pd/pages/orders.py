@@ -223,14 +223,15 @@ class ConfigPages:
         if not body:
             raise BadRequest('name what to change, such as {"region-schedule-limit": 8}')
         places = [str(value or "") for name, value in body.items() if name.replace("_", "-").endswith("backup-place")]
+        former = self._api.core.backups.place
         try:
-            tried = [ConfirmPlace(place, await self._api.try_backup_place(place)) for place in places]
+            tried = [ConfirmPlace(place, await self._api.try_backup_place(place), place != former) for place in places]
         except ConfigError as error:
             raise BadRequest(str(error)) from error
-        former, forked = self._api.core.backups.place, self._api.core.backups.forked_place
+        forked = self._api.core.backups.forked_place
         for call in (SetScheduleConfig(tuple(body.items())), *tried):
             await self._ask(call)
-        if forked and places and places[-1] in (former, forked):  # a copy that leaves does not replace the original
+        if forked and places and self._api.core.backups.writer(0, 0).acknowledged_ts:
             await self._api.acknowledge_fork(forked)
         return json_answer("The config is updated.")
 
