@@ -38,6 +38,8 @@ def restore(place: str, monkeypatch: pytest.MonkeyPatch) -> Callable[..., Ran]:
         return Told(3, 9)
 
     monkeypatch.setattr("flaredb.cli.backup.restore.run_with_pd", run_with_pd)
+    for name in ("_note_succession", "_warn_of_damage"):
+        monkeypatch.setattr(f"flaredb.cli.backup.restore.{name}", lambda *_: None)
     return lambda *arguments: run("backup", "restore", place, *arguments)
 
 

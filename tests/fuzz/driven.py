@@ -17,6 +17,7 @@ class FakeCall:
 
     is_paused = is_closed = False
     description = ""
+    round_trip_us = int
     unsent_bytes = 0
     remaining_s = 1.0
     caller = Caller()

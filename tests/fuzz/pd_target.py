@@ -44,7 +44,7 @@ class FakePdLoop(AloneLoop):
             raise result
         return result
 
-    def begin(self, call: Any) -> asyncio.Future[Any]:
+    def begin(self, call: Any, at_once: bool = True) -> asyncio.Future[Any]:
         future = asyncio.get_running_loop().create_future()
         if isinstance(call, MEMBER_CALLS):  # PD's members decide these, not the core
             future.set_result(PdError(PdErrorKind.UNKNOWN, "a test has one member"))

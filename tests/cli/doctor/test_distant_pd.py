@@ -18,8 +18,8 @@ def test_the_time_limit_of_the_clock_check_applies_to_each_timestamp(monkeypatch
         await asyncio.sleep(0)
         return pdpb.TsoResponse()
 
-    monkeypatch.setattr(pd_clock, "PdClient", lambda *_, **__: AsyncMock(cluster_id=1, channel=str))
-    monkeypatch.setattr(pd_clock, "PD_METHODS", {"Tso": SimpleNamespace(on=lambda _: lambda: AsyncMock(read=read))})
+    monkeypatch.setattr(pd_clock, "PdClient", lambda *_, **__: AsyncMock(cluster_id=1, channel=str, forwarding=str))
+    monkeypatch.setattr(pd_clock, "PD_METHODS", {"Tso": SimpleNamespace(on=lambda _: lambda **_: AsyncMock(read=read))})
     assert len(pd_clock.clock_samples(["pd:1"], NO_TLS)) == pd_clock.ROUNDS
 
 

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from flaredb.engine.memory import MemoryEngine
 from flaredb.model.cluster import StoreMeta
 from flaredb.model.ids import StoreId
-from flaredb.rpc.pd import PdClient, PdClientTimes, PdStoreDuplicate, PdUnavailable
+from flaredb.rpc.pd import PdClientTimes, PdStoreDuplicate, PdUnavailable
 from flaredb.server.store import node as node_module
 from flaredb.server.store.node import StoreNode
 from flaredb.server.store.store_addresses import StoreAddresses
@@ -132,7 +132,7 @@ async def test_an_empty_store_waits_for_pd_as_long_as_it_takes(
     tmp_path: Path, pd: FakePd, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     """Only PD can give it an id."""
-    monkeypatch.setattr(node_module, "PdClient", partial(PdClient, times=PdClientTimes(connect_window_ms=20)))
+    monkeypatch.setattr(node_module, "PdClientTimes", partial(PdClientTimes, connect_window_ms=20))
     port = pd.port
     await pd.stop()
     node = StoreNode(settings_for(tmp_path, pd), exit_process=lambda _status: None)
