@@ -266,3 +266,14 @@ def test_a_crowded_pd_gets_no_barriers_of_transactions_that_it_has_slowed_down()
     assert rig.claims == 0
     rig.idle(2)
     assert rig.barriers() == [snapshot.txn.start_ts - 1]
+
+
+@pytest.mark.parametrize(("took_ms", "size_bytes", "beats"), [(0, 10, 20), (2_000, 10, 5), (2_000, 1 << 20, 20)])
+def test_an_overloaded_store_gets_fewer_heartbeats_of_a_small_commit(took_ms, size_bytes, beats):
+    rig = Rig()
+    txn = rig.open().txn
+    txn.attempt.begin_prewrite(b"k", 0, 3_000)
+    txn.buffer.size_bytes = size_bytes
+    rig.on_beat = lambda run: rig.call_later(took_ms, lambda _: run.answered(HeartBeatAnswer(1)))
+    rig.idle(20)
+    assert beats - 1 <= len(rig.beats) <= beats + 1

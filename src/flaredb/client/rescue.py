@@ -94,7 +94,7 @@ class Rescue:
             moved: dict[RegionId, Peer | None] = {}
             await asyncio.gather(*(self._ask(route, moved) for route in routes))
             if not moved:
-                await asyncio.sleep(len(routes) / REGIONS_MAX)
+                await asyncio.sleep(len(routes) / REGIONS_MAX + link.pulse.slowdown_ms / 1000)
         finally:
             self._asking.discard(link.store_id)
         # An answer says nothing about a request that was made after the question, or whose store has come back.

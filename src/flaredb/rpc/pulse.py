@@ -43,6 +43,11 @@ class Pulse:
         """True while a health check waits for its response."""
         return self._check is not None
 
+    @property
+    def slowdown_ms(self) -> int:
+        """How much later than usual the store is checked, because it has been slow."""
+        return self._quiet_ms_max - self._usual_ms
+
     def connected(self, channel: Channel, address: str, tls: Tls) -> None:
         """Note that the store has accepted the connection."""
         self._connection = channel, address, tls

@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
+from contextlib import suppress
 
 from flaredb.client.core.errors import RequestRefusedError, SnapshotTooOldError, TimeoutError
+from flaredb.client.core.retry import Moved
 from flaredb.client.core.steps import Background, KeepVersions, Plan, Wait
-from flaredb.client.core.txn.attempt import LOCK_TTL_MS, Attempt
-from flaredb.client.core.txn.regions import TxnCore, ask_region
+from flaredb.client.core.txn.attempt import LOCK_TTL_MS, TTL_MS_MIN, Attempt
+from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.releasing import release_all
 from flaredb.client.core.txn.state import Phase, TxnState
 from flaredb.txn.commands import TxnHeartBeat
@@ -22,6 +24,12 @@ log = logging.getLogger(__name__)
 TICK_MS = 500
 RENEWAL_MS = 6_000
 """For locks that last LOCK_TTL_MS. Shorter ones are renewed sooner, in proportion."""
+
+SLOW_TTL_FACTOR = 9
+SMALL_BYTES = 64 * 1024
+"""After a slow heartbeat, locks last so many times as long as it took, and are renewed less often: the heartbeats of
+many clients would take all of an overloaded store's time. A larger commit may be the cause itself, so it keeps
+its ttl."""
 
 LIFE_MS_MAX = 3_600_000
 """Locks are kept alive for this long at most."""
@@ -112,13 +120,30 @@ def _tend_transactions(core: TxnCore) -> Plan[None]:
 
 def beat(core: TxnCore, txn: TxnState, ttl_ms: int) -> Plan[None]:
     """Let the transaction's locks last for ``ttl_ms`` from now. If that fails, the next heartbeat is still in time."""
-    attempt, now_ms = txn.attempt, core.now_ms()
+    attempt, now_ms, next_ms = txn.attempt, core.now_ms(), 0
+    if ttl_ms >= TTL_MS_MIN and txn.commit_bytes <= SMALL_BYTES:
+        if now_ms < attempt.next_beat_ms:
+            return
+        took_ms, ended_ms = core.last_beat
+        if took_ms >= ttl_ms // 3 and now_ms - ended_ms < LOCK_TTL_MS and ttl_ms < LOCK_TTL_MS:
+            ttl_ms = min(SLOW_TTL_FACTOR * took_ms, LOCK_TTL_MS)
+            next_ms = now_ms + ttl_ms // 3
+    attempt.note_beat(next_ms)
     for primary in attempt.primaries:
-        yield Background(_send_beat(core, TxnHeartBeat(primary, attempt.start_ts, now_ms - attempt.began_ms + ttl_ms)))
+        command = TxnHeartBeat(primary, attempt.start_ts, now_ms - attempt.began_ms + ttl_ms)
+        yield Background(_send_beat(core, attempt, attempt.beats, command))
 
 
-def _send_beat(core: TxnCore, command: TxnHeartBeat) -> Plan[None]:
-    yield from ask_region(core, [(command.primary_key,)], lambda: command, core.now_ms() + RENEWAL_MS)
+def _send_beat(core: TxnCore, attempt: Attempt, number: int, command: TxnHeartBeat) -> Plan[None]:
+    """It is not retried once a later one is under way, or they would pile up at an overloaded store."""
+    began_ms = core.now_ms()
+    try:
+        with suppress(Moved):
+            yield from core.call_with_retry(
+                command.primary_key, lambda _: command, began_ms + RENEWAL_MS, fits=lambda _: attempt.beats == number
+            )
+    finally:
+        core.last_beat = core.now_ms() - began_ms, core.now_ms()
 
 
 def prolong(core: TxnCore, txn: TxnState, ttl_ms: int, is_needed: Callable[[], bool]) -> Background:

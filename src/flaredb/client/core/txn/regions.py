@@ -82,6 +82,8 @@ class TxnCore(Core):
         """Identifies the driver that runs this plan, by its callback. A fallback or a fork has another."""
 
         self.is_keeping = False
+        self.last_beat = 0, 0
+        """How long the last heartbeat of a lock took, and when it ended."""
         self.barrier = Barrier()
         self.commits = 0
         """Commits under way on this driver."""
