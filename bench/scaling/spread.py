@@ -82,11 +82,11 @@ class Work:
 
 
 WORKS = {
-    "gets": Work(0.75, clients=16),
-    "puts": Work(0.975, clients=32),
+    "gets": Work(0.75, clients=12),
+    "puts": Work(0.975, clients=8),
     "transfers": Work(0.9, clients=16),
     "pages": Work(0.75, clients=4),
-    "inserts": Work(0.975, clients=8),
+    "inserts": Work(0.975, clients=4),
     "appends": Work(0.9, clients=8),
     "orders-tenants": Work(0.72, 15, warehouses=8),
     "orders-tables": Work(1.08, 15, warehouses=12),
