@@ -95,13 +95,6 @@ def test_a_small_cluster_takes_no_split_that_slows_it(work, callers):
     assert "requests with keys in both parts could add" in model.ask(Why(region_id=region_id))
 
 
-def test_inserts_with_random_keys_spread_over_twelve_stores():
-    model = replace(TWELVE, work="inserts", callers=400, mib=20).started()
-    before = model.serve(6)
-    model.serve(54)
-    assert model.rate >= 1.5 * before
-
-
 @pytest.mark.parametrize(("work", "has_proxies"), [("puts", False), ("puts", True), ("gets", False)])
 def test_pd_limits_only_clients_that_ask_it_for_each_timestamp(work, has_proxies):
     model = Model(TWELVE.hosts, regions=12)

@@ -115,21 +115,6 @@ def test_two_keys_or_two_ranges_with_appends_are_separated():
     assert b"a" + key(15_000) < cut.key < b"b" + key(1_000)
 
 
-@pytest.mark.parametrize(
-    ("ascending", "tenants", "inside"), [(b"", 1, b"abc"), (b"b", 1, b"ac"), (b"abc", 1, b""), (b"", 2, b"")]
-)
-def test_inserts_are_cut_inside_of_indexes_with_random_keys_unless_tenants_divide_them(ascending, tenants, inside):
-    numbers = count()
-
-    def insert(rng):
-        tenant, number = rng.randrange(tenants), next(numbers)
-        keys = [b"%d/%c/" % (tenant, at) + key(number if at in ascending else rng.randrange(10**6)) for at in b"abc"]
-        return TxnWrite(Prewrite([Mutation(Op.PUT, each) for each in keys], keys[0], 1, 1, try_one_pc=True), 30)
-
-    bounds = [decode_memcomparable(cut.key) for cut in report(insert).regions[0].cuts]
-    assert {bound[2] for bound in bounds if len(bound) > len(b"0/a/")} == set(inside)
-
-
 def test_a_caller_that_waits_for_each_answer_gains_nothing():
     (load,) = report(lambda rng: Get(0, key(rng.randrange(1_000))), at_once=1, batches=4_000).regions
     assert (load.cuts, load.obstacle) == ((), Obstacle.SERIAL)

@@ -24,9 +24,6 @@ FRACTIONS = 8
 PART_SHARE_MAX = 0.9
 """A cut is useless if it leaves more of the work in one part."""
 
-SPANNED_WASTE = 1.0
-"""If the best middle cut adds so much, nearly all requests span the prefixes, as inserts span a table's indexes."""
-
 SAMPLES_MIN = 32
 SHARE_NOISE = 0.1
 """A part's share of the earlier and of the later samples may differ by so much by chance."""
@@ -40,9 +37,6 @@ class _Gap(NamedTuple):
     below: float
     waste: float
     """What a bound here adds, or fails to divide because the requests move."""
-
-    is_steady: bool
-    """It divides the earlier and the later requests alike."""
 
     def cut(self) -> Cut:
         return Cut(bound_between(*self.keys), self.below + self.waste / 2, 1 - self.below + self.waste / 2)
@@ -63,7 +57,7 @@ def find_cuts(region: Region, samples: Sequence[Sample]) -> tuple[tuple[Cut, ...
         share = (early + late) / 2
         if max(left, right) <= PART_SHARE_MAX:
             waste = 2 * added + max(abs(early - late) - SHARE_NOISE, 0)
-            gaps.append(_Gap(pair, depth(*pair), share, waste, abs(early - late) <= SHARE_NOISE))
+            gaps.append(_Gap(pair, depth(*pair), share, waste))
         elif abs(share - 0.5) < PART_SHARE_MAX - 0.6:
             obstacle = Obstacle.APPENDS
     if not gaps:
@@ -75,17 +69,8 @@ def _offered(gaps: list[_Gap]) -> list[_Gap]:
     """The best gap for each fraction. Close to an end of the region, that end is a better bound than a gap inside of
     something that the middle cut keeps whole."""
     best = {at: _best(gaps, at) for at in sorted({round(gap.below * FRACTIONS) for gap in gaps})}
-    middle = best[min(best, key=lambda at: abs(2 * at - FRACTIONS))]
-    too_deep = middle.depth + FIELD_BYTES_MIN
-    offered = {at: gap for at, gap in best.items() if gap.depth < too_deep or FAR < 2 * at / FRACTIONS < 2 - FAR}
-    if middle.waste >= SPANNED_WASTE:  # a whole index would have as much work as the table had before
-        moving = {round(gap.below * FRACTIONS) for gap in gaps if not gap.is_steady}
-        offered |= {at: _nearest(gaps, at) for at in best.keys() - moving}
-    return sorted(set(offered.values()))
-
-
-def _nearest(gaps: list[_Gap], fraction: int) -> _Gap:
-    return min(gaps, key=lambda gap: abs(gap.below - fraction / FRACTIONS))
+    too_deep = best[min(best, key=lambda at: abs(2 * at - FRACTIONS))].depth + FIELD_BYTES_MIN
+    return sorted({gap for at, gap in best.items() if gap.depth < too_deep or FAR < 2 * at / FRACTIONS < 2 - FAR})
 
 
 def _best(gaps: list[_Gap], fraction: int) -> _Gap:

@@ -26,9 +26,6 @@ second phase, make that so many times as much."""
 BATCHED_STEP_SHARE = 0.25
 """A leader that spends less on the fixed cost of steps has enough callers to make batches in each part as well."""
 
-BATCHED_FACTOR_MAX = 3.5
-"""No spread then multiplies the work by more: at worst, each row needs a prewrite and a commit of its own."""
-
 _OBSTACLES = {
     Obstacle.NONE: "it has too small a share of its store's load",
     Obstacle.SERIAL: "its requests come one after the other, so a second core would not speed them up",
@@ -92,14 +89,11 @@ class LoadedRegion:
 
     def split_factor(self, cut: Cut) -> float:
         """The factor by which a split there multiplies its work."""
-        return self._limited(self.batch_factor * (1 + SPANNING_COST * cut.added))
+        return self.batch_factor * (1 + SPANNING_COST * cut.added)
 
     def split_factor_max(self, cut: Cut) -> float:
         """The same with a margin, because a split is not undone. The more requests span, the rougher the estimate."""
-        return self._limited(self.split_factor(cut) * (1 + cut.added), margin=1.25)
-
-    def _limited(self, factor: float, margin: float = 1.0) -> float:
-        return min(factor, margin * BATCHED_FACTOR_MAX) if self.has_batches else factor
+        return self.split_factor(cut) * (1 + cut.added)
 
 
 def place_of(record: RegionRecord) -> Place:

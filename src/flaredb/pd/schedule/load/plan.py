@@ -14,15 +14,7 @@ from functools import cache
 from flaredb.model.cpu_load import BUSY_SHARE, Cut
 from flaredb.model.ids import StoreId
 from flaredb.pd.schedule.filters import BALANCE_TARGET, REGION_TARGET, leader_target_refusal, refusal
-from flaredb.pd.schedule.load.parts import (
-    BATCHED_FACTOR_MAX,
-    LoadedRegion,
-    Part,
-    Place,
-    loaded_regions,
-    move_refusal,
-    worthwhile_cuts,
-)
+from flaredb.pd.schedule.load.parts import LoadedRegion, Part, Place, loaded_regions, move_refusal, worthwhile_cuts
 from flaredb.pd.schedule.load.usages import UNEVEN, Usages, Work
 from flaredb.pd.schedule.space import calm_refusal, low_space
 from flaredb.pd.schedule.store_limits import Direction
@@ -229,8 +221,6 @@ class LoadPlan:
                 left = Part(whole, part.start_key, part.low, cut.below, part.place, part.source)
                 right = Part(whole, cut.key, cut.below, part.high, part.place, part.source)
                 self._divide(whole, [*whole.parts[:at], left, right, *whole.parts[at + 1 :]])
-                if whole.factor >= BATCHED_FACTOR_MAX:  # so much added work fills the followers too
-                    self._sources.update(each for each in part.place.stores if each in self._idlest)
                 return True
         return False
 
