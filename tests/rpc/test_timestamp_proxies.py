@@ -83,7 +83,7 @@ class Cluster:
         await self.add_store(11), await self.add_store(12)
         clients = await self.clients(32)
         async with asyncio.timeout(HANG_S):
-            while not all(client._pd.has_proxy for client in clients):
+            while not all(client._proxy.stream for client in clients):
                 await self.rounds(clients, 1)
         return clients
 
@@ -134,6 +134,13 @@ async def test_no_call_fails_with_its_proxy(cluster, monkeypatch, fault):
     cluster.relays[0].heal()  # late responses reach nobody
     await cluster.rounds(clients, 2)
     await until(lambda: not cluster.proxies[0].clients)
+
+
+async def test_a_client_of_a_proxy_spares_pd_its_refreshes_unless_there_is_a_new_member(cluster):
+    client, newcomers = (await cluster.crowd())[0], cluster.rig.node.loop.newcomers
+    for newcomers._known_at_s, spares in (0.0, True), (float("inf"), False):
+        await cluster.take(client)
+        assert (client._pd.tracker.spared_until_s > 0) == spares
 
 
 async def test_clients_return_to_pd(cluster, monkeypatch):

@@ -146,10 +146,6 @@ class PdClient:
         self.endpoints: tuple[str, ...] = endpoints
         refresh_s = self.times.refresh_ms / 1000
         self.tracker = PdLeader(self.endpoints, self._get_members, self._probe, self._on_found, refresh_s)
-        self.tracker.is_busy = lambda: self.has_proxy or self.timeout_s > self.times.call_timeout_ms / 1000
-        self.has_proxy = False
-        """Timestamps come from a store, because PD is crowded."""
-
         self._took_s = 0.0
         """How long the last attempt took. Quick ones only halve it."""
 
@@ -223,6 +219,8 @@ class PdClient:
         """Note that a call has got its response."""
         now_s = self._heard_s[address] = asyncio.get_running_loop().time()
         self._took_s = max(min(now_s - began_s, self.times.slow_timeout_ms / 1000), self._took_s / 2)
+        if self.times.slow_timeout_ms and SLOWDOWN * (now_s - began_s) > self.times.call_timeout_ms / 1000:
+            self.tracker.spared_until_s = now_s + min(SLOWDOWN * (now_s - began_s), self.timeout_s)
 
     def note_timeout(self, address: str, began_s: float, is_connecting: bool = False) -> None:
         """Note that a call got no answer in time. If no other call has got one since it began, connect again."""

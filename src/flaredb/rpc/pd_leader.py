@@ -59,8 +59,8 @@ class PdLeader:
         self.forwarders: dict[str, str] = {}
         """While the leader cannot be reached: the member that is used instead, with the leader's address."""
 
-        self.is_busy: Callable[[], bool] = lambda: False
-        """While PD is, it is asked for its members less often."""
+        self.spared_until_s = 0.0
+        """Until then PD is known to be busy, and most refreshes are skipped."""
 
         self._probe = probe
         self._endpoints = endpoints
@@ -137,7 +137,7 @@ class PdLeader:
             self._timer = asyncio.get_running_loop().call_later(self._refresh_s, self._refresh_if_due, 0)
 
     def _refresh_if_due(self, skipped: int) -> None:
-        if self.is_busy() and skipped < SKIPPED_REFRESHES_MAX:
+        if asyncio.get_running_loop().time() < self.spared_until_s and skipped < SKIPPED_REFRESHES_MAX:
             self._timer = asyncio.get_running_loop().call_later(self._refresh_s, self._refresh_if_due, skipped + 1)
         else:
             self._refresh()

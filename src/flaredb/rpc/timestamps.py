@@ -33,6 +33,10 @@ CROWD = 4
 CHECK_S = 0.05
 """How often deadlines are checked: callers may get their outcome later than their deadline by this much."""
 
+SPARED_S = 0.9
+"""For so long after a proxy's response PD is not asked for its members. Together with the interval of refreshes, it is
+less than PD waits for callers to learn of a new one (server/pd/newcomers.py)."""
+
 _LATE = "PD gave no timestamp in time"
 
 
@@ -146,12 +150,12 @@ class Timestamps:
             self._proxy.offer(self.response.proxy)
 
     def _take_from_proxy(self, data: bytes) -> None:
-        self._pd.has_proxy = True
         if self._take(data, self._batches.count if self._is_at_proxy else 0) is not None:
             self._proxy.leave(has_failed=True)
+        else:
+            self._pd.tracker.spared_until_s = 0.0 if self.response.has_new_member else self._loop.time() + SPARED_S
 
     def _on_proxy_left(self) -> None:
-        self._pd.has_proxy = False
         if self._is_at_proxy:
             self._is_at_proxy = False
             self._batches.abandon()

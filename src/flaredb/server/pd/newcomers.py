@@ -27,6 +27,11 @@ class Newcomers:
             self._known_at_s = time.monotonic() + self._learn_seconds
         self._urls = urls
 
+    @property
+    def are_unknown(self) -> bool:
+        """True while some callers may not know the newest member."""
+        return time.monotonic() < self._known_at_s
+
     async def wait_until_known(self, members: Collection[MemberRecord]) -> None:
         """Return once running callers have had time to ask for these members."""
         self.note(members)

@@ -122,6 +122,8 @@ class TimestampStream:
             put_timestamp(response.timestamp, result)
             reached_ts = (result.physical_ms << LOGICAL_BITS | result.logical) + result.spare
             response.signed_ts = sign(reached_ts, self._signing_key)
+            if self._loop.newcomers.are_unknown:
+                response.has_new_member = True
             if self._proxies.is_crowded and self._loop.serves:
                 self._advise(response)
             self._stream.send(response.SerializeToString())

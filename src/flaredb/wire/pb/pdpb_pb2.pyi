@@ -340,20 +340,22 @@ class TsoRequest(_message.Message):
     def __init__(self, header: _Optional[_Union[RequestHeader, _Mapping]] = ..., count: _Optional[int] = ..., dc_location: _Optional[str] = ...) -> None: ...
 
 class TsoResponse(_message.Message):
-    __slots__ = ("header", "count", "timestamp", "signed_ts", "proxy", "unguarded_ms")
+    __slots__ = ("header", "count", "timestamp", "signed_ts", "proxy", "unguarded_ms", "has_new_member")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     COUNT_FIELD_NUMBER: _ClassVar[int]
     TIMESTAMP_FIELD_NUMBER: _ClassVar[int]
     SIGNED_TS_FIELD_NUMBER: _ClassVar[int]
     PROXY_FIELD_NUMBER: _ClassVar[int]
     UNGUARDED_MS_FIELD_NUMBER: _ClassVar[int]
+    HAS_NEW_MEMBER_FIELD_NUMBER: _ClassVar[int]
     header: ResponseHeader
     count: int
     timestamp: Timestamp
     signed_ts: bytes
     proxy: str
     unguarded_ms: int
-    def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ..., count: _Optional[int] = ..., timestamp: _Optional[_Union[Timestamp, _Mapping]] = ..., signed_ts: _Optional[bytes] = ..., proxy: _Optional[str] = ..., unguarded_ms: _Optional[int] = ...) -> None: ...
+    has_new_member: bool
+    def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ..., count: _Optional[int] = ..., timestamp: _Optional[_Union[Timestamp, _Mapping]] = ..., signed_ts: _Optional[bytes] = ..., proxy: _Optional[str] = ..., unguarded_ms: _Optional[int] = ..., has_new_member: bool = ...) -> None: ...
 
 class Timestamp(_message.Message):
     __slots__ = ("physical", "logical", "suffix_bits", "offset_ms", "offset_since_ms", "is_restored", "forked_ts")
