@@ -92,7 +92,8 @@ def test_a_database_keeps_its_promises(tmp_path: Path, capsys: Capture) -> None:
 def test_a_disk_that_forgets_is_noticed(tmp_path: Path) -> None:
     """The means can see a loss: with syncs that do nothing, a power cut of all stores loses what was promised.
 
-    PD notices it first if a store told it of a generation that is gone, too.
+    PD notices it first if a store told it of a generation that is gone, too, and a store does if its mark of
+    synced writes has reached the disk.
     """
     needs.skip_without(*disks.NEEDS, *syncs.NEEDS)
     with Arena(tmp_path, 1, with_disks=True, with_database=False) as arena:
@@ -100,7 +101,7 @@ def test_a_disk_that_forgets_is_noticed(tmp_path: Path) -> None:
         try:
             cut_power_of_lying_disks(arena)
         except ChildFailed as failed:
-            if "older copy" not in str(failed):
+            if "older copy" not in str(failed) and "were synced, and the files hold" not in str(failed):
                 raise
             return
         arena.load.read_everything()
