@@ -124,6 +124,16 @@ def test_no_small_tenant_is_divided_whatever_its_name_and_keys(seed):
     assert all(left + right >= 400 for left, right in pairwise(counts)), "PD merges up to the split size"
 
 
+@pytest.mark.parametrize("neighbours", [(), (b"a",), (b"z",), (b"a", b"z")])
+@pytest.mark.parametrize("new_cutter", [lambda: of_size(100), lambda: HalfCutter(True)], ids=["by_size", "in_half"])
+def test_no_cut_falls_among_the_versions_of_a_hot_key(new_cutter, neighbours):
+    hot = sorted(version_key(encode_memcomparable(b"hot"), ts) for ts in range(1, 601))
+    others = [version_key(encode_memcomparable(key + b"%02d" % at), 1) for key in neighbours for at in range(80)]
+    bounds = cut(new_cutter(), sorted(hot + others))
+    assert not [bound for bound in bounds if hot[0] < bound <= hot[-1]]
+    assert bool(bounds) == bool(neighbours), "the region is still split beside the key"
+
+
 def test_a_bound_is_valid_between_raw_and_transactional_rows():
     rng = Random(1)
     raw = [bytes(rng.choices(b"\0\0\4a\xf8\xff", k=rng.randrange(20))) for _ in range(2_000)]
