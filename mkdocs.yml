@@ -13,6 +13,7 @@ plugins:
 nav:
   - FlareDB: README.md
   - Quickstart: docs/quickstart.md
+  - Regions: docs/regions.md
   - A database in a directory: docs/directory.md
   - The database and its transactions: docs/transactions.md
   - Modelling data: docs/modelling.md

@@ -128,7 +128,8 @@ class ScheduleConfig(Section, frozen=True, kw_only=True):
 
     gc_life_time_ms: LifeMs = 10 * 60_000
     """Old versions in the database are kept for at least this long, and longer while an open transaction or
-    snapshot of FlareDB's client needs them. 0s: forever, unless another program runs garbage collection."""
+    snapshot of FlareDB's client needs them. 0s: forever, unless another program runs garbage collection.
+    The default counts as 3 hours while TiKV's client for Go uses transactions."""
 
     backup_place: str = ""
     """The backup location, where PD stores backups of all data: a directory that its members share, or
