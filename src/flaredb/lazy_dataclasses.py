@@ -1,4 +1,4 @@
-"""``dataclass`` for internal classes: each method is compiled when it is first used, not at the import (ADR 64).
+"""``dataclass`` for internal classes: each method is compiled when it is first used, not at the import (ADR 58).
 
 The standard decorator compiles up to six methods for a class, and a process uses few of them. It still finds the fields
 and makes the slots here, so ``fields``, ``replace`` and ``match`` work as usual. Classes of the public API use the

@@ -1,4 +1,4 @@
-"""Large requests and responses on a link that needs longer for them than any of the client's timers (ADR 95)."""
+"""Large requests and responses on a link that needs longer for them than any of the client's timers (ADR 51)."""
 
 import asyncio
 import random

@@ -1,4 +1,4 @@
-"""A transaction fetches nothing twice, and the stores check its reads. Neither changes any result (ADR 97)."""
+"""A transaction fetches nothing twice, and the stores check its reads. Neither changes any result (ADR 53)."""
 
 import asyncio
 import gc

@@ -1,4 +1,4 @@
-"""The upkeep that servers do by timers, for those of a directory, which may never run for that long (ADR 64).
+"""The upkeep that servers do by timers, for those of a directory, which may never run for that long (ADR 58).
 
 It runs soon after the start, because the servers may be killed, and again before they stop.
 """

@@ -1,4 +1,4 @@
-"""New certificates for the servers of a directory, made by another process while the servers load (ADR 64).
+"""New certificates for the servers of a directory, made by another process while the servers load (ADR 58).
 
 With the same certificates, a client could take a copy of its database that has got its former port for its own.
 """

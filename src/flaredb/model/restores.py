@@ -39,7 +39,7 @@ class Restore(NamedTuple):
 
 
 class Ancestor(NamedTuple):
-    """The part of a history of backups that a cluster continues, because it was restored from there (ADR 106)."""
+    """The part of a history of backups that a cluster continues, because it was restored from there (ADR 90)."""
 
     cluster_id: int
     branch: int

@@ -1,4 +1,4 @@
-"""Times for which a range of keys lacks its transactional versions, because a restore has replaced them (ADR 48)."""
+"""Times for which a range of keys lacks its transactional versions, because a restore has replaced them (ADR 91)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tells whether a transaction's reads still hold at a timestamp, without returning any row (ADR 97)."""
+"""Tells whether a transaction's reads still hold at a timestamp, without returning any row (ADR 53)."""
 
 from __future__ import annotations
 

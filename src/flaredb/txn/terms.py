@@ -1,6 +1,6 @@
 """What a conditional write has beside its mutations: conditions, and changes that the leader computes (ADR 87).
 
-A check of reads has conditions alone (ADR 97).
+A check of reads has conditions alone (ADR 53).
 The structs are sent as MessagePack arrays. A store refuses more fields than it knows.
 """
 

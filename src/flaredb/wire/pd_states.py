@@ -85,7 +85,7 @@ CLAIMS_MAX = 200
 
 
 class HistoryReport(msgspec.Struct, frozen=True):
-    """What a process that writes backups tells PD (ADR 106)."""
+    """What a process that writes backups tells PD (ADR 90)."""
 
     claim: int = 0
     """The timestamp of a backup whose manifest it is about to write."""

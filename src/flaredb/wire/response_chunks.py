@@ -1,4 +1,4 @@
-"""Large responses of BatchCommands in chunks, between which other responses can pass (ADR 95).
+"""Large responses of BatchCommands in chunks, between which other responses can pass (ADR 51).
 
 A store uses them only if the stream's metadata asks for it. A chunk is a message of the stream: a zero byte, with which
 no protobuf message begins, the request's id, the size of the whole response, and the next bytes of it. Together these

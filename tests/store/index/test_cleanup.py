@@ -1,4 +1,4 @@
-"""An index row goes when its work is done or its key is deleted, and not before (ADR 105)."""
+"""An index row goes when its work is done or its key is deleted, and not before (ADR 81)."""
 
 import pytest
 

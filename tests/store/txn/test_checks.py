@@ -1,4 +1,4 @@
-"""Checks of reads, and the extra key of a scan, follow the rules of all reads (ADR 97)."""
+"""Checks of reads, and the extra key of a scan, follow the rules of all reads (ADR 53)."""
 
 import msgspec
 import pytest

@@ -1,4 +1,4 @@
-"""A store refuses what garbage collection has passed, whatever PD remembers (ADR 105). Here PD always says 0."""
+"""A store refuses what garbage collection has passed, whatever PD remembers (ADR 35). Here PD always says 0."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Where a program contradicts the stored definition of its table: docs/adr/0101-the-definition-is-a-contract.md."""
+"""Where a program contradicts the stored definition of its table (ADR 88)."""
 
 from __future__ import annotations
 

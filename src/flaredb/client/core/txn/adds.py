@@ -1,4 +1,4 @@
-"""Adds to counters, which a transaction keeps as amounts until its commit (ADR 69). sums.py makes them sums.
+"""Adds to counters, which a transaction keeps as amounts until its commit (ADR 87). sums.py makes them sums.
 
 A later write of the key takes the place of its add. Reads of the key put the amount on top of what they find.
 """

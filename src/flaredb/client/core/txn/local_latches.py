@@ -1,4 +1,4 @@
-"""Orders the commits of one client that write the same keys, so that those which must lose send nothing (ADR 77).
+"""Orders the commits of one client that write the same keys, so that those which must lose send nothing (ADR 55).
 
 A small optimistic transaction queues at all of its keys, and commits when it is the first at each. If another
 transaction of the client has committed one of them since it began, it fails with the conflict that a store would

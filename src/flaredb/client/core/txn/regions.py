@@ -91,7 +91,7 @@ class TxnCore(Core):
         self.offset: Callable[[], Offset] = lambda: NO_OFFSET
         """Returns how far timestamps are ahead of the clock, as PD said with the last one."""
         self.forked_ts: Callable[[], int] = lambda: 0
-        """Returns when PD last found that the history has forked (ADR 106), or 0, likewise."""
+        """Returns when PD last found that the history has forked (ADR 90), or 0, likewise."""
         self.is_restored: Callable[[], bool] = lambda: False
         """Returns whether a backup was ever restored into the cluster, likewise."""
         self.unguarded_ms: Callable[[], int] = lambda: 0

@@ -1,4 +1,4 @@
-"""The console of ``flaredb console``: an ordinary client that serves the page to its user's browser (ADR 78)."""
+"""The console of ``flaredb console``: an ordinary client that serves the page to its user's browser (ADR 42)."""
 
 from __future__ import annotations
 

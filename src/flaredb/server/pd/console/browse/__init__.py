@@ -1,1 +1,1 @@
-"""The console's data browser (ADR 78)."""
+"""The console's data browser (ADR 42)."""
