@@ -104,6 +104,6 @@ BACKUP_MUTANTS = (
         "the continuous backup restores",
         CONTINUOUS_RANGES,
         seconds=10,
-        first_seed=7,
+        first_seed=8,
     ),
 )

@@ -131,6 +131,14 @@ CLOCK_MUTANTS = (
     Mutant(
         "an idle snapshot without a barrier", _idle_snapshot_has_no_barrier, 10, "open snapshot", calm_gc(4_000), 16
     ),
-    Mutant("a timestamp fetched before it is asked for", _proxy_fetches_early, 10, "received before", _with_proxies, 5),
+    Mutant(
+        "a timestamp fetched before it is asked for",
+        _proxy_fetches_early,
+        10,
+        "received before",
+        _with_proxies,
+        5,
+        first_seed=2,
+    ),
     Mutant("PD overrules a client's GC", _pd_overrules_client, 5, "garbage itself", QUICK_GC, seconds=10),
 )

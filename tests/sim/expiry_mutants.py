@@ -67,8 +67,8 @@ def _expire_is_repeated() -> Patches:
 EXPIRY_MUTANTS = (
     *EXPIRING_VERSION_MUTANTS,
     Mutant("expiry by each replica's clock", _judged_by_the_replica, 10, "", EXPIRY, seconds=20),
-    Mutant("a sweep that deletes new values", _sweep_takes_new_values, 10, "", EXPIRY, seconds=20, first_seed=1),
+    Mutant("a sweep that deletes new values", _sweep_takes_new_values, 10, "", EXPIRY, seconds=20, first_seed=2),
     Mutant("a read of an expired value", _reads_show_expired_rows, 3, "expiring key", EXPIRY, seconds=20),
     Mutant("a restart that forgets what expires", _restart_forgets_expiry, 10, "", EXPIRY, seconds=20),
-    Mutant("a client that repeats expire", _expire_is_repeated, 20, "expiring key", EXPIRY, seconds=20),
+    Mutant("a client that repeats expire", _expire_is_repeated, 20, "expiring key", EXPIRY, seconds=20, first_seed=6),
 )

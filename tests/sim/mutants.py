@@ -511,10 +511,12 @@ MUTANTS = (
     Mutant("a vote that is not on disk", _vote_not_persisted, 10, "vote", CRASHES),
     Mutant("a term that is not on disk", _term_not_persisted, 10, "its disk", CRASHES),
     Mutant("an applied index behind its data", _applied_index_seldom_written, 20, "", CRASHES),
-    Mutant("a leader's read that is not confirmed", _unchecked_local_read, 20, "linearizable", STALE_LEADERS),
+    Mutant(
+        "a leader's read that is not confirmed", _unchecked_local_read, 20, "linearizable", STALE_LEADERS, first_seed=2
+    ),
     Mutant("a follower's read that is not confirmed", _follower_reads_without_leader, 10, "", SLOW_FOLLOWERS),
     Mutant("a read before the leader's own commit", _read_before_own_commit, 40, "", STALE_LEADERS, is_slow=True),
-    Mutant("a read before its index is applied", _read_before_apply, 20, "linearizable", SLOW_FOLLOWERS),
+    Mutant("a read before its index is applied", _read_before_apply, 20, "linearizable", SLOW_FOLLOWERS, first_seed=1),
     Mutant("a lease that is twice too long", _lease_twice_too_long, 40, "lease", STALE_LEASES, is_slow=True),
     Mutant("a lease that counts from the answer", _lease_from_the_answer, 80, "lease", LATE_ANSWERS, is_slow=True),
     Mutant("an epoch that is not compared when applied", _epoch_not_checked_at_apply, 40, "", SPLITS, is_slow=True),

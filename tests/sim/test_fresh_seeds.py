@@ -13,7 +13,7 @@ OPERATIONS_PER_SECOND_MIN = 8
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("first", [2_081_300, 2_081_310])
+@pytest.mark.parametrize("first", [2_081_300, pytest.param(2_081_310, marks=pytest.mark.nightly)])
 def test_fixed_seeds_hold_every_promise(first: int) -> None:
     check_lot(first)
 

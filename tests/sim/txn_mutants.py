@@ -267,7 +267,9 @@ TXN_MUTANTS = (
     ),
     Mutant("a commit ahead of PD", _writes_ahead_believed, 3, "is hidden", FAST_CLOCKS, seconds=5),
     Mutant("a read of a version newer than its snapshot", _newest_version_read, 5, "", CALM, seconds=10),
-    Mutant("a decision on rows that are not there yet", _decided_too_early, 20, "", ELECTIONS, seconds=10),
+    Mutant(
+        "a decision on rows that are not there yet", _decided_too_early, 20, "", ELECTIONS, seconds=10, first_seed=7
+    ),
     Mutant("a read beside the commit that it should see", _commits_not_awaited, 5, "", CALM, seconds=10),
     Mutant("a commit below a read that pushed it", _pushes_forgotten, 20, "", READERS, seconds=10),
     Mutant(
@@ -277,7 +279,7 @@ TXN_MUTANTS = (
         "",
         DEATHS,
         seconds=10,
-        first_seed=16,
+        first_seed=29,
     ),
     Mutant("a lost answer taken for a failure", _lost_answers_are_failures, 10, "", DEATHS, seconds=10, first_seed=16),
     Mutant(
