@@ -40,7 +40,7 @@ def _version_of_the_target_alone() -> Patches:
 
 
 MERGE_MUTANTS = (
-    Mutant("a source that expects its target", _expectation_taken_for_closing, 20, "", CALM, seconds=15, first_seed=4),
-    Mutant("a closed source that serves", _closed_source_serves, 10, "linearizable", CALM, seconds=15, first_seed=4),
+    Mutant("a source that expects its target", _expectation_taken_for_closing, 20, "", CALM, seconds=15, first_seed=22),
+    Mutant("a closed source that serves", _closed_source_serves, 10, "linearizable", CALM, seconds=15, first_seed=6),
     Mutant("a merge at the target's next version", _version_of_the_target_alone, 10, "version", CALM, seconds=15),
 )
