@@ -235,7 +235,7 @@ def test_the_fallback_shares_only_what_changes_in_a_single_step(db, key):
     own = state()
     with blocked(db):
         shared = [(name, value) for (name, value), (_, other) in zip(own, state(), strict=True) if value is other]
-    names = {name for name, value in shared if not (value is None or isinstance(value, int) or callable(value))}
+    names = {name for name, value in shared if not (value is None or isinstance(value, int | tuple) or callable(value))}
     assert names == {"options", "read_window", "rng", "txn", "kept", "features", "running", "stable_keys"}
 
 
