@@ -19,7 +19,7 @@ def test_a_run_ends_after_three_whole_periods_without_a_change(states, is_settle
     assert has_settled([Period(0, 1, 1, {"growing": STILL, "control": state}) for state in states]) == is_settled
 
 
-@pytest.mark.thorough
+@pytest.mark.nightly
 def test_the_plot_has_the_newest_point_of_each_kind(tmp_path):
     pytest.importorskip("matplotlib")
     path = tmp_path / "points.json"
