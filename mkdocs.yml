@@ -12,45 +12,54 @@ plugins:
   - search
 nav:
   - FlareDB: README.md
-  - Quickstart: docs/quickstart.md
-  - Regions: docs/regions.md
-  - A database in a directory: docs/directory.md
-  - The database and its transactions: docs/transactions.md
-  - Modelling data: docs/modelling.md
-  - The Python client: docs/client.md
-  - Recipes: docs/recipes.md
-  - Raw data: docs/raw.md
-  - The command line: docs/cli.md
-  - A cluster on three machines: docs/deploy.md
-  - Sizing: docs/sizing.md
-  - The console: docs/console.md
-  - Containers: docs/containers.md
-  - Operations: docs/operations.md
-  - Several members of PD: docs/pd.md
-  - Recovery: docs/recovery.md
-  - Upgrades: docs/upgrades.md
-  - TLS and rights: docs/security.md
-  - Python API: docs/reference/python.md
-  - Details: docs/reference/details.md
-  - Upgrades from 0.1 to 0.3: docs/reference/older-upgrades.md
-  - Commands: docs/reference/commands.md
-  - Metrics: docs/reference/metrics.md
-  - Settings: docs/configuration.md
-  - Errors: docs/errors.md
-  - TiKV's clients and calls: docs/compatibility.md
-  - Reliability: docs/reliability.md
-  - The simulator: docs/sim.md
-  - How it is tested: docs/testing.md
-  - Performance: bench/README.md
-  - Contributing: CONTRIBUTING.md
-  - Architecture: ARCHITECTURE.md
-  - How things happen: docs/internals/paths.md
-  - The rules of placement: docs/internals/placement.md
-  - Invariants: docs/internals/invariants.md
-  - Limits of queues and waits: docs/internals/bounds.md
-  - Changing the code: docs/internals/changing.md
-  - Glossary: docs/internals/glossary.md
-  - Decisions: docs/adr/README.md
-  - Specification: specs/004-multi-raft/spec.md
-  - Security: SECURITY.md
-  - Changes: CHANGELOG.md
+  - Guide:
+      - Quickstart: docs/quickstart.md
+      - Regions: docs/regions.md
+      - Transactions: docs/transactions.md
+      - Tables and keys: docs/modelling.md
+      - Recipes: docs/recipes.md
+      - TiKV's clients: docs/compatibility.md
+      - Guarantees and limits: docs/sizing.md
+      - Deployment: docs/deploy.md
+      - Operations: docs/operations.md
+      - Backups and recovery: docs/recovery.md
+      - Upgrades: docs/upgrades.md
+  - Reference:
+      - Python API: docs/reference/python.md
+      - The client: docs/reference/client.md
+      - Transactions: docs/reference/transactions.md
+      - Tables: docs/reference/tables.md
+      - Recipes: docs/reference/recipes.md
+      - Directories: docs/reference/directory.md
+      - Raw data: docs/reference/raw.md
+      - Differences from TiKV: docs/reference/tikv.md
+      - Errors: docs/reference/errors.md
+      - The command line: docs/reference/cli.md
+      - All commands: docs/reference/commands.md
+      - The console: docs/reference/console.md
+      - Settings: docs/reference/configuration.md
+      - Metrics: docs/reference/metrics.md
+      - Zones, links and clients: docs/reference/cluster.md
+      - Members of PD: docs/reference/pd.md
+      - TLS and rights: docs/reference/security.md
+      - Containers: docs/reference/containers.md
+      - Backups: docs/reference/backups.md
+      - Full and damaged disks: docs/reference/disks.md
+      - Older upgrades: docs/reference/older-upgrades.md
+      - Performance: bench/README.md
+      - Security policy: SECURITY.md
+      - Changes: CHANGELOG.md
+  - Internals:
+      - Contributing: CONTRIBUTING.md
+      - Architecture: ARCHITECTURE.md
+      - How things happen: docs/internals/paths.md
+      - The rules of placement: docs/internals/placement.md
+      - Invariants: docs/internals/invariants.md
+      - Limits of queues and waits: docs/internals/bounds.md
+      - Changing the code: docs/internals/changing.md
+      - How it is tested: docs/internals/testing.md
+      - Tests under faults: docs/internals/faults.md
+      - The simulator: docs/internals/sim.md
+      - Glossary: docs/internals/glossary.md
+      - Decisions: docs/adr/README.md
+      - Specification: specs/004-multi-raft/spec.md

@@ -1,6 +1,6 @@
 # kubectl apply -f deploy/kubernetes.yaml
 #
-# Three members of PD and three stores. First make the image "flaredb" and the secret "certs" (docs/containers.md).
+# Three members of PD and three stores. First make the image "flaredb" and the secret "certs" (docs/reference/containers.md).
 apiVersion: v1
 kind: Namespace
 metadata:

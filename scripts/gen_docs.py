@@ -1,4 +1,4 @@
-"""Writes docs/configuration.md and docs/errors.md from the code: python scripts/gen_docs.py [--check]."""
+"""Writes the reference of settings and errors from the code: python scripts/gen_docs.py [--check]."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from flaredb.server.settings import profiles, settings
 from flaredb.wire.errors import MEMBERS
 
 E = TypeVar("E")
-DOCS = Path(__file__).resolve().parents[1] / "docs"
+DOCS = Path(__file__).resolve().parents[1] / "docs" / "reference"
 _PLAIN_TYPE = re.compile(r"^(true or false$|a (string|list of strings|duration|size|(whole )?number)( of| that is)?)")
 _OBVIOUS_LIMIT = re.compile(r"not empty|at least 1(ms|B)?|at most (1000000000|2147483647|10000d|4096PiB)")
 
@@ -140,7 +140,7 @@ def profile_rows() -> Iterator[Sequence[str]]:
 
 
 def configuration() -> str:
-    """docs/configuration.md."""
+    """docs/reference/configuration.md."""
     return CONFIGURATION.format(
         store="".join(setting_tables(settings.StoreSettings, {})),
         profiles=table(("profile", "section", "values"), profile_rows()),
@@ -210,7 +210,7 @@ def cause_rows() -> Iterator[Sequence[str]]:
 
 
 def error_reference() -> str:
-    """docs/errors.md."""
+    """docs/reference/errors.md."""
     return ERRORS.format(
         client=table(("error", "subclass of", "retryable", "undetermined", "meaning"), client_error_rows()),
         region=table(("error", "field", "retryable unchanged", "meaning"), region_error_rows()),
@@ -236,8 +236,8 @@ EXITS: tuple[Sequence[str], ...] = (
     (
         "65",
         "data on the disk of a store or of PD is damaged or missing; the message names it",
-        "keep the directory for inspection. Restart a store, and it [replaces itself](recovery.md) if no region needs "
-        "its data; otherwise start a new store on an empty directory. For PD, [replace the member]"
+        "keep the directory for inspection. Restart a store, and it [replaces itself](../recovery.md) if no region "
+        "needs its data; otherwise start a new store on an empty directory. For PD, [replace the member]"
         "(pd.md#a-member-dies) if a majority is left, and otherwise [rebuild PD](pd.md#the-majority-is-lost)",
     ),
     ("70", "an internal check failed, which is a bug", "keep the log and the data directory, and report it"),
@@ -276,7 +276,7 @@ PD also takes the keys of a store's [`[security]`](#security), [`[log]`](#log) a
 
 {pd}## The Python client
 
-Pass these options as `flaredb.open(..., options=flaredb.ClientOptions(...))`; see [the guide](client.md#connect).
+Pass these options as `flaredb.open(..., options=flaredb.ClientOptions(...))`; see [the client](client.md#connect).
 
 {client}"""
 
@@ -294,7 +294,7 @@ All are subclasses of `ClientError`, and have these attributes:
 | --- | --- |
 | `retryable` | true if the same call, or the same transaction run again, can succeed later |
 | `undetermined` | true if a write may have been applied, so that [retrying it is not safe]\
-(client.md#when-a-write-may-or-may-not-have-happened) |
+(../transactions.md#when-a-write-may-or-may-not-have-happened) |
 | `key` | the key that the error is about, or `None` |
 | `region_id` | the region that was asked last, or 0 |
 | `history` | the failed attempts, such as `13x NotLeader 4.1 s` |
@@ -311,13 +311,13 @@ All are subclasses of `ClientError`, and have these attributes:
 If the servers of a directory cannot start, `open` raises `ConnectionError`.
 
 `flaredb.errors.SelfConflictWarning` is a warning: the function of `run_transaction` has
-[written outside its transaction](transactions.md#transactions), and so made that transaction fail.
+[written outside its transaction](../transactions.md#read-decide-and-write), and so made that transaction fail.
 `flaredb.errors.TableWarning` says that a declared `Unique` is not enforced yet, that a primary key has `None`,
 that a row gets a changing default, or that a range delete takes rows with `None`.
 `flaredb.errors.UsageWarning` comes before a call that probably changes the wrong data, such as a range delete with one
 positional bound, or `open` with a host name that it takes as a directory.
 `flaredb.errors.ConversionWarning` says that a value was written, but
-[its class converts a part of it](reference/details.md#what-a-codec-refuses).
+[its class converts a part of it](client.md#what-a-codec-refuses).
 
 ## What stores answer
 

@@ -60,8 +60,7 @@ Listed = dict[tuple[str, ...], str]
 def python_api() -> Iterator[str]:
     yield "# Python API"
     yield (
-        "The guides are [the database](../transactions.md), [the client](../client.md) and [errors](../errors.md). "
-        "[Details](details.md) has formats and corner cases. "
+        "See also [the guide](../transactions.md), [the client](client.md) and [errors](errors.md). "
         "A method that several classes share is described once, and [asyncio](#asyncio) lists only what differs. "
         "A method with several signatures is overloaded: its result depends on its arguments. "
         "A `Timeout` is a number of seconds, a `timedelta` or `None`."
@@ -193,7 +192,7 @@ def _docstring(item: Member) -> Iterator[str]:
 
 def commands() -> Iterator[str]:
     yield "# Commands"
-    yield "The `--help` of every command. [The guide](../cli.md) has examples."
+    yield "The `--help` of every command. [The guide](cli.md) has examples."
     yield from _help(click.Context(cli, info_name="flaredb", terminal_width=110, **cli.context_settings), "flaredb")
 
 

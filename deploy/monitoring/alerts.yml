@@ -229,4 +229,4 @@ groups:
         expr: flaredb_certificate_expires_seconds - time() < 30 * 86400
         labels: {severity: warning}
         annotations:
-          summary: "The certificate of {{ $labels.job }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}: docs/security.md says how to renew it."
+          summary: "The certificate of {{ $labels.job }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}: docs/reference/security.md says how to renew it."

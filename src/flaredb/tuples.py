@@ -1,7 +1,7 @@
 """Tuples as bytes that sort as the tuples do: FoundationDB's tuple encoding, which libraries of many languages read.
 
 Parts are None, bytes, str, tuples, int, float, bool and UUID, and sort in this order if their types differ. Dates and
-datetimes are stored as nested tuples of a tag and an integer: see docs/modelling.md.
+datetimes are stored as nested tuples of a tag and an integer: see docs/reference/tables.md.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""Real processes under real faults: docs/reliability.md."""
+"""Real processes under real faults: docs/internals/faults.md."""

@@ -1,4 +1,4 @@
-"""FLAREDB_DATA and --data, and the move of raw data into the database that docs/raw.md describes."""
+"""FLAREDB_DATA and --data, and the move of raw data into the database that docs/reference/raw.md describes."""
 
 from __future__ import annotations
 

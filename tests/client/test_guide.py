@@ -28,15 +28,12 @@ def blocks(document: Path) -> list[str]:
 
 GUIDES = [
     ROOT / "README.md",
-    ROOT / "docs" / "client.md",
-    ROOT / "docs" / "transactions.md",
-    ROOT / "docs" / "modelling.md",
-    ROOT / "docs" / "recipes.md",
-    ROOT / "docs" / "raw.md",
+    *(ROOT / f"docs/{name}.md" for name in ("transactions", "modelling", "recipes", "compatibility")),
+    *(ROOT / f"docs/reference/{name}.md" for name in ("client", "transactions", "tables", "recipes", "raw")),
 ]
 
 
-@pytest.mark.parametrize("document", GUIDES, ids=lambda path: path.name)
+@pytest.mark.parametrize("document", GUIDES, ids=lambda path: str(path.relative_to(ROOT)))
 def test_the_code_runs(
     document: Path, shared_cluster: Cluster, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
@@ -70,6 +67,6 @@ def test_the_code_runs(
 
 def test_the_fixtures_of_the_guide(flaredb_database: object, flaredb_cluster: Cluster) -> None:
     names: dict[str, object] = {}
-    exec(blocks(ROOT / "docs" / "client.md")[-1], names)
+    exec(blocks(ROOT / "docs/reference/client.md")[-1], names)
     names["test_my_program"](flaredb_database, flaredb_cluster)  # type: ignore[operator]
     flaredb_cluster.heal()

@@ -165,7 +165,7 @@ def test_commands_health_checks_and_lost_volumes(containers: Containers, tmp_pat
     member, store = containers.containers[2], containers.containers[-1]
     name = pd.make_context("pd", member.arguments[1:]).params["name"]
     removal = f"flaredb ctl member delete name {name}"
-    assert f"ctl member delete name {name} --yes" in (ROOT / "docs/containers.md").read_text(encoding="utf-8")
+    assert f"ctl member delete name {name} --yes" in (ROOT / "docs/reference/containers.md").read_text(encoding="utf-8")
     containers.lose_volume(member)
     containers.lose_volume(store)
     containers.start(store)

@@ -2,6 +2,7 @@
 
 <!-- run: stays -->            the command goes on serving (flaredb demo); it is stopped at the document's end
 <!-- run: replaces -->         as stays, after Ctrl-C for those that serve so far
+<!-- run: after NAME ... -->   these blocks of situations.toml run first
 <!-- run: file NAME -->        the reader saves this as NAME, for later commands
 <!-- run: shown by FILE -->    another test runs this and looks at it; FILE exists
 <!-- run: pd -->               (toml) settings of PD, not of a store
@@ -11,12 +12,14 @@ text                           a file of another program, which nothing runs
 from __future__ import annotations
 
 import re
+import tomllib
 from dataclasses import dataclass
 from pathlib import Path
 
 _FENCE = re.compile(
     r"(?:^<!-- run: (?P<how>[^>]*?) -->\n+)?^```(?P<kind>\w*)\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL
 )
+_SITUATIONS = tomllib.loads(Path(__file__).with_name("situations.toml").read_text(encoding="utf-8"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,12 +41,15 @@ class Command:
 
 
 def blocks_of(document: Path) -> list[Block]:
-    """All fenced blocks of a document, in order."""
+    """All fenced blocks of a document, in order, each after the situations that it names."""
     text = document.read_text(encoding="utf-8")
-    return [
-        Block(match["kind"], match["how"] or "", match["text"], text.count("\n", 0, match.start("kind")) + 1)
-        for match in _FENCE.finditer(text)
-    ]
+    blocks = []
+    for match in _FENCE.finditer(text):
+        how, line = match["how"] or "", text.count("\n", 0, match.start("kind")) + 1
+        if how.startswith("after "):
+            blocks += [Block("console", "", _SITUATIONS[name], line) for name in how.split()[1:]]
+        blocks.append(Block(match["kind"], how, match["text"], line))
+    return blocks
 
 
 def commands_of(block: Block) -> list[Command]:

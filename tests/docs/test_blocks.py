@@ -18,9 +18,10 @@ from flaredb.server.settings.settings import (
 )
 from tests.docs.blocks import Block, Command, blocks_of, commands_of, same_shape
 from tests.docs.shell import MORE_PD_PORTS, PD_PORT, STATUS_PORTS, STORE_PORTS, Shell, free_ports
+from tests.patience import HANG_S
 from tests.tidy.sources import ROOT
 
-DOCUMENTS = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
+DOCUMENTS = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md")), *sorted((ROOT / "docs/reference").glob("*.md"))]
 SHOWN_BY = "shown by "
 LOOKS = re.compile(r"flaredb (status( --db .*)?|ctl why .*|ctl (store|region|member leader show)|shell -e regions.*)")
 """What these show of a cluster that has just started, or changed, may take PD a moment to hear."""
@@ -32,7 +33,7 @@ SETTLE_S = 45.0
 FIRST_STEPS = (ROOT / "README.md", ROOT / "docs" / "quickstart.md")
 """A new user follows these one after the other, and so does their test."""
 
-LONG = ("directory.md", "security.md", "recovery.md", "pd.md", "operations.md", "cli.md", "raw.md", "regions.md")
+LONG = ("security.md", "recovery.md", "pd.md", "operations.md", "cli.md", "raw.md", "regions.md")
 """Documents whose commands take long. `make test` leaves them to `make test-all`."""
 
 ON_MACHINES = "deploy.md"
@@ -43,7 +44,7 @@ def _with(*kinds: str) -> list[Path]:
     return [path for path in DOCUMENTS if any(block.kind in kinds for block in blocks_of(path))]
 
 
-@pytest.mark.parametrize("document", DOCUMENTS, ids=lambda path: path.name)
+@pytest.mark.parametrize("document", DOCUMENTS, ids=lambda path: str(path.relative_to(ROOT)))
 def test_every_block_is_of_a_kind_that_is_run(document: Path) -> None:
     for block in blocks_of(document):
         assert block.kind in ("console", "python", "toml", "text"), f"line {block.line}: a block says what it is"
@@ -95,9 +96,9 @@ def run_block(shell: Shell, block: Block) -> None:
         if block.how in ("stays", "replaces"):
             wrong = _wrong(command, 0, shell.start(command.text, command.shown[-1]))
         elif LOOKS.fullmatch(command.text):
-            end_s = time.monotonic() + SETTLE_S
+            end_s = time.monotonic() + HANG_S
             while (wrong := _wrong(command, *shell.run(command.text))) and time.monotonic() < end_s:
-                pause(0.2)
+                pause(0.5)
         else:
             wrong = _wrong(command, *shell.run(command.text))
         assert not wrong, f"{where}: {wrong}"

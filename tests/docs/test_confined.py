@@ -9,10 +9,10 @@ from tests.docs.test_blocks import follow
 from tests.tidy.sources import ROOT
 
 PREFIXES = {
-    "pd.md": ["planet"],
-    "recovery.md": ["color", "invoice/", "then/", "user/", "order/"],
+    "reference/pd.md": ["planet"],
+    "recovery.md": ["color", "invoice/", "then/"],
     "operations.md": ["after"],
-    "cli.md": [
+    "reference/cli.md": [
         "greeting",
         "user/",
         "hex:00",
@@ -21,18 +21,16 @@ PREFIXES = {
         "color/",
         "people/",
         "two",
-        "order/",
-        "by-item/",
         "b''+('table',)",
     ],
-    "raw.md": [""],  # it moves all data
+    "reference/raw.md": [""],  # it moves all data
 }
 
 
 @pytest.mark.process
 @pytest.mark.parametrize(
     "name",
-    [pytest.param(name, marks=pytest.mark.thorough if name == "pd.md" else pytest.mark.nightly) for name in PREFIXES],
+    [pytest.param(name, marks=pytest.mark.thorough if "pd.md" in name else pytest.mark.nightly) for name in PREFIXES],
 )
 def test_consoles(name, tmp_path, monkeypatch):
     follow(ROOT / "docs" / name, ConfinedShell(tmp_path, monkeypatch, *PREFIXES[name]), tmp_path)

@@ -63,7 +63,8 @@ def test_a_cluster(tmp_path, monkeypatch, is_confined):
         for disk in disks:
             stack.enter_context(disk.full())
         run_block(shell, replace(BLOCKS[0], text=BLOCKS[0].text.partition("$ flaredb kv put")[0]))
-        run_block(shell, FULL_DISK)
+        before, put, after = FULL_DISK.text.rpartition("flaredb kv put color blue")
+        run_block(shell, replace(FULL_DISK, text=f"{before}until {put} 2> refused.txt; do sleep 1; done{after}"))
 
 
 def test_a_restore_that_would_be_refused_deletes_nothing(tmp_path):

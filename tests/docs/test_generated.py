@@ -21,7 +21,7 @@ def test_pages_are_up_to_date(script: str) -> None:
 
 
 def test_every_setting_has_a_meaning() -> None:
-    text = (ROOT / "docs" / "configuration.md").read_text(encoding="utf-8")
+    text = (ROOT / "docs/reference/configuration.md").read_text(encoding="utf-8")
     assert not re.findall(r"^\| `([\w-]+)`.*\|  \|$", text, re.MULTILINE)
 
 

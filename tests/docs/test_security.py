@@ -1,4 +1,4 @@
-"""Follows the two applications of docs/security.md, with FlareDB's client and with client-go."""
+"""Follows the two applications of docs/reference/security.md, with FlareDB's client and with client-go."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def test_two_applications(tmp_path, has_go):
         subprocess.run(build, cwd=ROOT / "interop/go", timeout=BUILD_S, check=True)
     shell, clients = Shell(tmp_path), 0
     try:
-        for block in blocks_of(ROOT / "docs" / "security.md"):
+        for block in blocks_of(ROOT / "docs/reference/security.md"):
             if block.kind == "python":
                 (tmp_path / "shop.py").write_text(block.text.replace("127.0.0.1:2379", "ADDRESS"))
                 status, printed = shell.run('sed -i "s/ADDRESS/127.0.0.1:2379/" shop.py && python shop.py')

@@ -1,4 +1,4 @@
-"""Follows the part on three zones of docs/operations.md, with a cluster of its own."""
+"""Follows the part on three zones of docs/reference/cluster.md, with a cluster of its own."""
 
 from __future__ import annotations
 
@@ -24,12 +24,16 @@ def leading_zones(shell):
     "is_confined", [pytest.param(False, marks=pytest.mark.thorough), pytest.param(True, marks=pytest.mark.nightly)]
 )
 def test_three_zones(tmp_path, monkeypatch, is_confined):
-    blocks = [block for block in blocks_of(ROOT / "docs/operations.md") if block.how.endswith("docs/test_zones.py")]
+    blocks = [
+        block for block in blocks_of(ROOT / "docs/reference/cluster.md") if block.how.endswith("docs/test_zones.py")
+    ]
     start, prefer, outage, drain = blocks
     shell = ConfinedShell(tmp_path, monkeypatch, "greeting") if is_confined else Shell(tmp_path)
     try:
         run_block(shell, start)
         for block in (prefer, outage):
+            if block is outage:
+                assert shell.run("kill -9 %1 %4 %5")[0] == 0
             run_block(shell, block)
             assert wait_until(lambda: leading_zones(shell) == {"a"}, SETTLE_S)
         assert "hello" in shell.run("flaredb kv get greeting")[1][0]

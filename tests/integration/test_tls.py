@@ -1,4 +1,4 @@
-"""A real cluster with certificates: who gets into which port is what docs/security.md says."""
+"""A real cluster with certificates: who gets into which port is what docs/reference/security.md says."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ def gets_in(address: str, greeting: bytes, tls: Tls) -> bool:
 
 
 def test_the_table_of_ports(cluster: LocalCluster, certificates: dict[str, Tls]) -> None:
-    text = (ROOT / "docs" / "security.md").read_text(encoding="utf-8")
+    text = (ROOT / "docs/reference/security.md").read_text(encoding="utf-8")
     table = text[text.index("| port |") :].partition("\n\n")[0]
     head, _, *rows = ([cell.strip() for cell in line.strip("|").split("|")] for line in table.splitlines())
     assert head[2:] == list(certificates)

@@ -1,1 +1,1 @@
-"""Real bugs of other systems, R1 to R16, played step by step, with their guards and without: docs/reliability.md."""
+"""Real bugs of other systems, R1 to R16, played step by step, with and without guards: docs/internals/faults.md."""

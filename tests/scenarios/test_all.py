@@ -1,4 +1,4 @@
-"""The sixteen are all there, each is proved by removing its guard, and docs/reliability.md says where."""
+"""The sixteen are all there, each is proved by removing its guard, and docs/internals/faults.md says where."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 HERE = Path(__file__).parent
-TABLE = (HERE.parents[1] / "docs" / "reliability.md").read_text(encoding="utf-8")
+TABLE = (HERE.parents[1] / "docs/internals/faults.md").read_text(encoding="utf-8")
 NUMBERS = range(1, 17)
 ON_PROCESSES = (5, 7, 12)
 """R2 and R3 have theirs in tests/chaos."""
@@ -40,7 +40,7 @@ def test_some_are_played_on_processes_too(number: int) -> None:
 
 
 def test_the_table_of_the_documentation_names_each_file_once() -> None:
-    rows = re.findall(r"^\| \[R(\d+)\]\(\.\./tests/scenarios/(\w+\.py)\)", TABLE, re.MULTILINE)
+    rows = re.findall(r"^\| \[R(\d+)\]\(\.\./\.\./tests/scenarios/(\w+\.py)\)", TABLE, re.MULTILINE)
     here = {int(path.name[6:8]): path.name for path in HERE.glob("test_r[01][0-9]_*.py")}
     assert {int(number): name for number, name in rows} == here
     assert [int(number) for number, _ in rows] == list(NUMBERS)

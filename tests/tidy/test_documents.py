@@ -12,6 +12,7 @@ from tests.tidy.sources import ROOT
 _FENCE = re.compile(r"^(```|~~~).*?^\1", re.MULTILINE | re.DOTALL)
 _LINK = re.compile(r"\[[^\]]*\]\(([^()\s]+)\)")
 _HEADING = re.compile(r"^#{1,6} (.+)$", re.MULTILINE)
+_NAMED_PAGE = re.compile(r"(docs/[\w/-]+\.md)(?:#([\w-]+)|, ([A-Z][\w ]+))?")
 _FACTS = ROOT / "specs" / "004-multi-raft" / "research.md"
 _NUMBER = r"\d+(?:\.\d+)?[a-z]?"
 _CITED_FACTS = re.compile(rf"wire\s+facts\s+({_NUMBER}(?:(?:,|\s+and)\s+{_NUMBER})*)")
@@ -79,3 +80,16 @@ def test_cited_wire_facts_exist() -> None:
     ]
     assert cited, "no citation was found: the pattern is wrong"
     assert not [(file, number) for file, number in cited if number not in sections]
+
+
+def test_pages_and_sections_named_in_messages_exist() -> None:
+    """A section follows its page as an anchor, or as a heading after a comma."""
+    files = [*(ROOT / "src").rglob("*.py"), *(ROOT / "src").rglob("*.js"), *(ROOT / "deploy").rglob("*")]
+    named = {
+        (page, anchor or heading.strip().lower().replace(" ", "-"))
+        for file in filter(Path.is_file, files)
+        for page, anchor, heading in _NAMED_PAGE.findall(file.read_text(encoding="utf-8", errors="replace"))
+    }
+    assert any(anchor for _, anchor in named), "no section was found: the pattern is wrong"
+    assert not [page for page, _ in named if not (ROOT / page).exists()]
+    assert not [(page, anchor) for page, anchor in named if anchor and anchor not in _anchors(ROOT / page)]

@@ -1,4 +1,4 @@
-// Command billing is the second application of docs/security.md. It may write billing/ and read shop/orders/, and
+// Command billing is the second application of docs/reference/security.md. It may write billing/ and read shop/orders/, and
 // exits non-zero if anything else is not refused with its name.
 //
 //	go run ./billing 127.0.0.1:2379 CERTS_DIR

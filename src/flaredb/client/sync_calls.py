@@ -84,7 +84,7 @@ class SyncCalls(SyncBegin, SyncWrites, Viewing):
         this call; the iterator waits for the next event however long it takes.
 
         Errors: NotSupportedError on TiKV. The iterator raises WatchLostError if it was interrupted for too long, or is
-        too slow. The error says where to resume. See docs/raw.md.
+        too slow. The error says where to resume. See docs/reference/raw.md.
         """
         watching, begin = self._operations.watch(start, end, prefix, after, old_values, timeout)
         self._run(begin, timeout)

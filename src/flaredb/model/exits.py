@@ -1,4 +1,4 @@
-"""Exit statuses of server processes that end by themselves (docs/errors.md says what to do about each)."""
+"""Exit statuses of server processes that end by themselves (docs/reference/errors.md says what to do about each)."""
 
 from __future__ import annotations
 

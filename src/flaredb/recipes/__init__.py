@@ -1,6 +1,6 @@
 """Locks, elections, queues and more, on a database or on raw data.
 
-docs/recipes.md says what each guarantees, and what not. ``flaredb.recipes.aio`` has the same for asyncio; the classes
+docs/reference/recipes.md says what each guarantees. ``flaredb.recipes.aio`` has the same for asyncio; the classes
 here are generated from those.
 """
 

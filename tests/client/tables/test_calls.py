@@ -243,7 +243,8 @@ def test_errors_name_the_table_and_the_row(db):
 
 
 def test_the_types_and_errors_of_the_guide_are_in_the_package():
-    named = set(re.findall(r"`(\w+(?:Error|Warning))`", (ROOT / "docs/modelling.md").read_text()))
+    text = (ROOT / "docs/modelling.md").read_text() + (ROOT / "docs/reference/tables.md").read_text()
+    named = set(re.findall(r"`(\w+(?:Error|Warning))`", text))
     for name in named - {"TypeError", "ValueError"} | set(flaredb.errors.__all__):
         assert getattr(flaredb, name) is getattr(flaredb.errors, name)
     assert all(hasattr(flaredb, name) for name in dir(flaredb))

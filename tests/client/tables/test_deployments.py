@@ -269,9 +269,9 @@ def test_a_rename_a_change_of_unit_and_a_new_field_beside_old_and_new_writers(db
 
 
 def test_each_release_of_the_rename_in_the_guide_works_beside_the_previous_one(db):
-    (code,) = [block for block in blocks(ROOT / "docs" / "modelling.md") if '"copy-name"' in block]
+    (code,) = [block for block in blocks(ROOT / "docs/reference/tables.md") if '"copy-name"' in block]
     guide = {"db": db.view("guide/"), "dataclass": dataclass, "replace": replace}
-    exec(compile(code, "modelling.md", "exec", dont_inherit=True), guide)
+    exec(compile(code, "tables.md", "exec", dont_inherit=True), guide)
     kinds = [make_dataclass("Film", [("id", int), ("name", str)]), guide["First"], guide["Second"], guide["Third"]]
     releases = [
         (db.table("films", kind, key="id", indexes={field: flaredb.Unique(field)}), kind, field)

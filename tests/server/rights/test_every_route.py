@@ -118,7 +118,7 @@ FOR_CLIENTS = {
     *("/grpc.health.v1.Health/Check", "/grpc.health.v1.Health/Watch", "/meta_storagepb.MetaStorage/Get"),
     *("/etcdserverpb.Cluster/MemberList", "/etcdserverpb.KV/Range", "/etcdserverpb.KV/Put"),
 }
-"""All that a client's certificate can call. What is added here needs a check, or a line in docs/security.md."""
+"""All that a client's certificate can call. An addition needs a check, or a line in docs/reference/security.md."""
 
 
 @pytest.fixture(scope="module")

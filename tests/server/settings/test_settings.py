@@ -265,7 +265,7 @@ REFUSED_RELATIONS: list[tuple[str, dict[str, Any], str]] = [
     (
         "everyone without certificates",
         {"server": {"addr": "10.0.0.1:20160"}},
-        "set up TLS (docs/security.md), or allow it with --insecure",
+        "set up TLS (docs/reference/security.md), or allow it with --insecure",
     ),
     ("an address without a port", {"server": {"addr": "localhost"}}, "write host:port"),
     ("a port that does not exist", {"server": {"addr": "localhost:70000"}}, "write host:port"),

@@ -72,7 +72,7 @@ def _with_positions_of_0_1(kind: Any) -> Any:
 @_with_positions_of_0_1
 @dataclass(frozen=True, slots=True)
 class ClientOptions:
-    """All options of a client; see docs/client.md. A timedelta for an option in milliseconds is converted."""
+    """All options of a client; see docs/reference/client.md. A timedelta for an option in milliseconds is converted."""
 
     endpoints: tuple[str, ...] = DEFAULT_ENDPOINTS
     """The addresses (host:port) of PD's members. If you leave them out and FLAREDB_URL is set, it supplies them."""

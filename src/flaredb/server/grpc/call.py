@@ -72,5 +72,7 @@ class Route:
         if rights & self.needed:
             return self
         needed = " or ".join(right.name or "" for right in self.needed).lower()
-        text = f"this connection's certificate lacks the right to make this call: {needed}; see docs/security.md"
+        text = (
+            f"this connection's certificate lacks the right to make this call: {needed}; see docs/reference/security.md"
+        )
         return Route(self.kind, None, text, Status.PERMISSION_DENIED)

@@ -21,7 +21,9 @@ def from_url(text: str, setting: str, has_tls: bool) -> str:
     """
     address = text.strip().removesuffix("/")
     if address.startswith("https://") and not has_tls:
-        raise ConfigError(f'{setting} = "{text}": https needs the certificates of [security]; see docs/security.md')
+        raise ConfigError(
+            f'{setting} = "{text}": https needs the certificates of [security]; see docs/reference/security.md'
+        )
     return str(read_address(address.removeprefix("http://").removeprefix("https://"), setting))
 
 

@@ -16,7 +16,7 @@ from flaredb.server.observe.log_format import Redaction
 
 
 class SecuritySettings(Section, frozen=True, kw_only=True):
-    """[security]: TLS, and who may connect. Give all three files or none; see docs/security.md."""
+    """[security]: TLS, and who may connect. Give all three files or none; see docs/reference/security.md."""
 
     cert_path: str = ""
     """This process's certificate (PEM), for connections in both directions. Read again when the file changes."""
@@ -102,7 +102,7 @@ class SecuritySettings(Section, frozen=True, kw_only=True):
             if not _is_loopback(Address.given(address).host):
                 raise ConfigError(
                     f"{setting} = {address} can be reached by other machines, and without certificates everyone there "
-                    "can read and delete all data: set up TLS (docs/security.md), or allow it with --insecure"
+                    "can read and delete all data: set up TLS (docs/reference/security.md), or allow it with --insecure"
                 )
 
     def load(self, own_hosts: Iterable[str]) -> Security:
@@ -130,7 +130,7 @@ class SecuritySettings(Section, frozen=True, kw_only=True):
 
 
 class StoreSecuritySettings(SecuritySettings, frozen=True, kw_only=True):
-    """[security]: TLS, and who may connect. Give all three files or none; see docs/security.md."""
+    """[security]: TLS, and who may connect. Give all three files or none; see docs/reference/security.md."""
 
     ca_path: str = ""
     """Certificates (PEM) of the CAs whose certificates are accepted."""
@@ -142,7 +142,7 @@ class StoreSecuritySettings(SecuritySettings, frozen=True, kw_only=True):
 
 
 class PdSecuritySettings(SecuritySettings, frozen=True, kw_only=True):
-    """[security]: TLS, and who may connect. Give all three files or none; see docs/security.md."""
+    """[security]: TLS, and who may connect. Give all three files or none; see docs/reference/security.md."""
 
     cacert_path: str = ""
     """Certificates (PEM) of the CAs whose certificates are accepted. In a store's file this key is called ca-path."""

@@ -1,4 +1,4 @@
-"""The keys of a raw write that is held back. Its client's later writes of them must not pass it (docs/raw.md)."""
+"""The keys of a raw write that is held back. Its client's later writes of them must not pass it."""
 
 from __future__ import annotations
 

@@ -134,7 +134,9 @@ class RightsPages:
         """Enforce the grants. Refused unless all stores and members of PD can."""
         author = author_of(request, self._security)
         if not self._security.tls:
-            raise _refused("rights need TLS, because only a certificate tells who a client is: see docs/security.md")
+            raise _refused(
+                "rights need TLS, because only a certificate tells who a client is: see docs/reference/security.md"
+            )
         self._check_versions()
         if failing := await self._policies.stores_that_fail(lambda said: said.has_tls):
             raise _refused(
