@@ -18,7 +18,6 @@ PREFIXES = {
         "hex:00",
         "titles/",
         "nothing",
-        "color/",
         "people/",
         "two",
         "b''+('table',)",
