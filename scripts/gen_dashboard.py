@@ -25,6 +25,12 @@ def slowest(histogram: str, by: str) -> str:
     return f"histogram_quantile(0.99, {rate(histogram + '_bucket', f'le, {by}')})"
 
 
+def by_machine(how: str, expression: str) -> dict[str, str]:
+    """A line for each value of the label that the variable "by" names. A target without that label has its own."""
+    named = f'label_replace({expression}, "line", "$1", "instance", "(.*)")'
+    return {"{{line}}": f'{how} by (line) (label_replace({named}, "line", "$1", "$by", "(.+)"))'}
+
+
 Panel = tuple[str, str, str, dict[str, str]]
 """title, unit, what it means, and expressions by legend."""
 
@@ -58,15 +64,15 @@ ROWS: dict[str, list[Panel]] = {
         (
             "Leaders",
             "short",
-            "Regions that each store leads.",
-            {"{{instance}}": 'tikv_raftstore_region_count{type="leader"}'},
+            "Regions that are led there.",
+            by_machine("sum", 'tikv_raftstore_region_count{type="leader"}'),
         ),
-        ("Replicas", "short", "On each store.", {"{{instance}}": 'tikv_raftstore_region_count{type="region"}'}),
+        ("Replicas", "short", "", by_machine("sum", 'tikv_raftstore_region_count{type="region"}')),
         (
             "Replicas without a leader",
             "short",
             "Their keys cannot be read or written.",
-            {"{{instance}}": "tikv_raftstore_leader_missing"},
+            by_machine("sum", "tikv_raftstore_leader_missing"),
         ),
     ],
     "Requests": [
@@ -81,7 +87,7 @@ ROWS: dict[str, list[Panel]] = {
             "Refused",
             "reqps",
             "By the queue that is full. Clients retry later.",
-            {"{{full}} of {{instance}}": rate("flaredb_busy_total", "full, instance")},
+            {"{{full}} {{machine}}{{instance}}": rate("flaredb_busy_total", "full, $by")},
         ),
         (
             "Keys",
@@ -94,39 +100,39 @@ ROWS: dict[str, list[Panel]] = {
         (
             "CPU of the thread that serves",
             "percentunit",
-            "At 100 % a store is at its limit: move leaders away, or run more stores.",
-            {"{{job}} {{instance}}": rate('tikv_thread_cpu_seconds_total{name="main"}', "job, instance")},
+            "Of a machine's busiest store. At 100 % it is at its limit: move leaders away, or run more stores.",
+            by_machine("max", rate('tikv_thread_cpu_seconds_total{name="main"}', "machine, instance")),
         ),
-        ("Memory", "bytes", "", {"{{job}} {{instance}}": 'process_resident_memory_bytes{job=~"pd|tikv"}'}),
+        ("Memory", "bytes", "", by_machine("sum", 'process_resident_memory_bytes{job=~"pd|tikv"}')),
         (
             "Free disk space",
             "percentunit",
-            "RocksDB needs room to compact; a store takes no new data below its reserve.",
-            {
-                "{{instance}}": 'sum by (instance) (tikv_store_size_bytes{type="available"})'
-                ' / sum by (instance) (tikv_store_size_bytes{type="capacity"})'
-            },
+            "Of a machine's fullest disk. RocksDB needs room to compact; a store takes no new data below its reserve.",
+            by_machine(
+                "min",
+                'tikv_store_size_bytes{type="available"} / ignoring (type) tikv_store_size_bytes{type="capacity"}',
+            ),
         ),
-        ("Data", "bytes", "On disk, with the log.", {"{{instance}}": 'tikv_store_size_bytes{type="used"}'}),
+        ("Data", "bytes", "On disk, with the log.", by_machine("sum", 'tikv_store_size_bytes{type="used"}')),
     ],
     "Disks and replication": [
         (
             "99 % of syncs take",
             "s",
-            "Writes wait for them.",
-            {"{{instance}}": slowest("tikv_raftstore_append_log_duration_seconds", "instance")},
+            "Of a machine's slowest store. Writes wait for them.",
+            by_machine("max", slowest("tikv_raftstore_append_log_duration_seconds", "machine, instance")),
         ),
         (
             "99 % of steps take",
             "s",
-            "All requests wait meanwhile.",
-            {"{{instance}}": slowest("tikv_raftstore_raft_process_duration_secs", "instance")},
+            "Of a machine's slowest store. All its requests wait meanwhile.",
+            by_machine("max", slowest("tikv_raftstore_raft_process_duration_secs", "machine, instance")),
         ),
         (
             "Waiting to be compacted",
             "bytes",
             "Beyond storage.flow-control the store refuses writes.",
-            {"{{instance}}": 'flaredb_engine_stats{type="pending_compaction_bytes"}'},
+            by_machine("max", 'flaredb_engine_stats{type="pending_compaction_bytes"}'),
         ),
         (
             "Between stores",
@@ -147,7 +153,7 @@ ROWS: dict[str, list[Panel]] = {
             "Leases suspended",
             "short",
             "1: clocks differ too much, so each read asks a majority.",
-            {"{{instance}}": "flaredb_leases_suspended"},
+            by_machine("max", "flaredb_leases_suspended"),
         ),
         (
             "A disaster would lose",
@@ -192,13 +198,15 @@ def dashboard() -> dict[str, Any]:
             panels.append(panel(len(panels) + 1, (column * WIDTH, y + line * HEIGHT), content))
         y += HEIGHT * -(-len(row) // (COLUMNS // WIDTH))
     source = {"name": "source", "label": "Source", "type": "datasource", "query": "prometheus"}
+    options = [{"text": label, "value": label, "selected": label == "machine"} for label in ("machine", "instance")]
+    by = {"name": "by", "label": "A line for each", "type": "custom", "query": "machine,instance"}
     return {
         "uid": "flaredb",
         "title": "FlareDB",
         "schemaVersion": 37,
         "refresh": "30s",
         "time": {"from": "now-1h", "to": "now"},
-        "templating": {"list": [source]},
+        "templating": {"list": [source, {**by, "current": options[0], "options": options}]},
         "panels": panels,
     }
 

@@ -1,20 +1,31 @@
 # Alerts for a small team: "critical" is worth waking somebody.
+# The stores of a machine share disks and a certificate. The rules with label_replace therefore fire once for each
+# machine, with its name as the instance; for targets without the label "machine" they fire once for each target.
 groups:
   - name: flaredb
     rules:
+      - alert: FlareDBMachineDown
+        expr: count by (machine) (up{job="tikv",machine!=""}) > 1 unless on (machine) up{job="tikv"} == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "None of the {{ $value }} stores of machine {{ $labels.machine }} answers. Run flaredb status."
+
       - alert: FlareDBProcessDown
-        expr: up{job=~"pd|tikv"} == 0
+        expr: >-
+          up{job=~"pd|tikv"} == 0 unless on (machine)
+          (count by (machine) (up{job="tikv",machine!=""}) > 1 unless on (machine) up{job="tikv"} == 1)
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} on {{ $labels.instance }} does not answer: it is down or frozen, or its disk hangs. Run flaredb doctor. The cluster survives one such machine, not two."
 
       - alert: FlareDBStoresUnreachable
-        expr: (avg(up{job="tikv"}) or vector(0)) <= 0.5
+        expr: (avg(avg by (machine) (up{job="tikv"})) or vector(0)) <= 0.5
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "At least half of the stores do not answer, or Prometheus has no targets in the job tikv. Run flaredb status."
+          summary: "At least half of the machines or stores do not answer, or Prometheus has no targets in the job tikv. Run flaredb status."
 
       - alert: FlareDBMetricsMissing
         expr: up{job=~"pd|tikv"} == 1 unless on (job, instance) (service_member_role{job="pd"} or tikv_raftstore_leader_missing{job="tikv"})
@@ -74,25 +85,33 @@ groups:
           summary: "{{ $labels.instance }} refuses messages of another store: one of them has lost data."
 
       - alert: FlareDBDiskLow
-        expr: sum by (instance) (tikv_store_size_bytes{type="available"}) / sum by (instance) (tikv_store_size_bytes{type="capacity"}) < 0.2 or sum by (instance) (tikv_store_size_bytes{type="available"}) < 1.5 * sum by (instance) (flaredb_disk_reserve_bytes)
+        expr: >-
+          count by (machine, instance) (label_replace(label_replace(
+          tikv_store_size_bytes{type="available"} / ignoring (type) tikv_store_size_bytes{type="capacity"} < 0.2
+          or tikv_store_size_bytes{type="available"} < ignoring (type) 1.5 * flaredb_disk_reserve_bytes,
+          "target", "$1", "instance", "(.*)"), "instance", "$1", "machine", "(.+)"))
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The disk of {{ $labels.instance }} has less than a fifth left, or is close to its reserve. Make room there, or add a store."
+          summary: "A disk of {{ $labels.instance }} has less than a fifth left, or is close to its reserve. Make room there, or add a machine."
 
       - alert: FlareDBStoreCannotMakeRoom
         expr: flaredb_low_space_stores{state="blocked"} > 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} stores are nearly full, and no other can take their replicas: flaredb status names them. Make room, delete data, or add a store."
+          summary: "{{ $value }} stores are nearly full, and no other can take their replicas: flaredb status names them. Make room, delete data, or add a machine."
 
       - alert: FlareDBDiskFull
-        expr: sum by (instance) (tikv_store_size_bytes{type="available"}) / sum by (instance) (tikv_store_size_bytes{type="capacity"}) < 0.1 or sum by (instance) (flaredb_disk_full) > 0
+        expr: >-
+          count by (machine, instance) (label_replace(label_replace(
+          tikv_store_size_bytes{type="available"} / ignoring (type) tikv_store_size_bytes{type="capacity"} < 0.1
+          or flaredb_disk_full > 0,
+          "target", "$1", "instance", "(.*)"), "instance", "$1", "machine", "(.+)"))
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "The disk of {{ $labels.instance }} is full or has less than a tenth left. New data is refused once most replicas of a region are on full disks: make room, delete data, or add a store."
+          summary: "A disk of {{ $labels.instance }} is full or has less than a tenth left. New data is refused once most replicas of a region are on full disks: make room, delete data, or add a machine."
 
       - alert: FlareDBPdDiskFull
         expr: flaredb_pd_disk_full == 1
@@ -102,14 +121,20 @@ groups:
           summary: "The disk of PD on {{ $labels.instance }} is full or nearly so. Make room there: the member stops working once its reserved space is used up."
 
       - alert: FlareDBDiskSlow
-        expr: histogram_quantile(0.99, sum by (le, instance) (rate(tikv_raftstore_append_log_duration_seconds_bucket[5m]))) > 0.1
+        expr: >-
+          max by (machine, instance) (label_replace(label_replace(
+          histogram_quantile(0.99, rate(tikv_raftstore_append_log_duration_seconds_bucket[5m])) > 0.1,
+          "target", "$1", "instance", "(.*)"), "instance", "$1", "machine", "(.+)"))
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "Syncs on {{ $labels.instance }} take {{ $value | humanizeDuration }}, and writes wait for them."
 
       - alert: FlareDBDiskStalled
-        expr: flaredb_disk_stalled == 1
+        expr: >-
+          max without (target) (label_replace(label_replace(
+          flaredb_disk_stalled == 1,
+          "target", "$1", "instance", "(.*)"), "instance", "$1", "machine", "(.+)"))
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -146,7 +171,7 @@ groups:
           summary: "The store at {{ $labels.instance }} uses all of its core or of its CPU quota: run more stores, or raise the quota."
 
       - alert: FlareDBRefusing
-        expr: sum by (instance, full) (rate(flaredb_busy_total[5m])) > 0
+        expr: sum by (machine, instance, full) (rate(flaredb_busy_total[5m])) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -226,7 +251,10 @@ groups:
           summary: "PD's backups fail: flaredb status says why."
 
       - alert: FlareDBCertificateEnds
-        expr: flaredb_certificate_expires_seconds - time() < 30 * 86400
+        expr: >-
+          min without (target) (label_replace(label_replace(
+          flaredb_certificate_expires_seconds - time() < 30 * 86400,
+          "target", "$1", "instance", "(.*)"), "instance", "$1", "machine", "(.+)"))
         labels: {severity: warning}
         annotations:
           summary: "The certificate of {{ $labels.job }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}: docs/reference/security.md says how to renew it."

@@ -20,5 +20,9 @@ scrape_configs:
   - job_name: tikv
     scheme: https
     tls_config: *tls
-    static_configs:
-      - targets: [10.0.0.1:20180, 10.0.0.2:20180, 10.0.0.3:20180]
+    # Each member of PD lists all stores, with the label "machine"; Prometheus scrapes each store once.
+    # It keeps the last list of a member that is down, so delete the line of a member that you remove.
+    http_sd_configs:
+      - {url: "https://10.0.0.1:2379/metrics/targets", refresh_interval: 15s, tls_config: *tls}
+      - {url: "https://10.0.0.2:2379/metrics/targets", refresh_interval: 15s, tls_config: *tls}
+      - {url: "https://10.0.0.3:2379/metrics/targets", refresh_interval: 15s, tls_config: *tls}

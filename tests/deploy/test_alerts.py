@@ -78,7 +78,21 @@ def silent(*instances, up=0):
     return HEALTHY | {at: series | {"up": f"1x1 {up}x{MINUTES}"} for at, series in stale.items()}
 
 
+def on_machines(*faults):
+    """Machine a has six stores, the first of which have these faults. Machines b and c have two each."""
+    stores = {f"{name}/tikv{at}": STORE for name, size in zip("abc", (6, 2, 2), strict=True) for at in range(size)}
+    return {at: HEALTHY[at] for at in PDS} | stores | {f"a/tikv{at}": STORE | fault for at, fault in enumerate(faults)}
+
+
+SHARED = {AVAILABLE: 60, FAST_SYNCS: "0+90", "flaredb_disk_stalled": 1, "flaredb_certificate_expires_seconds": DAY_S}
+ONCE = {
+    "the largest machine is down": (on_machines(*[{"up": 0}] * 6), "MachineDown"),
+    "one store of a machine is down": (on_machines({"up": 0}), "ProcessDown"),
+    "what stores share": (on_machines(*[SHARED] * 6), "DiskLow DiskFull DiskSlow DiskStalled CertificateEnds"),
+    "one disk of a machine": (on_machines({AVAILABLE: 150}), "DiskLow"),
+}
 CASES = {
+    **ONCE,
     "healthy": (HEALTHY, ""),
     **{name: (changed("tikv1", dict([fault])), name) for name, fault in OF_STORES.items()},
     **{name: (changed("pd1", dict([fault])), name) for name, fault in OF_PD.items()},
@@ -125,7 +139,9 @@ def test_every_rule_has_a_case_and_its_series():
 def series_of(instance, name, value):
     metric, _, labels = name.rstrip("}").partition("{")
     values = value if " " in str(value) else f"{value}x{MINUTES}"
-    return {"series": f'{metric}{{job="{instance[:-1]}",instance="{instance}",{labels}}}', "values": values}
+    machine, _, job = instance[:-1].rpartition("/")
+    labels = f'machine="{machine}",{labels}' if machine else labels
+    return {"series": f'{metric}{{job="{job}",instance="{instance}",{labels}}}', "values": values}
 
 
 @needs_promtool
@@ -134,8 +150,9 @@ def series_of(instance, name, value):
 def test_exactly_these_alerts_fire(tmp_path, case):
     cluster, names = (CASES | AFTER_DAYS)[case]
     step = 120 if case in AFTER_DAYS else 1
+    how = "count" if case in ONCE else "group"
     expected = {
-        'group by (alertname) (ALERTS{alertstate="firing"})': [f'alertname="FlareDB{n}"' for n in names.split()]
+        how + ' by (alertname) (ALERTS{alertstate="firing"})': [f'alertname="FlareDB{n}"' for n in names.split()]
     }
     if {"NoPdLeader", "StoresUnreachable"} & {*names.split()}:
         expected['group(ALERTS{alertstate="firing",severity="critical"})'] = [""]

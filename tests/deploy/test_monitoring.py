@@ -27,7 +27,7 @@ from tests.patience import HANG_S
 from tests.tidy.sources import ROOT
 
 MONITORING = ROOT / "deploy" / "monitoring"
-OF_PROMETHEUS = {"job", "instance", "le"}
+OF_PROMETHEUS = {"job", "instance", "machine", "le"}
 """Labels that Prometheus adds, or that bound a bucket."""
 
 SELECTOR = re.compile(r"\b((?:tikv|pd|flaredb|process|service|etcd)_\w+)(?:\{([^}]*)\})?")
@@ -166,7 +166,12 @@ class Prometheus:
         for job in settings["scrape_configs"]:
             assert set(job["tls_config"]) == {"ca_file", "cert_file", "key_file"}
             job["tls_config"] = {"ca_file": files.ca, "cert_file": files.cert, "key_file": files.key}
-            job["static_configs"] = [{"targets": monitored.targets[job["job_name"]]}]
+        of_pd, of_stores = settings["scrape_configs"]
+        of_pd["static_configs"] = [{"targets": monitored.targets["pd"]}]
+        for source, member in zip(of_stores["http_sd_configs"], monitored.targets["pd"], strict=True):
+            assert set(source["tls_config"]) == set(of_pd["tls_config"])
+            url = urllib.parse.urlsplit(source["url"])._replace(netloc=member).geturl()
+            source.update(url=url, refresh_interval="1s", tls_config=of_pd["tls_config"])
         file = directory / "prometheus.yml"
         file.write_text(json.dumps(settings), encoding="utf-8")
         self._address = f"127.0.0.1:{PortPicker().pick()}"
@@ -192,7 +197,7 @@ class Prometheus:
 
     def values(self, expression: str) -> list[Any]:
         """What an expression selects now."""
-        found = self.ask("query", query=expression.replace("$__rate_interval", "1m"))
+        found = self.ask("query", query=expression.replace("$__rate_interval", "1m").replace("$by", "machine"))
         return found["result"] if found else []
 
 
@@ -227,9 +232,13 @@ def test_a_real_prometheus(prometheus: Prometheus, monitored: Monitored) -> None
 
     monitored.ask_pd("config", {"max-store-down-time": "3s"})
     monitored.cluster.kill(3)
+    monitored.cluster.kill_pd(monitored.cluster.pd_leader() % 3 + 1)
     for alert in ("FlareDBProcessDown", "FlareDBStoreDown"):
         firing = f'ALERTS{{alertname="{alert}",alertstate="firing"}}'
         assert wait_until(lambda firing=firing: bool(prometheus.values(firing)), HANG_S), alert
+    scraped = [each["metric"] for each in prometheus.values('up{job="tikv"}')]
+    assert sorted(each["instance"] for each in scraped) == sorted(monitored.targets["tikv"])
+    assert {each["machine"] for each in scraped} == {"127.0.0.1"}
     fired = prometheus.ask("alerts")["alerts"]
     assert not [alert for alert in fired if "error" in alert["annotations"]["summary"]]
     groups = prometheus.ask("rules")["groups"]

@@ -22,6 +22,7 @@ from flaredb.server.pd.pages.api import PdApi
 from flaredb.server.pd.pages.bodies import BadRequest
 from flaredb.server.pd.pages.client_limits import ClientLimitPages
 from flaredb.server.pd.pages.contention import ContentionPages
+from flaredb.server.pd.pages.discovery import discovery_route
 from flaredb.server.pd.pages.gc import GcPages
 from flaredb.server.pd.pages.holds import HoldPages
 from flaredb.server.pd.pages.members import MemberPages
@@ -118,6 +119,7 @@ def _routes_of(api: PdApi) -> Iterator[web.RouteDef]:
     yield web.get("/status", ping)
     yield web.get("/ready", ready)
     yield web.get("/metrics", metrics)
+    yield discovery_route(api.loop)
 
 
 def _page_of(read: Callable[[], Any]) -> Page:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from flaredb.model.cluster import SpaceState
+from flaredb.model.cluster import SpaceState, StoreState
 from flaredb.pd.core import PdCore
 from flaredb.pd.schedule.checkers.room import space_state
 from flaredb.server.observe.prometheus import Metric, Sample, counter, disk_stalled, gauge, plain
@@ -158,7 +158,8 @@ def _losses(core: PdCore, now_ms: int) -> dict[str, float]:
 
 def _cluster(core: PdCore, now_ms: int) -> dict[str, float]:
     names = [core.stores.state_name(record, now_ms) for record in core.stores]
-    stats = [record.stats for record in core.stores if record.stats is not None]
+    members = (record for record in core.stores if record.meta.state != StoreState.TOMBSTONE and not record.is_replaced)
+    stats = [record.stats for record in members if record.stats is not None]
     return {
         "store_up_count": names.count("Up"),
         "store_disconnected_count": names.count("Disconnected"),
@@ -166,7 +167,7 @@ def _cluster(core: PdCore, now_ms: int) -> dict[str, float]:
         "store_offline_count": names.count("Offline"),
         "store_tombstone_count": names.count("Tombstone"),
         "store_low_space_count": sum(_space(core).values()),
-        "storage_capacity": sum(item.capacity_bytes for item in stats),
+        "storage_capacity": sum({item.disk_id or -item.store_id: item.capacity_bytes for item in stats}.values()),
         "storage_size": sum(item.used_size_bytes for item in stats),
         "region_count": len(core.regions),
         "leader_count": sum(record.leader is not None for record in core.regions),

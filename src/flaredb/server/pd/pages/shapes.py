@@ -82,6 +82,7 @@ def store_shape(status: StoreStatus) -> dict[str, Any]:
         "replaced_by": meta.replaced_by,
         "is_full": stats.is_full if stats else False,
         "space": status.space.value,
+        "disk_id": f"{stats.disk_id:x}" if stats and stats.disk_id else "",
     }
     shown.update({name: value for name, value in optional.items() if value})
     return {"store": _store_meta(meta, status.state_name), "status": shown}
