@@ -47,6 +47,7 @@ def _settings(pd: Pd) -> Iterable[tuple[str, str]]:
 
 
 stores = _known_by_pd(lambda pd: ((str(store.id), store.address) for store in pd.stores()))
+machines = _known_by_pd(lambda pd: ((each["name"], each["state"]) for each in pd.get("/machines")))
 regions = _known_by_pd(lambda pd: ((str(region.id), "") for region in pd.regions_between(b"", b"", REGIONS_MAX)))
 schedulers = _known_by_pd(lambda pd: ((name, "") for name in pd.get("/schedulers") or []))
 settings = _known_by_pd(_settings)

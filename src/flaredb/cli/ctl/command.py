@@ -14,6 +14,7 @@ _HERE = "flaredb.cli.ctl"
     short_help="inspect and manage a cluster in detail",
     context_settings={"help_option_names": ["-h", "--help"]},
     places={
+        "machine": (f"{_HERE}.machine:machine", "machines with all their stores: show, drain"),
         "store": (f"{_HERE}.store:store", "stores: show, drain, label, limit"),
         "region": (f"{_HERE}.region:region", "regions: show, find by key, split, check"),
         "operator": (f"{_HERE}.operator:operator", "moves under way: show, add, remove"),

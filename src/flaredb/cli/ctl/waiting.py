@@ -185,20 +185,37 @@ def wait_for_tombstone(
 
     Errors: CtlFailed if the drain was cancelled, or does not end in time; PdUnreachable.
     """
-    clock = clock or Clock()
+    found: dict[str, Any] = {}
+    left = 0
+
+    def look() -> dict[int, int]:
+        nonlocal found, left
+        answer = _if_known(lambda: pd.store(store_id))
+        if answer is None or answer.state == "Tombstone":
+            found = dict(answer.raw) if answer else {}
+            return {}
+        state, left = answer.state, answer.regions
+        if not answer.is_draining:
+            raise CtlFailed(f"store {store_id} is {state} again with {count(left, 'region')}: the drain was cancelled")
+        return {store_id: left}
+
+    if not follow_drain(pd, look, timeout_s, tell, clock or Clock()):
+        raise CtlFailed(
+            f"store {store_id} still has {count(left, 'region')} after {duration_text(timeout_s)}; the drain "
+            f"continues: check it with store {store_id} or why store {store_id}"
+        )
+    return found
+
+
+def follow_drain(
+    pd: Pd, look: Callable[[], dict[int, int]], timeout_s: float, tell: Callable[[DrainProgress], None], clock: Clock
+) -> bool:
+    """Wait until ``look``, which counts the regions by store, finds no store. False if that takes too long."""
     began_s = changed_s = clock.now_s()
     samples: deque[tuple[float, int]] = deque()
     most, why = 0, ""
-    while True:
-        answer = _asked_again(lambda: _if_known(lambda: pd.store(store_id)), clock)
-        now_s = clock.now_s()
-        if answer is None:
-            return {}
-        state, left = answer.state, answer.regions
-        if state == "Tombstone":
-            return dict(answer.raw)
-        if not answer.is_draining:
-            raise CtlFailed(f"store {store_id} is {state} again with {count(left, 'region')}: the drain was cancelled")
+    while stores := _asked_again(look, clock):
+        now_s, left = clock.now_s(), sum(stores.values())
         most = max(most, left)
         if samples and samples[-1][1] != left:
             changed_s, why = now_s, ""
@@ -206,27 +223,25 @@ def wait_for_tombstone(
         while samples[0][0] < now_s - RATE_WINDOW_S:
             samples.popleft()
         if now_s - changed_s >= STALL_S and not why:
-            why = _why_store(pd, store_id)
+            why = _why_store(pd, max(stores, key=stores.__getitem__))
         tell(DrainProgress(left, most, _rate(samples), why))
         if now_s - began_s >= timeout_s:
-            raise CtlFailed(
-                f"store {store_id} still has {count(left, 'region')} after {duration_text(timeout_s)}; the drain "
-                f"continues: check it with store {store_id} or why store {store_id}"
-            )
+            return False
         clock.pause(POLL_S)
+    return True
 
 
 @contextmanager
-def told(store_id: int) -> Iterator[Callable[[DrainProgress], None]]:
+def told(name: int | str, kind: str = "store") -> Iterator[Callable[[DrainProgress], None]]:
     """Show the progress of a drain on standard error: a bar on a terminal, otherwise a line at intervals."""
     if not sys.stderr.isatty():
-        yield _Lines(store_id, Clock()).tell
+        yield _Lines(name, Clock(), kind).tell
         return
     from rich.progress import BarColumn, Progress, TextColumn
 
-    columns = (TextColumn("draining store {task.fields[store]}"), BarColumn(), TextColumn("{task.description}"))
+    columns = (TextColumn("draining {task.fields[what]}", markup=False), BarColumn(), TextColumn("{task.description}"))
     with Progress(*columns, console=open_console(stderr=True), transient=True) as progress:
-        task = progress.add_task("", store=store_id, total=None)
+        task = progress.add_task("", what=f"{kind} {name}", total=None)
 
         def tell(drain: DrainProgress) -> None:
             progress.update(task, description=drain.text, total=drain.of or 1, completed=drain.of - drain.left)
@@ -237,8 +252,8 @@ def told(store_id: int) -> Iterator[Callable[[DrainProgress], None]]:
 class _Lines:
     """Shows progress as lines: the first and any new explanation at once, other changes at intervals."""
 
-    def __init__(self, store_id: int, clock: Clock) -> None:
-        self._store_id = store_id
+    def __init__(self, name: int | str, clock: Clock, kind: str = "store") -> None:
+        self._what = f"{kind} {name}"
         self._clock = clock
         self._told: tuple[int, str] | None = None
         self._told_s = 0.0
@@ -251,7 +266,7 @@ class _Lines:
             return
         is_due = self._told is None or now_s - self._told_s >= LINE_EVERY_S or drain.why != self._told[1]
         if is_due or not drain.left:
-            echo(f"store {self._store_id}: {drain.text}", err=True)
+            echo(f"{self._what}: {drain.text}", err=True)
             self._told, self._told_s = new, now_s
 
 
@@ -284,7 +299,8 @@ def _asked_again(ask: Callable[[], _T], clock: Clock) -> _T:
     while True:
         try:
             return ask()
-        except PdUnreachable:
-            if clock.now_s() >= end_s:
+        except (PdUnreachable, PdRefused) as error:
+            is_outage = not isinstance(error, PdRefused) or error.status == 503  # as during an election
+            if not is_outage or clock.now_s() >= end_s:
                 raise
             clock.pause(POLL_S)

@@ -222,6 +222,30 @@ class CancelRemoveStore:
 
 
 @dataclass(frozen=True, slots=True)
+class DrainMachine:
+    """Remove all stores of a machine. They become Offline in one step, and later Tombstones in one step.
+
+    Answer: MachineStatus; also if it is being drained, or was. Errors: INVALID_VALUE if it is unknown or needed;
+    NOT_BOOTSTRAPPED while PD knows too little to tell.
+    """
+
+    name: str
+    ignores_zones: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class CancelDrain:
+    """Make a machine's Offline stores Up again. Answer: MachineStatus. Errors: INVALID_VALUE if it has none."""
+
+    name: str
+
+
+@dataclass(frozen=True, slots=True)
+class ListMachines:
+    """Answer: tuple of MachineStatus, by name."""
+
+
+@dataclass(frozen=True, slots=True)
 class BuryStores:
     """Make lost stores tombstones at once, whatever they held. They are refused if they come back. Answer: None.
 
@@ -318,6 +342,9 @@ SchedulingCall = (
     | PauseScheduler
     | RemoveStore
     | CancelRemoveStore
+    | DrainMachine
+    | CancelDrain
+    | ListMachines
     | BuryStores
     | RemoveTombstones
     | SetStoreLabels
@@ -413,6 +440,27 @@ class SchedulerView:
 
     summary: str
     """Why its last run created no operator; "" if there is no reason to give."""
+
+
+@dataclass(frozen=True, slots=True)
+class MachineStatus:
+    """The stores of a machine, taken together."""
+
+    name: str
+    state: str
+    """Up, Disconnected, Down, draining or drained; Mixed if its stores differ."""
+
+    host: str
+    zone: str
+    """Its labels, which may be empty."""
+
+    addresses: tuple[str, ...]
+    """Without ports."""
+
+    stores: tuple[StoreId, ...]
+    leaders: int
+    replicas: int
+    size_mib: int
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,6 +7,7 @@
     10 02 02               the timeline, the branch and its last backups, and the backup location that is in use
     10 03                  versions that restores have removed
     10 03 01               unfinished restores; present from the first restore on
+    10 03 11               machines that are being drained
     10 04 hash:u64be       a bound that merges spare
     10 05                  present once a store has held a transactional value that expires
     10 06                  policies (wire/policies.py)
@@ -49,6 +50,7 @@ TIMELINE_KEY = b"\x10\x02\x02"
 VERSION_GAPS_KEY = b"\x10\x03"
 RESTORES_KEY = b"\x10\x03\x01"
 DAMAGE_KEY = b"\x10\x03\x10"
+DRAINS_KEY = b"\x10\x03\x11"
 _BOUND_PREFIX, _BOUNDS_END = b"\x10\x04", b"\x10\x05"
 EXPIRING_KEY = b"\x10\x05"
 SPANS_KEY = b"\x10\x05\x01"

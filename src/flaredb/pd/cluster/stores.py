@@ -9,9 +9,10 @@ from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.cluster import NO_PROCESS, NO_STORE, NodeState, StoreMeta, StoreProcess, StoreState, StoreStats
 from flaredb.model.features import Feature, Features
 from flaredb.model.ids import INVALID_ID, StoreId
+from flaredb.model.labels import HOST_LABEL, ZONE_LABEL, label_value
 from flaredb.pd.cluster.live_settings import LiveSettings
 from flaredb.pd.cluster.messages import AddressTaken, Note, PdError, PdErrorKind, PutStore
-from flaredb.pd.cluster.state import EXPIRING_KEY, FRAGMENTS_KEY, SPANS_KEY, PdState
+from flaredb.pd.cluster.state import DRAINS_KEY, EXPIRING_KEY, FRAGMENTS_KEY, SPANS_KEY, PdState
 from flaredb.pd.cluster.store_processes import ProcessWatch, copy_refusal
 from flaredb.pd.cluster.store_texts import check_addresses, check_labels
 from flaredb.pd.cluster.version import NO_VERSION, Version, parse_version
@@ -75,6 +76,9 @@ class Stores:
         self._version = version
         self._used = {feature for feature, (key, _, _) in _USES.items() if state.read(key, bool)}
         self._records = {store.id: StoreRecord(store, silence_before_ms=store.silence_ms) for store in state.stores()}
+        self.drains = state.read(DRAINS_KEY, dict[str, bool]) or {}
+        """The machines that are being drained, each with whether regions must go on surviving the loss of a zone."""
+        self._end_drains()  # a leader of 0.6 changes the states of stores without knowing of drains
         self.notes: list[Note] = []
         """Log lines that the core has not taken yet."""
         self._refresh_version()  # the saved one is from the last registration, and stores may have left since
@@ -128,6 +132,7 @@ class Stores:
             self._check_process(known, request, now_ms)
             known.meta = replace(_merged(known.meta, store), process=_newer(known.meta.process, request.process))
         self._state.put_store(known.meta)
+        self._join_drain(known)
         self._note_uses(request.process)
         return self._refresh_version()
 
@@ -218,6 +223,29 @@ class Stores:
         record.meta = replace(record.meta, state=state, node_state=_NODE_STATES[state])
         self._state.put_store(record.meta)
         self._refresh_version()
+        if state != StoreState.OFFLINE:
+            self._end_drains()
+
+    def begin_drain(self, machine: str, keeps_zones: bool) -> None:
+        """Make all stores of a machine Offline, and those that appear there until one is Up again or all are gone."""
+        self.drains[machine] = keeps_zones
+        self._state.put(DRAINS_KEY, self.drains)
+        for record in self:
+            if machine_of(record.meta) == machine and record.meta.state == StoreState.UP:
+                self.set_state(record, StoreState.OFFLINE)
+
+    def _join_drain(self, record: StoreRecord) -> None:
+        if record.meta.state == StoreState.UP and machine_of(record.meta) in self.drains:
+            self.set_state(record, StoreState.OFFLINE)
+            self._note("a store is being removed, because its machine is being drained", record.meta)
+        self._end_drains()
+
+    def _end_drains(self) -> None:
+        for machine in list(self.drains):
+            states = {record.meta.state for record in self if machine_of(record.meta) == machine}
+            if StoreState.UP in states or StoreState.OFFLINE not in states:
+                del self.drains[machine]
+                self._state.put(DRAINS_KEY, self.drains)
 
     def set_labels(self, record: StoreRecord, labels: tuple[tuple[str, str], ...], replace_all: bool) -> None:
         """Set labels; a value "" deletes the label. Errors: PdError for invalid labels."""
@@ -226,6 +254,7 @@ class Stores:
         self._check_identity(store)
         record.meta = store
         self._state.put_store(store)
+        self._join_drain(record)
 
     def forget(self, record: StoreRecord) -> None:
         """Delete the store's record. Pre: it is a tombstone, and the settings remember its id."""
@@ -339,6 +368,17 @@ class Stores:
         if changed:
             self._version = oldest
         return changed
+
+
+def machine_of(store: StoreMeta) -> str:
+    """The name of the store's machine: its label host, which need only differ within a zone, or else its address."""
+    host, zone = label_value(store.labels, HOST_LABEL), label_value(store.labels, ZONE_LABEL)
+    return f"{host} in {zone}" if host and zone else host or address_host(store)
+
+
+def address_host(store: StoreMeta) -> str:
+    """The store's address without the port."""
+    return store.address.rpartition(":")[0].lower()
 
 
 def version_on_disk(text: str) -> Version:

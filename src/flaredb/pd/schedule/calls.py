@@ -16,13 +16,17 @@ from flaredb.pd.cluster.schedule_messages import (
     AddOperator,
     AddScheduler,
     BuryStores,
+    CancelDrain,
     CancelOperator,
     CancelRemoveStore,
+    DrainMachine,
     GetOperator,
     GetScheduleConfig,
     GetStoreStatus,
+    ListMachines,
     ListOperators,
     ListSchedulers,
+    MachineStatus,
     OperatorStatus,
     OperatorView,
     PauseScheduler,
@@ -47,6 +51,7 @@ from flaredb.pd.schedule import admin
 from flaredb.pd.schedule.checkers.learner import unfinished_move
 from flaredb.pd.schedule.checkers.room import space_state
 from flaredb.pd.schedule.labels import label
+from flaredb.pd.schedule.machines import find_machine, machine_status, machines
 from flaredb.pd.schedule.operator import Influence
 from flaredb.pd.schedule.placement import leader_score, region_score
 from flaredb.pd.schedule.scatter import DESC as SCATTER_DESC
@@ -90,6 +95,9 @@ class ScheduleCalls:
             PauseScheduler: self._pause_scheduler,
             RemoveStore: self._remove_store,
             CancelRemoveStore: self._cancel_remove_store,
+            DrainMachine: self._drain_machine,
+            CancelDrain: self._cancel_drain,
+            ListMachines: lambda _: tuple(machine_status(self._view, *each) for each in machines(self._view).items()),
             BuryStores: self._bury_stores,
             RemoveTombstones: self._remove_tombstones,
             SetStoreLabels: self._set_labels,
@@ -197,6 +205,18 @@ class ScheduleCalls:
         meta = self._scheduling.keeper.cancel_removal(request.store_id)
         self._scheduling.on_settings()
         return meta
+
+    def _drain_machine(self, request: DrainMachine) -> MachineStatus:
+        name, stores = find_machine(self._view, request.name)
+        self._scheduling.keeper.drain(name, stores, request.ignores_zones, self._scheduling.startup_wait)
+        self._scheduling.on_settings()
+        return machine_status(self._view, name, stores)
+
+    def _cancel_drain(self, request: CancelDrain) -> MachineStatus:
+        name, stores = find_machine(self._view, request.name)
+        self._scheduling.keeper.cancel_drain(name, stores)
+        self._scheduling.on_settings()
+        return machine_status(self._view, name, stores)
 
     def _bury_stores(self, request: BuryStores) -> None:
         self._scheduling.keeper.bury(request.store_ids)

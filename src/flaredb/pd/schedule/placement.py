@@ -13,6 +13,7 @@ from flaredb.model.region import Peer, PeerRole
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.cluster.stores import StoreRecord
 from flaredb.pd.schedule.filters import lasting_refusal, passing_refusal
+from flaredb.pd.schedule.machines import crowding_refusals
 from flaredb.pd.schedule.operator import Influence
 from flaredb.pd.schedule.space import region_weight
 from flaredb.pd.schedule.view import NO_INFLUENCE, View, voter_stores
@@ -33,8 +34,9 @@ def store_to_add(view: View, record: RegionRecord, replaced: StoreId | None = No
     others = voter_stores(record, replaced)
     fit: list[tuple[int, StoreRecord]] = []
     reasons: list[str] = []
+    crowded = {} if replaced is None else crowding_refusals(view, record, replaced)
     for store in view.stores:
-        reason = lasting_refusal(view, record, store, None)
+        reason = lasting_refusal(view, record, store, None) or crowded.get(store.meta.id, "")
         if not reason:
             fit.append((view.locations().score(store.meta.id, others), store))
         elif (peer := record.region.peer_on(store.meta.id)) is None:

@@ -7,6 +7,8 @@ upper one a store gets no replicas, and from the lower one they leave until it i
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from flaredb.model.cluster import StoreState, StoreStats
 from flaredb.model.ids import StoreId
 from flaredb.model.limits import MIB
@@ -91,6 +93,29 @@ def _mark_bytes(view: View, stats: StoreStats, share: float = 1.0, exempt_region
     if view.tally(stats.store_id).peer_count < exempt_regions:
         return min(mark_bytes, stats.reserve_bytes + share * EXEMPT_BYTES)
     return mark_bytes
+
+
+def room_by_disk(view: View, store: StoreRecord, leaving: Iterable[StoreRecord]) -> dict[int, float]:
+    """The bytes that fit above the upper mark, under a number that is equal for the stores of one disk.
+
+    If any fit, so does what ``leaving`` stores free on that disk.
+    """
+    stats = _report(store)
+    if stats is None:
+        return {-store.meta.id: float("inf")}
+    room_bytes = 0 if stats.is_full else max(stats.available_bytes - _mark_bytes(view, stats), 0)
+    if room_bytes and stats.disk_id:
+        room_bytes += sum(
+            each.used_size_bytes for each in map(_report, leaving) if each and each.disk_id == stats.disk_id
+        )
+    return {stats.disk_id or -store.meta.id: room_bytes}
+
+
+def stored_share(view: View) -> float:
+    """What a new replica takes on disk, as a share of its region's size. Logs and garbage are not copied."""
+    reports = [stats for store in view.stores if view.is_live(store.meta.id) and (stats := _report(store))]
+    held_bytes = MIB * sum(view.tally(stats.store_id).peer_mib for stats in reports)
+    return min(sum(stats.used_size_bytes for stats in reports) / max(held_bytes, 1), 1) or 1
 
 
 def has_room_to_receive(store: StoreRecord, size_bytes: int) -> bool:

@@ -9,7 +9,9 @@ from flaredb.model.cluster import StoreMeta, StoreState
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.region import has_majority
 from flaredb.pd.cluster.messages import Note, PdError, PdErrorKind
-from flaredb.pd.cluster.stores import StoreRecord
+from flaredb.pd.cluster.stores import StoreRecord, machine_of
+from flaredb.pd.schedule.machines import check_drain, machines
+from flaredb.pd.schedule.startup_wait import StartupWait
 from flaredb.pd.schedule.view import View
 
 INTERVAL_MS = 1_000
@@ -33,11 +35,9 @@ class StoreKeeper:
         view = self._view
         self.next_due_ms = view.now_ms + INTERVAL_MS
         view.stores.save_silences(view.now_ms)
-        for store in view.stores if knows_regions else ():
-            is_replaced = store.is_replaced and store.meta.state == StoreState.UP
-            if (is_replaced or store.meta.state == StoreState.OFFLINE) and self._is_drained(store):
-                view.stores.set_state(store, StoreState.TOMBSTONE)
-                self._note("store buried", store.meta)
+        for store in self._drained_stores() if knows_regions else ():
+            view.stores.set_state(store, StoreState.TOMBSTONE)
+            self._note("store buried", store.meta)
         names = {store.meta.id: view.stores.state_name(store, view.now_ms) for store in view.stores}
         changed = names != self._names
         for store in view.stores:
@@ -56,13 +56,7 @@ class StoreKeeper:
         store = self._living(store_id)
         if store.meta.state == StoreState.OFFLINE:
             return store.meta
-        stuck = self._without_majority(store_id)
-        if stuck is not None:
-            raise PdError(
-                PdErrorKind.UNKNOWN,
-                f"store {store_id} cannot be removed: region {stuck} has a replica there and no majority of live "
-                "replicas, so none of them can be moved. Start the stores that are down, with their data directories",
-            )
+        self._check_majorities(store_id)
         staying = sum(
             other.meta.state == StoreState.UP and not view.stores.is_down(other, view.now_ms)
             for other in view.stores
@@ -79,6 +73,41 @@ class StoreKeeper:
         self._note("store is being removed", store.meta)
         self.next_due_ms = view.now_ms
         return store.meta
+
+    def drain(self, name: str, stores: Sequence[StoreRecord], ignores_zones: bool, wait: StartupWait) -> None:
+        """Begin to remove all stores of a machine, unless that has begun. Errors: PdError, and then nothing changes."""
+        view = self._view
+        if stores[0].meta.state == StoreState.TOMBSTONE:
+            return
+        if name in view.stores.drains:
+            view.stores.begin_drain(name, view.stores.drains[name] and not ignores_zones)
+            return
+        for store in stores:
+            self._check_majorities(store.meta.id)
+        if not wait.is_over():
+            raise PdError(PdErrorKind.NOT_BOOTSTRAPPED, f"machine {name} cannot be drained yet. {wait.in_words()}")
+        view.stores.begin_drain(name, check_drain(view, name, stores, ignores_zones))
+        for store in stores:
+            self._note("store is being removed", store.meta)
+
+    def cancel_drain(self, name: str, stores: Sequence[StoreRecord]) -> None:
+        """Make the Offline stores of a machine Up again. Errors: PdError if there are none."""
+        leaving = [store.meta.id for store in stores if store.meta.state == StoreState.OFFLINE]
+        if not leaving:
+            is_over = stores[0].meta.state == StoreState.TOMBSTONE
+            state = "drained already: it can join again with an empty data directory" if is_over else "not draining"
+            raise PdError(PdErrorKind.INVALID_VALUE, f"machine {name} is {state}")
+        for store_id in leaving:
+            self.cancel_removal(store_id)
+
+    def _check_majorities(self, store_id: StoreId) -> None:
+        stuck = self._without_majority(store_id)
+        if stuck is not None:
+            raise PdError(
+                PdErrorKind.UNKNOWN,
+                f"store {store_id} cannot be removed: region {stuck} has a replica there and no majority of live "
+                "replicas, so none of them can be moved. Start the stores that are down, with their data directories",
+            )
 
     def _without_majority(self, store_id: StoreId) -> RegionId | None:
         """A region on the store that has lost its majority, so its members cannot change; None if there is none."""
@@ -139,6 +168,32 @@ class StoreKeeper:
         known = view.tally(store.meta.id).peer_count
         said = store.stats.region_count if store.stats is not None else 0
         return known if view.stores.is_down(store, view.now_ms) else max(known, said)
+
+    def _drained_stores(self) -> list[StoreRecord]:
+        """Those of a machine wait for each other, so that all can be restarted, or kept, until its drain ends."""
+        view = self._view
+        drained = [
+            store
+            for store in view.stores
+            if not store.is_up and store.meta.state != StoreState.TOMBSTONE
+            if machine_of(store.meta) not in view.stores.drains and self._is_drained(store)
+        ]
+        for name in view.stores.drains:
+            stores = machines(view)[name]
+            unsure = [store.meta.id for store in stores if not self._is_drained(store)]
+            if not unsure or self._are_silent_and_unused(unsure):
+                drained += stores
+        return drained
+
+    def _are_silent_and_unused(self, store_ids: list[StoreId]) -> bool:
+        """A dead machine cannot confirm that it is empty. Reports of the leaders of all keys do that in its place."""
+        view, regions = self._view, self._view.regions
+        return (
+            view.living().isdisjoint(store_ids)
+            and not any(view.tally(store_id).peer_count for store_id in store_ids)
+            and regions.tallies.reported == len(regions)
+            and {each.region.start_key for each in regions} == {each.region.end_key for each in regions}
+        )
 
     def _is_drained(self, store: StoreRecord) -> bool:
         """True if no replica is left on the store. Unless it is down, its own report is needed as well."""

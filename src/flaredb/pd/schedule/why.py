@@ -9,7 +9,7 @@ from flaredb.model.ids import StoreId
 from flaredb.model.region import has_majority
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.cluster.schedule_messages import OperatorStatus
-from flaredb.pd.cluster.stores import StoreRecord
+from flaredb.pd.cluster.stores import StoreRecord, machine_of
 from flaredb.pd.schedule.checkers import FINISHERS, check_region
 from flaredb.pd.schedule.checkers.room import space_state
 from flaredb.pd.schedule.filters import BALANCE_TARGET, LEADER_TARGET, REGION_TARGET, refusal
@@ -177,6 +177,8 @@ class Explainer:
     def _leaving(self, name: str, store: StoreRecord) -> str:
         left = self._keeper.left_on(store)
         text = f"{name} is being removed: {left} replicas are left on it"
+        if not left and machine_of(store.meta) in self._view.stores.drains:
+            return f"{name} is being removed: it is empty, and waits for the other stores of its machine."
         if not left:
             return f"{name} is being removed: it is empty and about to become a Tombstone."
         if not self._startup_wait.is_over():

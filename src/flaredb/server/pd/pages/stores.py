@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import asdict
 
 from aiohttp import web
 
@@ -10,8 +11,11 @@ from flaredb.model.cluster import StoreState
 from flaredb.model.ids import StoreId
 from flaredb.pd.cluster.schedule_messages import (
     BuryStores,
+    CancelDrain,
     CancelRemoveStore,
+    DrainMachine,
     GetStoreStatus,
+    ListMachines,
     RemoveStore,
     RemoveTombstones,
     SetStoreLabels,
@@ -49,6 +53,9 @@ class StorePages:
         yield web.post(f"{API}/stores/limit", self.limit_all)
         yield web.delete(f"{API}/stores/remove-tombstone", self.forget_tombstones)
         yield web.post(f"{API}/stores/bury", self.bury)
+        yield web.get(f"{API}/machines", self.machines)
+        yield web.post(f"{API}/machines/drain", self.drain)
+        yield web.post(f"{API}/machines/cancel-drain", self.cancel_drain)
         yield web.get(f"{API}/labels", self.labels)
         yield web.get(f"{API}/labels/stores", self.with_label)
         yield web.get(f"{API}/store/{{id}}", self.one)
@@ -77,6 +84,23 @@ class StorePages:
     async def damage(self, _request: web.Request) -> web.Response:
         """The stores that are damaged, or were lately."""
         return json_answer([each._asdict() for each in self._api.core.damage])
+
+    async def machines(self, _request: web.Request) -> web.Response:
+        """The stores, summed up by machine."""
+        return json_answer([asdict(each) for each in await self._ask(ListMachines())])
+
+    async def drain(self, request: web.Request) -> web.Response:
+        """Remove all stores of a machine: {"name": "h1"}. With "ignore_zones": true, even if its zone needs it."""
+        body = await bodies.read_object(request)
+        ignores_zones = body.get("ignore_zones", False)
+        if not isinstance(ignores_zones, bool):
+            raise BadRequest('"ignore_zones" is true or false')
+        return json_answer(asdict(await self._ask(DrainMachine(bodies.text_in(body, "name"), ignores_zones))))
+
+    async def cancel_drain(self, request: web.Request) -> web.Response:
+        """Keep the stores of a machine: {"name": "h1"}."""
+        body = await bodies.read_object(request)
+        return json_answer(asdict(await self._ask(CancelDrain(bodies.text_in(body, "name")))))
 
     async def labels(self, _request: web.Request) -> web.Response:
         """All labels that stores have."""

@@ -1,0 +1,141 @@
+"""``flaredb ctl machine``: shows and drains machines, each with all its stores."""
+
+from __future__ import annotations
+
+import shlex
+from contextlib import suppress
+from typing import Any
+
+import click
+
+from flaredb.cli import completion
+from flaredb.cli.ctl.store import DRAIN_TIMEOUT_S
+from flaredb.cli.ctl.waiting import Clock, CtlFailed, _asked_again, follow_drain, told
+from flaredb.cli.grammar import CommonGroup, Session, pass_session
+from flaredb.cli.output import Column, Table
+from flaredb.cli.terminal import echo
+from flaredb.status.gather import member_of
+from flaredb.status.pd_http import Pd, PdRefused
+from flaredb.status.words import named
+
+Machine = dict[str, Any]
+"""An item of PD's page /machines."""
+
+_OLDER_PD = "this needs a PD of FlareDB 0.7 or later: upgrade it, or use flaredb ctl store for each store"
+
+
+@click.group(cls=CommonGroup, short_help="machines with all their stores: show, drain")
+def machine() -> None:
+    """Show and drain machines. HOST is the label host of a machine's stores, or the host in their addresses."""
+
+
+@machine.command("show")
+@pass_session
+def show_machines(session: Session) -> None:
+    """All machines. A drained one is listed until store remove-tombstone."""
+    found = _ask(session.pd, "/machines")
+    numbers = {"leaders": "leaders", "replicas": "replicas", "MiB": "size_mib"}
+    table = Table(
+        [
+            Column("machine"),
+            Column("state"),
+            *(Column(name, True) for name in numbers),
+            Column("stores", may_wrap=True),
+        ],
+        note="" if found else "no store has joined yet",
+    )
+    for each in found:
+        counts = (str(each[field]) for field in numbers.values())
+        table.rows.append([each["name"], each["state"], *counts, " ".join(map(str, each["stores"]))])
+    session.show(found, table)
+
+
+@machine.command("drain")
+@click.argument("host", shell_complete=completion.machines)
+@click.option("--wait/--no-wait", default=True, help="return when it is drained (the default), or at once")
+@click.option(
+    "--timeout",
+    "timeout_s",
+    type=click.FloatRange(min=0, min_open=True),
+    metavar="SECONDS",
+    default=DRAIN_TIMEOUT_S,
+    show_default=True,
+    help="give up waiting after that",
+)
+@click.option("--yes", is_flag=True, help="drain it even if its zone needs it")
+@pass_session
+def drain(session: Session, host: str, wait: bool, timeout_s: float, yes: bool) -> None:
+    """Move all replicas to other machines, and remove its stores for good.
+
+    PD refuses if too few machines or too little room would remain. The drain continues if this command ends; run it
+    again to go on waiting.
+    """
+    pd, clock = session.pd, Clock()
+    pd.get("/ping")  # a wrong address is no outage to wait for
+    found = _asked_again(lambda: _ask(pd, "/machines/drain", {"name": host, "ignore_zones": yes}), clock)
+    name, word = found["name"], shlex.quote(found["name"])
+    if not wait and found["state"] != "drained":
+        session.show(found, f"machine {name} is being drained; keep it running until machine drain {word} returns")
+        return
+    try:
+        with told(name, "machine") as tell:
+            is_over = follow_drain(pd, lambda: _replicas_left(pd, found), timeout_s, tell, clock)
+    except KeyboardInterrupt:
+        echo(f"flaredb: the drain continues; cancel it with machine cancel-drain {word}", err=True)
+        raise
+    if not is_over:
+        raise CtlFailed(f"machine {name} is not drained yet, so keep it running; machine drain {word} goes on waiting")
+    members = _asked_again(lambda: _members_on(pd, found), clock)
+    result = {**found, "state": "drained", "leaders": 0, "replicas": 0, "size_mib": 0, "pd_members": members}
+    session.show(result, f"machine {name} is drained{_next_step(members)}")
+
+
+@machine.command("cancel-drain")
+@click.argument("host", shell_complete=completion.machines)
+@pass_session
+def cancel_drain(session: Session, host: str) -> None:
+    """Stop a drain. All its stores are Up again."""
+    found = _ask(session.pd, "/machines/cancel-drain", {"name": host})
+    session.show(found, f"machine {found['name']} stays, with {named('store', found['stores'])}")
+
+
+def _replicas_left(pd: Pd, drained: Machine) -> dict[int, int]:
+    """By store that is no tombstone yet. Errors: CtlFailed if the drain was cancelled."""
+    ids = set(drained["stores"])
+    with suppress(PdRefused):  # an older member may lead now
+        ids.update(*(each["stores"] for each in pd.get("/machines") if each["name"] == drained["name"]))
+    stores = [store for store in pd.stores() if store.id in ids]
+    if kept := [store.id for store in stores if not store.is_draining]:
+        raise CtlFailed(f"the drain was cancelled for {named('store', kept)}: keep machine {drained['name']} running")
+    return {store.id: store.regions for store in stores}
+
+
+def _members_on(pd: Pd, drained: Machine) -> list[str]:
+    """The members of PD there. An address that the stores of other machines have too says nothing."""
+    elsewhere = {store.address.rpartition(":")[0].lower() for store in pd.stores()}
+    addresses = {drained["host"], *drained["addresses"]} - elsewhere - {""}
+    return [
+        member.name
+        for member in map(member_of, pd.health())
+        if member.address_host.lower() in addresses
+        or (member.host and member.host == drained["host"] and len({member.zone, drained["zone"]} - {""}) < 2)
+    ]
+
+
+def _next_step(members: list[str]) -> str:
+    if not members:
+        return " and may be switched off"
+    removals = " and ".join(f"flaredb ctl member delete name {shlex.quote(name)}" for name in members)
+    return (
+        ", but PD still runs there. Before you switch it off, start a member on another machine (flaredb pd --join), "
+        f"and then run {removals}"
+    )
+
+
+def _ask(pd: Pd, path: str, order: dict[str, Any] | None = None) -> Any:
+    try:
+        return pd.get(path) if order is None else pd.post(path, order)
+    except PdRefused as refused:
+        if refused.status == 404:
+            raise PdRefused(404, _OLDER_PD) from refused
+        raise

@@ -1,0 +1,85 @@
+"""``flaredb ctl machine`` against PD's core."""
+
+from __future__ import annotations
+
+import json
+from types import SimpleNamespace
+
+import pytest
+
+from flaredb.cli.ctl import machine, waiting
+from flaredb.pd.cluster.schedule_messages import CancelDrain
+from flaredb.server.pd.pages.stores import StorePages
+from flaredb.status.facts import PdMemberFacts
+from flaredb.status.pd_http import Pd, PdRefused
+from tests.cli.ctl.test_with_core import serving
+from tests.pd.test_machines import machines
+
+
+def at_each_pause(monkeypatch, cluster, action):
+    """The model's time is the command's."""
+    clock = waiting.Clock(lambda: cluster.now_ms / 1000, lambda _seconds: action())
+    monkeypatch.setattr(machine, "Clock", lambda: clock)
+
+
+async def test_a_drain_outlasts_changes_of_pds_leader_and_can_be_repeated(monkeypatch):
+    cluster, stores, failures = machines(), Pd.stores, [PdRefused(503, "no leader")]
+
+    def fail_once(pd):
+        if failures:
+            raise failures.pop()
+        return stores(pd)
+
+    monkeypatch.setattr(Pd, "stores", fail_once)
+    monkeypatch.setattr(Pd, "health", lambda _pd: [])
+    at_each_pause(monkeypatch, cluster, lambda: cluster.run(500))
+    cluster.restart_pd()
+    async with serving(cluster) as served:
+        ran = await served.done("machine drain h1")
+        assert "regions left" in ran.err
+        assert ran.out == "machine h1 is drained and may be switched off\n"
+        assert not cluster.peers_on(11) + cluster.peers_on(12)
+        assert json.loads((await served.done("machine drain h1 -o json")).out)["state"] == "drained"
+        assert (await served.done("machine")).rows[1] == ["h1", "drained", "0", "0", "0", "11 12"]
+        ran = await served.run("machine drain h2")
+        assert ran.code == 1
+        assert "add a machine first" in ran.err
+
+
+async def test_a_drain_that_is_stuck_or_cancelled_fails_with_the_reason(monkeypatch):
+    cluster = machines(halt_scheduling=True)
+    async with serving(cluster) as served:
+        assert "keep it running" in (await served.done("machine drain h1 --no-wait")).out
+        at_each_pause(monkeypatch, cluster, lambda: cluster.run(7_000))
+        ran = await served.run("machine drain h1 --timeout 21")
+        assert (ran.code, ran.out) == (1, "")
+        assert "halt-scheduling" in ran.err
+        assert "stores 11 and 12" in (await served.done("machine cancel-drain h1")).out
+        at_each_pause(monkeypatch, cluster, lambda: cluster.ask(CancelDrain("h1")))
+        ran = await served.run("machine drain h1")
+        assert (ran.code, ran.out) == (1, "")
+        assert "cancelled" in ran.err
+
+
+async def test_an_older_pd_is_named(monkeypatch):
+    routes = StorePages.routes
+    monkeypatch.setattr(StorePages, "routes", lambda pages: (x for x in routes(pages) if "/machines" not in x.path))
+    async with serving(machines()) as served:
+        assert "0.7 or later" in (await served.run("machine drain h1")).err
+
+
+@pytest.mark.parametrize(
+    ("place", "is_there"),
+    [
+        ({"host": "h1"}, True),
+        ({"host": "h1", "zone": "b"}, False),
+        ({"address_host": "10.0.0.1"}, True),
+        ({"address_host": "H1"}, True),
+        ({"address_host": "10.0.0.2"}, False),
+    ],
+)
+def test_a_member_of_pd_must_leave_first(monkeypatch, place, is_there):
+    monkeypatch.setattr(machine, "member_of", lambda name: PdMemberFacts(name, True, **place))
+    pd = SimpleNamespace(stores=list, health=lambda: ["pd-1"])
+    advice = machine._next_step(machine._members_on(pd, {"host": "h1", "zone": "a", "addresses": ["10.0.0.1"]}))
+    assert ("member delete name pd-1" in advice, "may be switched off" in advice) == (is_there, not is_there)
