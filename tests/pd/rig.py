@@ -39,7 +39,7 @@ class Rig:
         self.stores.started_at_ms = 0
         self.regions = RegionTree()
         self._last_id = 9_000
-        self.scheduling = Scheduling(self.stores, self.regions, self.settings, config, Random(1), self._take_id)
+        self.scheduling = Scheduling(state, self.stores, self.regions, self.settings, config, Random(1), self._take_id)
         self.view = self.scheduling.view
         self.controller = self.scheduling.controller
         for store_id in stores:

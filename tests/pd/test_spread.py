@@ -36,7 +36,7 @@ def test_one_region_spreads_over_all_stores(setup):
     assert share >= 0.85
     assert len(model.regions) <= 2 * setup.stores
     assert is_spread_over_hosts(model)
-    assert all(operator.cause for operator in model.core.scheduling.controller.ended)
+    assert all(operator.cause for operator in model.core.scheduling.controller._ended)
     assert all("was last split because store" in model.ask(Why(region_id=each)) for each in model.regions)
 
 

@@ -23,7 +23,7 @@ from flaredb.model import keys
 from flaredb.model.cluster import NodeState, StoreMeta, StoreProcess, StoreState
 from flaredb.model.commands import PUT, TXN_LATEST
 from flaredb.model.ids import ClusterId, PeerId, RegionId, StoreId
-from flaredb.model.orders import ChangeKind, ChangePeers, PeerChange
+from flaredb.model.orders import ChangeKind, ChangePeers, OrderStatus, PeerChange
 from flaredb.model.region import Peer, PeerRole, Region, RegionEpoch
 from flaredb.model.restores import Ancestor, Restore
 from flaredb.model.version_gaps import VersionGap
@@ -290,6 +290,9 @@ def pd_directory() -> dict[str, Sample]:
             "/data", "abc", PROCESS, StoreId(2), 14
         )
     )  # fmt: skip
+    goal = pd_states.OrderGoal({4: PeerRole.LEARNER, 1: None}, 2, 3, (b"m",))
+    order = pd_states.OrderRecord(9, 8, 7, goal, ((b"a", b"z"),), (8,), OrderStatus.CANCEL, "why")
+    ended = pd_states.OperatorRecord(9, 8, 7, ("a", "b", "c"), 2, "why", (5, 6), (("step",), (60,), 1), 4, (1, 2, 3))
     gc = full(pd_states.GcRecord(5, {b"backup": full(pd_states.ServiceClaim(6, 7))}, 8, 9))
     schedule = full(
         pd_states.ScheduleRecord({"limit": 1}, {"balance": [1]}, {1: (2.0, 3.0)}, {1: (0.5, 1.5)}, [11], [3], True)
@@ -334,6 +337,8 @@ def pd_directory() -> dict[str, Sample]:
         "schedule": (dump_record(schedule), partial(load_record, kind=pd_states.ScheduleRecord)),
         "time": (dump_record(full(pd_states.TsoRecord(8, 7, 6, 5))), partial(load_record, kind=pd_states.TsoRecord)),
         "kept load": (dump_record(pd_states.LoadRecord(0.5, 0.125)), partial(load_record, kind=pd_states.LoadRecord)),
+        "order": (dump_record(order), partial(load_record, kind=pd_states.OrderRecord)),
+        "ended operator": (dump_record(ended), partial(load_record, kind=pd_states.OperatorRecord)),
         "restores": (dump_record([Restore("61", "62", False, "b", "7f")]), partial(load_record, kind=list[Restore])),
         "bound": (dump_record(5_000), partial(load_record, kind=int)),
         "store": (pd_states.encode_store(store), pd_states.decode_store),

@@ -7,7 +7,7 @@ an order that had none.
 
 from __future__ import annotations
 
-from enum import IntEnum
+from enum import IntEnum, StrEnum
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import RegionId
@@ -23,6 +23,22 @@ class ChangeKind(IntEnum):
     REMOVE_NODE = 1
     ADD_LEARNER_NODE = 2
     """Make the peer a learner; an existing voter is demoted."""
+
+
+class OrderStatus(StrEnum):
+    """The outcome of a user's order to PD. The values are stored, and shown by PD's HTTP API."""
+
+    RUNNING = "RUNNING"
+    SUCCESS = "SUCCESS"
+    UNNEEDED = "UNNEEDED"
+    """The region was well scattered already."""
+    TIMEOUT = "TIMEOUT"
+    CANCEL = "CANCEL"
+    REPLACE = "REPLACE"
+    CHANGED = "CHANGED"
+    """Its operators have succeeded, but some keys lack the result, as after a split."""
+    LOST = "LOST"
+    """It was dropped before any of its operators ended, as in a restart."""
 
 
 class SplitPolicy(IntEnum):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Container
 from enum import IntEnum
+from itertools import pairwise
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import PeerId, RegionId, StoreId
@@ -134,3 +135,11 @@ def has_majority(region: Region, living: Container[StoreId]) -> bool:
 def ranges_overlap(start_a: bytes, end_a: bytes, start_b: bytes, end_b: bytes) -> bool:
     """True if [start_a, end_a) and [start_b, end_b) share a key; an empty end is no bound."""
     return (not end_b or start_a < end_b) and (not end_a or start_b < end_a)
+
+
+def covers(ranges: list[tuple[bytes, bytes]], start: bytes, end: bytes) -> bool:
+    """True if the ascending ranges leave out no key of [start, end). An empty end means no upper bound."""
+    if not ranges or ranges[0][0] > start:
+        return False
+    reaches_end = not ranges[-1][1] or b"" < end <= ranges[-1][1]
+    return reaches_end and all(left[1] == right[0] for left, right in pairwise(ranges))

@@ -141,7 +141,7 @@ class Handlers:
         self.ids = IdAllocator(state, config.id_window, rng)
         # Without regions no id can be in use that PD has forgotten.
         self.ids.is_sure = self.ids.is_sure or ids_are_sure or self._cluster is None
-        self.scheduling = Scheduling(self.stores, self.regions, self.settings, config, rng, self.ids.take)
+        self.scheduling = Scheduling(state, self.stores, self.regions, self.settings, config, rng, self.ids.take)
         """Operators, checkers and schedulers."""
 
         self._schedule_calls = ScheduleCalls(self.scheduling, self._save_max_replicas)

@@ -73,13 +73,6 @@ def ended_operator(text: str) -> list[str]:
     return [view.region_id, view.name, view.brief, ended]
 
 
-def outcome_of(text: str) -> tuple[str, str]:
-    """The status and reason in a line of history; "" where PD gives none."""
-    found = _ENDED.search(text)
-    status, _, reason = (found["outcome"] or "" if found else "").partition(": ")
-    return status, reason
-
-
 def ended_at_s(text: str) -> float | None:
     """When an operator of the history ended with success, in unix seconds of PD; None if it did not or is not known."""
     found = _ENDED.search(text)

@@ -9,6 +9,7 @@ import msgspec
 
 from flaredb.model.cluster import NodeState, StoreMeta, StoreProcess, StoreState
 from flaredb.model.ids import StoreId
+from flaredb.model.orders import OrderStatus
 from flaredb.model.region import PeerRole, Region
 from flaredb.model.restores import Ancestor
 from flaredb.wire.records import StateCorrupted, dump_record, load_record
@@ -254,6 +255,52 @@ class MoveRecord(msgspec.Struct, array_like=True, frozen=True):
         voters = sum(peer.role == PeerRole.VOTER for peer in new)
         is_left = voters < len(self.added) or any(peer.id in self.removed for peer in region.peers)
         return bool(self.merge_into) or (is_left and (bool(new) or self.is_manual or not self.added))
+
+
+class OrderGoal(msgspec.Struct, array_like=True, frozen=True):
+    """What a manual order is to achieve. Only one of the fields is set."""
+
+    roles: dict[int, PeerRole | None] = {}
+    """Store -> the role of its replica; None: it has none."""
+
+    leader: int = 0
+    merge_into: int = 0
+    split_keys: tuple[bytes, ...] | None = None
+    """Empty for a split in halves."""
+
+
+class OrderRecord(msgspec.Struct, array_like=True, frozen=True):
+    """A manual order and its outcome. 0.6 ignores it."""
+
+    id: int
+    region_id: int
+    history_number: int
+    """The number of the newest OperatorRecord when the order was given, or, once it has ended, at its end."""
+
+    goal: OrderGoal | None
+    """None while the order is queued, and after its end."""
+
+    left: tuple[tuple[bytes, bytes], ...]
+    regions: tuple[int, ...]
+    """The key ranges that have not reached the goal, and their regions; 0 for one that PD does not know."""
+
+    status: OrderStatus = OrderStatus.RUNNING
+    reason: str = ""
+
+
+class OperatorRecord(msgspec.Struct, array_like=True, frozen=True):
+    """An ended operator: its number in the history, its row, and the fields of OperatorView. 0.6 ignores it."""
+
+    number: int
+    slot: int
+    region_id: int
+    names: tuple[str, str, str]
+    status: int
+    reason: str
+    epoch: tuple[int, int]
+    progress: tuple[tuple[str, ...], tuple[int, ...], int]
+    size_mib: int
+    times_ms: tuple[int, int, int]
 
 
 class _Store(msgspec.Struct, array_like=True, frozen=True):

@@ -9,7 +9,7 @@ import pytest
 from flaredb.cli.ctl.waiting import Clock, CtlFailed, order_and_wait
 from flaredb.model.orders import SplitPolicy
 from flaredb.pd.cluster.schedule_messages import AddOperator, CancelOperator, RemovePeerOp, TransferPeerOp
-from flaredb.status.pd_http import Pd
+from flaredb.status.pd_http import Pd, PdRefused
 from tests.cli.ctl.test_with_core import serving
 from tests.pd.test_resumed_moves import COPY_MS, three_and_a_spare
 
@@ -30,7 +30,43 @@ def stores_know_merges(monkeypatch):
     monkeypatch.setattr("flaredb.pd.schedule.merges._knows_merges", lambda _release: True)
 
 
-async def waited(name, event="", after_ms=0, timeout_s=300, halted=True):
+class OlderPd(Pd):
+    """It ignores the request for an id."""
+
+    def post(self, path, body=None):
+        return super().post(path.partition("?")[0], body)
+
+
+class OlderSuccessor(Pd):
+    """After the order there is an election, which an older member wins."""
+
+    status = 503
+
+    def get(self, path):
+        if path.startswith("/orders/"):
+            status, self.status = self.status, 404
+            raise PdRefused(status, "no")
+        return super().get(path)
+
+
+class ById(Pd):
+    """After the order, nothing but its record is read."""
+
+    allowed = "/"
+
+    def post(self, path, body=None):
+        self.allowed = "/orders/"
+        return super().post(path, body)
+
+    def get(self, path):
+        assert path.startswith(self.allowed)
+        return super().get(path)
+
+
+both_releases = pytest.mark.parametrize("pd", [ById, pytest.param(OlderPd, marks=pytest.mark.thorough)])
+
+
+async def waited(name, event="", after_ms=0, timeout_s=300, halted=True, pd=ById):
     """Returns what the command says, and the cluster. The event happens so long after the order."""
     cluster, made = three_and_a_spare(halt_scheduling=halted)
     body = {"name": name, "region_id": made.region.id, **ORDERS[name]}
@@ -62,7 +98,7 @@ async def waited(name, event="", after_ms=0, timeout_s=300, halted=True):
     async with serving(cluster) as rig:
         clock = Clock(lambda: cluster.now_ms / 1000, pause)
         try:
-            return await asyncio.to_thread(order_and_wait, Pd(f"127.0.0.1:{rig.port}"), body, timeout_s, clock), cluster
+            return await asyncio.to_thread(order_and_wait, pd(f"127.0.0.1:{rig.port}"), body, timeout_s, clock), cluster
         except CtlFailed as error:
             return f"failed: {error}", cluster
 
@@ -83,16 +119,18 @@ def has_result(name, cluster):
 
 @pytest.mark.parametrize("event", ["", "restart", "split"])
 @pytest.mark.parametrize("name", sorted(ORDERS.keys() - {"scatter-region"}))
-async def test_the_report_is_true_if_the_first_step_is_disturbed(name, event):
-    said, cluster = await waited(name, event)
+@both_releases
+async def test_the_report_is_true_if_the_first_step_is_disturbed(name, event, pd):
+    said, cluster = await waited(name, event, pd=pd)
     assert said.endswith("is done") == has_result(name, cluster) != said.startswith("failed"), said
     assert said.endswith("is done") or (event and name not in ("transfer-peer", "add-peer")), said
 
 
 @pytest.mark.parametrize("event", ["restart", "split", "split, restart"])
 @pytest.mark.parametrize("name", ["transfer-peer", "add-peer", "add-learner", "merge-region"])
-async def test_an_order_that_copies_survives_while_scheduling_is_halted(name, event):
-    said, cluster = await waited(name, event, COPY_MS // 2)
+@both_releases
+async def test_an_order_that_copies_survives_while_scheduling_is_halted(name, event, pd):
+    said, cluster = await waited(name, event, COPY_MS // 2, pd=pd)
     is_possible = name != "merge-region" or event == "restart"
     assert said.endswith("is done") == has_result(name, cluster) == is_possible, said
 
@@ -103,14 +141,25 @@ async def test_the_removal_of_its_learner_is_not_taken_for_an_orders_success(nam
     assert said.endswith(f"{name} ended as cancel: it was cancelled by request")
 
 
-async def test_an_order_is_done_even_if_pd_has_undone_it_since():
-    said, cluster = await waited("add-peer", after_ms=2 * COPY_MS, halted=False)
+@pytest.mark.parametrize("event", ["", "cancel"])
+async def test_the_wait_outlasts_an_election_that_an_older_member_wins(event):
+    said, cluster = await waited("add-peer", event, COPY_MS // 2, pd=OlderSuccessor)
+    assert said.endswith("is done") == has_result("add-peer", cluster) == (not event), said
+
+
+@pytest.mark.parametrize(("pd", "event"), [(ById, ""), (ById, "restart"), (OlderPd, "")])
+async def test_an_order_is_done_even_if_pd_has_undone_it_since(pd, event):
+    said, cluster = await waited("add-peer", event, 2 * COPY_MS, halted=False, pd=pd)
     assert (said.endswith("is done"), has_result("add-peer", cluster)) == (True, False)
 
 
-async def test_other_results():
-    assert "still in progress after 5s; check it with operator check" in (await waited("add-peer", timeout_s=5))[0]
-    assert (await waited("scatter-region"))[0].endswith("there was nothing to do")
+@both_releases
+async def test_other_results(pd):
+    said, _ = await waited("add-peer", timeout_s=5, pd=pd)
+    assert "still in progress after 5s; check it with operator check" in said
+    assert (await waited("scatter-region", pd=pd))[0].endswith("there was nothing to do")
+    assert "PD no longer knows of remove-peer" in (await waited("remove-peer", "restart", pd=pd))[0]
+    assert "was given up or changed for region" in (await waited("remove-peer", "split", pd=pd))[0]
 
 
 async def test_a_move_is_not_done_because_another_order_has_removed_its_source():

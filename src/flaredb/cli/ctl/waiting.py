@@ -10,13 +10,12 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
+from flaredb.cli.ctl.older_pd import find_outcome, newest_operator
 from flaredb.cli.ctl.operator_view import duration_text
-from flaredb.cli.ctl.order_results import covers, is_filling, unfinished
 from flaredb.cli.terminal import echo, open_console
 from flaredb.local.waiting import pause
 from flaredb.model.errors import FlareDBError
-from flaredb.status.operator_line import OperatorLine, outcome_of, parse_operator, status_of
-from flaredb.status.pd_answers import Region
+from flaredb.model.orders import OrderStatus
 from flaredb.status.pd_http import Pd, PdRefused, PdUnreachable
 from flaredb.status.words import count, some_regions
 
@@ -26,7 +25,6 @@ _T = TypeVar("_T")
 OUTAGE_S = 30.0
 """How long PD may be unreachable while a command waits, for example during a restart."""
 
-PIECES_MAX = 10_000
 RATE_WINDOW_S = 30.0
 STALL_S = 20.0
 """After this long without progress, ask PD for the reason."""
@@ -55,102 +53,36 @@ def order_and_wait(pd: Pd, body: dict[str, Any], timeout_s: float, clock: Clock 
     clock = clock or Clock()
     region_id = body.get("region_id") or body["source_region_id"]
     before = _if_known(lambda: pd.region(region_id))
-    earlier = {line for line, _, _ in _ended(pd, _newest(pd, region_id))}
-    pd.post("/operators", body)
-    if before is None:
-        raise CtlFailed(f"region {region_id} was not known before the order; see operator check {region_id}")
-    order = _Order(pd, body, before, earlier)
-    end_s = clock.now_s() + timeout_s
-    while not (result := _asked_again(order.look, clock)):
-        if clock.now_s() >= end_s:
-            raise CtlFailed(
-                f"region {region_id}: {body['name']} is still in progress after {duration_text(timeout_s)}; check it "
-                f"with operator check {order.awaited_id or region_id}"
-            )
+    earlier = newest_operator(pd, region_id)
+    accepted = pd.post("/operators?object=true", body)  # an older PD responds with a sentence
+
+    def look() -> tuple[str, str, list[int]]:
+        # During an upgrade, the member that leads now may be older than the one that took the order.
+        if isinstance(accepted, dict) and (order := _if_known(lambda: pd.get(f"/orders/{accepted['id']}"))):
+            return order["status"], order["reason"], order["unfinished_regions"] or [region_id]
+        if before is None:
+            raise CtlFailed(f"region {region_id} was not known before the order; see operator check {region_id}")
+        return *find_outcome(pd, body, before, earlier), [region_id]
+
+    name, end_s = body["name"], clock.now_s() + timeout_s
+    while (outcome := _asked_again(look, clock))[0] == OrderStatus.RUNNING and clock.now_s() < end_s:
         clock.pause(POLL_S / 5)
-    return f"region {region_id}: {result}"
-
-
-@dataclass(slots=True)
-class _Order:
-    """An order that PD has accepted. ``earlier``: the operators that had ended before."""
-
-    pd: Pd
-    body: dict[str, Any]
-    before: Region
-    earlier: set[OperatorLine]
-    awaited_id: int = 0
-    """The region, or the piece of it, that was last seen unfinished."""
-
-    def look(self) -> str:
-        """The order's success in words; "" while it goes on. Errors: CtlFailed."""
-        name, region_id = self.body["name"], self.before.id
-        is_first, self.awaited_id = not self.awaited_id, self.awaited_id or region_id
-        newest = _newest(self.pd, self.awaited_id)
-        if _goes_on(newest):
-            return ""
-        pieces = self._pieces()
-        if not covers(pieces, self.before):
-            return ""
-        ids = {region_id, *(piece.id for piece in pieces)}
-        ended = [
-            each for each in _ended(self.pd, newest) if each[0] not in self.earlier and int(each[0].region_id) in ids
-        ]
-        left = unfinished(self.body, self.before, pieces, [line for line, status, _ in ended if status == "SUCCESS"])
-        if not left:
-            return f"{name} is done"
-        failures = [f"{status.lower()}{why and ': '}{why}" for _, status, why in ended if status != "SUCCESS"]
-        for piece in left:
-            fills = is_filling(self.body, piece) and not failures
-            if fills or not piece.leader_store_id or _goes_on(_newest(self.pd, piece.id)):
-                self.awaited_id = piece.id
-                return ""
-        if list(map(_placement, pieces)) != list(map(_placement, self._pieces())):
-            return ""  # an operator has ended between the questions
-        if name == "scatter-region" and is_first and not ended:
-            return "there was nothing to do"
-        if failures:
-            raise CtlFailed(f"region {region_id}: {name} ended as {failures[-1]}")
-        if ended:
-            which = some_regions([piece.id for piece in left])
-            raise CtlFailed(f"region {region_id}: {name} was given up or changed for {which}; see operator history")
-        raise CtlFailed(
-            f"region {region_id}: PD no longer knows of {name}, as after a restart; check the result with region "
-            f"{left[0].id}"
-        )
-
-    def _pieces(self) -> list[Region]:
-        return self.pd.regions_between(self.before.start_key, self.before.end_key, PIECES_MAX)
-
-
-def _placement(region: Region) -> object:
-    return region.id, region.version, region.conf_ver, region.leader_store_id
-
-
-def _newest(pd: Pd, region_id: int) -> str:
-    return _if_known(lambda: pd.get(f"/operators/{region_id}")) or ""
-
-
-def _goes_on(newest: str) -> bool:
-    """True if a manual operator runs, or the one that has to precede a resumed move."""
-    status, text, _ = status_of(newest)
-    line = parse_operator(text)
-    return status == "RUNNING" and (line is None or _is_manual(line) or line.name == "leave-joint-state")
-
-
-def _is_manual(line: OperatorLine) -> bool:
-    return "admin" in line.kind or line.name.startswith(("admin-", "scatter-"))
-
-
-def _ended(pd: Pd, newest: str) -> list[tuple[OperatorLine, str, str]]:
-    """The manual operators that have ended, with status and reason. Stock PD tells these only of a region's newest."""
-    status, text, reason = status_of(newest)
-    history = [(each, *outcome_of(each)) for each in _if_known(lambda: pd.ended_operators(0)) or ()]
-    return [
-        (line, outcome, why)
-        for each, outcome, why in (*history, (text, status, reason))
-        if outcome not in ("", "RUNNING") and (line := parse_operator(each)) and _is_manual(line)
-    ]
+    status, reason, left = outcome
+    match status:
+        case OrderStatus.SUCCESS:
+            return f"region {region_id}: {name} is done"
+        case OrderStatus.UNNEEDED:
+            return f"region {region_id}: there was nothing to do"
+        case OrderStatus.RUNNING:
+            waited = duration_text(timeout_s)
+            failure = f"{name} is still in progress after {waited}; check it with operator check {left[0]}"
+        case OrderStatus.CHANGED:
+            failure = f"{name} was given up or changed for {some_regions(left)}; see operator history"
+        case OrderStatus.LOST:
+            failure = f"PD no longer knows of {name}, as after a restart; check the result with region {left[0]}"
+        case _:
+            failure = f"{name} ended as {status.lower()}{reason and ': '}{reason}"
+    raise CtlFailed(f"region {region_id}: {failure}")
 
 
 @dataclass(slots=True)
@@ -287,8 +219,7 @@ def _if_known(ask: Callable[[], _T]) -> _T | None:
     try:
         return ask()
     except PdRefused as refused:
-        # Stock PD answers 500 for an unknown operator.
-        if refused.status == 404 or "operator not found" in str(refused):
+        if refused.status == 404:
             return None
         raise
 

@@ -83,6 +83,20 @@ class AddOperator:
 
 
 @dataclass(frozen=True, slots=True)
+class AddOrder:
+    """As AddOperator, but PD keeps the outcome, and a scatter waits for its turn. Answer: OrderRecord."""
+
+    spec: OperatorSpec
+
+
+@dataclass(frozen=True, slots=True)
+class GetOrder:
+    """Answer: OrderRecord. Errors: REGION_NOT_FOUND if the order is not known."""
+
+    order_id: int
+
+
+@dataclass(frozen=True, slots=True)
 class CancelOperator:
     """Cancel a region's operator. Answer: its OperatorView. Errors: REGION_NOT_FOUND if none runs."""
 
@@ -335,6 +349,8 @@ SchedulingCall = (
     | GetOperator
     | ListOperators
     | AddOperator
+    | AddOrder
+    | GetOrder
     | CancelOperator
     | ListSchedulers
     | AddScheduler

@@ -23,6 +23,8 @@
     15 store_id:u64be      store
     16 region_id:u64be     region
     17                     scheduling settings
+    1c order_id:u64be      a manual order and its outcome
+    1d group slot:u64be    an operator that has ended
 
 pd_member/ replicates them, and adds rows about the members. The keys share no prefix with those of a store
 (model/keys.py).
@@ -70,7 +72,8 @@ _REGION_PREFIX = b"\x16"
 SCHEDULE_KEY = b"\x17"
 REGIONS_START, REGIONS_END = _REGION_PREFIX, SCHEDULE_KEY
 ROWS_END = b"\x18"
-"""Behind all rows of this module."""
+"""Behind the rows that a backup of PD may have. It leaves out the history, which would be most of its size."""
+_ORDER_PREFIX, _OPERATOR_PREFIX = b"\x1c", b"\x1d"
 
 _T = TypeVar("_T")
 _pack_id = struct.Struct(">Q").pack
@@ -177,6 +180,28 @@ class PdState:
             self._batch.delete(CF_META, _MOVE_PREFIX + _pack_id(region_id))
         else:
             self._batch.put(CF_META, _MOVE_PREFIX + _pack_id(region_id), dump_record(move))
+
+    def orders(self) -> Iterator[pd_states.OrderRecord]:
+        """All saved orders, by id. Errors: StateCorrupted."""
+        for _, data in self._rows.scan(CF_META, _ORDER_PREFIX, _OPERATOR_PREFIX):
+            yield load_record(data, pd_states.OrderRecord)
+
+    def put_order(self, order: pd_states.OrderRecord) -> None:
+        """Save an order durably, so that no later leader gives another outcome."""
+        self.put(_ORDER_PREFIX + _pack_id(order.id), order)
+
+    def delete_order(self, order_id: int) -> None:
+        """Delete an order that has ended."""
+        self._batch.delete(CF_META, _ORDER_PREFIX + _pack_id(order_id))
+
+    def ended_operators(self, group: int) -> Iterator[pd_states.OperatorRecord]:
+        """One group of the history, by slot. Errors: StateCorrupted."""
+        start, end = (_OPERATOR_PREFIX + bytes([each]) for each in (group, group + 1))
+        return (load_record(data, pd_states.OperatorRecord) for _, data in self._rows.scan(CF_META, start, end))
+
+    def cache_ended_operator(self, group: int, record: pd_states.OperatorRecord) -> None:
+        """Save an operator in place of the one that had its slot."""
+        self.stage(_OPERATOR_PREFIX + bytes([group]) + _pack_id(record.slot), record)
 
     def loads(self) -> Iterator[tuple[RegionId, pd_states.LoadRecord]]:
         """All kept loads, by region id. Errors: StateCorrupted."""

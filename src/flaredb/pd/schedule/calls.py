@@ -14,6 +14,7 @@ from flaredb.model.region import RegionEpoch
 from flaredb.pd.cluster.messages import Note, PdError, PdErrorKind
 from flaredb.pd.cluster.schedule_messages import (
     AddOperator,
+    AddOrder,
     AddScheduler,
     BuryStores,
     CancelDrain,
@@ -21,6 +22,7 @@ from flaredb.pd.cluster.schedule_messages import (
     CancelRemoveStore,
     DrainMachine,
     GetOperator,
+    GetOrder,
     GetScheduleConfig,
     GetStoreStatus,
     ListMachines,
@@ -34,6 +36,7 @@ from flaredb.pd.cluster.schedule_messages import (
     RemoveStore,
     RemoveTombstones,
     ScatterRegion,
+    ScatterRegionOp,
     ScatterResult,
     SetScheduleConfig,
     SetStoreLabels,
@@ -52,11 +55,12 @@ from flaredb.pd.schedule.checkers.learner import unfinished_move
 from flaredb.pd.schedule.checkers.room import space_state
 from flaredb.pd.schedule.labels import label
 from flaredb.pd.schedule.machines import find_machine, machine_status, machines
-from flaredb.pd.schedule.operator import Influence
+from flaredb.pd.schedule.operator import Influence, Operator
 from flaredb.pd.schedule.placement import leader_score, region_score
 from flaredb.pd.schedule.scatter import DESC as SCATTER_DESC
 from flaredb.pd.schedule.scheduling import Scheduling
 from flaredb.pd.schedule.splitter import Job
+from flaredb.wire.pd_states import OrderRecord
 
 _MIB = 1024 * 1024
 WEIGHT_MAX = 1_000.0
@@ -88,6 +92,8 @@ class ScheduleCalls:
             GetOperator: self._get_operator,
             ListOperators: self._list_operators,
             AddOperator: self._add_operator,
+            AddOrder: self._add_order,
+            GetOrder: lambda request: self._scheduling.outcomes.get(request.order_id),
             CancelOperator: self._cancel_operator,
             ListSchedulers: lambda _: self._scheduling.schedulers.views(self._wall_ms),
             AddScheduler: self._add_scheduler,
@@ -155,15 +161,25 @@ class ScheduleCalls:
 
     def _list_operators(self, request: ListOperators) -> tuple[OperatorView, ...]:
         controller = self._scheduling.controller
-        found = controller.ended if request.ended else iter(controller)
-        return tuple(
-            operator.view(self._view.now_ms)
-            for operator in found
-            if not request.ended or operator.ended_at_ms >= request.since_ms
-        )
+        if request.ended:
+            return tuple(controller.history.since(request.since_ms))
+        return tuple(operator.view(self._view.now_ms) for operator in controller)
 
     def _add_operator(self, request: AddOperator) -> OperatorView:
         return admin.start(self._view, self._scheduling.scatterer, request.spec).view(self._view.now_ms)
+
+    def _add_order(self, request: AddOrder) -> OrderRecord:
+        spec, scatterer = request.spec, self._scheduling.scatterer
+
+        def start() -> Operator | None:
+            if not isinstance(spec, ScatterRegionOp):
+                return admin.start(self._view, scatterer, spec)
+            if not scatterer.submit(spec.region_id, spec.group):
+                reason = f"region {spec.region_id} cannot be scattered: it is not known, or too many wait; try again"
+                raise PdError(PdErrorKind.INVALID_VALUE, reason)
+            return None
+
+        return self._scheduling.outcomes.add(spec.region_id, start, self._wall_ms)
 
     def _cancel_operator(self, request: CancelOperator) -> OperatorView:
         reason = "it was cancelled by request"
@@ -171,6 +187,8 @@ class ScheduleCalls:
         operator = self._scheduling.controller.running(region_id)
         regions = (region_id, *self._view.settings.moves.pieces_of(region_id))
         move = next(filter(None, map(self._interrupted_move, regions)), None)
+        if operator is not None or move is not None:
+            self._scheduling.outcomes.on_cancelled(regions, reason)
         if operator is not None:
             admin.cancel(self._view, region_id, reason)
             return operator.view(self._view.now_ms)

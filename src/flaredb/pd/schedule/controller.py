@@ -23,6 +23,7 @@ from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.orders import RegionOrder
 from flaredb.pd.cluster.messages import Note
 from flaredb.pd.cluster.moves import Moves
+from flaredb.pd.cluster.operator_history import LEADERS, MANUAL, OTHERS, OperatorHistory
 from flaredb.pd.cluster.region_tree import RegionRecord, RegionTree
 from flaredb.pd.cluster.schedule_messages import OperatorStatus, SendOrder
 from flaredb.pd.cluster.stores import Stores
@@ -53,12 +54,19 @@ class OperatorController:
     """
 
     def __init__(
-        self, regions: RegionTree, stores: Stores, moves: Moves, limits: StoreLimits, is_live: Callable[[StoreId], bool]
+        self,
+        regions: RegionTree,
+        stores: Stores,
+        moves: Moves,
+        history: OperatorHistory,
+        limits: StoreLimits,
+        is_live: Callable[[StoreId], bool],
     ) -> None:
         """``is_live`` is true for stores whose replicas count for a quorum now."""
         self._regions = regions
         self._stores = stores
         self._saved_moves = moves
+        self.history = history
         self._is_live = is_live
         self._limits = limits
         self._running: dict[RegionId, Operator] = {}
@@ -102,11 +110,6 @@ class OperatorController:
         """The running operators, by region id."""
         return (self._running[region_id] for region_id in sorted(self._running))
 
-    @property
-    def ended(self) -> Iterator[Operator]:
-        """The operators that ended recently, oldest first."""
-        return iter(self._ended)
-
     def running(self, region_id: RegionId) -> Operator | None:
         """The region's operator, if one runs."""
         return self._running.get(region_id)
@@ -116,7 +119,8 @@ class OperatorController:
         return region_id in self._merge_targets
 
     def last_ended(self, region_id: RegionId) -> Operator | None:
-        """The region's operator that ended last, if it is remembered."""
+        """The region's operator that ended last under this leader of PD. The saved history cannot tell: it lacks the
+        operators that were still running when a leader stopped."""
         return next((operator for operator in reversed(self._ended) if operator.region_id == region_id), None)
 
     def count(self, kind: Kind) -> int:
@@ -360,6 +364,8 @@ class OperatorController:
         operator.status, operator.reason = status, reason
         operator.ended_at_ms = max(self._wall_ms, 1)
         self._ended.append(operator)
+        group = MANUAL if Kind.ADMIN in operator.kind else LEADERS if operator.kind == Kind.LEADER else OTHERS
+        self.history.add(group, operator.view(self._now_ms))
         self.ended_regions.append(operator.region_id)
         is_final = status in (OperatorStatus.SUCCESS, OperatorStatus.TIMEOUT) or isinstance(operator.step, MergeRegion)
         if is_final and self._resumes(operator):

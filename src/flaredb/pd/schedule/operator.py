@@ -7,7 +7,7 @@ from enum import Flag, IntEnum, auto
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import RegionId, StoreId
-from flaredb.model.region import Peer, RegionEpoch
+from flaredb.model.region import Peer, PeerRole, RegionEpoch
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.cluster.schedule_messages import OperatorStatus, OperatorView
 from flaredb.pd.schedule.steps import (
@@ -16,11 +16,12 @@ from flaredb.pd.schedule.steps import (
     MergeRegion,
     PromoteLearner,
     RemovePeer,
+    SplitRegion,
     Step,
     TransferLeader,
     reading_ms,
 )
-from flaredb.wire.pd_states import MoveRecord
+from flaredb.wire.pd_states import MoveRecord, OrderGoal
 
 COPY_TIMEOUTS_MAX = 10
 
@@ -159,6 +160,19 @@ class Operator:
         kinds = [str(kind.name) for kind in self.kind & ~(Kind.LEADER | Kind.MERGE)]
         desc = self.desc if self.merges_into is None else "move-for-merge"  # its name if it goes on without the merge
         return MoveRecord(desc, kinds, int(self.priority), added, removed, leaders[-1] if leaders else 0, 0, merge_into)
+
+    def goal(self) -> OrderGoal:
+        """The result by which a manual order counts as done. A leader counts only if no replica changes."""
+        last, move = self.steps[-1], self.move()
+        if isinstance(last, MergeRegion):
+            return OrderGoal(merge_into=last.target_id)
+        if isinstance(last, SplitRegion):
+            return OrderGoal(split_keys=last.keys)
+        roles: dict[int, PeerRole | None] = dict.fromkeys(move.added if move else (), PeerRole.VOTER)
+        for step in self.steps:
+            if isinstance(step, AddLearner | RemovePeer):
+                roles.setdefault(step.at.store_id, PeerRole.LEARNER if isinstance(step, AddLearner) else None)
+        return OrderGoal(roles, last.at.store_id if isinstance(last, TransferLeader) and not roles else 0)
 
     def stalled_s(self, now_ms: int) -> int:
         """For how long the current step has shown no progress, if that is unusually long; otherwise 0."""

@@ -6,6 +6,7 @@ Regions that the limits hold back wait in a queue; GetOperator shows them as run
 from __future__ import annotations
 
 from collections import OrderedDict
+from collections.abc import Callable
 from dataclasses import field
 from itertools import islice
 
@@ -48,7 +49,9 @@ class _Waiting:
 class Scatterer:
     """Queue of regions to scatter. Invariant: a region counts in its group once its operator runs or it needs none."""
 
-    def __init__(self, view: View) -> None:
+    def __init__(self, view: View, on_planned: Callable[[RegionId, Operator | None], None]) -> None:
+        """``on_planned`` is called when a region's turn has come, with its operator if it needs one."""
+        self._on_planned = on_planned
         self._view = view
         self._groups: OrderedDict[str, _Group] = OrderedDict()
         self._queue: OrderedDict[RegionId, _Waiting] = OrderedDict()
@@ -108,6 +111,7 @@ class Scatterer:
         except BuildError:
             return False
         self._count(waiting.group, stores, leader)
+        self._on_planned(record.region.id, controller.running(record.region.id))
         return True
 
     def _pick(self, record: RegionRecord, name: str) -> tuple[list[StoreId], StoreId]:

@@ -14,14 +14,17 @@ from flaredb.model.ids import RegionId, StoreId
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.live_settings import LiveSettings
 from flaredb.pd.cluster.messages import Answer, Note
+from flaredb.pd.cluster.operator_history import OperatorHistory
 from flaredb.pd.cluster.region_tree import RegionTree
 from flaredb.pd.cluster.schedule_messages import SendOrder
+from flaredb.pd.cluster.state import PdState
 from flaredb.pd.cluster.stores import Stores
 from flaredb.pd.schedule.checkers.learner import why_replan
 from flaredb.pd.schedule.controller import OperatorController
 from flaredb.pd.schedule.filters import is_slow
 from flaredb.pd.schedule.leader_placer import LeaderPlacer
 from flaredb.pd.schedule.operator import Operator
+from flaredb.pd.schedule.outcomes import Outcomes
 from flaredb.pd.schedule.patrol import Patrol
 from flaredb.pd.schedule.scatter import Scatterer
 from flaredb.pd.schedule.schedulers.registry import Schedulers
@@ -42,6 +45,7 @@ class Scheduling:
 
     def __init__(
         self,
+        state: PdState,
         stores: Stores,
         regions: RegionTree,
         settings: LiveSettings,
@@ -51,7 +55,12 @@ class Scheduling:
     ) -> None:
         limits = StoreLimits(settings)
         self.controller = OperatorController(
-            regions, stores, settings.moves, limits, lambda store_id: self.view.is_live(store_id)
+            regions,
+            stores,
+            settings.moves,
+            OperatorHistory(state),
+            limits,
+            lambda store_id: self.view.is_live(store_id),
         )
         self.view = View(stores, regions, settings, self.controller, limits, rng, take_id, self._evicted)
         self.schedulers = Schedulers(self.view)
@@ -59,7 +68,8 @@ class Scheduling:
         self.leader_placer = LeaderPlacer(self.view)
         self.keeper = StoreKeeper(self.view)
         self.startup_wait = StartupWait(self.view, config.startup_wait_ms, config.startup_wait_ratio)
-        self.scatterer = Scatterer(self.view)
+        self.outcomes = Outcomes(state, self.view, self._is_queued)
+        self.scatterer = Scatterer(self.view, self.outcomes.on_scattered)
         self.splitter = Splitter(self.view, self._scatter_new)
         self.why = Explainer(self.view, self.startup_wait, self.keeper, self.schedulers, self.leader_placer)
         self._wall_ms = 0
@@ -75,6 +85,9 @@ class Scheduling:
 
     def _evicted(self) -> frozenset[StoreId]:
         return self.schedulers.evicted
+
+    def _is_queued(self, region_id: RegionId) -> bool:
+        return self.scatterer.is_waiting(region_id)
 
     def _scatter_new(self, region_id: RegionId, group: str) -> bool:
         return self.scatterer.submit(region_id, group)
@@ -109,9 +122,11 @@ class Scheduling:
             self._on_new_leader(region_id, led_by, record.leader.store_id)
         for gone in removed:
             self.controller.on_report(gone)
+            self.outcomes.on_region(gone)
             self.view.loads.forget(gone)
             self.view.splits.forget(gone)
         self.controller.on_report(region_id)
+        self.outcomes.on_region(region_id)
         if record is not None:
             self.patrol.suspect(record, has_merged=bool(removed))
             self.splitter.on_region(record)
@@ -200,6 +215,7 @@ class Scheduling:
     def _after_ends(self) -> None:
         ended, self.controller.ended_regions = self.controller.ended_regions, []
         for region_id in ended:
+            self.outcomes.on_region(region_id)
             record = self.view.regions.by_id(region_id)
             if record is not None:
                 self.patrol.suspect(record)

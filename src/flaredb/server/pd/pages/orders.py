@@ -12,9 +12,11 @@ from flaredb.model.ids import RegionId, StoreId
 from flaredb.pd.cluster.messages import ConfirmPlace
 from flaredb.pd.cluster.schedule_messages import (
     AddOperator,
+    AddOrder,
     AddScheduler,
     CancelOperator,
     GetOperator,
+    GetOrder,
     GetScheduleConfig,
     ListOperators,
     ListSchedulers,
@@ -50,6 +52,7 @@ class OperatorPages:
         yield web.get(f"{API}/operators/records", self.records)
         yield web.get(f"{API}/operators/{{id}}", self.one)
         yield web.delete(f"{API}/operators/{{id}}", self.cancel)
+        yield web.get(f"{API}/orders/{{id}}", self.order)
 
     async def all(self, request: web.Request) -> web.Response:
         """Running operators, of all kinds or those in ?kind=. As texts, or with ?object=true as objects."""
@@ -78,13 +81,22 @@ class OperatorPages:
         return json_answer(shapes.operator_object(view) if as_object else shapes.operator_status_text(view))
 
     async def add(self, request: web.Request) -> web.Response:
-        """Add an operator. Scattering a region that is already scattered adds none, and succeeds."""
+        """Add an operator. Scattering a region that is already scattered adds none, and succeeds.
+
+        With ?object=true PD keeps the outcome, and responds with the order and its id.
+        """
         spec = bodies.operator_in(await bodies.read_object(request))
+        if request.query.get("object") == "true":
+            return json_answer(shapes.order_object(await self._ask(AddOrder(spec))))
         if isinstance(spec, ScatterRegionOp):
             await self._scatter(spec)
         else:
             await self._ask(AddOperator(spec))
         return json_answer("The operator is created.")
+
+    async def order(self, request: web.Request) -> web.Response:
+        """The progress or outcome of an order."""
+        return json_answer(shapes.order_object(await self._ask(GetOrder(bodies.path_id(request, "valid order")))))
 
     async def _scatter(self, spec: ScatterRegionOp) -> None:
         result = await self._ask(ScatterRegion((spec.region_id,), spec.group))

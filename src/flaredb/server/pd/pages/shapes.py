@@ -11,6 +11,7 @@ from flaredb.model.region import Peer, PeerRole
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.cluster.schedule_messages import OperatorView, SchedulerView, StoreStatus
 from flaredb.wire.pd_members import MemberRecord
+from flaredb.wire.pd_states import OrderRecord
 
 MIB = 1024 * 1024
 _UNITS = ("B", "KiB", "MiB", "GiB", "TiB", "PiB")
@@ -197,6 +198,17 @@ def operator_object(view: OperatorView) -> dict[str, Any]:
         "create_time": rfc3339(view.created_at_ms / 1_000),
         "start_time": rfc3339(view.started_at_ms / 1_000),
         "finish_time": rfc3339(view.ended_at_ms / 1_000) if view.ended_at_ms else None,
+    }
+
+
+def order_object(order: OrderRecord) -> dict[str, Any]:
+    """A manual order and its outcome."""
+    return {
+        "id": order.id,
+        "region_id": order.region_id,
+        "status": order.status,
+        "reason": order.reason,
+        "unfinished_regions": list(filter(None, order.regions)),
     }
 
 

@@ -7,6 +7,8 @@ import { byId, clock, element, showList } from "./show.js";
 const LOOK_MS = 5_000;
 const ENDED_S = 3600;
 const ENDED_MAX = 8;
+// A store's restart causes many leader transfers, which would hide the splits and moves.
+const TRANSFERS_MAX = 3;
 
 export function showMoves(moving) {
   const list = byId("moves");
@@ -18,7 +20,8 @@ export async function startEnded() {
   const since = Math.floor(Date.now() / 1000) - ENDED_S;
   const ended = await askIfItAnswers(`/pd/api/v1/operators/records?object=true&from=${since}`);
   if (ended) {
-    const newest = ended.reverse().slice(0, ENDED_MAX);
+    let transfers = 0;
+    const newest = ended.reverse().filter((move) => move.kind !== "leader" || ++transfers <= TRANSFERS_MAX).slice(0, ENDED_MAX);
     showList(byId("ended"), newest, (move) => `${move.region_id} ${move.finish_time}`, makeEnded);
   }
   setTimeout(startEnded, document.hidden ? LOOK_MS * 5 : LOOK_MS);
