@@ -23,7 +23,7 @@ from flaredb.errors import ConflictError, WatchLostError
 from flaredb.local.waiting import wait_until
 from flaredb.model.commands import DATA_CFS
 from flaredb.model.timestamps import LOGICAL_BITS, Offset
-from flaredb.rpc.admin import CommandRefused, StoreAdmin
+from flaredb.rpc.admin import CommandRefused, RefusedForNow, StoreAdmin
 from flaredb.rpc.pd import PdClient
 from flaredb.testing import Cluster
 from flaredb.wire.admin import NO_COMMAND, WriteFamilies
@@ -143,7 +143,7 @@ def test_a_restore_waits_for_space_and_otherwise_says_what_is_left(shop, old, mo
         if isinstance(command, WriteFamilies) and next(calls) < refusals:
             if refusals > 10:
                 monkeypatch.setattr(cluster_rows, "REFUSALS_MAX", 0)
-            raise CommandRefused("the store refuses: the disk of store 1 is full: 9 MiB of 96 MiB are left")
+            raise RefusedForNow("the store refuses: the disk of store 1 is full: 9 MiB of 96 MiB are left")
         return await true(self, command)
 
     monkeypatch.setattr(cluster_rows, "RETRY_PAUSE_S", 0.001)

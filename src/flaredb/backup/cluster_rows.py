@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import re
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import dataclass, field
@@ -17,7 +16,7 @@ from flaredb.model.ids import StoreId
 from flaredb.model.notation import readable_range
 from flaredb.model.pd_errors import PdDenied
 from flaredb.model.region import Peer, Region
-from flaredb.rpc.admin import CommandDenied, CommandRefused, StoreAdmin, StoreUnreachable
+from flaredb.rpc.admin import CommandDenied, CommandRefused, RefusedForNow, StoreAdmin, StoreUnreachable
 from flaredb.rpc.pd import PdClient
 from flaredb.wire.admin import NO_COMMAND, DeleteRows, ReadRows, RowsCommand, Target, WriteFamilies, WriteRows
 
@@ -116,7 +115,8 @@ class ClusterRows:
                 raise
             except FlareDBError as error:
                 deadline_s = deadline_s or time.monotonic() + PATIENCE_S
-                refusals += not (error.retryable or is_disk_full(error))  # deleted rows free their space late
+                # A full disk is waited for, because deleted rows free their space late.
+                refusals += not (error.retryable or isinstance(error, RefusedForNow))
                 if refusals >= REFUSALS_MAX or NO_COMMAND in str(error) or time.monotonic() > deadline_s:
                     raise
             if place is not None and place in self._places:
@@ -142,11 +142,6 @@ class ClusterRows:
         if address not in self._stores:
             self._stores[address] = StoreAdmin(address, self.pd.tls)
         return self._stores[address]
-
-
-def is_disk_full(error: FlareDBError) -> bool:
-    """True for a store's DiskFull, of which only the text arrives."""
-    return isinstance(error, CommandRefused) and re.search(r"the disks? of stores? .* full", str(error)) is not None
 
 
 def _read(cf: int, start: bytes, end: bytes, limit: int, place: _Place) -> ReadRows:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import re
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -11,11 +10,9 @@ import click
 
 from flaredb.cli.exits import EXIT_FAILURE, EXIT_USAGE
 from flaredb.cli.terminal import echo
-from flaredb.model.errors import ConfigError, FlareDBError
+from flaredb.model.errors import ConfigError, FlareDBError, replace_timeout_advice
 
 EXIT_INTERRUPTED = 130
-
-_PYTHON_ADVICE = re.compile(r"([;.] [Tt]o wait longer, )pass timeout=")
 
 
 def guarded(run: Callable[[], Any], place: str = "") -> int:
@@ -26,7 +23,7 @@ def guarded(run: Callable[[], Any], place: str = "") -> int:
         return _complain(place + _usage_message(error), EXIT_USAGE)
     except FlareDBError as error:
         usual = EXIT_USAGE if isinstance(error, ConfigError) else EXIT_FAILURE
-        return _complain(place + _PYTHON_ADVICE.sub("", str(error)), getattr(error, "exit_status", usual))
+        return _complain(place + replace_timeout_advice(str(error)), getattr(error, "exit_status", usual))
     except OSError as error:
         return _complain(f"{place}{error.filename or 'the system'}: {error.strerror or error}", EXIT_FAILURE)
     except (KeyboardInterrupt, click.Abort):
@@ -35,7 +32,7 @@ def guarded(run: Callable[[], Any], place: str = "") -> int:
 
 def with_timeout_option(error: Exception) -> str:
     """The message of an error, with --timeout where the client advises its argument ``timeout=``."""
-    return _PYTHON_ADVICE.sub(r"\1use --timeout", str(error))
+    return replace_timeout_advice(str(error), "--timeout")
 
 
 @contextlib.contextmanager
@@ -44,8 +41,8 @@ def naming_timeout_option() -> Iterator[None]:
     try:
         yield
     except FlareDBError as error:
-        if _PYTHON_ADVICE.search(str(error)):
-            error.args = (with_timeout_option(error),)
+        if (text := with_timeout_option(error)) != str(error):
+            error.args = (text,)
         raise
 
 

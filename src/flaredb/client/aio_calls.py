@@ -9,7 +9,6 @@ from flaredb.client.aio_watch import AsyncWatch
 from flaredb.client.core.errors import RequestRefusedError
 from flaredb.client.core.limits import Buffer, Timeout
 from flaredb.client.core.operations import Operations
-from flaredb.client.core.pings import is_answer
 from flaredb.client.core.results import RangeChecksum
 from flaredb.client.txn.aio_begin import AsyncBegin
 from flaredb.client.views.aio_viewing import Viewing
@@ -45,7 +44,7 @@ class AsyncCalls(AsyncBegin, AsyncWrites, Viewing):
         try:
             await self._run(self._operations.get(b"", None, timeout), timeout)
         except RequestRefusedError as error:
-            if not is_answer(error):
+            if not error._is_outside_grants:
                 raise
         return time.perf_counter() - began
 

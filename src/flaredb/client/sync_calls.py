@@ -7,7 +7,6 @@ import time
 from flaredb.client.core.errors import RequestRefusedError
 from flaredb.client.core.limits import Buffer, Timeout
 from flaredb.client.core.operations import Operations
-from flaredb.client.core.pings import is_answer
 from flaredb.client.core.results import RangeChecksum
 from flaredb.client.sync_data import SyncWrites
 from flaredb.client.sync_watch import SyncWatch
@@ -45,7 +44,7 @@ class SyncCalls(SyncBegin, SyncWrites, Viewing):
         try:
             self._run(self._operations.get(b"", None, timeout), timeout)
         except RequestRefusedError as error:
-            if not is_answer(error):
+            if not error._is_outside_grants:
                 raise
         return time.perf_counter() - began
 

@@ -20,7 +20,7 @@ from typing import IO, Any
 
 from flaredb.local.fork_client import CAN_FORK, ForkedProcess, ForkServerClient
 from flaredb.local.waiting import wait_until
-from flaredb.model.errors import FlareDBError
+from flaredb.model.errors import PORT_IN_USE, FlareDBError
 from flaredb.parent import PARENT_FD_VARIABLE
 
 LOG_LINES_SHOWN = 15
@@ -38,7 +38,7 @@ class ChildFailed(FlareDBError):
     @property
     def port_was_taken(self) -> bool:
         """True if another process took the port after it had been picked. Retry with other ports."""
-        return "port in use" in str(self)
+        return PORT_IN_USE in str(self)
 
 
 class Child:

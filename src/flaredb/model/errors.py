@@ -35,6 +35,19 @@ class ConfigError(FlareDBError):
     """An address, directory, setting or flag cannot work. The message names it and says what to change."""
 
 
+PORT_IN_USE = "port in use"
+"""Marks the log of a server that cannot listen; its parent looks for it."""
+
+TIMEOUT_CLAUSE, TIMEOUT_SENTENCE = "; to wait longer, pass timeout=", ". To wait longer, pass timeout="
+
+
+def replace_timeout_advice(text: str, option: str = "") -> str:
+    """A client's message for those who cannot pass an argument: it advises the option instead, or nothing."""
+    for advice, opening in ((TIMEOUT_CLAUSE, "; to"), (TIMEOUT_SENTENCE, ". To")):
+        text = text.replace(advice, option and f"{opening} wait longer, use {option}")
+    return text
+
+
 TTL_FAMILY = "only values in the column family default can have a ttl; leave the family out"
 
 
@@ -47,6 +60,11 @@ class RegionError(FlareDBError):
 
     retryable = True
 
+
+# TiKV's protocol has only a text for these refusals. Released clients go by these words, so they are frozen.
+OTHER_CLUSTER = "this store belongs to cluster"
+IS_PD = "if this is the address of PD"
+BEHIND_SAFE_POINT = "GC safe point"
 
 DENIED = "PERMISSION_DENIED: "
 """How the text of Denied begins."""
@@ -213,8 +231,9 @@ class ChangeRefused(RegionError):
 
     retryable = False
 
-    def __init__(self, region_id: RegionId, reason: str) -> None:
+    def __init__(self, region_id: RegionId, reason: str, *, is_temporary: bool = False) -> None:
         super().__init__(f"the members of region {region_id} are not changed: {reason}")
+        self.is_temporary = is_temporary
         self.region_id = region_id
         self.reason = reason
 

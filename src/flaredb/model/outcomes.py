@@ -116,12 +116,15 @@ OUT_OF_MEMORY = "the client is out of memory"
 """Part of the reason of NotSent and ResponseLost if a MemoryError has ended their connection."""
 
 LIMITED = "an operator has limited client "
-"""How the reason of a ServerIsBusy begins if a limit is its cause."""
+"""How the reason of a ServerIsBusy begins if a limit is its cause. Released clients go by it, so it is frozen."""
+
+PER_SECOND = " a second"
+"""Follows the rates in such a reason, of which that of bytes is the last. It is frozen too."""
 
 
 def limits_bytes(reason: str) -> bool:
     """True if the limit that such a reason names has a rate of bytes."""
-    return "B a second" in reason
+    return f"B{PER_SECOND}" in reason
 
 
 def reserve_s(left_s: float) -> float:

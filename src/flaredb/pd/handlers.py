@@ -87,6 +87,7 @@ from flaredb.pd.schedule.labels import Locations
 from flaredb.pd.schedule.scheduling import Scheduling
 from flaredb.wire.pd_states import ClusterRecord, LayoutRecord, PdIdent
 
+BOOTSTRAPPED = "cluster bootstrapped"
 SPLIT_COUNT_MAX = 1_024
 PEERS_MAX = 1_024
 SPLIT_PATIENCE_MS = 60_000
@@ -399,7 +400,7 @@ class Handlers:
         self._save_cluster(self.time.time_ms)
         self._state.delete_layout()
         self.regions_changed = True
-        self._note("cluster bootstrapped", cluster_id=ClusterId(self.ident.cluster_id), regions=len(regions))
+        self._note(BOOTSTRAPPED, cluster_id=ClusterId(self.ident.cluster_id), regions=len(regions))
 
     def _save_cluster(self, bootstrapped_at_ms: int, backed_up_at_ms: int = 0) -> None:
         backed_up_at_ms = max(backed_up_at_ms, self.backed_up_at_ms)

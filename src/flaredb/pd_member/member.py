@@ -256,9 +256,9 @@ class PdMember:
             if isinstance(effect, store.Reply):
                 for on_result, result in effect.answers:
                     on_result(result)
-            elif isinstance(effect, store.Note) and effect.event == "leader changed":
+            elif isinstance(effect, store.Note) and effect.event == store.LEADER_CHANGED:
                 self._note_leader(**dict(effect.fields))
-            elif isinstance(effect, store.Note) and effect.event == "replica destroyed":
+            elif isinstance(effect, store.Note) and effect.event == store.REPLICA_DESTROYED:
                 self._check_removed()
             elif not isinstance(effect, _IGNORED):
                 self._effects.append(effect)

@@ -28,6 +28,7 @@ REGION_ID = RegionId(1)
 
 REMOVED = "this member was removed from PD; to add it again, delete its data-dir and start it with --join"
 OUTDATED = "is empty or an older copy"
+"""Part of the refusal that stops such a member. Released members go by it, so it is frozen."""
 
 
 def outdated(name: str) -> str:

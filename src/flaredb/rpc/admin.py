@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from types import TracebackType
 from typing import Any, Self
 
@@ -27,6 +28,14 @@ class StoreUnreachable(FlareDBError):
 
 class CommandRefused(FlareDBError):
     """The store did not carry out the command; the text says why."""
+
+
+class RefusedForNow(CommandRefused):
+    """The store may accept the command later: a disk is full, or the region's last leader still counts as alive."""
+
+
+_FOR_NOW_BEFORE_0_7 = r"the disks? of stores? .* full|had one a moment ago"
+"""The frozen words of older stores, which have no separate status for this."""
 
 
 class CommandDenied(CommandRefused):
@@ -89,5 +98,6 @@ class StoreAdmin:
             return StoreUnreachable(f"the store at {self._address} does not answer: {error.details}")
         if error.code is Status.UNIMPLEMENTED:
             return CommandRefused(f"the store at {self._address} has no such call: it is TiKV's, or an older version")
-        kind = CommandDenied if error.is_denied else CommandRefused
+        is_for_now = error.code is Status.ABORTED or re.search(_FOR_NOW_BEFORE_0_7, error.details)
+        kind = CommandDenied if error.is_denied else RefusedForNow if is_for_now else CommandRefused
         return kind(f"the store at {self._address} refuses: {error.details or error.code.name}")

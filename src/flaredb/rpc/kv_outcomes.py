@@ -8,6 +8,7 @@ from typing import Any
 
 from google.protobuf.message import DecodeError
 
+from flaredb.model.errors import IS_PD, OTHER_CLUSTER
 from flaredb.model.outcomes import OUT_OF_MEMORY, Cause, NotSent, Rejected, ResponseLost
 from flaredb.rpc.errors import RpcError
 from flaredb.wire.http2 import Status
@@ -30,12 +31,12 @@ def is_refusal(error: RpcError) -> bool:
 
 def _is_other_cluster(error: RpcError) -> bool:
     """True for the status by which a store refuses the requests of another cluster's client."""
-    return error.code is Status.INVALID_ARGUMENT and "this store belongs to cluster" in error.details
+    return error.code is Status.INVALID_ARGUMENT and OTHER_CLUSTER in error.details
 
 
 def is_pd(error: RpcError) -> bool:
     """True for PD's status for BatchCommands. A store that lacks another method says the same, but none lacks this."""
-    return error.code is Status.UNIMPLEMENTED and "if this is the address of PD" in error.details
+    return error.code is Status.UNIMPLEMENTED and IS_PD in error.details
 
 
 def decoded(decode: Callable[[bytes], Any], data: bytes) -> Any:

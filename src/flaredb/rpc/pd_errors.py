@@ -59,7 +59,7 @@ def error_of_status(what: str, address: str, error: RpcError) -> PdError:
     text = f"{what} at PD {address}: {details}"
     if error.code in _TRANSIENT_CODES:
         return PdUnavailable(text)
-    if error.code is Status.FAILED_PRECONDITION and "mismatch cluster id" in details:
+    if error.code is Status.FAILED_PRECONDITION and "mismatch cluster id" in details:  # the words of TiKV's PD
         return PdClusterMismatch(f"{text}; check the PD endpoints and the data directory")
     kind = PdDenied if error.is_denied else PdRefused
     return kind(f"{text} ({error.code.name})")

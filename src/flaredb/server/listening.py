@@ -16,7 +16,7 @@ from typing import Any
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.address import Address
-from flaredb.model.errors import ConfigError
+from flaredb.model.errors import PORT_IN_USE, ConfigError
 from flaredb.rpc.background import Background
 from flaredb.server.door import OPEN, Door, MakeProtocol, Refused
 from flaredb.server.observe.logs import once_per
@@ -235,5 +235,5 @@ class Listener:
 def _refusal(address: Address, setting: str, error: OSError) -> str:
     """Explain why a process cannot listen on ``address``, and which setting to change."""
     if error.errno == errno.EADDRINUSE:
-        return f"port in use: another process has {address}; stop it, or set {setting} to another port"
+        return f"{PORT_IN_USE}: another process has {address}; stop it, or set {setting} to another port"
     return f"cannot listen on {address}: {error.strerror or error}; change {setting}"

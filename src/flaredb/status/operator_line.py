@@ -1,4 +1,4 @@
-"""Parses the line in which PD describes an operator."""
+"""Parses the line in which PD describes an operator. Its form is TiKV's, and FlareDB's additions are frozen."""
 
 from __future__ import annotations
 

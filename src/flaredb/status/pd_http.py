@@ -40,6 +40,14 @@ class PdUnreachable(FlareDBError):
     retryable = True
 
 
+class PdSilent(PdUnreachable):
+    """Nothing responds at any address. ``what`` is the message without its advice."""
+
+    def __init__(self, what: str) -> None:
+        super().__init__(f"{what}: give its address with --pd or FLAREDB_URL")
+        self.what = what
+
+
 class PdRefused(FlareDBError):
     """PD refused the request. ``status`` is the HTTP status."""
 
@@ -261,7 +269,7 @@ class Pd:
         if unavailable is not None:
             raise unavailable
         self._check_strangers()
-        raise PdUnreachable(f"PD does not answer at {', '.join(reasons)}: give its address with --pd or FLAREDB_URL")
+        raise PdSilent(f"PD does not answer at {', '.join(reasons)}")
 
     def _check_strangers(self) -> None:
         """Errors: PdUnreachable if something other than PD listens at an address."""

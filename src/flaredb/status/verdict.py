@@ -151,7 +151,7 @@ def advice(facts: ClusterFacts, verdict: Verdict) -> str:
     if facts.wrong_clocks and not verdict.gone:
         return SET_CLOCK
     awaited = [store for store in facts.stores if store.id in verdict.gone and store.state in ("Up", "Disconnected")]
-    start = _lack_of_stores(facts, verdict.gone).partition(", so ")[2]
+    start = _cure_for_lack(facts, verdict.gone)
     if awaited and not start:
         start = f"start {named('store', (store.id for store in awaited))} again"
     if any(store.reach != Reach.GONE for store in awaited):
@@ -454,14 +454,18 @@ def _staying(facts: ClusterFacts, gone: Collection[int]) -> int:
 
 def _lack_of_stores(facts: ClusterFacts, gone: Collection[int]) -> str:
     """Describe a lack of stores for the replicas, and what helps; "" if there are enough."""
-    staying = _staying(facts, gone)
-    lacking = facts.replicas_wanted - staying
+    stores = f"{count(_staying(facts, gone), 'store')} for {count(facts.replicas_wanted, 'replica')}"
+    cure = _cure_for_lack(facts, gone)
+    return cure and f"{stores}, so {cure}"
+
+
+def _cure_for_lack(facts: ClusterFacts, gone: Collection[int]) -> str:
+    lacking = facts.replicas_wanted - _staying(facts, gone)
     if lacking <= 0:
         return ""
     may_return = [store.id for store in facts.stores if store.id in gone and store.state != "Offline"]
     start = f"start {named('store', may_return)} again, or " if may_return else ""
-    stores = f"{count(staying, 'store')} for {count(facts.replicas_wanted, 'replica')}"
-    return f"{stores}, so {start}add {count(lacking, 'store')}"
+    return f"{start}add {count(lacking, 'store')}"
 
 
 def _held(facts: ClusterFacts, store: StoreFacts) -> int:

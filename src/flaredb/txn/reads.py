@@ -6,6 +6,7 @@ from collections.abc import Generator, Iterable, Iterator
 from itertools import groupby
 from typing import NamedTuple
 
+from flaredb.model.errors import BEHIND_SAFE_POINT
 from flaredb.model.features import STORE_VERSION
 from flaredb.model.keys import plain_key_from
 from flaredb.model.pages import rows_in_page, size_of_rows
@@ -153,7 +154,8 @@ def _extra_value(scan: KvScan, view: View, region: _Bounds) -> bytes | None:
 
 def _too_old(version: int, safe_point: int) -> Abort:
     return Abort(
-        f"cannot read at timestamp {version}: versions before {safe_point} may have been removed (GC safe point). "
+        f"cannot read at timestamp {version}: versions before {safe_point} may have been removed "
+        f"({BEHIND_SAFE_POINT}). "
         "Its client has not kept them, or an operator has ended that hold. "
         "Begin a new transaction, or keep versions for longer with PD's setting gc-life-time"
     )

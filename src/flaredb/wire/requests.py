@@ -33,7 +33,7 @@ from flaredb.model.commands import (
     Scan,
     Write,
 )
-from flaredb.model.errors import TTL_FAMILY, FlareDBError, InvalidRequest
+from flaredb.model.errors import OTHER_CLUSTER, TTL_FAMILY, FlareDBError, InvalidRequest
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.limits import KEY_SIZE_BYTES_MAX
 from flaredb.model.notation import readable_key, readable_range
@@ -103,7 +103,7 @@ class WrongCluster(FlareDBError):
 
     def __init__(self, asked: int, actual: int) -> None:
         super().__init__(
-            f"the request is for cluster {asked}, this store belongs to cluster {actual}; "
+            f"the request is for cluster {asked}, {OTHER_CLUSTER} {actual}; "
             "check the PD addresses that the client was given"
         )
 

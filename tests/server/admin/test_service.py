@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from flaredb.engine.memory import MemoryEngine
-from flaredb.model.errors import ChangeRefused, NotLeader, RegionError
+from flaredb.model.errors import ChangeRefused, DiskFull, NotLeader, RegionError
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.server.admin.service import AdminService
 from flaredb.server.grpc.call import Status
@@ -21,7 +21,9 @@ class FakeReply:
 @pytest.mark.parametrize(
     ("error", "status"),
     [
-        (ChangeRefused(RegionId(4), "it had a leader a moment ago"), Status.FAILED_PRECONDITION),
+        (ChangeRefused(RegionId(4), "never"), Status.FAILED_PRECONDITION),
+        (ChangeRefused(RegionId(4), "not yet", is_temporary=True), Status.ABORTED),
+        (DiskFull([StoreId(1)], "no room"), Status.ABORTED),
         (NotLeader(RegionId(4), None), Status.UNAVAILABLE),
     ],
     ids=lambda value: type(value).__name__,

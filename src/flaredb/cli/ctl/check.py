@@ -27,6 +27,7 @@ ATTEMPTS_MAX = 5
 RETRY_S = 1.0
 """A region's leader can change at any time."""
 
+_MEMBER = "PD "
 _COMPARISONS = {
     "equal": (SOUND, ""),
     "rebuilt": (DAMAGED, "a replica differed from the majority, and is being rebuilt"),
@@ -66,7 +67,7 @@ def _advice(session: Session, findings: list[Finding]) -> str:
 
     if is_directory(session.location) and not (directory := served(session.location)).cluster:
         return salvage_advice(directory.path)
-    members = {each.what: each.result for each in findings if each.what.startswith("PD ")}
+    members = {each.what: each.result for each in findings if each.what.startswith(_MEMBER)}
     results = [*members.values()]
     if DAMAGED not in results:
         return "keep all data directories, and see flaredb doctor"
@@ -80,7 +81,9 @@ def _advice(session: Session, findings: list[Finding]) -> str:
 
 async def _check(pd: Pd) -> list[Finding]:
     places = {f"store {store.id}": store.address for store in pd.stores() if store.state != "Tombstone"}
-    places |= {f"PD {each.name}": address_of_url(each.client_urls[0]) for each in pd.members().all if each.client_urls}
+    places |= {
+        _MEMBER + each.name: address_of_url(each.client_urls[0]) for each in pd.members().all if each.client_urls
+    }
     found = await asyncio.gather(*(_check_files(pd, *place) for place in places.items()))
     findings = [finding for some in found for finding in some]
     absent = {finding.what for finding in findings if finding.result == UNCHECKED}

@@ -17,7 +17,7 @@ from flaredb.local import waiting
 from flaredb.model.errors import FlareDBError
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.region import Peer, Region, RegionEpoch
-from flaredb.rpc.admin import CommandRefused, StoreAdmin
+from flaredb.rpc.admin import CommandRefused, RefusedForNow, StoreAdmin
 from flaredb.rpc.pd import PdClient
 from flaredb.security.tls import Tls
 from flaredb.status import pd_answers
@@ -74,7 +74,8 @@ def _bury(session: Session, lost: Sequence[StoreId]) -> None:
         try:
             session.pd.post("/stores/bury", {"stores": lost})
         except PdRefused as error:
-            if "was heard" not in str(error) or time.monotonic() > deadline_s:
+            # The stores are known, so PD can only object that one of them may be alive.
+            if error.status != 400 or time.monotonic() > deadline_s:
                 raise
             waiting.pause(0.5)
         else:
@@ -237,7 +238,7 @@ async def _force(address: str, order: ForceSoleMember, tls: Tls) -> None:
             try:
                 await admin.call(order)
             except CommandRefused as error:
-                if "had one a moment ago" not in str(error) or time.monotonic() > deadline_s:
+                if not isinstance(error, RefusedForNow) or time.monotonic() > deadline_s:
                     raise PdRefused(400, f"{error}. Run the command again: the completed steps are kept") from error
                 await asyncio.sleep(0.5)
             else:

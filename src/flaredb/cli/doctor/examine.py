@@ -30,7 +30,7 @@ from flaredb.status.gather import gather, list_stores
 from flaredb.status.pd_answers import (
     Store,
 )
-from flaredb.status.pd_http import Pd, PdRefused, PdUnreachable
+from flaredb.status.pd_http import Pd, PdRefused, PdSilent, PdUnreachable
 from flaredb.status.pd_members import RESTORE_MAJORITY, missing, restart_pd
 from flaredb.status.space import MAKE_ROOM_FOR_PD, full_members
 from flaredb.status.stalls import CHECK_SILENT
@@ -84,10 +84,10 @@ def examine(config: Path | None, data_dir: Path | None, urls: str) -> Iterator[F
         yield problem("pd", "PD has no leader", RESTORE_MAJORITY)
     elif DENIED in str(failure):
         yield problem("pd", str(failure), "use an operator's certificate: --cert FILE --key FILE")
+    elif isinstance(failure, PdSilent):
+        yield problem("pd", failure.what, "start PD there, or give its address with --pd or FLAREDB_URL")
     else:
-        what, is_silent = str(failure).partition(": give its address")[0], str(failure).startswith("PD does not answer")
-        name = "give its address with --pd or FLAREDB_URL"
-        yield problem("pd", what, f"start PD there, or {name}" if is_silent else name)
+        yield problem("pd", str(failure), "give its address with --pd or FLAREDB_URL")
     if subject is not None:
         yield from _advertised(subject, stores, pd, running)
     yield from _certificates(subject, stores, pd)

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from flaredb.client.core.errors import ClientError, TimeoutError, UndeterminedError, shown
+from flaredb.model.errors import TIMEOUT_CLAUSE
 
 ANSWER_MS = 100
 """A healthy server may need so long for a small request."""
@@ -83,9 +84,7 @@ def explained(error: ClientError, why: str, needed_ms: float) -> ClientError:
         about = "" if error.key is None else f" of key {shown(error.key)}"
         kind, text = UndeterminedError, f"the outcome of the write{about} is unknown: {text}"
         text += ". It may be applied now, later or never; read the key to find out"
-    found = kind(
-        f"{text}; to wait longer, pass timeout=", key=error.key, region_id=error.region_id, history=error.history
-    )
+    found = kind(f"{text}{TIMEOUT_CLAUSE}", key=error.key, region_id=error.region_id, history=error.history)
     found._had_ms, found._progress = had_ms, error._progress
     return found
 

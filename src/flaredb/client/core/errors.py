@@ -88,6 +88,9 @@ class PartialWriteError(UndeterminedError):
 class RequestRefusedError(ClientError):
     """The request was refused, and retrying will not help. The message gives the reason. Nothing was applied."""
 
+    _is_outside_grants = False
+    """A store has accepted this client, but not for these keys."""
+
 
 class NotSupportedError(RequestRefusedError):
     """The server does not support this call. Nothing was applied."""

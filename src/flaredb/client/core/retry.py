@@ -37,7 +37,7 @@ from flaredb.client.core.region_cache import RegionCache, Route
 from flaredb.client.core.steps import AskPd, AskStore, Plan, Query, T, Wait
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.commands import TIMED_FROM, Command, GetTtl, Write
-from flaredb.model.errors import DENIED, TTL_FAMILY
+from flaredb.model.errors import DENIED, TIMEOUT_CLAUSE, TIMEOUT_SENTENCE, TTL_FAMILY
 from flaredb.model.outcomes import (
     FAILURES,
     LIMITED,
@@ -365,7 +365,7 @@ def _await_limit(key: bytes, region_id: int, history: History, now_ms: int, dead
     if now_ms + pause_ms >= history.limited_until_ms:
         limit = history.last_text.rpartition("; ")[0] or history.last_text
         text = f"the deadline passed for key {shown(key)} because {limit}; the request was not applied"
-        raise TimeoutError(f"{text}. To wait longer, pass timeout=", key=key, region_id=region_id, history=str(history))
+        raise TimeoutError(f"{text}{TIMEOUT_SENTENCE}", key=key, region_id=region_id, history=str(history))
     if pause_ms:  # the store's queue is full
         yield Wait(pause_ms)
 
@@ -432,7 +432,7 @@ def out_of_time(key: bytes | None, region_id: int, history: History) -> ClientEr
             history=str(history),
         )
     return TimeoutError(
-        f"the deadline passed{about}{_tail(history)}{last}; to wait longer, pass timeout=",
+        f"the deadline passed{about}{_tail(history)}{last}{TIMEOUT_CLAUSE}",
         key=key,
         region_id=region_id,
         history=str(history),
@@ -442,6 +442,7 @@ def out_of_time(key: bytes | None, region_id: int, history: History) -> ClientEr
 def refused(message: str, key: bytes, region_id: int, has_ttl: bool = False) -> RequestRefusedError:
     """The error for a request that the server refused for good, with the server's message."""
     kind: type[RequestRefusedError] = RequestRefusedError
+    is_outside_grants = message.startswith(DENIED)  # the refusal of a whole connection begins with the store's name
     if DENIED in message:  # the rest of it names a key, which can be any text
         message = message[message.index(DENIED) :]
     elif any(words in message for words in _OTHER_API):
@@ -450,7 +451,9 @@ def refused(message: str, key: bytes, region_id: int, has_ttl: bool = False) -> 
         kind, message = TtlNotEnabledError, f"{message} ({TTL_CURE})"
     elif message.startswith("UNIMPLEMENTED"):
         kind = NotSupportedError
-    return kind(f"the server refuses: {message}", key=key, region_id=region_id)
+    error = kind(f"the server refuses: {message}", key=key, region_id=region_id)
+    error._is_outside_grants = is_outside_grants
+    return error
 
 
 def is_denial(error: RequestRefusedError) -> bool:

@@ -20,7 +20,7 @@ from flaredb.client.core.steps import Plan
 from flaredb.model.commands import MODIFY, SWAP_EXPIRING, Operation, Write
 
 _NO_ACTION = 255
-_FLAREDB_SAYS = ("flaredb.modify:", "FlareDB")
+_FLAREDB_SAYS = ("flaredb.modify:", "FlareDB")  # the names of the call and of the product, not a wording
 _TIKV_SAYS = ("Coprocessor plugin is disabled", "No registered coprocessor")
 
 

@@ -14,7 +14,6 @@ from flaredb.client.aio_paging import Paging
 from flaredb.client.aio_scan import Pending
 from flaredb.client.core.errors import RequestRefusedError
 from flaredb.client.core.limits import Buffer, Timeout
-from flaredb.client.core.pings import is_answer
 from flaredb.client.core.results import RangeChecksum, RangeSize
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn import single_calls
@@ -81,7 +80,7 @@ class Database(DictCalls, AsyncDictReads, AsyncDictWrites, Paging, Viewing):
         try:
             await self.get(b"\x00", timeout=timeout)
         except RequestRefusedError as error:
-            if not is_answer(error):
+            if not error._is_outside_grants:
                 raise
         return time.perf_counter() - began
 

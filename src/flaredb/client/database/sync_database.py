@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Self, TypeVar
 
 from flaredb.client.core.errors import RequestRefusedError
 from flaredb.client.core.limits import Buffer, Timeout
-from flaredb.client.core.pings import is_answer
 from flaredb.client.core.results import RangeChecksum, RangeSize
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn import single_calls
@@ -79,7 +78,7 @@ class Database(DictCalls, DictReads, DictWrites, Paging, Viewing):
         try:
             self.get(b"\x00", timeout=timeout)
         except RequestRefusedError as error:
-            if not is_answer(error):
+            if not error._is_outside_grants:
                 raise
         return time.perf_counter() - began
 

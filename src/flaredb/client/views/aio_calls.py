@@ -30,6 +30,7 @@ from flaredb.client.usage import checked_pairs, warns_of_lone_start
 from flaredb.client.views.coding import STORED_NONE, Coding, RawOptions, TypedSwapResult, given
 from flaredb.client.views.dict_syntax import AsyncTypedDictReads, AsyncTypedDictWrites
 from flaredb.client.views.joining import client_of
+from flaredb.model.errors import TIMEOUT_SENTENCE
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -252,7 +253,7 @@ class _Attempts:
         if self._timeout is not None and now_s() - self._began_s >= self._timeout:
             raise TimeoutError(
                 f"the deadline passed because of conflicts with other writers of key {shown(self._name)} "
-                f"(attempts lost: {self._lost:,}); nothing was applied. To wait longer, pass timeout=",
+                f"(attempts lost: {self._lost:,}); nothing was applied{TIMEOUT_SENTENCE}",
                 key=self._name,
             )
 

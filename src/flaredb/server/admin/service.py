@@ -8,7 +8,7 @@ from typing import Any
 
 from flaredb.engine.base import Engine
 from flaredb.model.commands import DELETE_RANGE, PUT, TXN_CFS, Request, Scan, TxnDelete, Write
-from flaredb.model.errors import DiskFull, RegionError, UndeterminedResult
+from flaredb.model.errors import ChangeRefused, DiskFull, RegionError, UndeterminedResult
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.limits import MIB
 from flaredb.security.rights import Right
@@ -108,9 +108,11 @@ class AdminService:
         """Send the result of a command."""
         if isinstance(result, InDoubt) and self._referrals is not None:
             self._referrals.run(lambda referee: referee.hear(result), lambda error: self._resume(slot, result, error))
+        elif isinstance(result, DiskFull) or (isinstance(result, ChangeRefused) and result.is_temporary):
+            slot.fail(Status.ABORTED, str(result))
         elif isinstance(result, RegionError):
             # Callers repeat what failed because the region was moved or split, but not what this store refuses to do.
-            may_repeat = isinstance(result, UndeterminedResult) or (result.retryable and type(result) is not DiskFull)
+            may_repeat = isinstance(result, UndeterminedResult) or result.retryable
             slot.fail(Status.UNAVAILABLE if may_repeat else Status.FAILED_PRECONDITION, str(result))
         else:
             slot.answer(encode(result))

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from flaredb.model.errors import IS_PD
+
 _INSTEAD = {
     "import_sstpb": "FlareDB imports no SST files; use batch puts, `flaredb kv import` or `flaredb backup restore`",
     "backup": "tikv-br does not work with FlareDB; use `flaredb backup`",
@@ -14,7 +16,7 @@ _INSTEAD = {
     "tsopb": "PD itself gives timestamps, by pdpb.PD/Tso",
     "etcdserverpb": "FlareDB's PD contains no etcd; run an etcd of your own for leases, watches and elections",
     "pdpb": "if this is the address of a store, give the client that of PD",
-    "tikvpb": "if this is the address of PD, ask it for those of the stores",
+    "tikvpb": f"{IS_PD}, ask it for those of the stores",
 }
 """By protobuf package."""
 

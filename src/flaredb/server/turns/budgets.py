@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 from flaredb.model.client_limits import ClientLimit
 from flaredb.model.errors import ServerIsBusy
-from flaredb.model.outcomes import LIMITED
+from flaredb.model.outcomes import LIMITED, PER_SECOND
 from flaredb.model.units import format_size
 from flaredb.security.rights import ANONYMOUS, Caller
 
@@ -98,7 +98,7 @@ class Budget:
         requests, size_bytes = self.limit.requests_per_s, self.limit.bytes_per_s
         rates = " and ".join([f"{requests} requests"] * bool(requests) + [format_size(size_bytes)] * bool(size_bytes))
         wait_s = max(self.allowed_s(lane) - now_s, 0) + BURST_SECONDS / 2
-        return ServerIsBusy(f'{LIMITED}"{self.name}" to {rates} a second at each store', int(1000 * wait_s))
+        return ServerIsBusy(f'{LIMITED}"{self.name}" to {rates}{PER_SECOND} at each store', int(1000 * wait_s))
 
 
 class Budgets:

@@ -9,6 +9,7 @@ from flaredb.engine.memory import Keep
 from flaredb.model.ids import StoreId
 from flaredb.pd.cluster.messages import Call, Called
 from flaredb.pd.core import PdCore
+from flaredb.pd.handlers import BOOTSTRAPPED
 from flaredb.pd_member.member import PdMember
 from flaredb.pd_member.messages import NOT_LEADING, TransferLeadership
 from flaredb.pd_member.start import InitialMember
@@ -109,7 +110,7 @@ class PdGroup:
 
     def on_note(self, note: Any) -> None:
         """Check that the cluster gets its first regions once."""
-        self.bootstraps += note.event == "cluster bootstrapped"
+        self.bootstraps += note.event == BOOTSTRAPPED
         if self.bootstraps > 1:
             raise Violation("PD: the cluster is bootstrapped twice")
 

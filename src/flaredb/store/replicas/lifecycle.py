@@ -23,6 +23,7 @@ from flaredb.model.keys import hard_state_key, install_key, raft_range, region_s
 from flaredb.model.region import Peer as PeerMeta
 from flaredb.model.region import PeerRole, Region, RegionEpoch
 from flaredb.raft import StorageError
+from flaredb.store.messages import REPLICA_DESTROYED
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.rows import wipe_range
 from flaredb.store.state import StoreState
@@ -158,7 +159,7 @@ def _committed(peer: Peer) -> tuple[int, int]:
 def finish_destruction(store: StoreState, peer: Peer, before: Region, reason: str) -> None:
     """Forget a replica whose deletion is written. ``before``: its region as the region map has it."""
     forget_replica(store, peer, before)
-    store.note("replica destroyed", region_id=peer.region.id, peer_id=peer.meta.id, reason=reason)
+    store.note(REPLICA_DESTROYED, region_id=peer.region.id, peer_id=peer.meta.id, reason=reason)
 
 
 def forget_replica(store: StoreState, peer: Peer, before: Region) -> None:

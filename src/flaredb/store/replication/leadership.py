@@ -5,6 +5,7 @@ from __future__ import annotations
 from flaredb.model.errors import NotLeader
 from flaredb.model.ids import StoreId
 from flaredb.store.admission import admit, admit_parked
+from flaredb.store.messages import LEADER_CHANGED
 from flaredb.store.placement.heartbeat import note_return
 from flaredb.store.ranges.split import give_up_split
 from flaredb.store.reads import rounds
@@ -66,7 +67,7 @@ def on_soft_state(store: StoreState, peer: Peer) -> None:
         if peer.history is not None:
             peer.history.asked_ms = store.now_ms
         store.report(peer)
-    store.note("leader changed", region_id=peer.region.id, leader_id=leader_id, term=peer.term)
+    store.note(LEADER_CHANGED, region_id=peer.region.id, leader_id=leader_id, term=peer.term)
 
 
 def let_first_members_campaign(store: StoreState) -> None:

@@ -15,6 +15,7 @@ from flaredb.client.core.txn.key_ranges import Range, WriteSet
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.running_commits import RunningCommit
 from flaredb.client.core.txn.state import TxnState
+from flaredb.model.errors import TIMEOUT_SENTENCE
 
 POLL_MS = 50
 """How often a write looks at a commit on its client's other event loop, which cannot wake it."""
@@ -49,7 +50,7 @@ def wait_for(core: TxnCore, commits: dict[RunningCommit, bytes], deadline_ms: in
                 core.count_wait(key, since_ms)
                 raise LockTimeoutError(
                     f"an earlier write of key {shown(key)}, which this client has given up, was under way until the "
-                    "deadline; nothing of this call was applied. To wait longer, pass timeout=",
+                    f"deadline; nothing of this call was applied{TIMEOUT_SENTENCE}",
                     key=key,
                 )
         if is_waiting:

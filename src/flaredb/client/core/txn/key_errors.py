@@ -14,6 +14,7 @@ from flaredb.client.core.errors import (
     shown,
 )
 from flaredb.client.core.retry import refused
+from flaredb.model.errors import BEHIND_SAFE_POINT
 from flaredb.txn.answers import (
     AlreadyExist,
     ConflictReason,
@@ -50,7 +51,7 @@ def error_of(error: TxnKeyError, key: bytes) -> ClientError:
     text = getattr(error, "text", "") or repr(error)
     if text == CANNOT_EXPIRE or text.startswith(_UNKNOWN_TO_0_2):
         return cannot_expire(key)
-    if "GC safe point" in text:
+    if BEHIND_SAFE_POINT in text:
         return SnapshotTooOldError(text, key=key)
     return refused(text, key, 0)
 

@@ -14,6 +14,7 @@ from flaredb.client.core.txn.key_errors import AGAIN, caused_by, error_of
 from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region
 from flaredb.client.core.txn.view import SeenTxns
 from flaredb.lazy_dataclasses import dataclass
+from flaredb.model.errors import TIMEOUT_SENTENCE
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.txn.answers import (
     Action,
@@ -142,8 +143,8 @@ def lock_timeout(lock: LockInfo) -> ClientError:
     who = f"Its client is {repr(lock.holder)[1:-1]}. " if lock.holder else ""  # without control characters
     error = LockTimeoutError(
         f"another transaction (start_ts {lock.start_ts}) held the lock on key {shown(lock.key)} until the deadline; "
-        f"nothing was applied. {who}While it holds the lock, flaredb ctl hold show lists it as txn-{lock.start_ts}. "
-        "To wait longer, pass timeout="
+        f"nothing was applied. {who}While it holds the lock, flaredb ctl hold show lists it as txn-{lock.start_ts}"
+        + TIMEOUT_SENTENCE
     )
     return caused_by(lock, error)
 

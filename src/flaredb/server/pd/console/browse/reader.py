@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import math
-import re
 import time
 from collections.abc import AsyncIterator
 from contextlib import suppress
@@ -19,7 +18,7 @@ from flaredb.client.database.aio_database import Database
 from flaredb.client.tables.aio_names import table_names
 from flaredb.client.tables.stored import Layout
 from flaredb.client.tables.untyped import place_of
-from flaredb.model.errors import FlareDBError
+from flaredb.model.errors import DENIED, FlareDBError, replace_timeout_advice
 from flaredb.model.keys import parse_key
 from flaredb.model.notation import readable_key, shown_key
 from flaredb.server.pd.console.browse.prefixes import common_prefix, name_of, next_level, range_of
@@ -41,8 +40,6 @@ PREFIXES_S = 3.0
 TABLES_MAX = 100
 RAW_COUNT_MAX = 1_000
 LABEL_CHARACTERS = 200
-
-_TIMEOUT_ADVICE = re.compile(r"[;.] [Tt]o wait longer, pass timeout=")
 
 
 class Request(msgspec.Struct, forbid_unknown_fields=True):
@@ -85,10 +82,10 @@ class Reader:
         except (ValueError, msgspec.DecodeError) as error:
             status, sentence = 400, str(error)
         except RequestRefusedError as error:
-            advice = "Type a prefix that your certificate may read. " if "may not read" in str(error) else ""
+            advice = "Type a prefix that your certificate may read. " if DENIED in str(error) else ""
             status, sentence = 403, f"{advice}The request was refused: {error}"
         except FlareDBError as error:
-            status, sentence = 503, _TIMEOUT_ADVICE.sub("", str(error))
+            status, sentence = 503, replace_timeout_advice(str(error))
         except TimeoutError:
             status, sentence = 503, f"this takes more than {ANSWER_S:g} seconds: try a longer prefix, or use flaredb kv"
         return status, sentence[:1000].encode(errors="backslashreplace")
