@@ -6,6 +6,7 @@ import json
 import re
 import subprocess
 import sys
+from pkgutil import resolve_name
 
 import pytest
 
@@ -36,7 +37,8 @@ def test_the_references_have_what_running_releases_offered():
             elif found := re.fullmatch(r"command (flaredb(?: \S+)?) \*", name):
                 assert f"## {found[1]}\n" in pages["commands"]
             elif found := re.fullmatch(r"python (\S+\.(?:Client|Transaction|Queue|Cluster))\.([a-z]\w*)", name):
-                assert re.search(rf"(?m)^(\*\*|As in .*)`{found[2]}`", classes[found[1].replace(".aio", "")])
+                listed = re.search(rf"(?m)^(\*\*|As in .*)`{found[2]}`", classes[found[1].replace(".aio", "")])
+                assert listed or resolve_name(f"{found[1]}.{found[2]}").__doc__.startswith("Internal:")
             if found:
                 checked.add(name.split()[0])
     assert checked == {"metric", "command", "python"}
@@ -48,3 +50,11 @@ def test_the_python_reference_shows_overloads_and_repeats_no_method():
     assert re.findall(r"`within`.* -> (\w+)", table) == ["TableWrites", "TableReads"]
     assert re.findall(r"`get`.* -> (.*)`", table)[0] == "R | None"
     assert page.count("Write a pair unless the key has a value, atomically.") == 1
+    assert "Internal:" not in page
+
+
+def test_a_shared_option_is_described_once_and_named_by_its_commands():
+    page = (ROOT / "docs" / "reference" / "commands.md").read_text(encoding="utf-8")
+    get = page.partition("### flaredb kv get\n")[2].partition("\n#")[0]
+    assert {"--cf", "--raw"} <= set(re.findall(r"--\w+", get))
+    assert page.count("column family of raw data  [default: default]") == 1

@@ -34,7 +34,14 @@ _OPEN_AT_PD = (
     "contention",
 )
 OPEN_PAGES = frozenset(
-    {"/metrics", "/metrics/targets", "/status", "/ready", "/engine_type", *(f"/pd/api/v1/{name}" for name in _OPEN_AT_PD)}
+    {
+        "/metrics",
+        "/metrics/targets",
+        "/status",
+        "/ready",
+        "/engine_type",
+        *(f"/pd/api/v1/{name}" for name in _OPEN_AT_PD),
+    }
 )
 """They show no keys or names of other clients. Monitoring and official clients need them."""
 

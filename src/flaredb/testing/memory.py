@@ -119,7 +119,7 @@ class MemoryStore:
         self._advanced_s += seconds
 
     def run(self, core: Core, plan: Plan[T], check_open: Callable[[], None]) -> T:
-        """Run a plan and return its result. Errors: the plan's; those of ``check_open``, called when it has waited."""
+        """Internal: run a plan. Errors: the plan's; those of ``check_open``, called when it has waited."""
         running, requests = self._drive(core, plan), self._requests
         try:
             while True:
@@ -137,7 +137,7 @@ class MemoryStore:
                     self._changed.wait(ROUND_TRIP_S)
 
     async def run_async(self, core: Core, plan: Plan[T], check_open: Callable[[], None]) -> T:
-        """Like run, for an event loop. Other tasks run during every call that would have to wait for a server."""
+        """Internal: like run, for an event loop. Other tasks run during every call that would wait for a server."""
         requests = self._requests
         try:
             result = await self._complete(core, plan, check_open)
