@@ -13,7 +13,6 @@ PREFIXES = {
     "recovery.md": ["color", "invoice/", "then/"],
     "operations.md": ["after"],
     "reference/cli.md": [
-        "greeting",
         "user/",
         "hex:00",
         "titles/",
