@@ -86,6 +86,11 @@ class NodeView:
         """True while this leader hands over to another member."""
         return self.raft.lead_transferee is not None
 
+    @property
+    def transferee(self) -> int | None:
+        """That member."""
+        return self.raft.lead_transferee
+
     def in_lease(self) -> bool:
         """True if this node leads and no other can have been elected."""
         return self.raft.in_lease()

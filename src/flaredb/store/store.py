@@ -40,7 +40,7 @@ from flaredb.store.hibernation.sleep import (
     wake_affected,
     wake_all,
 )
-from flaredb.store.hibernation.store_beats import send_beats
+from flaredb.store.hibernation.store_beats import announce_stop, send_beats
 from flaredb.store.index.backfill import find_unindexed
 from flaredb.store.messages import (
     FULL,
@@ -296,7 +296,7 @@ class Store(StoreState):
     @property
     def led_count(self) -> int:
         """Regions led here that another replica could lead."""
-        return sum(orders.leads_others(peer) for peer in self.peers.values())
+        return sum(orders.leads_others(self, peer) for peer in self.peers.values())
 
     @property
     def applying_snapshots(self) -> int:
@@ -431,6 +431,7 @@ class Store(StoreState):
     def _start_leaving(self) -> None:
         """Transfer all leaderships, and do not win them back."""
         self.is_leaving = True
+        announce_stop(self)
         wake_all(self)
         for peer in self.awake.values():
             peer.node.set_priority(LEAVING_PRIORITY)
@@ -439,6 +440,7 @@ class Store(StoreState):
     def _start_shutdown(self) -> None:
         """Refuse new requests, and those that are parked."""
         self.is_closing = True
+        announce_stop(self)
         expire_parked(self)
         close_watches(self)
 

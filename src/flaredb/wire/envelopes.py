@@ -57,7 +57,7 @@ class Beat(_Compact):
     Region 0 marks a heartbeat of a store itself. It reuses the fields: ``term`` is a random number that the sender drew
     at its start, ``index``, ``commit`` and ``version`` are clock readings, and ``from_peer`` says whether it asks for
     heartbeats (store/hibernation/store_liveness.py). ``conf_ver`` and ``hibernate`` say how slow its disk is
-    (store/health/speed.py), ``is_answer`` that it is full (store/health/space.py).
+    (store/health/speed.py), ``is_answer`` that it is full (store/health/space.py), ``to_peer`` that it stops.
     """
 
     region_id: Annotated[RegionId, _COUNT]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from flaredb.model.ids import StoreId
 from flaredb.store.health.speed import LONG_WAIT
+from flaredb.store.hibernation.store_liveness import STOPPING
 from flaredb.store.reads.lease_trust import update_lease_trust
 from flaredb.store.state import StoreState
 from flaredb.wire.envelopes import Beat, Flat
@@ -50,8 +51,16 @@ def tell_suspects(store: StoreState) -> None:
                 _send_beat(store, other)
 
 
+def announce_stop(store: StoreState) -> None:
+    """Tell all partners now, so that they give this store no leaders."""
+    for other in store.liveness.silent_for(0):
+        _send_beat(store, other)
+
+
 def _send_beat(store: StoreState, other: StoreId) -> None:
     beat = store.liveness.beat(other, store.now_ms)
     store.speed.tell(beat)
     store.space.tell(beat)
+    if store.is_leaving or store.is_closing:
+        beat.to_peer = STOPPING
     store.outbox.put(beat)

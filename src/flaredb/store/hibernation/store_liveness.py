@@ -51,6 +51,9 @@ UNSTATED, ASKS_ALL, ASKS, ASKS_NOTHING = map(PeerId, range(4))
 """``from_peer`` of a heartbeat: its sender is older than 0.7, and monitors all its partners; it has few, and does the
 same; it asks the receiver for heartbeats; it does not."""
 
+STOPPING = PeerId(1)
+"""``to_peer`` of a heartbeat: its sender is about to stop. Stores before 0.7 neither set nor read it."""
+
 STRANGERS_MAX = 256
 """Stores answered at most that share no region with this one."""
 
@@ -72,6 +75,7 @@ class _Partner:
     """How much later than usual the next message may come without suspicion, because it takes a round trip."""
 
     request: PeerId = ASKS_ALL
+    is_stopping: bool = False
     """What its last heartbeat said."""
 
     start_id: int = 0
@@ -171,7 +175,7 @@ class StoreLiveness:
             partner.watch.restart()
         is_judged_anew = self._compare_clocks(partner, beat, now_ms)
         if beat.index == partner.beat_ms:
-            partner.request = beat.from_peer
+            partner.request, partner.is_stopping = beat.from_peer, beat.to_peer == STOPPING
         if partner.watch.is_fast:
             self._ask(beat.from_store, self._patience_ticks)
         elif partner.request != ASKS_NOTHING:
@@ -312,6 +316,10 @@ class StoreLiveness:
         """The stores that have been missed for so many ticks; all partners for 0."""
         partners = self._monitored if ticks else self._known
         return tuple(sorted(store_id for store_id, partner in partners.items() if partner.silent_ticks >= ticks))
+
+    def is_stopping(self, store_id: StoreId) -> bool:
+        """True for a store that has announced its stop, and has not come back."""
+        return store_id in self._known and self._known[store_id].is_stopping
 
     def is_silent(self, store_id: StoreId | None) -> bool:
         """True for a store that is probably down or cut off."""

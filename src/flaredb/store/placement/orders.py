@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from flaredb.model.commands import ChangeMembers, Request
 from flaredb.model.orders import ChangePeers, MergeInto, RegionOrder, SplitPolicy, TransferLeader
+from flaredb.model.region import Peer as PeerMeta
 from flaredb.model.region import PeerRole
 from flaredb.store.admission import take_request
 from flaredb.store.health.damage import next_voters
@@ -37,6 +38,8 @@ def on_order(store: StoreState, order: RegionOrder) -> None:
     if isinstance(step, ChangePeers):
         command = ChangeMembers(step, epoch.conf_ver)
         take_request(store, Request(None, command, order.region_id, epoch.version, peer.meta.id, store.store_id))
+    elif isinstance(step, TransferLeader) and all(store.liveness.is_stopping(to.store_id) for to in step.peers):
+        store.note("leadership is not transferred", region_id=order.region_id, reason="the other store is stopping")
     elif isinstance(step, TransferLeader):
         # PD names a store that is still recovering only if it has no better one, and a move may wait for the transfer.
         speed = store.speed
@@ -57,16 +60,21 @@ def on_order(store: StoreState, order: RegionOrder) -> None:
         store.split_checks.start(peer.region, halve=True)
 
 
-def leads_others(peer: Peer | Hibernated) -> bool:
+def _successors(store: StoreState, peer: Peer | Hibernated) -> list[PeerMeta]:
+    """The other replicas, except on stores that stop too, as those of one machine do."""
+    return [to for to in peer.region.peers if to.id != peer.meta.id and not store.liveness.is_stopping(to.store_id)]
+
+
+def leads_others(store: StoreState, peer: Peer | Hibernated) -> bool:
     """True if the replica leads a region that another replica could lead."""
-    return peer.is_leader and len(peer.region.peers) > 1
+    return peer.is_leader and bool(_successors(store, peer))
 
 
 def hand_over(store: StoreState) -> None:
     """Ask another replica of every region led here to lead it. Repeated at every tick until none is left."""
     for peer in store.awake.values():
-        if leads_others(peer) and not peer.node.is_transferring:
-            others = [meta for meta in peer.region.peers if meta.id != peer.meta.id]
+        others = _successors(store, peer) if peer.is_leader else []
+        if others and all(meta.id != peer.node.transferee for meta in others):
             if transfer_leader(peer, [meta for meta in others if not store.speed.avoids(meta.store_id)]) is not None:
                 transfer_leader(peer, others)
             store.touched.add(peer.region.id)

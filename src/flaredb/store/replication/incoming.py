@@ -157,7 +157,9 @@ def _step(store: StoreState, peer: Peer, envelope: RaftEnvelope) -> None:
     if _brings_entries(message) and drops_append(store, peer, message):
         store.dropped.count_append()
         return
-    if message.msg_type is _TIMEOUT_NOW and (not is_fit_to_lead(peer) or steps_aside(store, peer.region)):
+    if message.msg_type is _TIMEOUT_NOW and (
+        store.is_leaving or not is_fit_to_lead(peer) or steps_aside(store, peer.region)
+    ):
         return  # it could not serve as leader, so the transfer waits or fails
     if message.msg_type is NOTICE and not message.entries:
         if message.context:
