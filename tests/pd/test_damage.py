@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from bench.placement.fake_cluster import cluster_with
+
 from flaredb.engine.memory import MemoryEngine
 from flaredb.model.cluster import StoreState
 from flaredb.model.damage import SOUND, DamageReport
 from flaredb.pd.cluster.damage import KEPT_MS, UNREPORTED_MS, DamagedStores
+from flaredb.pd.cluster.schedule_messages import AddOperator, RemovePeerOp, RemoveStore, SetScheduleConfig
 from flaredb.pd.cluster.state import PdState
 from tests.pd.rig import Rig
 
@@ -78,3 +81,18 @@ def test_the_new_store_inherits_labels_and_weights():
     replace_by_4(rig, 1)
     pd.pass_on_settings(4)
     assert (dict(new.meta.labels), rig.settings.weights(4)) == ({"zone": "a", "host": "new"}, (2, 3))
+
+
+def test_no_order_removes_what_may_be_the_last_sound_replica():
+    cluster = cluster_with(3, [8])
+    cluster.run(1_000)
+    ((region_id, made),) = cluster.regions.items()
+    for store_id in (1, 2):
+        ask(cluster.core._handlers.damage, store_id, "it is needed")
+    assert "last sound one" in cluster.ask(AddOperator(RemovePeerOp(region_id, 3))).message
+    cluster.add_store(4)
+    cluster.ask(RemoveStore(3))
+    cluster.run_until(lambda: not cluster.peers_on(3), 20_000)
+    cluster.ask(SetScheduleConfig((("max-replicas", "1"),)))
+    cluster.run_until(lambda: len(made.region.peers) == 1, 20_000)
+    assert cluster.peers_on(4)

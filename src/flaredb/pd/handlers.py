@@ -153,6 +153,7 @@ class Handlers:
         self.version_gaps = VersionGaps(state)
         self.restores = Restores(state)
         self.damage = DamagedStores(state, self.stores, self.regions, self.settings)
+        self.scheduling.view.is_damaged = self.damage.is_damaged
         self.policies = PdPolicies(state)
         self.backups = BackupSchedule(state, self.settings, lambda: self.tso, self.time, self._forget_backup)
         self.notes: list[Note] = []

@@ -52,6 +52,10 @@ class DamagedStores:
         self._save(known._replace(obstacle=obstacle))
         return obstacle
 
+    def is_damaged(self, store_id: StoreId) -> bool:
+        """True if any replica on the store may be unreadable."""
+        return store_id in self.records and not self.records[store_id].healed_ms
+
     def hear_heartbeat(self, sender: StoreId, now_ms: int, wall_ms: int) -> None:
         """Note what has healed, and forget what has healed long ago."""
         for store_id, damage in list(self.records.items()):

@@ -64,8 +64,8 @@ def store_to_add(view: View, record: RegionRecord, replaced: StoreId | None = No
 def peer_to_remove(view: View, record: RegionRecord, among: Iterable[Peer]) -> Peer:
     """The replica whose removal costs least.
 
-    Replicas that are down or lag come first, then those closest to others; of equals a follower before the leader, then
-    the one on the fullest store. Pre: ``among`` is not empty.
+    Replicas that are down or lag come first, then those on damaged stores, then those closest to others; of equals a
+    follower before the leader, then the one on the fullest store. Pre: ``among`` is not empty.
     """
     candidates = list(among)
     leader_id = record.leader.id if record.leader else 0
@@ -73,7 +73,14 @@ def peer_to_remove(view: View, record: RegionRecord, among: Iterable[Peer]) -> P
     def loss(peer: Peer) -> tuple[object, ...]:
         apart = view.locations().score(peer.store_id, voter_stores(record, peer.store_id))
         well = view.is_live(peer.store_id) and not record.is_down(peer.id) and not record.is_pending(peer.id)
-        return well, apart, peer.id == leader_id, -region_score(view, peer.store_id), -peer.store_id
+        return (
+            well,
+            not view.is_damaged(peer.store_id),
+            apart,
+            peer.id == leader_id,
+            -region_score(view, peer.store_id),
+            -peer.store_id,
+        )
 
     return min(candidates, key=loss)
 

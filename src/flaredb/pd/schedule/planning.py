@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from flaredb.model.ids import StoreId
+from flaredb.model.region import PeerRole
 from flaredb.pd.cluster.region_tree import RegionRecord
-from flaredb.pd.schedule.builder import BuildContext, Plan, Wanted, build
+from flaredb.pd.schedule.builder import BuildContext, BuildError, Plan, Wanted, build
 from flaredb.pd.schedule.filters import STEADY_TARGET, is_catching_up, leader_target_refusal
 from flaredb.pd.schedule.operator import Kind, Operator, Priority
-from flaredb.pd.schedule.view import View
+from flaredb.pd.schedule.view import View, voter_stores
 
 NO_KIND = Kind(0)
 
@@ -25,8 +26,25 @@ def planned(
 
     Errors: BuildError.
     """
+    _check_sound_replica_stays(view, record, wanted)
     plan = build(record, wanted, build_context(view), leader)
     return operator_of(record, desc, plan, priority, kind)
+
+
+def _check_sound_replica_stays(view: View, record: RegionRecord, wanted: Wanted) -> None:
+    """PD knows only which stores are damaged, not which of their replicas. A new voter is sound, because all its rows
+    were read for its snapshot. Errors: BuildError."""
+    voters = voter_stores(record)
+    staying = [store_id for store_id, role in wanted.items() if role == PeerRole.VOTER]
+    damaged = [store_id for store_id in staying if store_id in voters and view.is_damaged(store_id)]
+    if not damaged or any(view.is_live(store_id) for store_id in staying if store_id not in damaged):
+        return
+    for store in (view.store(store_id) for store_id in voters if store_id not in wanted):
+        if store is not None and not store.is_replaced:
+            raise BuildError(
+                f"the replica on store {store.meta.id} may be its last sound one, because the other stores are damaged "
+                "or down; add a replica first"
+            )
 
 
 def operator_of(record: RegionRecord, desc: str, plan: Plan, priority: Priority, kind: Kind = NO_KIND) -> Operator:

@@ -47,6 +47,7 @@ class View:
     evicted: Callable[[], frozenset[StoreId]]
     """Returns the stores from which leaders are evicted."""
 
+    is_damaged: Callable[[StoreId], bool] = field(default=lambda _store_id: False)
     losses: LeaderLosses = field(default_factory=LeaderLosses)
     splits: RecentSplits = field(default_factory=RecentSplits)
     disks: Disks = field(default_factory=Disks)
