@@ -10,7 +10,7 @@ import click
 
 from flaredb.cli import completion
 from flaredb.cli.ctl.store import DRAIN_TIMEOUT_S
-from flaredb.cli.ctl.waiting import Clock, CtlFailed, _asked_again, follow_drain, told
+from flaredb.cli.ctl.waiting import Clock, CtlFailed, asked_again, follow_drain, told
 from flaredb.cli.grammar import CommonGroup, Session, pass_session
 from flaredb.cli.output import Column, Table
 from flaredb.cli.terminal import echo
@@ -72,7 +72,7 @@ def drain(session: Session, host: str, wait: bool, timeout_s: float, yes: bool) 
     """
     pd, clock = session.pd, Clock()
     pd.get("/ping")  # a wrong address is no outage to wait for
-    found = _asked_again(lambda: _ask(pd, "/machines/drain", {"name": host, "ignore_zones": yes}), clock)
+    found = asked_again(lambda: _ask(pd, "/machines/drain", {"name": host, "ignore_zones": yes}), clock)
     name, word = found["name"], shlex.quote(found["name"])
     if not wait and found["state"] != "drained":
         session.show(found, f"machine {name} is being drained; keep it running until machine drain {word} returns")
@@ -85,7 +85,7 @@ def drain(session: Session, host: str, wait: bool, timeout_s: float, yes: bool) 
         raise
     if not is_over:
         raise CtlFailed(f"machine {name} is not drained yet, so keep it running; machine drain {word} goes on waiting")
-    members = _asked_again(lambda: _members_on(pd, found), clock)
+    members = asked_again(lambda: _members_on(pd, found), clock)
     result = {**found, "state": "drained", "leaders": 0, "replicas": 0, "size_mib": 0, "pd_members": members}
     session.show(result, f"machine {name} is drained{_next_step(members)}")
 

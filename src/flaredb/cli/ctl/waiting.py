@@ -65,7 +65,7 @@ def order_and_wait(pd: Pd, body: dict[str, Any], timeout_s: float, clock: Clock 
         return *find_outcome(pd, body, before, earlier), [region_id]
 
     name, end_s = body["name"], clock.now_s() + timeout_s
-    while (outcome := _asked_again(look, clock))[0] == OrderStatus.RUNNING and clock.now_s() < end_s:
+    while (outcome := asked_again(look, clock))[0] == OrderStatus.RUNNING and clock.now_s() < end_s:
         clock.pause(POLL_S / 5)
     status, reason, left = outcome
     match status:
@@ -146,7 +146,7 @@ def follow_drain(
     began_s = changed_s = clock.now_s()
     samples: deque[tuple[float, int]] = deque()
     most, why = 0, ""
-    while stores := _asked_again(look, clock):
+    while stores := asked_again(look, clock):
         now_s, left = clock.now_s(), sum(stores.values())
         most = max(most, left)
         if samples and samples[-1][1] != left:
@@ -224,7 +224,7 @@ def _if_known(ask: Callable[[], _T]) -> _T | None:
         raise
 
 
-def _asked_again(ask: Callable[[], _T], clock: Clock) -> _T:
+def asked_again(ask: Callable[[], _T], clock: Clock) -> _T:
     """Repeat a request until PD answers, for OUTAGE_S at most."""
     end_s = clock.now_s() + OUTAGE_S
     while True:
