@@ -391,6 +391,15 @@ class EngineContract:
         engine.write(batch)
         assert keys(engine) == []
 
+    def test_a_bulk_load_goes_on_after_a_part_is_finished(self, engine):
+        load = engine.bulk_load()
+        for key in (b"a", b"b"):
+            load.add(CF_DEFAULT, [(key, b"1")])
+            load.finish()
+        load.add(CF_DEFAULT, [(b"c", b"1")])
+        load.abandon()
+        assert keys(engine) == [b"a", b"b"]
+
     def test_an_abandoned_bulk_load_leaves_nothing(self, engine, make):
         for _ in range(2):
             load = engine.bulk_load()

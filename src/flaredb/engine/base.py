@@ -152,7 +152,7 @@ class BulkLoad(Protocol):
         ...
 
     def finish(self) -> None:
-        """Make the rows visible. Blocks until they, and every batch written before, are durable.
+        """Make the rows so far visible; more may follow. Blocks until they, and every earlier batch, are durable.
 
         A crash during the call leaves any part of the rows. Pre: in each column family, the engine has no row between
         the first and the last key added. Errors: EngineFailed, after which every call of the engine raises it.

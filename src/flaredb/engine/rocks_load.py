@@ -48,7 +48,7 @@ class RocksLoad:
     def add(self, cf: str, rows: Sequence[tuple[bytes, bytes]]) -> None:
         if not rows:
             return
-        if cf != self._cf or self._left_bytes <= 0:
+        if cf != self._cf or self._writer is None or self._left_bytes <= 0:
             self._end_table()
             self._begin_table(cf)
         writer = self._writer
@@ -80,7 +80,7 @@ class RocksLoad:
     def _begin_table(self, cf: str) -> None:
         number = len(self._tables.get(cf, ()))
         path = os.path.join(self._directory, f"{cf}-{number}.sst")
-        self._writer = self._open_table(cf, path, number == 0)
+        self._writer = self._open_table(cf, path, cf != self._cf)
         self._tables.setdefault(cf, []).append(path)
         self._cf = cf
         self._left_bytes = self._table_size_bytes

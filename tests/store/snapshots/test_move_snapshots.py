@@ -25,6 +25,7 @@ from flaredb.raft import (
 from flaredb.store.messages import RaftReceived, SendSnapshot, SnapshotReceived, SnapshotSent
 from flaredb.store.outcomes import SNAPSHOT_LOST
 from flaredb.store.replication.roles import conf_state_of
+from flaredb.store.snapshots import install
 from flaredb.store.snapshots.install import FLUSH_WAIT_MS_MAX
 from flaredb.wire.envelopes import RaftEnvelope
 from flaredb.wire.snapshots import encode_chunk
@@ -87,6 +88,29 @@ def test_a_large_snapshot_is_taken_in_as_a_whole_and_a_small_one_in_batches() ->
         assert bool(made.rows(4)) == bool(half_way)
         made.await_caught_up(1, NEW)
         assert made.rows(4) == made.rows(made.await_leader(1).id)
+
+
+@pytest.mark.parametrize("then", ["nothing", "crash", "removal"])
+def test_table_files_are_taken_in_a_few_at_a_time_but_not_during_a_flush(monkeypatch, then: str) -> None:
+    monkeypatch.setattr(install, "INGEST_BYTES", 400)
+    made = cluster(install_slice_bytes=100, bulk_load_bytes_min=0)
+    node = begin_fill(made, 120)
+    node.engine.backlog, before = Pressure(unflushed_memtables=1), made.rows(4)
+    made.run_until(lambda: node.store.peers[R1].install.size_bytes > 1_500)
+    assert made.rows(4) == before
+    node.engine.backlog = Pressure()
+    made.run_until(lambda: made.rows(4) != before)
+    assert len(made.rows(4)) < 60
+    if then == "removal":
+        made.order(1, ChangePeers((PeerChange(REMOVE, NEW),)))
+        made.run_until(lambda: R1 not in node.store.peers)
+        assert not made.rows(4)
+        return
+    if then == "crash":
+        made.crash(4, "synced")
+        made.restart(4)
+    made.await_caught_up(1, NEW)
+    assert made.rows(4) == made.rows(made.await_leader(1).id)
 
 
 @pytest.mark.parametrize("flush_ends", [True, False])

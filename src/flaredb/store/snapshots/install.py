@@ -3,7 +3,7 @@
     1  Write one batch, and sync it before Raft is told: the region's metadata, Raft states and log as of the snapshot,
        the deletion of the old and the new range, and a mark with the name of the received file.
     2  Write the file's rows, a slice per step. The replica follows its log meanwhile but applies and serves nothing.
-       Small snapshots are written in batches; large ones become table files, which the engine loads at the end.
+       Small snapshots are written in batches; large ones become table files, which the engine loads a few at a time.
     3  Write one batch that removes the mark. Delete the file once that is synced.
     4  Apply what was committed meanwhile. Only then may the replica be promoted, or lead (filling.py).
 
@@ -42,8 +42,11 @@ from flaredb.wire.states import decode_install, decode_region, decode_snapshot_s
 _BUFFERED_BYTES_MAX = 16 << 20
 """What the engine may write of a snapshot at once."""
 
+INGEST_BYTES = 64 << 20
+"""Table files are taken in after so many bytes of rows. The engine blocks for some milliseconds for each file."""
+
 FLUSH_WAIT_MS_MAX = 10_000
-"""How long table files wait for the flush that began with the first of them. To take them in sooner would block."""
+"""How long the last table files wait for a flush that is under way. To take them in sooner would block."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,6 +150,7 @@ class SnapshotInstaller:
         "_config",
         "_engine",
         "_first_uses",
+        "_ingested_bytes",
         "_lacks_room",
         "_load",
         "_queue",
@@ -164,6 +168,7 @@ class SnapshotInstaller:
         """The rest of the file of the first replica in the queue."""
         self._load: BulkLoad | None = None
         """Where the rows of that file go if it is large."""
+        self._ingested_bytes = 0
         self._read_at_ms: int | None = None
         """When all its rows were in table files, while these wait."""
         self._lacks_room = False
@@ -229,7 +234,7 @@ class SnapshotInstaller:
         if self._chunks is None:
             self._chunks = install.file.chunks()
             if install.file.size_bytes >= self._config.bulk_load_bytes_min:
-                self._load = self._engine.bulk_load()
+                self._load, self._ingested_bytes = self._engine.bulk_load(), 0
         batch = self._engine.batch()
         done = self._write_slice(peer.region, install, self._chunks, batch)
         if done and self._load is not None:
@@ -237,6 +242,13 @@ class SnapshotInstaller:
             done = not self._engine.pressure().unflushed_memtables or now_ms >= self._read_at_ms + FLUSH_WAIT_MS_MAX
             if done:
                 self._load.finish()
+        elif (
+            self._load is not None
+            and install.size_bytes >= self._ingested_bytes + INGEST_BYTES
+            and not self._engine.pressure().unflushed_memtables
+        ):
+            self._load.finish()
+            self._ingested_bytes = install.size_bytes
         if done:
             batch.delete(CF_META, install_key(peer.region.id))
         if len(batch):
