@@ -4,10 +4,14 @@ from __future__ import annotations
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import PeerId
+from flaredb.model.limits import MIB
 from flaredb.model.region import Peer as PeerMeta
 
 LEARNER_LAG_MS = 2_000
 """A learner that is further behind is not ready to vote: commits that need it would wait for as long."""
+
+SIZE_CHANGE_BYTES_MIN = 32 * MIB
+"""A size that has changed by a quarter is reported at once, if that is at least so much."""
 
 
 @dataclass(slots=True)
@@ -39,6 +43,11 @@ class Reports:
         if now_ms - at_ms >= LEARNER_LAG_MS:
             self.commit_samples = later, committed, now_ms
         return self.commit_samples[0]
+
+    def is_due(self, now_ms: int, size_bytes: int) -> bool:
+        """True if the interval is over, or PD would plan with a size that is far from this one."""
+        change_bytes = abs(size_bytes - self.size_bytes)
+        return now_ms >= self.next_ms or (change_bytes >= SIZE_CHANGE_BYTES_MIN and 4 * change_bytes > self.size_bytes)
 
     def sent(self, pending: tuple[PeerMeta, ...], size_bytes: int, next_ms: int) -> None:
         """Note a report."""

@@ -40,9 +40,9 @@ def tick_replicas(store: StoreState) -> None:
         elif raft.tick():
             collect(store, peer)
         if raft.state is _LEADER:
-            sizes[region_id] = peer.stats.size_bytes
+            size_bytes = sizes[region_id] = peer.stats.size_bytes
             reports = peer.reports
-            if now_ms >= reports.next_ms or (reports.has_pending and pending_peers(peer) != reports.pending):
+            if reports.is_due(now_ms, size_bytes) or (reports.has_pending and pending_peers(peer) != reports.pending):
                 store.report(peer)
             if config.hibernate_regions:
                 count_idle(store, peer, idle_ticks)
