@@ -111,12 +111,14 @@ class SnapshotHead:
         return SnapshotHead(envelopes[0], _SIZE.unpack_from(body, id_bytes)[0], bytes(body[:id_bytes]))
 
 
-def pack_chunk(chunk: bytes) -> bytes:
+def pack_chunk(chunk: bytes, may_deflate: bool = True) -> bytes:
     """The chunk's length, then the chunk: deflated if that saves a third of a sample, else as it is.
 
     Data that hardly shrinks is the slowest to deflate, and does not shrink in the engine either.
     """
     length = _PACKED.pack(len(chunk))
+    if not may_deflate:
+        return length + chunk
     if len(chunk) > _SAMPLES * _SAMPLE_BYTES:
         step = len(chunk) // _SAMPLES
         sample = b"".join(chunk[at : at + _SAMPLE_BYTES] for at in range(0, _SAMPLES * step, step))
@@ -160,9 +162,9 @@ class ChunkFrame(NamedTuple):
     crc: int
 
     @staticmethod
-    def of(chunk: bytes, is_packed: bool) -> ChunkFrame:
+    def of(chunk: bytes, is_packed: bool, may_deflate: bool = True) -> ChunkFrame:
         """Encode a chunk. Most of the work does not hold the GIL."""
-        body = pack_chunk(chunk) if is_packed else chunk
+        body = pack_chunk(chunk, may_deflate) if is_packed else chunk
         crc = zlib.crc32(body)
         return ChunkFrame(encode_chunk_head(body, crc) + body, len(chunk), crc)
 

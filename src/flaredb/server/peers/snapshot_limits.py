@@ -5,12 +5,15 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable, Iterator
-from math import ceil
+from math import ceil, inf
+from threading import Lock
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.limits import MIB
 
 BURST_SECONDS = 0.1
+DEFLATE_CORES = 0.2
+DEFLATE_BURST_SECONDS = 2.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +60,31 @@ class SnapshotLimits:
     resend_bytes_max: int = 32 * MIB
     """A sender keeps this much of what it has sent: what the buffers of both ends hold, and the receiver's unsynced
     part."""
+
+
+class DeflateBudget:
+    """Limits the CPU time that a store's senders lose by compression. Any thread may use it.
+
+    Deflating is free as far as it saves time at the rate limit. Beyond that it gets ``DEFLATE_CORES``, which is enough
+    for all that a slow link carries, and does not hold a fast one up.
+    """
+
+    def __init__(self, bytes_per_second: int, now_s: Callable[[], float] = time.monotonic) -> None:
+        self._bytes_per_second = bytes_per_second or SnapshotLimits().bytes_per_second
+        self._now_s = now_s
+        self._paid_until_s = -inf
+        self._lock = Lock()
+
+    def allows(self) -> bool:
+        """True if the next chunk may be deflated."""
+        return self._now_s() >= self._paid_until_s
+
+    def spend(self, cpu_s: float, saved_bytes: int) -> None:
+        """Count a chunk that was deflated."""
+        lost_s = cpu_s - saved_bytes / self._bytes_per_second
+        with self._lock:
+            earliest_s = self._now_s() - DEFLATE_BURST_SECONDS / DEFLATE_CORES
+            self._paid_until_s = max(self._paid_until_s, earliest_s) + lost_s / DEFLATE_CORES
 
 
 class Pace:

@@ -27,7 +27,7 @@ from flaredb.security.tls import NO_TLS, Tls
 from flaredb.server.observe.logs import log_event, once_per
 from flaredb.server.observe.peer_counters import SnapshotCounters
 from flaredb.server.peers.frame_stream import Broken, FrameStream, Refused, broken_after
-from flaredb.server.peers.snapshot_limits import Pace, SnapshotLimits
+from flaredb.server.peers.snapshot_limits import DeflateBudget, Pace, SnapshotLimits
 from flaredb.server.settings.addresses import read_address
 from flaredb.store.messages import Input, ReadFailed, SendSnapshot, SnapshotSent
 from flaredb.wire.envelopes import RaftEnvelope
@@ -56,7 +56,9 @@ log = logging.getLogger(__name__)
 class _Transfer:
     """What lasts from one connection of a snapshot to the next."""
 
-    def __init__(self, order: SendSnapshot, thread: Executor, can_resume: bool, resend_bytes_max: int) -> None:
+    def __init__(
+        self, order: SendSnapshot, thread: Executor, can_resume: bool, resend_bytes_max: int, budget: DeflateBudget
+    ) -> None:
         transfer_id = secrets.token_bytes(TRANSFER_ID_BYTES) if can_resume else b""
         self.head = SnapshotHead(order.envelope, order.source.size_bytes, transfer_id)
         self.sent = SentChunks(resend_bytes_max if can_resume else 0)
@@ -64,6 +66,7 @@ class _Transfer:
         """The most chunks that the receiver had when a connection began."""
         self._source = order.source
         self._thread = thread
+        self._budget = budget
         self._chunks: Iterator[bytes] | None = None
         self._ahead: asyncio.Future[list[ChunkFrame]] | None = None
 
@@ -101,10 +104,13 @@ class _Transfer:
             chunk = next(self._chunks, None)
             if chunk is None:
                 break
-            read_s = time.thread_time()
-            frames.append(ChunkFrame.of(chunk, bool(self.head.transfer_id)))
+            read_s, may_deflate = time.thread_time(), self._budget.allows()
+            frames.append(ChunkFrame.of(chunk, bool(self.head.transfer_id), may_deflate))
+            packing_s = time.thread_time() - read_s
+            if may_deflate:
+                self._budget.spend(packing_s, len(chunk) - len(frames[-1].data))
             left_bytes -= len(chunk)
-            pause.wait((read_s - began_s) - (time.thread_time() - read_s))
+            pause.wait(read_s - began_s - packing_s)
         return frames
 
 
@@ -134,6 +140,7 @@ class SnapshotSender:
         self._submit = submit
         self._limits = limits
         self._pace = pace
+        self._budget = DeflateBudget(limits.bytes_per_second)
         self._counters = counters
         self._complaints = once_per(60, by=("store_id",))
         self._places = asyncio.Semaphore(limits.sending_max)
@@ -224,7 +231,7 @@ class SnapshotSender:
     async def _transfer(self, order: SendSnapshot, thread: Executor) -> None:
         stream, version = await self._dial(order.to_store)
         can_resume = version >= RESUMES_SINCE
-        transfer = _Transfer(order, thread, can_resume, self._limits.resend_bytes_max)
+        transfer = _Transfer(order, thread, can_resume, self._limits.resend_bytes_max, self._budget)
         try:
             await self._send_rest(transfer, stream, version)
         except Broken as error:
