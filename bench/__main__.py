@@ -35,7 +35,7 @@ FOLDERS = {
         "scaling_plot": "draw throughput against stores, from what spread and placement have saved",
         "store_costs": "the CPU time of a read, a write, a log entry and a sync, at a leader and a follower",
         "partners": "the CPU time of an idle store among 18 stores, against that among three",
-        "growth": "a cluster that grows, loses a store, gains one and is emptied; beside etcd",
+        "growth": "20 GiB in a store with 1 GiB of memory: a restart, more machines, and the replacement of one",
         "steady": "a large database under a constant load for half an hour: latency, lag, memory and disk",
     },
     "placement": {

@@ -1,259 +1,270 @@
-"""The life of a cluster with default settings: ``python -m bench growth [--sizes 0.05,0.5,5] [--kinds raw,txn,etcd]``.
+"""A database far larger than its stores' memory: ``python -m bench growth [--gib 20]``.
 
-Rows of 1 KiB, half compressible, under scattered keys are loaded up to each size in GiB, by the Python client. Then:
+load       rows of 8 KiB that compress to half go into one store with 1 GiB of memory
+restart    the store is killed, and started again until every tenant can be read
+replicate  two machines are added, and every region gets three replicas
+replace    a third is added, and the first is drained and switched off
+verify     every row is read and compared
 
-rates    at each size, once the servers rest: gets and puts, 256 at once and one by one, in turns with a second
-         cluster that stays at the first size; the gets once more with the files in the page cache, if they fit
-kill     puts while a store is killed, and while it returns; the time of its restart
-join     puts while a fourth store gets its share
-shrink   all rows are deleted, and regions and space watched; for transactions with gc-life-time = 10s
-
-A phase ends as soon as its condition holds, or after --patience. etcd is loaded and has its rates measured, until it
-refuses more. The disk needs about four times the largest size.
+All the while, another client gets and puts single rows. The run fails if a row is wrong or, except during the restart,
+if a call fails or a single one takes a second. If a step fails, the next ones still run. The servers' logs are kept.
 """
 
 from __future__ import annotations
 
 import argparse
-import asyncio
-import statistics
+import math
+import multiprocessing
+import shutil
+import signal
+import subprocess
+import sys
 import tempfile
+import threading
 import time
-from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from collections.abc import Callable, Iterable
+from concurrent.futures import ProcessPoolExecutor
+from contextlib import closing, suppress
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
+from queue import Empty
 
-import uvloop
-from bench.harness.demo import pause
-from bench.harness.etcd_client import EtcdByBytes
-from bench.harness.etcd_cluster import EtcdCluster, etcd_binary
-from bench.harness.flare_cluster import START_SECONDS_MAX, settings_of
-from bench.harness.servers import Servers
-from bench.scaling.growth_cluster import GrowingCluster
-from bench.scaling.growth_rows import FAILURES, ROW_BYTES, Rows, call_until
+from bench.harness.demo import await_true, pause
+from bench.harness.flare_cluster import START_SECONDS_MAX, FlareCluster
+from bench.harness.machine import describe_machine
+from bench.harness.reporting import percentile, print_markdown
+from bench.scaling import growth_rows as rows
 
-from flaredb import aio
+import flaredb
+from flaredb.model.limits import GIB
 
-KINDS = ("raw", "txn", "etcd")
-PHASES = ("rates", "kill", "join", "shrink")
-RESTING_CORES = 0.2
-ROUNDS = 3
-RATES = {
-    "get x256": ("get", 256, False),
-    "get x1": ("get", 1, False),
-    "cached get x256": ("get", 256, True),
-    "put x1": ("put", 1, False),
-    "put x256": ("put", 256, False),
-}
-"""The call, how many are in flight, and whether the servers' files are read into the page cache first."""
+STORE_SETTINGS = {"memory-usage-limit": "1GiB"}
+BULK_CLIENTS = 2
+BATCH_BYTES = rows.BATCH_ROWS * rows.ROW_BYTES
+DISK_FACTOR = 3.25
+"""Four compressed copies, the files of snapshots, and what PD wants to stay free."""
 
-Figures = dict[str, float]
+SHOWN_CALL_S = 0.5
+CALL_SECONDS_MAX = 1.0
+SAMPLE_S = 5.0
+PROGRESS_S = 60.0
 
 
 def say(text: str) -> None:
-    """Print at once: a run is long."""
+    """Print at once, because a run is long."""
     print(time.strftime("%T"), text, flush=True)
 
 
-class Life:
-    """The phases, for one kind of data."""
+@dataclass
+class Step:
+    """What was measured in one step. A call belongs to the step in which it ends."""
 
-    def __init__(self, options: argparse.Namespace, servers: Servers, rows: Rows, small: Life | None = None) -> None:
-        """``small``: a second cluster, which stays at the first size."""
-        self._options = options
-        self._servers = servers
-        self._rows = rows
-        self._small = small
-        self.figures: dict[float, Figures] = {}
-        """By size."""
-        self.of_small: dict[float, Figures] = {}
-        """The same, divided by those of the small cluster."""
+    name: str
+    seconds: float = 0.0
+    memory_mib: int = 0
+    disk_mib: int = 0
+    calls: list[rows.Call] = field(default_factory=list)
+    failures: list[str] = field(default_factory=list)
+    """Other than those of single calls."""
 
-    async def grow(self) -> None:
-        """Load and measure each size."""
-        first = self._options.sizes[0]
-        for gib in self._options.sizes:
-            self.figures[gib] = {"load": await self.load(gib)}
-            self.of_small[gib] = {"load": self.figures[gib]["load"] / self.figures[first]["load"]}
-            if "rates" in self._options.phases:
-                for name in RATES:
-                    await self._rate(gib, name, self._small if gib != first else None)
+    def has_passed(self) -> bool:
+        """Calls may fail or wait while the only store restarts."""
+        if self.name == "restart":
+            return not self.failures and not any(rows.WRONG in call.failure for call in self.calls)
+        return not self.failures and not any(call.failure or call.took_s >= CALL_SECONDS_MAX for call in self.calls)
 
-    async def _rate(self, gib: float, name: str, small: Life | None) -> None:
-        """Measure in rounds, in turns with the small cluster: a machine's speed drifts while the data is loaded."""
-        what, callers, is_cached = RATES[name]
-        wait = partial(pause, self._options.seconds / ROUNDS / (4 if callers == 1 else 1))
-        rates, ratios = [], []
-        for _ in range(ROUNDS):
-            base = await small._calls("the small cluster: ", what, callers, wait) if small else 0.0
-            if is_cached and not await asyncio.to_thread(self._servers.fill_page_cache):
-                return
-            rates.append(await self._calls("cached: " * is_cached, what, callers, wait))
-            ratios += [rates[-1] / base] if base else []
-            if what == "put":
-                await asyncio.to_thread(self._wait, "", self._rests)
-        self.figures[gib][name] = statistics.median(rates)
-        if ratios:
-            self.of_small[gib][name] = statistics.median(ratios)
-
-    async def kill(self, cluster: GrowingCluster) -> None:
-        """A store is killed and returns."""
-        store = cluster.children[0]
-        store.kill()
-        await self._calls("a store is killed: ", "put", 32, partial(pause, self._options.seconds))
-
-        def returns() -> None:
-            began = time.monotonic()
-            store.start()
-            store.wait_ready(START_SECONDS_MAX)
-            say(f"  it serves {time.monotonic() - began:.1f} s after its start")
-            pause(self._options.seconds)
-            self._wait("no replica lags", cluster.is_caught_up, began)
-
-        await self._calls("it returns: ", "put", 32, returns)
-
-    async def join(self, cluster: GrowingCluster) -> None:
-        """A fourth store joins."""
-
-        def joins() -> None:
-            began = time.monotonic()
-            cluster.add_store()
-            self._wait("stores are even", cluster.is_even, began)
-
-        await self._calls("a store joins: ", "put", 8, joins)
-        say(f"  {cluster}")
-
-    async def shrink(self, cluster: GrowingCluster) -> None:
-        """Everything is deleted."""
-        before_mib, began = sum(cluster.disk_mib()), time.monotonic()
-        if self._rows.kind == "txn":
-            cluster.pd.post("/config", {"gc-life-time": "10s"})
-        await self._rows.delete_all()
-        say(f"  all rows are deleted in {time.monotonic() - began:.1f} s")
-        began = time.monotonic()
-        conditions = {
-            "one region": lambda: len(cluster.pd.regions()) == 1,
-            "a tenth of the space": lambda: sum(cluster.disk_mib()) <= before_mib / 10,
+    def figures(self) -> dict[str, object]:
+        """Its row of the table."""
+        took_ms = [call.took_s * 1000 for call in self.calls] or [0.0]
+        return {
+            "step": self.name,
+            "took": f"{self.seconds:.1f} s",
+            "peak memory of a store": f"{self.memory_mib} MiB",
+            "peak disk of all": f"{self.disk_mib / 1024:.1f} GiB",
+            "failures": len(self.failures) + sum(bool(call.failure) for call in self.calls),
+            "single calls": len(self.calls),
+            "median": f"{percentile(took_ms, 50):.1f} ms",
+            "longest": f"{max(took_ms):.0f} ms",
         }
-        await asyncio.gather(*(asyncio.to_thread(self._wait, *each, began) for each in conditions.items()))
-        say(f"  {cluster}")
-
-    async def load(self, gib: float) -> float:
-        """Add rows up to this size. Returns MiB per second."""
-        rows, servers = self._rows, self._servers
-        count = int(gib * 2**30) // ROW_BYTES
-        size_bytes, written, began = (count - rows.count) * ROW_BYTES, servers.written_bytes(), time.monotonic()
-        errors = await rows.load(count)
-        mib_per_s = size_bytes / 2**20 / (time.monotonic() - began)
-        say(f"{rows.kind}, {gib:g} GiB: loaded at {mib_per_s:.1f} MiB/s{f', repeated {dict(errors)}' * bool(errors)}")
-        await asyncio.to_thread(self._wait, "at rest", self._rests)
-        say(f"  {(servers.written_bytes() - written) / size_bytes:.1f} bytes written per byte, until then; {servers}")
-        return mib_per_s
-
-    def _rests(self) -> bool:
-        used = self._servers.cpu_s()
-        pause(0.5)
-        return self._servers.cpu_s() - used < RESTING_CORES * 0.5
-
-    def _wait(self, what: str, holds: Callable[[], bool], began: float = 0.0) -> None:
-        began = began or time.monotonic()
-        while not (is_true := holds()) and time.monotonic() - began < self._options.patience:
-            pause(0.5)
-        if what:
-            say(f"  {what}: {'after' if is_true else 'NOT within'} {time.monotonic() - began:.0f} s")
-
-    async def _calls(self, label: str, what: str, callers: int, wait: Callable[[], object]) -> float:
-        used, read = self._servers.cpu_s(), self._servers.read_bytes()
-        calls = await call_until(self._rows, what, callers, wait)
-        count = max(len(calls.took), 1)
-        cpu_us, kib = (self._servers.cpu_s() - used) / count * 1e6, (self._servers.read_bytes() - read) / count / 1024
-        say(f"  {label}{what} x{callers}: {calls}; for each {cpu_us:.0f} us of servers' CPU, {kib:.1f} KiB from disk")
-        return calls.per_s
 
 
-@asynccontextmanager
-async def new_cluster(
-    options: argparse.Namespace, kind: str, directory: Path
-) -> AsyncIterator[tuple[GrowingCluster, Rows]]:
-    """An empty cluster that serves, and its client."""
-    tables = settings_of(options.set)
-    with GrowingCluster(directory, config={**tables.pop("", {}), **tables}, has_defaults=True) as cluster:
-        async with aio.connect(cluster.pd_address, idempotent=True) as db:
-            await db.get(b"ready", timeout=START_SECONDS_MAX)
-            yield cluster, Rows(kind, db)
+class Run:
+    """The steps, their clients, and the threads that observe them."""
 
+    def __init__(self, cluster: FlareCluster, gib: float, patience_s: float) -> None:
+        self.steps: list[Step] = []
+        self._cluster, self._patience_s = cluster, patience_s
+        self._batches = math.ceil(gib * GIB / BATCH_BYTES)
+        self._verified = 0
+        self._step = Step("start")
+        self._puts: list[rows.Call] = []
+        spawn = multiprocessing.get_context("spawn")
+        self._loaded, self._is_over, self._calls = spawn.RawValue("q"), spawn.RawValue("b"), spawn.Queue()
+        self._pool = ProcessPoolExecutor(BULK_CLIENTS, spawn)
+        shared = (cluster.url, self._loaded, self._is_over, self._calls)
+        self._caller = spawn.Process(target=rows.call_singly, args=shared, daemon=True)
+        self._caller.start()
+        self._closed = threading.Event()
+        self._collector, self._sampler = threading.Thread(target=self._collect), threading.Thread(target=self._observe)
+        self._collector.start()
+        self._sampler.start()
 
-async def run_flaredb(options: argparse.Namespace, kind: str, directory: Path) -> Life:
-    """All phases on a new cluster."""
-    async with new_cluster(options, kind, directory / "growing") as (cluster, rows):
-        async with new_cluster(options, kind, directory / "small") as small_parts:
-            small = Life(options, *small_parts)
-            await small.load(options.sizes[0])
-            life = Life(options, cluster, rows, small)
-            await life.grow()
-        for phase in (life.kill, life.join, life.shrink):
-            if phase.__name__ in options.phases:
-                await phase(cluster)
-    return life
+    def close(self) -> None:
+        """End the clients and the threads."""
+        self._closed.set()
+        self._stop_caller()
+        self._sampler.join()
+        self._calls.close()
+        self._pool.shutdown(cancel_futures=True)
 
-
-async def run_etcd(options: argparse.Namespace, directory: Path) -> Life | None:
-    """Growth alone, by the leader."""
-    binary = etcd_binary()
-    if binary is None:
-        say("etcd is not installed")
-        return None
-    with EtcdCluster(directory, binary) as cluster:
-        db = EtcdByBytes(cluster.leader_address)
-        life = Life(options, Servers(directory, cluster.members), Rows("etcd", db))
+    def measure(self, work: Callable[[], None]) -> None:
+        """Run a step, and print its figures even if it fails."""
+        step = self._step = Step(work.__name__)
+        self.steps.append(step)
+        began_s = time.monotonic()
         try:
-            await life.grow()
-        except FAILURES as error:
-            say(f"etcd goes no further: {' '.join(str(error).split())[:200]}")
+            work()
+        except (Exception, SystemExit) as error:
+            self._note([f"the step has ended early: {error!r}"])
         finally:
-            await db.close()
-    return life
+            step.seconds = time.monotonic() - began_s
+            self._sample()
+            say(", ".join(f"{name} {figure}" for name, figure in step.figures().items()))
 
+    # ------------------------------------------------ the steps
 
-def report(lives: dict[str, Life]) -> None:
-    """Each figure, and its ratios to that of the smallest size and to etcd's at the same size."""
-    of_etcd = lives["etcd"].figures if "etcd" in lives else {}
-    for kind, life in lives.items():
-        for at, (gib, figures) in enumerate(life.figures.items()):
-            print(f"{kind}, {gib:g} GiB: {', '.join(f'{what} {rate:,.1f}' for what, rate in figures.items())}")
-            base = of_etcd.get(gib, {}) if kind != "etcd" else {}
-            against = {
-                "of the smallest size": life.of_small[gib] if at else {},
-                "of etcd": {what: rate / base[what] for what, rate in figures.items() if base.get(what)},
-            }
-            for name, ratios in against.items():
-                if ratios:
-                    print(f"{kind}, {gib:g} GiB, {name}: {', '.join(f'{what} {ratios[what]:.2f}' for what in ratios)}")
+    def load(self) -> None:
+        """Results come in order, so all batches below the count are there."""
+        for failures in self._pool.map(partial(rows.load_batch, self._cluster.url), range(self._batches), chunksize=8):
+            self._loaded.value += 1
+            self._note(failures)
 
+    def restart(self) -> None:
+        """It lasts until the client of single rows is served again, too."""
+        child, calls = self._cluster.children[0], self._step.calls
+        child.kill()
+        child.start()
+        child.wait_ready(self._patience_s)
+        with flaredb.open(self._cluster.url) as db:
+            db.get_many(list(map(rows.single_key, range(rows.TENANTS))), timeout=self._patience_s)
+        served_at_s = time.time()
+        await_true(lambda: bool(calls) and calls[-1].began_at_s > served_at_s, START_SECONDS_MAX, "a single call")
 
-def _some_of(known: tuple[str, ...], text: str) -> list[str]:
-    words = [word for word in text.split(",") if word]
-    if not set(words) <= set(known):
-        raise argparse.ArgumentTypeError(f"there are {', '.join(known)}")
-    return words
+    def replicate(self) -> None:
+        """Two copies of all data."""
+        self._cluster.add_store()
+        self._cluster.add_store()
+        self._cluster.set(**{"max-replicas": 3})
+        await_true(self._is_replicated, self._patience_s, "three replicas of each region")
+
+    def replace(self) -> None:
+        """One copy of all data."""
+        self._cluster.add_store()
+        drain = [sys.executable, "-m", "flaredb", "ctl", "--pd", self._cluster.url, "machine", "drain", "host-1"]
+        drain += ["--timeout", str(self._patience_s)]
+        with (self._cluster.directory / "drain.log").open("w") as log:
+            subprocess.run(drain, stdin=subprocess.DEVNULL, stdout=log, stderr=log, check=True)
+        self._sample()
+        first = self._cluster.stores[0]
+        first.child.kill()
+        if any(first.store_id in region.store_ids for region in self._cluster.pd.regions()):
+            self._note(["the drained machine still has replicas"])
+
+    def verify(self) -> None:
+        """The loaded rows, and then those of the single puts."""
+        url, tenants = self._cluster.url, range(rows.TENANTS)
+        for failures in self._pool.map(partial(rows.verify_tenant, url, self._loaded.value), tenants):
+            self._verified += 1
+            self._note(failures)
+        self._stop_caller()
+        if self._caller.exitcode:
+            self._note([f"the client of single rows has ended with status {self._caller.exitcode}"])
+        for failures in self._pool.map(partial(rows.verify_puts, url, self._puts), tenants, chunksize=32):
+            self._note(failures)
+        say(f"compared {self._loaded.value * rows.BATCH_ROWS:,} loaded rows and {len(self._puts):,} single puts")
+
+    def _is_replicated(self) -> bool:
+        pause(0.5)
+        self._cluster.local.check_running()
+        with suppress(flaredb.FlareDBError):
+            return all([peer.role for peer in each.peers] == ["Voter"] * 3 for each in self._cluster.pd.regions())
+        return False
+
+    # ------------------------------------------------ observing
+
+    def _note(self, failures: Iterable[str]) -> None:
+        for failure in failures:
+            self._step.failures.append(failure)
+            say(f"  {failure}")
+
+    def _stop_caller(self) -> None:
+        self._is_over.value = True
+        self._collector.join()
+
+    def _collect(self) -> None:
+        while self._caller.is_alive() or not self._calls.empty():
+            with suppress(Empty):
+                call = self._calls.get(timeout=0.2)
+                self._step.calls.append(call)
+                if call.kind == "put":
+                    self._puts.append(call)
+                if call.failure or call.took_s > SHOWN_CALL_S:
+                    at = time.strftime("%T", time.localtime(call.began_at_s)) + f".{int(call.began_at_s % 1 * 1000):03}"
+                    say(f"  a {call.kind} at {at} took {call.took_s:.2f} s {call.failure}")
+
+    def _observe(self) -> None:
+        due_s = time.monotonic() + PROGRESS_S
+        while not self._closed.wait(SAMPLE_S):
+            self._sample()
+            if time.monotonic() >= due_s:
+                due_s += PROGRESS_S
+                with suppress(flaredb.FlareDBError):
+                    self._show_progress()
+
+    def _sample(self) -> None:
+        step = self._step
+        memory_mib, disk_mib = self._cluster.take_peak_memory_mib(), sum(self._cluster.disk_mib())
+        step.memory_mib, step.disk_mib = max(step.memory_mib, memory_mib), max(step.disk_mib, disk_mib)
+
+    def _show_progress(self) -> None:
+        cluster, regions = self._cluster, self._cluster.pd.regions()
+        voters = [peer.store_id for region in regions for peer in region.peers if peer.role == "Voter"]
+        say(
+            f"  {self._step.name}: {self._loaded.value * BATCH_BYTES / GIB:.1f} GiB loaded, "
+            f"{self._verified / rows.TENANTS:.0%} verified; regions {[region.size_mib for region in regions]} MiB, "
+            f"voters {[voters.count(store.store_id) for store in cluster.stores]}, disk {cluster.disk_mib()} MiB"
+        )
 
 
 def main(argv: list[str] | None = None) -> None:
-    """Run each kind on a cluster of its own, one after the other."""
+    """Errors: SystemExit if the disk is too small, or a step has not passed."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--sizes", default="0.05,0.5,5", type=lambda text: sorted(set(map(float, text.split(",")))))
-    parser.add_argument("--kinds", default=",".join(KINDS), type=partial(_some_of, KINDS))
-    parser.add_argument("--phases", default=",".join(PHASES), type=partial(_some_of, PHASES))
-    parser.add_argument("--seconds", type=float, default=6.0, help="of one measurement of a rate")
-    parser.add_argument("--patience", type=float, default=600.0, help="seconds that a phase waits for its condition")
-    parser.add_argument("--data-dir", default=None, help="a directory on the disk to measure")
-    parser.add_argument("--set", action="append", default=[], metavar="SECTION.KEY=VALUE", help="of the stores")
+    parser.add_argument("--gib", type=float, default=20.0, help="the size of all values, before compression")
+    parser.add_argument("--patience", type=float, default=3600.0, help="seconds that a step waits for the cluster")
+    parser.add_argument("--data-dir", default=tempfile.gettempdir(), help="a directory on the disk to measure")
     options = parser.parse_args(argv)
-    lives = {}
-    for kind in options.kinds:
-        with tempfile.TemporaryDirectory(prefix="flaredb-bench-", dir=options.data_dir) as name:
-            run = run_etcd(options, Path(name)) if kind == "etcd" else run_flaredb(options, kind, Path(name))
-            if (life := uvloop.run(run)) is not None:
-                lives[kind] = life
-    report(lives)
+    if not options.gib > 0 or not Path(options.data_dir).is_dir():
+        parser.error("--gib must be positive, and --data-dir must exist")
+    free_gib, needed_gib = shutil.disk_usage(options.data_dir).free / GIB, DISK_FACTOR * options.gib
+    if free_gib < needed_gib:
+        raise SystemExit(f"{options.data_dir} has {free_gib:.1f} GiB free, and this run needs {needed_gib:.1f}")
+    directory = Path(tempfile.mkdtemp(prefix="flaredb-growth-", dir=options.data_dir))
+    say(f"{options.gib:g} GiB, logs in {directory}, {describe_machine(directory)}")
+    on_term = signal.signal(signal.SIGTERM, signal.default_int_handler)  # or all data would stay
+    try:
+        with (
+            FlareCluster(directory, stores=1, hosts=4, has_defaults=True, config=STORE_SETTINGS) as cluster,
+            closing(Run(cluster, options.gib, options.patience)) as run,
+        ):
+            for work in (run.load, run.restart, run.replicate, run.replace, run.verify):
+                run.measure(work)
+            print_markdown(step.figures() for step in run.steps)
+            took = {step.name: "failed" if step.failures else f"{step.seconds:.1f} s" for step in run.steps}
+            say(f"time to restart: {took['restart']}; to replace a machine: {took['replace']}")
+    finally:
+        signal.signal(signal.SIGTERM, on_term)
+        for data in filter(Path.is_dir, directory.iterdir()):
+            shutil.rmtree(data)
+    if failed := [step.name for step in run.steps if not step.has_passed()]:
+        raise SystemExit(f"not passed: {', '.join(failed)}")

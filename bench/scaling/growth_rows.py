@@ -1,147 +1,123 @@
-"""The rows of ``bench growth``, and the clients that load, read and write them."""
+"""The rows of ``bench growth``, and its clients. Each of these runs in a process of its own."""
 
 from __future__ import annotations
 
-import asyncio
 import random
 import time
-from collections import Counter
-from collections.abc import Callable
-from dataclasses import dataclass, field
-from typing import Any
+from collections.abc import Callable, Sequence
+from functools import cache, partial
+from itertools import count
+from typing import Any, NamedTuple
 
-import grpc
-from bench.harness.reporting import percentile
+from bench.harness.demo import pause
 
-from flaredb.model.errors import FlareDBError
+import flaredb
 
-ROW_BYTES = 1024
-PREFIX = b"row/"
-LOADERS = 4
-BATCH_ROWS = {"raw": 2000, "txn": 1000, "etcd": 128}
-"""etcd takes at most 128 operations in one transaction."""
-
-BATCH_TRIES = 10
-FAILURES = (FlareDBError, grpc.RpcError)
+ROW_BYTES = 8192
+BATCH_ROWS = 100
+TENANTS = 64
+BULK_TIMEOUT_S = 60.0
+BULK_TRIES = 10
+CALL_PAUSE_S = 0.025
+WRONG = "wrong or missing rows"
 _NOISE = random.Random(1).randbytes(16 << 20)
-_ZEROS = bytes(500)
+
+_database = cache(flaredb.open)
 
 
-def key_of(number: int) -> bytes:
-    """Consecutive numbers are scattered over the range, as hashes and UUIDs are."""
-    return b"row/%020x" % (number * 0x9E3779B97F4A7C15F39D % 2**80)
+class Call(NamedTuple):
+    """A get or put of a single row."""
+
+    kind: str
+    number: int
+    began_at_s: float
+    took_s: float
+    failure: str
+
+
+def row_key(number: int) -> bytes:
+    """The tenants take turns to append a batch."""
+    return b"t%02d/row/%010d" % (number // BATCH_ROWS % TENANTS, number)
+
+
+def single_key(number: int) -> bytes:
+    """The key of a single put. These go to all tenants, and so to all regions."""
+    return b"t%02d/single/%010d" % (number * 27 % TENANTS, number)
 
 
 def value_of(number: int) -> bytes:
     """Half of it cannot be compressed."""
-    at = number * 7919 % (len(_NOISE) - 500)
-    return _NOISE[at : at + 500] + _ZEROS
+    half = ROW_BYTES // 2
+    at = number * 40_009 % (len(_NOISE) - half)
+    return _NOISE[at : at + half] + number.to_bytes(8) * (half // 8)
 
 
-class Rows:
-    """Operations on rows by their number. ``kind``: raw, txn (each is a transaction) or etcd."""
+def load_batch(url: str, batch: int) -> list[str]:
+    """Returns the failures."""
+    rows = {row_key(number): value_of(number) for number in _numbers(batch)}
+    return _with_retries(lambda: _database(url).put_many(rows, timeout=BULK_TIMEOUT_S))
 
-    def __init__(self, kind: str, db: Any) -> None:
-        self.kind = kind
-        self.db = db
-        self.count = 0
-        """Rows that are loaded."""
 
-    async def get(self, number: int) -> None:
-        """Errors: SystemExit for a wrong value."""
-        if self.kind == "txn":
-            found = await self.db.snapshot().get(key_of(number))
+def verify_tenant(url: str, batches: int, tenant: int) -> list[str]:
+    """Compare all that was loaded for a tenant. Returns the failures."""
+    expected = {row_key(number): number for batch in range(tenant, batches, TENANTS) for number in _numbers(batch)}
+    return _with_retries(partial(_compare, url, b"t%02d/row/" % tenant, expected, set()))
+
+
+def verify_puts(url: str, puts: Sequence[Call], tenant: int) -> list[str]:
+    """The same for its single puts. One that has failed may be missing."""
+    prefix = b"t%02d/single/" % tenant
+    expected = {key: put.number for put in puts if (key := single_key(put.number)).startswith(prefix)}
+    optional = {single_key(put.number) for put in puts if put.failure}
+    return _with_retries(partial(_compare, url, prefix, expected, optional))
+
+
+def call_singly(url: str, loaded_batches: Any, is_over: Any, calls: Any) -> None:
+    """Get a loaded row and put a new one in turns, with the default timeout. Each Call goes to the queue ``calls``."""
+
+    def call(kind: str, number: int) -> None:
+        began_at_s, began_s, failure = time.time(), time.monotonic(), ""
+        try:
+            if kind == "put":
+                db.put(single_key(number), value_of(number))
+            elif db.get(row_key(number)) != value_of(number):
+                failure = f"{WRONG}: {row_key(number)!r}"
+        except flaredb.FlareDBError as error:
+            failure = repr(error)
+        calls.put(Call(kind, number, began_at_s, time.monotonic() - began_s, failure))
+        pause(CALL_PAUSE_S)
+
+    with flaredb.open(url) as db:
+        for number in count():
+            call("put", number)
+            if loaded_batches.value:
+                call("get", random.randrange(loaded_batches.value * BATCH_ROWS))
+            if is_over.value:
+                return
+
+
+def _numbers(batch: int) -> range:
+    return range(batch * BATCH_ROWS, (batch + 1) * BATCH_ROWS)
+
+
+def _compare(url: str, prefix: bytes, expected: dict[bytes, int], optional: set[bytes]) -> str | None:
+    left = dict(expected)
+    rows = _database(url).scan(prefix=prefix, timeout=BULK_TIMEOUT_S)
+    wrong = [key for key, value in rows if key not in left or value != value_of(left.pop(key))]
+    wrong += left.keys() - optional
+    return f"{WRONG}: {len(wrong)}, such as {wrong[0]!r}" if wrong else None
+
+
+def _with_retries(work: Callable[[], str | None]) -> list[str]:
+    """The errors of all tries, and what the last one has found wrong. Errors: FlareDBError after BULK_TRIES."""
+    failures: list[str] = []
+    while True:
+        try:
+            wrong = work()
+        except flaredb.FlareDBError as error:
+            failures.append(repr(error))
+            if len(failures) == BULK_TRIES:
+                raise
+            pause(1)
         else:
-            found = await self.db.get(key_of(number))
-        if found != value_of(number):
-            raise SystemExit(f"row {number} has a wrong value")
-
-    async def put(self, number: int) -> None:
-        """Write the row again."""
-        if self.kind == "txn":
-            await self.db.run_transaction(lambda txn: txn.put(key_of(number), value_of(number)))
-        else:
-            await self.db.put(key_of(number), value_of(number))
-
-    async def load(self, count: int) -> Counter[str]:
-        """Add rows until there are ``count``. Returns the errors after which a batch was sent again."""
-        errors = await self._in_batches(self._put_batch, self.count, count)
-        self.count = count
-        return errors
-
-    async def delete_all(self) -> None:
-        """Raw rows go as a range, transactional ones key by key."""
-        if self.kind == "raw":
-            await self.db.delete_range(prefix=PREFIX, timeout=300)
-        else:
-            await self._in_batches(self._delete_batch, 0, self.count)
-        self.count = 0
-
-    async def _put_batch(self, numbers: range) -> None:
-        rows = {key_of(number): value_of(number) for number in numbers}
-        if self.kind == "txn":
-            await self.db.run_transaction(lambda txn: txn.put_many(rows), timeout=30)
-        elif self.kind == "raw":
-            await self.db.put_many(rows, timeout=30)
-        else:
-            await self.db.put_many(rows)
-
-    async def _delete_batch(self, numbers: range) -> None:
-        await self.db.run_transaction(lambda txn: txn.delete_many(map(key_of, numbers)), timeout=30)
-
-    async def _in_batches(self, send: Callable[[range], Any], first: int, last: int) -> Counter[str]:
-        size = BATCH_ROWS[self.kind]
-        starts, errors = iter(range(first, last, size)), Counter[str]()
-
-        async def work() -> None:
-            for start in starts:
-                for tries_left in reversed(range(BATCH_TRIES)):
-                    try:
-                        await send(range(start, min(start + size, last)))
-                        break
-                    except FAILURES as error:
-                        if not tries_left:
-                            raise
-                        errors[type(error).__name__] += 1
-
-        await asyncio.gather(*(work() for _ in range(LOADERS)))
-        return errors
-
-
-@dataclass(slots=True)
-class Calls:
-    """How long calls took."""
-
-    seconds: float = 0.0
-    took: list[float] = field(default_factory=list)
-    errors: Counter[str] = field(default_factory=Counter)
-
-    @property
-    def per_s(self) -> float:
-        """Calls that succeeded."""
-        return len(self.took) / self.seconds
-
-    def __str__(self) -> str:
-        p50, p99, longest = (percentile(self.took or [0.0], at) * 1000 for at in (50, 99, 100))
-        failed = f", failed {dict(self.errors)}" if self.errors else ""
-        return f"{self.per_s:,.0f}/s, p50 {p50:.1f} p99 {p99:.0f} max {longest:.0f} ms{failed}"
-
-
-async def call_until(rows: Rows, what: str, callers: int, wait: Callable[[], object]) -> Calls:
-    """Get or put random rows until ``wait``, which runs in a thread, returns."""
-    calls, operation, began = Calls(), getattr(rows, what), time.monotonic()
-    waiting = asyncio.ensure_future(asyncio.to_thread(wait))
-
-    async def work() -> None:
-        while not waiting.done():
-            sent = time.monotonic()
-            try:
-                await operation(random.randrange(rows.count))
-            except FAILURES as error:
-                calls.errors[f"{type(error).__name__}: {str(error)[:120]}"] += 1
-            else:
-                calls.took.append(time.monotonic() - sent)
-
-    await asyncio.gather(waiting, *(work() for _ in range(callers)))
-    calls.seconds = time.monotonic() - began
-    return calls
+            return [*failures, wrong] if wrong else failures

@@ -1,23 +1,36 @@
-"""The life cycle of a cluster, run tiny so that it cannot rot; no figure is judged."""
+"""``bench growth``, run tiny so that it cannot rot; no figure is judged."""
 
 from __future__ import annotations
 
+import math
+from unittest.mock import Mock
+
 import pytest
-from bench.scaling import growth
-
-pytestmark = [pytest.mark.process, pytest.mark.nightly]
-TINY = ["--sizes", "0.001,0.002", "--seconds", "0.2", "--patience", "0.5"]
+from bench.scaling import growth, growth_rows
 
 
-def test_every_phase_reports(capsys: pytest.CaptureFixture[str]) -> None:
-    growth.main([*TINY, "--kinds", "raw"])
-    out = capsys.readouterr().out
-    for words in ("bytes written per byte", "after its start", "a store joins", "of the space", "of the smallest size"):
-        assert words in out, out
+@pytest.mark.process
+@pytest.mark.nightly
+def test_every_step_passes_and_only_logs_remain(capsys, monkeypatch, tmp_path):
+    monkeypatch.setattr(growth, "CALL_SECONDS_MAX", math.inf)
+    monkeypatch.setattr(growth, "PROGRESS_S", 0)
+    growth.main(["--gib", "0.005", "--data-dir", str(tmp_path)])
+    assert "compared 700 loaded rows" in capsys.readouterr().out
+    assert len(list(tmp_path.glob("*/store-?.log"))) == 4
+    assert not list(tmp_path.glob("*/*/*"))
 
 
-def test_transactions_stand_beside_etcd(capsys: pytest.CaptureFixture[str]) -> None:
-    growth.main([*TINY, "--kinds", "txn,etcd", "--phases", "rates,shrink"])
-    out = capsys.readouterr().out
-    assert "all rows are deleted" in out
-    assert "txn, 0.002 GiB, of etcd: load" in out or "etcd is not installed" in out
+def test_a_disk_that_is_too_small_is_refused(tmp_path):
+    with pytest.raises(SystemExit, match="this run needs"):
+        growth.main(["--gib", "1e9", "--data-dir", str(tmp_path)])
+
+
+@pytest.mark.parametrize(
+    ("found", "is_right"),
+    [({0: 0, 64: 64}, True), ({0: 0}, True), ({64: 64}, False), ({0: 1}, False), ({0: 0, 128: 128}, False)],
+)
+def test_only_a_failed_put_may_be_missing(monkeypatch, found, is_right):
+    pairs = [(growth_rows.single_key(key), growth_rows.value_of(value)) for key, value in found.items()]
+    monkeypatch.setattr(growth_rows, "_database", lambda _: Mock(scan=Mock(return_value=pairs)))
+    puts = [growth_rows.Call("put", 0, 0, 0, ""), growth_rows.Call("put", 64, 0, 0, "timeout")]
+    assert (not growth_rows.verify_puts("", puts, 0)) == is_right
