@@ -152,10 +152,10 @@ class Run:
         await_true(lambda: bool(calls) and calls[-1].began_at_s > served_at_s, START_SECONDS_MAX, "a single call")
 
     def replicate(self) -> None:
-        """Two copies of all data."""
-        self._cluster.add_store()
-        self._cluster.add_store()
+        """Two copies of all data. The setting comes first, or PD would move the only replicas for balance."""
         self._cluster.set(**{"max-replicas": 3})
+        self._cluster.add_store()
+        self._cluster.add_store()
         await_true(self._is_replicated, self._patience_s, "three replicas of each region")
 
     def replace(self) -> None:
