@@ -3,15 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 
-from flaredb.status.facts import WrongClock
+from flaredb.status.facts import ClusterFacts, WrongClock
+from flaredb.status.machines import findings
 from flaredb.status.words import NAMED_MAX, ago, count
 
 SET_CLOCK = "set the clock of that machine, and keep it synchronised with NTP (timedatectl set-ntp true, or chrony)"
 
 
-def clock_troubles(clocks: Sequence[WrongClock]) -> list[str]:
+def clock_troubles(facts: ClusterFacts) -> list[str]:
     """Parts of a sentence, such as "the clock of store 2 is 3 h ahead"."""
+    wrong = {clock.process: clock for clock in facts.wrong_clocks}
+    of_stores = {store: clock for store in facts.stores if (clock := wrong.pop(f"store {store.id}", None))}
+    clocks = [replace(of_stores[stores[0]], process=who) for who, stores in findings(facts, of_stores)]
+    clocks += wrong.values()
     more = len(clocks) - NAMED_MAX
     return [*map(_trouble, clocks[:NAMED_MAX]), *([f"the same goes for {count(more, 'more clock')}"] * (more > 0))]
 

@@ -66,6 +66,9 @@ class StoreFacts:
     space: str = ""
     """What PD does about its disk: model.cluster.SpaceState."""
 
+    disk_id: str = ""
+    """Equal for stores on the same file system; "" if PD does not say."""
+
 
 @dataclass(frozen=True, slots=True)
 class RegionFacts:

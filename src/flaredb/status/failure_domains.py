@@ -132,13 +132,14 @@ def survival(facts: ClusterFacts, gone: Collection[int], kind: str) -> Survival:
         is_unsure = any("" in group[0] for group in groups if _needed(*group, domains))
         verb = "may need" if is_unsure else "needs" if len(ids) in (1, len(facts.regions)) else "need"
         conjunction = "and" if all(each == ids for each in regions.values()) else "or"
-        parts.append(f"{who} {verb} {_named(kind, regions, conjunction)}")
+        parts.append(f"{who} {verb} {named_domains(kind, regions, conjunction)}")
     if of_pd:
-        parts.append(f"PD {'may need' if '' in sound_pd else 'needs'} {_named(kind, of_pd, 'and')}")
+        parts.append(f"PD {'may need' if '' in sound_pd else 'needs'} {named_domains(kind, of_pd, 'and')}")
     return Survival(0, needed, f"Survives no {kind} failure: {', and '.join(parts)}.")
 
 
-def _named(kind: str, domains: Iterable[str], conjunction: str) -> str:
+def named_domains(kind: str, domains: Iterable[str], conjunction: str) -> str:
+    """As in "zone a", "zone a or b" or "hosts a, b and 5 others"."""
     names = sorted(domains)
     if len(names) > NAMED_MAX:
         names[NAMED_MAX - 1 :] = [f"{len(names) - NAMED_MAX + 1} others"]

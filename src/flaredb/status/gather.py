@@ -198,6 +198,7 @@ def store_of(store: Store, reach: Mapping[int, Reach], now_s: float) -> StoreFac
         unheard_stores=store.unheard_stores,
         is_full=store.is_full,
         space=store.space,
+        disk_id=store.disk_id,
         host=label_value(store.labels.items(), HOST_LABEL),
         zone=label_value(store.labels.items(), ZONE_LABEL),
     )

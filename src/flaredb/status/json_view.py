@@ -10,8 +10,10 @@ from typing import Any
 from flaredb.status.contention import contention_json
 from flaredb.status.facts import ClusterFacts, PdMemberFacts, StoreFacts
 from flaredb.status.failure_domains import Survival
+from flaredb.status.machines import machine_of
 from flaredb.status.poller import View
 from flaredb.status.series import Rates
+from flaredb.status.store_rows import Row, machine_rows
 from flaredb.status.verdict import Verdict, store_state
 from flaredb.status.zones import drain_warnings
 
@@ -53,6 +55,7 @@ def json_view(facts: ClusterFacts | None, verdict: Verdict) -> dict[str, Any]:
         "wrong_clocks": [] if facts is None else [asdict(clock) for clock in facts.wrong_clocks],
         "timestamps_ahead_seconds": 0 if facts is None else facts.timestamps_ahead_s,
         "damage": [] if facts is None else [each._asdict() for each in facts.damage],
+        "machines": [] if facts is None else [_machine(row) for row in machine_rows(facts, verdict, {})],
     }
 
 
@@ -62,6 +65,10 @@ def json_of_view(view: View) -> dict[str, Any]:
     for store in found["stores"]:
         known = view.rates.get(store["id"])
         store["rates"] = None if known is None else rates_json(known)
+    found["machines"] = [
+        {**_machine(row), "rates": rates_json(row.rates) if row.rates else None}
+        for row in (machine_rows(view.facts, view.verdict, view.rates) if view.facts else ())
+    ]
     found["clients"] = [asdict(load) for load in view.clients]
     found["contention"] = [contention_json(each) for each in view.contention]
     found["at"] = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(view.at_s))
@@ -95,6 +102,24 @@ def _store(store: StoreFacts, verdict: Verdict, warnings: Mapping[int, str]) -> 
         "zone": store.zone,
         "drain_warning": warnings.get(store.id, ""),
         "space": store.space,
+        "machine": machine_of(store),
+    }
+
+
+def _machine(row: Row) -> dict[str, Any]:
+    total = row.facts
+    return {
+        "name": total.address,
+        "condition": row.state,
+        "store_ids": [store.facts.id for store in row.stores],
+        "outlier_ids": [store.facts.id for store in row.stores if store.urgency],
+        "leaders": total.leaders,
+        "regions": total.regions,
+        "lagging": total.pending,
+        "size_mib": total.size_mib,
+        "available_bytes": total.available_bytes,
+        "capacity_bytes": total.capacity_bytes,
+        "space": total.space,
     }
 
 

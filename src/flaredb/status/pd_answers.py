@@ -66,6 +66,7 @@ class Store(NamedTuple):
     repeated_exits: int
     is_full: bool
     space: str
+    disk_id: str
     raw: Json
 
     @property
@@ -118,6 +119,7 @@ def decode_store(raw: Json) -> Store:
         unheard_stores=frozenset(status.get("unheard_stores") or ()),
         is_full=bool(status.get("is_full")),
         space=status.get("space", ""),
+        disk_id=status.get("disk_id", ""),
         raw=raw,
     )
 

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from flaredb.model.cluster import SpaceState
-from flaredb.status.facts import PdMemberFacts, StoreFacts
+from flaredb.status.facts import ClusterFacts, PdMemberFacts, StoreFacts
+from flaredb.status.machines import by_disk, named_stores
 from flaredb.status.words import listed
 
 LOW_SPACE = 0.10
@@ -14,21 +15,28 @@ LOW_SPACE = 0.10
 MAKE_ROOM_FOR_PD = "make room there, because a member stops working once its reserved space is used up"
 
 
-def space_note(store: StoreFacts, can_drain: bool) -> str:
-    """The warning about a store's disk; "" if there is none, or if it is full and so counts as a stall."""
-    if not store.capacity_bytes or (store.is_full and store.regions):
-        return ""
-    left = store.available_bytes / store.capacity_bytes
-    has = f"The disk of store {store.id} has {100 * left:.0f} % left"
-    add = f"add a store in zone {store.zone}" if store.zone else "add a store"
+_WORST_FIRST = (SpaceState.BLOCKED, SpaceState.MOVING, SpaceState.LOW)
+
+
+def space_notes(facts: ClusterFacts, can_drain: bool) -> Iterator[str]:
+    """A warning for each disk that fills. A full one counts as a stall instead."""
+    for disk in by_disk(at for at in facts.stores if at.capacity_bytes and not (at.is_full and at.regions)):
+        if short := [at for at in disk if at.space or at.available_bytes < LOW_SPACE * at.capacity_bytes]:
+            worst = next((store for state in _WORST_FIRST for store in short if store.space == state), short[0])
+            yield _space_note(worst, named_stores(facts, (store.id for store in short)), len(disk) > 1, can_drain)
+
+
+def _space_note(store: StoreFacts, who: str, is_shared: bool, can_drain: bool) -> str:
+    has = f"The disk of {who} has {100 * store.available_bytes / store.capacity_bytes:.0f} % left"
+    more = "add a machine" if is_shared else "add a store"
+    add = f"{more} in zone {store.zone}" if store.zone else more
     if store.space == SpaceState.MOVING:
         return f"{has}, so PD moves replicas to other stores: check whether something else fills it."
     if store.space == SpaceState.BLOCKED:
         return f"{has}, and PD cannot move its replicas elsewhere: make room there, delete data, or {add}."
     if store.space == SpaceState.LOW:
         return f"{has}, so it gets no more replicas: make room there, or {add}."
-    other_way = "drain the store" if can_drain else "add a store"
-    return f"{has}: make room there, or {other_way}." if left < LOW_SPACE else ""
+    return f"{has}: make room there, or {'drain the store' if can_drain and not is_shared else more}."
 
 
 def full_members(members: Iterable[PdMemberFacts]) -> str:

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from flaredb.status.damage import still_damaged
 from flaredb.status.facts import ClusterFacts, Reach, RegionFacts, StoreFacts
+from flaredb.status.machines import by_disk, findings, named_stores
 from flaredb.status.words import ago, named, some_regions
 
 CHECK_SILENT = "check whether the process is frozen, its disk hangs, or its machine is cut off"
@@ -76,7 +77,7 @@ def stall_notes(facts: ClusterFacts, gone: Collection[int]) -> Iterator[str]:
     for what, advice in stalls(facts, gone):
         yield f"{what[0].upper()}{what[1:]}: {advice}."
     if silent := unheard_stores(facts.stores) - {store.id for store in facts.stores if store.reach == Reach.GONE}:
-        yield f"Other stores hear nothing from {named('store', silent)}: {CHECK_SILENT}."
+        yield f"Other stores hear nothing from {named_stores(facts, silent)}: {CHECK_SILENT}."
     yield from _idle_learners(facts)
 
 
@@ -104,11 +105,16 @@ def last_resort(lost: Collection[int]) -> str:
     )
 
 
+def _disks(facts: ClusterFacts, ids: Collection[int]) -> int:
+    return len(by_disk(store for store in facts.stores if store.id in ids))
+
+
 def _full_disks(facts: ClusterFacts, gone: Collection[int]) -> Iterator[Stall]:
     full = [store.id for store in facts.stores if store.is_full and store.regions and store.id not in gone]
     if not full:
         return
-    what = f"the disk of store {full[0]} is full" if len(full) == 1 else f"the disks of {named('store', full)} are full"
+    who = named_stores(facts, full)
+    what = f"the disk of {who} is full" if _disks(facts, full) == 1 else f"the disks of {who} are full"
     away = {*gone, *full}
     refusing = [region.id for region in facts.regions if not _has_majority_without(region, away)]
     if refusing:
@@ -122,7 +128,7 @@ def _slow_disks(facts: ClusterFacts, gone: Collection[int]) -> Iterator[Stall]:
     if slow:
         can_leave = len(slow) == 1 and facts.replicas_wanted > 2 and not gone
         replace_it = f"; if the disk is failing, add a store and run flaredb ctl store delete {slow[0]}"
-        yield Stall(_is_slow(named("store", slow), len(slow)), check + (replace_it if can_leave else ""))
+        yield Stall(_is_slow(named_stores(facts, slow), _disks(facts, slow)), check + (replace_it if can_leave else ""))
     if names := sorted(member.name for member in facts.pd_members if member.is_slow):
         who = f"PD's {'member' if len(names) == 1 else 'members'} {', '.join(names)}"
         yield Stall(_is_slow(who, len(names)), f"{check}; its log says if its links are slow instead")
@@ -131,19 +137,19 @@ def _slow_disks(facts: ClusterFacts, gone: Collection[int]) -> Iterator[Stall]:
 def _slow_links(facts: ClusterFacts, gone: Collection[int]) -> Iterator[Stall]:
     if slow := [store.id for store in facts.stores if store.has_slow_links and store.id not in gone]:
         yield Stall(
-            f"the links from {named('store', slow)} to other stores are slow",
+            f"the links from {named_stores(facts, slow)} to other stores are slow",
             "check the rate, the packet loss and the MTU of the network there",
         )
 
 
 def _exits(facts: ClusterFacts) -> Iterator[Stall]:
     """Also between two processes, but not once the store has stayed away."""
-    for store in facts.stores:
-        if store.repeated_exits and store.state != "Down":
-            yield Stall(
-                f"store {store.id} keeps exiting ({store.repeated_exits} times in a row)",
-                "its log says why; if it does not, check whether the process is killed for lack of memory",
-            )
+    for who, stores in findings(facts, (at for at in facts.stores if at.repeated_exits and at.state != "Down")):
+        keeps, its = ("keeps", "its") if len(stores) == 1 else ("keep", "their")
+        yield Stall(
+            f"{who} {keeps} exiting ({max(store.repeated_exits for store in stores)} times in a row)",
+            f"{its} log says why; if it does not, check whether the process is killed for lack of memory",
+        )
 
 
 def _is_slow(who: str, disks: int) -> str:
@@ -155,27 +161,30 @@ def _stuck_replicas(facts: ClusterFacts, gone: Collection[int]) -> Iterator[Stal
     # Where too many stores are gone, the verdict says so already.
     if unexplained := [region for region in blocked if _has_majority_without(region, gone)]:
         waiting = _stuck_stores(facts, gone)
-        where = named("store", {store_id for region in unexplained for store_id in waiting[region.id]})
+        where = named_stores(facts, {store_id for region in unexplained for store_id in waiting[region.id]})
         yield Stall(
             f"{some_regions([region.id for region in unexplained])} cannot commit on {where}",
             f"check the disks and the peer connections of {named('store', unexplained[0].voters)}",
         )
     regions, blocked_ids = {region.id: region for region in facts.regions}, {region.id for region in blocked}
+    cut_off: dict[StoreFacts, set[int]] = {}
+    stranded: dict[StoreFacts, set[int]] = {}
     for store in facts.stores:
-        stuck = store.stuck_regions - blocked_ids if store.id not in gone else frozenset()
-        members = {each for each in stuck if each in regions and _is_member(store.id, regions[each])}
-        if members:
-            yield Stall(
-                f"store {store.id} cannot reach the leader of {some_regions(members)}",
-                "check that it and the other stores reach each other's peer addresses",
-            )
-        if stuck - members:
-            yield Stall(
-                f"store {store.id} has a stranded (removed but not yet deleted) replica of "
-                f"{some_regions(stuck - members)}",
-                "another store must confirm its removal, so check that all run and reach each other's peer addresses; "
-                f"if it stays, replace the store: flaredb ctl store delete {store.id}",
-            )
+        for each in store.stuck_regions - blocked_ids if store.id not in gone else ():
+            is_member = each in regions and _is_member(store.id, regions[each])
+            (cut_off if is_member else stranded).setdefault(store, set()).add(each)
+    for who, stores in findings(facts, cut_off):
+        yield Stall(
+            f"{who} cannot reach the leader of {some_regions({each for at in stores for each in cut_off[at]})}",
+            f"check that {'it' if len(stores) == 1 else 'they'} and the other stores reach each other's peer addresses",
+        )
+    for who, stores in findings(facts, stranded):
+        yield Stall(
+            f"{who} {'has' if len(stores) == 1 else 'have'} a stranded (removed but not yet deleted) replica of "
+            f"{some_regions({each for at in stores for each in stranded[at]})}",
+            "another store must confirm its removal, so check that all run and reach each other's peer addresses; "
+            f"if it stays, replace the store: flaredb ctl store delete {stores[0].id}",
+        )
 
 
 def _stalled_moves(facts: ClusterFacts) -> Iterator[Stall]:

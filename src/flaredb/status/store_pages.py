@@ -16,7 +16,8 @@ from flaredb.security.tls import NO_TLS, Tls
 TIMEOUT_S = 2.5
 """Generous, because a store loads its HTTP library at the first request."""
 
-AT_ONCE_MAX = 16
+AT_ONCE_MAX = 128
+"""More than a machine has stores, so that one that is switched off does not occupy all threads."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 from enum import IntEnum
@@ -24,9 +25,10 @@ from flaredb.status.facts import ClusterFacts, Reach, RegionFacts, StoreFacts
 from flaredb.status.failure_domains import Survival, survival
 from flaredb.status.first_release import FULL_STOP, first_release_trouble
 from flaredb.status.holds import hold_notes, is_named, late_work
+from flaredb.status.machines import by_machine, findings, machine_of, named_stores
 from flaredb.status.pd_members import RESTORE_MAJORITY, missing, pd_sentence, restart_pd
 from flaredb.status.policies import policy_notes, policy_troubles
-from flaredb.status.space import MAKE_ROOM_FOR_PD, full_members, held_versions_note, space_note
+from flaredb.status.space import MAKE_ROOM_FOR_PD, full_members, held_versions_note, space_notes
 from flaredb.status.stalls import (
     CHECK_SILENT,
     blocked_regions,
@@ -114,6 +116,11 @@ def judge(facts: ClusterFacts) -> Verdict:
         level, sentence = Level.DEGRADED, f"Degraded: {first_release_trouble(facts)}."
     weakened = with_weak_replicas(facts, gone)
     survives, why = survived(weakened, gone)
+    if level == Level.HEALTHY and survives < (facts.replicas_wanted - 1) // 2:
+        # Enough replicas are sound, but a surplus or outgoing voter that is not raises the majority.
+        weak = _some([region for region in weakened.regions if spare(region, gone) == survives])
+        level = Level.DEGRADED
+        sentence = f"Degraded: a change of the replicas of {weak} is not complete; every region is available."
     return Verdict(
         level,
         sentence,
@@ -141,7 +148,7 @@ def advice(facts: ClusterFacts, verdict: Verdict) -> str:
             return "find out which PD those processes belong to, and keep their data directories"
         return "start the stores that are missing, with this PD in their --pd-endpoints"
     if verdict.counts.without_majority and verdict.gone:
-        return f"{restart_advice(verdict.gone)}; {last_resort(verdict.gone)}"
+        return f"{restart_advice(verdict.gone, facts)}; {last_resort(verdict.gone)}"
     if stalled := stalls(facts, verdict.gone):
         return stalled[0].advice
     if damaged := [each for each in facts.damage if not each.healed_ms]:
@@ -153,7 +160,7 @@ def advice(facts: ClusterFacts, verdict: Verdict) -> str:
     awaited = [store for store in facts.stores if store.id in verdict.gone and store.state in ("Up", "Disconnected")]
     start = _cure_for_lack(facts, verdict.gone)
     if awaited and not start:
-        start = f"start {named('store', (store.id for store in awaited))} again"
+        start = f"start {named_stores(facts, (store.id for store in awaited))} again"
     if any(store.reach != Reach.GONE for store in awaited):
         return f"{CHECK_SILENT}; {start}"
     late = " ".join(hold_notes([hold for hold in facts.holds if hold.is_late]))
@@ -301,7 +308,7 @@ def _level(facts: ClusterFacts, counts: RegionCounts, gone: frozenset[int]) -> t
     if absent := missing(facts.pd_members):
         troubles.append(f"{count(len(absent), 'member')} of PD {'does' if len(absent) == 1 else 'do'} not answer")
     troubles += damage_troubles(facts.damage)
-    troubles += clock_troubles(facts.wrong_clocks)
+    troubles += clock_troubles(facts)
     troubles += late_work(facts.holds)
     troubles += backup_troubles(facts.backups, _is_log_held(facts))
     troubles += restore_troubles(facts.backups)
@@ -331,7 +338,7 @@ def _missing_stores(facts: ClusterFacts, gone: Collection[int]) -> str:
         return ""
     if len(missing) > 1:
         verb = "are down" if all(store.state == "Down" for store in missing) else "do not answer"
-        return f"{named('store', (store.id for store in missing))} {verb}"
+        return f"{named_stores(facts, (store.id for store in missing))} {verb}"
     store = missing[0]
     if store.state == "Up" or not store.was_heard:
         return f"store {store.id} does not answer"
@@ -389,18 +396,19 @@ def _moving(facts: ClusterFacts, gone: frozenset[int], remaining_s: float | None
     parts = []
     lack = _lack_of_stores(facts, gone)
     dead = [region for region in facts.regions if spare(region, gone) < 0]
-    for store in facts.stores:
-        held = _held(facts, store)
-        if store.state == "Offline" and not held:
-            parts.append(f"store {store.id} is drained, and about to be removed (Tombstone)")
-        elif store.state == "Offline":
+    for who, stores in findings(facts, (store for store in facts.stores if store.state == "Offline")):
+        is_are, it = ("is", "it") if len(stores) == 1 else ("are", "them")
+        if held := _held(facts, stores):
             stuck = f", which have nowhere to go: {lack}" if lack else ""
-            parts.append(f"store {store.id} is being drained, {count(held, 'region')} left on it{stuck}")
-        elif store.state == "Down" and held:
+            parts.append(f"{who} {is_are} being drained, {count(held, 'region')} left on {it}{stuck}")
+        else:
+            parts.append(f"{who} {is_are} drained, and about to be removed (Tombstone)")
+    for who, stores in findings(facts, (store for store in facts.stores if store.state == "Down")):
+        if held := _held(facts, stores):
             if dead:
                 lack = "their regions have no majority" if len(dead) == len(facts.regions) else "some have no majority"
             can = f"cannot be re-created: {lack}" if lack else "are re-created elsewhere"
-            parts.append(f"the {count(held, 'replica')} of store {store.id} {can}")
+            parts.append(f"the {count(held, 'replica')} of {who} {can}")
     moving = len({move.region_id for move in facts.moves})
     if moving:
         parts.append(f"{count(moving, 'region')} {'is' if moving == 1 else 'are'} being changed")
@@ -411,9 +419,8 @@ def _moving(facts: ClusterFacts, gone: frozenset[int], remaining_s: float | None
         parts.append("no region is being changed" + (": halt-scheduling is on" if facts.halted else ""))
     waiting = [store for store in facts.stores if store.id in gone and store.state in ("Up", "Disconnected")]
     if dead and gone:
-        parts.append(
-            f"{count(len(dead), 'region')} without a majority cannot be repaired by moves: {restart_advice(gone)}"
-        )
+        restart = restart_advice(gone, facts)
+        parts.append(f"{count(len(dead), 'region')} without a majority cannot be repaired by moves: {restart}")
     elif not moving and waiting and not (parts and lack):
         parts.append(_awaited(facts, waiting, lack))
     if not parts:
@@ -422,16 +429,17 @@ def _moving(facts: ClusterFacts, gone: frozenset[int], remaining_s: float | None
     return f"Moving: {text}."
 
 
-def restart_advice(gone: Collection[int]) -> str:
+def restart_advice(gone: Collection[int], facts: ClusterFacts | None = None) -> str:
     """What brings a lost majority back."""
+    who = named_stores(facts, gone) if facts else named("store", gone)
     if len(gone) == 1:
-        return f"start {named('store', gone)} again with the data directory it had, and do not delete it"
-    return f"start {named('store', gone)} again with the data directories they had, and delete none of them"
+        return f"start {who} again with the data directory it had, and do not delete it"
+    return f"start {who} again with the data directories they had, and delete none of them"
 
 
 def _awaited(facts: ClusterFacts, waiting: list[StoreFacts], lack: str) -> str:
     """Describe what will happen to the replicas on stores that have been silent for a short time."""
-    who = named("store", (store.id for store in waiting))
+    who = named_stores(facts, (store.id for store in waiting))
     if lack:
         return f"nothing, as the replicas of {who} have nowhere else to go: {lack}"
     if facts.halted:
@@ -464,18 +472,33 @@ def _cure_for_lack(facts: ClusterFacts, gone: Collection[int]) -> str:
     if lacking <= 0:
         return ""
     may_return = [store.id for store in facts.stores if store.id in gone and store.state != "Offline"]
-    start = f"start {named('store', may_return)} again, or " if may_return else ""
+    start = f"start {named_stores(facts, may_return)} again, or " if may_return else ""
     return f"{start}add {count(lacking, 'store')}"
 
 
-def _held(facts: ClusterFacts, store: StoreFacts) -> int:
-    known = sum(store.id in (*region.voters, *region.learners) for region in facts.regions)
-    return max(known, store.regions) if store.state == "Offline" else known
+def _held(facts: ClusterFacts, stores: Collection[StoreFacts]) -> int:
+    ids = {store.id for store in stores}
+    known = sum(at in ids for region in facts.regions for at in (*region.voters, *region.learners))
+    return max(known, sum(store.regions for store in stores if store.state == "Offline"))
+
+
+def _replaced_notes(facts: ClusterFacts) -> Iterable[str]:
+    for who, stores in findings(facts, (store for store in facts.stores if store.state == "Down")):
+        if not _held(facts, stores):
+            it, command = "it", f"store delete {stores[0].id}"
+            if len(stores) > 1:
+                name = machine_of(stores[0])
+                is_whole = stores == by_machine(facts.stores)[name]
+                it, command = "them", f"machine drain {shlex.quote(name)}" if is_whole else "store delete ID"
+            yield (
+                f"All replicas of {who} have been replaced: start {it} again to use {it}, or remove {it} with "
+                f"flaredb ctl {command}."
+            )
 
 
 def _dependent(facts: ClusterFacts) -> dict[str, list[RegionFacts]]:
     """The regions that a machine with several stores has most replicas of, by machine."""
-    host_of = {store.id: store.host for store in facts.stores}
+    host_of = {store.id: machine_of(store) for store in facts.stores if store.host}
     found: dict[str, list[RegionFacts]] = {}
     for region in facts.regions:
         hosts = [host_of.get(store_id, "") for store_id in region.voters]
@@ -498,20 +521,13 @@ def _notes(facts: ClusterFacts, gone: Collection[int]) -> Iterable[str]:
         yield note
     if full := full_members(facts.pd_members):
         yield f"{full}: {MAKE_ROOM_FOR_PD}."
-    can_drain = _staying(facts, gone) > facts.replicas_wanted
-    for store in facts.stores:
-        if note := space_note(store, can_drain):
-            yield note
-        if store.state == "Down" and not _held(facts, store):
-            yield (
-                f"All replicas of store {store.id} have been replaced: start it again to use it, or remove it with "
-                f"flaredb ctl store delete {store.id}."
-            )
-        if store.refused_copy:
-            yield (
-                f"A process with a copy of the data directory of store {store.id} is trying to serve at "
-                f"{store.refused_copy}; PD refuses it, and its log says what to do."
-            )
+    yield from space_notes(facts, can_drain=_staying(facts, gone) > facts.replicas_wanted)
+    yield from _replaced_notes(facts)
+    for who, stores in findings(facts, (store for store in facts.stores if store.refused_copy)):
+        yield (
+            f"A process with a copy of the data directory of {who} is trying to serve at "
+            f"{stores[0].refused_copy}; PD refuses it, and its log says what to do."
+        )
     for host, regions in sorted(_dependent(facts).items()):
         yield f"Machine {host} has a majority of the replicas of {_some(regions)}, which cannot serve without it."
     if facts.halted and not gone:
@@ -522,7 +538,7 @@ def _notes(facts: ClusterFacts, gone: Collection[int]) -> Iterable[str]:
     busy = [store.id for store in facts.stores if store.is_busy]
     if busy:
         verb = "asks" if len(busy) == 1 else "ask"
-        yield f"{named('store', busy).capitalize()} {verb} clients to slow down."
+        yield f"{named_stores(facts, busy).capitalize()} {verb} clients to slow down."
     if facts.of_first_release:
         yield f"{first_release_trouble(facts)}; {FULL_STOP}."
     versions = {store.version for store in facts.stores if store.version}

@@ -23,7 +23,7 @@ WATCH_S = 2.0
 @click.option("--watch", is_flag=True, help=f"every {WATCH_S:g} s until Ctrl-C; in a pipe, a line upon each change")
 @pass_session
 def status(session: Session, watch: bool) -> int:
-    """Show the cluster's health, which failures it survives, moving replicas, and the state of each store.
+    """Show the cluster's health, which failures it survives, moving replicas, and its machines and stores.
 
     The exit status is 0 if the cluster is healthy, 1 if it is degraded (everything serves, but something is missing),
     and 2 if some regions cannot serve, or PD does not answer.
@@ -60,8 +60,9 @@ def _print(session: Session, facts: ClusterFacts | None, verdict: Verdict) -> No
 
     _print_lines(open_console(), verdict)
     if facts is not None and facts.stores:
-        echo()
-        show("table", None, view.store_table(facts, verdict))
+        for table in view.store_tables(facts, verdict, sys.stdout.isatty()):
+            echo()
+            show("table", None, table)
 
 
 def _print_lines(console: Console, verdict: Verdict) -> None:

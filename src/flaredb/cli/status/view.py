@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from flaredb.cli.output import ADDRESS_LEGIBLE, Column, Facts, Table
 from flaredb.model.limits import MIB
 from flaredb.status.facts import ClusterFacts, StoreFacts
-from flaredb.status.verdict import Level, Verdict, store_state
-from flaredb.status.words import ago
+from flaredb.status.machines import STORES_LISTED_MAX, is_grouped
+from flaredb.status.store_rows import Row, fitted, machine_rows, plain_rows
+from flaredb.status.verdict import Level, Verdict
+from flaredb.status.words import ago, count
 
 LEVEL_STYLES = {Level.HEALTHY: "bold green", Level.DEGRADED: "bold yellow", Level.UNAVAILABLE: "bold red"}
 
@@ -36,15 +38,28 @@ def lines(verdict: Verdict) -> Iterator[tuple[str, str]]:
         yield note, "yellow"
 
 
-def store_table(facts: ClusterFacts, verdict: Verdict) -> Table:
-    """A row for each store."""
-    table = Table(COLUMNS, note="" if facts.stores else "no store has joined yet")
-    for store in facts.stores:
+def store_tables(facts: ClusterFacts, verdict: Verdict, is_terminal: bool) -> Iterator[Table]:
+    """The stores below their machines. Scripts get a row for each store, and the machines in a table of their own."""
+    machines = machine_rows(facts, verdict, {}) if is_grouped(facts) else []
+    if machines and is_terminal:
+        rows = fitted(machines, len(machines) + STORES_LISTED_MAX)
+        hidden = len(facts.stores) + len(machines) - len(rows)
+        yield _table(rows, f"{count(hidden, 'store')} not listed: flaredb ctl store lists all" if hidden else "")
+        return
+    yield _table(plain_rows(facts, verdict, {}))
+    if machines:
+        yield Table((Column("stores", True), Column("machine"), *COLUMNS[2:]), _table(machines).rows)
+
+
+def _table(rows: Iterable[Row], note: str = "") -> Table:
+    table = Table(COLUMNS, note=note)
+    for row in rows:
+        store = row.facts
         table.rows.append(
             [
-                str(store.id),
-                store.address,
-                store_state(store, verdict),
+                row.id_cell,
+                row.address_cell,
+                row.state,
                 f"{ago(store.silent_s)} ago" if store.silent_s < 1e8 else "never",
                 str(store.leaders),
                 str(store.regions),

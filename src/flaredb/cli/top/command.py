@@ -38,6 +38,7 @@ def top(session: Session, once: bool, sort: str, interval: float) -> int:
     """Watch a cluster live: its health, each store's load, moves, contended keys, and the busiest clients and regions.
 
     A store's calls and bytes per second cover the last interval. A region's load is from its last report to PD.
+    A machine's row has the sums of its stores, but the latency and CPU of the worst one.
 
     Press q to exit, s or S to sort the stores differently, and space to pause the display. The exit status of --once is
     that of flaredb status; otherwise 0.
@@ -68,7 +69,7 @@ def _once(poller: Poller, interval: float, sort: str, form: str) -> int:
         if not console.is_terminal:
             # Output to a pipe or file must not be cut off at an assumed terminal width.
             console = open_console(width=max(console.width, 160))
-        console.print(frame(view, sort, 1_000_000, console.width))
+        console.print(frame(view, sort, 1_000_000, console.width, is_terminal=sys.stdout.isatty()))
     return int(view.verdict.level)
 
 

@@ -15,13 +15,14 @@ from flaredb.status.clients import printable
 from flaredb.status.contention import contention_json
 from flaredb.status.facts import StoreFacts
 from flaredb.status.json_view import json_of_view, rates_json
+from flaredb.status.machines import is_grouped
 from flaredb.status.pd_answers import (
     Region,
 )
 from flaredb.status.poller import View
 from flaredb.status.series import Rates
-from flaredb.status.verdict import store_state
-from flaredb.status.words import ago
+from flaredb.status.store_rows import Row, fitted, machine_rows, plain_rows, total_rates
+from flaredb.status.words import ago, count
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -35,6 +36,7 @@ MOVES_MAX = 6
 CLIENTS_MAX = 5
 CONTENDED_MAX = 5
 REGIONS_MIN = 3
+STORES_MIN = 8
 
 StoreKey = Callable[[StoreFacts, Rates | None], float]
 SORTS: dict[str, StoreKey] = {
@@ -48,13 +50,13 @@ SORTS: dict[str, StoreKey] = {
 }
 """Sort keys for stores; the highest value comes first."""
 
-_STYLES = {"Up": "green", "draining": "yellow", "Disconnected": "yellow", "Down": "red", "no answer": "bold red"}
+_STYLES = {"Up": "green", "Down": "red", "no answer": "bold red"}
 NONE = "-"
 GAP = 2
 """Number of spaces after a column."""
 
 
-def frame(view: View, sort: str, height: int, width: int, keys: str = "") -> RenderableType:
+def frame(view: View, sort: str, height: int, width: int, keys: str = "", is_terminal: bool = True) -> RenderableType:
     """Render the view, if possible within ``height`` lines and ``width`` columns. ``keys`` is the last line's text."""
     from rich.console import Group
     from rich.text import Text
@@ -62,9 +64,17 @@ def frame(view: View, sort: str, height: int, width: int, keys: str = "") -> Ren
     facts = view.facts
     parts: list[RenderableType] = [*_head(view), Text()]
     if facts is not None:
-        stores = len(facts.stores)
         moves = min(len(facts.moves), MOVES_MAX)
-        parts += [_store_table(view, sort, width), Text()]
+        others = (moves, min(len(view.contention), CONTENDED_MAX), min(len(view.clients), CLIENTS_MAX))
+        most = max(STORES_MIN, height - FIXED_LINES - REGIONS_MIN - sum(lines + 2 for lines in others if lines))
+        machines = machine_rows(facts, view.verdict, view.rates) if is_grouped(facts) else []
+        rank = None if sort == "id" else lambda row: SORTS[sort](row.facts, row.rates)
+        rows = fitted(machines if machines and is_terminal else plain_rows(facts, view.verdict, view.rates), most, rank)
+        parts.append(_store_table(rows, width))
+        if hidden := len(facts.stores) - sum(not row.stores for row in rows):
+            parts.append(Text(f"{count(hidden, 'store')} not listed: flaredb top --once lists all", style="dim"))
+        parts.append(Text())
+        stores = len(rows) + bool(hidden)
         if moves:
             parts += [_move_table(view, moves), Text()]
         room = height - FIXED_LINES - stores - (moves + 2 if moves else 0)
@@ -77,6 +87,8 @@ def frame(view: View, sort: str, height: int, width: int, keys: str = "") -> Ren
             parts += [_client_table(view, clients), Text()]
             room -= clients + 2
         parts.append(_region_table(view, max(REGIONS_MIN, room)))
+        if machines and not is_terminal:  # scripts find the other tables where they expect them
+            parts += [Text(), _store_table(machines, width, ("stores", "machine"))]
     elif view.contention:
         parts.append(_contention_table(view, max(height - FIXED_LINES, 1), width))
     if keys:
@@ -92,17 +104,14 @@ def _head(view: View) -> list[Text]:
     shown = [Text.assemble((word + colon, LEVEL_STYLES[verdict.level]), rest)]
     survived = (verdict.survives_sentence, verdict.pd_sentence, verdict.zones.sentence)
     shown += [Text(text) for text in (*survived, verdict.moving_sentence) if text]
-    known = list(view.rates.values())
-    if known:
-        slowest = max((item.p99_s for item in known if item.p99_s is not None), default=None)
+    if view.rates:
+        total = total_rates(list(view.rates.values()))
         text = (
-            f"{sum(item.reads_per_s for item in known):,.0f} reads/s, "
-            f"{sum(item.writes_per_s for item in known):,.0f} writes/s; "
-            f"{_flow(_sum(item.bytes_read_per_s for item in known))} read, "
-            f"{_flow(_sum(item.bytes_written_per_s for item in known))} written"
+            f"{total.reads_per_s:,.0f} reads/s, {total.writes_per_s:,.0f} writes/s; "
+            f"{_flow(total.bytes_read_per_s)} read, {_flow(total.bytes_written_per_s)} written"
         )
-        text += f"; 99 % of calls within {millis(slowest)} ms" if slowest is not None else ""
-        failures = sum(item.failures_per_s for item in known)
+        text += f"; 99 % of calls within {millis(total.p99_s)} ms" if total.p99_s is not None else ""
+        failures = total.failures_per_s
         shown.append(Text(text + (f"; {failures:,.1f} failures/s" if failures else "")))
     else:
         shown.append(Text("rates appear after the next refresh", style="dim"))
@@ -123,39 +132,36 @@ class _Shown:
 
     @property
     def width(self) -> int:
-        return max(len(self.heading), *(len(cell) for cell in self.cells)) if self.cells else len(self.heading)
+        return max(len(self.heading), *(cell.cell_len for cell in self.cells)) if self.cells else len(self.heading)
 
 
-def _store_table(view: View, sort: str, width: int) -> Table:
-    assert view.facts is not None
-    stores = sorted(view.facts.stores, key=lambda item: _order(view, item, sort))
-    columns = _fitting(_store_columns(view, stores), width)
+def _store_table(rows: Sequence[Row], width: int, headings: tuple[str, str] = ("store", "address")) -> Table:
+    columns = _fitting(_store_columns(rows, headings), width)
     table = _table(
         tuple((column.heading, column.is_number) for column in columns),
     )
-    for row in range(len(stores)):
-        table.add_row(*(column.cells[row] for column in columns))
+    for at, row in enumerate(rows):
+        table.add_row(*(column.cells[at] for column in columns), style="bold" if row.stores else "")
     return table
 
 
-def _store_columns(view: View, stores: Sequence[StoreFacts]) -> list[_Shown]:
+def _store_columns(rows: Sequence[Row], headings: tuple[str, str]) -> list[_Shown]:
     from rich.text import Text
 
-    def column(heading: str, cell: Callable[[StoreFacts], str], may_go: int = 0, is_number: bool = True) -> _Shown:
-        return _Shown(heading, [Text(cell(store)) for store in stores], is_number, may_go)
+    def column(heading: str, cell: Callable[[StoreFacts], str], may_go: int = 0) -> _Shown:
+        return _Shown(heading, [Text(cell(row.facts)) for row in rows], may_go=may_go)
 
     def rate(heading: str, cell: Callable[[Rates], str], may_go: int = 0) -> _Shown:
-        known = (view.rates.get(store.id) for store in stores)
-        return _Shown(heading, [Text(NONE if item is None else cell(item)) for item in known], may_go=may_go)
+        return _Shown(heading, [Text(NONE if row.rates is None else cell(row.rates)) for row in rows], may_go=may_go)
 
-    states = [store_state(store, view.verdict) for store in stores]
+    has_machines = any(row.stores for row in rows)  # their names must stay, so counts go instead
     return [
-        column("store", lambda store: str(store.id)),
-        column("address", lambda store: store.address, 1, is_number=False),
-        _Shown("state", [Text(state, style=_STYLES.get(state, "")) for state in states], is_number=False),
-        column("leaders", lambda store: str(store.leaders)),
-        column("regions", lambda store: str(store.regions)),
-        column("lagging", lambda store: str(store.pending), 2),
+        _Shown(headings[0], [Text(row.id_cell) for row in rows]),
+        _Shown(headings[1], [Text(row.address_cell) for row in rows], is_number=False, may_go=int(not has_machines)),
+        _Shown("state", [Text(row.state, style=_STYLES.get(row.state, "yellow")) for row in rows], is_number=False),
+        column("leaders", lambda store: str(store.leaders), int(has_machines)),
+        column("regions", lambda store: str(store.regions), 2 * has_machines),
+        column("lagging", lambda store: str(store.pending), 3),
         rate("reads/s", lambda known: f"{known.reads_per_s:,.0f}"),
         rate("writes/s", lambda known: f"{known.writes_per_s:,.0f}"),
         rate("read B/s", lambda known: _short(known.bytes_read_per_s), 4),
@@ -177,10 +183,6 @@ def _fitting(columns: list[_Shown], width: int) -> list[_Shown]:
             break
         kept.remove(going)
     return kept
-
-
-def _order(view: View, store: StoreFacts, sort: str) -> tuple[float, int]:
-    return -SORTS[sort](store, view.rates.get(store.id)), store.id
 
 
 def _move_table(view: View, most: int) -> Table:
@@ -283,11 +285,6 @@ def _table(headings: Sequence[tuple[str, bool]]) -> Table:
     return table
 
 
-def _sum(values: Any) -> float | None:
-    known = [value for value in values if value is not None]
-    return sum(known) if known else None
-
-
 def _flow(bytes_per_s: float | None) -> str:
     if bytes_per_s is None:
         return NONE
@@ -331,10 +328,10 @@ def store_rows(view: View) -> Rows:
     stores = frame_json(view)["stores"]
     facts = ("id", "address", "state", "serves", "leaders", "regions", "lagging", "size_mib")
     names = tuple(rates_json(_NO_RATES))
-    table = Rows([Column(name) for name in (*facts, *names)])
+    table = Rows([Column(name) for name in (*facts, *names, "machine")])
     for store in stores:
         known = store["rates"] or {}
-        values = [*(store[name] for name in facts), *(known.get(name) for name in names)]
+        values = [*(store[name] for name in facts), *(known.get(name) for name in names), store["machine"]]
         table.rows.append(["" if value is None else str(value) for value in values])
     return table
 
