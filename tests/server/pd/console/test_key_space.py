@@ -84,3 +84,9 @@ def test_one_region_has_rows_for_its_busy_parts_and_more_of_them_after_a_zoom() 
     zoomed = key_space([record(0, 1)], history[10:12], 2, b"012")["rows"]
     assert [(row["start"], row["end"]) for row in zoomed] == [("raw '010'", "raw '011'"), ("raw '011'", "raw '012'")]
     assert len(key_space([record(0, 1)], history, 1)["rows"]) == 1
+
+
+def test_a_part_of_a_region_has_the_bounds_of_the_whole() -> None:
+    rows = key_space([record(1)], [(b"000012", [60.0]), (b"000015", [60.0])], 1, b"000018")["rows"]
+    assert [row["start"] for row in rows] == ["raw '000012'", "raw '000015'"]
+    assert [row["bounds"] for row in rows] == [["raw '00001'", "raw '00002'"]] * 2

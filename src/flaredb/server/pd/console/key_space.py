@@ -90,6 +90,7 @@ def _row(records: Sequence[RegionRecord]) -> dict[str, Any]:
     return {
         "first_id": records[0].region.id,
         "regions": len(records),
+        "bounds": [key_label(key) if key else "" for key in (records[0].region.start_key, records[-1].region.end_key)],
         "size_bytes": sum(record.approximate_size_bytes for record in records),
         "keys": sum(record.approximate_keys for record in records),
         "reads_per_s": _per_s(records, "keys_read"),

@@ -11,22 +11,22 @@ let last = []; // the arguments of the last call
 let shown = ""; // what the panel shows, so that it is only replaced if that changes
 let explained = { region: 0, text: "", at: 0 };
 
-/** Show the rows of the map that are chosen. `targets` are the stores that can take replicas. */
-export function showChosen(rows, targets, zoom) {
-  last = [rows, targets, zoom];
+/** Show the rows of the map that are chosen. `stores` have their id, machine and condition, and whether they serve. */
+export function showChosen(rows, stores, zoom) {
+  last = [rows, stores, zoom];
   const region = distinct(rows).length === 1 && rows[0].regions === 1 ? rows[0].first_id : 0;
   if (region && (explained.region !== region || Date.now() - explained.at > EXPLAIN_MS)) {
     explain(region);
   }
-  const state = JSON.stringify([rows.map((row) => ({ ...row, heat: 0 })), targets, explained.text]);
+  const state = JSON.stringify([rows.map((row) => ({ ...row, heat: 0 })), stores, explained.text]);
   if (state === shown) {
     return;
   }
   shown = state;
   const panel = byId("chosen");
   const focused = [...panel.querySelectorAll("button")].indexOf(document.activeElement);
-  panel.replaceChildren(...(rows.length ? describe(rows, region) : introduce()), element("p", { className: "buttons" }));
-  panel.lastChild.append(...(region ? ordersFor(region, rows[0].replicas, targets) : []));
+  panel.replaceChildren(...(rows.length ? describe(rows, region, stores) : introduce()), element("p", { className: "buttons" }));
+  panel.lastChild.append(...(region ? ordersFor(region, rows[0].replicas, stores) : []));
   if (rows.length > 1 || (rows.length && !region)) {
     panel.lastChild.append(element("button", { onclick: zoom }, "Zoom in"));
   }
@@ -39,19 +39,28 @@ const distinct = (rows) => rows.filter((row, at) => row.first_id !== rows[at - 1
 function introduce() {
   return [
     element("p", {}, "Select a row of the map to see its region, and to move or split it."),
-    element("p", {}, "Each column on the right is a store. Its colour shows the store's role in the region:"),
+    element("p", {}, "Each column on the right is a store, or a machine with its stores. The colour shows its role in the region:"),
     ...Object.entries(MARKS).map(([name, text]) => element("p", {}, element("i", { className: `key ${name}` }), text)),
   ];
 }
 
-function describe(rows, region) {
+function describe(rows, region, stores) {
   const sum = (name) => distinct(rows).reduce((total, row) => total + row[name], 0);
+  const [start, end] = [rows[0].start, rows.at(-1).end];
+  const [from, to] = [rows[0].bounds?.[0] ?? start, rows.at(-1).bounds?.[1] ?? end]; // an older PD tells no bounds
   const facts = [
-    ["From", rows[0].start || "the lowest key"],
-    ["To", rows[rows.length - 1].end || "the highest key"],
+    ["From", from || "the lowest key"],
+    ["To", to || "the highest key"],
     ["Region size", `${size(sum("size_bytes"))}, ${count(sum("keys"), "row")}`],
     ["Region traffic", `${short(sum("reads_per_s"))} rows read/s, ${short(sum("writes_per_s"))} written/s`],
   ];
+  if (start !== from || end !== to) {
+    facts.push(["Selected part", `${start || "the lowest key"} – ${end || "the highest key"}`]);
+  }
+  for (const store of stores.filter((store) => region && rows[0].replicas[store.id])) {
+    const role = store.serves ? ["led", "down", "lagging", "held"].find((name) => rows[0].replicas[store.id][name]) : "down";
+    facts.push([`Store ${store.id}`, store.machine ? `${MARKS[role]}, on ${store.machine}` : MARKS[role]]);
+  }
   return [
     element("h3", {}, region ? `Region ${region}` : count(sum("regions"), "region")),
     element("dl", {}, ...facts.flatMap(([name, value]) => [element("dt", {}, name), element("dd", {}, value)])),
@@ -59,9 +68,10 @@ function describe(rows, region) {
   ];
 }
 
-function ordersFor(region, replicas, targets) {
-  const held = Object.keys(replicas).map(Number);
-  const leader = held.find((store) => replicas[store].led);
+function ordersFor(region, replicas, stores) {
+  const held = stores.filter((store) => replicas[store.id]);
+  const leader = held.find((store) => replicas[store.id].led);
+  const targets = stores.filter((store) => store.condition === "Up");
   const orders = [["Split", () => split(region)]];
   if (leader && held.length > 1) {
     orders.push(["Move leader", () => lead(region, held, leader)]);

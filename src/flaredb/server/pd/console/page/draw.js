@@ -66,30 +66,26 @@ export function drawHeat(canvas, rows, rowPixels, firstColumn) {
   return highest;
 }
 
-/** A column for each store. A row of many regions shows by the width of a mark how many of them are there. */
-export function drawReplicas(canvas, rows, rowPixels, stores, silent, columnPixels) {
-  const context = prepare(canvas, stores.length * columnPixels, rows.length * rowPixels);
-  canvas.style.width = `${stores.length * columnPixels}px`;
+/** A column for each place. A row of many regions shows by the width of a mark how many of them are there. */
+export function drawReplicas(canvas, rows, rowPixels, places, silent, columnPixels) {
+  const context = prepare(canvas, places.length * columnPixels, rows.length * rowPixels);
+  canvas.style.width = `${places.length * columnPixels}px`;
   const colours = Object.fromEntries(["led", "held", "lagging", "down"].map((name) => [name, style(`--${name}`)]));
   const gap = rowPixels >= 8 ? 2 : rowPixels > 4 ? 1 : 0;
-  const room = columnPixels - 4;
+  const margin = columnPixels >= 12 ? 2 : 0.5;
   rows.forEach((row, y) =>
-    stores.forEach((store, x) => {
-      const place = row.replicas[store] ?? { held: 0 };
-      const mark = (name, from, count) => {
-        const width = (room * count) / row.regions;
+    places.forEach(({ ids }, x) => {
+      const sum = (name, some) => some.reduce((total, id) => total + (row.replicas[id]?.[name] ?? 0), 0);
+      const serving = ids.filter((id) => !silent.includes(id));
+      const [all, led, lagging] = [sum("held", ids), sum("led", serving), sum("lagging", serving)];
+      const down = all - sum("held", serving) + sum("down", serving);
+      let left = x * columnPixels + margin;
+      for (const [name, count] of Object.entries({ led, down, lagging, held: all - led - down - lagging })) {
+        const width = ((columnPixels - 2 * margin) * count) / Math.max(row.regions, all);
         context.fillStyle = colours[name];
-        context.fillRect(x * columnPixels + 2 + from, y * rowPixels, width, rowPixels - gap);
-        return from + width;
-      };
-      if (!place.held || silent.includes(store)) {
-        mark("down", 0, place.held);
-        return;
+        context.fillRect(left, y * rowPixels, width, rowPixels - gap);
+        left += width;
       }
-      let at = mark("led", 0, place.led);
-      at = mark("down", at, place.down);
-      at = mark("lagging", at, place.lagging);
-      mark("held", at, place.held - place.led - place.down - place.lagging);
     }),
   );
 }
@@ -138,9 +134,11 @@ export function drawTimes(box, begin, minutes) {
   box.replaceChildren(...times);
 }
 
-/** Write the stores' ids above their columns. */
-export function drawHeads(box, stores, columnPixels) {
-  const heads = stores.map((id) => element("span", { title: `Store ${id}` }, columnPixels >= 12 ? String(id) : ""));
+/** Write the names of the places above their columns; upright if they are too long. */
+export function drawHeads(box, places, columnPixels) {
+  const heads = places.map(({ name, title }) => element("span", { title }, columnPixels >= 12 ? name : ""));
+  box.className = places.some(({ name }) => name.length * CHARACTER_PIXELS > columnPixels) ? "upright" : "";
   heads.forEach((head) => (head.style.width = `${columnPixels}px`));
+  box.style.lineHeight = box.className && `${columnPixels}px`;
   box.replaceChildren(...heads);
 }

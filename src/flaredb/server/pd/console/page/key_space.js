@@ -6,12 +6,14 @@ import { showChosen } from "./chosen.js";
 import { ask, askIfItAnswers } from "./data.js";
 import { CHARACTER_PIXELS, drawHeads, drawHeat, drawLabels, drawReplicas, drawTimes } from "./draw.js";
 import { byId, clock, say, short, size } from "./show.js";
+import { STORES_LISTED_MAX } from "./stores.js";
 
 const LOOK_MS = 4_000;
 const LOOK_AT_MOVES_MS = 1_000;
 const HEIGHT_MAX = 480;
 const ROW_PIXELS_MAX = 24;
-const STORE_PIXELS_MAX = 22;
+const STORE_PIXELS_MIN = 22;
+const STORE_PIXELS_MAX = 90;
 const UNITS = {
   keys_read: (rate) => `${short(rate)} rows read/s`,
   keys_written: (rate) => `${short(rate)} rows written/s`,
@@ -24,9 +26,8 @@ const map = byId("map");
 const heat = byId("heat");
 
 let view = viewOfAddress();
-let stores = []; // ids
-let silent = []; // ids of stores that do not answer; PD hears of that later
-let targets = []; // ids of stores that can take replicas
+let stores = [];
+let places = []; // the columns of replicas: a store or a machine, with the ids of its stores
 let rows = [];
 let found = {}; // the last answer
 let rowPixels = ROW_PIXELS_MAX;
@@ -43,15 +44,19 @@ export function startSpace() {
   load();
 }
 
-/** Show these stores as columns. While regions move, look more often. */
-export function setStores(all, moves) {
+/** Show these stores as columns, or their machines if they are many. While regions move, look more often. */
+export function setStores(all, machines, moves) {
   isMoving = moves > 0;
-  targets = all.filter((store) => store.condition === "Up").map((store) => store.id);
-  const before = JSON.stringify([stores, silent]);
-  stores = all.map((store) => store.id);
-  silent = all.filter((store) => !store.serves).map((store) => store.id);
-  if (JSON.stringify([stores, silent]) !== before) {
+  const before = JSON.stringify(stores);
+  const ordered = machines.length ? machines.flatMap((machine) => machine.stores) : all;
+  stores = ordered.map(({ id, machine, condition, serves }) => ({ id, machine, condition, serves }));
+  places =
+    machines.length > 1 && all.length > STORES_LISTED_MAX
+      ? machines.map(({ name, store_ids }) => ({ name, title: `Machine ${name}`, ids: store_ids }))
+      : stores.map(({ id }) => ({ name: String(id), title: `Store ${id}`, ids: [id] }));
+  if (JSON.stringify(stores) !== before) {
     draw();
+    showRows();
   }
 }
 
@@ -113,14 +118,16 @@ function draw() {
   rowPixels = Math.max(3, Math.min(ROW_PIXELS_MAX, Math.floor(HEIGHT_MAX / Math.max(1, rows.length))));
   const longest = Math.max(10, ...rows.map((row) => row.start.length)) * CHARACTER_PIXELS;
   map.style.setProperty("--labels", `${Math.min(longest, map.clientWidth * 0.25)}px`);
-  const storePixels = Math.max(6, Math.min(STORE_PIXELS_MAX, Math.floor((map.clientWidth * 0.3) / (stores.length || 1))));
-  drawReplicas(byId("replicas"), rows, rowPixels, stores, silent, storePixels);
+  const named = Math.max(STORE_PIXELS_MIN, ...places.map((place) => (place.name.length + 1) * CHARACTER_PIXELS));
+  const storePixels = Math.max(2, Math.floor(Math.min(STORE_PIXELS_MAX, named, (map.clientWidth * 0.3) / (places.length || 1))));
+  const silent = stores.filter((store) => !store.serves).map((store) => store.id); // PD hears of that later
+  drawReplicas(byId("replicas"), rows, rowPixels, places, silent, storePixels);
   const columns = rows[0]?.heat.length ?? 0;
   const known = found.since_s ? (found.until_s - found.since_s) / 60 / found.column_minutes : 0;
   const highest = drawHeat(heat, rows, rowPixels, Math.floor(columns - known));
   byId("highest").textContent = UNITS[view.measure](highest);
   drawLabels(byId("labels"), rows, rowPixels);
-  drawHeads(byId("heads"), stores, storePixels);
+  drawHeads(byId("heads"), places, storePixels);
   if (columns) {
     drawTimes(byId("times"), timeOf(0) / 60, columns * found.column_minutes);
   }
@@ -160,7 +167,7 @@ function choose(from, to = from, columns = null) {
 }
 
 function showRows() {
-  showChosen(chosen ? rows.slice(chosen.rows[0], chosen.rows[1] + 1) : [], targets, zoom);
+  showChosen(chosen ? rows.slice(chosen.rows[0], chosen.rows[1] + 1) : [], stores, zoom);
 }
 
 function placeOf(event) {

@@ -7,7 +7,7 @@ import { showMoves, startEnded } from "./moves.js";
 import { byId, clock, element } from "./show.js";
 import { startSlow } from "./slow.js";
 import { setStores, startSpace } from "./key_space.js";
-import { showStores } from "./stores.js";
+import { machinesOf, showStores } from "./stores.js";
 
 const LOOK_MS = 2_000;
 
@@ -18,10 +18,11 @@ async function look() {
     const view = await ask("data/overview");
     heardAt = Date.now();
     showVerdict(view);
-    showStores(view.stores);
+    const machines = machinesOf(view);
+    showStores(view.stores, machines);
     showClients(view.clients);
     showMoves(view.moving);
-    setStores(view.stores, view.moving.regions);
+    setStores(view.stores, machines, view.moving.regions);
     byId("trouble").hidden = true;
   } catch (error) {
     showTrouble(error);

@@ -70,7 +70,9 @@ export function split(region) {
 /** `held` are the stores with a replica, `leader` is the one that leads, `all` are the stores that can take one. */
 export function move(region, held, leader, all) {
   const from = choice(held, leader);
-  const to = choice(all.filter((store) => !held.includes(store)));
+  const free = all.filter((store) => !held.includes(store));
+  const isApart = (store) => held.every((other) => other === leader || other.machine !== store.machine);
+  const to = choice(free, free.find(isApart));
   return confirm({
     title: `Move a replica of region ${region}`,
     text: [
@@ -93,7 +95,7 @@ export function lead(region, held, leader) {
   const to = choice(held.filter((store) => store !== leader));
   return confirm({
     title: `Move the leader of region ${region}`,
-    text: [element("p", {}, `From store ${leader} to store `, to), "This takes some milliseconds and moves no data."],
+    text: [element("p", {}, `From store ${leader.id} to store `, to), "This takes some milliseconds and moves no data."],
     verb: "Move",
     command: () => `flaredb ctl operator add transfer-leader ${region} ${to.value}`,
     act: () => order("POST", "/operators", { name: "transfer-leader", region_id: region, to_store_id: Number(to.value) }),
@@ -101,5 +103,6 @@ export function lead(region, held, leader) {
 }
 
 function choice(stores, chosen) {
-  return element("select", {}, ...stores.map((store) => new Option(store, store, false, store === chosen)));
+  const text = (store) => (store.machine ? `${store.id} on ${store.machine}` : store.id);
+  return element("select", {}, ...stores.map((store) => new Option(text(store), store.id, false, store === chosen)));
 }
