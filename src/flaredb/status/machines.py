@@ -14,8 +14,8 @@ STORES_LISTED_MAX = 12
 
 
 def machine_of(store: StoreFacts) -> str:
-    """The name of the store's machine."""
-    return store_domain(store, HOST_LABEL)
+    """The name of the store's machine, as PD has it."""
+    return store_domain(store, HOST_LABEL).lower()
 
 
 def by_machine(stores: Iterable[StoreFacts]) -> dict[str, list[StoreFacts]]:

@@ -13,13 +13,11 @@ from aiohttp import web
 
 from flaredb.model.address import Address
 from flaredb.model.cluster import StoreMeta, StoreState
-from flaredb.model.labels import HOST_LABEL, ZONE_LABEL, label_value
 from flaredb.pd.cluster.state import PdState
+from flaredb.pd.cluster.stores import machine_of
 from flaredb.pd_member.rows import ReplicatedRows
 from flaredb.server.pd.loop import PdLoop
 from flaredb.server.pd.pages.answers import json_answer, refusal
-from flaredb.status.facts import StoreFacts
-from flaredb.status.failure_domains import store_domain
 from flaredb.status.store_pages import is_loopback
 
 
@@ -46,13 +44,8 @@ def target_groups(stores: Iterable[StoreMeta]) -> list[dict[str, Any]]:
             # A target that is down is better than the metrics of whichever store runs beside Prometheus.
             host = Address.given(store.address).host
             target = target if is_loopback(host) else target._replace(host=host)
-        machines[str(target)] = _machine_of(store)
+        machines[str(target)] = machine_of(store)
     groups: dict[str, list[str]] = {}
     for address, machine in sorted(machines.items()):
         groups.setdefault(machine, []).append(address)
     return [{"targets": addresses, "labels": {"machine": machine}} for machine, addresses in groups.items()]
-
-
-def _machine_of(store: StoreMeta) -> str:
-    host, zone = (label_value(store.labels, name) for name in (HOST_LABEL, ZONE_LABEL))
-    return store_domain(StoreFacts(store.id, store.address, host=host, zone=zone), HOST_LABEL)
