@@ -81,7 +81,6 @@ class LoadedRegion:
     """Cores of the leader, and of each follower."""
 
     batch_factor: float = 1.0
-    has_batches: bool = False
     factor: float = 1.0
     """By this the plan's splits multiply its work."""
 
@@ -129,7 +128,6 @@ def loaded_regions(view: View, usages: Usages) -> list[LoadedRegion]:
         batch_cost, step_share = BATCH_COST, usages.cpus[region.place.leader].step_share
         if 0 < step_share < BATCHED_STEP_SHARE:
             batch_cost *= max(step_share / BATCHED_STEP_SHARE, 0.5)
-            region.has_batches = True
         region.batch_factor = 1 + batch_cost * region.load.write_share * (region.following / writes) ** 2
         measured = [min(shares[at], FOLLOWER_SHARE) for at in region.place.followers if at in shares]
         region.following *= sum(measured) / len(measured) if measured else FOLLOWER_SHARE

@@ -51,9 +51,6 @@ class LoadPlan:
         self._may_copy = may_copy
         self.before, self.after = Usages(view), Usages(view)
         self.regions = loaded_regions(view, self.before)
-        unused = self.before.cpus.keys() - {at for region in self.regions for at in region.place.stores}
-        self._idle = min((self.before.cpus[at].share for at in unused), default=0.0)
-        """What a store takes without load, as for its timers and as a proxy. No split multiplies that."""
         self._idlest = sorted(at for at in self.before.cpus if at not in unsettled)
         self._sources = {at for at in self._idlest if self.before.cpus[at].is_busy}
         self._parts: dict[StoreId, dict[Part, None]] = defaultdict(dict)
@@ -106,8 +103,7 @@ class LoadPlan:
 
     def cuts(self, region: LoadedRegion) -> tuple[list[Cut], str]:
         """Where the region may be split, or why nowhere."""
-        idle = self._idle if region.has_batches else 0.0  # with few callers, it is a margin for their longer calls
-        gain = max((self.before.even_gain(at, idle) for at in self._work(region.parts[0], region.place)), default=1.0)
+        gain = max(map(self.before.even_gain, self._work(region.parts[0], region.place)), default=1.0)
         return worthwhile_cuts(self._view, region, gain)
 
     def can_move(self, region: LoadedRegion) -> bool:

@@ -84,15 +84,13 @@ class Usages:
         """True if the store is busy, and clearly fuller than it would be in an even spread."""
         return self.cpus[store_id].is_busy and self.of(store_id) >= UNEVEN * self.even
 
-    def even_gain(self, store_id: StoreId, idle: float = 0.0) -> float:
-        """The factor by which an even spread would lower the store's CPU time, beyond the usage of an ``idle`` store.
+    def even_gain(self, store_id: StoreId) -> float:
+        """The factor by which an even spread would lower the store's CPU time.
 
         Its steps become fewer only as far as other stores have time left. Otherwise they only become shorter.
         """
         usage, fixed = max(self.of(store_id), LOAD_MIN), 1 - self.counted[store_id]
-        idle = min(idle, self._even_with_steps / 2)
-        with_steps = (self.cpus[store_id].share - idle) / (self._even_with_steps - idle)
-        return max(with_steps, 1 / (fixed + (1 - fixed) * self.even / usage))
+        return max(self.cpus[store_id].share / self._even_with_steps, 1 / (fixed + (1 - fixed) * self.even / usage))
 
     def is_limited_by_pool(self, store_id: StoreId) -> bool:
         """True if the store shares its cores with others, and they have less than a core each."""
