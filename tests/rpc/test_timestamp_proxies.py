@@ -68,7 +68,7 @@ class Cluster:
         ts = await outcome
         assert ts > before
         assert ts not in self.received
-        assert int.from_bytes(client.signed_ts[:8]) >= ts
+        assert int.from_bytes(client.response.signed_ts[:8]) >= ts
         self.received.add(ts)
         self.newest = max(self.newest, ts)
 
@@ -141,6 +141,13 @@ async def test_a_client_of_a_proxy_spares_pd_its_refreshes_unless_there_is_a_new
     for newcomers._known_at_s, spares in (0.0, True), (float("inf"), False):
         await cluster.take(client)
         assert (client._pd.tracker.spared_until_s > 0) == spares
+
+
+async def test_a_client_that_spares_a_slow_pd_looks_for_a_new_member_too(cluster):
+    (client,) = await cluster.clients(1)
+    client._pd.tracker.spared_until_s = cluster.rig.node.loop.newcomers._known_at_s = float("inf")
+    await cluster.take(client)
+    assert client._pd.tracker.spared_until_s == 0
 
 
 async def test_clients_return_to_pd(cluster, monkeypatch):

@@ -66,11 +66,8 @@ class Timestamps:
         self._requests: dict[int, bytes] = {}
         """Encoded, by their count."""
 
-        self.signed_ts = b""
-        """The newest timestamp with PD's MAC, which saves stores a call to PD (ADR 79). TiKV's PD sends none."""
-
         self.response = pdpb.TsoResponse()
-        """The newest."""
+        """The newest. Its ``signed_ts`` saves stores a call to PD (ADR 79); TiKV's PD sends none."""
 
     def ask(self, callback: Callable[[Any], None], timeout_ms: int, count: int = 1) -> None:
         """Call ``callback`` with the last of ``count`` new timestamps, or with NotSent after ``timeout_ms``."""
@@ -152,8 +149,8 @@ class Timestamps:
     def _take_from_proxy(self, data: bytes) -> None:
         if self._take(data, self._batches.count if self._is_at_proxy else 0) is not None:
             self._proxy.leave(has_failed=True)
-        else:
-            self._pd.tracker.spared_until_s = 0.0 if self.response.has_new_member else self._loop.time() + SPARED_S
+        elif not self.response.has_new_member:
+            self._pd.tracker.spared_until_s = self._loop.time() + SPARED_S
 
     def _on_proxy_left(self) -> None:
         if self._is_at_proxy:
@@ -170,7 +167,9 @@ class Timestamps:
         refusal = error_of_header("Tso", response.header)
         if refusal is not None or not 0 < count == response.count:
             return refusal or PdUnavailable(f"PD gave {response.count} timestamps in place of {count}")
-        self.response, self.signed_ts, self._is_at_proxy = response, response.signed_ts, False
+        self.response, self._is_at_proxy = response, False
+        if response.has_new_member:
+            self._pd.tracker.spared_until_s = 0.0
         self._batches.finish(self._pd.read_timestamp(response.timestamp))
         if self._batches.waiting:
             self._wake()

@@ -54,7 +54,8 @@ class TxnPerformer:
         if type(step) is AskTxnStore:
             route = step.route
             context = route.context or context_of(route, self._pd.cluster_id)
-            run.method, run.request = encode_txn_request(step.command, context, signed_ts=self._timestamps.signed_ts)
+            signed_ts = self._timestamps.response.signed_ts
+            run.method, run.request = encode_txn_request(step.command, context, signed_ts=signed_ts)
             run.step, run.due_ms = step, step.due_ms
             self._links.send(route.store_id, run, step.is_limited)
         elif type(step) is AskTimestamp:

@@ -119,7 +119,7 @@ def _tend_transactions(core: TxnCore) -> Plan[None]:
 
 
 def beat(core: TxnCore, txn: TxnState, ttl_ms: int) -> Plan[None]:
-    """Let the transaction's locks last for ``ttl_ms`` from now. If that fails, the next heartbeat is still in time."""
+    """Let the transaction's locks last for at least ``ttl_ms`` from now. A heartbeat is retried until the next."""
     attempt, now_ms, next_ms = txn.attempt, core.now_ms(), 0
     if ttl_ms >= TTL_MS_MIN and txn.commit_bytes <= SMALL_BYTES:
         if now_ms < attempt.next_beat_ms:
