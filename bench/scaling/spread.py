@@ -13,7 +13,7 @@ orders-tables   the same with tables that all warehouses share
 Each store and each PD gets the same share of a core, by a control group of its own, so that two cores carry them all
 and the clients. That needs Linux and root. Each client has one call at a time. Both clusters have the same load at the
 same time, so a change in the machine's speed affects them alike. They start with one region and PD's default settings,
-and PD is given no order. A run ends when neither PD has split or copied a region for three periods.
+and PD is given no order. A run ends when neither PD has split or copied a region for four periods.
 """
 
 from __future__ import annotations

@@ -19,6 +19,9 @@ from bench.scaling.spread_calls import Callers
 MEASURED_PERIODS = 3
 """The last ones of a phase give its rates."""
 
+SETTLING_PERIODS = 1
+"""After the last move, clients first have to find the new leaders and connect to them."""
+
 UNUSED_PERIODS_MIN = 8
 """PD gets at least so many while a store has no replica."""
 
@@ -90,10 +93,10 @@ def observe(clusters: Clusters, share: float, seconds: float) -> Period:
 
 
 def has_settled(periods: Sequence[Period]) -> bool:
-    """True if no region was split or copied in the periods that would be measured, and no copy is under way."""
-    last = [period.states.values() for period in periods[-MEASURED_PERIODS - 1 :]]
+    """True if no region was split or copied in or just before the measured periods, and no copy is under way."""
+    last = [period.states.values() for period in periods[-MEASURED_PERIODS - SETTLING_PERIODS - 1 :]]
     return (
-        len(last) > MEASURED_PERIODS
+        len(last) > MEASURED_PERIODS + SETTLING_PERIODS
         and len({tuple(state.epochs for state in states) for states in last}) == 1
         and all(sum(state.replicas) == REPLICAS * state.regions for state in last[-1])
         and (len(periods) >= UNUSED_PERIODS_MIN or all(all(state.replicas) for state in last[-1]))

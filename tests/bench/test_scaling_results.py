@@ -13,9 +13,9 @@ MOVED, COPYING = replace(STILL, epochs=8), replace(STILL, replicas=[1, 1, 1, 1])
 
 @pytest.mark.parametrize(
     ("states", "is_settled"),
-    [([STILL] * 3, False), ([STILL, *[MOVED] * 3], False), ([STILL, *[MOVED] * 4], True), ([COPYING] * 4, False)],
+    [([STILL] * 4, False), ([STILL, *[MOVED] * 4], False), ([STILL, *[MOVED] * 5], True), ([COPYING] * 5, False)],
 )
-def test_a_run_ends_after_three_whole_periods_without_a_change(states, is_settled):
+def test_a_run_ends_after_four_whole_periods_without_a_change(states, is_settled):
     assert has_settled([Period(0, 1, 1, {"growing": STILL, "control": state}) for state in states]) == is_settled
 
 
