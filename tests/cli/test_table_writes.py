@@ -80,3 +80,9 @@ def test_drop_asks_first(rig, db, books, is_damaged):
         rig.stdin(answer, is_terminal=True)
         assert bool(run("table", "drop", "books").code) == bool(db.count(prefix=Layout(b"", "books").stem)) == is_left
     assert (db.tables(), run("table", "drop", "books", "--yes").code) == (["books2"], 1)
+
+
+def test_put_advises_no_options_of_an_import_and_quotes_a_cell_whole(books):
+    for cell in ("NA", "a: add --b"):
+        ran = run("table", "put", "books", "isbn=1", "title=A", f"copies={cell}")
+        assert f'"{cell}" is not a number; nothing' in ran.err

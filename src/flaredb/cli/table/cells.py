@@ -19,7 +19,7 @@ from msgspec import UNSET
 
 from flaredb.cli.kv import exact_json
 from flaredb.cli.kv.csv_layout import Escaped
-from flaredb.cli.table.spelling import Spelling, duration, time_of_day
+from flaredb.cli.table.spelling import Spelling, Undecided, duration, time_of_day
 from flaredb.client.tables.stored import Field
 from flaredb.client.tables.untyped import text_of
 
@@ -39,6 +39,10 @@ _MARK = re.compile(r"\D{1,20}|#DIV/0!|0000-00-00[ 0:]*")
 """What else may stand for one."""
 
 _TRUTHS = {word: at < 5 for at, word in enumerate(("true", "t", "yes", "y", "1", "false", "f", "no", "n", "0"))}
+
+
+class UnwantedZone(ValueError):
+    """A time has a zone, and the others of its field have none."""
 
 
 class Cells:
@@ -74,12 +78,15 @@ class Cells:
             value = self._filled(field, cell)
         except ValueError as error:
             if (field.nullable or not field.required) and _MARK.fullmatch(cell.strip()):
-                option = shlex.quote(f"{field.name}={cell.strip()}")
-                raise ValueError(f"{error}: add --null {option} if it stands for an empty cell") from None
+                option = f"{field.name}={cell.strip()}"
+                raise Undecided(self._with_null(str(error), option)) from None
             raise
         if value in ("NA", "N/A", "#N/A", "NULL", "\\N") and not (self._nulls or field.choices):
-            self.doubt = "kept", f"is kept as text: add --null {shlex.quote(value)} if it stands for an empty cell"
+            self.doubt = "kept", self._with_null("is kept as text", value)
         return value
+
+    def _with_null(self, reason: str, option: str) -> str:
+        return self.spelling.advised(reason, f"add --null {shlex.quote(option)} if it stands for an empty cell")
 
     def _filled(self, field: Field, cell: str) -> Any:
         if field.each or field.type == JSON:
@@ -203,7 +210,7 @@ class Cells:
     def _time(self, field: Field, moment: datetime) -> Any:
         has_zone = moment.tzinfo is not None
         if self.has_zone.setdefault(field.name, has_zone) != has_zone:
-            raise ValueError(other_zone(field.name, has_zone))
+            raise (UnwantedZone if has_zone else Undecided)(other_zone(field.name, has_zone, self.spelling))
         return msgspec.to_builtins(moment)
 
 
@@ -222,12 +229,14 @@ def fits(field: Field, value: Any, cells: Cells | None = None) -> bool:
         return False
 
 
-def other_zone(name: str, has_zone: bool) -> str:
+def other_zone(name: str, has_zone: bool, spelling: Spelling) -> str:
     """The rest of a sentence about a time that is not of the kind that its field has."""
     if has_zone:
         return "has a time zone, but the other times of this field have none"
     option = shlex.quote(f"{name}=UTC")
-    return f"has no time zone, but the other times of this field have one: add --zone {option}, or another zone"
+    return spelling.advised(
+        "has no time zone, but the other times of this field have one", f"add --zone {option}, or another zone"
+    )
 
 
 def cell_of(field: Field, value: Any, is_key: bool = False) -> str:

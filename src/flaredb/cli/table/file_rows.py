@@ -17,9 +17,9 @@ from flaredb.cli.kv.formats import Entry, read_expiry, read_records
 from flaredb.cli.kv.kinds import TXN
 from flaredb.cli.kv.lines import BadFile, BadLine, Lines, MisreadLines
 from flaredb.cli.table import header
-from flaredb.cli.table.cells import AS_JSON, JSON, UNCHECKED, Cells, fits, other_zone
+from flaredb.cli.table.cells import AS_JSON, JSON, UNCHECKED, Cells, UnwantedZone, fits
 from flaredb.cli.table.opening import VERSION
-from flaredb.cli.table.spelling import Misread
+from flaredb.cli.table.spelling import Misread, Undecided
 from flaredb.client.tables.records import suggestion
 from flaredb.client.tables.stored import Column, Definition, Field, Layout, Row, described, encode_row, key_of
 from flaredb.client.tables.untyped import StoredTable, fields_of
@@ -205,9 +205,9 @@ class FileRows:
                     raise ValueError("is empty, but is a part of the key")
             except ValueError as error:
                 reason = f"{exact_json.dump(cells[name]):.60} {error}"
-                if self.is_new and self._has_rows and str(error) == other_zone(field.name, True):
+                if self.is_new and self._has_rows and isinstance(error, UnwantedZone):
                     reason += f"; to give them one, {START_AGAIN} with --zone"
-                if self.is_new and self._has_rows and "--" not in reason and field.type != "str":
+                elif self.is_new and self._has_rows and not isinstance(error, Undecided) and field.type != "str":
                     reason += "; for another --type, first remove what was written with `flaredb table drop`"
                 raise (MisreadLines if isinstance(error, Misread) else BadLine)(line, reason, name) from None
             if self.cells.doubt is not None:

@@ -15,7 +15,7 @@ from flaredb.cli.output import Column, Facts, chosen
 from flaredb.cli.output_rows import Rows
 from flaredb.cli.table.cells import Cells
 from flaredb.cli.table.opening import VERSION, opened, table_command, tell_older
-from flaredb.cli.table.spelling import Spelling, without_options
+from flaredb.cli.table.spelling import Spelling
 from flaredb.cli.terminal import echo, visible
 from flaredb.client.tables import stored
 from flaredb.client.tables.aio_reads import Query
@@ -136,8 +136,7 @@ def _values(columns: tuple[stored.Column, ...], words: Sequence[str]) -> tuple[A
     values = []
     for column, word in zip(columns, words, strict=False):
         try:
-            values.append(Cells(Spelling(".")).of_json(Field(column.name, column.type), word))
+            values.append(Cells(Spelling(".", has_options=False)).of_json(Field(column.name, column.type), word))
         except ValueError as error:
-            reason = without_options(str(error))
-            raise click.UsageError(f'"{word}" does not fit the field {column}: it {reason}') from None
+            raise click.UsageError(f'"{word}" does not fit the field {column}: it {error}') from None
     return tuple(values)

@@ -12,6 +12,7 @@ from msgspec import UNSET
 from flaredb.cli.kv.calls import Call
 from flaredb.cli.kv.lines import BadLine
 from flaredb.cli.table.cells import JSON, other_zone
+from flaredb.cli.table.spelling import Spelling
 from flaredb.client.core.errors import CodecError
 from flaredb.client.tables.stored import Field, Row, span, zone_of
 from flaredb.client.tables.untyped import StoredTable, fields_of
@@ -28,7 +29,8 @@ _NO_DETAILS = (
 class RowChecks:
     """The checks of one import into a table that exists."""
 
-    def __init__(self, call: Call, table: StoredTable) -> None:
+    def __init__(self, call: Call, table: StoredTable, spelling: Spelling) -> None:
+        self._spelling = spelling
         self._call = call
         self._table = table
         self._fields = fields_of(table.stored)
@@ -56,7 +58,8 @@ class RowChecks:
                     if field.name in unchecked:
                         self._unverified["whether the application expects a time zone in {}"].add(field.name)
                         continue
-                    raise BadLine(line, f'"{text:.60}" {other_zone(field.name, zone == "aware")}', field.name)
+                    reason = other_zone(field.name, zone == "aware", self._spelling)
+                    raise BadLine(line, f'"{text:.60}" {reason}', field.name)
         for name in unchecked:
             if name not in row and name in self._fields and self._fields[name].required:
                 self._unverified["whether the class reads rows that lack {}"].add(name)

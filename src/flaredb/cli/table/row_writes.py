@@ -39,7 +39,7 @@ class RowWrites(TablePairs):
         self._rows = rows
         self._is_missing = rows.is_new
         self._dry_run = dry_run
-        self._checks = None if rows.is_new else RowChecks(call, rows.table)
+        self._checks = None if rows.is_new else RowChecks(call, rows.table, rows.cells.spelling)
         self.existing = 0
         """How many lines had the key of a stored row, or of an earlier line."""
 

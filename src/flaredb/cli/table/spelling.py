@@ -30,13 +30,12 @@ _TIME = re.compile(r"(\d\d?)(:\d\d(?::\d\d(?:[.,]\d{1,6}+0*+)?)?) ?([ap]m)? ?(z|
 _DURATION = re.compile(r"(?:(-?\d{1,8}) days?,? \+?)?(\d{1,8}):([0-5]\d):([0-5]\d(?:\.\d{1,6}0*)?)", re.ASCII)
 
 
-class Misread(ValueError):
+class Undecided(ValueError):
+    """An option of the import decides how a cell is read."""
+
+
+class Misread(Undecided):
     """A cell casts doubt on how earlier ones were read."""
-
-
-def without_options(reason: str) -> str:
-    """An error's text for a command that lacks the options of an import."""
-    return reason.partition(": add --")[0]
 
 
 @dataclass(slots=True)
@@ -51,11 +50,18 @@ class Spelling:
     prefers_point: bool = True
     """1.234 has a decimal point. Spreadsheets that would mean 1234 do not separate columns by commas."""
 
+    has_options: bool = field(default=True, kw_only=True)
+    """False for a command that lacks the options of an import."""
+
     assumed: str = ""
     """The first cell that was read by that preference."""
 
     _seen: dict[str, tuple[str, str]] = field(default_factory=dict)
     """By option: what the file's cells have shown so far, and the first such cell."""
+
+    def advised(self, reason: str, advice: str) -> str:
+        """The reason, with advice about options if the command has them."""
+        return f"{reason}: {advice}" if self.has_options else reason
 
     def number(self, text: str) -> Decimal:
         """The number in a cell."""
@@ -80,10 +86,10 @@ class Spelling:
 
     def _two_numbers(self, with_point: object, with_comma: object) -> ValueError:
         doubt = f"may mean {with_point} or {with_comma}"
-        return self._misread(doubt) if self.assumed else ValueError(f"{doubt}: {_NAME_MARK}")
+        return self._misread(doubt) if self.assumed else Undecided(self.advised(doubt, _NAME_MARK))
 
     def _misread(self, doubt: str) -> Misread:
-        return Misread(f'{doubt}, and "{self.assumed}" above was read with {_MARKS["."]}: {_NAME_MARK}')
+        return Misread(self.advised(f'{doubt}, and "{self.assumed}" above was read with {_MARKS["."]}', _NAME_MARK))
 
     def integer(self, text: str) -> int:
         """The whole number in a cell."""
@@ -128,9 +134,9 @@ class Spelling:
         orders = " or ".join(f"--date-order {order}" for order in found) * (len(set(found.values())) > 1)
         if self.first_year is None and any(len(year) == 2 for year, _, _ in readings.values()):
             advice = "add --first-year 1950 if such years are from 1950 to 2049"
-            raise ValueError(f"has no year of four digits: {advice}{orders and ', and '}{orders}")
+            raise Undecided(self.advised("has no year of four digits", f"{advice}{orders and ', and '}{orders}"))
         if orders:
-            raise ValueError(f"may mean {' or '.join(map(str, found.values()))}: add {orders}")
+            raise Undecided(self.advised(f"may mean {' or '.join(map(str, found.values()))}", f"add {orders}"))
         order, day = next(iter(found.items()))
         if order and len(found) == 1:
             self._agree("--date-order", _ORDERS[order], text)

@@ -18,7 +18,7 @@ from flaredb.cli.table.file_rows import Choices, FileRows
 from flaredb.cli.table.opening import VERSION, opened, table_command
 from flaredb.cli.table.read import TakesNegativeNumbers, key_values
 from flaredb.cli.table.row_writes import RowWrites, as_object
-from flaredb.cli.table.spelling import Spelling, without_options
+from flaredb.cli.table.spelling import Spelling
 from flaredb.cli.terminal import echo
 from flaredb.client.core.errors import CodecError, TableError
 from flaredb.client.tables.aio_jobs import Jobs
@@ -50,7 +50,7 @@ async def put(call: Call, name: str, words: tuple[str, ...], if_absent: bool, vi
         cells = exact_json.load(words[0]) if is_object else _cells(table, words)
     except ValueError as error:
         raise click.UsageError(f"this is not valid JSON: {error}") from None
-    rows = FileRows(table.layout, table, Choices(version=table.stored.version), Cells(Spelling(".")))
+    rows = FileRows(table.layout, table, Choices(version=table.stored.version), Cells(Spelling(".", has_options=False)))
     writes, notes = RowWrites(call, if_absent, rows), dict[str, str]()
     writes.note = rows.note = lambda topic, _line, sentence: notes.update({topic: sentence})
     writes.keeps_expiry, writes.may_upgrade, writes.may_downgrade = EXPIRES not in cells, VERSION in cells, False
@@ -60,9 +60,9 @@ async def put(call: Call, name: str, words: tuple[str, ...], if_absent: bool, vi
             return EXIT_NO
     except BadLine as error:
         where = "" if error.column is None else f"field {error.column}: "
-        raise TableError(f"{where}{without_options(error.reason)}; nothing was written") from None
+        raise TableError(f"{where}{error.reason}; nothing was written") from None
     for sentence in filter(None, (*notes.values(), writes.warning())):
-        echo(f"flaredb: {without_options(sentence)}", err=True)
+        echo(f"flaredb: {sentence}", err=True)
     raw = {"table": name, "written": True, "new": not writes.existing}
     call.session.show(raw, "changed 1 row" if writes.existing else "added 1 row")
     return EXIT_DONE
