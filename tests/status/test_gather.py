@@ -122,6 +122,18 @@ def test_moves_that_ended_well(case: str, line: str, ages: list[float]) -> None:
     assert list(ended_ages([line], NOW_S)) == ages
 
 
+@pytest.mark.parametrize(("status", "ages"), [("SUCCESS", [10.0]), ("TIMEOUT", [])])
+def test_only_an_older_pd_is_asked_for_lines(monkeypatch, status: str, ages: list[float]) -> None:
+    pd, line = CannedPd({}), ended("region", "2023-11-14 22:13:10", status)
+    shown = {"region_id": 2, "desc": "", "brief": "", "kind": "region", "steps": ["add"], "current_step": 1}
+    shown |= {"status": status, "finish_time": "2023-11-14T22:13:10Z"}
+    monkeypatch.setattr(pd, "get", lambda path: [shown if path.endswith("object=true") else line])
+    assert pd.operator_objects() == pd.operator_objects(0) == [line]
+    shown["stalled_seconds"] = 0
+    assert pd.operator_objects() == pd.operator_objects(0) == [shown]
+    assert list(ended_ages([shown], NOW_S)) == ages
+
+
 def peer(store_id: int, role: str = "Voter") -> dict[str, Any]:
     return {"id": store_id * 10, "store_id": store_id, "role_name": role}
 

@@ -7,6 +7,8 @@ import math
 import time
 import types
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from datetime import datetime
+from typing import Any
 
 from flaredb.model.address import Address
 from flaredb.model.labels import HOST_LABEL, ZONE_LABEL, label_value
@@ -110,11 +112,11 @@ def facts_of(
     now_s = pd.now_s()
     clocks = pd.clocks()
     schedule, replication = pd.schedule(), pd.replication()
-    moves = tuple(filter(None, map(move_of, pd.operators())))
+    moves = tuple(filter(None, map(move_of, pd.operator_objects())))
     # While a region's replicas are changed, PD and the stores may disagree.
     moving = {move.region_id for move in moves}
     is_new = _age_s(pd, now_s) < JUST_STARTED_S
-    ended = pd.ended_operators(int(now_s) - HISTORY_S)
+    ended = pd.operator_objects(int(now_s) - HISTORY_S)
     damage = pd.damage()
     # A damaged replica is not sound, but it still votes.
     voting = {store_id: held[store_id] for store_id in held.keys() - still_damaged(damage)}
@@ -237,9 +239,14 @@ def region_of(region: Region, held: Mapping[int, Collection[int]] = types.Mappin
     )
 
 
-def move_of(line: str) -> Move | None:
-    """A running operator from PD's line; None if the line has another form."""
-    found = parse_operator(line)
+def move_of(operator: str | dict[str, Any]) -> Move | None:
+    """An operator from PD's object, or from an older PD's line; None if the line has another form."""
+    if isinstance(operator, dict):
+        step, steps = operator["current_step"], operator["steps"]
+        names = operator["region_id"], operator["desc"], operator["brief"]
+        now = steps[step] if step < len(steps) else ""
+        return Move(*names, step, len(steps), now, operator["kind"], operator["stalled_seconds"])
+    found = parse_operator(operator)
     if found is None:
         return None
     return Move(
@@ -250,15 +257,18 @@ def move_of(line: str) -> Move | None:
         len(found.steps),
         found.now,
         found.kind,
-        stalled_s(line),
+        stalled_s(operator),
     )
 
 
-def ended_ages(lines: Iterable[str], now_s: float) -> Iterable[float]:
+def ended_ages(operators: Iterable[str | dict[str, Any]], now_s: float) -> Iterable[float]:
     """How long ago operators that changed replicas ended with success, in seconds."""
-    for line in lines:
-        found = parse_operator(line)
-        at_s = ended_at_s(line)
+    for operator in operators:
+        found, at_s = move_of(operator), None
+        if isinstance(operator, str):
+            at_s = ended_at_s(operator)
+        elif operator["status"] == "SUCCESS" and operator["finish_time"]:
+            at_s = datetime.fromisoformat(operator["finish_time"]).timestamp()
         if found is None or at_s is None or not {"replica", "region"} & set(found.kind.split(",")):
             continue
         yield max(0.0, now_s - at_s)

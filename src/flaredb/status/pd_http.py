@@ -204,6 +204,15 @@ class Pd:
         """A line for each operator that ended since a unix time."""
         return self.get(f"/operators/records?from={since_s}") or []
 
+    def operator_objects(self, since_s: int | None = None) -> list[str | dict[str, Any]]:
+        """The operators that run, or that ended since a unix time. TiKV's PD and those before 0.7 give their lines,
+        because their objects lack some fields."""
+        path = "/operators?" if since_s is None else f"/operators/records?from={since_s}&"
+        found = self.get(f"{path}object=true") or []
+        if all(isinstance(each, str) or "stalled_seconds" in each for each in found):
+            return [*found]
+        return [*(self.operators() if since_s is None else self.ended_operators(since_s))]
+
     def version(self) -> str:
         """The version of TiKV's PD that this one stands for."""
         return self._read("/version", lambda raw: str(raw["version"]))

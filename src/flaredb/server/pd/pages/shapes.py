@@ -194,6 +194,7 @@ def operator_object(view: OperatorView) -> dict[str, Any]:
         "reason": view.reason,
         "steps": list(view.steps),
         "current_step": view.current_step,
+        "stalled_seconds": view.stalled_s,
         "approximate_size": size_mib(view.size_bytes),
         "create_time": rfc3339(view.created_at_ms / 1_000),
         "start_time": rfc3339(view.started_at_ms / 1_000),
