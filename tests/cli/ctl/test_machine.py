@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from flaredb.cli.ctl import machine, waiting
-from flaredb.pd.cluster.schedule_messages import CancelDrain
+from flaredb.pd.cluster.schedule_messages import CancelDrain, SetStoreLabels
 from flaredb.server.pd.pages.stores import StorePages
 from flaredb.status.facts import PdMemberFacts
 from flaredb.status.pd_http import Pd, PdRefused
@@ -25,10 +25,10 @@ def at_each_pause(monkeypatch, cluster, action):
 async def test_a_drain_outlasts_changes_of_pds_leader_and_can_be_repeated(monkeypatch):
     cluster, stores, failures = machines(), Pd.stores, [PdRefused(503, "no leader")]
 
-    def fail_once(pd):
+    def fail_once(pd, **options):
         if failures:
             raise failures.pop()
-        return stores(pd)
+        return stores(pd, **options)
 
     monkeypatch.setattr(Pd, "stores", fail_once)
     monkeypatch.setattr(Pd, "health", lambda _pd: [])
@@ -59,6 +59,26 @@ async def test_a_drain_that_is_stuck_or_cancelled_fails_with_the_reason(monkeypa
         ran = await served.run("machine drain h1")
         assert (ran.code, ran.out) == (1, "")
         assert "cancelled" in ran.err
+
+
+@pytest.mark.parametrize("new_labels", [(), (("host", "h1"), ("zone", "a")), (("host", "renamed"),)])
+async def test_a_store_that_appears_there_with_other_labels_keeps_the_machine_running(monkeypatch, new_labels):
+    cluster = machines()
+
+    def restart_with_one_more():
+        if 13 not in cluster.stores:
+            for store_id in (11, 12) if new_labels else ():
+                cluster.ask(SetStoreLabels(store_id, new_labels, replace_all=True))
+            cluster.add_store(13, new_labels)
+        cluster.run(2_000)
+
+    monkeypatch.setattr(Pd, "health", lambda _pd: [])
+    at_each_pause(monkeypatch, cluster, restart_with_one_more)
+    async with serving(cluster) as served:
+        for _ in range(1 if new_labels else 2):
+            ran = await served.run("machine drain h1")
+            assert (ran.code, ran.out) == (1, "")
+            assert "store 13" in ran.err
 
 
 async def test_an_older_pd_is_named(monkeypatch):

@@ -14,6 +14,7 @@ from flaredb.cli.ctl.waiting import Clock, CtlFailed, asked_again, follow_drain,
 from flaredb.cli.grammar import CommonGroup, Session, pass_session
 from flaredb.cli.output import Column, Table
 from flaredb.cli.terminal import echo
+from flaredb.model.labels import Place
 from flaredb.status.gather import member_of
 from flaredb.status.pd_http import Pd, PdRefused
 from flaredb.status.words import named
@@ -85,6 +86,11 @@ def drain(session: Session, host: str, wait: bool, timeout_s: float, yes: bool) 
         raise
     if not is_over:
         raise CtlFailed(f"machine {name} is not drained yet, so keep it running; machine drain {word} goes on waiting")
+    if beside := asked_again(lambda: _stores_beside(pd, found), clock):
+        raise CtlFailed(
+            f"keep machine {name} running: it seems to have {named('store', beside)} too, outside the drain. "
+            "Set host and zone with flaredb ctl store label, and drain it again"
+        )
     members = asked_again(lambda: _members_on(pd, found), clock)
     result = {**found, "state": "drained", "leaders": 0, "replicas": 0, "size_mib": 0, "pd_members": members}
     session.show(result, f"machine {name} is drained{_next_step(members)}")
@@ -108,6 +114,15 @@ def _replicas_left(pd: Pd, drained: Machine) -> dict[int, int]:
     if kept := [store.id for store in stores if not store.is_draining]:
         raise CtlFailed(f"the drain was cancelled for {named('store', kept)}: keep machine {drained['name']} running")
     return {store.id: store.regions for store in stores}
+
+
+def _stores_beside(pd: Pd, drained: Machine) -> list[int]:
+    """The stores that may still run there. A restart during the drain can add stores, and change the labels of all."""
+    stores = pd.stores(tombstones=True)
+    places = {store.id: Place.of(store.labels.items(), store.address) for store in stores}
+    own = {Place(drained["host"], drained["zone"], address) for address in drained["addresses"]}
+    own |= {places[store_id] for store_id in drained["stores"] if store_id in places}
+    return [store.id for store in stores if store.state != "Tombstone" and any(map(places[store.id].may_be, own))]
 
 
 def _members_on(pd: Pd, drained: Machine) -> list[str]:

@@ -8,7 +8,7 @@ from itertools import chain, combinations
 
 from flaredb.model.cluster import StoreMeta, StoreState
 from flaredb.model.ids import StoreId
-from flaredb.model.labels import HOST_LABEL, ZONE_LABEL
+from flaredb.model.labels import HOST_LABEL, ZONE_LABEL, Place
 from flaredb.model.limits import MIB
 from flaredb.pd.cluster.messages import PdError, PdErrorKind
 from flaredb.pd.cluster.region_tree import RegionRecord
@@ -101,12 +101,9 @@ def check_drain(view: View, name: str, own: Sequence[StoreRecord], ignores_zones
 
 def _unclear_sibling(own: Sequence[StoreRecord], others: Sequence[StoreRecord]) -> str:
     """A store that only a missing label sets apart would be switched off with its replicas."""
-    host, zone = label(own[0].meta, HOST_LABEL), _zone(own[0].meta)
-    addresses = {address_host(store.meta) for store in own}
+    places = {Place.of(store.meta.labels, store.meta.address) for store in own}
     for other in (store.meta for store in others):
-        its_host = label(other, HOST_LABEL)
-        is_beside = host == its_host if host and its_host else address_host(other) in addresses
-        if is_beside and len({zone, _zone(other)} - {""}) < 2:
+        if any(map(Place.of(other.labels, other.address).may_be, places)):
             return (
                 f"store {other.id} seems to run there too, but its labels differ from those of store {own[0].meta.id}; "
                 "set host and zone with flaredb ctl store label"
