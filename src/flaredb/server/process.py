@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import math
 import signal
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
@@ -19,6 +20,10 @@ if TYPE_CHECKING:
 GC_THRESHOLDS = (20_000, 20, 20)
 """Run the cyclic garbage collector less often than by default (every 700 new objects), because there are hardly any
 cycles. This saves a third of the CPU time with a thousand idle regions."""
+
+REPEAT_SECONDS = 1.0
+"""A SIGTERM so soon after the first is the same request: a service manager signals all processes of a service, and the
+process above this one passes its own signal on."""
 
 
 class Node(Protocol):
@@ -39,7 +44,7 @@ class Node(Protocol):
 def run_server(make_node: Callable[[], Node], settings: StoreSettings | PdSettings) -> int:
     """Serve until a signal stops the process. Returns the exit status.
 
-    SIGTERM hands over to others before stopping. SIGINT, or a second signal, stops at once. SIGHUP reopens the log
+    SIGTERM hands over to others before stopping. SIGINT, or a later SIGTERM, stops at once. SIGHUP reopens the log
     file; the server continues, also when a closing terminal sent it.
 
     Errors: those of ``Node.start``; after that a Fatal effect ends the process.
@@ -65,9 +70,12 @@ def run_until_told(main: Coroutine[Any, Any, int]) -> int:
 async def serve(make_node: Callable[[], Node]) -> int:
     """Run a node until a signal comes, as ``run_server`` says."""
     stop, stop_now = asyncio.Event(), asyncio.Event()
+    told_s = math.inf
 
     def on_term() -> None:
-        (stop_now if stop.is_set() else stop).set()
+        nonlocal told_s
+        (stop_now if loop.time() >= told_s + REPEAT_SECONDS else stop).set()
+        told_s = min(told_s, loop.time())
 
     def on_interrupt() -> None:
         stop.set()

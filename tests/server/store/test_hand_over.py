@@ -128,7 +128,8 @@ class FakeNode:
     ],
     ids=["told twice", "interrupted while handing over", "interrupted"],
 )
-async def test_signals(signals: list[signal.Signals], events: list[str]) -> None:
+async def test_signals(signals: list[signal.Signals], events: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("flaredb.server.process.REPEAT_SECONDS", 0)
     happened: list[str] = []
     serving = asyncio.ensure_future(serve(lambda: FakeNode(happened)))
     await eventually(lambda: happened == ["start"])
@@ -137,5 +138,21 @@ async def test_signals(signals: list[signal.Signals], events: list[str]) -> None
         await eventually(lambda name=name: name in happened)
     assert await asyncio.wait_for(serving, HANG_S) == 0
     assert happened == events
+    for number in (signal.SIGTERM, signal.SIGINT):
+        asyncio.get_running_loop().remove_signal_handler(number)
+
+
+async def test_a_signal_that_arrives_twice_is_one_request(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("flaredb.server.process.REPEAT_SECONDS", HANG_S)
+    happened: list[str] = []
+    serving = asyncio.ensure_future(serve(lambda: FakeNode(happened)))
+    await eventually(lambda: happened == ["start"])
+    for _ in range(3):
+        signal.raise_signal(signal.SIGTERM)
+        for _ in range(50):
+            await asyncio.sleep(0)
+        assert happened == ["start", "hand over"]
+    signal.raise_signal(signal.SIGINT)
+    assert await asyncio.wait_for(serving, HANG_S) == 0
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().remove_signal_handler(number)
