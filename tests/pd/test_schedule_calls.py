@@ -89,7 +89,7 @@ def added(driver: Driver, spec: Any) -> list[Any]:
 def test_settings_are_shown_changed_and_kept_over_a_power_cut() -> None:
     driver = settled()
     shown = driver.ask(GetScheduleConfig())
-    assert shown["replication"] == {"max-replicas": 3, "location-labels": "zone,host"}
+    assert shown["replication"] == {"max-replicas": 3, "location-labels": "zone,host", "isolation-level": ""}
     assert shown["schedule"]["max-store-down-time"] == "30m"
     assert shown["schedule"]["store-limit"] == 240.0
     changes = (
@@ -104,7 +104,7 @@ def test_settings_are_shown_changed_and_kept_over_a_power_cut() -> None:
     assert driver.ask(GetClusterConfig()) == 2
     driver = driver.restart(power_cut=True)
     shown = driver.ask(GetScheduleConfig())
-    assert shown["replication"] == {"max-replicas": 2, "location-labels": "zone,host"}
+    assert shown["replication"] == {"max-replicas": 2, "location-labels": "zone,host", "isolation-level": ""}
     assert shown["schedule"]["max-store-down-time"] == "10s"
     assert shown["schedule"]["store-limit"] == 600.0
     assert shown["schedule"]["enable-joint-consensus"] is False

@@ -78,7 +78,7 @@ from flaredb.pd.cluster.policies import PdPolicies
 from flaredb.pd.cluster.region_tree import RegionTree, StaleRegion, TreeChange
 from flaredb.pd.cluster.restores import Restores
 from flaredb.pd.cluster.state import CLUSTER_KEY, EXPIRING_KEY, IDENT_KEY, LAYOUT_KEY, PdState
-from flaredb.pd.cluster.stores import Stores, version_on_disk
+from flaredb.pd.cluster.stores import Stores, machine_of, version_on_disk
 from flaredb.pd.cluster.timekeeping import TIMESTAMP_LAG_MS, Timekeeper
 from flaredb.pd.cluster.tso import TimestampOracle
 from flaredb.pd.cluster.version_gaps import VersionGaps
@@ -348,7 +348,12 @@ class Handlers:
         wanted = self._layout.initial_stores
         if not wanted:
             return "the first store"
-        return f"stores: {len(self.stores.up_ids())} of {wanted} have registered"
+        if len(self.stores.up_ids()) < wanted:
+            return f"stores: {len(self.stores.up_ids())} of {wanted} have registered"
+        hosts = {machine_of(record.meta) for record in self.stores if record.is_up}
+        if self.settings.replication.isolation_level and len(hosts) < self.max_replicas:
+            return f"hosts: the stores of {len(hosts)} of {self.max_replicas} have registered"
+        return ""
 
     def _not_bootstrapped(self) -> PdError:
         text = f"the cluster has no regions yet; it waits for {self.waits_for}"
@@ -377,7 +382,7 @@ class Handlers:
             self._save_cluster(self._cluster.bootstrapped_at_ms)
         if self._cluster is None:
             self._state.put(LAYOUT_KEY, self._layout)
-        if self._cluster is None and len(self.stores.up_ids()) >= self._layout.initial_stores:
+        if self._cluster is None and not self.waits_for:
             self._place_initial_regions()
         if is_new:
             self.damage.pass_on_settings(request.store.id)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import difflib
 import re
-from typing import Annotated, Any
+from typing import Annotated, Any, Literal
 
 import msgspec
 
@@ -46,6 +46,11 @@ class ReplicationConfig(Section, frozen=True, kw_only=True):
     location_labels: tuple[str, ...] = DEFAULT_LABELS
     """Store labels from the widest location to the narrowest, such as zone, host; replicas are spread by them. Stores
     without these labels count as being in the same location. PD: none."""
+
+    isolation_level: Literal["", "host"] = ""
+    """With "host", PD never gives two stores of one machine replicas of the same region. A region then lacks a replica
+    while there are too few machines, and a new cluster waits for them. Empty: replicas share a machine if there is no
+    other."""
 
     def validate(self) -> None:
         """Raise ConfigError for labels that are too long or named twice."""

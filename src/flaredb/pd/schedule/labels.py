@@ -8,7 +8,8 @@ from itertools import combinations
 
 from flaredb.model.cluster import StoreMeta
 from flaredb.model.ids import StoreId
-from flaredb.model.labels import ZONE_LABEL, label_value
+from flaredb.model.labels import HOST_LABEL, ZONE_LABEL, label_value
+from flaredb.pd.cluster.stores import address_host
 
 _BASE = 100
 """Weight of a label relative to the next narrower one. It exceeds the number of a region's replicas, so a difference in
@@ -20,12 +21,26 @@ def label(store: StoreMeta, name: str) -> str:
     return label_value(store.labels, name)
 
 
+def _values(stores: Collection[StoreMeta], name: str) -> dict[StoreId, str]:
+    """A label of each store. Once a host has several stores, those without that label are told apart by address."""
+    values = {store.id: label(store, name) for store in stores}
+    given = [*filter(None, values.values())]
+    if name.lower() == HOST_LABEL and len(set(given)) < len(given):
+        at_address: dict[str, set[str]] = {}
+        for store in stores:
+            at_address.setdefault(address_host(store), set()).add(values[store.id])
+        for store in stores:
+            if not values[store.id] and len(beside := at_address[address_host(store)] - {""}) < 2:
+                values[store.id] = min(beside, default=address_host(store))
+    return values
+
+
 class Locations:
     """Scores placements of a region's voters: first by how far apart they are, then by a voter in the leader-zones."""
 
     def __init__(self, stores: Collection[StoreMeta], labels: Sequence[str], leader_zones: Iterable[str]) -> None:
-        telling = [name for name in labels if len({label(store, name) for store in stores} - {""}) > 1]
-        self._places = {store.id: tuple(label(store, name) for name in telling) for store in stores}
+        telling = [values for name in labels if len({*(values := _values(stores, name)).values()} - {""}) > 1]
+        self._places = {store.id: tuple(values[store.id] for values in telling) for store in stores}
         zones = {zone.lower() for zone in leader_zones}
         near = {store.id for store in stores if label(store, ZONE_LABEL) in zones}
         self._remote = self._places.keys() - near if near else set()

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from flaredb.model.ids import StoreId
 from flaredb.model.region import Peer, PeerRole
 from flaredb.pd.cluster.region_tree import RegionRecord
-from flaredb.pd.cluster.stores import StoreRecord
+from flaredb.pd.cluster.stores import StoreRecord, machine_of
 from flaredb.pd.schedule.filters import lasting_refusal, passing_refusal
 from flaredb.pd.schedule.machines import crowding_refusals
 from flaredb.pd.schedule.operator import Influence
@@ -35,8 +35,11 @@ def store_to_add(view: View, record: RegionRecord, replaced: StoreId | None = No
     fit: list[tuple[int, StoreRecord]] = []
     reasons: list[str] = []
     crowded = {} if replaced is None else crowding_refusals(view, record, replaced)
+    taken = _taken_hosts(view, others, replaced)
     for store in view.stores:
         reason = lasting_refusal(view, record, store, None) or crowded.get(store.meta.id, "")
+        if not reason and taken and machine_of(store.meta) in taken:
+            reason = "its host has a replica already (isolation-level)"
         if not reason:
             fit.append((view.locations().score(store.meta.id, others), store))
         elif (peer := record.region.peer_on(store.meta.id)) is None:
@@ -59,6 +62,14 @@ def store_to_add(view: View, record: RegionRecord, replaced: StoreId | None = No
     if ready:
         return min(ready)[1], ""
     return None, "; ".join(reasons) or "there is no other store"
+
+
+def _taken_hosts(view: View, others: Iterable[StoreId], replaced: StoreId | None) -> set[str]:
+    """The hosts that must not get another replica. One that moves within its host changes nothing."""
+    if not view.replication.isolation_level:
+        return set()
+    hosts = {at: machine_of(store.meta) for at in (*others, replaced) if at and (store := view.store(at))}
+    return {*hosts.values()} - {hosts.get(replaced, "") if replaced else ""}
 
 
 def peer_to_remove(view: View, record: RegionRecord, among: Iterable[Peer]) -> Peer:
