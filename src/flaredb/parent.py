@@ -11,6 +11,9 @@ import signal
 import threading
 
 PARENT_FD_VARIABLE = "FLAREDB_PARENT_FD"
+PROCESSES_VARIABLE = "FLAREDB_PROCESSES"
+"""The setting ``processes``. The stores of the demo and of test clusters do not inherit it."""
+
 REQUEST_BYTES_MAX = 128 * 1024
 """Maximum size of a request to the fork server: arguments and environment of one server."""
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import random
 import shutil
 import subprocess
@@ -11,10 +12,13 @@ import sys
 import pytest
 
 import flaredb
+from flaredb.client.directory.use import Directory
 from flaredb.errors import ConfigError
-from flaredb.local.growing import grow
+from flaredb.local.growing import commands_of, grow
 from flaredb.local.ports import is_free
 from flaredb.local.waiting import wait_until
+from flaredb.server.settings.toml_file import read_toml
+from flaredb.status.pd_http import Pd
 from tests.cli.rig import run
 from tests.local.directories import running, servers_of
 from tests.patience import HANG_S
@@ -43,6 +47,7 @@ def test_it_grows_to_three_machines_and_a_lost_one_is_replaced(tmp_path):
     with contextlib.ExitStack() as stack:
         first = stack.enter_context(running("-m", "flaredb", "grow", shop, *free_hosts()))
         read_until(first, "url")
+        assert "processes" not in read_toml(shop / "store.toml"), "it has only five ports"
         for name, place in (("node-2", second), ("node-3", third)):
             shutil.move(shop / name, place)
             stack.enter_context(running("-m", "flaredb", "node", place))
@@ -82,3 +87,29 @@ def test_what_cannot_grow(tmp_path, hosts, said):
     with pytest.raises(ConfigError, match=said):
         grow(str(tmp_path / "shop"), hosts)
     assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.process
+@pytest.mark.thorough
+def test_its_store_becomes_several_and_a_machine_is_added_without_a_member_of_pd(tmp_path, monkeypatch):
+    shop = tmp_path.resolve() / "shop"
+    hosts = [f"127.{128 + os.getpid() % 64}.{os.getpid() // 64 % 250}.{number}" for number in range(1, 6)]
+    with flaredb.open(shop, timeout=HANG_S) as db:
+        db.put(b"k", b"1")
+    assert "not a cluster yet" in run("grow", str(shop), "--add", hosts[3]).err
+    grow(str(shop), hosts[:3])
+    assert read_toml(shop / "node-2/store.toml")["processes"] == "auto"
+    assert "first three" in run("grow", str(shop), "--add", hosts[1]).err
+    assert "on the first machine" in run("grow", str(shop / "node-2"), "--add", hosts[3]).err
+    with running("-m", "flaredb", "node", shop, "--processes=2"), flaredb.open(shop, timeout=HANG_S) as db:
+        assert db.increment(b"k") == 2
+        assert run("grow", str(shop), "--add", hosts[3], "--processes=1").code == 0
+        pd = Pd(Directory(str(shop)).url)
+        with running("-m", "flaredb", "node", shop / f"node-{hosts[3]}"):
+            wanted = [(hosts[0], 0), (hosts[0], 1), (hosts[3], 1)]
+            assert wait_until(lambda: sorted((at.labels["host"], at.regions) for at in pd.stores()) == wanted, HANG_S)
+            assert len(pd.members().all) == 1
+    assert wait_until(lambda: not servers_of(shop) + servers_of(shop / f"node-{hosts[3]}"), HANG_S)
+    assert run("grow", str(shop), "--add", hosts[4], "--with-pd").code == 0
+    monkeypatch.chdir(shop / f"node-{hosts[4]}")
+    assert [command[0] for command in commands_of(["."], {}, 2)] == ["pd", "server", "server"]

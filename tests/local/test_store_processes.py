@@ -11,15 +11,17 @@ import subprocess
 import sys
 import urllib.request
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from flaredb.local.store_processes import check, check_single, flags_of
+from flaredb.local.store_processes import count_of, fitting_count, flags_of, prepare
 from flaredb.local.waiting import wait_until
 from flaredb.model.errors import ConfigError
 from flaredb.server.settings.settings import StoreSettings, load_store_settings
+from tests.cli.rig import run
 from tests.patience import HANG_S
 from tests.ports import pd_port, port_with
 
@@ -43,32 +45,103 @@ def test_each_store_has_ports_a_directory_and_files_of_its_own() -> None:
     assert advertised["advertise-addr"] == "a1:20161"
 
 
-def test_what_cannot_work_is_refused(tmp_path: Path) -> None:
-    check(settings(), 10)
-    with pytest.raises(ConfigError, match=r"server\.addr of store 4 and server\.status-addr of store 1"):
-        check(settings(**{"status-addr": "127.0.0.1:20163"}), 4)
-    (tmp_path / "CURRENT").touch()
-    with pytest.raises(ConfigError, match="data of a single store"):
-        check(load_store_settings(None, {"storage": {"data-dir": str(tmp_path)}}), 2)
+def test_no_two_stores_have_the_same_port() -> None:
+    assert settings().port_offsets(22) == [*range(10), *range(30, 40), 60, 61]
+    assert settings(**{"peer-addr": "127.0.0.1:20161", "status-addr": "127.0.0.1:20162"}).port_offsets(3) == [0, 3, 6]
+    assert settings(**{"advertise-addr": "a:1", "advertise-peer-addr": "a:3"}).port_offsets(3) == [0, 1, 4]
+    assert settings(**{"advertise-addr": "a:1", "advertise-peer-addr": "b:2"}).port_offsets(3) == [0, 1, 2]
+    assert len({port + more for more in settings().port_offsets(128) for port in (20160, 20170, 20180)}) == 3 * 128
+    with pytest.raises(ConfigError, match="out of range"):
+        flags_of(settings(addr="127.0.0.1:65520"), 8)
 
 
-def test_no_start_overlooks_or_overwrites_the_data_of_other_stores(tmp_path: Path) -> None:
-    given = load_store_settings(None, {"storage": {"data-dir": str(tmp_path)}})
+def machine_with(monkeypatch: pytest.MonkeyPatch, cores: int, gib: int) -> None:
+    monkeypatch.setattr(os, "sched_getaffinity", lambda _: range(cores), raising=False)
+    monkeypatch.setattr("flaredb.server.settings.memory._machine_bytes", lambda: gib << 30)
+
+
+@pytest.mark.parametrize(
+    ("cores", "gib", "files", "count"),
+    [
+        (64, 256, {}, 64),
+        (512, 4096, {}, 128),
+        (64, 16, {}, 8),
+        (4, 1, {}, 1),
+        (64, 256, {"a/cpu.max": "650000 100000", "a/cpu.stat": "usage_usec 1", "a/b/cpu.max": "max 100000"}, 6),
+        (64, 256, {"a/b/cpu.max": "50000 100000", "a/b/cpu.stat": "usage_usec 1"}, 1),
+        (64, 256, {"a/memory.max": 5 << 30, "a/b/memory.max": "max"}, 5),
+        (64, 256, {"cpu/a/cpu.cfs_quota_us": 3000, "cpu/a/cpu.cfs_period_us": 1000, "cpu/a/cpuacct.usage": 1}, 3),
+        (64, 256, {"memory/a/memory.limit_in_bytes": 7 << 30}, 7),
+    ],
+)
+def test_auto_follows_the_cores_and_the_memory(tmp_path, monkeypatch, cores, gib, files, count) -> None:
+    machine_with(monkeypatch, cores, gib)
+    groups = {"proc/self/cgroup": "2:memory:/a/b\n1:cpu,cpuacct:/a/b\n0::/a/b\n"}
+    write(tmp_path, groups | {f"sys/fs/cgroup/{name}": text for name, text in files.items()})
+    assert fitting_count(settings(), root=tmp_path) == count
+
+
+def write(directory: Path, files: dict[str, Any]) -> None:
+    for name, text in files.items():
+        (directory / name).parent.mkdir(parents=True, exist_ok=True)
+        (directory / name).write_text(str(text))
+
+
+def start(directory: Path, processes: int | str) -> int:
+    """How many processes a start would run."""
+    given = load_store_settings(None, {"processes": processes, "storage": {"data-dir": str(directory)}})
+    count = count_of(given)
+    return count and len(prepare(given, count, ["server"]))
+
+
+def test_no_start_overlooks_or_overwrites_the_data_of_other_stores(tmp_path, monkeypatch) -> None:
+    machine_with(monkeypatch, cores=1, gib=1)
     for number in (1, 2):
         (tmp_path / f"store-{number}").mkdir()
-    check_single(given)
-    for number in (1, 2):
-        (tmp_path / f"store-{number}" / "CURRENT").touch()
-    check(given, 2)
-    check(given, 4)
+    assert start(tmp_path, 0) == start(tmp_path, "auto") == 0
+    write(tmp_path, {"store-1/CURRENT": 1, "store-2/CURRENT": 2})
+    assert [start(tmp_path, processes) for processes in (2, 4, "auto")] == [2, 4, 2]
     with pytest.raises(ConfigError, match=r"several stores \(store-1, store-2\): start them with --processes 2"):
-        check_single(given)
+        start(tmp_path, 0)
     with pytest.raises(ConfigError, match=r"also has the data of store-2: start with --processes 2"):
-        check(given, 1)
+        start(tmp_path, 1)
 
     (tmp_path / "CURRENT").touch()
-    with pytest.raises(ConfigError, match=r"beside store-1, store-2, .*/store-3, and start with --processes 3"):
-        check(given, 2)
+    for processes in (2, "auto"):
+        with pytest.raises(ConfigError, match=r"beside store-1, store-2, .*/store-3, and start with --processes 3"):
+            start(tmp_path, processes)
+
+
+@pytest.mark.parametrize("renames", range(9))
+def test_a_single_store_becomes_the_first_even_if_the_move_is_interrupted(tmp_path, monkeypatch, renames) -> None:
+    own = {name: name for name in ("CURRENT", "000004.log", "000007.sst", "MANIFEST-000005", "HEALTH", "snap/1")}
+    others = {"store.toml": "", "lost+found/1": "", "damaged-1/CURRENT": ""}
+    write(tmp_path, own | others)
+    allowed = [os.rename] * renames
+    with monkeypatch.context() as patched, suppress(IndexError):
+        patched.setattr(os, "rename", lambda *paths: allowed.pop()(*paths))
+        start(tmp_path, 2)
+    with pytest.raises(ConfigError, match="several stores"):
+        start(tmp_path, 0)
+    assert start(tmp_path, 2) == 2
+    found = {str(path.relative_to(tmp_path)): path.read_text() for path in tmp_path.rglob("*") if path.is_file()}
+    assert found == others | {f"store-1/{name}": name for name in own}
+
+
+@pytest.mark.parametrize("text", ["129", "-1", "many", "1.5"])
+def test_a_wrong_number_is_refused(text: str) -> None:
+    ran = run("server", "--pd", "127.0.0.1:1", "--processes", text)
+    assert ran.code == 2
+    assert '"auto" or a whole number of at most 128' in ran.err
+
+
+def test_the_flag_wins_over_the_variable_and_that_over_the_file(tmp_path, monkeypatch) -> None:
+    write(tmp_path, {"store.toml": "processes = 1", **{f"store-{number}/CURRENT": "" for number in range(1, 5)}})
+    command = ("server", "--pd", "127.0.0.1:1", "--config", str(tmp_path / "store.toml"), "--data-dir", str(tmp_path))
+    assert "also has the data of store-2" in run(*command).err
+    monkeypatch.setenv("FLAREDB_PROCESSES", "2")
+    assert "also has the data of store-3" in run(*command).err
+    assert "also has the data of store-4" in run(*command, "--processes=3").err
 
 
 @pytest.mark.process
@@ -140,7 +213,17 @@ def test_several_stores_run_are_started_again_and_end_together(machine: Machine)
     assert (config["memory-usage-limit"], config["rocksdb"]["write-buffer-size"]) == ("1GiB", "112MiB")
 
     pids = [machine.ready(number)["pid"] for number in (1, 2, 3)]
-    os.kill(pids[1], signal.SIGKILL)
+    ready = ("ctl", "ready", f"127.0.0.1:{machine.first_port + 20}", "--pd", machine.pd)
+    assert wait_until(lambda: run(*ready, "--all").code == 0, HANG_S)
+    with pytest.raises(ConfigError, match="in use by a running store"):
+        start(machine.directory / "flaredb-store/store-1", 2)
+    machine.stores.send_signal(signal.SIGSTOP)
+    try:
+        os.kill(pids[1], signal.SIGKILL)
+        assert wait_until(lambda: run(*ready).code == 0, HANG_S)
+        assert run(*ready, "--all").code == 1
+    finally:
+        machine.stores.send_signal(signal.SIGCONT)
     assert wait_until(lambda: machine.ready(2)["pid"] != pids[1], HANG_S), machine.log()
     assert re.search(r"a server has ended, and is started again .*\[number=2\] \[exit_status=-9\]", machine.log())
 

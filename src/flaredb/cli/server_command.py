@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
-if TYPE_CHECKING:
-    from flaredb.server.settings.settings import StoreSettings
+from flaredb.parent import PROCESSES_VARIABLE, end_with_parent
 
 PLACES = {
     "pd_endpoints": "pd.endpoints",
@@ -24,6 +23,24 @@ PLACES = {
     "cacert": "security.ca-path",
 }
 """Flag -> the setting that it overrides, if not one of the same name."""
+
+
+def _checked_processes(_context: click.Context, _option: click.Parameter, text: str | None) -> Any:
+    if text is None:
+        return None
+    from flaredb.model.sections import convert
+    from flaredb.server.settings.settings import Processes
+
+    return convert("processes", "processes", Processes, int(text) if text.strip().isdecimal() else text)
+
+
+processes_option = click.option(
+    "--processes",
+    metavar="N|auto",
+    envvar=PROCESSES_VARIABLE,
+    callback=_checked_processes,
+    help=f"run N stores on this machine, or one for each core; also {PROCESSES_VARIABLE}",
+)
 
 
 @click.command(short_help="run one store")
@@ -46,58 +63,50 @@ PLACES = {
 @click.option("-L", "--log-level", metavar="LEVEL", help="trace, debug, info, warn, error or fatal  [default: info]")
 @click.option("-f", "--log-file", metavar="FILE", help="log here instead of to standard error")
 @click.option("--ready-file", metavar="FILE", help="write addresses and process id here once serving")
-@click.option(
-    "--processes", type=click.IntRange(1, 10), metavar="N", help="run N stores on this machine, a core for each"
-)
+@processes_option
+@click.option("--one-of-several", is_flag=True, hidden=True, help="this process is one of those of --processes")
 @click.option("--memory-usage-limit", metavar="SIZE", help="for all stores  [default: a quarter of the machine's]")
 @click.pass_context
-def server(context: click.Context, /, config: Path | None, processes: int | None, **flags: Any) -> int:
+def server(context: click.Context, /, config: Path | None, one_of_several: bool, **flags: Any) -> int:
     """Run one store until SIGTERM.
 
-    With --processes, run several stores on consecutive ports, in DIR/store-1, DIR/store-2 and so on. They have the
-    label host, so that the replicas of a region are on different machines if there are any. A store that ends is
-    started again.
+    With --processes, run several stores on the following ports, in DIR/store-1, DIR/store-2 and so on. A store that was
+    in DIR becomes the first. They have the label host, so that the replicas of a region are on different machines if
+    there are any. A store that ends is started again.
     """
     from flaredb.cli.flags import comma_list, labels, tables_of
     from flaredb.cli.serving import serve
     from flaredb.cli.startup import begin_server
-    from flaredb.parent import end_with_parent
     from flaredb.server.settings.fitting import load_fitted_settings
     from flaredb.server.settings.settings import load_store_settings
 
     begin_server()
     flags["pd_endpoints"] = comma_list(flags["pd_endpoints"])
     flags["labels"] = labels(flags["labels"])
-    load = load_fitted_settings if processes is None else load_store_settings
-    settings = load(config, tables_of(flags, PLACES))
+    tables = tables_of(flags, PLACES)
+    settings = load_store_settings(config, tables)
     end_with_parent()
-    if processes is not None:
-        return _run_several(context, settings, processes)
-    from flaredb.local.store_processes import check_single
+    from flaredb.local import store_processes
+
+    if not one_of_several and (count := store_processes.count_of(settings)):
+        import asyncio
+
+        from flaredb.local.supervisor import keep_running
+        from flaredb.server.observe.logs import setup_logging
+
+        setup_logging(settings.log.level, None, settings.log.format)
+        return asyncio.run(keep_running(store_processes.prepare(settings, count, _arguments(context))))
     from flaredb.server.exit_advice import store_advice
     from flaredb.server.store.node import run_store
 
-    check_single(settings)
-    return serve(run_store, settings, settings.storage.data_dir, store_advice)
+    return serve(run_store, load_fitted_settings(config, tables), settings.storage.data_dir, store_advice)
 
 
-def _run_several(context: click.Context, settings: StoreSettings, count: int) -> int:
-    """Run this command once for each store."""
-    import asyncio
-
-    from flaredb.local import store_processes
-    from flaredb.server.observe.logs import setup_logging
-    from flaredb.server.settings.memory import budget_of_each, warn_of_excess
-
-    store_processes.check(settings, count)
-    memory = {"memory-usage-limit": str(budget_of_each(settings.memory_usage_limit_bytes, count))}
-    given: list[str] = []
+def _arguments(context: click.Context) -> list[str]:
+    """This command, without --processes."""
+    given = ["server"]
     for parameter in context.command.params:
         value = context.params.get(parameter.name or "")
-        if value is not None and parameter.name != "processes":
+        if value is not None and parameter.name not in ("processes", "one_of_several"):
             given += [parameter.opts[-1]] if value is True else [parameter.opts[-1], str(value)]
-    own = (store_processes.flags_of(settings, number) | memory for number in range(1, count + 1))
-    commands = [["server", *given, *(f"--{name}={value}" for name, value in flags.items())] for flags in own]
-    setup_logging(settings.log.level, None, settings.log.format)
-    warn_of_excess(settings.memory_usage_limit_bytes)
-    return asyncio.run(store_processes.keep_running(commands))
+    return given

@@ -1,13 +1,15 @@
 """Turns a database directory into the first node of a cluster of three (ADR 58).
 
 Its PD and store keep their data, and get fixed addresses. Two more nodes join with empty directories, and PD copies
-every region to them. A node is a directory with the ordinary configuration files of a PD member and a store.
+every region to them. A node is a directory with the ordinary configuration files of a PD member and of stores. One that
+is added later needs no member.
 """
 
 from __future__ import annotations
 
 import asyncio
 import os
+import re
 import shutil
 from collections.abc import Sequence
 from pathlib import Path
@@ -16,24 +18,28 @@ from typing import Any, NamedTuple
 from flaredb.client.directory import layout
 from flaredb.client.directory.locks import USERS
 from flaredb.client.directory.use import STOP_S, Directory, wait
-from flaredb.local import plan
+from flaredb.local import plan, store_processes
 from flaredb.local.certificates import CLIENT_NAME, LocalCertificates
 from flaredb.local.ports import HOST, PortPicker
 from flaredb.local.waiting import wait_until
 from flaredb.model.address import Address
 from flaredb.model.errors import ConfigError
+from flaredb.model.labels import HOST_LABEL
 from flaredb.rpc.admin import StoreAdmin
 from flaredb.security import certificates
 from flaredb.server.listening import bind
 from flaredb.server.settings.memory import budget_of_each
-from flaredb.server.settings.toml_file import dump_toml
+from flaredb.server.settings.settings import PROCESSES_MAX, load_store_settings
+from flaredb.server.settings.toml_file import dump_toml, merge
 from flaredb.status.pd_http import Pd
+from flaredb.status.store_pages import is_loopback
 from flaredb.wire.admin import CheckFiles
 
 NODES = (".", "node-2", "node-3")
 """The directories of the nodes, in that of the database."""
 
 PD_CONFIG, STORE_CONFIG = "pd.toml", "store.toml"
+COMMON_NAME_MAX = 64
 _DEFAULT_PORTS = (plan.PD_PORT, plan.PD_PEER_PORT, plan.STORE_PORT, plan.PEER_PORT, plan.STATUS_PORT)
 
 
@@ -47,22 +53,60 @@ class Node(NamedTuple):
     status: Address
 
 
-def grow(path: str, hosts: Sequence[str]) -> None:
+def grow(path: str, hosts: Sequence[str], processes: int | str | None = None) -> None:
     """Prepare the nodes: on ``hosts``, the first being this machine, or else all on this machine. Starts none of them.
 
     Post: after an error the directory is still a database of its own. Errors: ConfigError; those of the servers.
     """
-    nodes = _nodes_on(hosts) if hosts else _nodes_here()
+    nodes = _nodes_on(hosts, processes) if hosts else _nodes_here()
+    is_apart = len({node.pd.host for node in nodes}) == len(nodes)
+    stores = [_machine_tables(node, processes, is_apart) for node in nodes]
+    if not hosts:
+        budget_bytes = budget_of_each(0, len(NODES))
+        budget_of_each(budget_bytes, processes if isinstance(processes, int) and processes else 1)
+        # On one machine all stores stop together, so none could take over leaders.
+        shared = {"memory-usage-limit": budget_bytes, "server": {"graceful-shutdown-timeout": "0s"}}
+        stores = [merge(shared, tables) for tables in stores]
     directory = Directory(path, create=False)
-    _want_replicas(directory)
+    _want_replicas(directory, is_apart)
     with directory.locks.trying(USERS) as is_unused:
         if not (is_unused and wait_until(lambda: not directory.locks.has_servers(), STOP_S)):
             raise _in_use(directory.path)
-        _write_nodes(directory.path, nodes, is_one_machine=not hosts)
+        _write_nodes(directory.path, nodes, stores, is_one_machine=not hosts)
 
 
-def _want_replicas(directory: Directory) -> None:
-    """PD keeps this setting with its data, and ignores that of its file."""
+def add_node(path: str, host: str, labels: dict[str, str], processes: int | str | None, has_pd: bool) -> str:
+    """Prepare one more node, and return the name of its directory in ``path``. Errors: ConfigError."""
+    node, root = _node_on(host), layout.claim(path, create=False)
+    cluster = layout.read_marker(root).cluster
+    if not cluster:
+        raise ConfigError(f"{root} is not a cluster yet: run flaredb grow without --add first")
+    if not (root / layout.CERTS / "ca.key").exists():
+        raise ConfigError(f"{root} lacks the key of the certificate authority: run this on the first machine")
+    if str(node.pd) in cluster:
+        raise ConfigError(f"{host} is one of the first three nodes: to replace it, see docs/recovery.md")
+    hosts = {Address.given(address).host for address in cluster}
+    if all(map(is_loopback, hosts)) and not is_loopback(node.pd.host):
+        raise ConfigError(f"the nodes of {root} listen on this machine only, so {host} could not reach them")
+    suffix = re.sub(r"[^\w.]+", "-", host).strip("-")
+    directory = root / f"node-{suffix}"
+    if directory.exists():
+        raise ConfigError(f"{directory} exists already: move it to {host}, and run flaredb node on it")
+    store = merge(_store_tables(node, Path(), cluster), _machine_tables(node, processes, node.pd.host not in hosts))
+    files = {STORE_CONFIG: merge(store, {"server": {"labels": labels}})}
+    if has_pd:
+        files[PD_CONFIG] = _pd_tables(f"pd-{suffix}", node, Path(), cluster)
+    try:
+        _write_node(directory, directory.name[:COMMON_NAME_MAX], node, files, root / layout.CERTS)
+        layout.write_marker(directory, cluster, NODES[:1])
+    except BaseException:
+        shutil.rmtree(directory, ignore_errors=True)
+        raise
+    return directory.name
+
+
+def _want_replicas(directory: Directory, is_apart: bool) -> None:
+    """PD keeps these settings with its data, and ignores those of its file."""
     try:
         if directory.cluster:
             raise ConfigError(f"{directory.path} has grown already: flaredb node starts it")
@@ -73,7 +117,7 @@ def _want_replicas(directory: Directory) -> None:
         if damage := asyncio.run(_damage(pd)):  # its region could never be copied, and a cluster cannot be salvaged
             advice = layout.salvage_advice(directory.path)
             raise ConfigError(f"{directory.path} is damaged, so it cannot grow: {damage[0]}; {advice}")
-        pd.post("/config", {"max-replicas": len(NODES)})
+        pd.post("/config", {"max-replicas": len(NODES), "isolation-level": HOST_LABEL if is_apart else ""})
     finally:
         wait(directory.closing())
 
@@ -95,13 +139,16 @@ def _nodes_here() -> list[Node]:
     return [Node(*(Address(HOST, picker.pick()) for _ in Node._fields)) for _ in NODES]
 
 
-def _nodes_on(hosts: Sequence[str]) -> list[Node]:
+def _nodes_on(hosts: Sequence[str], processes: int | str | None) -> list[Node]:
     if len(hosts) != len(NODES):
         raise ConfigError(f"name {len(NODES)} hosts, this machine first, or none to have all nodes on this machine")
     nodes = [_node_on(host) for host in hosts]
+    further = 3 * ((PROCESSES_MAX if isinstance(processes, str) else processes or 1) - 1)
     addresses = [address for node in nodes for address in node]
+    addresses += [Address(node.pd.host, node.status.port + 1 + more) for node in nodes for more in range(further)]
     if len(set(addresses)) < len(addresses):
-        raise ConfigError("two nodes would have the same port: name different hosts, or ports that are five apart")
+        apart = len(Node._fields) + further
+        raise ConfigError(f"two nodes would have the same port: name different hosts, or ports that are {apart} apart")
     for address in nodes[0]:
         try:
             bind(address).close()
@@ -123,30 +170,34 @@ def _node_on(text: str) -> Node:
     return Node(*(Address(given.host, port) for port in ports))
 
 
-def _write_nodes(root: Path, nodes: list[Node], is_one_machine: bool) -> None:
+def _write_nodes(root: Path, nodes: list[Node], stores: list[dict[str, Any]], is_one_machine: bool) -> None:
     cluster = tuple(str(node.pd) for node in nodes)
     authority = root / layout.CERTS
     shutil.rmtree(authority, ignore_errors=True)
     certificates.create_ca(authority)
-    for number, (name, node) in enumerate(zip(NODES, nodes, strict=True), 1):
-        directory = root / name
-        directory.mkdir(mode=0o700, exist_ok=True)
-        certs = directory / layout.CERTS
-        certificates.create_node(certs, [node.pd.host], name=f"node-{number}", ca_directory=authority, overwrite=True)
-        certificates.create_client(certs, CLIENT_NAME, ca_directory=authority, overwrite=True)
-        base = Path(name if is_one_machine else ".")
-        pd, store = _pd_tables(number, node, base, cluster), _store_tables(node, base, cluster, is_one_machine)
-        for file, tables in ((PD_CONFIG, pd), (STORE_CONFIG, store)):
-            (directory / file).write_text(dump_toml(tables), encoding="utf-8")
+    for number, (name, node, store) in enumerate(zip(NODES, nodes, stores, strict=True), 1):
+        directory, base = root / name, Path(name if is_one_machine else ".")
+        pd = _pd_tables(f"pd-{number}" if number > 1 else "pd", node, base, cluster)
+        files = {PD_CONFIG: pd, STORE_CONFIG: merge(_store_tables(node, base, cluster), store)}
+        _write_node(directory, f"node-{number}", node, files, authority)
         if number > 1 and not is_one_machine:
             layout.write_marker(directory, cluster, NODES[:1])
     os.sync()  # the marker makes it final, so all other files must be on disk before it
     layout.write_marker(root, cluster, NODES if is_one_machine else NODES[:1])
 
 
-def _pd_tables(number: int, node: Node, base: Path, cluster: tuple[str, ...]) -> dict[str, Any]:
-    named = {"name": f"pd-{number}"} if number > 1 else {}
-    return named | {
+def _write_node(directory: Path, name: str, node: Node, files: dict[str, dict[str, Any]], authority: Path) -> None:
+    directory.mkdir(mode=0o700, exist_ok=True)
+    certs = directory / layout.CERTS
+    certificates.create_node(certs, [node.pd.host], name=name, ca_directory=authority, overwrite=True)
+    certificates.create_client(certs, CLIENT_NAME, ca_directory=authority, overwrite=True)
+    for file, tables in files.items():
+        (directory / file).write_text(dump_toml(tables), encoding="utf-8")
+
+
+def _pd_tables(name: str, node: Node, base: Path, cluster: tuple[str, ...]) -> dict[str, Any]:
+    return {
+        "name": name,
         # It counts only without data. The first member must not begin another cluster then.
         "join": ",".join(f"https://{address}" for address in cluster if address != str(node.pd)),
         "data-dir": str(base / layout.PD),
@@ -157,13 +208,19 @@ def _pd_tables(number: int, node: Node, base: Path, cluster: tuple[str, ...]) ->
     }
 
 
-def _store_tables(node: Node, base: Path, cluster: tuple[str, ...], is_one_machine: bool) -> dict[str, Any]:
-    addresses = {"addr": str(node.store), "peer-addr": str(node.store_peer), "status-addr": str(node.status)}
-    # On one machine all stores stop together, so none could take over leaders.
-    more = {"graceful-shutdown-timeout": "0s"} if is_one_machine else {}
-    shared = {"memory-usage-limit": budget_of_each(0, len(NODES))} if is_one_machine else {}
-    return shared | {
-        "server": addresses | more,
+def _machine_tables(node: Node, processes: int | str | None, is_alone: bool) -> dict[str, Any]:
+    """A node uses all cores if it is alone on its host, and was not confined to five ports."""
+    if processes is None and is_alone and node.pd.port == plan.PD_PORT:
+        processes = "auto"
+    tables: dict[str, Any] = {"processes": processes} if processes else {}
+    if is_alone:
+        tables["server"] = {"labels": {HOST_LABEL: node.pd.host}}
+    return tables
+
+
+def _store_tables(node: Node, base: Path, cluster: tuple[str, ...]) -> dict[str, Any]:
+    return {
+        "server": {"addr": str(node.store), "peer-addr": str(node.store_peer), "status-addr": str(node.status)},
         "storage": {"data-dir": str(base / layout.STORE)},
         "pd": {"endpoints": list(cluster)},
         "security": LocalCertificates(base / layout.CERTS).settings("ca-path"),
@@ -171,8 +228,21 @@ def _store_tables(node: Node, base: Path, cluster: tuple[str, ...], is_one_machi
     }
 
 
-def commands_of(nodes: Sequence[str], labels: str = "") -> list[list[str]]:
-    """The arguments of ``flaredb`` that run the nodes, in the directory of the database."""
-    servers = (("pd", PD_CONFIG), ("server", STORE_CONFIG))
-    located = ["--labels", labels] if labels else []
-    return [[command, "--config", str(Path(node, file)), *located] for node in nodes for command, file in servers]
+def commands_of(nodes: Sequence[str], labels: dict[str, str], processes: int | str | None) -> list[list[str]]:
+    """The arguments of ``flaredb`` that run the nodes. It also arranges their stores' directories.
+
+    Pre: the working directory is that of the database. Errors: ConfigError.
+    """
+    located = ["--labels", ",".join(map("=".join, labels.items()))] if labels else []
+    flags: dict[str, Any] = {"server": {"labels": labels}}
+    if processes is not None:
+        flags["processes"] = processes
+    commands = []
+    for node in map(Path, nodes):
+        if (node / PD_CONFIG).exists() or (node / layout.PD).exists():
+            commands.append(["pd", "--config", str(node / PD_CONFIG), *located])
+        settings = load_store_settings(node / STORE_CONFIG, flags)
+        server = ["server", "--config", str(node / STORE_CONFIG), *located]
+        count = store_processes.count_of(settings, len(nodes))
+        commands += store_processes.prepare(settings, count, server) if count else [[*server, "--processes=0"]]
+    return commands

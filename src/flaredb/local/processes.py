@@ -21,7 +21,7 @@ from typing import IO, Any
 from flaredb.local.fork_client import CAN_FORK, ForkedProcess, ForkServerClient
 from flaredb.local.waiting import wait_until
 from flaredb.model.errors import PORT_IN_USE, FlareDBError
-from flaredb.parent import PARENT_FD_VARIABLE
+from flaredb.parent import PARENT_FD_VARIABLE, PROCESSES_VARIABLE
 
 LOG_LINES_SHOWN = 15
 LOG_BYTES_SHOWN = 64 * 1024
@@ -89,6 +89,7 @@ class Child:
         assert not self.is_running(), f"{self.name} runs already"
         self.ready_path.unlink(missing_ok=True)
         environment = {**os.environ, **self.environment, PARENT_FD_VARIABLE: str(self._parent_fd)}
+        environment[PROCESSES_VARIABLE] = ""
         with self.log_path.open("ab") as log:
             # Variables such as LD_PRELOAD take effect only when a program is executed, not in a fork.
             if self.launch is not None and not self.environment:

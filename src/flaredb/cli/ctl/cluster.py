@@ -64,27 +64,53 @@ def ping(session: Session) -> None:
 
 @click.command(cls=CommonCommand, short_help="whether a process serves")
 @click.argument("addresses", metavar="HOST:PORT...", nargs=-1, required=True)
+@click.option("--all", "with_others", is_flag=True, help="given the first store of --processes, ask the others too")
 @pass_session
-def ready(session: Session, addresses: tuple[str, ...]) -> int:
+def ready(session: Session, addresses: tuple[str, ...], with_others: bool) -> int:
     """Whether a store, at its status address, or a member of PD serves; exit status 1 if not.
 
     For health checks of containers. A store serves if all its regions have a leader, a member of PD if PD has one.
     Of several addresses the first that answers counts.
     """
     why, is_ready = "", False
-    for address in addresses:
+    for first in addresses:
+        address = first
         try:
-            status, text = _ask_whether_ready(session, address)
+            for address in _stores_from(session, first) if with_others else [first]:
+                status, text = _ask(session, address, "/ready")
+                if status != 200:
+                    break
         except (OSError, HTTPException) as error:
             why = f"no answer: {error or type(error).__name__}"
+            if address == first:
+                continue
         else:
             why, is_ready = text or "ready", status == 200
-            break
+        break
     session.show({"ready": is_ready, "why": why}, f"{address}: {why}")
     return 0 if is_ready else 1
 
 
-def _ask_whether_ready(session: Session, address: str) -> tuple[int, str]:
+def _stores_from(session: Session, first: str) -> list[str]:
+    """The status addresses of all stores that run under one command with that at ``first``. Errors: as ``_ask``."""
+    import json
+
+    status, text = _ask(session, first, "/config")
+    if status not in (200, 404):  # PD has no such page
+        raise HTTPException(text)
+    config = json.loads(text) if status == 200 else {}
+    if config.get("processes", 0) in (0, 1, "auto"):  # each of several stores knows their number
+        return [first]
+    from flaredb.model.sections import build
+    from flaredb.server.settings.addresses import shifted
+    from flaredb.server.settings.settings import StoreSettings
+
+    addresses = {name: value for name, value in config["server"].items() if name.endswith("addr")}
+    offsets = build(StoreSettings, {"server": addresses}).port_offsets(config["processes"])
+    return [shifted(first, offset, "HOST:PORT") for offset in offsets]
+
+
+def _ask(session: Session, address: str, path: str) -> tuple[int, str]:
     """The answer's status and text. Errors: ConfigError, OSError, HTTPException."""
     from flaredb.model.address import Address
     from flaredb.model.errors import ConfigError
@@ -95,7 +121,7 @@ def _ask_whether_ready(session: Session, address: str) -> tuple[int, str]:
     except ValueError as error:
         raise ConfigError(str(error)) from error
     try:
-        connection.request("GET", "/ready", headers={"Connection": "close"})
+        connection.request("GET", path, headers={"Connection": "close"})
         answer = connection.getresponse()
         return answer.status, answer.read().decode(errors="replace").strip()
     finally:

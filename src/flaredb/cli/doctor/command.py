@@ -25,7 +25,7 @@ def doctor(session: Session, config: Path | None, data_dir: Path | None) -> int:
 
     On this machine, it checks versions, file limits, the disk, its sync time and the clock. With --config, it also
     checks the ports and addresses in that file. In the cluster, it checks that PD and every store can be reached,
-    their versions, and the round trips between stores.
+    their versions, the round trips between stores, and whether stores are fully busy beside idle cores.
 
     Each finding says what to do about it. The exit status is 0 if all is well, 1 with warnings, 2 with problems.
     """
@@ -35,7 +35,8 @@ def doctor(session: Session, config: Path | None, data_dir: Path | None) -> int:
 
     findings: list[Finding] = []
     is_for_people = chosen(session.form) == "table"
-    for finding in examine(config, data_dir, session.addresses if session.is_database else session.urls):
+    urls = session.addresses if session.is_database else session.urls
+    for finding in examine(config, data_dir, urls, session.is_database and "," not in urls):
         findings.append(finding)
         if is_for_people:
             _print(finding)

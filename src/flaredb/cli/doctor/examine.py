@@ -13,6 +13,7 @@ from flaredb.cli.doctor import judge_machine as machine
 from flaredb.cli.doctor import observe
 from flaredb.cli.doctor.findings import Finding, ok, problem, warning
 from flaredb.cli.doctor.judge_addresses import Advertised, Dialled, Port
+from flaredb.cli.doctor.judge_cores import judge_cores
 from flaredb.cli.doctor.round_trips import judge_round_trips
 from flaredb.cli.doctor.subject import Subject, load_subject
 from flaredb.cli.grammar import DEFAULT_PD
@@ -39,10 +40,10 @@ from flaredb.status.verdict import Level, Verdict, advice, judge
 from flaredb.status.words import count
 
 
-def examine(config: Path | None, data_dir: Path | None, urls: str) -> Iterator[Finding]:
+def examine(config: Path | None, data_dir: Path | None, urls: str, is_directory: bool = False) -> Iterator[Finding]:
     """Yield findings as they are made. ``urls`` are PD's addresses; "" means those of the configuration or the default.
 
-    Errors: ConfigError if ``urls`` is invalid.
+    ``is_directory``: it is a database directory, which always has one store. Errors: ConfigError for invalid ``urls``.
     """
     subject = None
     if config is not None:
@@ -97,6 +98,8 @@ def examine(config: Path | None, data_dir: Path | None, urls: str) -> Iterator[F
         yield from _members(stores, pd, verdict.counts.without_majority > 0, silent)
         pages = ask_stores({at.id: at.status_address for at in stores if at.id not in verdict.gone}, "/metrics", pd.tls)
         yield from judge_round_trips({store_id: page.text for store_id, page in pages.items()}, facts)
+        if not is_directory:
+            yield from judge_cores(store for store in stores if store.id not in verdict.gone)
 
 
 def _backups(facts: ClusterFacts) -> Iterator[Finding]:
@@ -166,7 +169,8 @@ def _runs(subject: Subject, tls: Tls) -> bool:
         return ask_store(_dialable(subject.listens["client-urls"]), "/pd/api/v1/version", tls).answered
     page = ask_store(_dialable(subject.listens["server.status-addr"]), "/config", tls)
     try:
-        return bool(page.answered and json.loads(page.text)["storage"]["data-dir"] == subject.data_dir)
+        own = (subject.data_dir, str(Path(subject.data_dir, "store-1")))
+        return bool(page.answered and json.loads(page.text)["storage"]["data-dir"] in own)
     except (ValueError, KeyError, TypeError):
         return False
 
@@ -176,7 +180,8 @@ def _ports(subject: Subject, running: bool) -> Iterator[Finding]:
     for setting, address in subject.listens.items():
         port = observe.try_port(address)
         findings.append(addresses.judge_port(setting, address, Port.OURS if running and port == Port.TAKEN else port))
-    where = ", ".join(subject.listens.values())
+    listens = [*subject.listens.values()]
+    where = ", ".join(listens[:3]) + (f" and {len(listens) - 3} ports of further stores" if listens[3:] else "")
     yield from _bad_or_summary(
         findings, "ports", f"it is already running at {where}" if running else f"free to listen on: {where}"
     )

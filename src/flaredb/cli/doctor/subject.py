@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Literal
 
 from flaredb.security.tls import TlsFiles
+from flaredb.server.settings.addresses import shifted
 from flaredb.server.settings.settings import PdSettings, StoreSettings, load_pd_settings, load_store_settings
 from flaredb.server.settings.toml_file import read_toml
 
@@ -53,6 +54,14 @@ def _of_store(settings: StoreSettings) -> Subject:
         "server.status-addr": server.status_addr,
         "server.peer-addr": settings.peer_addr,
     }
+    if settings.processes:
+        from flaredb.local.store_processes import count_of
+
+        listens |= {
+            f"{name} (store-{number})": shifted(address, offset, name)
+            for number, offset in enumerate(settings.port_offsets(count_of(settings))[1:], 2)
+            for name, address in listens.items()
+        }
     advertised = {
         "server.advertise-addr": server.advertise_addr or server.addr,
         "server.advertise-status-addr": server.advertise_status_addr or server.status_addr,

@@ -31,6 +31,12 @@ CORE = StoreConfig()
 LogLevel = Literal["trace", "debug", "info", "warn", "error", "fatal"]
 MemorySize = Annotated[int, msgspec.Meta(ge=0, le=2**62)]
 
+PROCESSES_MAX = 128
+Processes = Annotated[
+    Annotated[int, msgspec.Meta(ge=0, le=PROCESSES_MAX)] | Literal["auto"],
+    msgspec.Meta(description=f'"auto" or a whole number of at most {PROCESSES_MAX}'),
+]
+
 PEER_PORT_OFFSET = 10
 """Without server.peer-addr, a store listens for other stores this many ports above its gRPC port."""
 
@@ -183,8 +189,13 @@ class StoreSettings(Section, frozen=True, kw_only=True):
 
     memory_usage_limit_bytes: MemorySize = 0
     """Memory that the store's caches, memtables and queues are sized for, unless their own settings are given. With
-    --processes, the stores share it. Each needs at least 256MiB. 0: a quarter of the machine's memory, at most half of
+    processes, the stores share it. Each needs at least 256MiB. 0: a quarter of the machine's memory, at most half of
     the limit of a container (cgroup)."""
+
+    processes: Processes = 0
+    """Stores to run on this machine, in the subdirectories store-1, store-2 and so on of the data directory. "auto":
+    one for each usable core, as far as each gets 512MiB of memory-usage-limit, and at least those that have data.
+    0: one store, in the data directory itself. FLAREDB_PROCESSES overrides the file. Not in TiKV."""
 
     server: ServerSettings = ServerSettings()
     storage: StorageSettings = StorageSettings()
@@ -213,6 +224,23 @@ class StoreSettings(Section, frozen=True, kw_only=True):
     def peer_addr(self) -> str:
         """host:port to bind for Raft traffic."""
         return self.server.peer_addr or shifted(self.server.addr, PEER_PORT_OFFSET, "server.peer-addr")
+
+    def port_offsets(self, count: int) -> list[int]:
+        """What each of so many stores adds to the ports: the least with which it meets none of an earlier store."""
+        server = self.server
+        bound = (server.addr, server.status_addr, self.peer_addr)
+        told = filter(None, (server.advertise_addr, server.advertise_status_addr, server.advertise_peer_addr))
+        first = [("", read_address(text, "server").port) for text in bound]
+        first += [read_address(text, "server") for text in told]
+        taken: set[tuple[str, int]] = set()
+        offsets: list[int] = []
+        offset = 0
+        while len(offsets) < count:
+            if taken.isdisjoint(ports := {(host, port + offset) for host, port in first if port}):
+                taken |= ports
+                offsets.append(offset)
+            offset += 1
+        return offsets
 
     @property
     def pd_addresses(self) -> tuple[str, ...]:

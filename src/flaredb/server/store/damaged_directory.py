@@ -114,7 +114,7 @@ def _clear(directory: Path, may_delete: bool) -> None:
     mark, disk = directory / MARK, file_system(directory)
     target = directory / f"{ASIDE}{time.strftime('%Y%m%dT%H%M%S', time.gmtime(mark.stat().st_mtime))}"
     target.mkdir(mode=0o700, exist_ok=True)
-    for name in filter(_OWN.fullmatch, os.listdir(directory)):
+    for name in own_files(directory):
         os.replace(directory / name, target / name)
     size_bytes = sum(file.stat().st_size for file in target.iterdir())
     if not may_delete:
@@ -127,12 +127,18 @@ def _clear(directory: Path, may_delete: bool) -> None:
         shutil.rmtree(target)
         log_event(log, logging.WARNING, "damaged files were deleted to make room", size_bytes=size_bytes)
     (directory / HEALTH_FILE).unlink(missing_ok=True)
-    _sync(directory)
+    sync_directory(directory)
     mark.unlink()
-    _sync(directory)
+    sync_directory(directory)
 
 
-def _sync(directory: Path) -> None:
+def own_files(directory: Path) -> list[str]:
+    """The names of the files and folders that hold the store's data. Errors: OSError."""
+    return [*filter(_OWN.fullmatch, os.listdir(directory))]
+
+
+def sync_directory(directory: Path) -> None:
+    """Make its entries durable. Errors: OSError."""
     handle = os.open(directory, os.O_RDONLY)
     try:
         os.fsync(handle)

@@ -86,6 +86,9 @@ def store_shape(status: StoreStatus) -> dict[str, Any]:
         "disk_id": f"{stats.disk_id:x}" if stats and stats.disk_id else "",
     }
     shown.update({name: value for name, value in optional.items() if value})
+    if stats and (cpu := stats.cpu):
+        cores = {"load": cpu.load, "idle_cores": cpu.idle_cores, "used_cores": cpu.used_cores}
+        shown["cpu"] = {**{name: round(value, 3) for name, value in cores.items()}, "cores_id": f"{cpu.cores_id:x}"}
     return {"store": _store_meta(meta, status.state_name), "status": shown}
 
 
