@@ -27,7 +27,7 @@ EXPOSE 2379 2380 20160 20170 20180
 # A store answers at port 20180, a member of PD at 2379. A certificate is valid for localhost; where a process listens
 # at one address only, that is the host name's. "exec" leaves no process behind when a check takes too long.
 HEALTHCHECK --interval=15s --timeout=15s --start-period=60s \
-    CMD exec flaredb ctl ready localhost:20180 localhost:2379 $(hostname):20180 $(hostname):2379
+    CMD exec flaredb ctl ready --all localhost:20180 localhost:2379 $(hostname):20180 $(hostname):2379
 # The kernel ignores a signal for the first process of a container until that process handles it. So without tini, a
 # process that is still starting would not stop.
 ENTRYPOINT ["tini", "-s", "--", "flaredb"]

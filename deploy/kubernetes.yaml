@@ -1,6 +1,6 @@
 # kubectl apply -f deploy/kubernetes.yaml
 #
-# Three members of PD and three stores. First make the image "flaredb" and the secret "certs" (docs/reference/containers.md).
+# Three members of PD and three pods of stores. First make the image "flaredb" and the secret "certs" (docs/reference/containers.md).
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -102,6 +102,7 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
+            seccompProfile: {type: RuntimeDefault}
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: certs, mountPath: /certs, readOnly: true}
@@ -129,7 +130,7 @@ spec:
   clusterIP: None
   publishNotReadyAddresses: true # they need each other to become ready
   selector: {app: store}
-  ports:
+  ports: # of a pod's first store; a headless service leads to all other ports too
     - {name: client, port: 20160}
     - {name: peer, port: 20170}
     - {name: status, port: 20180}
@@ -182,6 +183,7 @@ spec:
           image: flaredb
           args:
             - server
+            - --processes=auto
             - --data-dir=/data
             - --labels=zone=$(ZONE),host=$(NODE)
             - --pd-endpoints=pd-0.pd.flaredb.svc:2379,pd-1.pd.flaredb.svc:2379,pd-2.pd.flaredb.svc:2379
@@ -203,16 +205,17 @@ spec:
             - {name: FLAREDB_KEY, value: /certs/node.key}
           readinessProbe: # no livenessProbe: restarts under load would make things worse
             exec:
-              command: [flaredb, ctl, ready, "localhost:20180"]
+              command: [flaredb, ctl, ready, --all, "localhost:20180"]
             periodSeconds: 10
             timeoutSeconds: 10
-          resources:
+          resources: # a pod runs a store for each whole core and 1Gi of its limits; the half core is for compactions
             requests: {cpu: "1", memory: 2Gi}
-            limits: {memory: 2Gi}
+            limits: {cpu: 1500m, memory: 2Gi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
+            seccompProfile: {type: RuntimeDefault}
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: certs, mountPath: /certs, readOnly: true}

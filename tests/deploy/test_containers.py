@@ -120,7 +120,8 @@ def of_kubernetes(certificates: Path) -> list[Container]:
     for pod, address in addresses.items():
         group = next(group for group in SETS if group["metadata"]["name"] == pod[:-2])
         container = group["spec"]["template"]["spec"]["containers"][0]
-        arguments = [here(argument, pod) for argument in container["args"]]
+        count = 2 if pod == "store-0" else 0  # no limits apply here
+        arguments = [here(argument, pod).replace("=auto", f"={count}") for argument in container["args"]]
         check = shlex.join(container["readinessProbe"]["exec"]["command"])
         found.append(Container(address, arguments, here(check, pod)))
     return found
@@ -159,7 +160,9 @@ def test_the_command_line_accepts_every_flag() -> None:
 def test_commands_health_checks_and_lost_volumes(containers: Containers, tmp_path: Path) -> None:
     assert wait_until(lambda: containers.run("flaredb status") == 0, HANG_S)
     for container in containers.containers:
-        assert containers.run(container.is_healthy) == 0, container
+        assert wait_until(lambda check=container.is_healthy: containers.run(check) == 0, HANG_S), container
+    is_spread = "flaredb status | grep 'Survives the failure of any 1 host' && flaredb status"
+    assert wait_until(lambda: containers.run(is_spread) == 0, HANG_S)
     assert containers.run("flaredb kv put hello world") == 0
 
     member, store = containers.containers[2], containers.containers[-1]
@@ -189,6 +192,13 @@ def test_prometheus_in_compose_asks_every_process() -> None:
     assert [target.replace("172.31.79.", NETWORK) for target in asked] == [
         f"{container.address}:{ports[container.arguments[0]]}" for container in of_compose()
     ]
+
+
+def test_the_pods_meet_the_restricted_security_level() -> None:
+    for pod in (group["spec"]["template"]["spec"] for group in SETS):
+        (context,) = (pod["securityContext"] | container["securityContext"] for container in pod["containers"])
+        assert (context["runAsNonRoot"], context["allowPrivilegeEscalation"]) == (True, False)
+        assert (context["seccompProfile"], context["capabilities"]) == ({"type": "RuntimeDefault"}, {"drop": ["ALL"]})
 
 
 def test_the_image_is_made_of_files_that_exist() -> None:

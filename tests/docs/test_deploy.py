@@ -1,7 +1,10 @@
-"""docs/deploy.md, as it stands: on three machines with a systemd each, and a fourth where the reader types."""
+"""docs/deploy.md, as it stands: on four machines with a systemd and two cores each, and one where the reader types."""
 
 from __future__ import annotations
 
+import contextlib
+import json
+import os
 import shutil
 import subprocess
 import sys
@@ -10,13 +13,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.docs import machines
+from tests.docs import machines, writer
 from tests.docs.blocks import blocks_of
 from tests.docs.shell import Shell
 from tests.docs.test_blocks import ON_MACHINES, run_block
+from tests.patience import HANG_S
 from tests.tidy.sources import ROOT
 
-ADDRESSES = ("10.0.0.1", "10.0.0.2", "10.0.0.3")
+ADDRESSES = ("10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4")
 CHECKOUT = ("src", "deploy", "pyproject.toml", "README.md", "LICENSE")
 
 
@@ -34,35 +38,103 @@ def packages(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 @pytest.fixture
-def three_machines(tmp_path: Path, packages: Path) -> Iterator[machines.Machines]:
+def hosts(tmp_path: Path, packages: Path) -> Iterator[machines.Machines]:
+    cores = sorted(os.sched_getaffinity(0))
+    two = f"CPUAffinity={cores[0]} {cores[1]}" if cores[1:] else "Environment=FLAREDB_PROCESSES=2"
+    unit = "/etc/systemd/system/flaredb-store.service.d"
     running = machines.Machines(tmp_path / "machines", ADDRESSES)
     try:
         running.start()
         for address in ADDRESSES:
             running.run(address, f"printf '[global]\\nno-index = 1\\nfind-links = {packages}\\n' > /etc/pip.conf")
+            running.run(address, f"mkdir {unit} && printf '[Service]\\n{two}\\n' > {unit}/cores.conf")
         yield running
     finally:
         running.close()
 
 
+def output(shell: Shell, command: str) -> str:
+    status, lines = shell.run(command)
+    assert status == 0, (command, lines)
+    return "\n".join(lines)
+
+
+def answer(shell: Shell, command: str) -> dict:
+    """It is asked again while PD changes its leader."""
+    ask = f"flaredb ctl {command} --output json > answer.json 2> answer.log"
+    return json.loads(output(shell, f"until {ask}; do sleep 1; done; cat answer.json"))
+
+
+def check_layout(shell: Shell, with_stores: str, with_pd: str) -> None:
+    """The machines are given by the last digits of their addresses."""
+    host_of = {item["store"]["id"]: item["store"]["address"][7] for item in answer(shell, "store")["stores"]}
+    assert sorted(host_of.values()) == sorted(2 * with_stores)
+    assert sorted(member["name"][7] for member in answer(shell, "member")["members"]) == list(with_pd)
+    for region in answer(shell, "region")["regions"]:
+        assert len({host_of[peer["store_id"]] for peer in region["peers"]}) >= 3, region
+
+
+@contextlib.contextmanager
+def writing(shell: Shell, hosts: machines.Machines) -> Iterator[subprocess.Popen[str]]:
+    """A writer to several regions. At the end it checks its rows."""
+    region, keys = answer(shell, "region key 1"), ",".join(map(str, range(1, writer.PARTS)))
+    output(shell, f"flaredb ctl region split {region['id']} --keys {keys} --wait")
+    files = "ca=$PWD/$FLAREDB_CA&cert=$PWD/$FLAREDB_CERT&key=$PWD/$FLAREDB_KEY"
+    command = [
+        *hosts.inside,
+        sys.executable,
+        "-P",
+        writer.__file__,
+        output(shell, f'echo "flaredb://$FLAREDB_URL/?{files}"'),
+    ]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+        try:
+            yield process
+            assert "rows are all there" in process.communicate(timeout=HANG_S)[0]
+        finally:
+            process.kill()
+
+
+LAYOUTS = {"kv put hello": ("123", "123"), "create-node 10.0.0.4": ("1234", "123"), "disable --now": ("124", "124")}
+"""The arguments of ``check_layout`` after the block with these words."""
+
+
 @pytest.mark.process
 @pytest.mark.thorough
+@pytest.mark.timeout(1800)
 @pytest.mark.skipif(bool(machines.lacks()), reason=machines.lacks())
-def test_three_machines(three_machines: machines.Machines, tmp_path: Path) -> None:
+def test_machines_come_and_go_beside_a_writer(hosts: machines.Machines, tmp_path: Path) -> None:
     checkout = tmp_path / "checkout"
     checkout.mkdir()
     for name in CHECKOUT:
         copy = shutil.copytree if (ROOT / name).is_dir() else shutil.copy
         copy(ROOT / name, checkout / name)
-    shell = Shell(checkout, three_machines)
-    try:
+    with contextlib.closing(Shell(checkout, hosts)) as shell, contextlib.ExitStack() as stack:
+        layouts, process = dict(LAYOUTS), None
         for block in blocks_of(ROOT / "docs" / ON_MACHINES):
             if "prometheus" in block.text and shutil.which("prometheus") is None:
                 pytest.skip("all was run but the part on monitoring: Prometheus is not installed")
             if block.kind == "console":
                 run_block(shell, block)
-        three_machines.cut_power(ADDRESSES[0])
-        assert shell.run("flaredb kv put after 'a machine was lost' --timeout 60")[0] == 0
-        assert "world" in shell.run("flaredb kv get hello --timeout 60")[1]
-    finally:
-        shell.close()
+            for words in [words for words in layouts if words in block.text]:
+                check_layout(shell, *layouts.pop(words))
+                process = process or stack.enter_context(writing(shell, hosts))
+            if process:
+                print(file=process.stdin, flush=True)
+                assert process.stdout.readline() == "writing\n"
+        assert not layouts
+        query = "ssh root@10.0.0.1 promtool query instant http://localhost:9090 \"'sum(up) == 9 == count(up)'\""
+        output(shell, f"until {query} | grep '=> 9 '; do sleep 1; done")
+
+        status, said = shell.run("ssh root@10.0.0.3 sh flaredb/install.sh 10.0.0.3")
+        assert (status, said[-1].endswith("has failed")) == (1, True), "its stores and its member were removed"
+        hosts.cut_power("10.0.0.3")
+
+        for verb in ("stop", "start"):
+            output(
+                shell, f"for host in $hosts; do ssh root@$host systemctl {verb} flaredb-pd flaredb-store & done; wait"
+            )
+        output(shell, "until flaredb status | grep 'Survives the failure of any 1 host'; do sleep 1; done")
+        hosts.cut_power("10.0.0.1")
+        output(shell, "flaredb kv put after 'a machine was lost' --timeout 120")
+        assert "world" in output(shell, "flaredb kv get hello --timeout 120")

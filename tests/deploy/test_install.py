@@ -1,0 +1,125 @@
+"""What install.sh decides, below a temporary directory and with stand-ins for the commands that it runs.
+
+tests/docs/test_deploy.py runs it on machines.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+import subprocess
+import sys
+from datetime import timedelta
+from pathlib import Path
+
+import pytest
+
+from flaredb.security import certificates
+from flaredb.server.settings.toml_file import read_toml
+from tests.patience import HANG_S
+from tests.tidy.sources import ROOT
+
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs GNU's commands")
+
+
+class Machine:
+    def __init__(self, root: Path) -> None:
+        self.kit = shutil.copytree(ROOT / "deploy/systemd", root / "kit")
+        self.etc, self.programs = root / "etc/flaredb", root / "opt/flaredb/bin"
+        script = re.sub(r"/(etc|opt|var/lib)/", rf"{root}\g<0>", (self.kit / "install.sh").read_text())
+        (self.kit / "install.sh").write_text(script.replace("-o flaredb ", ""))
+        self.programs.mkdir(parents=True)
+        (root / "etc/systemd/system").mkdir(parents=True)
+        for name in ("flaredb-1.whl", "ca.crt", "node.crt", "node.key"):
+            (self.kit / name).touch()
+        self.has(pip="", id="", systemctl="", journalctl="", sleep="", python=f'exec {sys.executable} "$@"')
+        self.sees_members("")
+
+    def has(self, **programs: str) -> None:
+        for name, text in programs.items():
+            (self.programs / name).write_text(f"#!/bin/sh\n{text}\n")
+            (self.programs / name).chmod(0o755)
+
+    def sees_members(self, numbers: str) -> None:
+        members = [{"peer_urls": [f"https://10.0.0.{number}:2380"]} for number in numbers]
+        answer = json.dumps({"members": members, "leader": members[:1]}, indent=2)
+        self.has(flaredb=f"echo '{answer}'" if members else "exit 1")
+
+    def install(self, numbers: str, **variables: str) -> str:
+        """Its error; "" if it succeeds."""
+        command = ["sh", self.kit / "install.sh", *(f"10.0.0.{number}" for number in numbers)]
+        variables["PATH"] = f"{self.programs}:/usr/bin:/bin"
+        ran = subprocess.run(command, env=variables, capture_output=True, text=True, timeout=HANG_S, check=False)
+        assert bool(ran.returncode) == bool(ran.stderr), ran.stderr
+        return ran.stderr
+
+    def role(self) -> set[str]:
+        file = self.etc / "pd.toml"
+        return read_toml(file).keys() & {"join", "initial-cluster"} if file.exists() else set()
+
+
+@pytest.fixture
+def machine(tmp_path: Path) -> Machine:
+    return Machine(tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("members", "arguments", "pd", "role"),
+    [
+        ("", "1", "", "initial-cluster"),
+        ("12", "3", "", "initial-cluster"),
+        ("12", "3", "yes", "initial-cluster join"),
+        ("123", "4", "", ""),
+        ("123", "4123", "", ""),
+        ("124", "3", "", ""),
+        ("23", "4", "", ""),
+        ("23", "12", "", "join"),
+        ("123", "4", "yes", "join"),
+    ],
+)
+def test_pd_gets_no_member_by_accident(machine, members, arguments, pd, role) -> None:
+    machine.sees_members(members)
+    assert not machine.install(arguments, PD=pd, ZONE="a")
+    assert machine.role() == set(role.split())
+    assert not machine.install(arguments[0])
+    assert machine.role() == set(role.split())
+
+
+def test_it_fails_if_the_machine_cannot_serve(machine) -> None:
+    assert "no cluster responds" in machine.install("4")
+    machine.sees_members("123")
+    for systemctl in ('test "$1" != is-active', "echo 1"):
+        machine.has(systemctl=systemctl)
+        assert "flaredb-pd has failed" in machine.install("1")
+
+
+def test_an_installation_keeps_its_number_of_stores(machine, tmp_path) -> None:
+    def installed(**variables: str) -> object:
+        return machine.install("1", **variables) or read_toml(machine.etc / "store.toml").get("processes")
+
+    machine.sees_members("123")
+    assert installed() == "auto"
+    (machine.etc / "store.toml").write_text("[storage]\n")
+    assert [installed(), installed(PROCESSES="3"), installed(), installed(PROCESSES="auto")] == [None, 3, 3, "auto"]
+    (tmp_path / "var/lib/flaredb/store/store-3/CURRENT").mkdir(parents=True)
+    assert "leaves out" in installed(PROCESSES="2")
+    assert "must be auto" in installed(PROCESSES="all")
+
+
+def test_the_newer_certificate_wins_whenever_its_file_was_written(machine, tmp_path, monkeypatch) -> None:
+    def issue(directory: Path, days_ago: int) -> list[bytes]:
+        monkeypatch.setattr(certificates, "BACKDATED", timedelta(days=days_ago))
+        certificates.create_node(directory, ["10.0.0.1"], ca_directory=tmp_path / "ca", overwrite=True)
+        return pair(directory)
+
+    def pair(directory: Path) -> list[bytes]:
+        return [(directory / name).read_bytes() for name in ("node.crt", "node.key")]
+
+    machine.sees_members("123")
+    certificates.create_ca(tmp_path / "ca")
+    renewed = issue(machine.etc, 2)
+    issue(machine.kit, 3)
+    assert (machine.install("1"), pair(machine.etc)) == ("", renewed)
+    renewed = issue(machine.kit, 1)
+    assert (machine.install("1"), pair(machine.etc)) == ("", renewed)
