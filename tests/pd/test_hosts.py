@@ -49,6 +49,22 @@ def test_a_lost_replica_waits_for_another_host(level: str) -> None:
     cluster.run_until(lambda: hosts(cluster) == "abd")
 
 
+@pytest.mark.parametrize("labels", [(), ("zone",)])
+def test_hosts_stay_apart_even_if_the_location_labels_leave_them_out(labels: tuple[str, ...]) -> None:
+    replication = ReplicationConfig(isolation_level="host", location_labels=labels)
+    keys = tuple(b"%d" % index for index in range(9))
+    cluster = FakeCluster(
+        ScheduleConfig(store_limit=UNLIMITED), initial_stores=3, replication=replication, split_keys=keys
+    )
+    for store_id, host in enumerate(HOSTS[:6], 1):
+        cluster.add_store(store_id, [("host", host)])
+    cluster.start_regions([100] * 10)
+    for _ in range(2):
+        for made in cluster.regions.values():
+            assert {HOSTS[peer.store_id - 1] for peer in made.region.peers} == set("abc")
+        cluster.run(10_000)
+
+
 def test_the_first_machine_with_several_stores_is_told_from_those_without_labels() -> None:
     several = [store(number, address=f"a:{number}", labels=(("host", "first"),)) for number in (1, 2)]
     others = [store(3, address="b:1"), store(4, address="c:1"), store(5, address="a:3")]

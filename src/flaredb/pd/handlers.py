@@ -391,7 +391,7 @@ class Handlers:
 
     def _place_initial_regions(self) -> None:
         stores = [record.meta for record in self.stores if record.is_up]
-        labels = self.settings.replication.location_labels
+        labels = self.settings.replication.spread_by
         places = layout.spread(stores, labels)
         locations = Locations(stores, labels, self.settings.schedule.leader_zones)
         regions = layout.initial_regions(self._layout.split_keys, places, self.max_replicas, self.ids.take, locations)

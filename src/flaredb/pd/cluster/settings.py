@@ -52,6 +52,12 @@ class ReplicationConfig(Section, frozen=True, kw_only=True):
     while there are too few machines, and a new cluster waits for them. Empty: replicas share a machine if there is no
     other."""
 
+    @property
+    def spread_by(self) -> tuple[str, ...]:
+        """The location labels, and the isolation level if they lack it, so that no balancing undoes it."""
+        level, labels = self.isolation_level, self.location_labels
+        return (*labels, level) if level and level not in map(str.lower, labels) else labels
+
     def validate(self) -> None:
         """Raise ConfigError for labels that are too long or named twice."""
         if sum(map(len, self.location_labels)) > LABELS_CHARACTERS_MAX:

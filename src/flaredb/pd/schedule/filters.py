@@ -219,6 +219,4 @@ def _isolation_refusal(view: View, record: RegionRecord, store: StoreRecord, rep
     loss = locations.score(replaced, others) - locations.score(store.meta.id, others)
     if loss == 1:
         return "no replica would be left in the leader-zones"
-    return (
-        f"the replicas would be less well spread by {', '.join(view.replication.location_labels)}" if loss > 0 else ""
-    )
+    return f"the replicas would be less well spread by {', '.join(view.replication.spread_by)}" if loss > 0 else ""

@@ -125,7 +125,7 @@ class View:
         """Where the stores are."""
         if self._locations is None:
             stores = [store.meta for store in self.stores if store.meta.state != StoreState.TOMBSTONE]
-            given = stores, self.replication.location_labels, self.config.leader_zones
+            given = stores, self.replication.spread_by, self.config.leader_zones
             if self._last_locations is None or self._last_locations[0] != given:
                 self._last_locations = given, Locations(*given)
             self._locations = self._last_locations[1]
