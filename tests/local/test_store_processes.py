@@ -11,16 +11,20 @@ import subprocess
 import sys
 import urllib.request
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
+from random import Random
 from typing import Any
 
 import pytest
 
+from flaredb.engine.rocks import open_rocks
 from flaredb.local.store_processes import count_of, fitting_count, flags_of, prepare
 from flaredb.local.waiting import wait_until
 from flaredb.model.errors import ConfigError
+from flaredb.pd_member.start import begin_alone
 from flaredb.server.settings.settings import StoreSettings, load_store_settings
+from flaredb.store.replicas.bootstrap import write_store_ident
 from tests.cli.rig import run
 from tests.patience import HANG_S
 from tests.ports import pd_port, port_with
@@ -126,6 +130,22 @@ def test_a_single_store_becomes_the_first_even_if_the_move_is_interrupted(tmp_pa
     assert start(tmp_path, 2) == 2
     found = {str(path.relative_to(tmp_path)): path.read_text() for path in tmp_path.rglob("*") if path.is_file()}
     assert found == others | {f"store-1/{name}": name for name in own}
+
+
+def test_files_that_only_have_the_names_of_a_stores_stay(tmp_path) -> None:
+    write(tmp_path, {"snap/editor/notes": "", "VERSION": "1.0", "20240131.log": ""})
+    before = {*tmp_path.rglob("*")}
+    assert (start(tmp_path, 2), {*tmp_path.rglob("*")}) == (2, before)
+
+
+def test_the_files_of_pd_are_not_taken_for_those_of_an_older_store(tmp_path) -> None:
+    with closing(open_rocks(tmp_path / "pd")) as pd, closing(open_rocks(tmp_path / "store")) as store:
+        begin_alone(pd, Random(1))
+        write_store_ident(store, 1, 1)
+    with pytest.raises(ConfigError, match="data of PD"):
+        start(tmp_path / "pd", 2)
+    assert start(tmp_path / "store", 2) == 2
+    assert sorted(tmp_path.rglob("CURRENT")) == [tmp_path / "pd/CURRENT", tmp_path / "store/store-1/CURRENT"]
 
 
 @pytest.mark.parametrize("text", ["129", "-1", "many", "1.5"])

@@ -5,13 +5,17 @@ from __future__ import annotations
 import fcntl
 import logging
 import os
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 
 from flaredb.engine.ballast import BALLAST_FILE, make_room_to_start
+from flaredb.engine.base import EngineError
+from flaredb.engine.rocks import open_rocks
+from flaredb.engine.rocks_options import RocksOptions
 from flaredb.model.errors import ConfigError
 from flaredb.server.data_format import check_format
 from flaredb.server.store.damaged_directory import HEALTH_FILE, MARK, own_files, sync_directory
+from flaredb.store.replicas.bootstrap import is_bootstrapped, read_store_ident
 from flaredb.wire.records import StateCorrupted
 
 MOVING = "store-1/MOVING"
@@ -62,10 +66,12 @@ def move_single_store(directory: Path) -> None:
     Errors: ConfigError, also if that store is running.
     """
     try:
-        is_single = directory.is_dir() and not numbers_in(directory) and own_files(directory)
+        is_single = directory.is_dir() and not numbers_in(directory) and _has_database(directory)
         if is_single or os.path.exists(directory / MOVING):
             with suppress(StateCorrupted):
                 check_format(directory)
+            if is_single and _is_of_pd(directory):
+                raise ConfigError(f"{directory} holds the data of PD; give the stores a --data-dir of their own")
             with (directory / "LOCK").open("a") as lock:
                 fcntl.lockf(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)  # as the engine does
                 _move(directory)
@@ -73,6 +79,24 @@ def move_single_store(directory: Path) -> None:
         raise ConfigError(f"{directory} is in use by a running store: stop that one first") from error
     except OSError as error:
         raise ConfigError(f"the store in {directory} cannot be moved to store-1: {error}") from error
+
+
+def _has_database(directory: Path) -> bool:
+    """Also true for a damaged one. Names such as snap, VERSION or 1.log alone may be of anybody's files."""
+    has_health = os.path.exists(directory / HEALTH_FILE)
+    return has_health or any(
+        name.startswith(("CURRENT", "MANIFEST-")) or name.endswith(".sst") for name in own_files(directory)
+    )
+
+
+def _is_of_pd(directory: Path) -> bool:
+    """Its files have the same names as those of a store of an earlier release."""
+    if os.path.exists(directory / HEALTH_FILE):
+        return False
+    options = RocksOptions(is_compaction_paused=True)
+    with suppress(EngineError, StateCorrupted), closing(open_rocks(directory, options)) as engine:
+        return read_store_ident(engine) is None and is_bootstrapped(engine)
+    return False
 
 
 def _move(directory: Path) -> None:
