@@ -17,16 +17,22 @@ fail() {
 ctl() {
     /opt/flaredb/bin/flaredb ctl "$@" --ca /etc/flaredb/ca.crt --cert /etc/flaredb/node.crt --key /etc/flaredb/node.key
 }
-# When the newest certificate in a file was issued. A copy has a new time of its own, so that is only the last resort.
-issued() {
-    /opt/flaredb/bin/python -c 'import sys; from cryptography.x509 import load_pem_x509_certificates as load
-print(int(max(each.not_valid_before_utc for each in load(sys.stdin.buffer.read())).timestamp()))' <"$1" 2>/dev/null ||
-        stat -c %Y "$1"
+# Whether a file of certificates here replaces the installed one. The authority of the machine's certificate comes first,
+# then the date of issue. A copy has a new time of its own, so that is only the last resort.
+is_newer() {
+    case $(/opt/flaredb/bin/python -c 'import sys; from cryptography.x509 import load_pem_x509_certificates as load
+node, *files = (load(open(path, "rb").read()) for path in sys.argv[1:])
+issuer = node[-1].issuer if sys.argv[2] == "ca.crt" else None
+new, old = ((any(each.subject == issuer for each in file), max(each.not_valid_before_utc for each in file)) for file in files)
+print("" if new == old else new > old)' /etc/flaredb/node.crt "$1" "/etc/flaredb/$1" 2>/dev/null) in
+    True) true ;;
+    False) false ;;
+    *) test "$1" -nt "/etc/flaredb/$1" ;;
+    esac
 }
 # Installs a certificate and the files that belong to it, unless it was renewed in place.
 install_certificate() {
-    if [ ! -e "/etc/flaredb/$1" ] || cmp -s "$1" "/etc/flaredb/$1" ||
-        { [ -e "$1" ] && [ "$(issued "$1")" -gt "$(issued "/etc/flaredb/$1")" ]; }; then
+    if [ ! -e "/etc/flaredb/$1" ] || cmp -s "$1" "/etc/flaredb/$1" || is_newer "$1"; then
         install -o flaredb -m 0400 "$@" /etc/flaredb
     else
         echo "/etc/flaredb/$1 is kept, because there is no newer one in $PWD"
@@ -69,8 +75,8 @@ $pip install --force-reinstall --no-deps "./$package"
 $pip install "./${package}[s3]" # what it needs, also for backups to a bucket
 
 install -d /etc/flaredb
-install_certificate ca.crt
 install_certificate node.crt node.key
+install_certificate ca.crt
 
 # A machine runs a member of PD if it has /etc/flaredb/pd.toml. A PD that responds knows better than pd.toml here.
 endpoints=${other:+$other:2379,}$(tr -d ' \n"' <store.toml | sed -E 's/.*endpoints=\[([^]]*)\].*/\1/; s/,$//')

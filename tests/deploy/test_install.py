@@ -6,6 +6,7 @@ tests/docs/test_deploy.py runs it on machines.
 from __future__ import annotations
 
 import json
+import os
 import re
 import shutil
 import subprocess
@@ -123,3 +124,23 @@ def test_the_newer_certificate_wins_whenever_its_file_was_written(machine, tmp_p
     assert (machine.install("1"), pair(machine.etc)) == ("", renewed)
     renewed = issue(machine.kit, 1)
     assert (machine.install("1"), pair(machine.etc)) == ("", renewed)
+
+
+@pytest.mark.parametrize(
+    ("installed", "given", "signer", "trusted"),
+    [("b", "a", "b", "b"), ("b", "a", "a", "a"), ("b", "ba", "b", "ba"), ("ba", "b", "b", "b"), ("ba", "a", "a", "ba")],
+)
+def test_authorities_are_added_replaced_and_retired(machine, tmp_path, monkeypatch, installed, given, signer, trusted):
+    def bundle(names: str) -> bytes:
+        return b"".join((tmp_path / name / "ca.crt").read_bytes() for name in names)
+
+    for name, days_ago in (("a", 2), ("b", 1)):
+        monkeypatch.setattr(certificates, "BACKDATED", timedelta(days=days_ago))
+        certificates.create_ca(tmp_path / name)
+    certificates.create_node(machine.kit, ["10.0.0.1"], ca_directory=tmp_path / signer, overwrite=True)
+    machine.etc.mkdir()
+    (machine.etc / "ca.crt").write_bytes(bundle(installed))
+    os.utime(machine.etc / "ca.crt", (1, 1))
+    (machine.kit / "ca.crt").write_bytes(bundle(given))
+    machine.sees_members("123")
+    assert (machine.install("1"), (machine.etc / "ca.crt").read_bytes()) == ("", bundle(trusted))
