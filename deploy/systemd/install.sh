@@ -44,7 +44,7 @@ check_services() {
         run=$(systemctl show --value --property InvocationID "$service")
         if ! systemctl is-active --quiet "$service" ||
             systemctl show --value --property NRestarts "$service" | grep -q '^[1-9]' ||
-            { [ -n "$run" ] && journalctl "_SYSTEMD_INVOCATION_ID=$run" | grep -q 'a server has ended'; }; then
+            { [ -n "$run" ] && journalctl "_SYSTEMD_INVOCATION_ID=$run" | grep -qw exit_status; }; then
             journalctl --unit "$service" --lines 15 --output cat --no-pager >&2
             fail "$service has failed"
         fi
