@@ -27,9 +27,9 @@ PYTEST  = $(BIN)/python -m pytest -q -n $(JOBS) --dist loadgroup --no-loadscope-
 # Python must keep its bytecode: otherwise each of the hundreds of processes in the tests compiles all modules again.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help demo test test-all thorough last-release nightly lowest newest verify fix lock proto bench soak service-soak seeds interop docs site clean
+.PHONY: help demo test test-all thorough last-release nightly lowest newest newest-python verify fix lock proto bench soak service-soak seeds interop docs site clean
 help: ## this list
-	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 14
+	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 15
 
 # requirements/ has the versions and hashes of everything; the project itself is installed from here, and can be edited.
 $(RUN): pyproject.toml requirements/run.txt
@@ -89,6 +89,14 @@ lowest: ## some tests with the lowest versions that pyproject.toml allows (on Py
 newest: override VENV := build/newest
 newest: WANTED := --upgrade setuptools '.[demo,test]'
 newest: ## the same tests with the newest versions of today, whatever the lists say
+	$(try_versions)
+
+newest-python: override VENV := build/newest-python
+newest-python: PYTHON := python3.14
+newest-python: WANTED := --require-hashes -r requirements/run.txt -r requirements/dev.txt
+newest-python: VERSIONS_TESTS := tests/model tests/recipes/test_cache_keys.py tests/recipes/test_cache_forget.py \
+	tests/client/test_values.py tests/client/test_forks.py tests/client/test_journey.py
+newest-python: ## on Python 3.14: the tests that depend most on the interpreter, and real clusters
 	$(try_versions)
 
 verify: $(DEV) ## lint, types, dependency rules; writes nothing

@@ -36,7 +36,8 @@ def compiled(extras: Sequence[str], constraints: Mapping[str, str], *options: st
 
 
 def without(packages: Mapping[str, str], others: Mapping[str, str]) -> dict[str, str]:
-    return {name: lines for name, lines in packages.items() if name not in others}
+    """A package stays if ``others`` has it with another marker, and so only for some Pythons."""
+    return {name: lines for name, lines in packages.items() if lines != others.get(name)}
 
 
 def write(name: str, purpose: str, packages: Mapping[str, str]) -> None:
