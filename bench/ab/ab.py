@@ -90,7 +90,7 @@ def main(argv: list[str] | None = None) -> None:
     for flag, known in ("--works", [*WORKS, *TRANSFERS]), ("--off", ["each", *OPTIMISATIONS]):
         parser.add_argument(flag, type=partial(_names, known), default=(), metavar="NAMES", help=", ".join(known))
     parser.add_argument("--seed", type=int, default=1, help="of the optimisations' own workloads")
-    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--rounds", type=int, help="default: 5, or 40 short ones of the optimisations' own workloads")
     parser.add_argument("--seconds", type=float, default=2.0)
     parser.add_argument("--warm-up", type=float, default=0.5)
     arguments = parser.parse_args(argv)
@@ -102,7 +102,10 @@ def main(argv: list[str] | None = None) -> None:
     elif arguments.before or arguments.set:
         parser.error("--off with --before or --set needs --works")
     else:
-        print_markdown(gains.table([(name,) for name in gains.GAINS] if "each" in off else [off], arguments.seed))
+        groups = [(name,) for name in (*gains.TIMED, *gains.GAINS)] if "each" in off else [off]
+        print_markdown(gains.timed_table(groups, arguments.seed, arguments.rounds or 40))
+        print()
+        print_markdown(gains.table(groups, arguments.seed))
 
 
 def compare(arguments: argparse.Namespace) -> None:
@@ -127,7 +130,7 @@ def compare(arguments: argparse.Namespace) -> None:
         targets = [flare_target(cluster.routes(), cluster.pids, cluster.pd_address) for cluster in clusters]
         for target in targets:
             generator.run(target, Work("batch", 256, keys=KEYS), 1, 0, fill=True)
-        for number in range(arguments.rounds):
+        for number in range(arguments.rounds or 5):
             for work in works:
                 for side in turn_order((0, 1), number):
                     if work in TRANSFERS:

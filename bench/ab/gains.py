@@ -6,7 +6,9 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import cache, partial
 from typing import NamedTuple
 
-from bench.ab.real_workloads import lone_puts, new_replica, raw_queue
+from bench.ab import timed
+from bench.ab.real_workloads import first_scan, lone_puts, new_replica, raw_queue
+from bench.ab.timed_calls import LOADS
 from bench.ab.virtual import Figures
 from bench.ab.workloads import (
     Off,
@@ -15,9 +17,6 @@ from bench.ab.workloads import (
     deleted_keys,
     get,
     increment,
-    inserts,
-    long_scan,
-    orders,
     put,
     splits,
     transfer,
@@ -43,10 +42,7 @@ ACROSS = Workload("transfers, 4 regions", partial(calls, transfer, total=100, re
 _contended = partial(calls, transfer, keys=10, regions=4)
 CONTENDED = Workload("transfers among 10 accounts in 4 regions, 8 clients", partial(_contended, clients=8))
 TASKS = Workload("transfers among 10 accounts in 4 regions, 8 tasks of one client", partial(_contended, tasks=8))
-SCAN = Workload("a scan of 8,000 rows in 16 regions", long_scan)
-FIRST_SCAN = Workload("the first scan past 5,000 deleted keys", partial(deleted_keys, scans=1))
-SCANS = Workload("10 scans past 5,000 deleted keys", partial(deleted_keys, scans=10))
-ORDERS = Workload("order entry, a region per table", orders)
+SCANS = Workload("10 scans past 5,000 deleted keys", deleted_keys)
 
 GAINS: dict[str, tuple[Workload, str]] = {
     "steady_proposals": (PUTS, "calls"),
@@ -65,7 +61,6 @@ GAINS: dict[str, tuple[Workload, str]] = {
     "lease_reads": (GETS, "ms, calls"),
     "single_gets": (GETS, "requests, ms"),
     "conditional_writes": (COUNTER, "requests, ms"),
-    "hot_keys": (COUNTER, "entries, ms"),
     "one_phase_commit": (NEAR, "requests, calls"),
     "async_commit": (ACROSS, "ms"),
     "riding_commits": (ACROSS, "entries, ms"),
@@ -73,26 +68,42 @@ GAINS: dict[str, tuple[Workload, str]] = {
     "read_lock_waits": (CONTENDED, "requests, ms"),
     "local_latches": (TASKS, "requests, ms"),
     "outcome_cache": (Workload("gets of keys that a dead client has left locked", dead_writer), "requests, ms"),
-    "read_ahead": (SCAN, "ms, requests"),
-    "parallel_regions": (SCAN, "ms, requests"),
-    "read_cache": (ORDERS, "requests, ms"),
-    "prefetched_keys": (Workload("order entry", partial(orders, layout="one")), "requests, ms"),
-    "store_checks": (ORDERS, "requests, calls"),
-    "read_leases": (Workload("inserts into a table of 3 regions", inserts), "requests, ms"),
     "sparse_ranges": (SCANS, "engine reads"),
-    "survey": (FIRST_SCAN, "engine reads, engine reads of the deletes"),
     "early_acks": (Workload("puts", lone_puts), "steps"),
     "empty_ranges": (Workload("2,000 takes of 10 jobs from a raw queue", raw_queue), "CPU ms"),
     "bulk_loads": (Workload("a new replica of 100 MB", new_replica), "MB written, CPU ms"),
+    "survey": (Workload("the first scan past 100,000 deleted keys", first_scan), "CPU s, CPU s of the deletes"),
 }
 """The first figure is the one that the optimisation must lower."""
+
+TIMED: dict[str, list[tuple[str, int]]] = {
+    "hot_keys": [("increments", 0)],
+    "read_ahead": [("wide_scans", 0), ("scans", 0), ("scans", 2), ("scans", 20)],
+    "parallel_regions": [("wide_scans", 0), ("wide_scans", 2)],
+    "read_cache": [("wide_orders", 0)],
+    "prefetched_keys": [("orders", 0), ("orders", 2)],
+    "store_checks": [("wide_orders", 0), ("sums", 0)],
+    "read_leases": [("inserts", 0)],
+}
+"""Those that are timed on real processes: names in LOADS, each with the delay of the client's link in milliseconds."""
+
+
+def timed_table(groups: Sequence[tuple[str, ...]], seed: int, rounds: int) -> Iterator[dict[str, str]]:
+    """Like ``table``, for TIMED."""
+    for group in groups:
+        for load, delay_ms in dict.fromkeys(case for name in group for case in TIMED.get(name, ())):
+            on, off = timed.measure(load, group, delay_ms, seed, rounds)
+            row = {"name": f"`{','.join(group)}`", "workload": LOADS[load].title, "delay, ms": str(delay_ms)}
+            for side, runs in ("on", on), ("off", off):
+                row[side] = " / ".join(map(_number, timed.rate_and_latency(runs)))
+            yield row | {"speed-up": "{:.2f} ({:.2f} to {:.2f})".format(*timed.speed_up(on, off))}
 
 
 def table(groups: Sequence[tuple[str, ...]], seed: int) -> Iterator[dict[str, str]]:
     """Measure row by row. The optimisations of a group are off together, in the workload of each."""
     measure = cache(lambda workload, off: workload.run(off, seed))
     for group in groups:
-        for workload, figures in dict.fromkeys(GAINS[name] for name in group):
+        for workload, figures in dict.fromkeys(GAINS[name] for name in group if name in GAINS):
             names = figures.split(", ")
             row = {"name": f"`{','.join(group)}`", "workload": workload.title, "measure": " / ".join(names)}
             for side, off in ("on", ()), ("off", group):

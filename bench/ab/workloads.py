@@ -8,12 +8,10 @@ from itertools import count
 from random import Random
 
 from bench.ab.virtual import Figures, VirtualClient, virtual_cluster
-from bench.applications.orders_app import SCHEMAS, FlareShop, Item, Scale, draw_kind
 from greenlet import greenlet
 
 import flaredb
 from flaredb.sim.machines.disk import DiskSpeed
-from flaredb.tuples import pack
 from flaredb.txn.rows import encode_key
 
 Off = Collection[str]
@@ -49,7 +47,8 @@ def transfer(db: flaredb.Database, keys: list[bytes]) -> None:
     db.run_transaction(work)
 
 
-def _bounds(keys: int, regions: int) -> list[bytes]:
+def even_bounds(keys: int, regions: int) -> list[bytes]:
+    """The bounds that give each region as many keys."""
     return [key(keys * number // regions) for number in range(1, regions)]
 
 
@@ -67,7 +66,7 @@ def calls(
     leader_sync_ms: int = 0,
 ) -> Figures:
     """Each task of each client repeats an operation. A quarter as many operations come first, and are not counted."""
-    with virtual_cluster(off, seed, _bounds(keys, regions)) as cluster:
+    with virtual_cluster(off, seed, even_bounds(keys, regions)) as cluster:
 
         def call(db: flaredb.Database, rng: Random) -> None:
             operation(db, [key(number) for number in rng.sample(range(keys), 2)])
@@ -95,29 +94,19 @@ def splits(off: Off, seed: int) -> Figures:
         return cluster.measure([append], 200)
 
 
-def long_scan(off: Off, seed: int, rows: int = 8_000, regions: int = 16) -> Figures:
-    """A client reads all rows."""
-    with virtual_cluster(off, seed, _bounds(rows, regions)) as cluster:
-        db = cluster.open()
-        for first in range(0, rows, rows // regions):
-            db.put_many({key(number): VALUE for number in range(first, first + rows // regions)})
-        return cluster.measure([lambda: list(db.scan())], 1)
-
-
-def deleted_keys(off: Off, seed: int, *, scans: int, rows: int = 5_000) -> Figures:
+def deleted_keys(off: Off, seed: int, scans: int = 10, rows: int = 5_000) -> Figures:
     """A client deletes all keys but the last, in batches, and then reads the first one that is left."""
     with virtual_cluster(off, seed) as cluster:
         db, batches = cluster.open(), [list(map(key, range(first, first + BATCH))) for first in range(0, rows, BATCH)]
         for batch in [*batches, [key(rows)]]:
             db.put_many(dict.fromkeys(batch, VALUE))
-        deletes = cluster.measure([lambda: db.delete_many(batches.pop(0))], len(batches))
-        figures = cluster.measure([lambda: list(db.scan(limit=1))], scans)
-        return figures | {"engine reads of the deletes": deletes["engine reads"] * rows / BATCH}
+        cluster.run([lambda: db.delete_many(batches.pop(0))], len(batches))
+        return cluster.measure([lambda: list(db.scan(limit=1))], scans)
 
 
 def dead_writer(off: Off, seed: int, rows: int = 400) -> Figures:
     """A client dies between the two phases of a commit. Another gets its keys a minute later."""
-    with virtual_cluster(off, seed, _bounds(rows, 4)) as cluster:
+    with virtual_cluster(off, seed, even_bounds(rows, 4)) as cluster:
         db, writer = cluster.open(), VirtualClient(cluster, "writer")
         greenlet(flaredb.Database(writer).put_many).switch({key(number): VALUE for number in range(rows)})
         while not any(list(node.disk.engine.scan("txn-lock", b"", None)) for node in cluster.stores):
@@ -125,22 +114,3 @@ def dead_writer(off: Off, seed: int, rows: int = 400) -> Figures:
         writer.driver.steps_left = 0
         cluster.sleep(60_000)
         return cluster.measure([lambda: db.get(key(cluster.rng.randrange(rows)))], 100)
-
-
-def orders(off: Off, seed: int, layout: str = "tables") -> Figures:
-    """One terminal of ``bench orders``, with a region for each table, or one for all."""
-    with virtual_cluster(off, seed, [pack(("table", name)) for name in SCHEMAS if layout == "tables"]) as cluster:
-        shop, rng = FlareShop(cluster.open(), layout, Scale(warehouses=1, items=100, customers=6)), Random(seed)
-        shop.load()
-        terminal = [lambda: shop.transact(draw_kind(rng), 0, rng.getrandbits(32))]
-        cluster.run(terminal, 30, pause_ms=20)
-        return cluster.measure(terminal, 60, pause_ms=20)
-
-
-def inserts(off: Off, seed: int) -> Figures:
-    """A client inserts rows into a table whose definition, index and rows are in different regions."""
-    with virtual_cluster(off, seed, [pack(("table", "item", part)) for part in ("index", "row")]) as cluster:
-        items, numbers = cluster.open().table("item", Item, key="item", indexes={"price": "price"}), count()
-        writer = [lambda: items.insert(Item(next(numbers), cluster.rng.randrange(100)))]
-        cluster.run(writer, 50, pause_ms=20)
-        return cluster.measure(writer, 100, pause_ms=20)
