@@ -14,7 +14,7 @@ from flaredb.rpc.errors import RpcError
 from flaredb.rpc.pd import PdClient, PdClientTimes
 from flaredb.server.grpc.server import Http2Server
 from flaredb.server.kv.timestamp_proxy import TimestampProxy
-from flaredb.server.pd import timestamp_stream
+from flaredb.server.pd import timestamp_proxies, timestamp_stream
 from flaredb.wire.pb import pdpb_pb2 as pdpb
 from tests.patience import HANG_S
 from tests.pd.helpers import store
@@ -92,6 +92,7 @@ class Cluster:
 async def cluster(tmp_path, monkeypatch):
     monkeypatch.setattr(timestamps, "PROXY_WAIT_MS", HANG_MS)
     monkeypatch.setattr(timestamp_stream, "OFFER_SECONDS", HANG_S)
+    monkeypatch.setattr(timestamp_proxies, "FULL_USAGE", float("inf"))  # the clients share PD's process
     async with AsyncExitStack() as stack:
         rig = await stack.enter_async_context(running_pd(tmp_path))
         await rig.bootstrap()

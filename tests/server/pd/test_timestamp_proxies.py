@@ -1,8 +1,11 @@
 """When PD counts as crowded, and which stores it names."""
 
+import pytest
+
 from flaredb.model.cluster import StoreHealth, StoreStats
 from flaredb.model.cpu_load import CpuLoad
 from flaredb.pd.cluster.stores import StoreRecord
+from flaredb.server.pd import timestamp_proxies
 from flaredb.server.pd.timestamp_proxies import CROWDED_MS, TimestampProxies
 from tests.pd.helpers import store
 
@@ -30,6 +33,19 @@ def test_only_a_lasting_queue_counts_and_not_for_ever():
     assert is_crowded_after(proxies, [100] * 4 + [1] * 1_000)
     now_ms = CROWDED_MS
     assert not is_crowded_after(proxies, [1])
+
+
+@pytest.mark.parametrize(
+    ("cores", "usage", "queue", "is_crowded"),
+    [(8, 0.95, 3, True), (0.1, 0.095, 3, True), (8, 0.5, 3, False), (8, 0.95, 1, False)],
+)
+def test_a_short_queue_counts_while_pd_has_no_time_left(monkeypatch, cores, usage, queue, is_crowded):
+    now_ms = 0
+    monkeypatch.setattr(timestamp_proxies.time, "process_time", lambda: usage * now_ms / 1000)
+    monkeypatch.setattr(timestamp_proxies, "cores_quota", lambda: cores)
+    proxies = TimestampProxies(list, lambda: now_ms)
+    now_ms = 5_000
+    assert is_crowded_after(proxies, [queue] * 1_000) == is_crowded
 
 
 def test_proxies_are_healthy_near_and_not_saturated_if_most_are_not():

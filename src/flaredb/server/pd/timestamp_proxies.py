@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterable
 
 from flaredb.model.ids import StoreId
 from flaredb.pd.cluster.stores import StoreRecord
+from flaredb.server.store.cpu_meter import cores_quota
 
 QUEUE_MIN = 12
 """A round of the event loop with this many requests is crowded: they have waited longer than a proxy would take."""
+
+FULL_USAGE, FULL_QUEUE_MIN, USAGE_MS = 0.85, 2, 2_000
+"""Fewer requests are enough while PD uses this share of its core, measured over at least USAGE_MS."""
 
 EXCESS_MAX = 256
 ROUNDS_MIN = 4
@@ -40,17 +45,25 @@ class TimestampProxies:
         self.is_crowded = False
         self._excess = self._crowded_until_ms = self._named = 0
         self._address = ""
+        self._queue_min, self._measured = QUEUE_MIN, (now_ms(), time.process_time())
 
     def end_round(self) -> None:
         """Judge the round that has had ``queued`` requests."""
         queued, self.queued = self.queued, 0
+        if self._now_ms() >= self._measured[0] + USAGE_MS:
+            self._queue_min = FULL_QUEUE_MIN if self._measure_usage() >= FULL_USAGE else QUEUE_MIN
         self._excess = max(
-            0, self._excess + (min(queued, EXCESS_MAX // ROUNDS_MIN) if queued >= QUEUE_MIN else -queued)
+            0, self._excess + (min(queued, EXCESS_MAX // ROUNDS_MIN) if queued >= self._queue_min else -queued)
         )
         if self._excess >= EXCESS_MAX:
             self._excess, self._crowded_until_ms, self.is_crowded = 0, self._now_ms() + CROWDED_MS, True
         elif self.is_crowded and self._now_ms() >= self._crowded_until_ms:
             self.is_crowded, self._named = False, 0
+
+    def _measure_usage(self) -> float:
+        (since_ms, before_s), self._measured = self._measured, (self._now_ms(), time.process_time())
+        now_ms, used_s = self._measured
+        return 1000 * (used_s - before_s) / (now_ms - since_ms) / min(cores_quota(), 1)
 
     def choose(self) -> str:
         """The address of the next client's proxy; "" if no store is suitable."""
