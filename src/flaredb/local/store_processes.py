@@ -32,8 +32,10 @@ def count_of(settings: StoreSettings, nodes: int = 1) -> int:
 
     Errors: ConfigError if a store with data would be left out.
     """
-    directory, count = Path(settings.storage.data_dir), settings.processes
-    if isinstance(count, str):
+    directory = Path(settings.storage.data_dir)
+    if isinstance(settings.processes, int):
+        count = settings.processes
+    else:
         fitting = fitting_count(settings, nodes)
         count = max([fitting if fitting > 1 else 0, *store_directories.numbers_in(directory)])
     store_directories.check(directory, count)
