@@ -363,3 +363,12 @@ def test_what_keeps_deleted_data_on_a_full_disk_is_named(is_full, point, is_name
     }
     notes = " ".join(judge(gather(CannedPd(pages))).notes)
     assert ("while flaredb-client-1 needs old versions" in notes) == is_named
+
+
+@pytest.mark.parametrize(
+    ("available", "capacity", "percent"), [("7.5GiB", "7.8GiB", 96), ("1.001TiB", "1.819TiB", 55), ("", "1.1KiB", 0)]
+)
+def test_the_sizes_of_a_disk_keep_their_fractions(available: str, capacity: str, percent: int) -> None:
+    status = {"available": available, "capacity": capacity}
+    store = decode_store({"store": {"id": 1, "state_name": "Up"}, "status": status})
+    assert round(100 * store.available_bytes / store.capacity_bytes) == percent

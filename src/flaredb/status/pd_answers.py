@@ -380,7 +380,7 @@ def _bytes(text: str) -> int:
         # PD rounds sizes, so they may be a fraction such as "1.234KiB".
         digits = text.rstrip("KMGTPEiB")
         unit = text[len(digits) :]
-        return int(float(digits or 0)) * parse_size_bytes(f"1{unit}" if unit else "1")
+        return int(float(digits or 0) * parse_size_bytes(f"1{unit}"))
 
 
 def decode_gc_holders(raw: Json) -> tuple[str, ...]:
