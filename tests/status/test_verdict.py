@@ -279,7 +279,7 @@ MOVING: list[tuple[str, ClusterFacts, str, float | None]] = [
     ),
     (
         "a drain while nothing may move",
-        cluster(DRAINED, DRAINING, halted=True),
+        cluster(DRAINED, DRAINING, halted=True, ended_s_ago=(4.0, 10.0)),
         "Moving: store 4 is being drained, 3 regions left on it; no region is being changed: halt-scheduling is on.",
         None,
     ),

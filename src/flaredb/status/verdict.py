@@ -387,7 +387,7 @@ def remaining(facts: ClusterFacts) -> float | None:
     """Seconds until ``work_left`` is done at the pace of the last minute; None if the pace is not known."""
     left = work_left(facts)
     recent = [age for age in facts.ended_s_ago if age <= RATE_WINDOW_S]
-    if not left or len(recent) < RATE_MOVES_MIN or not (facts.moves or min(recent) <= BETWEEN_S):
+    if not left or facts.halted or len(recent) < RATE_MOVES_MIN or not (facts.moves or min(recent) <= BETWEEN_S):
         return None
     return left * max(1.0, *recent) / len(recent)
 
