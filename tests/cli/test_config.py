@@ -92,6 +92,16 @@ def test_only_what_differs(store_file: Path) -> None:
     assert "all settings have their default values" in run("config", "show", "--diff", "-o", "table").out
 
 
+def test_what_overrides_the_file_is_named(store_file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    store_file.write_text(f"processes = 2\n{STORE}")
+    for text, expected in (("", ["2", str(store_file)]), ("0", ["0", "FLAREDB_PROCESSES"])):
+        monkeypatch.setenv("FLAREDB_PROCESSES", text)
+        shown = rows(run("config", "show", str(store_file), "--profile", "default"))
+        assert (shown["processes"], shown["profile"]) == (expected, ["default", "--profile"])
+    monkeypatch.setenv("FLAREDB_PROCESSES", "many")
+    assert [run("config", "show", "--for", kind).code for kind in ("store", "pd")] == [2, 0]
+
+
 def test_settings_by_options() -> None:
     by_profile = rows(run("config", "show", "--profile", "tikv", "--diff"))
     assert by_profile["profile"] == ["tikv", "default", "--profile"]

@@ -26,8 +26,11 @@ PLACES = {
 
 
 def _checked_processes(_context: click.Context, _option: click.Parameter, text: str | None) -> Any:
-    if text is None:
-        return None
+    return None if text is None else parse_processes(text)
+
+
+def parse_processes(text: str) -> Any:
+    """The setting ``processes``, from its flag or variable. Errors: ConfigError."""
     from flaredb.model.sections import convert
     from flaredb.server.settings.settings import Processes
 

@@ -15,20 +15,20 @@ KINDS = ("store", "pd")
 NAMES = {"store": "a store", "pd": "PD"}
 
 
-def load(kind: str, path: Path | None, profile: str | None = None) -> Settings:
+def load(kind: str, path: Path | None, overrides: Mapping[str, Any] | None = None) -> Settings:
     """Load the settings of a store or PD from a file. Errors: ConfigError with the file's name."""
     try:
-        return _load(kind, path, profile)
+        return _load(kind, path, overrides or {})
     except ConfigError as error:
         if path is None or str(path) in str(error):
             raise
         raise ConfigError(f"{path}: {error}") from error
 
 
-def _load(kind: str, path: Path | None, profile: str | None) -> Settings:
+def _load(kind: str, path: Path | None, overrides: Mapping[str, Any]) -> Settings:
     if kind == "store":
-        return load_store_settings(path, {} if profile is None else {"profile": profile})
-    if profile is not None:
+        return load_store_settings(path, overrides)
+    if "profile" in overrides:
         raise ConfigError("PD has no profiles: leave --profile out, or add --for store")
     return load_pd_settings(path, {})
 

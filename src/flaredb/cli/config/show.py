@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -10,6 +11,8 @@ import click
 
 from flaredb.cli.grammar import PrintingCommand, Session, pass_session
 from flaredb.cli.output import Column, Table
+from flaredb.cli.server_command import parse_processes
+from flaredb.parent import PROCESSES_VARIABLE
 
 if TYPE_CHECKING:
     from flaredb.cli.config.kinds import Settings
@@ -28,8 +31,11 @@ def show(session: Session, path: Path | None, kind: str | None, profile: str | N
     from flaredb.cli.config.kinds import kinds_of, load
 
     chosen = kind or (kinds_of(path)[0] if path is not None else "store")
-    settings, defaults = load(chosen, path, profile), load(chosen, None)
-    rows = [row for row in _rows(settings, defaults, path) if not diff or row.value != row.default]
+    overrides: dict[str, Any] = {} if profile is None else {"profile": profile}
+    if chosen == "store" and (processes := os.environ.get(PROCESSES_VARIABLE)):
+        overrides["processes"] = parse_processes(processes)
+    settings, defaults = load(chosen, path, overrides), load(chosen, None)
+    rows = [row for row in _rows(settings, defaults, path, overrides) if not diff or row.value != row.default]
     headings = [Column("setting", may_wrap=True, legible=40), Column("value", may_wrap=True, legible=18)]
     if diff:
         headings.append(Column("default", may_wrap=True))
@@ -51,7 +57,7 @@ class _Row(NamedTuple):
     origin: str
 
 
-def _rows(settings: Settings, defaults: Settings, path: Path | None) -> Iterator[_Row]:
+def _rows(settings: Settings, defaults: Settings, path: Path | None, overrides: Mapping[str, Any]) -> Iterator[_Row]:
     from flaredb.server.settings.profiles import profile_tables
     from flaredb.server.settings.toml_file import read_toml
 
@@ -61,12 +67,12 @@ def _rows(settings: Settings, defaults: Settings, path: Path | None) -> Iterator
     values, default_values = dict(_leaves(settings.to_dict())), dict(_leaves(defaults.to_dict()))
     for name, value in values.items():
         origin = "default"
-        if name in in_file:
+        if name in overrides:
+            origin = "--profile" if name == "profile" else PROCESSES_VARIABLE
+        elif name in in_file:
             origin = str(path)
         elif name in in_profile:
             origin = f"profile {profile}"
-        elif value != default_values.get(name):
-            origin = "--profile" if name == "profile" else origin
         default = default_values.get(name)
         rule = _DERIVED.get(name)
         if rule is not None:
