@@ -101,5 +101,24 @@ async def test_an_older_pd_is_named(monkeypatch):
 def test_a_member_of_pd_must_leave_first(monkeypatch, place, is_there):
     monkeypatch.setattr(machine, "member_of", lambda name: PdMemberFacts(name, True, **place))
     pd = SimpleNamespace(stores=list, health=lambda: ["pd-1"])
-    advice = machine._next_step(machine._members_on(pd, {"host": "h1", "zone": "a", "addresses": ["10.0.0.1"]}))
+    advice = machine._next_step(*machine._members_on(pd, {"host": "h1", "zone": "a", "addresses": ["10.0.0.1"]}))
     assert ("member delete name pd-1" in advice, "may be switched off" in advice) == (is_there, not is_there)
+
+
+@pytest.mark.parametrize(
+    ("place", "is_in_doubt"),
+    [
+        ({"address_host": "db1.example"}, True),
+        ({"address_host": "192.0.2.1"}, True),
+        ({"address_host": "10.0.0.2"}, False),
+        ({"address_host": "H2"}, False),
+        ({"address_host": "db2.example", "host": "h2"}, False),
+        ({"address_host": "db2.example", "zone": "b"}, False),
+    ],
+)
+def test_a_member_of_pd_is_named_unless_it_is_known_to_be_elsewhere(monkeypatch, place, is_in_doubt):
+    monkeypatch.setattr(machine, "member_of", lambda name: PdMemberFacts(name, True, **place))
+    other = SimpleNamespace(labels={"host": "h2"}, address="10.0.0.2:20160")
+    pd = SimpleNamespace(stores=lambda: [other], health=lambda: ["pd-1"])
+    advice = machine._next_step(*machine._members_on(pd, {"host": "h1", "zone": "a", "addresses": ["10.0.0.1"]}))
+    assert (f"check pd-1 at {place['address_host'].lower()}" in advice) == is_in_doubt

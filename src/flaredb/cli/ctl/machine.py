@@ -17,7 +17,7 @@ from flaredb.cli.terminal import echo
 from flaredb.model.labels import Place
 from flaredb.status.gather import member_of
 from flaredb.status.pd_http import Pd, PdRefused
-from flaredb.status.words import named
+from flaredb.status.words import listed, named
 
 Machine = dict[str, Any]
 """An item of PD's page /machines."""
@@ -91,9 +91,10 @@ def drain(session: Session, host: str, wait: bool, timeout_s: float, yes: bool) 
             f"keep machine {name} running: it seems to have {named('store', beside)} too, outside the drain. "
             "Set host and zone with flaredb ctl store label, and drain it again"
         )
-    members = asked_again(lambda: _members_on(pd, found), clock)
+    members, unplaced = asked_again(lambda: _members_on(pd, found), clock)
     result = {**found, "state": "drained", "leaders": 0, "replicas": 0, "size_mib": 0, "pd_members": members}
-    session.show(result, f"machine {name} is drained{_next_step(members)}")
+    result["pd_members_to_check"] = unplaced
+    session.show(result, f"machine {name} is drained{_next_step(members, unplaced)}")
 
 
 @machine.command("cancel-drain")
@@ -125,21 +126,29 @@ def _stores_beside(pd: Pd, drained: Machine) -> list[int]:
     return [store.id for store in stores if store.state != "Tombstone" and any(map(places[store.id].may_be, own))]
 
 
-def _members_on(pd: Pd, drained: Machine) -> list[str]:
-    """The members of PD there. An address that the stores of other machines have too says nothing."""
-    elsewhere = {store.address.rpartition(":")[0].lower() for store in pd.stores()}
-    addresses = {drained["host"], *drained["addresses"]} - elsewhere - {""}
-    return [
-        member.name
-        for member in map(member_of, pd.health())
-        if member.address_host.lower() in addresses
-        or (member.host and member.host == drained["host"] and len({member.zone, drained["zone"]} - {""}) < 2)
-    ]
+def _members_on(pd: Pd, drained: Machine) -> tuple[list[str], list[str]]:
+    """The members of PD that run there, and those that may: a machine can have several names and addresses.
+
+    An address that the stores of both this machine and others have says nothing.
+    """
+    others = [Place.of(store.labels.items(), store.address) for store in pd.stores()]
+    own = {drained["host"], *drained["addresses"]}
+    addresses = own - {place.address_host for place in others} - {""}
+    elsewhere = {name for place in others for name in (place.host, place.address_host)} - own - {""}
+    there, unplaced = [], []
+    for member in map(member_of, pd.health()):
+        address, may_share_zone = member.address_host.lower(), len({member.zone, drained["zone"]} - {""}) < 2
+        if address in addresses or (member.host and member.host == drained["host"] and may_share_zone):
+            there.append(member.name)
+        elif may_share_zone and elsewhere.isdisjoint((address, member.host)):
+            unplaced.append(f"{member.name} at {address}" if address else member.name)
+    return there, unplaced
 
 
-def _next_step(members: list[str]) -> str:
+def _next_step(members: list[str], unplaced: list[str]) -> str:
     if not members:
-        return " and may be switched off"
+        doubt = f", unless a member of PD runs there: check {listed(unplaced)}" if unplaced else ""
+        return f" and may be switched off{doubt}"
     removals = " and ".join(f"flaredb ctl member delete name {shlex.quote(name)}" for name in members)
     return (
         ", but PD still runs there. Before you switch it off, start a member on another machine (flaredb pd --join), "
