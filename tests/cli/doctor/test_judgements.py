@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import errno
+from types import SimpleNamespace
 
 import pytest
 
+from flaredb.cli.doctor import examine, observe
 from flaredb.cli.doctor.findings import Finding, Severity, ok, problem, warning, worst
 from flaredb.cli.doctor.judge_addresses import Advertised, Dialled, Port, judge_advertised, judge_port, judge_store
 from flaredb.cli.doctor.judge_machine import (
@@ -20,6 +22,7 @@ from flaredb.cli.doctor.judge_machine import (
     judge_sync,
     judge_unwritable,
 )
+from flaredb.status.pd_answers import decode_store
 
 OK, WARNING, PROBLEM = Severity.OK, Severity.WARNING, Severity.PROBLEM
 GIB = 1 << 30
@@ -326,3 +329,14 @@ def test_file_systems_on_which_the_ballast_may_not_work() -> None:
     kinds = ("ext4", "xfs", "", "btrfs", "zfs", "nfs4", "fuse.s3fs")
     warned = [[bool(found.severity) for found in judge_ballast("/data", kind)] for kind in kinds]
     assert warned == [[], [], [], [False], [True], [True], [True]]
+
+
+@pytest.mark.parametrize(("second", "severity"), [("127.0.0.2", OK), ("10.0.0.2", PROBLEM)])
+def test_loopback_addresses_are_one_machine(monkeypatch: pytest.MonkeyPatch, second: str, severity: Severity) -> None:
+    monkeypatch.setattr(observe, "dial", lambda _address: Dialled.CONNECTED)
+    monkeypatch.setattr(examine, "is_own_host", lambda host: host.startswith("127."))
+    stores = [
+        decode_store({"store": {"id": number, "state_name": "Up", "address": f"{host}:20160"}})
+        for number, host in enumerate(("127.0.0.1", second), 1)
+    ]
+    assert next(examine._members(stores, SimpleNamespace(hosts=["127.0.0.1"]), False, frozenset())).severity == severity

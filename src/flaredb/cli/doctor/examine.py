@@ -217,7 +217,7 @@ def _clock(pd: Pd) -> Iterator[Finding]:
 def _members(stores: list[Store], pd: Pd, majority_lost: bool, silent: frozenset[int]) -> Iterator[Finding]:
     afar = not any(is_own_host(host) for host in pd.hosts)
     hosts = {_host(item.address) for item in stores}
-    spread = len(hosts) > 1
+    spread = len(hosts) > 1 and not all(map(is_loopback, hosts))
     findings = []
     for item in stores:
         looks = [_look(name, address, True) for name, address in _addresses(item)]
