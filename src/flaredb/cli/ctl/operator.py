@@ -49,7 +49,14 @@ def check_operator(session: Session, region_id: int) -> None:
 def history(session: Session, since_s: int) -> None:
     """Operators that ended, since a time in unix seconds."""
     answer = session.pd.ended_operators(since_s)
-    table = Table([Column("region", True), Column("operator"), Column("does", may_wrap=True), Column("ended")])
+    table = Table(
+        [
+            Column("region", True),
+            Column("operator"),
+            Column("does", may_wrap=True),
+            Column("ended", may_wrap=True, legible=22),
+        ]
+    )
     table.rows = [ended_operator(text) for text in answer]
     table.note = "" if answer else "no operator has finished"
     session.show(answer, table)
