@@ -69,8 +69,8 @@ def ping(session: Session) -> None:
 def ready(session: Session, addresses: tuple[str, ...], with_others: bool) -> int:
     """Whether a store, at its status address, or a member of PD serves; exit status 1 if not.
 
-    For health checks of containers. A store serves if all its regions have a leader, a member of PD if PD has one.
-    Of several addresses the first that answers counts.
+    For health checks of containers. A store serves if all its regions have a leader and its voting replicas have caught
+    up, a member of PD if PD has a leader. Of several addresses the first that answers counts.
     """
     why, is_ready = "", False
     for first in addresses:
