@@ -36,7 +36,7 @@ def _parameter(mutant: Mutant) -> object:
     return pytest.param(mutant, id=mutant.name, marks=[pytest.mark.soak] if mutant.is_slow else [])
 
 
-@pytest.mark.thorough
+@pytest.mark.nightly
 @pytest.mark.parametrize("mutant", [_parameter(mutant) for mutant in ALL])
 def test_a_known_bug_is_found(mutant: Mutant) -> None:
     def is_expected(failure: str) -> bool:
