@@ -14,7 +14,7 @@ from flaredb.engine.rocks import open_rocks
 from flaredb.errors import ClientError
 from flaredb.local.plan import private_ports
 from flaredb.local.waiting import pause, wait_until
-from flaredb.rpc.admin import StoreAdmin, StoreUnreachable
+from flaredb.rpc.admin import CommandRefused, StoreAdmin, StoreUnreachable
 from flaredb.status.gather import gather
 from flaredb.status.pd_http import Pd, PdRefused
 from flaredb.status.verdict import Level, judge
@@ -192,7 +192,7 @@ def test_the_only_store_goes_on_after_a_compaction_has_met_damage():
         (pd := Pd(cluster.address)).post("/config", {"gc-life-time": "0s"})
         damage_row(cluster, 1, KEYS[0])
         cluster.restart(1)
-        with suppress(StoreUnreachable):
+        with suppress(StoreUnreachable, CommandRefused):  # its engine fails a moment before the store exits
             asyncio.run(compact(pd.stores()[0].address))
         supervise(cluster, lambda: says(cluster, "it has the only replica"))
         assert "write failed" in cluster.log(1) or "purge failed" in cluster.log(1)
