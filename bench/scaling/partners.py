@@ -1,20 +1,19 @@
 """What its partners cost an idle store: ``python -m bench partners [--stores 18] [--seconds 20]``.
 
-Two clusters with default settings run one after the other: three stores, and many. Each store has 12 replicas, which PD
-scatters, so that it shares regions with most of the others. Then all regions hibernate.
+Two clusters with default settings run one after the other: three stores, and many. A store has 12 replicas on average.
+They are placed at random, so that it shares regions with most of the others. Then all regions hibernate.
 """
 
 from __future__ import annotations
 
 import argparse
+import random
 from itertools import permutations
 from pathlib import Path
 
 from bench.harness.demo import await_true, pause
 from bench.harness.flare_cluster import STORES, FlareCluster, keys_split_evenly
 from bench.harness.machine import cpu_seconds
-
-from flaredb.status.pd_http import PdRefused
 
 REGIONS_PER_STORE = 4
 MOVES_SECONDS_MAX = 300
@@ -33,7 +32,7 @@ def idle_share(stores: int, seconds: float, source: Path | None) -> float:
     ) as cluster:
         cluster.hold_still()
         if stores > STORES:
-            _scatter(cluster)
+            _place_at_random(cluster)
         pause(SETTLE_SECONDS)
         regions = cluster.pd.get("/regions")["regions"]
         pairs = {pair for each in regions for pair in permutations([peer["store_id"] for peer in each["peers"]], 2)}
@@ -44,13 +43,17 @@ def idle_share(stores: int, seconds: float, source: Path | None) -> float:
     return share
 
 
-def _scatter(cluster: FlareCluster) -> None:
-    for region in cluster.pd.get("/regions")["regions"]:
-        try:
-            cluster.pd.post("/operators", {"name": "scatter-region", "region_id": region["id"]})
-        except PdRefused as refusal:
-            print(f"region {region['id']} stays: {refusal}")
-    await_true(lambda: not cluster.pd.get("/operators"), MOVES_SECONDS_MAX, "the regions are scattered")
+def _place_at_random(cluster: FlareCluster) -> None:
+    """PD's own scattering would fill fixed groups of stores, which have few partners."""
+    draw, ids = random.Random(1), [store.store_id for store in cluster.stores]
+    goals = {region["id"]: set(draw.sample(ids, STORES)) for region in cluster.pd.get("/regions")["regions"]}
+    for _ in range(STORES):
+        for region in cluster.pd.get("/regions")["regions"]:
+            present, goal = {peer["store_id"] for peer in region["peers"]}, goals[region["id"]]
+            if present != goal:
+                move = {"from_store_id": min(present - goal), "to_store_id": min(goal - present)}
+                cluster.pd.post("/operators", {"name": "transfer-peer", "region_id": region["id"], **move})
+        await_true(lambda: not cluster.pd.get("/operators"), MOVES_SECONDS_MAX, "the replicas have moved")
 
 
 def main(argv: list[str] | None = None) -> None:
