@@ -1,4 +1,4 @@
-"""Remembers the few keys that matter in ranges of ``txn-latest`` and ``txn-lock`` that are mostly deleted (ADR 56).
+"""Remembers the few keys that matter in ranges of ``txn-latest`` and ``txn-lock`` that are mostly deleted (ADR 71).
 
 A key that was deleted, by name or by a range tombstone, or that has expired keeps its row until garbage collection, and
 the engine keeps a trace of every removed row and lock for longer. Scans that meet many of them note the range here
