@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from flaredb.model.cluster import StoreStats
+from flaredb.model.outcomes import NotSent
 from flaredb.model.timestamp_batches import BATCH_MAX, TimestampBatches
 from flaredb.rpc import timestamp_proxy, timestamps
 from flaredb.rpc.channels import open_channel
@@ -135,6 +136,31 @@ async def test_no_call_fails_with_its_proxy(cluster, monkeypatch, fault):
     cluster.relays[0].heal()  # late responses reach nobody
     await cluster.rounds(clients, 2)
     await until(lambda: not cluster.proxies[0].clients)
+
+
+@pytest.mark.parametrize(("slow_s", "stays"), [(0.0, False), (HANG_S, True)])
+async def test_a_client_leaves_a_proxy_that_is_too_slow_for_its_timeout(cluster, monkeypatch, slow_s, stays):
+    monkeypatch.setattr(timestamps, "SLOW_PROXY_S", slow_s)
+    client, outcome = (await cluster.crowd())[0], asyncio.get_running_loop().create_future()
+    for relay in cluster.relays:
+        relay.freeze()
+    client.ask(outcome.set_result, 200)
+    assert isinstance(await outcome, NotSent)
+    assert (client._proxy.stream is not None) == stays
+    if not stays:
+        assert await cluster.rounds([client], 1) == 1
+
+
+@pytest.mark.parametrize("has_failed", [True, False])
+async def test_a_client_whose_proxy_fails_looks_whether_pd_has_a_new_leader(cluster, has_failed):
+    client = (await cluster.crowd())[0]
+    for relay in cluster.relays:
+        relay.freeze()
+    call = asyncio.create_task(cluster.take(client))
+    await until(lambda: client._is_at_proxy and client._pd.tracker._search is None)
+    client._proxy.leave(has_failed)
+    assert (client._pd.tracker._search is not None) == has_failed
+    await call
 
 
 async def test_a_client_of_a_proxy_spares_pd_its_refreshes_unless_there_is_a_new_member(cluster):

@@ -26,8 +26,8 @@ USE_S_MAX = 30.0
 class ProxyLink:
     """Has at most one proxy. No call waits for it to connect."""
 
-    def __init__(self, tls: Tls, on_response: Callable[[bytes], None], on_left: Callable[[], None]) -> None:
-        """After ``on_left`` no response of that proxy arrives any more."""
+    def __init__(self, tls: Tls, on_response: Callable[[bytes], None], on_left: Callable[[bool], None]) -> None:
+        """``on_left`` gets whether the proxy has failed. After it, no response of that proxy arrives any more."""
         self._tls, self._on_response, self._on_left = tls, on_response, on_left
         self._loop = asyncio.get_running_loop()
         self._channel: Channel | None = None
@@ -54,7 +54,7 @@ class ProxyLink:
             self._timer.cancel()
             self._avoided_until_s = self._loop.time() + USE_S_MIN if has_failed else 0.0
             self._failures = self._failures + 1 if has_failed else 0
-            self._on_left()
+            self._on_left(has_failed)
             channel.abort()
 
     def _connect(self, address: str) -> None:

@@ -33,6 +33,9 @@ CROWD = 4
 CHECK_S = 0.05
 """How often deadlines are checked: callers may get their outcome later than their deadline by this much."""
 
+SLOW_PROXY_S = 0.1
+"""A proxy has failed if a caller's deadline passes while it has had a request for this long."""
+
 SPARED_S = 0.9
 """For so long after a proxy's response PD is not asked for its members. Together with the interval of refreshes, it is
 less than PD waits for callers to learn of a new one (server/pd/newcomers.py)."""
@@ -152,10 +155,12 @@ class Timestamps:
         elif not self.response.has_new_member:
             self._pd.tracker.spared_until_s = self._loop.time() + SPARED_S
 
-    def _on_proxy_left(self) -> None:
+    def _on_proxy_left(self, has_failed: bool) -> None:
         if self._is_at_proxy:
             self._is_at_proxy = False
             self._batches.abandon()
+            if has_failed:  # the cause may be a frozen leader, for which the callers would now wait a second time
+                self._pd.tracker.verify()
         self._wake()
 
     def _take(self, data: bytes, count: int) -> Exception | None:
@@ -187,14 +192,15 @@ class Timestamps:
     def _check(self) -> None:
         now_s, batches = self._loop.time(), self._batches
         self._checker = self._loop.call_later(CHECK_S, self._check) if batches.count or batches.waiting else None
+        late = batches.take_due(now_s)
         if self._is_at_proxy:
-            if now_s - self._asked_s >= PROXY_WAIT_MS / 1000:
+            if now_s - self._asked_s >= (SLOW_PROXY_S if late else PROXY_WAIT_MS / 1000):
                 self._proxy.leave(has_failed=True)
         elif batches.count and now_s - self._asked_s >= self._pd.timeout_s:
             self._pd.note_timeout(self._address, self._asked_s)
             if batches.count:
                 self._fail(NotSent(_LATE, Cause.PD_UNREACHABLE))
-        for callback in batches.take_due(now_s):
+        for callback in late:
             callback(NotSent(_LATE, Cause.PD_UNREACHABLE))
 
     def _fail(self, failure: NotSent) -> None:
