@@ -2,7 +2,9 @@
 
 from unittest.mock import Mock
 
-from flaredb.rpc.pulse import Pulse
+import pytest
+
+from flaredb.rpc.pulse import SLOWDOWN_S, Pulse
 from flaredb.security.tls import NO_TLS
 
 
@@ -23,3 +25,14 @@ async def test_a_store_that_is_slow_again_and_again_is_checked_once():
     pulse.connected(channel, "unix:nowhere", NO_TLS)
     assert checks_during(pulse, channel, [900, 1_500, 2_000] * 10) == 1
     assert checks_during(pulse, channel, [*[0] * 10, 500]) == 1
+
+
+@pytest.mark.parametrize(("pause_s", "checks"), [(SLOWDOWN_S - 1, 0), (SLOWDOWN_S, 1)])
+async def test_a_quiet_client_forgets_an_overload(monkeypatch, pause_s, checks):
+    clock, channel, pulse = Mock(), Mock(), Pulse(500, lambda: None, is_silent=False)
+    monkeypatch.setattr("flaredb.rpc.pulse.time", clock)
+    clock.monotonic.return_value, channel.traffic.return_value = 100, (0, 0)
+    pulse.connected(channel, "unix:nowhere", NO_TLS)
+    assert checks_during(pulse, channel, [900, 1_500]) == 1
+    clock.monotonic.return_value += pause_s
+    assert checks_during(pulse, channel, [500]) == checks

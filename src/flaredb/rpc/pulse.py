@@ -7,6 +7,7 @@ wait behind a transfer in either direction, so that transfer's progress counts t
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Callable
 from contextlib import suppress
 
@@ -20,6 +21,9 @@ HEALTH_CHECK = "/grpc.health.v1.Health/Check"
 SLOWDOWN_MAX = 6
 """An overloaded store is checked up to this many times later. The checks of many clients would take all its time."""
 
+SLOWDOWN_S = 15.0
+"""How long that lasts after a slow response. A quiet client gets too few quick ones to notice a recovery."""
+
 
 class Pulse:
     """The signs of life on one connection. Its times advance only by ``advance``."""
@@ -31,6 +35,7 @@ class Pulse:
         """For how long this connection has stayed silent since the store responded on a new one."""
 
         self._quiet_ms_max = self._usual_ms = quiet_ms
+        self._slow_until_s = 0.0
         self._on_revived = on_revived
         self.quiet_ms = 0
         self._connection: tuple[Channel, str, Tls] | None = None
@@ -70,6 +75,8 @@ class Pulse:
         self.quiet_ms += elapsed_ms // 2 if only_watches and self._check is None else elapsed_ms
         if self._has_moved():
             self.heard()
+        if self.slowdown_ms and time.monotonic() >= self._slow_until_s:
+            self._quiet_ms_max = self._usual_ms
         if self.quiet_ms < self._quiet_ms_max:
             return
         if self._connection is None:
@@ -97,6 +104,8 @@ class Pulse:
         usual_ms, limit_ms = self._usual_ms, SLOWDOWN_MAX * self._usual_ms
         is_slow = usual_ms * 3 // 2 <= self.quiet_ms <= 2 * limit_ms
         self._quiet_ms_max = max(min(2 * self.quiet_ms, limit_ms) if is_slow else usual_ms, self._quiet_ms_max * 4 // 5)
+        if is_slow:
+            self._slow_until_s = time.monotonic() + SLOWDOWN_S
 
     def _has_moved(self) -> bool:
         """True if bytes have moved that the health check, or its response, waits behind.
