@@ -258,6 +258,16 @@ def test_a_transaction_of_the_fallback_has_heartbeats_and_a_barrier_there_and_af
     assert db.get(key) == b"1"
 
 
+def test_the_fallback_leaves_the_io_thread_its_own_view_of_pd(db, key):
+    db.put(key, b"1")
+    attributes = vars(db._client._core.txn)
+    before = {name: each for name, each in attributes.items() if callable(each)}
+    with blocked(db):
+        db.put(key, b"2")
+    assert "offset" in before
+    assert {name: attributes[name] for name in before} == before
+
+
 def test_the_fallback_knows_how_far_timestamps_are_ahead(db, key):
     db.put(key, b"1", ttl=3_600)
     with db.snapshot() as snapshot:

@@ -29,6 +29,7 @@ class SyncTxnCore(TxnCore):
     offset = loop_local("offset", lambda: lambda: NO_OFFSET)
     is_restored = loop_local("is_restored", lambda: lambda: False)
     forked_ts = loop_local("forked_ts", lambda: lambda: 0)
+    unguarded_ms = loop_local("unguarded_ms", lambda: lambda: 0)
 
 
 def timestamp_at(at: datetime | int | None) -> Moment | int | None:
