@@ -39,19 +39,19 @@ class SecondsType(click.ParamType):  # type: ignore[type-arg]
 SECONDS = SecondsType()
 
 
+def timeout_option(meaning: str, default_s: float) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
+    """Decorator that adds the option --timeout to a command that waits."""
+    seconds = click.FloatRange(min=0, min_open=True)
+    return click.option(
+        "--timeout", "timeout_s", type=seconds, metavar="SECONDS", default=default_s, show_default=True, help=meaning
+    )
+
+
 def waiting_options(meaning: str, default_s: float) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
     """Decorator that adds the options --wait, which ``meaning`` explains, and --timeout to a command."""
 
     def decorate(function: Callable[..., Any]) -> Callable[..., Any]:
-        timeout = click.option(
-            "--timeout",
-            "timeout_s",
-            type=click.FloatRange(min=0, min_open=True),
-            metavar="SECONDS",
-            default=default_s,
-            show_default=True,
-            help="with --wait: give up waiting after that",
-        )
+        timeout = timeout_option("with --wait: give up waiting after that", default_s)
         return click.option("--wait", is_flag=True, help=meaning)(timeout(function))
 
     return decorate

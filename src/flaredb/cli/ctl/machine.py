@@ -11,6 +11,7 @@ import click
 from flaredb.cli import completion
 from flaredb.cli.ctl.store import DRAIN_TIMEOUT_S
 from flaredb.cli.ctl.waiting import Clock, CtlFailed, asked_again, follow_drain, told
+from flaredb.cli.flags import timeout_option
 from flaredb.cli.grammar import CommonGroup, Session, pass_session
 from flaredb.cli.output import Column, Table
 from flaredb.cli.terminal import echo
@@ -54,15 +55,7 @@ def show_machines(session: Session) -> None:
 @machine.command("drain")
 @click.argument("host", shell_complete=completion.machines)
 @click.option("--wait/--no-wait", default=True, help="return when it is drained (the default), or at once")
-@click.option(
-    "--timeout",
-    "timeout_s",
-    type=click.FloatRange(min=0, min_open=True),
-    metavar="SECONDS",
-    default=DRAIN_TIMEOUT_S,
-    show_default=True,
-    help="give up waiting after that",
-)
+@timeout_option("give up waiting after that", DRAIN_TIMEOUT_S)
 @click.option("--yes", is_flag=True, help="drain it even if its zone needs it")
 @pass_session
 def drain(session: Session, host: str, wait: bool, timeout_s: float, yes: bool) -> None:
