@@ -22,6 +22,7 @@ PD_PATHS = (
     "store/{}/weight", "store/{}/limit", "region/id/{}", "region/key/{}", "regions", "regions/key?key={}&limit={}",
     "regions/store/{}", "regions/check/{}", "operators", "operators/{}", "schedulers", "schedulers/{}", "config",
     "config/schedule", "config/replicate", "hotspot/regions/write", "stats/region?start_key={}&end_key={}", "why/{}",
+    "machines", "machines/drain", "machines/cancel-drain", "orders/{}", "operators/records", "contention",
 )  # fmt: skip
 STATUS_PATHS = ("status", "metrics", "config", "region/{}", "regions", "debug/{}", "{}")
 WORDS = (
