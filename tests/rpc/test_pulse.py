@@ -36,3 +36,14 @@ async def test_a_quiet_client_forgets_an_overload(monkeypatch, pause_s, checks):
     assert checks_during(pulse, channel, [900, 1_500]) == 1
     clock.monotonic.return_value += pause_s
     assert checks_during(pulse, channel, [500]) == checks
+
+
+async def test_a_long_wait_is_not_cut_short_when_the_overload_is_forgotten(monkeypatch):
+    clock, channel, pulse = Mock(), Mock(), Pulse(500, lambda: None, is_silent=False)
+    monkeypatch.setattr("flaredb.rpc.pulse.time", clock)
+    clock.monotonic.return_value, channel.traffic.return_value = 100, (0, 0)
+    pulse.connected(channel, "unix:nowhere", NO_TLS)
+    checks_during(pulse, channel, [900, 1_500])
+    pulse.advance(1_200, only_watches=False)
+    clock.monotonic.return_value += SLOWDOWN_S
+    assert checks_during(pulse, channel, [500]) == 0

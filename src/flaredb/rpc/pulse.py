@@ -75,7 +75,7 @@ class Pulse:
         self.quiet_ms += elapsed_ms // 2 if only_watches and self._check is None else elapsed_ms
         if self._has_moved():
             self.heard()
-        if self.slowdown_ms and time.monotonic() >= self._slow_until_s:
+        if self.slowdown_ms and self.quiet_ms <= self._usual_ms and time.monotonic() >= self._slow_until_s:
             self._quiet_ms_max = self._usual_ms
         if self.quiet_ms < self._quiet_ms_max:
             return
