@@ -13,8 +13,9 @@ from flaredb.rpc import timestamp_proxy, timestamps
 from flaredb.rpc.channels import open_channel
 from flaredb.rpc.errors import RpcError
 from flaredb.rpc.pd import PdClient, PdClientTimes
+from flaredb.rpc.pd_leader import PdLeader
 from flaredb.server.grpc.server import Http2Server
-from flaredb.server.kv.timestamp_proxy import TimestampProxy
+from flaredb.server.kv.timestamp_proxy import TimestampProxy, _Client
 from flaredb.server.pd import timestamp_proxies, timestamp_stream
 from flaredb.wire.pb import pdpb_pb2 as pdpb
 from tests.patience import HANG_S
@@ -92,6 +93,8 @@ class Cluster:
 @pytest.fixture
 async def cluster(tmp_path, monkeypatch):
     monkeypatch.setattr(timestamps, "PROXY_WAIT_MS", HANG_MS)
+    monkeypatch.setattr(timestamp_proxy, "USE_S_MIN", HANG_S)
+    monkeypatch.setattr(timestamp_proxy, "USE_S_MAX", HANG_S)
     monkeypatch.setattr(timestamp_stream, "OFFER_SECONDS", HANG_S)
     monkeypatch.setattr(timestamp_proxies, "FULL_USAGE", float("inf"))  # the clients share PD's process
     async with AsyncExitStack() as stack:
@@ -133,22 +136,48 @@ async def test_no_call_fails_with_its_proxy(cluster, monkeypatch, fault):
         cluster.proxies[0].send_away() if fault == "stops" else await cluster.to_pd[0].close()
         cluster.relays[0].heal()
     assert await calls >= 3 * 16
+    async with asyncio.timeout(HANG_S):
+        while any(client._proxy._due_s for client in clients):
+            await cluster.rounds(clients, 1)
     cluster.relays[0].heal()  # late responses reach nobody
     await cluster.rounds(clients, 2)
     await until(lambda: not cluster.proxies[0].clients)
 
 
+async def test_clients_keep_a_proxy_that_responds_soon_after_pd_and_discard_its_late_response(cluster, monkeypatch):
+    clients = await cluster.crowd()
+    monkeypatch.setattr(timestamp_proxy, "GRACE_S", HANG_S)
+    monkeypatch.setattr(timestamps, "PROXY_WAIT_MS", 0)
+    held = []
+    with monkeypatch.context() as delay:
+        delay.setattr(_Client, "_respond", lambda *arguments: held.append(arguments))
+        await cluster.rounds(clients, 2)
+        await until(lambda: len(held) == len(clients))
+    monkeypatch.setattr(timestamps, "PROXY_WAIT_MS", HANG_MS)
+    calls = asyncio.create_task(cluster.rounds(clients, 2))
+    for proxied, old_ts in held:
+        proxied._respond(old_ts)
+    await calls
+    await until(lambda: all(client._proxy.stream for client in clients))
+    assert await cluster.rounds(clients, 1) < len(clients) / 2
+    assert sum(relay.connections for relay in cluster.relays) == len(clients)
+
+
 @pytest.mark.parametrize(("slow_s", "stays"), [(0.0, False), (HANG_S, True)])
-async def test_a_client_leaves_a_proxy_that_is_too_slow_for_its_timeout(cluster, monkeypatch, slow_s, stays):
+async def test_a_client_leaves_a_proxy_that_is_twice_too_slow_for_its_timeout(cluster, monkeypatch, slow_s, stays):
     monkeypatch.setattr(timestamps, "SLOW_PROXY_S", slow_s)
-    client, outcome = (await cluster.crowd())[0], asyncio.get_running_loop().create_future()
-    for relay in cluster.relays:
-        relay.freeze()
-    client.ask(outcome.set_result, 200)
-    assert isinstance(await outcome, NotSent)
-    assert (client._proxy.stream is not None) == stays
-    if not stays:
-        assert await cluster.rounds([client], 1) == 1
+    client = (await cluster.crowd())[0]
+    for _ in range(2):
+        await until(lambda: client._proxy.stream and not client._is_at_proxy)
+        outcome = asyncio.get_running_loop().create_future()
+        for relay in cluster.relays:
+            relay.freeze()
+        client.ask(outcome.set_result, 200)
+        assert isinstance(await outcome, NotSent)
+        for relay in cluster.relays:
+            relay.heal()
+    assert (client._proxy._channel is not None) == stays
+    await cluster.take(client)
 
 
 @pytest.mark.parametrize("has_failed", [True, False])
@@ -175,6 +204,14 @@ async def test_a_client_that_spares_a_slow_pd_looks_for_a_new_member_too(cluster
     client._pd.tracker.spared_until_s = cluster.rig.node.loop.newcomers._known_at_s = float("inf")
     await cluster.take(client)
     assert client._pd.tracker.spared_until_s == 0
+
+
+async def test_clients_that_began_together_do_not_refresh_together(cluster, monkeypatch):
+    skips = []
+    monkeypatch.setattr(PdLeader, "_refresh_if_due", lambda _self, left: skips.append(left))
+    await cluster.clients(16)
+    await until(lambda: len(skips) >= 16)
+    assert len(set(skips)) > 1
 
 
 async def test_clients_return_to_pd(cluster, monkeypatch):

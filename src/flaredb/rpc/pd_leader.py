@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import os
 from collections.abc import Awaitable, Callable, Sequence
 
 from flaredb.model.pd_errors import PdAbsent, PdUnavailable
 from flaredb.rpc.background import Background
 from flaredb.rpc.pd_search import LeaderSearch, Membership
 
-SKIPPED_REFRESHES_MAX = 9
+SKIPPED_REFRESHES = range(5, 14)
+"""How many in a row are skipped while PD is busy. It is random, or clients that began together would ask together."""
 
 log = logging.getLogger(__name__)
 
@@ -139,10 +141,11 @@ class PdLeader:
         if search is not None:
             search.set_result(outcome)
         if (self.members or self._address) and not self._is_closed:
-            self._timer = asyncio.get_running_loop().call_later(self._refresh_s, self._refresh_if_due, 0)
+            skips = SKIPPED_REFRESHES[os.urandom(1)[0] % len(SKIPPED_REFRESHES)]
+            self._timer = asyncio.get_running_loop().call_later(self._refresh_s, self._refresh_if_due, skips)
 
-    def _refresh_if_due(self, skipped: int) -> None:
-        if asyncio.get_running_loop().time() < self.spared_until_s and skipped < SKIPPED_REFRESHES_MAX:
-            self._timer = asyncio.get_running_loop().call_later(self._refresh_s, self._refresh_if_due, skipped + 1)
+    def _refresh_if_due(self, skips: int) -> None:
+        if asyncio.get_running_loop().time() < self.spared_until_s and skips:
+            self._timer = asyncio.get_running_loop().call_later(self._refresh_s, self._refresh_if_due, skips - 1)
         else:
             self._refresh()

@@ -34,7 +34,7 @@ CHECK_S = 0.05
 """How often deadlines are checked: callers may get their outcome later than their deadline by this much."""
 
 SLOW_PROXY_S = 0.1
-"""A proxy has failed if a caller's deadline passes while it has had a request for this long."""
+"""A caller's timeout counts against a proxy that has had the request for this long."""
 
 SPARED_S = 0.9
 """For so long after a proxy's response PD is not asked for its members. Together with the interval of refreshes, it is
@@ -55,6 +55,9 @@ class Timestamps:
         self._proxy = ProxyLink(pd.tls, self._take_from_proxy, self._on_proxy_left)
         self._is_at_proxy = False
         """A request is under way, and the proxy has it."""
+
+        self._has_timed_out = False
+        """A caller's deadline passed during the proxy's last request."""
 
         self._asked_s = 0.0
         self._expected = 0
@@ -143,24 +146,40 @@ class Timestamps:
         stream.send(request)
 
     def _take_from_pd(self, data: bytes) -> None:
+        took_s = self._loop.time() - self._asked_s
         self._pd.note_response(self._address, self._asked_s)
         if (error := self._take(data, 0 if self._is_at_proxy else self._batches.count)) is not None:
             self._fail(not_sent(error))
-        elif self.response.proxy and self._stream is not None:
+            return
+        self._proxy.note_pd_response(took_s)
+        if self.response.proxy and self._stream is not None:
             self._proxy.offer(self.response.proxy)
 
     def _take_from_proxy(self, data: bytes) -> None:
+        self._has_timed_out = False
         if self._take(data, self._batches.count if self._is_at_proxy else 0) is not None:
             self._proxy.leave(has_failed=True)
         elif not self.response.has_new_member:
             self._pd.tracker.spared_until_s = self._loop.time() + SPARED_S
 
     def _on_proxy_left(self, has_failed: bool) -> None:
+        self._has_timed_out = False
+        if has_failed and self._batches.count:  # the proxy may have given up on a frozen leader
+            self._pd.tracker.verify()
+        self._return_to_pd()
+
+    def _on_proxy_slow(self, has_timed_out: bool) -> None:
+        if has_timed_out and self._has_timed_out:
+            self._proxy.leave(has_failed=True)
+        else:
+            self._has_timed_out = has_timed_out
+            self._proxy.suspend()
+            self._return_to_pd()
+
+    def _return_to_pd(self) -> None:
         if self._is_at_proxy:
             self._is_at_proxy = False
             self._batches.abandon()
-            if has_failed:  # the cause may be a frozen leader, for which the callers would now wait a second time
-                self._pd.tracker.verify()
         self._wake()
 
     def _take(self, data: bytes, count: int) -> Exception | None:
@@ -195,7 +214,7 @@ class Timestamps:
         late = batches.take_due(now_s)
         if self._is_at_proxy:
             if now_s - self._asked_s >= (SLOW_PROXY_S if late else PROXY_WAIT_MS / 1000):
-                self._proxy.leave(has_failed=True)
+                self._on_proxy_slow(bool(late))
         elif batches.count and now_s - self._asked_s >= self._pd.timeout_s:
             self._pd.note_timeout(self._address, self._asked_s)
             if batches.count:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from flaredb.model.outcomes import NotSent
-from flaredb.model.timestamp_batches import BATCH_MAX, PROXY_WAIT_MS
+from flaredb.model.timestamp_batches import BATCH_MAX
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.rpc.pd import PdClient
 from flaredb.rpc.timestamp_proxy import TAKE_TIMESTAMPS
@@ -12,6 +12,9 @@ from flaredb.server.grpc.call import Route, Status
 from flaredb.server.grpc.coroutines import UNSENT_BYTES_MAX, CallFailed, read_request
 from flaredb.server.grpc.stream import Stream
 from flaredb.wire.pb import pdpb_pb2
+
+WAIT_MS = 10_000
+"""Clients ask PD themselves much sooner, but a late response still tells them that their proxy works."""
 
 
 class TimestampProxy:
@@ -56,7 +59,7 @@ class _Client:
             self.fail(Status.INVALID_ARGUMENT, f"ask for 1 to {BATCH_MAX} timestamps, and wait for the response")
         else:
             self._count = request.count
-            self._proxy.timestamps.ask(self._respond, PROXY_WAIT_MS, self._count)
+            self._proxy.timestamps.ask(self._respond, WAIT_MS, self._count)
 
     def on_end(self) -> None:
         self.fail(Status.CANCELLED, "the client has ended the stream")
