@@ -136,8 +136,10 @@ def _import_servers() -> None:
         for name in SERVER_MODULES:
             importlib.import_module(name)
         from flaredb.server.kept_code import import_libraries
+        from flaredb.server.pd.gc_worker import load_client
 
         import_libraries()
+        load_client()
 
 
 if __name__ == "__main__":

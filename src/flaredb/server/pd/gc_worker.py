@@ -7,6 +7,7 @@ still hold locks are finished; then the GC safe point follows, and stores remove
 from __future__ import annotations
 
 import asyncio
+import importlib
 import logging
 import time
 from collections.abc import Awaitable, Callable
@@ -33,9 +34,15 @@ FinishOldTxns = Callable[[int], Awaitable[int]]
 log = logging.getLogger(__name__)
 
 
+def load_client() -> None:
+    """Import what a round needs. PD issues no timestamp meanwhile, so that of a cluster does it before it serves."""
+    for name in "aio_client", "driver", "txn.performer", "txn.upkeep":
+        importlib.import_module(f"flaredb.client.{name}")
+
+
 async def finish_old_txns(address: str, tls: Tls, max_ts: int) -> int:
     """Finish transactions that began up to ``max_ts``, as a client of the PD at ``address`` would."""
-    from flaredb.client.aio_client import Client  # here, because PD starts faster without a client
+    from flaredb.client.aio_client import Client  # here, because a directory opens faster without a client
     from flaredb.client.txn.upkeep import finish_old_locks
 
     async with Client(address, ca=tls.files.ca, cert=tls.files.cert, key=tls.files.key) as db:

@@ -54,7 +54,7 @@ from flaredb.server.pd.backup_worker import BackupWorker
 from flaredb.server.pd.damage_service import damage_routes
 from flaredb.server.pd.etcd_service import MEMBER_LIST, EtcdService
 from flaredb.server.pd.forwarding import Forwarding
-from flaredb.server.pd.gc_worker import GcWorker, finish_old_txns
+from flaredb.server.pd.gc_worker import GcWorker, finish_old_txns, load_client
 from flaredb.server.pd.group_links import GroupLinks
 from flaredb.server.pd.joining import is_replacement, join
 from flaredb.server.pd.keyspace_service import keyspace_routes
@@ -392,4 +392,5 @@ def run_pd(settings: PdSettings) -> int:
 
     Errors: ConfigError, EngineError before serving.
     """
+    load_client()
     return run_server(partial(PdNode, settings), settings)
