@@ -14,8 +14,8 @@ from bench.harness.routes import find_routes
 from hpack import Encoder
 
 import flaredb
-from flaredb.client.core.txn.forms import CONDITIONAL_KEYS_MAX
 from flaredb.server.grpc import frames
+from flaredb.txn.terms import WRITTEN_ROWS_MAX
 from flaredb.wire.pb import kvrpcpb_pb2
 from flaredb.wire.services import TIKV_METHODS
 
@@ -91,13 +91,13 @@ def delete(client: flaredb.Client) -> None:
 
 
 def commits(pd_address: str) -> None:
-    """The largest commits that take one phase. Every second one overwrites the keys of the one before."""
+    """The largest commits that take one phase. Every second one overwrites half the keys of the one before."""
     end = time.monotonic() + SECONDS
     with flaredb.open(pd_address, timeout=600) as db:
         while time.monotonic() < end:
             stem = LOADED + os.urandom(8)
-            for value in (b"a small value", b"another value"):
-                db.put_many({b"%b%d" % (stem, number): value for number in range(CONDITIONAL_KEYS_MAX)})
+            for keys in WRITTEN_ROWS_MAX, WRITTEN_ROWS_MAX // 2:
+                db.put_many({b"%b%d" % (stem, number): b"a small value" for number in range(keys)})
 
 
 def read_nothing(pd_address: str) -> None:

@@ -53,7 +53,7 @@ WORK = {
     "read_nothing": "100 scans on a connection that reads nothing",
     "queue": "8 workers poll a queue after {jobs:,} jobs",
     "load": "puts 500,000 small rows, 10,000 in each call",
-    "commits": "commits 4,096 small rows at a time, in one phase",
+    "commits": "commits 3,072 new or 1,536 old keys in one phase",
     "split": "a region splits",
     "snapshot": "a snapshot leaves for a new store",
     **FLOODS,

@@ -7,7 +7,6 @@ from random import Random
 import pytest
 
 import flaredb
-from flaredb.client.core.txn.forms import CONDITIONAL_KEYS_MAX
 from flaredb.errors import ConflictError, KeyExistsError, RequestRefusedError, UniqueError
 from flaredb.model.outcomes import Cause, Refusal, ResponseLost
 from flaredb.recipes import Queue
@@ -15,6 +14,7 @@ from flaredb.testing import MemoryDatabase
 from flaredb.testing.memory_txn import MemoryTransactions
 from flaredb.txn.answers import Abort, PrewriteAnswer
 from flaredb.txn.commands import ConditionalWrite
+from flaredb.txn.terms import WRITTEN_ROWS_MAX
 from tests.client.test_txn_expiry import Clock
 from tests.client.test_txn_plans import Interrupted
 
@@ -213,12 +213,34 @@ def load_of(count):
     return {b"load/%d" % number: b"v" for number in range(count)}
 
 
-@pytest.mark.parametrize(("chosen", "keys_max"), [({}, CONDITIONAL_KEYS_MAX), ({"batch_keys_max": 512}, 512)])
+@pytest.mark.parametrize(("chosen", "keys_max"), [({}, WRITTEN_ROWS_MAX), ({"batch_keys_max": 512}, 512)])
 def test_a_load_is_one_request_up_to_a_limit(db, chosen, keys_max):
     db._operations.core().options = deepcopy(flaredb.ClientOptions(**chosen))
     assert requests_of(db, lambda: db.put_many(load_of(keys_max))) == ONE_WRITE
     assert db.count(prefix=b"load/") == keys_max
     assert requests_of(db, lambda: db.put_many(load_of(keys_max + 1))).count("Prewrite") == keys_max // 512 + 1
+
+
+@pytest.mark.parametrize("more", [0, 1])
+def test_a_key_that_a_load_overwrites_counts_twice(db, more):
+    db.put_many(load_of(WRITTEN_ROWS_MAX // 2))
+    rows = dict.fromkeys(load_of(WRITTEN_ROWS_MAX // 2 + more), b"new")
+    sent = requests_of(db, lambda: db.put_many(rows))
+    assert (sent.count("ConditionalWrite"), sent.count("Prewrite")) == (1, 4 * more)
+    assert dict(db.scan(prefix=b"load/")) == rows
+
+
+def test_a_repeated_load_is_not_declined_for_its_own_versions(db):
+    answers = []
+
+    def lose_response(command):
+        answers.extend(db.store._txns.answer(deepcopy(command)) for _ in range(2))
+        return LOST
+
+    at_next_write(db, lose_response)
+    db.put_many(load_of(WRITTEN_ROWS_MAX))
+    assert answers[0].one_pc_commit_ts == answers[1].one_pc_commit_ts > 0
+    assert db.count(prefix=b"load/") == WRITTEN_ROWS_MAX
 
 
 def test_the_load_of_a_table_is_one_write(db):

@@ -3,13 +3,13 @@
 import pytest
 
 from flaredb.client.core.steps import Background
-from flaredb.client.core.txn.forms import CONDITIONAL_KEYS_MAX
 from flaredb.model.outcomes import Rejected
 from flaredb.testing import MemoryDatabase
 from flaredb.txn.commands import Commit, ScanLock
+from flaredb.txn.terms import WRITTEN_ROWS_MAX
 from tests.client.test_txn_plans import Interrupted
 
-KEYS = [b"%04d" % number for number in range(CONDITIONAL_KEYS_MAX + 1)]
+KEYS = [b"%04d" % number for number in range(WRITTEN_ROWS_MAX + 1)]
 
 
 @pytest.mark.parametrize("deletes", [False, True])

@@ -14,6 +14,10 @@ from msgspec import Struct
 
 from flaredb.model.modify import Action
 
+WRITTEN_ROWS_MAX = 3_072
+"""Of one write, in which a key that has a version counts twice, because that moves to its history. The store's other
+clients wait while it is decided, and while it is applied (``python -m bench neighbour``)."""
+
 CHECKED_ROWS_MAX = 256
 RANGES_MAX = 32
 """Of the conditions of one write. Stores of 0.5 refuse more than 8 ranges, and the general commit follows."""

@@ -106,7 +106,7 @@ class ClientOptions:
 
     batch_keys_max: int = DEFAULT_BATCH_KEYS
     """Keys in one request of a batch; larger batches are split. If you leave it out, a commit in one region can
-    have 4,096."""
+    have up to 3,072."""
 
     batch_bytes_max: int = MIB
     """Bytes of keys and values in one request of a batch."""

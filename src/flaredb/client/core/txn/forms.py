@@ -28,14 +28,11 @@ from flaredb.client.core.txn.validation import keys_to_check
 from flaredb.model.features import Feature
 from flaredb.model.limits import MIB
 from flaredb.model.timestamps import LOGICAL_BITS
-from flaredb.txn.terms import CHECKED_ROWS_MAX, RANGES_MAX
+from flaredb.txn.terms import CHECKED_ROWS_MAX, RANGES_MAX, WRITTEN_ROWS_MAX
 from flaredb.txn.times import upload_ms
 
 LARGE_BYTES = MIB
 """From this size on the commit may take long, so readers must be able to pass its locks."""
-
-CONDITIONAL_KEYS_MAX = 4_096
-"""The leader decides them in one step, for which its other clients wait (``python -m bench neighbour``)."""
 
 ONE_PHASE_BYTES_MAX = 2 * MIB
 """At 10 Mbit/s, this takes most of a reader's timeout to reach two followers."""
@@ -98,7 +95,7 @@ def _has_locks(it: Candidate) -> bool:
 def _is_large(it: Candidate) -> bool:
     options = it.core.options
     size_bytes_max = min(LARGE_BYTES, options.batch_bytes_max, options.transaction_bytes_max)
-    keys_max = CONDITIONAL_KEYS_MAX if type(options.batch_keys_max) is DefaultLimit else options.batch_keys_max
+    keys_max = WRITTEN_ROWS_MAX if type(options.batch_keys_max) is DefaultLimit else options.batch_keys_max
     return it.txn.commit_bytes >= size_bytes_max or len(it.keys) > keys_max
 
 
