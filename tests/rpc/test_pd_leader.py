@@ -127,3 +127,13 @@ async def test_a_long_pause_of_the_caller_is_soon_forgotten():
     for took_s in (3_600, 0, 0, 0, 0):
         client.note_response("", now_s() - took_s)
     assert client.timeout_s == 1.5
+
+
+async def test_refreshes_resume_when_quick_responses_follow_a_slow_one():
+    client, now_s = PdClient([], PdClientTimes(150_000, slow_timeout_ms=600_000)), asyncio.get_running_loop().time
+    for took_s in (100, 0):
+        client.note_response("", now_s() - took_s)
+    assert client.tracker.spared_until_s > now_s() + 100
+    for _ in range(4):
+        client.note_response("", now_s())
+    assert client.tracker.spared_until_s < now_s() + 20

@@ -221,6 +221,8 @@ class PdClient:
         self._took_s = max(min(now_s - began_s, self.times.slow_timeout_ms / 1000), self._took_s / 2)
         if self.times.slow_timeout_ms and SLOWDOWN * (now_s - began_s) > self.times.call_timeout_ms / 1000:
             self.tracker.spared_until_s = now_s + min(SLOWDOWN * (now_s - began_s), self.timeout_s)
+        elif self.tracker.spared_until_s > now_s:  # PD also holds calls during an election
+            self.tracker.spared_until_s = min(self.tracker.spared_until_s, now_s + SLOWDOWN * self._took_s)
 
     def note_timeout(self, address: str, began_s: float, is_connecting: bool = False) -> None:
         """Note that a call got no answer in time. If no other call has got one since it began, connect again."""
