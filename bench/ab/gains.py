@@ -72,7 +72,7 @@ GAINS: dict[str, tuple[Workload, str]] = {
     "early_acks": (Workload("puts", lone_puts), "steps"),
     "empty_ranges": (Workload("2,000 takes of 10 jobs from a raw queue", raw_queue), "CPU ms"),
     "bulk_loads": (Workload("a new replica of 100 MB", new_replica), "MB written, CPU ms"),
-    "survey": (Workload("the first scan past 100,000 deleted keys", first_scan), "CPU s, CPU s of the deletes"),
+    "survey": (Workload("the first scan past a million deleted keys", first_scan), "CPU s, CPU s of the deletes"),
 }
 """The first figure is the one that the optimisation must lower."""
 

@@ -81,7 +81,7 @@ def new_replica(off: Off, seed: int, rows: int = 100_000) -> Figures:
         return {"MB written": int(io["wchar"]) / 1e6, "CPU ms": (cpu_seconds([store.child.pid]) - before_s) * 1_000}
 
 
-def first_scan(off: Off, _seed: int, rows: int = 100_000) -> Figures:
+def first_scan(off: Off, _seed: int, rows: int = 1_000_000) -> Figures:
     """All keys but the last are deleted. TiKV's Python client scans for that one, and again if it times out."""
     with real_cluster(off) as cluster, flaredb.open(cluster.url, timeout=60) as db:
         batches = [range(first, first + BATCH) for first in range(0, rows, BATCH)]

@@ -116,6 +116,7 @@ def test_every_timed_call_crosses_the_delayed_link(load: str) -> None:
 
 
 @pytest.mark.nightly
+@pytest.mark.timeout(1_800)  # the survey deletes a million keys twice
 @pytest.mark.parametrize("name", gains.GAINS)
 def test_each_still_gains(name: str, capsys: pytest.CaptureFixture[str]) -> None:
     ab.main(["--off", name])
