@@ -13,6 +13,7 @@ import tempfile
 import time
 from collections.abc import Awaitable, Callable
 from functools import cache, partial
+from itertools import permutations
 from pathlib import Path
 from random import Random
 from statistics import median
@@ -39,6 +40,7 @@ from flaredb.local.processes import Processes
 from flaredb.model.limits import KIB, MIB
 
 ROW_BYTES, BATCH_ROWS = 8 * KIB, 32
+BETWEEN_FOLLOWERS = tuple(permutations(set(SERVERS) - {LEADER}, 2))
 TRIES = 3
 PAUSE_S = 0.05
 FAILURES = (FlareDBError, grpc.RpcError, TimeoutError)
@@ -129,7 +131,7 @@ class Transfers:
             self._cluster.start_replica(FOLLOWER)
             await self._caught_up()
 
-        return await self._measure(restart, SERVERS, FOLLOWER) | {"wrong rows": "-"}
+        return await self._measure(restart, SERVERS, FOLLOWER)
 
     async def move(self) -> Row:
         """A region splits, and both halves move to a new store, while a distant client overwrites their rows."""
@@ -191,12 +193,14 @@ class Transfers:
         cluster, small_s = self._cluster, []
         failures: list[Exception] = []
         small = small or partial(self._client.put, SECOND_REGION + b"small", b"1")
+        from_leader = partial(self._network.carried_bytes, [(LEADER, receiver)])
+        between_followers = partial(self._network.carried_bytes, BETWEEN_FOLLOWERS)
         await small()
         elections = cluster.elections()
         with self._network.shaped(self._shape, hosts):
             for _ in range(5):  # TCP learns the new round trip
                 await timed(small, failures)
-            before_bytes = self._network.received_bytes(receiver)
+            before_bytes, before_between_bytes = from_leader(), between_followers()
             running = asyncio.create_task(timed(transfer, failures))
             while not running.done():
                 small_s.append(await timed(small, failures))
@@ -207,11 +211,13 @@ class Transfers:
             print(f"{cluster.name}: {error!r}", file=sys.stderr)
         return {
             "seconds": f"{running.result():.1f}",
-            "copies": f"{(self._network.received_bytes(receiver) - before_bytes) / self._size_bytes:.2f}",
+            "copies": f"{(from_leader() - before_bytes) / self._size_bytes:.2f}",
             "elections": str(cluster.elections() - elections),
             "small put, median s": f"{median(small_s):.2f}",
             "longest s": f"{max(small_s):.2f}",
             "failed calls": str(len(failures)),
+            "wrong rows": "-",
+            "between followers, MiB": f"{(between_followers() - before_between_bytes) / MIB:.1f}",
         }
 
 

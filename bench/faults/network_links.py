@@ -105,9 +105,9 @@ class Network:
             for link, former in zip(links, before, strict=True):
                 link.mbit, link.round_trip_ms, link.loss_percent = former
 
-    def received_bytes(self, host: int) -> int:
-        """All that the links have carried to a host so far, with the headers of IP and TCP."""
-        return int(sum(self._links[source, host].carried_bytes for source in HOSTS))
+    def carried_bytes(self, links: Iterable[tuple[int, int]]) -> int:
+        """All that these links, each a source and a target, have carried so far, with the headers of IP and TCP."""
+        return int(sum(self._links[ends].carried_bytes for ends in links))
 
     def plain_tcp_s(self, shape: Shape, size_bytes: int) -> float:
         """The time from asking for so many bytes on a fresh connection until the last has arrived."""

@@ -9,6 +9,8 @@ import pytest
 from bench.faults.network_links import UNAVAILABLE
 from bench.harness.machine import ROOT
 
+from flaredb.model.limits import MIB
+from flaredb.wire.link_probes import PROBE_BYTES_MAX
 from tests.patience import HANG_S
 
 pytestmark = pytest.mark.process
@@ -32,6 +34,8 @@ def test_a_value_that_travels_for_two_election_timeouts_is_sent_once_and_causes_
     for row in (put, get):
         assert (row["elections"], row["failed calls"], row["wrong rows"]) == ("0", "0", "0")
         assert 1 <= float(row["copies"]) <= 1.2
+    probes_max = 1 + float(put["seconds"]) // 9  # they are at least four election timeouts apart
+    assert float(put["between followers, MiB"]) <= 1.2 * probes_max * PROBE_BYTES_MAX / MIB
 
 
 @pytest.mark.nightly
