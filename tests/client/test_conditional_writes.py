@@ -221,6 +221,12 @@ def test_a_load_is_one_request_up_to_a_limit(db, chosen, keys_max):
     assert requests_of(db, lambda: db.put_many(load_of(keys_max + 1))).count("Prewrite") == keys_max // 512 + 1
 
 
+def test_a_higher_limit_of_the_program_causes_no_write_that_the_leader_must_decline(db):
+    db._operations.core().options = flaredb.ClientOptions(batch_keys_max=2 * WRITTEN_ROWS_MAX)
+    assert "ConditionalWrite" not in requests_of(db, lambda: db.put_many(load_of(WRITTEN_ROWS_MAX + 1)))
+    assert db.count(prefix=b"load/") == WRITTEN_ROWS_MAX + 1
+
+
 @pytest.mark.parametrize("more", [0, 1])
 def test_a_key_that_a_load_overwrites_counts_twice(db, more):
     db.put_many(load_of(WRITTEN_ROWS_MAX // 2))

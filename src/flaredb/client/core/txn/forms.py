@@ -96,7 +96,7 @@ def _is_large(it: Candidate) -> bool:
     options = it.core.options
     size_bytes_max = min(LARGE_BYTES, options.batch_bytes_max, options.transaction_bytes_max)
     keys_max = WRITTEN_ROWS_MAX if type(options.batch_keys_max) is DefaultLimit else options.batch_keys_max
-    return it.txn.commit_bytes >= size_bytes_max or len(it.keys) > keys_max
+    return it.txn.commit_bytes >= size_bytes_max or len(it.keys) > min(keys_max, WRITTEN_ROWS_MAX)
 
 
 def _needs_client_for_sums(it: Candidate) -> bool:
