@@ -3,6 +3,7 @@
 import asyncio
 from contextlib import AsyncExitStack
 from dataclasses import replace
+from random import Random
 
 import pytest
 
@@ -15,6 +16,7 @@ from flaredb.rpc.errors import RpcError
 from flaredb.rpc.pd import PdClient, PdClientTimes
 from flaredb.rpc.pd_leader import PdLeader
 from flaredb.server.grpc.server import Http2Server
+from flaredb.server.grpc.stream import Stream
 from flaredb.server.kv.timestamp_proxy import TimestampProxy, _Client
 from flaredb.server.pd import timestamp_proxies, timestamp_stream
 from flaredb.wire.pb import pdpb_pb2 as pdpb
@@ -142,6 +144,34 @@ async def test_no_call_fails_with_its_proxy(cluster, monkeypatch, fault):
     cluster.relays[0].heal()  # late responses reach nobody
     await cluster.rounds(clients, 2)
     await until(lambda: not cluster.proxies[0].clients)
+
+
+@pytest.mark.parametrize("seed", range(3))
+async def test_timestamps_stay_new_and_unique_while_proxies_are_suspended_and_resumed(cluster, monkeypatch, seed):
+    clients, rng, suspended = await cluster.crowd(), Random(seed), []
+    send, suspend = Stream.send, timestamp_proxy.ProxyLink.suspend
+    proxied = {client._stream for proxy in cluster.proxies for client in proxy.clients}
+
+    def send_late(stream, data):
+        if stream in proxied:
+            asyncio.get_running_loop().call_later(rng.choice([0, 0.005, 0.03]), send, stream, data)
+        else:
+            send(stream, data)
+
+    async def work(client):
+        while len(suspended) < 200:
+            await asyncio.sleep(rng.random() / 100)
+            await cluster.take(client)
+
+    monkeypatch.setattr(Stream, "send", send_late)
+    monkeypatch.setattr(timestamp_proxy.ProxyLink, "suspend", lambda link: (suspended.append(link), suspend(link)))
+    monkeypatch.setattr(timestamp_proxy, "GRACE_S", HANG_S)
+    monkeypatch.setattr(timestamps, "PROXY_WAIT_MS", 10)
+    monkeypatch.setattr(timestamps, "CHECK_S", 0.005)
+    async with asyncio.timeout(HANG_S):
+        await asyncio.gather(*map(work, clients[:8] * 2))
+    await until(lambda: all(client._proxy.stream for client in clients))
+    assert sum(relay.connections for relay in cluster.relays) == len(clients)
 
 
 async def test_clients_keep_a_proxy_that_responds_soon_after_pd_and_discard_its_late_response(cluster, monkeypatch):
