@@ -9,7 +9,7 @@ from typing import Any
 
 import grpc
 
-from flaredb.local.probe import Probe, ProbeFailed, RangeChecksum, RegionView, status_json
+from flaredb.local.probe import Probe, ProbeFailed, RangeChecksum, RegionView, asked_again, status_json
 from flaredb.status.pd_http import Pd, PdRefused
 from tests.integration.calls import Calls
 from tests.integration.cluster import Cluster
@@ -104,6 +104,18 @@ def checksum(cluster: Cluster, region: RegionView, store_id: int) -> RangeChecks
     """The checksum of one replica, read there after it has caught up with its leader. Errors: ProbeFailed."""
     with Probe(cluster.pd_address) as probe:
         return probe.checksum(region, store_id)
+
+
+def await_replicas(pd_address: str) -> None:
+    """Return once every replica has applied all acknowledged writes, of which only a majority is certain."""
+
+    def read_all() -> None:
+        for region in probe.regions():
+            for peer in region.meta.peers:
+                probe.checksum(region, peer.store_id)
+
+    with Probe(pd_address) as probe:
+        asked_again(read_all, HANG_S)
 
 
 def equal_checksums(calls: Calls, cluster: Cluster) -> dict[int, RangeChecksum]:

@@ -21,6 +21,7 @@ from flaredb.status.verdict import Level, judge
 from flaredb.testing import Cluster
 from flaredb.wire.admin import Compact
 from tests.integration.cluster import PORTS
+from tests.integration.moves import await_replicas
 from tests.patience import HANG_S
 
 pytestmark = [pytest.mark.process, pytest.mark.thorough]
@@ -38,6 +39,7 @@ def stopped_cluster(stores=3, period="2s", **storage):
         with flaredb.open(cluster.url, timeout=HANG_S) as db:
             db.put_many(ROWS)
             assert dict(db.scan()) == ROWS
+        await_replicas(cluster.address)
         for number in cluster.stores:
             cluster.stop(number)
         yield cluster

@@ -15,6 +15,7 @@ from flaredb.local.waiting import wait_until
 from flaredb.store.replacement.removal_guard import KEPT
 from flaredb.testing import Cluster
 from flaredb.testing.cluster import ClusterError
+from tests.integration.moves import await_replicas
 from tests.patience import HANG_S
 
 pytestmark = [pytest.mark.process, pytest.mark.thorough]
@@ -32,6 +33,7 @@ def test_the_last_store_goes_on_alone_with_all_rows() -> None:
     with Cluster(3, split_keys=["m"]) as cluster, cluster.connect() as db:
         rows = {b"%c%04d" % (letter, at): b"v%d" % at for letter in b"az" for at in range(500)}
         db.put_many(rows)
+        await_replicas(cluster.address)
         gone = [cluster.store_id(number) for number in (1, 2)]
         for number in (1, 2):
             cluster.kill(number)
