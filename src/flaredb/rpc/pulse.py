@@ -26,7 +26,7 @@ SLOWDOWN_S = 15.0
 
 
 class Pulse:
-    """The signs of life on one connection. Its times advance only by ``advance``."""
+    """The signs of life on one connection. Silence grows only by ``advance``; a slowdown ends by the clock."""
 
     def __init__(self, quiet_ms: int, on_revived: Callable[[], None], *, is_silent: bool) -> None:
         """After ``quiet_ms`` without a response the store is checked; after as long again it counts as silent."""
