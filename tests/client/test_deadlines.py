@@ -135,3 +135,15 @@ def test_a_store_that_is_silent_is_named(store, kind, call):
     with store.open(kind) as db:
         store.is_frozen = True
         assert "no answer from store 1" in str(failure_of(lambda: call(db)))
+
+
+@pytest.mark.parametrize(
+    ("timeout", "why"), [(0.3, "no answer from PD"), (1, "no answer from PD"), (0.05, "only 50 ms")]
+)
+def test_a_pd_that_is_silent_is_named_if_it_had_time_to_respond(store, timeout, why):
+    with store.open(MemoryDatabase) as db:
+        db.put(b"k", b"1")
+        store.answer_ms = 60_000
+        error = failure_of(lambda: db.put(b"k", b"2", timeout=timeout))
+    assert type(error) is TimeoutError
+    assert why in str(error)

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from flaredb.client.core.backoff import RULES
 from flaredb.client.core.batches import REGIONS_ASKED_FOR, cut, run_each
-from flaredb.client.core.errors import RequestRefusedError
+from flaredb.client.core.errors import RequestRefusedError, TimeoutError
 from flaredb.client.core.history import History
 from flaredb.client.core.retry import AnswerTooLarge, Core, Moved
 from flaredb.client.core.steps import AskTimestamp, AskTxnPd, AskTxnStore, KeepVersions, Plan, Query, T, Together
@@ -17,6 +17,7 @@ from flaredb.client.core.txn.local_latches import LocalLatches
 from flaredb.client.core.txn.running_commits import RunningCommits
 from flaredb.client.core.txn.state import Barrier, ReadLease, TxnState
 from flaredb.model.cluster import RegionRoute
+from flaredb.model.errors import TIMEOUT_CLAUSE
 from flaredb.model.features import Features
 from flaredb.model.keys import plain_key_from
 from flaredb.model.outcomes import Cause, Rejected
@@ -145,6 +146,7 @@ class TxnCore(Core):
     def ask_pd_for(self, step: AskTimestamp | KeepVersions, deadline_ms: int) -> Plan[int]:
         """Ask PD, and again while it cannot be reached. Errors: TimeoutError, ConnectionError."""
         history: History | None = None
+        began_ms = self.now_ms()
         while True:
             outcome = yield step
             if type(outcome) is int:
@@ -153,9 +155,12 @@ class TxnCore(Core):
             if type(outcome) is Rejected:
                 raise RequestRefusedError(outcome.message)
             now_ms = self.now_ms()
-            history = history or History(now_ms)
+            history = history or History(began_ms)
             cause: Cause = outcome.cause
             tries_before = history.note(cause, outcome.reason, now_ms)
+            if now_ms >= deadline_ms and history.had_ms(deadline_ms) is not None:  # PD may only be slow
+                error = TimeoutError(f"the deadline passed: {outcome.reason}{TIMEOUT_CLAUSE}", history=str(history))
+                raise self._at_deadline(error, history, deadline_ms)
             yield from self.pause(RULES[cause], cause, tries_before, history, deadline_ms, None, 0)
 
 
