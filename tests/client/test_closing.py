@@ -1,6 +1,7 @@
 """A client that is closed leaves neither locks nor a barrier to the others."""
 
 import asyncio
+import gc
 import secrets
 from datetime import datetime
 
@@ -60,3 +61,24 @@ def test_closing_frees_the_locks_of_open_transactions_which_then_fail(shared_clu
         with pytest.raises(ClosedError):
             db.run_transaction(work, pessimistic=True, timeout=HANG_S)
         assert other.put_if_absent(key, b"next")
+
+
+@pytest.mark.parametrize("is_committing", [False, True])
+async def test_a_close_that_is_cancelled_still_ends_everything(shared_cluster, is_committing):
+    before = asyncio.all_tasks()
+    for turns in range(1, 12):
+        db = aio.open(shared_cluster.url, timeout=HANG_S)
+        await db.put(b"closing/cancelled", b"1")
+        driver = db._client._driver
+        if is_committing:
+            driver.unfinished.add(asyncio.get_running_loop().create_future())
+        closing = asyncio.create_task(db.close())
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        was_running = closing.cancel()
+        await asyncio.wait([closing])
+        assert closing.cancelled() == was_running
+        assert driver.closed
+        assert not driver.pd.channels._channels
+        assert asyncio.all_tasks() <= before
+    gc.collect()  # a socket that was left open warns

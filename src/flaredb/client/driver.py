@@ -116,9 +116,16 @@ class Driver(PlanDriver):
         return self._transactional
 
     async def close(self) -> None:
-        """Close all connections; calls under way end with an error."""
-        if self._transactional is not None:
-            await self._transactional.close()
+        """Close all connections, even if this is cancelled; calls under way end with an error."""
+        try:
+            if self._transactional is not None:
+                await self._transactional.close()
+            await self._disconnect()
+        except asyncio.CancelledError:
+            await self._disconnect()
+            raise
+
+    async def _disconnect(self) -> None:
         self.closed = True
         for check in list(self._checks):
             check.cancel()

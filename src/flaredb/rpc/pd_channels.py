@@ -75,6 +75,8 @@ class PdChannels:
         """End all connections."""
         channels = list(self._channels.values())
         self._channels.clear()
+        for channel in channels:
+            channel.abort()  # the tasks below may be cancelled before they begin
         await asyncio.gather(*(channel.close() for channel in channels), *self._closing)
 
     def _close(self, address: str) -> None:

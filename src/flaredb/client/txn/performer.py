@@ -82,12 +82,14 @@ class TxnPerformer:
         self._contention.flush()
         if self._driver.core.is_closing:
             self._give_up_open_ones()
-        while (self._driver.unfinished or self._core.commits) and loop.time() < deadline_s:
-            await asyncio.sleep(0.002)
-        for task in list(self._tasks):
-            task.cancel()
-        self._timestamps.close()
-        self._lookups.close()
+        try:
+            while (self._driver.unfinished or self._core.commits) and loop.time() < deadline_s:
+                await asyncio.sleep(0.002)
+        finally:
+            for task in list(self._tasks):
+                task.cancel()
+            self._timestamps.close()
+            self._lookups.close()
 
     def _give_up_open_ones(self) -> None:
         """Free their locks and the barrier. They stay open, so that a ``with`` block ends with ClosedError."""
