@@ -8,7 +8,7 @@ import pytest
 
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.ids import UNSURE_GAP
-from flaredb.pd.cluster.messages import AllocIds, PutStore
+from flaredb.pd.cluster.messages import AllocIds, GetAllStores, PutStore, TakeTimestamps
 from flaredb.pd.cluster.settings import ReplicationConfig
 from flaredb.pd.cluster.state import PdState
 from flaredb.pd_member import region_writer
@@ -122,6 +122,23 @@ def test_a_leader_that_was_paused_does_not_name_itself() -> None:
     group.now_ms += 3_000
     assert member.leader_id(group.now_ms) == 0
     group.run_until(lambda: all(each.leader_id(group.now_ms) for _, each in group.live()))
+
+
+@pytest.mark.parametrize("call", [TakeTimestamps(1), GetAllStores()])
+def test_a_leader_whose_lease_has_ended_responds_only_with_a_quorum(call) -> None:
+    group = Group()
+    leader = group.await_leader()
+    group.timestamp()
+    group.drop = lambda source, target: leader.name in (source, target)
+
+    def has_lost_lease():
+        leader.wall_ms = stopped_ms - group.now_ms  # or it would have to save a new bound, which needs a quorum too
+        return not leader.member._peer().node.in_lease()
+
+    stopped_ms = group.now_ms
+    group.run_until(has_lost_lease)
+    assert leader.member.core is not None
+    assert group.ask(call, leader) is NOT_LEADING
 
 
 def test_a_write_of_an_earlier_leadership_confirms_nothing_in_a_later_one() -> None:

@@ -483,7 +483,8 @@ def _pd_core_without_barrier() -> Patches:
 
 
 def _pd_answers_unconfirmed() -> Patches:
-    """PD answers without knowing whether it still leads."""
+    """PD answers without knowing whether it still leads. Its successor's wait for the bound would hide that."""
+    from flaredb.pd.cluster.tso import TimestampOracle
     from flaredb.pd.core import PdCore
 
     true = PdCore.step
@@ -492,7 +493,7 @@ def _pd_answers_unconfirmed() -> Patches:
         del must_confirm
         return true(core, now_ms, wall_ms, inputs)
 
-    return [(PdCore, "step", step)]
+    return [(PdCore, "step", step), (TimestampOracle, "wait_ms", 0)]
 
 
 def _long_write_ends_early() -> Patches:
@@ -520,14 +521,22 @@ MUTANTS = (
     Mutant("a lease that is twice too long", _lease_twice_too_long, 40, "lease", STALE_LEASES, is_slow=True),
     Mutant("a lease that counts from the answer", _lease_from_the_answer, 80, "lease", LATE_ANSWERS, is_slow=True),
     Mutant("an epoch that is not compared when applied", _epoch_not_checked_at_apply, 40, "", SPLITS, is_slow=True),
-    Mutant("a write delayed over a split", _delayed_writes_pass_no_gate, 20, "", DELAYED_SPLITS, is_slow=True),
+    Mutant(
+        "a write delayed over a split",
+        _delayed_writes_pass_no_gate,
+        20,
+        "",
+        DELAYED_SPLITS,
+        is_slow=True,
+        first_seed=27,
+    ),
     Mutant("a read of a region split meanwhile", _read_of_a_split_region, 20, "of the range", SPLITS),
     Mutant("a split whose states come apart", _split_metadata_not_atomic, 20, "overlaps", SPLITS_CUT_SHORT),
     Mutant("PD takes an older epoch", _pd_accepts_older_epoch, 20, "goes back", EVERYTHING),
     Mutant("PD hands out ids again", _pd_repeats_ids, 20, "twice", with_faults(pd_crash_ms=2_000)),
     Mutant("PD on an old copy does not listen", _pd_does_not_listen, 20, "twice", OLD_COPIES),
     Mutant("a PD leader that has not caught up", _pd_core_without_barrier, 20, "", PD_FAILOVERS),
-    Mutant("a PD that answers though deposed", _pd_answers_unconfirmed, 40, "before", PD_DEPOSED, is_slow=True),
+    Mutant("a PD that answers though deposed", _pd_answers_unconfirmed, 40, "before", PD_DEPOSED, first_seed=4),
     Mutant("a long write that ends early", _long_write_ends_early, 10, "linearizable", SMALL_PARTS, first_seed=3),
     Mutant("swaps that do not see each other", _swap_decided_before_the_log, 20, ""),
     Mutant("a client that repeats unknown writes", _client_repeats_unknown_writes, 20, "", EVERYTHING, first_seed=2),

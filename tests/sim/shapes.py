@@ -52,9 +52,9 @@ def PD_FAILOVERS(options: SimOptions) -> SimOptions:
 
 
 def PD_DEPOSED(options: SimOptions) -> SimOptions:
-    """Three members of PD whose leader is cut off while clients still reach it."""
+    """Three members of PD whose leader is cut off while clients still reach it, with timestamps left."""
     shaped = with_faults(partition_ms=600, pause_ms=1_000)(options)
-    return replace(shaped, pd_members=3, step_delay_us=50)
+    return replace(shaped, pd_members=3, step_delay_us=50, pd=replace(shaped.pd, tso_save_interval_ms=4_000))
 
 
 def busy(faults: Shape, **workload: Any) -> Shape:
