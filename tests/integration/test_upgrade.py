@@ -38,9 +38,10 @@ RELEASES = {
     "0.4.0": "63f811bc2f3e0f5ce33190563b09a6e93c2179dd",
     "0.5.0": "0190e797a87b0291990d5add98000ae70590ecbe",
     "0.6.0": "14bd1e38d6bb9dfe620c22a2d22adba4b1b4f413",
+    "0.7.0": "5dfb47d5ed3f0a597992a9c8eb7e89dc82d5b432",
 }
 """The commits of the releases since then. Their processes, and those of SECOND, must serve together with today's."""
-NEWEST_FORMATS = {"0.3.0": 3, "0.4.0": 4, "0.5.0": 5, "0.6.0": 5}
+NEWEST_FORMATS = {"0.3.0": 3, "0.4.0": 4, "0.5.0": 5, "0.6.0": 5, "0.7.0": 5}
 """Of the data directories that each release opens."""
 
 

@@ -22,6 +22,7 @@ from flaredb.rpc.pd import PdClient
 from flaredb.status.pd_http import Pd
 from flaredb.testing import Cluster
 from flaredb.tuples import pack as pack_tuple
+from tests.integration.busy_stores import busy_cluster, read_until_spread
 from tests.patience import HANG_S
 from tests.releases import database, modelled, versioned
 
@@ -211,6 +212,34 @@ def record_continuous_backup(directory):
     pack(directory, "-continuous")
 
 
+def record_placement(directory):
+    """PD's rows of regions that were placed by load, of an ended order, and of an order and a drain under way."""
+    with busy_cluster(directory, 4) as cluster:
+        pd = Pd(cluster.plan.pd_address)
+        region_id = asyncio.run(read_until_spread(cluster.plan.pd_address))[0]["id"]
+        pd.post("/config", {"halt-scheduling": "true"})
+        assert wait_until(lambda: not pd.get("/operators"), HANG_S)
+        ids = {each["store"]["address"]: each["store"]["id"] for each in pd.get("/stores")["stores"]}
+        stores = {ids[store.ports.address]: store for store in cluster.stores}
+        for store_id in stores:
+            pd.post(f"/store/{store_id}/label", {"host": f"machine-{store_id}"})
+        region = pd.get(f"/region/id/{region_id}")
+        used, source = {peer["store_id"] for peer in region["peers"]}, region["leader"]["store_id"]
+        [target] = stores.keys() - used
+
+        def order(name, **more):
+            return pd.post("/operators?object=true", {"name": name, "region_id": region_id, **more})["id"]
+
+        ended = order("transfer-leader", to_store_id=min(used - {source}))
+        assert wait_until(lambda: pd.get(f"/orders/{ended}")["status"] == "SUCCESS", HANG_S)
+        stores[target].child.kill()
+        running = order("transfer-peer", from_store_id=source, to_store_id=target)
+        pd.post("/machines/drain", {"name": f"machine-{source}"})
+    facts = {"region": region_id, "ended": ended, "running": running, "drained": f"machine-{source}"}
+    (directory / "cluster" / "facts.json").write_text(json.dumps(facts))
+    pack(directory / "cluster", "-placement")
+
+
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as temporary, contextlib.chdir("/"):  # PD stores the working directory
         record_cluster(Path(temporary))
@@ -218,3 +247,4 @@ if __name__ == "__main__":
         record_policies(Path(temporary, "policies"))
         record_leftovers(Path(temporary, "leftovers"))
         record_continuous_backup(Path(temporary, "continuous"))
+        record_placement(Path(temporary, "placement"))

@@ -15,6 +15,7 @@ from flaredb.errors import RequestRefusedError
 from flaredb.local.certificates import CLIENT_NAME
 from flaredb.local.growing import NODES
 from flaredb.local.ports import HOST, PortPicker
+from flaredb.local.waiting import wait_until
 from flaredb.recipes import Queue
 from flaredb.security import certificates
 from flaredb.server.data_format import check_format
@@ -23,6 +24,7 @@ from flaredb.store.offline import read_replicas
 from flaredb.testing import Cluster
 from flaredb.txn.read_leases import is_lease
 from tests.cli.rig import run as run_here
+from tests.integration.busy_stores import KEYS
 from tests.integration.test_demo import demo
 from tests.patience import HANG_S
 from tests.releases import database, modelled, versioned
@@ -38,6 +40,8 @@ WITH_VERSIONS = [release for release in RECORDED if "python flaredb.Database.tab
 """From 0.5 on, which also has leases, fragments of tombstones, range deletes in the log, and owners of backups."""
 WITH_CONTRACTS = [release for release in RECORDED if "python flaredb.Table.roll_back" in RECORDED[release]]
 """From 0.6 on, whose definitions of tables record what each upgrade changes."""
+WITH_PLACEMENT = [release for release in RECORDED if "command flaredb ctl machine drain" in RECORDED[release]]
+"""From 0.7 on, whose PD stores loads, orders, ended operators and drains."""
 NEWEST_IS_QUICK = [*(pytest.param(each, marks=pytest.mark.thorough) for each in WITH_DATABASE[:-1]), WITH_DATABASE[-1]]
 
 
@@ -219,6 +223,22 @@ def test_what_killed_programs_of_a_release_left_is_understood(tmp_path, release)
         prices = db.table("prices", modelled.Price, key="id", indexes={"cents": ("cents",)})
         prices.build_indexes()  # changes the leased definition
         assert [price.id for price in prices.index("cents").scan()] == [2, 1]
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("release", WITH_PLACEMENT)
+def test_the_loads_orders_and_drains_of_a_release_are_kept(tmp_path, release):
+    facts = json.loads((unpack(f"{release}-placement", tmp_path) / "facts.json").read_text())
+    with Cluster(4, directory=tmp_path) as cluster, flaredb.open(cluster.url, timeout=HANG_S) as db:
+        pd = Pd(cluster.url)
+        assert pd.get(f"/orders/{facts['ended']}")["status"] == "SUCCESS"
+        assert "hot" in str(pd.get("/operators/records"))
+        assert wait_until(lambda: "placed by load" in pd.get(f"/why/region/{facts['region']}")["why"], HANG_S)
+        [machine] = [each for each in pd.get("/machines") if each["name"] == facts["drained"]]
+        assert machine["state"] in ("draining", "drained")
+        pd.post("/config", {"halt-scheduling": "false"})
+        assert wait_until(lambda: pd.get(f"/orders/{facts['running']}")["status"] == "SUCCESS", HANG_S)
+        assert dict(db.scan()) == {key: key for key in KEYS}
 
 
 def test_a_store_of_format_3_goes_on(tmp_path):
