@@ -237,6 +237,7 @@ MEETING_MUTANTS = (
     _met("an abandoned async commit blocks readers", lambda: _unchecked(CheckTxnStatus), "status", "stays blocked", 1),
     _met("ResolveLock is believed", lambda: _unchecked(ResolveLock), "status"),
     _met("a rollback after the primary's commit", lambda: _unchecked(BatchRollback), "rollback"),
+    _met("a rollback without a record", _no_rollback_records, "gc"),
     _met("GC judges all locks by the first", _judged_by_first_lock, "gc"),
     _met("a split makes a commit forget its lost answer", _lost_answer_forgotten_after_split, "reader", "as failed"),
     _met("a range delete takes a primary's record along", _witnesses_deleted, "destroy"),
@@ -254,7 +255,6 @@ TXN_MUTANTS = (
     *MEETING_MUTANTS,
     Mutant("a prewrite over a newer commit", _no_conflicts, 3, "", CALM, seconds=10),
     Mutant("a read that does not see locks", _locks_not_seen, 3, "", CALM, seconds=10),
-    Mutant("a rollback without a record", _no_rollback_records, 40, "", DEATHS, seconds=10, is_slow=True),
     Mutant("a commit below a read", _reads_not_noted, 10, "", READERS, seconds=10),
     Mutant(
         "a read ahead of PD with a false signature",

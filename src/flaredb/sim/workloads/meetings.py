@@ -2,6 +2,7 @@
 
 Each round has keys of its own in the first and the last region, which no other client resolves first. It ends with a
 read: the transaction is there whole or not at all, and as its client was told. Some transactions delete ranges.
+Some clients resume after the meeting, so that their requests arrive when others have already decided the outcome.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from flaredb.model.cluster import RegionRoute
 from flaredb.model.outcomes import NotSent, ResponseLost
 from flaredb.sim.checks.history import Outcome
 from flaredb.sim.machines.client import Finish
-from flaredb.sim.machines.txn_driver import TxnDriver
+from flaredb.sim.machines.txn_driver import NEVER, TxnDriver
 from flaredb.sim.workloads.official_clients import ask, by_cleanup, by_rollback, by_status
 from flaredb.sim.world import MS, Violation
 from flaredb.txn.commands import Commit, LockRange, Mutation, Op, PessimisticLock, Prewrite, RangeMode, ScanLock
@@ -59,12 +60,19 @@ class Meetings:
 
 
 class _FailingDriver(TxnDriver):
-    """Sends a number of a commit's requests. Then the client dies, or is cut off from the stores."""
+    """Sends a number of a commit's requests. Then the client stops, or is cut off from the stores."""
 
     requests_left = 0
     is_cut_off = False
     """It lives on, but the response to its last request is lost, and it hears of a split at ``split_key``."""
     split_key = b""
+    _held: tuple[tuple[AskStore, Finish], ...] = ()
+
+    def resume(self) -> None:
+        """Send the requests at which the client has stopped, and all later ones."""
+        self.requests_left = NEVER
+        for step, done in self._held:
+            self._ask_store(step, done)
 
     def _ask_store(self, step: AskStore, done: Finish) -> None:
         command: Any = step.command
@@ -73,6 +81,8 @@ class _FailingDriver(TxnDriver):
         if not self.requests_left:
             if self.is_cut_off:
                 self._cluster.world.after(MS, lambda: done(NotSent("cut off")))
+            else:
+                self._held += ((step, done),)
             return
         is_range_delete = isinstance(command, LockRange) and command.mode is RangeMode.DELETE
         self.requests_left -= is_range_delete or isinstance(command, Prewrite | Commit)
@@ -104,14 +114,19 @@ class _Round:
         self._doomed: list[bytes] = []
         self._is_gone = False
         """The doomed key was destroyed after the commit, and both reported success."""
+        self._resumes = self._who in ("cleanup", "status", "gc") and number % 2 == 1
         core = self._writer_core = self._new_core(
-            COMMIT_MS, async_commit=rng.random() < 0.6, one_phase_commit=rng.random() < 0.7
+            CALL_MS if self._resumes else COMMIT_MS,
+            async_commit=rng.random() < 0.6,
+            one_phase_commit=rng.random() < 0.7,
         )
         core.small_range_keys = 0
         self._writing = TxnOperations(core, rng.random() < 0.5, None)
         self._writer = writer = _FailingDriver(cluster, name, core)
         writer.requests_left, writer.split_key = rng.randint(1, REQUESTS_MAX + len(self._cleared)), self._keys[1]
         writer.is_cut_off = self._who == "reader" or rng.random() < 0.2
+        if self._resumes:  # it stops early, while others can still roll it back
+            writer.requests_left, writer.is_cut_off = (writer.requests_left + 2) // 3, False
         self._core = self._new_core(CALL_MS)
         self._driver = TxnDriver(cluster, name, self._core)
 
@@ -126,6 +141,13 @@ class _Round:
             self._told = Outcome.DONE if error is None else Outcome.UNKNOWN if error.undetermined else Outcome.REFUSED
 
         def met(_error: Any) -> None:
+            if self._resumes:
+                self._writer.resume()
+                self._cluster.world.after(COMMIT_MS * MS, check)
+            else:
+                check()
+
+        def check() -> None:
             self._writer.steps_left = 0
             self._driver.follows_rule = True
             self._driver.start(self._check(), then)
