@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from pathlib import Path, PurePosixPath
 
@@ -9,7 +10,7 @@ from pathlib import Path, PurePosixPath
 def cgroup_directories(controller: str, root: Path = Path("/")) -> Iterator[Path]:
     """The directories of this process's control group for ``controller``, and of those above it. Some may not exist.
 
-    In a container the groups above its own are not visible, and its own may be mounted as the root.
+    In a container the groups above its own are not visible, and that one may be mounted as the root.
     """
     mount = root / "sys/fs/cgroup"
     for line in read_text(root / "proc/self/cgroup").splitlines():
@@ -17,6 +18,8 @@ def cgroup_directories(controller: str, root: Path = Path("/")) -> Iterator[Path
         if not controllers or controller in controllers.split(","):
             top = mount / controller if controllers else mount
             group = PurePosixPath(path.lstrip("/"))
+            below_mount = (PurePosixPath(*group.parts[skipped:]) for skipped in range(len(group.parts)))
+            group = next((each for each in below_mount if os.path.isdir(top / each)), group)
             yield from (top / directory for directory in (group, *group.parents))
 
 

@@ -85,7 +85,8 @@ class CpuMeter:
             pools.update(self._allowed_cores())
         for group in cgroup_directories("cpu", self._root):  # a running process may be put into another
             with suppress(*_UNREADABLE):
-                pools.update(_quota(group))
+                if cores := _quota(group):  # its inode is the same in every container
+                    pools[f"group {group.stat().st_ino}"] = _Pool(cores, _used_s(group))
         return pools
 
     def _allowed_cores(self) -> dict[str, _Pool]:
@@ -104,22 +105,19 @@ def cores_quota(root: Path = Path("/")) -> float:
     cores: list[float] = [len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1]
     for group in cgroup_directories("cpu", root):
         with suppress(*_UNREADABLE):
-            cores += (pool.cores for pool in _quota(group).values())
-    return min(cores)
+            cores.append(_quota(group))
+    return min(filter(None, cores))
 
 
-def _quota(group: Path) -> dict[str, _Pool]:
-    """The quota of a control group, if it has one. Its inode is the same in every container."""
-    if limit := read_text(group / "cpu.max"):
-        quota, period = limit.split()
-        if quota == "max":
-            return {}
-        used_s = int(dict(map(str.split, read_text(group / "cpu.stat").splitlines()))["usage_usec"]) / 1e6
-    else:
-        quota = read_text(group / "cpu.cfs_quota_us") or "-1"
-        if int(quota) < 0:
-            return {}
-        apart = Path(str(group).replace("fs/cgroup/cpu", "fs/cgroup/cpuacct", 1))  # if it is mounted by itself
-        usage = read_text(group / "cpuacct.usage") or read_text(apart / "cpuacct.usage")
-        period, used_s = read_text(group / "cpu.cfs_period_us"), int(usage) / 1e9
-    return {f"group {group.stat().st_ino}": _Pool(int(quota) / int(period), used_s)}
+def _quota(group: Path) -> float:
+    """The cores that a control group may use; 0 if it has no quota."""
+    names = ("cpu.cfs_quota_us", "cpu.cfs_period_us")
+    quota, period = read_text(group / "cpu.max").split() or (read_text(group / name) for name in names)
+    return int(quota) / int(period) if quota.strip().isdecimal() else 0
+
+
+def _used_s(group: Path) -> float:
+    if (group / "cpu.max").exists():
+        return int(dict(map(str.split, read_text(group / "cpu.stat").splitlines()))["usage_usec"]) / 1e6
+    apart = Path(str(group).replace("fs/cgroup/cpu", "fs/cgroup/cpuacct", 1))  # if it is mounted by itself
+    return int(read_text(group / "cpuacct.usage") or read_text(apart / "cpuacct.usage")) / 1e9
