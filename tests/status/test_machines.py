@@ -1,13 +1,15 @@
 """With 48 stores, what concerns a machine is said once, and what concerns one store is still seen."""
 
+import io
 from dataclasses import replace
 from itertools import product
 
 import pytest
+from rich.console import Console
 
 from flaredb.cli.status.view import lines as sentences
-from flaredb.cli.status.view import store_tables
-from flaredb.cli.top.frame import store_rows
+from flaredb.cli.status.view import store_table
+from flaredb.cli.top.frame import frame, store_rows
 from flaredb.status.facts import Reach, WrongClock
 from flaredb.status.json_view import json_of_view, json_view
 from flaredb.status.verdict import Level, judge
@@ -35,7 +37,7 @@ def said(facts):
 
 
 def listed(facts):
-    (table,) = store_tables(facts, judge(facts), True)
+    table = store_table(facts, judge(facts), True)
     return [row[0] for row in table.rows]
 
 
@@ -88,11 +90,13 @@ def test_each_disk_counts_once(ids, disk_id, disks):
 
 
 def test_scripts_get_every_store():
-    stores, machines = store_tables(many(), judge(many()), False)
+    stores = store_table(many(), judge(many()), False)
     assert [row[0] for row in stores.rows] == [str(n) for n in range(1, 49)]
-    assert [row[1] for row in machines.rows] == ["m0", "m1", "m2", "m3"]
     shown = view(many(), rates=RATES)
     assert [row[-1] for row in store_rows(shown).rows] == ["m1", "m2", "m3", "m0"] * 12
+    console = Console(width=160, file=io.StringIO())
+    console.print(frame(shown, "id", 1_000, 160, is_terminal=False))
+    assert console.file.getvalue().split().count("Up") == 48
     busy = json_of_view(shown)["machines"][3]
     assert (busy["outlier_ids"], busy["rates"]["cpu_share"], busy["rates"]["writes_per_s"]) == ([47], 0.97, 6_000)
 

@@ -166,13 +166,14 @@ class PdMember:
         return backup_rows(self._engine)
 
     def alive_ids(self) -> set[int]:
-        """The members that this one has heard from lately, itself included. Only a leader hears from all."""
+        """The members that this one has heard from lately and still reaches, and itself. Only a leader hears all."""
         peer = self._peer()
         if peer is None:
             return {self.me.id}
         progress = peer.node.progress if peer.is_leader else {}
         leader_id = int(peer.node.leader_id) if peer.hears_leader() else self.me.id
-        return {self.me.id, leader_id, *(member_id for member_id, pr in progress.items() if pr.is_alive())}
+        heard = {member_id for member_id, pr in progress.items() if pr.is_alive()}
+        return {self.me.id, leader_id, *heard.difference(self._unreached)}
 
     def slow_ids(self) -> set[int]:
         """The members whose disks are slow or hang, or have not been fast again for long."""

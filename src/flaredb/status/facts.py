@@ -218,6 +218,9 @@ class ClusterFacts:
     """How far PD's timestamps are ahead of the cluster time."""
 
     location_labels: tuple[str, ...] = ()
+    spreads_by_host: bool = False
+    """True if PD's settings let it keep the replicas of a region on different machines."""
+
     leader_zones: tuple[str, ...] = ()
     gc_holders: tuple[str, ...] = ()
     """The barriers that hold garbage collection back. Asked for only while a store is short of space."""

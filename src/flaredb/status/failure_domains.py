@@ -5,11 +5,11 @@ A process without a zone, in a cluster that has zones, may be in any of them. So
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.labels import HOST_LABEL, ZONE_LABEL
+from flaredb.model.survival import failures_survived, failures_survived_at_best
 from flaredb.status.facts import ClusterFacts, PdMemberFacts, StoreFacts
 from flaredb.status.words import count, listed, some_regions
 
@@ -56,21 +56,6 @@ def member_domain(member: PdMemberFacts, stores: Iterable[StoreFacts], kind: str
 def _host_name(host: str, zone: str) -> str:
     """Labels of hosts need only differ within a zone."""
     return f"{host} in {zone}" if host and zone else host
-
-
-def failures_survived(sound: Sequence[str], voters: int) -> int:
-    """How many domains a group of ``voters`` may lose, given the domain of each sound one; -1: it has no majority."""
-    spare = len(sound) - (voters // 2 + 1)
-    if spare < 0:
-        return -1
-    spare -= sound.count("")
-    failures = 0
-    for _, lost in Counter(filter(None, sound)).most_common():
-        spare -= lost
-        if spare < 0:
-            break
-        failures += 1
-    return failures
 
 
 def _needed(sound: Sequence[str], voters: int, domains: Iterable[str]) -> set[str]:
@@ -136,6 +121,30 @@ def survival(facts: ClusterFacts, gone: Collection[int], kind: str) -> Survival:
     if of_pd:
         parts.append(f"PD {'may need' if '' in sound_pd else 'needs'} {named_domains(kind, of_pd, 'and')}")
     return Survival(0, needed, f"Survives no {kind} failure: {', and '.join(parts)}.")
+
+
+def needed_machines(facts: ClusterFacts, gone: Collection[int]) -> tuple[set[str], set[str]]:
+    """The machines that regions need, and those that PD needs, although the cluster has enough to need none.
+
+    Nobody expects that of regions which the settings do not spread by host, of fewer than three members, or of members
+    that share a host without stores.
+    """
+    labelled = {store.address.rpartition(":")[0] for store in facts.stores if store.host}
+    machines = [
+        store_domain(store, HOST_LABEL)
+        for store in facts.stores
+        if store.state != "Offline" and (store.host or store.address.rpartition(":")[0] not in labelled)
+    ]
+    if not failures_survived_at_best(machines, facts.replicas_wanted):
+        return set(), set()
+    groups = region_groups(facts, gone, HOST_LABEL) if facts.spreads_by_host else {}
+    members = voting_members(facts)
+    of_pd = sound_members(members, facts.stores, HOST_LABEL)
+    is_pd_judged = len(members) > 2 and (len(set(of_pd)) > 1 or set(of_pd) <= set(machines))
+    return (
+        {machine for sound, voters in groups for machine in _needed(sound, voters, sound)},
+        _needed(of_pd, len(members), of_pd) if is_pd_judged else set(),
+    )
 
 
 def named_domains(kind: str, domains: Iterable[str], conjunction: str) -> str:

@@ -7,6 +7,7 @@ import math
 import time
 import types
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import replace
 from datetime import datetime
 from typing import Any
 
@@ -22,12 +23,15 @@ from flaredb.status.pd_answers import (
     Region,
     Store,
 )
-from flaredb.status.pd_http import Pd, PdRefused
+from flaredb.status.pd_http import API, Pd, PdRefused
 from flaredb.status.store_pages import Page, ask_stores, is_loopback
 
 HISTORY_S = 300
 JUST_STARTED_S = 60.0
 """Time after PD's start until missing reports mean something: leaders report at least once a minute."""
+
+NOTICE_S = 3.5
+"""Within this time PD learns that a store or member is silent, if their election timeouts are the default ones."""
 
 POLLS_MAX = 3
 POLL_AGAIN_S = 0.5
@@ -49,6 +53,21 @@ def gather(pd: Pd) -> ClusterFacts:
     if not held:
         pages = ask_stores(addresses, "/status", pd.tls)  # TiKV does not list its regions
     return facts_of(pd, listed, reaches(listed, pages, pd.hosts), regions, held)
+
+
+def confirmed(pd: Pd, facts: ClusterFacts, began_s: float) -> ClusterFacts:
+    """The facts, once PD would know of any process that had stopped by ``began_s``, on the monotonic clock.
+
+    One that does not answer here may have just stopped, or be behind a firewall. Only PD can tell, a little later.
+    """
+    reach = {store.id: store.reach for store in facts.stores}
+    if all(store.reach != Reach.UNKNOWN for store in facts.stores if store.regions):
+        members = {member.id: member.address for member in pd.health()} if len(facts.pd_members) > 1 else {}
+        if all(page.answered for page in ask_stores(members, f"{API}/ping", pd.tls).values()):
+            return facts
+    time.sleep(max(0.0, began_s + NOTICE_S - time.monotonic()))  # noqa: TID251  # no event tells of silence
+    stores = (store_of(item, reach, pd.now_s()) for item in sorted(list_stores(pd), key=lambda item: item.id))
+    return replace(facts, stores=tuple(stores), pd_members=tuple(map(member_of, pd.health())))
 
 
 def held_regions(pages: Mapping[int, Page]) -> dict[int, frozenset[int]]:
@@ -129,6 +148,7 @@ def facts_of(
         ended_s_ago=tuple(ended_ages(ended, now_s)),
         replicas_wanted=replication.replicas,
         location_labels=replication.location_labels,
+        spreads_by_host=HOST_LABEL in (*replication.location_labels, replication.isolation_level),
         leader_zones=schedule.leader_zones,
         replace_after_s=schedule.replace_after_s,
         pd_members=tuple(map(member_of, pd.health())),
@@ -208,7 +228,6 @@ def store_of(store: Store, reach: Mapping[int, Reach], now_s: float) -> StoreFac
 
 def member_of(member: Member) -> PdMemberFacts:
     """The facts of a member of PD from its object in /health."""
-    address = member.client_urls[0].rpartition("//")[2] if member.client_urls else ""
     return PdMemberFacts(
         member.name or str(member.id),
         member.is_well,
@@ -216,7 +235,7 @@ def member_of(member: Member) -> PdMemberFacts:
         member.is_learner,
         zone=label_value(member.labels, ZONE_LABEL),
         host=label_value(member.labels, HOST_LABEL),
-        address_host=address.rpartition(":")[0],
+        address_host=member.address.rpartition(":")[0],
         is_full=member.is_full,
     )
 

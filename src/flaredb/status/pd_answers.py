@@ -230,6 +230,11 @@ class Member(NamedTuple):
         """One word for its health. A member that joins answers, but cannot stand in for another one yet."""
         return "unwell" if not self.is_well else "joining" if self.is_learner else "well"
 
+    @property
+    def address(self) -> str:
+        """Its host:port for clients; "" if it has never run."""
+        return self.client_urls[0].rpartition("//")[2] if self.client_urls else ""
+
 
 def decode_member(raw: Json) -> Member:
     """The answer to /leader, or an item of /members or /health."""
@@ -310,11 +315,12 @@ class Replication(NamedTuple):
 
     replicas: int
     location_labels: tuple[str, ...]
+    isolation_level: str = ""
 
 
 def decode_replication(raw: Json) -> Replication:
     """The answer to /config/replicate."""
-    return Replication(int(raw["max-replicas"]), _names(raw.get("location-labels")))
+    return Replication(int(raw["max-replicas"]), _names(raw.get("location-labels")), raw.get("isolation-level", ""))
 
 
 def _names(text: str | None) -> tuple[str, ...]:

@@ -22,7 +22,7 @@ from flaredb.status.backups import (
 from flaredb.status.clocks import SET_CLOCK, clock_note, clock_troubles, offset_note
 from flaredb.status.damage import damage_advice, damage_found, damage_troubles, still_damaged
 from flaredb.status.facts import ClusterFacts, Reach, RegionFacts, StoreFacts
-from flaredb.status.failure_domains import Survival, survival
+from flaredb.status.failure_domains import Survival, named_domains, needed_machines, survival
 from flaredb.status.first_release import FULL_STOP, first_release_trouble
 from flaredb.status.holds import hold_notes, is_named, late_work
 from flaredb.status.machines import by_machine, findings, machine_of, named_stores
@@ -121,6 +121,9 @@ def judge(facts: ClusterFacts) -> Verdict:
         weak = _some([region for region in weakened.regions if spare(region, gone) == survives])
         level = Level.DEGRADED
         sentence = f"Degraded: a change of the replicas of {weak} is not complete; every region is available."
+    if level == Level.HEALTHY and (needed := set().union(*needed_machines(weakened, gone))):
+        level, machines = Level.DEGRADED, named_domains("machine", needed, "or")
+        sentence = f"Degraded: the cluster would not survive the loss of {machines}; every region is available."
     return Verdict(
         level,
         sentence,
@@ -166,6 +169,8 @@ def advice(facts: ClusterFacts, verdict: Verdict) -> str:
     late = " ".join(hold_notes([hold for hold in facts.holds if hold.is_late]))
     if not late and backup_troubles(facts.backups, _is_log_held(facts)):
         late = "see the findings about backups"
+    if not (start or late or verdict.gone) and needed_machines(facts, verdict.gone)[1]:
+        return "move members of PD to other machines: flaredb pd --join adds one, and ctl member delete removes one"
     return start or late or " ".join(policy_notes(facts)) or "wait, then run flaredb status again to see the progress"
 
 

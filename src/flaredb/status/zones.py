@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
-from itertools import zip_longest
 
 from flaredb.model.labels import HOST_LABEL, ZONE_LABEL
+from flaredb.model.survival import failures_survived, failures_survived_at_best
 from flaredb.status.facts import ClusterFacts, StoreFacts
 from flaredb.status.failure_domains import (
-    failures_survived,
     member_domain,
     region_groups,
     sound_members,
@@ -126,10 +125,7 @@ def _spreads_by(facts: ClusterFacts, kind: str) -> bool:
 
 def _at_best(facts: ClusterFacts, stores: Sequence[StoreFacts], kind: str) -> int:
     """The failures that the widest placement on these stores survives."""
-    sizes = Counter(store_domain(store, kind) for store in stores)
-    turns = zip_longest(*([domain] * size for domain, size in sizes.items() if domain))
-    widest = [domain for turn in turns for domain in turn if domain] + [""] * sizes[""]
-    return max(0, failures_survived(widest[: facts.replicas_wanted], facts.replicas_wanted))
+    return failures_survived_at_best((store_domain(store, kind) for store in stores), facts.replicas_wanted)
 
 
 def _at_worst(facts: ClusterFacts, stores: Sequence[StoreFacts], kind: str) -> int:

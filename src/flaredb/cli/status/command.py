@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+import time
 from typing import TYPE_CHECKING
 
 import click
@@ -38,15 +39,18 @@ def status(session: Session, watch: bool) -> int:
 
 def look(session: Session) -> tuple[ClusterFacts | None, Verdict]:
     """Collect the facts and judge them. The facts are None if PD does not answer."""
-    from flaredb.status.gather import gather
+    from flaredb.status.gather import confirmed, gather
     from flaredb.status.pd_http import PdRefused, PdUnreachable
     from flaredb.status.verdict import judge, unreachable
 
     try:
-        facts = gather(session.pd)
+        began_s = time.monotonic()
+        verdict = judge(facts := gather(session.pd))
+        if not verdict.level and (later := confirmed(session.pd, facts, began_s)) is not facts:
+            return later, judge(later)
     except (PdUnreachable, PdRefused) as error:
         return None, unreachable(str(error))
-    return facts, judge(facts)
+    return facts, verdict
 
 
 def _print(session: Session, facts: ClusterFacts | None, verdict: Verdict) -> None:
@@ -60,9 +64,8 @@ def _print(session: Session, facts: ClusterFacts | None, verdict: Verdict) -> No
 
     _print_lines(open_console(), verdict)
     if facts is not None and facts.stores:
-        for table in view.store_tables(facts, verdict, sys.stdout.isatty()):
-            echo()
-            show("table", None, table)
+        echo()
+        show("table", None, view.store_table(facts, verdict, sys.stdout.isatty()))
 
 
 def _print_lines(console: Console, verdict: Verdict) -> None:
@@ -81,8 +84,6 @@ def _print_lines(console: Console, verdict: Verdict) -> None:
 
 def _watch(session: Session) -> int:
     """Print the state again and again until Ctrl-C."""
-    import time
-
     from flaredb.local.waiting import pause
 
     said = ""

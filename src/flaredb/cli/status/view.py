@@ -38,17 +38,14 @@ def lines(verdict: Verdict) -> Iterator[tuple[str, str]]:
         yield note, "yellow"
 
 
-def store_tables(facts: ClusterFacts, verdict: Verdict, is_terminal: bool) -> Iterator[Table]:
-    """The stores below their machines. Scripts get a row for each store, and the machines in a table of their own."""
-    machines = machine_rows(facts, verdict, {}) if is_grouped(facts) else []
-    if machines and is_terminal:
-        rows = fitted(machines, len(machines) + STORES_LISTED_MAX)
-        hidden = len(facts.stores) + len(machines) - len(rows)
-        yield _table(rows, f"{count(hidden, 'store')} not listed: flaredb ctl store lists all" if hidden else "")
-        return
-    yield _table(plain_rows(facts, verdict, {}))
-    if machines:
-        yield Table((Column("stores", True), Column("machine"), *COLUMNS[2:]), _table(machines).rows)
+def store_table(facts: ClusterFacts, verdict: Verdict, is_terminal: bool) -> Table:
+    """The stores below their machines. Scripts get one row for each store, and no other."""
+    if not (is_terminal and is_grouped(facts)):
+        return _table(plain_rows(facts, verdict, {}))
+    machines = machine_rows(facts, verdict, {})
+    rows = fitted(machines, len(machines) + STORES_LISTED_MAX)
+    hidden = len(facts.stores) + len(machines) - len(rows)
+    return _table(rows, f"{count(hidden, 'store')} not listed: flaredb ctl store lists all" if hidden else "")
 
 
 def _table(rows: Iterable[Row], note: str = "") -> Table:

@@ -67,9 +67,9 @@ def frame(view: View, sort: str, height: int, width: int, keys: str = "", is_ter
         moves = min(len(facts.moves), MOVES_MAX)
         others = (moves, min(len(view.contention), CONTENDED_MAX), min(len(view.clients), CLIENTS_MAX))
         most = max(STORES_MIN, height - FIXED_LINES - REGIONS_MIN - sum(lines + 2 for lines in others if lines))
-        machines = machine_rows(facts, view.verdict, view.rates) if is_grouped(facts) else []
+        machines = machine_rows(facts, view.verdict, view.rates) if is_terminal and is_grouped(facts) else []
         rank = None if sort == "id" else lambda row: SORTS[sort](row.facts, row.rates)
-        rows = fitted(machines if machines and is_terminal else plain_rows(facts, view.verdict, view.rates), most, rank)
+        rows = fitted(machines or plain_rows(facts, view.verdict, view.rates), most, rank)
         parts.append(_store_table(rows, width))
         if hidden := len(facts.stores) - sum(not row.stores for row in rows):
             parts.append(Text(f"{count(hidden, 'store')} not listed: flaredb top --once lists all", style="dim"))
@@ -87,8 +87,6 @@ def frame(view: View, sort: str, height: int, width: int, keys: str = "", is_ter
             parts += [_client_table(view, clients), Text()]
             room -= clients + 2
         parts.append(_region_table(view, max(REGIONS_MIN, room)))
-        if machines and not is_terminal:  # scripts find the other tables where they expect them
-            parts += [Text(), _store_table(machines, width, ("stores", "machine"))]
     elif view.contention:
         parts.append(_contention_table(view, max(height - FIXED_LINES, 1), width))
     if keys:
@@ -135,8 +133,8 @@ class _Shown:
         return max(len(self.heading), *(cell.cell_len for cell in self.cells)) if self.cells else len(self.heading)
 
 
-def _store_table(rows: Sequence[Row], width: int, headings: tuple[str, str] = ("store", "address")) -> Table:
-    columns = _fitting(_store_columns(rows, headings), width)
+def _store_table(rows: Sequence[Row], width: int) -> Table:
+    columns = _fitting(_store_columns(rows), width)
     table = _table(
         tuple((column.heading, column.is_number) for column in columns),
     )
@@ -145,7 +143,7 @@ def _store_table(rows: Sequence[Row], width: int, headings: tuple[str, str] = ("
     return table
 
 
-def _store_columns(rows: Sequence[Row], headings: tuple[str, str]) -> list[_Shown]:
+def _store_columns(rows: Sequence[Row]) -> list[_Shown]:
     from rich.text import Text
 
     def column(heading: str, cell: Callable[[StoreFacts], str], may_go: int = 0) -> _Shown:
@@ -156,8 +154,8 @@ def _store_columns(rows: Sequence[Row], headings: tuple[str, str]) -> list[_Show
 
     has_machines = any(row.stores for row in rows)  # their names must stay, so counts go instead
     return [
-        _Shown(headings[0], [Text(row.id_cell) for row in rows]),
-        _Shown(headings[1], [Text(row.address_cell) for row in rows], is_number=False, may_go=int(not has_machines)),
+        _Shown("store", [Text(row.id_cell) for row in rows]),
+        _Shown("address", [Text(row.address_cell) for row in rows], is_number=False, may_go=int(not has_machines)),
         _Shown("state", [Text(row.state, style=_STYLES.get(row.state, "yellow")) for row in rows], is_number=False),
         column("leaders", lambda store: str(store.leaders), int(has_machines)),
         column("regions", lambda store: str(store.regions), 2 * has_machines),
