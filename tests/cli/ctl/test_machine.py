@@ -12,6 +12,7 @@ from flaredb.pd.cluster.schedule_messages import CancelDrain, SetStoreLabels
 from flaredb.server.pd.pages.stores import StorePages
 from flaredb.status.facts import PdMemberFacts
 from flaredb.status.pd_http import Pd, PdRefused
+from flaredb.status.store_pages import Page
 from tests.cli.ctl.test_with_core import serving
 from tests.pd.test_machines import machines
 
@@ -122,3 +123,16 @@ def test_a_member_of_pd_is_named_unless_it_is_known_to_be_elsewhere(monkeypatch,
     pd = SimpleNamespace(stores=lambda: [other], health=lambda: ["pd-1"])
     advice = machine._next_step(*machine._members_on(pd, {"host": "h1", "zone": "a", "addresses": ["10.0.0.1"]}))
     assert (f"check pd-1 at {place['address_host'].lower()}" in advice) == is_in_doubt
+
+
+@pytest.mark.parametrize(
+    ("own", "other", "said"),
+    [("/db/ca.key", "", "(/db/ca.key)"), ("/db/ca.key", "/ca.key", ""), ("", "", ""), (None, "", "if you keep it")],
+)
+def test_a_drain_names_the_only_key_of_the_authority_and_local_backups(monkeypatch, own, other, said):
+    pages = {1: Page(own or "", answered=own is not None), 2: Page(other, answered=True)}
+    monkeypatch.setattr(machine, "ask_stores", lambda *_: pages)
+    pd = SimpleNamespace(tls=True, hosts=(), stores=lambda **_: [], backups=lambda: SimpleNamespace(place="/saved"))
+    *key, backups = machine._only_there(pd, {"stores": [1]}, has_member=True)
+    assert "/saved" in backups
+    assert said in key[0] if said else not key

@@ -16,8 +16,9 @@ from flaredb.cli.grammar import CommonGroup, Session, pass_session
 from flaredb.cli.output import Column, Table
 from flaredb.cli.terminal import echo
 from flaredb.model.labels import Place
-from flaredb.status.gather import member_of
+from flaredb.status.gather import member_of, status_addresses
 from flaredb.status.pd_http import Pd, PdRefused
+from flaredb.status.store_pages import ask_stores
 from flaredb.status.words import listed, named
 
 Machine = dict[str, Any]
@@ -87,7 +88,9 @@ def drain(session: Session, host: str, wait: bool, timeout_s: float, yes: bool) 
     members, unplaced = asked_again(lambda: _members_on(pd, found), clock)
     result = {**found, "state": "drained", "leaders": 0, "replicas": 0, "size_mib": 0, "pd_members": members}
     result["pd_members_to_check"] = unplaced
-    session.show(result, f"machine {name} is drained{_next_step(members, unplaced)}")
+    files = result["files_to_save"] = asked_again(lambda: _only_there(pd, found, bool(members or unplaced)), clock)
+    save = f". First copy what may exist only there: {'; '.join(files)}" if files else ""
+    session.show(result, f"machine {name} is drained{_next_step(members, unplaced)}{save}")
 
 
 @machine.command("cancel-drain")
@@ -136,6 +139,23 @@ def _members_on(pd: Pd, drained: Machine) -> tuple[list[str], list[str]]:
         elif may_share_zone and elsewhere.isdisjoint((address, member.host)):
             unplaced.append(f"{member.name} at {address}" if address else member.name)
     return there, unplaced
+
+
+def _only_there(pd: Pd, drained: Machine, has_member: bool) -> list[str]:
+    """Describe the files that the cluster does not replicate, and that would be lost with the machine."""
+    found = []
+    if pd.tls:
+        own = drained["stores"]
+        stores = [store for store in pd.stores(tombstones=True) if store.id in own or store.state == "Up"]
+        pages = ask_stores(status_addresses(stores, pd.hosts), "/ca-key-path", pd.tls)
+        there = [page.text for store_id, page in pages.items() if store_id in own and page.answered]
+        is_elsewhere = any(page.text for store_id, page in pages.items() if store_id not in own)
+        if not is_elsewhere and (path := max(there, default="ca.key, if you keep it there")):
+            found.append(f"the key of the certificate authority ({path}), which new machines and certificates need")
+    with suppress(PdRefused):
+        if has_member and (place := pd.backups().place) and not place.startswith("s3://"):
+            found.append(f"the backups in {place}, unless that directory is shared")
+    return found
 
 
 def _next_step(members: list[str], unplaced: list[str]) -> str:

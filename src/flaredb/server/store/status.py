@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 from collections.abc import Awaitable, Callable, Collection
 from typing import Any
 
@@ -62,6 +63,7 @@ def make_app(
             web.get("/clients", pages.clients),
             web.get("/contention", pages.contention),
             web.get("/lock-holders", pages.holders),
+            web.get("/ca-key-path", pages.ca_key_path),
             web.get("/engine_type", pages.engine_type),
             web.put("/log-level", pages.set_log_level),
         ]
@@ -135,6 +137,10 @@ class StatusPages:
             found.append({"start_ts": start_ts, "age_s": age_s, "key_hex": key.hex(), "client": client})
         return _json(found)
 
+    async def ca_key_path(self, _request: web.Request) -> web.Response:
+        """The path of the certificate authority's key if that lies beside its certificate, or else nothing."""
+        return web.Response(text=_key_beside(self._tls.files.ca) if self._tls else "")
+
     async def engine_type(self, _request: web.Request) -> web.Response:
         """TiKV's name for this kind of storage."""
         return web.Response(text=ENGINE_TYPE)
@@ -155,6 +161,11 @@ class StatusPages:
             f" and {len(ids) - _REGIONS_NAMED_MAX} more (/regions lists all)" if len(ids) > _REGIONS_NAMED_MAX else ""
         )
         return "here are: " + ", ".join(map(str, ids[:_REGIONS_NAMED_MAX])) + more
+
+
+def _key_beside(ca_path: str) -> str:
+    path = os.path.abspath(os.path.join(os.path.dirname(ca_path), "ca.key"))
+    return path if os.path.exists(path) else ""
 
 
 def readable(value: Any) -> Any:

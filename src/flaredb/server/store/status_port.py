@@ -64,7 +64,7 @@ def open_status_port(
     refusal_of_page: PageRefusal = refuse_no_page,
 ) -> PortMux:
     """Serve GET /metrics, /status, /ready, /config, /regions, /region/{id}, /slow, /clients, /contention,
-    /lock-holders and /engine_type, and PUT /log-level.
+    /lock-holders, /ca-key-path and /engine_type, and PUT /log-level.
 
     ``address`` is host:port to bind, port 0 any free one. ``advertised`` is the address that others use, if it differs.
     Errors: ConfigError naming address and setting if that is not possible.
