@@ -99,7 +99,7 @@ def test_its_store_becomes_several_and_a_machine_is_added_without_a_member_of_pd
     assert "not a cluster yet" in run("grow", str(shop), "--add", hosts[3]).err
     grow(str(shop), hosts[:3])
     assert read_toml(shop / "node-2/store.toml")["processes"] == "auto"
-    assert "first three" in run("grow", str(shop), "--add", hosts[1]).err
+    assert "member of PD already" in run("grow", str(shop), "--add", hosts[1]).err
     assert "on the first machine" in run("grow", str(shop / "node-2"), "--add", hosts[3]).err
     with running("-m", "flaredb", "node", shop, "--processes=2"), flaredb.open(shop, timeout=HANG_S) as db:
         assert db.increment(b"k") == 2
@@ -112,4 +112,4 @@ def test_its_store_becomes_several_and_a_machine_is_added_without_a_member_of_pd
     assert wait_until(lambda: not servers_of(shop) + servers_of(shop / f"node-{hosts[3]}"), HANG_S)
     assert run("grow", str(shop), "--add", hosts[4], "--with-pd").code == 0
     monkeypatch.chdir(shop / f"node-{hosts[4]}")
-    assert [command[0] for command in commands_of(["."], {}, 2)] == ["pd", "server", "server"]
+    assert [command.arguments[0] for command in commands_of(["."], {}, 2)] == ["pd", "server", "server"]

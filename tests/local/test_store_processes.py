@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import shutil
 import signal
 import socket
 import subprocess
@@ -24,6 +25,7 @@ from flaredb.local.waiting import wait_until
 from flaredb.model.errors import ConfigError
 from flaredb.pd_member.start import begin_alone
 from flaredb.server.settings.settings import StoreSettings, load_store_settings
+from flaredb.status.pd_http import Pd
 from flaredb.store.replicas.bootstrap import write_store_ident
 from tests.cli.rig import run
 from tests.patience import HANG_S
@@ -41,9 +43,7 @@ def test_each_store_has_ports_a_directory_and_files_of_its_own() -> None:
         "status-addr": "127.0.0.1:20182",
         "data-dir": "flaredb-store/store-3",
         "log-file": "/log/store-3.log",
-        "labels": f"zone=east,host={socket.gethostname()}",
     }
-    assert "labels" not in flags_of(settings(labels={"host": "a1"}), 1)
     advertised = flags_of(settings(**{"peer-addr": "127.0.0.1:30000", "advertise-addr": "a1:20160"}), 2)
     assert advertised["peer-addr"] == "127.0.0.1:30001"
     assert advertised["advertise-addr"] == "a1:20161"
@@ -75,6 +75,9 @@ def machine_with(monkeypatch: pytest.MonkeyPatch, cores: int, gib: int) -> None:
         (64, 256, {"a/b/cpu.max": "50000 100000", "a/b/cpu.stat": "usage_usec 1"}, 1),
         (64, 256, {"a/memory.max": 5 << 30, "a/b/memory.max": "max"}, 5),
         (64, 256, {"cpu/a/cpu.cfs_quota_us": 3000, "cpu/a/cpu.cfs_period_us": 1000, "cpu/a/cpuacct.usage": 1}, 3),
+        (64, 256, {"cpu/a/cpu.cfs_quota_us": 3000, "cpu/a/cpu.cfs_period_us": 1000}, 3),
+        (64, 256, {"cpu/b/cpu.cfs_quota_us": 2000, "cpu/b/cpu.cfs_period_us": 1000, "cpu/cpu.cfs_quota_us": -1}, 2),
+        (64, 256, {"memory/b/memory.limit_in_bytes": 1 << 30, "memory/a/b/memory.limit_in_bytes": 7 << 30}, 7),
         (64, 256, {"memory/a/memory.limit_in_bytes": 7 << 30}, 7),
     ],
 )
@@ -246,6 +249,16 @@ def test_several_stores_run_are_started_again_and_end_together(machine: Machine)
         machine.stores.send_signal(signal.SIGCONT)
     assert wait_until(lambda: machine.ready(2)["pid"] != pids[1], HANG_S), machine.log()
     assert re.search(r"a server has ended, and is started again .*\[number=2\] \[exit_status=-9\]", machine.log())
+
+    pd = Pd(machine.pd)
+    pd.post("/config", {"max-replicas": 1})
+    removal = ("ctl", "store", "delete", str(machine.ready(1)["store_id"]), "--wait", "--yes", "--pd", machine.pd)
+    assert wait_until(lambda: run(*removal).code == 0, HANG_S)
+    os.kill(pids[0], signal.SIGKILL)
+    assert wait_until(lambda: "was removed" in run(*ready).out, HANG_S), machine.log()
+    assert wait_until(lambda: run(*ready, "--all").code == 0, HANG_S), "the first store's address leads to the others"
+    shutil.rmtree(machine.directory / "flaredb-store/store-1")
+    assert wait_until(lambda: len(pd.stores()) == 3 and machine.ready(1)["pid"] != pids[0], HANG_S), "a new one starts"
 
     machine.stores.terminate()
     assert machine.stores.wait(HANG_S) == 0

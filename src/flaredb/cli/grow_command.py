@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 import threading
+from contextlib import suppress
+from pathlib import Path
 
 import click
 
@@ -12,6 +14,7 @@ from flaredb.cli.terminal import echo
 from flaredb.model.errors import ConfigError
 
 LOOK_S = 0.5
+MEMBERS_LOOK_S = 2.0
 
 
 def _checked_labels(_context: click.Context, _option: click.Parameter, text: str | None) -> str:
@@ -100,21 +103,33 @@ def _serve(path: str, labels: str, processes: int | str | None = None) -> int:
         setup_logging("warn", None, "text")
         commands = commands_of(layout.read_marker(directory.path).nodes, flags.labels(labels) or {}, processes)
         echo(f"url   {directory.url}\nlogs  {directory.path}/*.log")
-        threading.Thread(target=_report_until_healthy, args=(directory.url,), daemon=True).start()
+        threading.Thread(target=_report_until_healthy, args=(directory.path,), daemon=True).start()
+        threading.Thread(target=_follow_members, args=(directory.path,), daemon=True).start()
         return asyncio.run(keep_running(commands))
 
 
-def _report_until_healthy(url: str) -> None:
+def _follow_members(root: Path) -> None:
+    from flaredb.local.node_members import update_marker
+    from flaredb.local.waiting import pause
+
+    while True:
+        with suppress(OSError, ConfigError):  # the disk may be full, or a certificate half renewed
+            update_marker(root)
+        pause(MEMBERS_LOOK_S)
+
+
+def _report_until_healthy(root: Path) -> None:
     """Print the verdict of ``flaredb status`` whenever it changes, until the cluster is whole."""
     from flaredb.cli.grammar import Session
     from flaredb.cli.status.command import look
+    from flaredb.client.directory.use import Directory
     from flaredb.local.growing import NODES
     from flaredb.local.waiting import pause
 
-    session, said = Session(url), ""
+    said = ""
     while True:
         pause(LOOK_S)
-        facts, verdict = look(session)
+        facts, verdict = look(Session(Directory(str(root), create=False).url))
         if facts is None:
             continue
         if not verdict.level and sum(not member.is_learner for member in facts.pd_members) >= len(NODES):

@@ -75,7 +75,7 @@ def server(context: click.Context, /, config: Path | None, one_of_several: bool,
 
     With --processes, run several stores on the following ports, in DIR/store-1, DIR/store-2 and so on. A store that was
     in DIR becomes the first. They have the label host, so that the replicas of a region are on different machines if
-    there are any. A store that ends is started again.
+    there are any. A store that ends is started again, unless it was removed from the cluster.
     """
     from flaredb.cli.flags import comma_list, labels, tables_of
     from flaredb.cli.serving import serve

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
 from typing import TypeVar
 
 from flaredb.cli.exits import EXIT_FAILURE
 from flaredb.model.errors import FlareDBError
+from flaredb.model.exits import REMOVED_FILE
 
 Settings = TypeVar("Settings")
 
@@ -27,10 +30,21 @@ def serve(run: Callable[[Settings], int], settings: Settings, data_dir: str, adv
     Errors: CannotServe for a directory that cannot be opened, whose disk fails or whose state is corrupt.
     """
     from flaredb.engine.base import EngineCorrupted, EngineError, EngineFailed
+    from flaredb.model.pd_errors import MemberRemoved, PdStoreTombstone
     from flaredb.wire.records import StateCorrupted
 
+    mark = Path(data_dir, REMOVED_FILE)
+    with suppress(OSError):
+        mark.unlink()
     try:
         return run(settings)
+    except (PdStoreTombstone, MemberRemoved) as error:
+        from flaredb.server.store.damaged_directory import read_health
+
+        with suppress(OSError):
+            if not read_health(data_dir).damage:  # a later start replaces a damaged store
+                mark.write_text(f"{error}\n", encoding="utf-8")
+        raise
     except StateCorrupted as error:
         where = "" if data_dir in str(error) else f"{data_dir}: "
         message, status = f"{where}stored data is damaged: {error}", error.exit_status

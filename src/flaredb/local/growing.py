@@ -8,6 +8,7 @@ is added later needs no member.
 from __future__ import annotations
 
 import asyncio
+import logging
 import os
 import re
 import shutil
@@ -20,7 +21,9 @@ from flaredb.client.directory.locks import USERS
 from flaredb.client.directory.use import STOP_S, Directory, wait
 from flaredb.local import plan, store_processes
 from flaredb.local.certificates import CLIENT_NAME, LocalCertificates
+from flaredb.local.node_members import current_members
 from flaredb.local.ports import HOST, PortPicker
+from flaredb.local.supervisor import Command
 from flaredb.local.waiting import wait_until
 from flaredb.model.address import Address
 from flaredb.model.errors import ConfigError
@@ -30,7 +33,8 @@ from flaredb.security import certificates
 from flaredb.server.listening import bind
 from flaredb.server.settings.memory import budget_of_each
 from flaredb.server.settings.settings import PROCESSES_MAX, load_store_settings
-from flaredb.server.settings.toml_file import dump_toml, merge
+from flaredb.server.settings.toml_file import dump_toml, merge, read_toml
+from flaredb.server.store.pd_members import members_in, share_members
 from flaredb.status.pd_http import Pd
 from flaredb.status.store_pages import is_loopback
 from flaredb.wire.admin import CheckFiles
@@ -41,6 +45,8 @@ NODES = (".", "node-2", "node-3")
 PD_CONFIG, STORE_CONFIG = "pd.toml", "store.toml"
 COMMON_NAME_MAX = 64
 _DEFAULT_PORTS = (plan.PD_PORT, plan.PD_PEER_PORT, plan.STORE_PORT, plan.PEER_PORT, plan.STATUS_PORT)
+
+log = logging.getLogger(__name__)
 
 
 class Node(NamedTuple):
@@ -82,9 +88,15 @@ def add_node(path: str, host: str, labels: dict[str, str], processes: int | str 
     if not cluster:
         raise ConfigError(f"{root} is not a cluster yet: run flaredb grow without --add first")
     if not (root / layout.CERTS / "ca.key").exists():
-        raise ConfigError(f"{root} lacks the key of the certificate authority: run this on the first machine")
+        raise ConfigError(
+            f"{root} lacks the key of the certificate authority: run this on the first machine, or copy "
+            f"{layout.CERTS}/ca.key from there"
+        )
+    if not (members := current_members(root)):
+        log.warning("PD does not answer, so the new node will look for it at %s", ", ".join(cluster))
+    cluster = members or cluster
     if str(node.pd) in cluster:
-        raise ConfigError(f"{host} is one of the first three nodes: to replace it, see docs/recovery.md")
+        raise ConfigError(f"{host} is a node with a member of PD already: to replace it, see docs/recovery.md")
     hosts = {Address.given(address).host for address in cluster}
     if all(map(is_loopback, hosts)) and not is_loopback(node.pd.host):
         raise ConfigError(f"the nodes of {root} listen on this machine only, so {host} could not reach them")
@@ -228,8 +240,8 @@ def _store_tables(node: Node, base: Path, cluster: tuple[str, ...]) -> dict[str,
     }
 
 
-def commands_of(nodes: Sequence[str], labels: dict[str, str], processes: int | str | None) -> list[list[str]]:
-    """The arguments of ``flaredb`` that run the nodes. It also arranges their stores' directories.
+def commands_of(nodes: Sequence[str], labels: dict[str, str], processes: int | str | None) -> list[Command]:
+    """The commands that run the nodes. It also arranges their stores' directories.
 
     Pre: the working directory is that of the database. Errors: ConfigError.
     """
@@ -237,12 +249,25 @@ def commands_of(nodes: Sequence[str], labels: dict[str, str], processes: int | s
     flags: dict[str, Any] = {"server": {"labels": labels}}
     if processes is not None:
         flags["processes"] = processes
-    commands = []
+    commands, cluster = [], layout.read_marker(Path()).cluster
     for node in map(Path, nodes):
         if (node / PD_CONFIG).exists() or (node / layout.PD).exists():
-            commands.append(["pd", "--config", str(node / PD_CONFIG), *located])
+            commands.append(_pd_command(node / PD_CONFIG, cluster, located))
         settings = load_store_settings(node / STORE_CONFIG, flags)
         server = ["server", "--config", str(node / STORE_CONFIG), *located]
         count = store_processes.count_of(settings, len(nodes))
-        commands += store_processes.prepare(settings, count, server) if count else [[*server, "--processes=0"]]
+        data_dir, endpoints = settings.storage.data_dir, settings.pd_addresses
+        single = Command([*server, "--processes=0"], data_dir)
+        commands += store_processes.prepare(settings, count, server) if count else [single]
+        if not members_in(Path(data_dir), endpoints):  # as on a machine that replaces a lost one
+            share_members(Path(data_dir), endpoints, cluster)
     return commands
+
+
+def _pd_command(config: Path, cluster: Sequence[str], flags: list[str]) -> Command:
+    """A member without data joins through today's members too, which its file may not name."""
+    tables = read_toml(config)
+    if join := str(tables.get("join", "")):
+        urls = dict.fromkeys((*(f"https://{address}" for address in cluster), *join.split(",")))
+        flags = [*flags, "--join", ",".join(url for url in urls if url != tables.get("client-urls"))]
+    return Command(["pd", "--config", str(config), *flags], str(tables.get("data-dir", "")))

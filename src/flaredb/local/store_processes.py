@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import logging
-import socket
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 
 from flaredb.local import store_directories
-from flaredb.model.labels import HOST_LABEL, label_value
+from flaredb.local.removed_store import removed_status_port
+from flaredb.local.supervisor import Command, is_removed
 from flaredb.model.limits import MIB
 from flaredb.server.settings.addresses import shifted
 from flaredb.server.settings.memory import budget_of_each, default_budget_bytes, warn_of_excess
@@ -42,30 +43,34 @@ def count_of(settings: StoreSettings, nodes: int = 1) -> int:
     return count
 
 
-def prepare(settings: StoreSettings, count: int, given: Sequence[str]) -> list[list[str]]:
+def prepare(settings: StoreSettings, count: int, given: Sequence[str]) -> list[Command]:
     """Arrange the data directory for ``count`` stores, and return their commands, which begin with ``given``.
 
     Errors: ConfigError.
     """
-    budget_bytes = budget_of_each(settings.memory_usage_limit_bytes, count)
-    shared = [*given, f"--processes={count}", "--one-of-several", f"--memory-usage-limit={budget_bytes}"]
     own = [flags_of(settings, number) for number in range(1, count + 1)]
+    running = sum(not is_removed(flags["data-dir"]) for flags in own) or 1
+    budget_bytes = budget_of_each(settings.memory_usage_limit_bytes, running)
+    shared = [*given, f"--processes={count}", "--one-of-several", f"--memory-usage-limit={budget_bytes}"]
     store_directories.move_single_store(Path(settings.storage.data_dir))
-    warn_of_excess(count * budget_bytes)
-    if settings.processes == "auto" and (fitting := fitting_count(settings)) < count:
+    warn_of_excess(running * budget_bytes)
+    if settings.processes == "auto" and (fitting := fitting_count(settings)) < running:
         log.warning(
             "all %d stores that have data are started, although the cores and the memory suffice for %d; %s",
-            *(count, fitting, store_directories.TO_HAVE_FEWER),
+            *(running, fitting, store_directories.TO_HAVE_FEWER),
         )
-    return [[*shared, *(f"--{name}={value}" for name, value in flags.items())] for flags in own]
+    return [
+        Command(
+            [*shared, *(f"--{name}={value}" for name, value in flags.items())],
+            flags["data-dir"],
+            partial(removed_status_port, settings, count, flags["status-addr"]),
+        )
+        for flags in own
+    ]
 
 
 def flags_of(settings: StoreSettings, number: int) -> dict[str, str]:
-    """The flags by which store ``number``, from 1, differs from ``settings``.
-
-    Each has ports, a data directory and files of its own. All have the label ``host``, so that PD places the replicas
-    of a region on different machines.
-    """
+    """The flags by which store ``number``, from 1, differs from ``settings``: its ports, directory and files."""
     server, offset = settings.server, settings.port_offsets(number)[-1]
     addresses = {
         "addr": server.addr,
@@ -82,7 +87,4 @@ def flags_of(settings: StoreSettings, number: int) -> dict[str, str]:
     for name, file in files.items():
         if file:
             flags[name] = str(Path(file).with_stem(f"{Path(file).stem}-{number}"))
-    if not label_value(server.labels.items(), HOST_LABEL):
-        labels = {**server.labels, HOST_LABEL: socket.gethostname()}
-        flags["labels"] = ",".join(f"{name}={value}" for name, value in labels.items())
     return flags

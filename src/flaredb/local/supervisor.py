@@ -1,4 +1,4 @@
-"""Runs several servers, each as a process that is started again when it ends."""
+"""Runs several servers, each as a process that is started again when it ends, unless it was removed."""
 
 from __future__ import annotations
 
@@ -8,9 +8,11 @@ import os
 import signal
 import sys
 import time
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Callable, Sequence
+from contextlib import AbstractAsyncContextManager, nullcontext, suppress
+from typing import NamedTuple
 
+from flaredb.model.exits import REMOVED_FILE
 from flaredb.parent import PARENT_FD_VARIABLE
 from flaredb.rpc.log_event import log_event
 
@@ -20,7 +22,20 @@ PAUSE_S_MIN, PAUSE_S_MAX = 1.0, 60.0
 log = logging.getLogger(__name__)
 
 
-async def keep_running(commands: Sequence[Sequence[str]]) -> int:
+class Command(NamedTuple):
+    """How to run one server."""
+
+    arguments: Sequence[str]
+    data_dir: str
+    while_removed: Callable[[], AbstractAsyncContextManager[None]] = nullcontext
+
+
+def is_removed(data_dir: str) -> bool:
+    """True if the data is that of a server that was removed from its cluster."""
+    return os.path.exists(os.path.join(data_dir, REMOVED_FILE))
+
+
+async def keep_running(commands: Sequence[Command]) -> int:
     """Run the commands until a signal stops this process, which they all get. A command that ends before is run again.
 
     Returns 0, or the status of a command that did not end well then.
@@ -53,23 +68,36 @@ class _Group:
             with suppress(ProcessLookupError):
                 process.send_signal(number)
 
-    async def keep(self, number: int, command: Sequence[str]) -> int:
+    async def keep(self, number: int, command: Command) -> int:
         """Run a command again and again until the group is stopped. Returns its last exit status."""
         pause_s = PAUSE_S_MIN
         while True:
+            if is_removed(command.data_dir):
+                message = "a server was removed from the cluster, and is not started while its directory exists"
+                log_event(log, logging.WARNING, message, number=number, file=command.data_dir)
+                async with command.while_removed():
+                    while is_removed(command.data_dir) and not await self._stops_within(PAUSE_S_MIN):
+                        pass
+                if await self._stops_within(PAUSE_S_MIN):  # the directory may not be wholly deleted yet
+                    return 0
             began_s = time.monotonic()
-            status = await self._run(number, command)
+            status = await self._run(number, command.arguments)
+            if is_removed(command.data_dir):
+                continue
             if self._stopped.is_set():
                 return status
             pause_s = PAUSE_S_MIN if time.monotonic() - began_s > PAUSE_S_MAX else pause_s
             message = "a server has ended, and is started again after a pause"
             log_event(log, logging.ERROR, message, number=number, exit_status=status, pause_s=pause_s)
-            try:
-                async with asyncio.timeout(pause_s):
-                    await self._stopped.wait()
-                    return status
-            except TimeoutError:
-                pause_s = min(2 * pause_s, PAUSE_S_MAX)
+            if await self._stops_within(pause_s):
+                return status
+            pause_s = min(2 * pause_s, PAUSE_S_MAX)
+
+    async def _stops_within(self, seconds: float) -> bool:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await self._stopped.wait()
+        return self._stopped.is_set()
 
     async def _run(self, number: int, command: Sequence[str]) -> int:
         environment = {**os.environ, PARENT_FD_VARIABLE: str(self._parent_fd)}

@@ -58,6 +58,9 @@ class StoreProcess:
     used: frozenset[Feature] = field(default=frozenset(), compare=False)
     """Features of which its data directory has held something that older releases misread. Only PD is told."""
 
+    has_default_host: bool = field(default=False, compare=False)
+    """Its label host is the machine's host name, because none was configured. Only PD is told."""
+
 
 NO_STORE = StoreId(0)
 NO_PROCESS = StoreProcess(0, 0)

@@ -13,6 +13,9 @@ EXIT_INVARIANT_BROKEN: Final = 70
 EXIT_ENGINE_FAILED: Final = 74
 """The disk is full, or refused a read, a write or a sync."""
 
+REMOVED_FILE: Final = "REMOVED"
+"""A store or member of PD leaves this file in its data directory if it cannot start because it was removed."""
+
 
 def exit_status_of(error: BaseException) -> int:
     """Exit status for an error: ``exit_status`` of its class, else that of a failed disk (OSError) or of a bug."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from flaredb.model.errors import FlareDBError
+from flaredb.model.errors import ConfigError, FlareDBError
 
 LEADERLESS = "PD-Leaderless"
 """Header of the response to an HTTP ping, from a member that knows no leader."""
@@ -72,3 +72,7 @@ REFUSALS: dict[str, type[PdError]] = {
     "DUPLICATED_ENTRY": PdStoreDuplicate,
 }
 """By the name of PD's error type. All other types are PdRefused."""
+
+
+class MemberRemoved(ConfigError):
+    """The data directory is that of a member that was removed from PD."""

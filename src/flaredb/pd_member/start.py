@@ -16,6 +16,7 @@ from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.errors import ConfigError
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.keys import BOOTSTRAP_MARKER_KEY, STORE_IDENT_KEY
+from flaredb.model.pd_errors import MemberRemoved
 from flaredb.model.region import INITIAL_EPOCH, Peer, Region
 from flaredb.pd.cluster.state import IDENT_KEY, ROWS_END
 from flaredb.store.replicas.bootstrap import is_bootstrapped, write_region
@@ -67,7 +68,7 @@ def read_local_member(engine: Engine) -> LocalMember | None:
     if not is_bootstrapped(engine):
         return None
     if read_tombstone(engine, REGION_ID) is not None:
-        raise ConfigError(f"{engine.path}: {REMOVED}")
+        raise MemberRemoved(f"{engine.path}: {REMOVED}")
     return decode_local_member(engine.get(CF_META, IDENT_KEY) or b"")
 
 

@@ -55,6 +55,9 @@ class PdLeader:
         self.members: tuple[str, ...] = ()
         """The addresses that the leader named last. They are asked after ``endpoints``."""
 
+        self.hints: Callable[[], Sequence[str]] = tuple
+        """Returns addresses that other processes know. They are asked last, and only until PD has answered."""
+
         self.on_members: Callable[[tuple[str, ...]], None] = lambda _members: None
         """Called when they have changed."""
 
@@ -116,7 +119,7 @@ class PdLeader:
         return self._search
 
     async def _find(self) -> None:
-        known = dict.fromkeys(filter(None, (self._address, *self._endpoints, *self.members)))
+        known = dict.fromkeys(filter(None, (self._address, *self._endpoints, *self.members, *self.hints())))
         ordered = sorted(known, key=lambda address: address == self._failed)
         try:
             if isinstance(self._endpoints, MovingEndpoints):
@@ -128,7 +131,7 @@ class PdLeader:
                 error.args = (f"{error}; {self._endpoints.advice}",)
             self._end(error)
             return
-        self._failed = ""
+        self._failed, self.hints = "", tuple
         self.forwarders = {self._address: said.leader[0]} if said.is_forwarded else {}
         self._end(self._address)
         self._on_found(self._address)

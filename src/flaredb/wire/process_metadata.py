@@ -10,6 +10,7 @@ from flaredb.model.features import Feature
 
 PROCESS_KEY = "flaredb-store-process"
 RELEASE_KEY = "flaredb-release"
+DEFAULT_HOST_KEY = "flaredb-default-host"
 USED_KEYS = {
     "flaredb-has-expiring": Feature.EXPIRING_VERSIONS,
     "flaredb-has-spans": Feature.RANGE_LOCKS,
@@ -26,18 +27,20 @@ def process_metadata(process: StoreProcess) -> tuple[tuple[str, str], ...]:
     if process == NO_PROCESS:
         return ()
     used = ((key, "1") for key, feature in USED_KEYS.items() if feature in process.used)
-    return (PROCESS_KEY, f"{process.generation}/{process.token}"), (RELEASE_KEY, process.release), *used
+    host = [(DEFAULT_HOST_KEY, "1")] if process.has_default_host else []
+    return (PROCESS_KEY, f"{process.generation}/{process.token}"), (RELEASE_KEY, process.release), *used, *host
 
 
 def process_of(metadata: Iterable[tuple[str, Any]] | None) -> StoreProcess:
     """The process in a call's metadata, or ``NO_PROCESS``. Errors: ValueError for an invalid one."""
-    given = {key: str(value) for key, value in metadata or () if key in (PROCESS_KEY, RELEASE_KEY, *USED_KEYS)}
+    keys = (PROCESS_KEY, RELEASE_KEY, DEFAULT_HOST_KEY, *USED_KEYS)
+    given = {key: str(value) for key, value in metadata or () if key in keys}
     if PROCESS_KEY not in given:
         return NO_PROCESS
     generation, _, token = given[PROCESS_KEY].partition("/")
     release = given.get(RELEASE_KEY, "")[:RELEASE_CHARACTERS_MAX]
     used = frozenset(feature for key, feature in USED_KEYS.items() if key in given)
-    return StoreProcess(_number(generation), _number(token), release, used)
+    return StoreProcess(_number(generation), _number(token), release, used, DEFAULT_HOST_KEY in given)
 
 
 def _number(text: str) -> int:

@@ -39,6 +39,10 @@ def cluster_status(session: Session) -> None:
     session.show(answer.raw, Facts(pairs))
 
 
+REMOVED = 410
+"""The HTTP status at the address of a store that was removed. It counts only if all were."""
+
+
 @click.command(cls=CommonCommand, short_help="whether PD's members are healthy")
 @pass_session
 def health(session: Session) -> int:
@@ -76,10 +80,14 @@ def ready(session: Session, addresses: tuple[str, ...], with_others: bool) -> in
     for first in addresses:
         address = first
         try:
+            status, text = REMOVED, ""
             for address in _stores_from(session, first) if with_others else [first]:
-                status, text = _ask(session, address, "/ready")
-                if status != 200:
+                answer = _ask(session, address, "/ready")
+                if answer[0] != REMOVED or status == REMOVED:
+                    status, text, judged = *answer, address
+                if status not in (200, REMOVED):
                     break
+            address = judged
         except (OSError, HTTPException) as error:
             why = f"no answer: {error or type(error).__name__}"
             if address == first:

@@ -10,6 +10,7 @@ from flaredb.model.cluster import NO_PROCESS, NO_STORE, NodeState, StoreMeta, St
 from flaredb.model.features import Feature, Features
 from flaredb.model.ids import INVALID_ID, StoreId
 from flaredb.model.labels import HOST_LABEL, ZONE_LABEL, label_value
+from flaredb.pd.cluster.host_names import relabelled_clones
 from flaredb.pd.cluster.live_settings import LiveSettings
 from flaredb.pd.cluster.messages import AddressTaken, Note, PdError, PdErrorKind, PutStore
 from flaredb.pd.cluster.state import DRAINS_KEY, EXPIRING_KEY, FRAGMENTS_KEY, SPANS_KEY, PdState
@@ -124,6 +125,7 @@ class Stores:
         check_addresses(store)
         self._check_version(store)
         left = self._stores_that_left(request, now_ms)
+        former = store if known is None else known.meta
         if known is None:
             known = self._records[store.id] = StoreRecord(replace(_as_new(store), process=request.process))
             for record in left:
@@ -131,6 +133,10 @@ class Stores:
         else:
             self._check_process(known, request, now_ms)
             known.meta = replace(_merged(known.meta, store), process=_newer(known.meta.process, request.process))
+        if request.process.has_default_host:
+            for meta in relabelled_clones(known.meta, former, (record.meta for record in self)):
+                self._records[meta.id].meta = meta
+                self._state.put_store(meta)
         self._state.put_store(known.meta)
         self._join_drain(known)
         self._note_uses(request.process)

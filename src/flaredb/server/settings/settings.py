@@ -243,6 +243,11 @@ class StoreSettings(Section, frozen=True, kw_only=True):
         return offsets
 
     @property
+    def is_one_of_several(self) -> bool:
+        """For the settings of a running store: whether ``processes`` has started it, in a subdirectory."""
+        return self.processes not in (0, "auto")
+
+    @property
     def pd_addresses(self) -> tuple[str, ...]:
         """host:port of every PD."""
         return tuple(from_url(endpoint, "pd.endpoints", self.security.has_tls) for endpoint in self.pd.endpoints)

@@ -10,11 +10,13 @@ import asyncio
 import logging
 import os
 import random
+import socket
 import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 from flaredb import __version__
@@ -29,6 +31,7 @@ from flaredb.model.exits import EXIT_STATE_CORRUPT
 from flaredb.model.features import STORE_VERSION, Feature
 from flaredb.model.grants import RIGHTS
 from flaredb.model.ids import RegionId, StoreId
+from flaredb.model.labels import HOST_LABEL, label_value
 from flaredb.raft import MessageType
 from flaredb.rpc.admin import StoreAdmin
 from flaredb.rpc.pd import PdClient, PdClientTimes, PdStoreDuplicate
@@ -68,7 +71,7 @@ from flaredb.server.store.loop import LoopSettings, StoreLoop, monotonic_ms
 from flaredb.server.store.lost_writes import LostWrites
 from flaredb.server.store.metrics import round_trip_metric, store_metrics
 from flaredb.server.store.pd_link import AsyncioDriver
-from flaredb.server.store.pd_members import remember_members
+from flaredb.server.store.pd_members import remember_members, shared_members
 from flaredb.server.store.policies import StorePolicies
 from flaredb.server.store.prefetch import Prefetcher
 from flaredb.server.store.purger import Purger
@@ -141,6 +144,10 @@ class StoreNode:
         self._lost_writes = LostWrites()
         self._engine: RocksEngine | None = None
         self._is_stopping = False
+        self._labels = dict(settings.server.labels)
+        self._has_default_host = settings.is_one_of_several and not label_value(self._labels.items(), HOST_LABEL)
+        if self._has_default_host:
+            self._labels[HOST_LABEL] = socket.gethostname()
         self._flush_answers: Callable[[], None] = lambda: None
         self._started_s = int(time.time())
         self._closers: list[Callable[[], Any]] = []
@@ -188,7 +195,8 @@ class StoreNode:
             tls=self._security.outgoing,
         )
         self._closers.append(client.close)
-        remember_members(client.tracker, engine, settings.pd_addresses)
+        remember_members(client.tracker, engine, settings.pd_addresses, Path(settings.storage.data_dir))
+        client.tracker.hints = partial(shared_members, settings)
         is_pd_there = await find_pd(client, engine, ident)
         cluster_id = client.cluster_id
         driver = AsyncioDriver()
@@ -202,7 +210,7 @@ class StoreNode:
         )
         generation.used = frozenset(feature for feature, number in FEATURE_FORMATS.items() if number == data_format)
         self._exits = ExitHistory(engine, self._started_s)
-        client.process = lambda: generation.process
+        client.process = lambda: replace(generation.process, has_default_host=self._has_default_host)
         self._addresses = StoreAddresses(client.get_store, engine=engine)
 
         snapshots = self._snapshots = _open_snapshots(settings, self.counters)
@@ -556,7 +564,7 @@ class StoreNode:
             peer_address=self.peer_address,
             status_address=self.status_address,
             version=STORE_VERSION,
-            labels=tuple(sorted(self.settings.server.labels.items())),
+            labels=tuple(sorted(self._labels.items())),
             start_timestamp_s=self._started_s,
             deploy_path=os.getcwd(),
         )
@@ -608,11 +616,14 @@ class StoreNode:
     def region_ids(self, sound: bool = False) -> list[int]:
         """status_port.Sources: regions with a replica here."""
         store = self.loop.store
+        if sound and self._is_stopping:  # flaredb status must not count on these replicas
+            return []
         return [*store.sound_region_ids()] if sound else sorted(store.peers)
 
     def config(self) -> dict[str, Any]:
         """status_port.Sources: the settings in force."""
-        return self.settings.to_dict()
+        tables = self.settings.to_dict()
+        return {**tables, "server": {**tables["server"], "labels": self._labels}}
 
     def ready(self) -> dict[str, bool]:
         """status_port.Sources: the conditions for serving."""

@@ -21,6 +21,7 @@ from flaredb.security.tls import Tls
 from flaredb.server.settings.settings import StoreSettings
 from flaredb.server.store.damaged_directory import Health, read_health, set_aside, stored_regions, write_health
 from flaredb.server.store.pd_link import AsyncioDriver
+from flaredb.server.store.pd_members import shared_members
 from flaredb.store.health.findings import REASONS_MAX
 from flaredb.store.replacement.decision import PAUSE_MS_MAX, Decision, Files
 from flaredb.store.replacement.ports import ANSWER_MS
@@ -144,6 +145,7 @@ class Replacement:
     @asynccontextmanager
     async def _own_client(self) -> AsyncIterator[PdClient]:
         pd = PdClient(list(self._settings.pd_addresses), cluster_id=ClusterId(self.health.cluster_id), tls=self._tls)
+        pd.tracker.hints = lambda: shared_members(self._settings)
         try:
             yield pd
         finally:
