@@ -26,6 +26,7 @@ from tests.patience import HANG_S
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs many loopback addresses")
 
 STORE = {
+    "ready-file": "ready.json",
     "server": {"idle-poll": "0s"},
     "raftstore": {"raft-base-tick-interval": "250ms", "pd-store-heartbeat-tick-interval": "2s"},
 }
@@ -50,7 +51,7 @@ def succeeds(directory, *words):
 
     def attempt():
         tries.append(run(*words, "--db", str(directory)))
-        return tries[-1].code == 0 or pause(0.5)
+        return tries[-1].code == 0 or pause(1)
 
     assert wait_until(attempt, HANG_S), tries[-1]
     return tries[-1].out
@@ -80,18 +81,19 @@ def test_three_machines_of_three_stores_are_replaced_beside_a_writer(tmp_path):
     grow(str(places[0]), hosts[:3], 3)
     nodes, stopped = {}, threading.Event()
 
-    def start(number, *flags):
+    def start(number, stores=3):
         config = places[number] / "store.toml"
         config.write_text(dump_toml(merge(read_toml(config), STORE)))
-        nodes[number] = stack.enter_context(running("-m", "flaredb", "node", places[number], *flags))
+        nodes[number] = stack.enter_context(running("-m", "flaredb", "node", places[number], "--processes", stores))
+        assert wait_until(lambda: len([*places[number].glob("ready-*.json")]) == stores or pause(0.2), HANG_S)
 
     def switch_off(number):
         nodes[number].kill()
-        assert wait_until(lambda: not servers_of(places[number]), HANG_S)
+        assert wait_until(lambda: not servers_of(places[number]) or pause(0.2), HANG_S)
 
     def has(stores, members):
         found = succeeds(keeper, "status", "-o", "table")
-        return (f"Healthy: {stores} stores" in found and f"of its {members} members" in found) or pause(0.5)
+        return (f"Healthy: {stores} stores" in found and f"of its {members} members" in found) or pause(1)
 
     with ExitStack() as stack:
         keeper = places[0]
@@ -120,13 +122,13 @@ def test_three_machines_of_three_stores_are_replaced_beside_a_writer(tmp_path):
             assert wait_until(lambda: has(9, 3), HANG_S)
 
         members = {f"{host}:2379" for host in hosts[3:]}
-        assert wait_until(lambda: set(read_marker(keeper).cluster) == members, HANG_S)
+        assert wait_until(lambda: set(read_marker(keeper).cluster) == members or pause(0.2), HANG_S)
         switch_off(3)
         stopped.set()
         written = writer.result()
         with flaredb.open(keeper, timeout=HANG_S) as fresh:
             assert written
             assert fresh.get_dict(written) == {key: key for key in written}
-        start(3, "--processes=4")  # its file names only members that are gone
+        start(3, stores=4)  # its file names only members that are gone
         assert wait_until(lambda: has(10, 3), HANG_S)
-    assert wait_until(lambda: not any(map(servers_of, places)), HANG_S)
+    assert wait_until(lambda: not any(map(servers_of, places)) or pause(0.2), HANG_S)

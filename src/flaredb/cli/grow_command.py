@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import threading
-from contextlib import suppress
 from pathlib import Path
 
 import click
@@ -14,7 +13,6 @@ from flaredb.cli.terminal import echo
 from flaredb.model.errors import ConfigError
 
 LOOK_S = 0.5
-MEMBERS_LOOK_S = 2.0
 
 
 def _checked_labels(_context: click.Context, _option: click.Parameter, text: str | None) -> str:
@@ -88,6 +86,7 @@ def _serve(path: str, labels: str, processes: int | str | None = None) -> int:
     from flaredb.client.directory.locks import SERVERS
     from flaredb.client.directory.use import Directory
     from flaredb.local.growing import commands_of
+    from flaredb.local.node_members import follow_members
     from flaredb.local.supervisor import keep_running
     from flaredb.parent import end_with_parent
     from flaredb.server.observe.logs import setup_logging
@@ -104,18 +103,8 @@ def _serve(path: str, labels: str, processes: int | str | None = None) -> int:
         commands = commands_of(layout.read_marker(directory.path).nodes, flags.labels(labels) or {}, processes)
         echo(f"url   {directory.url}\nlogs  {directory.path}/*.log")
         threading.Thread(target=_report_until_healthy, args=(directory.path,), daemon=True).start()
-        threading.Thread(target=_follow_members, args=(directory.path,), daemon=True).start()
+        threading.Thread(target=follow_members, args=(directory.path,), daemon=True).start()
         return asyncio.run(keep_running(commands))
-
-
-def _follow_members(root: Path) -> None:
-    from flaredb.local.node_members import update_marker
-    from flaredb.local.waiting import pause
-
-    while True:
-        with suppress(OSError, ConfigError):  # the disk may be full, or a certificate half renewed
-            update_marker(root)
-        pause(MEMBERS_LOOK_S)
 
 
 def _report_until_healthy(root: Path) -> None:

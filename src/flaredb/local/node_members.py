@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import time
 from contextlib import suppress
 from pathlib import Path
 
 from flaredb.client.directory import layout
 from flaredb.client.directory.use import Directory
+from flaredb.local.waiting import pause
+from flaredb.model.errors import ConfigError
 from flaredb.server.store.pd_members import members_in
 from flaredb.status.pd_http import Pd, PdRefused, PdUnreachable
 
+LOOK_S, ASK_S = 1.0, 30.0
 ADDRESSES_MIN = 3
 """While PD has fewer members, earlier addresses are kept too: the first nodes may not all have joined yet."""
 
@@ -26,8 +30,17 @@ def current_members(root: Path) -> tuple[str, ...]:
     return ()
 
 
-def update_marker(root: Path) -> None:
-    """Save the members in the marker if they have changed. Pre: this process runs the nodes. Errors: OSError."""
-    marker, members = layout.read_marker(root), current_members(root)
-    if members and set(members) != set(marker.cluster):
-        layout.write_marker(root, members, marker.nodes)
+def follow_members(root: Path) -> None:
+    """Keep the members in the marker, for ever. Pre: this process runs the nodes, so no other writes the marker.
+
+    PD is asked when the stores have seen a change, and every ASK_S, because a drained machine may have no stores.
+    """
+    seen, due_s = None, 0.0
+    while True:
+        with suppress(OSError, ConfigError):  # the disk may be full, or a certificate half renewed
+            of_stores = members_in(root / layout.STORE)
+            if (of_stores != seen or time.monotonic() > due_s) and (members := current_members(root)):
+                if set(members) != set((marker := layout.read_marker(root)).cluster):
+                    layout.write_marker(root, members, marker.nodes)
+                seen, due_s = of_stores, time.monotonic() + ASK_S
+        pause(LOOK_S)
