@@ -1,5 +1,6 @@
 """A restore follows a line of successors, and never chooses between rivals."""
 
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -190,3 +191,51 @@ def test_only_a_whole_restore_makes_a_cluster_the_successor(shop, tmp_path):  # 
         shop.backup("create", tmp_path)
         assert ("more than one history" in shop.backup("show", tmp_path)) == bool(words)
     assert parent not in shop.backup("restore", tmp_path, "--replace")
+
+
+@pytest.mark.parametrize("moment", [None, LATEST, Moment("timestamp", ts(6))])
+def test_a_living_cluster_gets_its_successors_data_only_by_name(storage, moment):
+    trial = back_up(storage, 8, 5, back_up(storage, 7, 1))
+    add_segments(storage, 5, 7, log="8-1")
+    for branch in (None, 0):
+        with pytest.raises(CannotRestore, match=r"--cluster 7 or --cluster 8.*own is --cluster 7"):
+            choose(storage, moment, branch=branch, target=lambda: History(7, 0))
+    for target, how in ((7, {"cluster_id": 8}), (7, {"backup_id": trial.id}), (8, {}), (9, {})):
+        assert choose(storage, moment, **how, target=partial(History, target, 0)).manifest == trial
+
+
+@pytest.mark.parametrize("target", [7, 8])
+def test_a_moment_of_the_targets_own_past_needs_no_option(storage, target):
+    back_up(storage, 8, 5, parent := back_up(storage, 7, 1), until=ts(3))
+    add_segments(storage, 1, 3)
+    assert choose(storage, Moment("timestamp", ts(2)), target=lambda: History(target, 0)).manifest == parent
+
+
+def test_a_living_cluster_is_a_rival_of_its_acknowledged_copy(storage):
+    back_up(storage, 7, 1)
+    fork = back_up(storage, 7, 3, branch=ts(2))
+    acknowledge(storage, History(7, ts(2)), ts(4))
+    with pytest.raises(CannotRestore, match="own is --cluster 7 --branch 0"):
+        choose(storage, None, cluster_id=7, target=lambda: History(7, 0))
+    assert choose(storage, None, target=lambda: History(7, ts(2))).manifest == fork
+
+
+def test_a_cluster_whose_backups_are_damaged_does_not_get_its_successors(storage):
+    trial = back_up(storage, 8, 2, own := back_up(storage, 7, 1))
+    storage.put(f"backups/{own.id}.json", b"")
+    with pytest.raises(CannotRestore, match=r"damaged or gone.*confirm --cluster 8"):
+        choose(storage, None, target=lambda: History(7, 0))
+    assert choose(storage, None, cluster_id=8, target=lambda: History(7, 0)).manifest == trial
+
+
+@pytest.mark.process
+@pytest.mark.thorough
+def test_the_restore_command_knows_its_target(shop, tmp_path):  # noqa: F811
+    shop.write(b"1")
+    shop.backup("create", tmp_path)
+    own = find_backup(storage := DirectoryStorage(tmp_path), "")
+    ancestors = ancestors_after(BackupWriter(1), own, 0)
+    write_manifest(storage, replace(own, id=own.id + "1", cluster_id=1, ancestors=ancestors))
+    for words in ((), PREFIX, ("--into-prefix", "copy/"), ("--as-of", "latest")):
+        assert f"own is --cluster {own.cluster_id}" in shop.backup("restore", tmp_path, "--replace", *words, code=1)
+    shop.backup("restore", tmp_path, "--replace", "--cluster", own.cluster_id)

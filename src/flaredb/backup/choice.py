@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Literal, NamedTuple
@@ -45,16 +45,23 @@ class Choice(NamedTuple):
 
 
 def choose(
-    storage: Storage, moment: Moment | None, backup_id: str = "", cluster_id: int = 0, branch: int | None = None
+    storage: Storage,
+    moment: Moment | None,
+    backup_id: str = "",
+    cluster_id: int = 0,
+    branch: int | None = None,
+    target: Callable[[], History] = lambda: History(0, 0),
 ) -> Choice:
     """Without a moment, the newest backup. The other arguments limit the choice, and must leave no rivals.
+
+    ``target`` asks for the history of the cluster that gets the rows. It is alive, so its successors are its rivals.
 
     Errors: CannotRestore, BackupDamaged, StorageError.
     """
     named = find_backup(storage, backup_id) if backup_id else None
     if named and moment is None and not cluster_id and branch is None:
         return Choice(named)
-    plan = _one_history(storage, read_plan(storage), moment, backup_id, cluster_id, branch)
+    plan = _one_history(storage, read_plan(storage), moment, backup_id, cluster_id, branch, target)
     windows = plan.windows
     if moment is None:
         _check_no_copy([] if named else windows)
@@ -128,20 +135,37 @@ def _options(plan: RestorePlan, history: History) -> str:
 
 
 def _one_history(
-    storage: Storage, plan: RestorePlan, moment: Moment | None, backup_id: str, cluster_id: int, branch: int | None
+    storage: Storage,
+    plan: RestorePlan,
+    moment: Moment | None,
+    backup_id: str,
+    cluster_id: int,
+    branch: int | None,
+    target: Callable[[], History],
 ) -> RestorePlan:
     """The part of the plan that the user means. Errors: CannotRestore, which lists the histories."""
     if not plan.backups:
         return plan
+    owners = set(storage.names(OWNERS))
     named = {
         each
         for each_id, each in plan.histories.items()
         if backup_id in ("", each_id) and cluster_id in (0, each.cluster_id) and branch in (None, each.branch)
     }
-    found = rivals_among(storage, plan, named)
-    if len(found) == 1 < len(named) and moment and moment.kind != "latest":
-        found = _histories_at(storage, plan, moment, named, min(found))
-    restored = {each.backup_id for backup in plan.backups.values() for each in backup.ancestors}
+    found, hint = rivals_among(storage, plan, named), ""
+    if len(found) == 1 < len(named):
+        last, living = min(found), target()
+        if moment and moment.kind != "latest":
+            found = _histories_at(storage, plan, moment, named, last)
+        own = named & {living} or {each for each in named if each.cluster_id == living.cluster_id}
+        if own.isdisjoint({last, *found}):
+            found |= own
+        if own & found:
+            hint = f". The target's own is {_options(plan, max(own & found))}"
+    ancestors = [each for backup in plan.backups.values() for each in backup.ancestors]
+    restored = {each.backup_id for each in ancestors}
+    gone = {each.cluster_id for each in ancestors} - {each.cluster_id for each in plan.histories.values()}
+    gone = {each for each in gone if f"{OWNERS}{each}" in owners}
     damage = next((text for each, text in reversed(plan.damaged.items()) if each not in restored), "")
     options = " or ".join(_options(plan, each) for each in sorted(found))
     if not found:
@@ -149,10 +173,13 @@ def _one_history(
         problem = f"no such backup is of {', '.join(wanted) or 'this location'}"
     elif len(found) > 1:
         problem = f"this location has more than one history, so nothing was changed: choose {options}, or name a backup"
-    elif damage and not (backup_id or cluster_id) and len([*storage.names(OWNERS)]) > 1:
+        problem += hint
+    elif damage and not (backup_id or cluster_id) and len(owners) > 1:
         problem = f"{damage}. It may be another cluster's: confirm {options}, or name a backup"
     elif damage and not backup_id and branch is None and min(found).branch:
         problem = f"{damage}. It may be another branch's: confirm {options}, or name a backup"
+    elif gone and not (backup_id or cluster_id) and target().cluster_id in gone:
+        problem = f"this cluster's own backups are damaged or gone. To restore another cluster's, confirm {options}"
     else:
         return plan.of(found.pop())
     raise CannotRestore("\n  ".join([problem, *shown_histories(storage, plan, found or set(plan.histories.values()))]))

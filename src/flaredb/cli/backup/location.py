@@ -30,6 +30,12 @@ def owned(storage: Location, place: str, pd: Pd, leader: str) -> tuple[Storage, 
     return OwnedStorage(storage, place, writer), writer
 
 
+def own_history(pd: Pd) -> History:
+    """The history to which the cluster's next backup would belong. Errors: PdUnreachable, PdRefused."""
+    _, writer = _place_and_writer(pd, pd.addresses[0])
+    return History(writer.cluster_id or pd.cluster().id, writer.branch or 0)
+
+
 def note_ancestor(pd: Pd, backup: Manifest, until: int) -> None:
     """Tell PD that the cluster continues a backup's history from ``until``. Errors: PdUnreachable, PdRefused."""
     _, writer = _place_and_writer(pd, pd.addresses[0])

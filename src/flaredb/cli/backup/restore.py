@@ -21,7 +21,7 @@ from flaredb.backup.storage import Storage, open_storage
 from flaredb.backup.times import timestamp_of
 from flaredb.backup.windows import base_of
 from flaredb.cli.backup.gaps import is_logged, note_restore, set_gaps
-from flaredb.cli.backup.location import note_ancestor
+from flaredb.cli.backup.location import note_ancestor, own_history
 from flaredb.cli.backup.running import bounds_of, range_of, run_with_pd, shown_range, shown_size, warn
 from flaredb.cli.grammar import CommonCommand, Session, pass_session
 from flaredb.cli.kv.calls import Bounds, range_options
@@ -112,7 +112,8 @@ def restore(
     low, high = bounds_of(bounds)
     new_prefix = _new_prefix(low, high, into_prefix, replace)
     storage = open_storage(place)
-    manifest, as_of_ts, replay, raw_source = choice = choose(storage, as_of, backup_id, cluster or 0, branch)
+    choice = choose(storage, as_of, backup_id, cluster or 0, branch, lambda: own_history(session.pd))
+    manifest, as_of_ts, replay, raw_source = choice
     if as_of is None and not backup_id:
         _tell_of_window(storage, manifest)
     if as_of and as_of.kind == "latest" and (replay or not backup_id):
