@@ -194,3 +194,24 @@ def test_only_a_failed_read_is_damage(action, code, of_read, of_open):
         with pytest.raises(EngineError, match=rf"000012\.sst.*{os.strerror(code)}") as raised:
             convert("/my db", Exception(f"IO error: {action}: /my db/000012.sst: {os.strerror(code)}"))
         assert raised.type is expected
+
+
+@pytest.mark.parametrize("end", ["whole", "short", "torn"])
+def test_the_tail_that_is_cut_off_is_kept_and_logged_once(tmp_path, caplog, end):
+    image = Image(tmp_path)
+    if end == "short":
+        os.truncate(image.log, image.synced_bytes + 100)
+    elif end == "torn":
+        image.zero(image.synced_bytes, image.synced_bytes + PAGE)
+    kept = image.path / f"cut-{image.log.name}-at-{image.synced_bytes}"
+    tails = {} if end == "whole" else {str(kept): image.log.read_bytes()[image.synced_bytes :]}
+    assert image.rows() == image.rows() == (ROWS[:3] if tails else ROWS)
+    assert {str(file): file.read_bytes() for file in image.path.glob("cut-*")} == tails
+    assert [record.fields["file"] for record in caplog.records] == [*tails]
+
+
+def test_a_tail_that_cannot_be_kept_is_not_cut_off(tmp_path):
+    image = Image(tmp_path)
+    image.zero(image.synced_bytes, image.synced_bytes + PAGE)
+    (image.path / f"cut-{image.log.name}-at-{image.synced_bytes}").mkdir()
+    image.check_refused(EngineError)

@@ -123,7 +123,7 @@ class SyncMark:
         """Sync the MANIFEST, and add what was appended to it to length and checksum."""
         number = manifest_number(self._directory)
         if number != self._manifest:
-            _sync_directory(self._directory)  # otherwise a power cut could bring the previous MANIFEST back
+            sync_directory(self._directory)  # otherwise a power cut could bring the previous MANIFEST back
             self._manifest, self._manifest_bytes, self._manifest_crc = number, 0, 0
         if not number:
             return
@@ -140,7 +140,8 @@ class SyncMark:
         return os.path.join(self._directory, f"{_MANIFEST}{number:06}")
 
 
-def _sync_directory(path: str) -> None:
+def sync_directory(path: str | os.PathLike[str]) -> None:
+    """Make the entries of a directory durable. Errors: OSError."""
     directory = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     try:
         os.fsync(directory)

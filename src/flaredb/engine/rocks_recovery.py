@@ -6,18 +6,25 @@ goes on with the next log after one that lacks its end, and loops for ever over 
 
 from __future__ import annotations
 
+import logging
 import os
+import shutil
 import struct
 from pathlib import Path
 
 from flaredb.engine.rocks_log import Ending, LogScan, scan_log
 from flaredb.engine.rocks_manifest import Durable, read_durable
-from flaredb.engine.rocks_mark import DataLost, SyncMark, manifest_number
+from flaredb.engine.rocks_mark import DataLost, SyncMark, manifest_number, sync_directory
 
 _BATCH = struct.Struct("<QI")
 """A record of a write-ahead log begins with the number of its first write, and the count of its writes."""
 
 _Cuts = list[tuple[Path, int]]
+
+TAIL_CUT = "the end of a log is incomplete, and was moved to a file cut-... beside it"
+_ADVICE = "this is normal after a crash; but if the disk ignores fsync, acknowledged writes may be missing"
+
+log = logging.getLogger(__name__)
 
 
 def recover_logs(directory: Path, mark: SyncMark) -> None:
@@ -66,7 +73,7 @@ def _unsynced_ends(logs: dict[int, Path], durable: Durable, marked: int) -> _Cut
             raise DataLost(f"{flaw}, and later writes were synced")
         if dropped and (not marked or _writes(dropped).start <= durable.sequence):
             raise DataLost(f"{flaw}, and later writes may have been synced")
-        if dropped or scan.ending is Ending.TORN:
+        if dropped or scan.flaw:
             cuts.append((path, kept_bytes))
     return cuts
 
@@ -88,8 +95,15 @@ def _writes(record: bytes) -> range:
 
 
 def _cut(cuts: _Cuts) -> None:
-    """The newest goes first, so that another power cut leaves no hole."""
+    """Move each tail to a file of its own. The newest goes first, so that another power cut leaves no hole."""
     for path, size_bytes in reversed(cuts):
-        with path.open("r+b") as file:
+        kept = path.with_name(f"cut-{path.name}-at-{size_bytes}")
+        with path.open("r+b") as file, kept.open("wb") as tail:
+            file.seek(size_bytes)
+            shutil.copyfileobj(file, tail)
+            tail.flush()
+            os.fsync(tail.fileno())
+            sync_directory(path.parent)
+            log.warning(TAIL_CUT, extra={"fields": {"file": str(kept), "size_bytes": tail.tell(), "advice": _ADVICE}})
             file.truncate(size_bytes)
             os.fsync(file.fileno())

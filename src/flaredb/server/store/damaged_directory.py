@@ -18,6 +18,7 @@ import msgspec
 from flaredb.engine.ballast import Ballast, file_system
 from flaredb.engine.base import EngineError
 from flaredb.engine.rocks import open_rocks
+from flaredb.engine.rocks_mark import sync_directory as sync_directory
 from flaredb.engine.rocks_options import RocksOptions
 from flaredb.model.errors import ConfigError
 from flaredb.model.ids import StoreId
@@ -43,7 +44,7 @@ UNVERIFIED = (
 
 _OWN = re.compile(
     r"\d+\.(sst|log|dbtmp)|(MANIFEST|OPTIONS)-\d+(\.dbtmp)?|LOG(\.old\.\d+)?|rocksdict-config\.json"
-    r"|CURRENT|IDENTITY|SYNCED|VERSION|snap|loading"
+    r"|CURRENT|IDENTITY|SYNCED|VERSION|snap|loading|cut-.+-at-\d+"
 )
 """Anything else, such as lost+found, certificates or a log file, stays where it is."""
 
@@ -135,12 +136,3 @@ def _clear(directory: Path, may_delete: bool) -> None:
 def own_files(directory: Path) -> list[str]:
     """The names of the files and folders that hold the store's data. Errors: OSError."""
     return [*filter(_OWN.fullmatch, os.listdir(directory))]
-
-
-def sync_directory(directory: Path) -> None:
-    """Make its entries durable. Errors: OSError."""
-    handle = os.open(directory, os.O_RDONLY)
-    try:
-        os.fsync(handle)
-    finally:
-        os.close(handle)
