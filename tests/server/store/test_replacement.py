@@ -1,5 +1,6 @@
-"""A damaged store on a full disk deletes its files only if other replicas have vouched for all that they hold."""
+"""A store gives up its files only for confirmed damage, and deletes only what other replicas have vouched for."""
 
+import asyncio
 from contextlib import closing
 from unittest.mock import AsyncMock
 
@@ -8,11 +9,15 @@ import pytest
 from flaredb.engine.ballast import FileSystem
 from flaredb.engine.rocks import open_rocks
 from flaredb.engine.rocks_options import RocksOptions
+from flaredb.model.damage import SOUND
+from flaredb.server.admin.checking import CheckService
+from flaredb.server.data_format import claim_format
 from flaredb.server.settings.settings import load_store_settings
 from flaredb.server.store import damaged_directory, replacement
 from flaredb.server.store.damaged_directory import UNVERIFIED_FILE, Health, read_health, write_health
 from flaredb.store.replacement import decision
 from flaredb.store.replicas.bootstrap import write_region, write_store_ident
+from tests.patience import HANG_S
 from tests.store.replicas.test_other_replicas import HIGH, LOW
 
 
@@ -60,3 +65,59 @@ async def test_a_clean_check_ends_only_damage_that_it_would_have_found(tmp_path,
         store.note_damage(reason)
     assert bool(store.note_sound(None, before)) is ends
     assert read_health(tmp_path).damage == ([] if ends else before + meanwhile)
+
+
+@pytest.fixture
+def dispensable(tmp_path, monkeypatch):
+    """The Replacement of a store that no region needs, and the store's table file."""
+    with closing(open_rocks(tmp_path)) as engine:
+        (batch := engine.batch()).put("default", b"key", bytes(range(256)))
+        engine.write(batch)
+    monkeypatch.setattr(replacement, "PdClient", lambda *_, **__: AsyncMock())
+    monkeypatch.setattr(replacement, "_call", AsyncMock(return_value=""))
+    monkeypatch.setattr(decision, "check_dispensable", AsyncMock(return_value=[LOW, HIGH]))
+    (file := tmp_path / "store.toml").write_text(f'[storage]\ndata-dir = "{tmp_path}"\n')
+    return replacement.Replacement(load_store_settings(file, {}), None), next(tmp_path.glob("*.sst"))
+
+
+def spoil(file):
+    file.write_bytes(b"spoilt" + file.read_bytes()[6:])
+
+
+@pytest.mark.parametrize("lasts", [False, True])
+@pytest.mark.parametrize("pattern", ["*.sst", "MANIFEST-*", "CURRENT", "VERSION", "received"])
+async def test_a_start_gives_up_the_files_only_if_the_damage_lasts(tmp_path, dispensable, pattern, lasts):
+    store, table = dispensable
+    claim_format(tmp_path)
+    (snapshot := tmp_path / "received").touch()
+    file = next(tmp_path.glob(pattern))
+    name = f"snapshot file {file} is damaged: it" if file == snapshot else file.name
+    write_health(tmp_path, Health(7, 1, [], f"{name} cannot be read: Input/output error", [5]))
+    if lasts:
+        file.unlink() if file == snapshot else spoil(file)
+    await store.prepare_directory(RocksOptions())
+    assert table.exists() is not lasts
+    assert read_health(tmp_path) == (Health() if lasts else Health(7, 1))
+    assert replacement._call.call_args.args[1].obstacle == ("" if lasts else SOUND)
+
+
+@pytest.mark.parametrize("fault", ["passing", "bad block", "lost writes"])
+async def test_a_running_store_leaves_only_if_the_damage_lasts(tmp_path, dispensable, fault):
+    (store, table), outcomes = dispensable, asyncio.Queue()
+
+    async def on_sound(known):
+        await store.note_sound(None, known)
+        await outcomes.put("stays")
+
+    with closing(open_rocks(tmp_path)) as engine:
+        if fault == "bad block":
+            spoil(table)
+        check = CheckService(engine, store.note_damage, None, lambda: [*store.health.damage], on_sound)
+        store.start(None, check.confirm_damage, lambda _reason: outcomes.put("leaves"))
+        try:
+            for expected in ["stays"] * 2 if fault == "passing" else ["leaves"]:
+                store.note_damage(LOST if fault == "lost writes" else f"{table.name} cannot be read: I/O error")
+                assert await asyncio.wait_for(outcomes.get(), HANG_S) == expected
+        finally:
+            await store.stop()
+    assert bool(read_health(tmp_path).damage) is (fault != "passing")

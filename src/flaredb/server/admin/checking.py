@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import re
 import time
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 
 from flaredb.engine.base import ALL_CFS, EngineError
 from flaredb.engine.rocks import RocksEngine
@@ -17,6 +17,9 @@ from flaredb.server.grpc.call import Route, Status
 from flaredb.server.grpc.coroutines import UnaryHandler
 from flaredb.server.grpc.stream import Stream
 from flaredb.wire.admin import CHECK_PATH, NO_COMMAND, CheckedFiles, CheckFiles, decode_check, encode
+
+NAMES_FILE = re.compile(r"\d\.(sst|log)|MANIFEST-|(CURRENT|SYNCED|VERSION|OPTIONS-\d+|IDENTITY|: it) cannot be read: ")
+"""Matches damage that reading one file again confirms or refutes."""
 
 log = logging.getLogger(__name__)
 
@@ -44,14 +47,9 @@ class CheckService:
         """The routes by path."""
         return {CHECK_PATH: Route("unary", self._call, needed=Right.OPERATOR)}
 
-    def verify_damage(self) -> None:
-        """Begin to check whether the known damage is still there."""
-
-        async def verify() -> None:
-            with suppress(EngineError, OSError):
-                await self._check_files(ends_at_damage=True)
-
-        self._background.run("verifying damage", verify())
+    async def confirm_damage(self) -> bool:
+        """Read the files of the known damage again. True if any is damaged. Errors: EngineError, OSError."""
+        return bool((await self._check_files(ends_at_damage=True)).damage)
 
     async def stop(self) -> None:
         """End all calls."""
@@ -79,7 +77,8 @@ class CheckService:
         engine, known = self._engine, self._known_damage()
         tables = [table for cf in ALL_CFS for table in engine.tables(cf)]
         found = await asyncio.to_thread(lambda: list(damage_of_logs(engine.path)))
-        tables.sort(key=lambda table: not any(table.name.lstrip("/") in reason for reason in known))
+        if ends_at_damage and all(map(NAMES_FILE.search, known)):
+            tables = [table for table in tables if any(table.name.lstrip("/") in reason for reason in known)]
         for table in tables:
             if found and ends_at_damage:
                 break

@@ -180,6 +180,7 @@ class StoreNode:
             engine = open_rocks(settings.storage.data_dir, options)
         except BadTable as error:
             known_damage.append(str(error))
+            self._replacement.needs_restart = True
             options = replace(options, is_compaction_paused=True, accepts_bad_tables=True)
             engine = open_rocks(settings.storage.data_dir, options)
         self._engine = engine
@@ -281,10 +282,7 @@ class StoreNode:
         self.loop.start()
         for reason in known_damage:
             self.loop.submit(ReadFailed(BadBlock(reason)))
-        # Not right after the engine itself has met it: a compaction would end one process after the other.
-        if known_damage and not options.accepts_bad_tables and not self._replacement.health.stopped_by:
-            self._checking.verify_damage()
-        self._replacement.start(client, self._leave_damaged)
+        self._replacement.start(client, self._checking.confirm_damage, self._leave_damaged)
         self._closers.append(self._replacement.stop)
         self._checks.start()
         self._reclaimer.start()
@@ -527,7 +525,6 @@ class StoreNode:
         if (report := self._replacement.note_sound(self._pd_client, known)) is not None:
             forget_damage(self.loop.store)
             self._engine.room.forget_damage()
-            log_event(log, logging.WARNING, "the damage is gone", reason=known[0])
             await report  # if it fails, PD notices that the reports of damage have ended
 
     async def _leave_damaged(self, reason: str) -> None:

@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
-from contextlib import aclosing, asynccontextmanager
+from contextlib import aclosing, asynccontextmanager, closing
+from dataclasses import replace
 from functools import partial
+from pathlib import Path
 from typing import Any
 
+from flaredb.engine.base import EngineCorrupted, EngineError
+from flaredb.engine.rocks import open_rocks
 from flaredb.engine.rocks_options import RocksOptions
 from flaredb.model.cluster import RegionRoute, StoreMeta
 from flaredb.model.damage import REPORT_DAMAGE, SOUND, DamageReport
@@ -18,6 +23,9 @@ from flaredb.rpc.admin import StoreAdmin
 from flaredb.rpc.errors import RpcError
 from flaredb.rpc.pd import PdClient
 from flaredb.security.tls import Tls
+from flaredb.server.admin.checking import NAMES_FILE, CheckService
+from flaredb.server.data_format import check_format
+from flaredb.server.observe.logs import log_event
 from flaredb.server.settings.settings import StoreSettings
 from flaredb.server.store.damaged_directory import Health, read_health, set_aside, stored_regions, write_health
 from flaredb.server.store.pd_link import AsyncioDriver
@@ -27,12 +35,14 @@ from flaredb.store.replacement.decision import PAUSE_MS_MAX, Decision, Files
 from flaredb.store.replacement.ports import ANSWER_MS
 from flaredb.wire.admin import ListReplicas, ReadReplica
 from flaredb.wire.http2 import Status
-from flaredb.wire.records import dump_record, load_record
+from flaredb.wire.records import StateCorrupted, dump_record, load_record
 
 TURNED_OFF = "it does not replace itself (storage.replace-damaged): see docs/recovery.md, Files are damaged"
 
-_IN_FILES = re.compile(r"Corruption|\d\.(sst|log)|MANIFEST-")
+_IN_FILES = re.compile(f"Corruption|{NAMES_FILE.pattern}")
 """Damage that a check of the files would find again, unlike lost writes or a record that does not decode."""
+
+log = logging.getLogger(__name__)
 
 
 class Replacement:
@@ -49,20 +59,52 @@ class Replacement:
             self._decision.obstacle = f"it has the only copy: {advice}" if advice else TURNED_OFF
         self._is_damaged = asyncio.Event()
         self.health = Health()
+        self.needs_restart = False
+        """Only the next start can refute the damage, because this one has met it."""
 
     # ------------------------------------------------ start and stop
 
     async def prepare_directory(self, options: RocksOptions) -> None:
-        """Give up the files if damage has ended the last process, and nothing needs them. Errors: ConfigError."""
+        """Give up the files if the damage that ended the last process lasts, and nothing needs them.
+
+        Errors: ConfigError.
+        """
         set_aside(self._directory)
-        self.health = read_health(self._directory)
-        if self.health.stopped_by and self._may_replace:
-            stored = partial(stored_regions, self._directory, self.health, options)
-            async with self._own_client() as pd, aclosing(_Calls(pd, self._tls, self.health)) as calls:
-                files = await self._decision.judge_files(calls, StoreId(self.health.store_id), stored)
+        health = self.health = read_health(self._directory)
+        if not health.stopped_by:
+            return
+        known = [*dict.fromkeys([*health.damage, health.stopped_by])]
+        try:
+            self.needs_restart = await self._is_still_damaged(known, options)
+        except (EngineError, OSError) as error:
+            log_event(log, logging.ERROR, "the damage cannot be confirmed", error=str(error))
+            return
+        async with self._own_client() as pd, aclosing(_Calls(pd, self._tls, health)) as calls:
+            if not self.needs_restart:
+                health.stopped_by, health.stalled_regions = "", []
+                await self._end_damage(pd, known[0])
+            elif self._may_replace:
+                stored = partial(stored_regions, self._directory, health, options)
+                files = await self._decision.judge_files(calls, StoreId(health.store_id), stored)
                 if files is not Files.NEEDED:
                     set_aside(self._directory, is_allowed=True, may_delete=files is Files.REDUNDANT)
-                    self.health = Health()
+                    self.health, self.needs_restart = Health(), False
+
+    async def _is_still_damaged(self, known: list[str], options: RocksOptions) -> bool:
+        """False if the engine opens, and all files in question are sound. Errors: EngineError, OSError."""
+        if not all(map(NAMES_FILE.search, known)):
+            return True
+        try:
+            for name in re.findall("snapshot file (.+) is damaged: it cannot", "\n".join(known)):
+                await asyncio.to_thread(Path(name).read_bytes)
+        except OSError:
+            return True
+        try:
+            check_format(self._directory)
+            with closing(open_rocks(self._directory, replace(options, is_compaction_paused=True))) as engine:
+                return await CheckService(engine, lambda _: None, known_damage=lambda: known).confirm_damage()
+        except (EngineCorrupted, StateCorrupted):
+            return True
 
     def identify(self, cluster_id: ClusterId, store_id: StoreId) -> None:
         """Note whose data the engine has."""
@@ -79,14 +121,15 @@ class Replacement:
             async with self._own_client() as pd:
                 await self._report(pd)
 
-    def start(self, pd: PdClient, leave: Callable[[str], Awaitable[None]]) -> None:
-        """Begin to wait for damage. ``leave`` takes the reason, and ends the process."""
+    def start(
+        self, pd: PdClient, confirm: Callable[[], Awaitable[bool]], leave: Callable[[str], Awaitable[None]]
+    ) -> None:
+        """Begin to wait for damage. ``confirm`` checks the files, and may call ``note_sound``. ``leave`` exits."""
         if self.health.stopped_by:
             self.health.stopped_by, self.health.stalled_regions = "", []
             write_health(self._directory, self.health)
         self._driver.keep_up("reporting damage", lambda: self._keep_reporting(pd))
-        if self._may_replace:
-            self._driver.keep_up("leaving a damaged store", lambda: self._leave_when_possible(pd, leave))
+        self._driver.keep_up("leaving a damaged store", lambda: self._leave_when_possible(pd, confirm, leave))
 
     async def stop(self) -> None:
         """End the reports and checks."""
@@ -122,18 +165,29 @@ class Replacement:
         health = self.health
         if not known or known != health.damage or not all(map(_IN_FILES.search, known)):
             return None
-        health.damage = []
+        return self._end_damage(pd, known[0])
+
+    def _end_damage(self, pd: PdClient, reason: str) -> Awaitable[str]:
+        log_event(log, logging.WARNING, "the damage is gone", reason=reason)
+        health = self.health
+        health.damage, self.needs_restart = [], False
         write_health(self._directory, health)
         self._is_damaged.clear()
-        return _call(pd, DamageReport(health.cluster_id, health.store_id, known[0], SOUND, is_repaired=True))
+        return _call(pd, DamageReport(health.cluster_id, health.store_id, reason, SOUND, is_repaired=True))
 
     async def _keep_reporting(self, pd: PdClient) -> None:
         while await self._is_damaged.wait():
             await self._report(pd)
             await self._driver.sleep(PAUSE_MS_MAX)
 
-    async def _leave_when_possible(self, pd: PdClient, leave: Callable[[str], Awaitable[None]]) -> None:
+    async def _leave_when_possible(
+        self, pd: PdClient, confirm: Callable[[], Awaitable[bool]], leave: Callable[[str], Awaitable[None]]
+    ) -> None:
         while await self._is_damaged.wait():
+            if not self.needs_restart and all(map(_IN_FILES.search, self.health.damage)) and not await confirm():
+                continue
+            while not self._may_replace and self._is_damaged.is_set():
+                await self._driver.sleep(PAUSE_MS_MAX)
             async with aclosing(_Calls(pd, self._tls, self.health)) as calls:
                 if await self._decision.await_turn(calls, StoreId(self.health.store_id), self._is_damaged.is_set):
                     await leave(self.health.damage[0])
