@@ -76,7 +76,6 @@ def _database_options(options: Any, tuning: RocksOptions) -> Any:
     options.set_max_background_jobs(tuning.background_jobs_max)
     options.set_writable_file_max_buffer_size(_FILE_BUFFER_BYTES_MAX)
     options.set_bytes_per_sync(1024 * 1024)  # spread the writeback of table files
-    options.set_advise_random_on_open(False)  # a scan gets long values one by one, so the kernel must read ahead
     options.set_keep_log_file_num(1)
     options.set_max_log_file_size(1024 * 1024)
     options.set_stats_dump_period_sec(0)

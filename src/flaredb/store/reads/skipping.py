@@ -8,6 +8,7 @@ from contextlib import suppress
 from flaredb.engine.base import KEY_SIZE_BYTES_MAX, Engine, TooManyDeleted
 from flaredb.store.reads.moment import DELETED_MAX, Moment
 from flaredb.store.reads.sparse_ranges import LIVE_MAX, SparseFamily, SparseRange, SparseRanges
+from flaredb.store.reads.value_cursor import SCAN_ROWS_MIN, VALUE_BYTES_MAX, ValueCursor
 from flaredb.txn.rows import PUT, gone_since
 from flaredb.txn.span_view import deleted_at
 from flaredb.txn.spans import Spans
@@ -31,7 +32,7 @@ class SkippingView:
     The store's ranges tell of the engine's present. A read that goes on in a snapshot calls ``keep`` first.
     """
 
-    __slots__ = ("_engine", "_is_kept", "_known", "_moment", "_spans", "_sparse", "_ts")
+    __slots__ = ("_engine", "_is_kept", "_known", "_moment", "_spans", "_sparse", "_ts", "_values", "_values_end")
 
     def __init__(
         self, engine: Engine, moment: Moment, sparse: SparseRanges, ts: int, spans: Callable[[], Spans | None]
@@ -44,6 +45,9 @@ class SkippingView:
         self._ts = ts
         self._known = {_LATEST: sparse.latest, _LOCKS: sparse.locks}
         self._is_kept = False
+        self._values: ValueCursor | None = None
+        self._values_end = b""
+        """The end of a long scan, until its next long value begins a cursor."""
 
     def keep(self, start: bytes, end: bytes | None) -> None:
         """Copy what is known of the range that is read. Pre: the first call is in the step in which the read began.
@@ -60,7 +64,14 @@ class SkippingView:
 
     def get(self, cf: str, key: bytes) -> bytes | None:
         """See View."""
-        return self._moment.get(cf, key)
+        if cf != "txn-history":
+            return self._moment.get(cf, key)
+        if self._values is not None and (value := self._values.advance_to(key)) is not None:
+            return value
+        value, self._values = self._moment.get(cf, key), None
+        if self._values_end and not self._is_kept and len(value or b"") <= VALUE_BYTES_MAX:
+            self._values, self._values_end = ValueCursor(self._engine, key + b"\x00", self._values_end), b""
+        return value
 
     def multi_get(self, cf: str, keys: Sequence[bytes]) -> list[bytes | None]:
         """See View."""
@@ -94,6 +105,8 @@ class SkippingView:
                 rows += found
             if len(rows) >= limit:
                 break
+        if len(rows) >= SCAN_ROWS_MIN and cf == _LATEST and not reverse:
+            self._values_end = end or _ABOVE_EVERY_KEY
         return iter(rows)
 
     def _look_up(self, cf: str, known: SparseRange, low: bytes, high: bytes, reverse: bool, limit: int) -> Rows:
