@@ -6,24 +6,31 @@ from flaredb.model.commands import PUT, Request, Write
 from flaredb.model.errors import RegionError, ServerIsBusy, UndeterminedResult
 from flaredb.model.limits import KIB
 from flaredb.pd.cluster.config import PdConfig
-from flaredb.pd.cluster.settings import ScheduleConfig
+from flaredb.pd.cluster.settings import ReplicationConfig, ScheduleConfig
 from flaredb.sim.machines.cluster import SimCluster
 from flaredb.sim.machines.links import LinkSpeed
+from flaredb.sim.machines.network import Weather
 from flaredb.sim.options import SimOptions, split_keys
 from flaredb.sim.world import MS, SECOND, World
 from flaredb.store.replication import incoming
+from flaredb.wire.frames import encode_envelopes
 
-FAST, SLOW, CRIPPLED = (LinkSpeed(mbit * 125_000) for mbit in (1_000, 10, 2))
+FAST, SLOW, SHARED, CRIPPLED = (LinkSpeed(mbit * 125_000) for mbit in (1_000, 10, 5, 2))
 
 
 class Writers:
     """They write to the regions that one store leads at first, wherever these are led later."""
 
-    def __init__(self, speed, regions=1, balances=False):
+    def __init__(self, speed, regions=1, balances=False, replicas=3, seed=1):
         schedule = ScheduleConfig(halt_scheduling=not balances, max_merge_region_size=0)
-        pd = PdConfig(split_keys=split_keys(regions), initial_stores=3, schedule=schedule)
-        options = SimOptions(1, regions=regions, pd=pd, links=speed)
-        self.world = World(1, options.events_max, None)
+        pd = PdConfig(
+            split_keys=split_keys(regions),
+            initial_stores=replicas,
+            schedule=schedule,
+            replication=ReplicationConfig(max_replicas=replicas),
+        )
+        options = SimOptions(seed, stores=replicas, replicas=replicas, regions=regions, pd=pd, links=speed)
+        self.world = World(seed, options.events_max, None)
         self.cluster = SimCluster(self.world, options)
         self.cluster.start()
         self.world.run_until(60 * SECOND, self.cluster.is_formed)
@@ -38,11 +45,11 @@ class Writers:
     def terms(self):
         return [replica.term for replica in self.first.store.peers.values()]
 
-    def start(self, count, size_bytes):
+    def start(self, count, size_bytes, region_id=None):
         """Returns a list that gets (answer, seconds) of each request."""
         results = []
         for number in range(count):
-            self._write(self.regions[number % len(self.regions)], bytes(size_bytes), results)
+            self._write(region_id or self.regions[number % len(self.regions)], bytes(size_bytes), results)
         return results
 
     def _write(self, region_id, value, results):
@@ -111,7 +118,8 @@ def test_followers_that_ignore_probes_get_no_leaders(monkeypatch):
 
 
 @pytest.mark.thorough
-def test_leaders_return_only_when_the_links_are_repaired():
+@pytest.mark.parametrize("repaired", [FAST, SHARED])
+def test_leaders_return_only_when_the_links_are_repaired(repaired):
     writers = Writers(FAST, 12, balances=True)
     store = writers.first.store
     writers.first.links.speed = CRIPPLED
@@ -120,7 +128,55 @@ def test_leaders_return_only_when_the_links_are_repaired():
     writers.is_on = False
     writers.run(45, lambda: store.led_count)
     assert not store.led_count
-    writers.first.links.speed = FAST
+    writers.first.links.speed = repaired
     writers.run(40, lambda: store.led_count)
     assert store.led_count
     assert not store.speed.own.is_slow
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("count", "kib"), [(1, 20), (8, 20), (1, 200), (3, 400), (1, 1500)])
+def test_uploads_leave_another_region_half_of_the_link(count, kib):
+    writers = Writers(SLOW, 4)
+    uploads = writers.start(2, 7000 * KIB, writers.regions[0])
+    writers.run(2)
+    rows = writers.start(count, kib * KIB, writers.regions[1])
+    writers.run(10)
+    assert {answer for answer, _ in rows} == {None}
+    assert max(seconds for _, seconds in rows) < 0.3 + 2.2 * count * kib * KIB / SLOW.bytes_per_s
+    assert any(answer is None for answer, _ in uploads)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("mbit", "trip_ms", "kib"), [(25, 2, 512), (4.7, 2, 512), (1.4, 100, 128), (0.45, 300, 32)])
+def test_a_store_with_supported_links_keeps_its_leaders(mbit, trip_ms, kib):
+    """Two links may share 10 Mbit/s. The lower rates are what a loss of 1% leaves to TCP."""
+    writers = Writers(FAST)
+    writers.cluster.network.weather = Weather(trip_ms * MS // 2, trip_ms * MS // 2 + MS)
+    writers.run(1)
+    writers.first.links.speed, terms = LinkSpeed(int(mbit * 125_000)), writers.terms()
+    writers.start(8, kib * KIB)
+    writers.run(10, lambda: writers.first.store.speed.has_slow_links)
+    assert not writers.first.store.speed.has_slow_links
+    assert writers.terms() == terms
+
+
+def cripple_links_but_one(node, neighbour):
+    links, send = node.links, node.links.send
+    links.speed = CRIPPLED
+    links.send = lambda to, batch: (
+        links._carry(to, encode_envelopes(batch)) if to == neighbour.store_id else send(to, batch)
+    )
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("number", range(4))
+def test_leaders_of_five_replicas_leave_a_crippled_zone_at_once(number):
+    writers = Writers(FAST, replicas=5, seed=number)
+    others = [node for node in writers.cluster.stores if node is not writers.first]
+    neighbour = others.pop(number)
+    cripple_links_but_one(writers.first, neighbour)
+    cripple_links_but_one(neighbour, writers.first)
+    writers.start(4, 256 * KIB)
+    writers.run(3, lambda: neighbour.store.led_count)
+    assert any(node.store.led_count for node in others)

@@ -29,6 +29,8 @@ class Links:
         """All that links have taken while they were congested."""
         self.bytes_per_ms: dict[StoreId, float] = {}
         """The recent rate of each congested link, from its second measurement on."""
+        self.idle_trips_ms: dict[StoreId, int] = {}
+        """The round trip of each link without the queue that congestion adds."""
         self._learned_ms = 0
         self._returned: list[tuple[Probe, int]] = []
 
@@ -41,6 +43,10 @@ class Links:
         self.longest_delay_ms = max(self._delays_ms.values(), default=0)
         self._learn_rates(measured, now_ms)
         self.congested = {store_id: self.congested.get(store_id, now_ms) for store_id, _ in measured.congested}
+        self.idle_trips_ms = {
+            store_id: min(trip_ms, self.idle_trips_ms.get(store_id, trip_ms)) if store_id in self.congested else trip_ms
+            for store_id, trip_ms in measured.round_trips_ms.items()
+        }
         self.congested_bytes += sum(size_bytes for _, size_bytes in measured.congested)
         recent = {key: at_ms for key, at_ms in self._progress_ms.items() if now_ms - at_ms < self._write_timeout_ms}
         self._progress_ms = recent

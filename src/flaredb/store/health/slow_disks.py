@@ -90,7 +90,10 @@ class SlowDisks:
                 begun = self._transfers.get(peer.region.id, 0)
                 first = begun % max(len(successors), 1)
                 in_turn = successors[first:] + successors[:first]
-                if successors and transfer_leader(peer, in_turn, is_hurried=store.speed.has_slow_links) is None:
+                # A neighbour on this side of the slow links has the longest log, but would be just as slow.
+                beyond = [meta for meta in in_turn if meta.store_id in store.speed.slow_links]
+                choices = filter(None, (beyond, in_turn))
+                if any(transfer_leader(peer, each, is_hurried=store.speed.has_slow_links) is None for each in choices):
                     self._transfers[peer.region.id] = begun + 1
                     store.touched.add(peer.region.id)
             if peer.node.is_transferring and store.speed.has_slow_links and is_held_up(store, peer):

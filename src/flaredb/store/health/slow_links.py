@@ -2,12 +2,15 @@
 
 An idle link looks fast. So when commits wait for congested links, a follower is asked to send a probe to the other
 followers, and its rate is compared with that of the congested links together, which may share one network card.
-Afterwards this store sends the same probe itself from time to time, until it is about as fast.
+Afterwards this store sends the same probe itself from time to time, until it is about as fast. Links that carry what
+docs/sizing.md requires are never slow, however fast the others are.
 
 Times are in election timeouts.
 """
 
 from __future__ import annotations
+
+from collections.abc import Iterable
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import StoreId
@@ -36,8 +39,12 @@ SLOW_MAX = 750
 
 FASTER_FACTOR = 3
 PROBE_BYTES_MIN = 128 * KIB
-FAST_BYTES_PER_MS = 8 * MIB // 1000
-"""Links that carry this much are busy rather than slow."""
+
+CARD_BYTES_PER_MS, LINK_BYTES_PER_MS = MIB // 1000, 400
+"""What the supported 10 Mbit/s carry at least: in all, and on each of two links that share them."""
+
+LOSSY_BYTES_PER_TRIP, TRIP_MS_MAX = 10 * KIB, 300
+"""What TCP carries at least at the supported loss of 1% (17 KiB on average), and the longest supported round trip."""
 
 LATE_TICKS = 2
 """A tick that takes longer shows that the process lacks CPU time, which also leaves its connections unserved."""
@@ -79,7 +86,7 @@ class SlowLinks:
         is_strained = bool(held_up) and self._strain_ms >= PROBE_AFTER * store.speed.election_ms
         if trial is not None and store.speed.has_slow_links:
             if is_strained:
-                store.speed.note_slow_links()
+                store.speed.note_slow_links(_congested_stores(store))
             self._recheck(store, trial)
         elif is_strained:
             self._compare(store, held_up)
@@ -100,13 +107,14 @@ class SlowLinks:
         trial, election_ms = self._trial, store.speed.election_ms
         rate = self._sent_bytes / max(self._sending_ms, 1)
         age = (store.now_ms - trial.sent_ms) / election_ms if trial is not None else float("inf")
-        if rate >= FAST_BYTES_PER_MS:
+        congested = _congested_stores(store)
+        if rate >= _supported_rate(store, store.links.congested):
             return
         if trial is not None and age < MEMORY:
             is_faster = trial.took_ms and trial.size_bytes > FASTER_FACTOR * rate * trial.took_ms
             if is_faster and self._strain_ms >= SLOW_AFTER * election_ms:
                 self._slow_since_ms, self._others_took_ms = store.now_ms, trial.took_ms
-                store.speed.note_slow_links()
+                store.speed.note_slow_links(congested)
                 store.note(SLOW_LINKS, level="WARNING", region_id=trial.region.id)
             return
         if age > 2 * PAUSE_MAX or 2 * rate < self._tried_rate:
@@ -118,11 +126,15 @@ class SlowLinks:
             # On a long link, TCP needs many round trips to reach its rate.
             size_bytes = int(FASTER_FACTOR * rate * (election_ms + MEMORY * store.links.longest_delay_ms))
             size_bytes = min(max(size_bytes, PROBE_BYTES_MIN), PROBE_BYTES_MAX)
-            self._begin(store, region, others[self._trials % len(others)], size_bytes)
+            sources = [other for other in others if other in congested] or others
+            self._begin(store, region, sources[self._trials % len(sources)], size_bytes)
 
     def _recheck(self, store: StoreState, trial: _Trial) -> None:
-        election_ms = store.speed.election_ms
-        is_fast = trial.source == store.store_id and 0 < trial.took_ms <= 2 * self._others_took_ms + election_ms // 4
+        election_ms, slow = store.speed.election_ms, store.speed.slow_links
+        probed = [other for other in slow if trial.region.peer_on(other)] or slow
+        supported_ms = trial.size_bytes * len(probed) / _supported_rate(store, probed)
+        limit_ms = max(2 * self._others_took_ms + election_ms // 4, supported_ms)
+        is_fast = trial.source == store.store_id and 0 < trial.took_ms <= limit_ms
         if is_fast or store.now_ms - self._slow_since_ms >= SLOW_MAX * election_ms:
             self._trial = None
             store.speed.note_fast_links()
@@ -137,6 +149,18 @@ class SlowLinks:
         for target in _sound_voters(store, region):
             if target != source:
                 _pass_on(store, Probe(store.store_id, source, target, size_bytes, store.now_ms))
+
+
+def _supported_rate(store: StoreState, others: Iterable[StoreId]) -> float:
+    """The least bytes per millisecond that supported links to these stores carry together."""
+    trips_ms = (min(store.links.idle_trips_ms.get(other) or 1, TRIP_MS_MAX) for other in others)
+    return min(sum(min(LINK_BYTES_PER_MS, LOSSY_BYTES_PER_TRIP / each) for each in trips_ms), CARD_BYTES_PER_MS)
+
+
+def _congested_stores(store: StoreState) -> set[StoreId]:
+    """The stores beyond the bottleneck. The link to a neighbour on this side of it is congested only for moments."""
+    congested, long_ago_ms = store.links.congested, store.now_ms - LONG_WAIT * store.speed.election_ms
+    return {other for other, since_ms in congested.items() if since_ms <= long_ago_ms} or set(congested)
 
 
 def is_held_up(store: StoreState, peer: Peer) -> bool:

@@ -55,8 +55,9 @@ class StoreSpeed:
     def __init__(self, tick_ms: int, election_ticks: int, now_ms: int) -> None:
         self.election_ms = tick_ms * election_ticks
         self.own = FAST
-        self.has_slow_disk = self.has_slow_links = False
-        """Why it is slow. Other stores are not told."""
+        self.has_slow_disk = False
+        self.slow_links: set[StoreId] = set()
+        """Why it is slow: its disk, or its links to these stores. Other stores are not told."""
         self._links_stall_until_ms = 0
         self.waiting_ms = 0
         """How long the running sync has taken so far; 0 if none was running at the previous tick."""
@@ -98,13 +99,18 @@ class StoreSpeed:
             since_ms = now_ms - RECOVERY * self.election_ms
             self._others = {store_id: heard for store_id, heard in self._others.items() if heard[0] > since_ms}
 
-    def note_slow_links(self) -> None:
+    @property
+    def has_slow_links(self) -> bool:
+        """True if this store counts as slow because of its links."""
+        return bool(self.slow_links)
+
+    def note_slow_links(self, others: set[StoreId]) -> None:
         """Count as slow from the next tick on, and for a while as stalling (slow_links.py)."""
-        self.has_slow_links, self._links_stall_until_ms = True, self._ticked_ms + MEMORY * self.election_ms
+        self.slow_links, self._links_stall_until_ms = others, self._ticked_ms + MEMORY * self.election_ms
 
     def note_fast_links(self) -> None:
         """End that."""
-        self.has_slow_links, self._links_stall_until_ms = False, 0
+        self.slow_links, self._links_stall_until_ms = set(), 0
 
     def _remember(self, now_ms: int, wait_ms: int) -> int:
         """Add a wait, and return the longest recent one."""

@@ -3,6 +3,7 @@
 A write in the log can no longer be refused, and all later ones of its region wait for it. So large writes wait in front
 of the log, where small ones pass them. The regions on a link share its window, which grows by what they commit and
 shrinks with time. A write stops counting soon if the link is not what it waits for, so disks and CPUs are not limited.
+Regions take turns on a link, so each may use its share of the link even if others have filled the window.
 """
 
 from __future__ import annotations
@@ -32,18 +33,41 @@ FORGET_AFTER = 10
 
 
 class _Window:
-    __slots__ = ("size_bytes", "used_bytes", "used_ms", "writes")
+    __slots__ = ("region_bytes", "size_bytes", "used_bytes", "used_ms", "writes")
 
     def __init__(self) -> None:
         self.size_bytes = FIRST_BYTES
         self.used_bytes = self.used_ms = 0
-        self.writes: dict[int, tuple[int, int]] = {}
-        """(time of admission, size) by the ``id`` of the request, oldest first."""
+        self.region_bytes: dict[RegionId, int] = {}
+        self.writes: dict[int, tuple[int, int, RegionId]] = {}
+        """(time of admission, size, region) by the ``id`` of the request, oldest first."""
+
+    def has_room(self, overdue_ms: float) -> bool:
+        oldest = next(iter(self.writes.values()), None)
+        return oldest is None or (self.used_bytes < self.size_bytes and oldest[0] > overdue_ms)
+
+    def has_share(self, region_id: RegionId, size_bytes: int, carried_bytes: float) -> bool:
+        """True if less than ``carried_bytes`` delay a write while the regions take turns.
+
+        Each other region sends at most as much as this one meanwhile, and none counts for more than half of the link.
+        """
+        own_bytes = self.region_bytes.get(region_id, 0)
+        others = len(self.region_bytes) - bool(own_bytes)
+        return others > 0 and own_bytes + others * min(own_bytes + size_bytes, carried_bytes / 2) < carried_bytes
+
+    def add(self, key: int, region_id: RegionId, size_bytes: int, now_ms: int) -> None:
+        self.writes[key] = now_ms, size_bytes, region_id
+        self.region_bytes[region_id] = self.region_bytes.get(region_id, 0) + size_bytes
+        self.used_bytes += size_bytes
+        self.used_ms = now_ms
 
     def remove(self, key: int, is_delivered: bool) -> None:
-        _, size_bytes = self.writes.pop(key, (0, 0))
-        self.used_bytes -= size_bytes
-        self.size_bytes += size_bytes * is_delivered
+        if key in self.writes:
+            _, size_bytes, region_id = self.writes.pop(key)
+            if left_bytes := self.region_bytes.pop(region_id) - size_bytes:
+                self.region_bytes[region_id] = left_bytes
+            self.used_bytes -= size_bytes
+            self.size_bytes += size_bytes * is_delivered
 
 
 class LinkWindows:
@@ -72,15 +96,13 @@ class LinkWindows:
         roomy: dict[StoreId, _Window] = {}
         for store_id in _followers(peer):
             window = self._windows.get(store_id) or self._windows.setdefault(store_id, _Window())
-            oldest_ms, _ = next(iter(window.writes.values()), (now_ms, 0))
-            if window.used_bytes < window.size_bytes and oldest_ms > overdue_ms:
+            carried_bytes = max(self._links.bytes_per_ms.get(store_id, 0) * self.horizon_ms, CONGESTED_BYTES_MIN)
+            if window.has_room(overdue_ms) or window.has_share(peer.region.id, size_bytes, carried_bytes):
                 roomy[store_id] = window
         if not has_majority(peer.region, (peer.meta.store_id, *roomy)):
             return False
         for window in roomy.values():
-            window.writes[id(request)] = now_ms, size_bytes
-            window.used_bytes += size_bytes
-            window.used_ms = now_ms
+            window.add(id(request), peer.region.id, size_bytes, now_ms)
         self.admitted[id(request)] = list(roomy.values())
         return True
 
@@ -100,13 +122,16 @@ class LinkWindows:
         links, free = self._links, []
         for store_id in _followers(peer):
             if now_ms - links.congested.get(store_id, now_ms) >= self.horizon_ms:
-                held_bytes = sum(
-                    size
+                window, region_id = self._windows[store_id], peer.region.id
+                held = {
+                    key: size
                     for key, size in self.held_bytes.items()
                     if key in awake and awake[key].region.peer_on(store_id)
-                )
-                all_bytes = self._windows[store_id].used_bytes + held_bytes + size_bytes
-                if held_bytes and all_bytes > links.bytes_per_ms.get(store_id, 0) * LATENCY_MAX * self.horizon_ms:
+                }
+                own_bytes = window.region_bytes.get(region_id, 0) + held.get(region_id, 0) + size_bytes
+                in_turns_bytes = own_bytes * len({region_id, *held, *window.region_bytes})
+                all_bytes = min(window.used_bytes + sum(held.values()) + size_bytes, in_turns_bytes)
+                if held and all_bytes > links.bytes_per_ms.get(store_id, 0) * LATENCY_MAX * self.horizon_ms:
                     continue
             free.append(store_id)
         return not has_majority(peer.region, (peer.meta.store_id, *free))
@@ -129,7 +154,7 @@ class LinkWindows:
             elif window.writes or now_ms - window.used_ms < FORGET_AFTER * horizon_ms:
                 window.size_bytes = max(shrunk_bytes, min(window.size_bytes, max(FIRST_BYTES, 2 * window.used_bytes)))
                 left_ms = now_ms - self._election_ms // 2
-                for key in [key for key, (at_ms, _) in window.writes.items() if at_ms <= left_ms]:
+                for key in [key for key, (at_ms, _, _) in window.writes.items() if at_ms <= left_ms]:
                     window.remove(key, True)
             else:
                 del self._windows[store_id]
