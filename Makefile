@@ -32,10 +32,12 @@ help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 15
 
 # requirements/ has the versions and hashes of everything; the project itself is installed from here, and can be edited.
-$(RUN): pyproject.toml requirements/run.txt
+# pip is updated first, because the one that comes with Python 3.11 takes much longer to read a package index.
+$(RUN): pyproject.toml requirements/pip.txt requirements/run.txt
 	@test -n "$(PYTHON)" || { echo "FlareDB needs Python 3.11 to 3.14: make PYTHON=/path/to/python3"; exit 1; }
 	@test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
 	@echo "installing FlareDB into $(VENV) ..."
+	@$(PIP) --require-hashes -r requirements/pip.txt
 	@$(PIP) --require-hashes -r requirements/run.txt
 	@$(PIP) --no-deps --no-build-isolation -e .
 	@touch $@
@@ -78,6 +80,7 @@ VERSIONS_TESTS := tests/wire tests/engine tests/server/pd tests/server/grpc test
 define try_versions
 	@echo "installing the $@ versions of what FlareDB runs on ..."
 	@rm -rf $(VENV) && $(PYTHON) -m venv $(VENV)
+	@$(PIP) --require-hashes -r requirements/pip.txt
 	@$(PIP) $(WANTED)
 	@$(PIP) --no-deps --no-build-isolation -e .
 	@$(PYTEST) -m 'not soak and not thorough and not nightly' $(VERSIONS_TESTS)

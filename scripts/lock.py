@@ -21,13 +21,18 @@ OLDEST_PYTHON = "3.11"
 def compiled(extras: Sequence[str], constraints: Mapping[str, str], *options: str) -> dict[str, str]:
     """Package -> its lines in uv's list of the dependencies, with these extras and with the build backend."""
     backend = "\n".join(tomllib.loads((ROOT / "pyproject.toml").read_text())["build-system"]["requires"])
+    return resolved(backend, constraints, "pyproject.toml", *options, *(f"--extra={extra}" for extra in extras))
+
+
+def resolved(wanted: str, constraints: Mapping[str, str], *options: str) -> dict[str, str]:
+    """Package -> its lines in uv's list for the requirements in ``wanted``."""
     with tempfile.NamedTemporaryFile("w", suffix=".txt") as file:
         file.writelines(constraints.values())
         file.flush()
-        command = [sys.executable, "-m", "uv", "pip", "compile", "pyproject.toml", "-", "--quiet", "--universal"]
+        command = [sys.executable, "-m", "uv", "pip", "compile", "-", "--quiet", "--universal"]
         command += ["--no-header", "--no-annotate", "--generate-hashes", f"--python-version={OLDEST_PYTHON}"]
-        command += [f"--constraint={file.name}", *options, *(f"--extra={extra}" for extra in extras)]
-        text = subprocess.run(command, cwd=ROOT, input=backend, stdout=subprocess.PIPE, text=True, check=True).stdout
+        command += [f"--constraint={file.name}", *options]
+        text = subprocess.run(command, cwd=ROOT, input=wanted, stdout=subprocess.PIPE, text=True, check=True).stdout
     packages: dict[str, str] = {}
     for lines in re.findall(r"^\w.*\n(?: .*\n)*", text, re.MULTILINE):
         name = lines.partition("==")[0]
@@ -50,6 +55,7 @@ def main() -> None:
     bench = compiled(["demo", "dev", "bench"], {})
     dev = compiled(["demo", "dev"], bench)
     run = compiled(["demo"], bench)
+    write("pip", "The installer of the other lists", resolved("pip", {}))
     write("run", "FlareDB's run-time dependencies, its demo's client and its build backend", run)
     write("s3", "What backups to S3 need beyond run.txt", without(compiled(["s3"], bench), run))
     write("dev", "What tests, checks and docs need beyond run.txt", without(dev, run))

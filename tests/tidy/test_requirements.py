@@ -19,6 +19,7 @@ EXTRAS = {
     for name, lines in PROJECT["project"]["optional-dependencies"].items()
 }
 LISTS = {
+    "pip.txt": [Requirement("pip")],
     "run.txt": [*RUN_TIME, *EXTRAS["demo"], *map(Requirement, PROJECT["build-system"]["requires"])],
     "s3.txt": EXTRAS["s3"],
     "dev.txt": [*EXTRAS["dev"], *EXTRAS["test"]],
