@@ -4,7 +4,7 @@ from itertools import product
 
 import pytest
 
-from flaredb.client.core.steps import AskTimestamp, Background, Together
+from flaredb.client.core.steps import AnyOf, AskTimestamp, Background, Group, Together
 from flaredb.errors import TimeoutError
 from tests.client.driving import TimedDriver
 
@@ -57,6 +57,21 @@ def test_a_call_that_is_given_up_among_parallel_plans_ends_and_frees_its_place()
         run.answered(None)
     assert (closed, driver.asked) == ([True], sent)
     assert driver.run(part(7)).result(0) == 7
+
+
+def test_a_plan_that_is_left_waiting_is_collected_without_an_error(monkeypatch):
+    def waiting():
+        group = Group()
+        yield AnyOf(group, ())
+
+    def around(plan):
+        yield from plan
+
+    errors, middle = [], around(waiting())
+    monkeypatch.setattr("sys.unraisablehook", errors.append)
+    TimedDriver().run(around(middle))
+    middle.close()  # the garbage collector closes generators in any order
+    assert not errors
 
 
 def test_an_unexpected_error_in_the_background_is_logged_and_spares_the_caller(caplog):

@@ -1,14 +1,16 @@
 """A write that its caller has given up never lands after the same client's next write of one of its keys."""
 
 import asyncio
+import cProfile
 
 import pytest
 
+from flaredb.client.core.txn.abandoned import BACKLOG_MAX
 from flaredb.errors import LockTimeoutError, UndeterminedError
 from flaredb.model.outcomes import Rejected
 from flaredb.testing import AsyncMemoryDatabase
 from tests.promises.conftest import marks_of
-from tests.promises.kinds import Page, keys, pages
+from tests.promises.kinds import KINDS, SAMPLE, Page, keys, pages
 from tests.promises.rig import Rig, outcome
 from tests.promises.test_table import PATIENT_S, TIMEOUT_S, kinds, play, undisturbed
 
@@ -160,6 +162,89 @@ def test_abandoned_writes_finish_in_their_order():
             await abandon(db.append(b"a", b"%d" % digit))
         await db.append(b"a", b"9")
         assert await db.get(b"a") == b"0123456789"
+
+    Rig().run(test)
+
+
+def test_a_write_behind_a_backlog_is_dropped_only_if_it_is_cancelled():
+    async def test(rig):
+        db = await rig.open(PATIENT_S)
+        async with rig.locked([b"a"]):
+            for _ in range(BACKLOG_MAX + 5):
+                await abandon(db.append(b"a", b"-"))
+            await abandon(db.put_many({b"a": b"dropped", b"z": b"dropped"}))
+            await db.put(b"z", b"later", timeout=0.5)
+            with pytest.raises(LockTimeoutError, match="has given up"):
+                await db.put(b"a", b"late", timeout=0.1)
+            last = asyncio.create_task(db.append(b"a", b"+"))
+        await last
+        assert await settled(rig, db) == {b"a": b"-" * (BACKLOG_MAX + 1) + b"+", b"z": b"later"}
+
+    Rig().run(test)
+
+
+@pytest.mark.parametrize("pessimistic", [False, True])
+def test_a_write_follows_all_of_a_long_backlog(pessimistic):
+    async def test(rig):
+        db, names = await rig.open(PATIENT_S), [b"k%02d" % number for number in range(BACKLOG_MAX + 2)]
+        async with rig.locked([b"a"]):
+            await abandon(db.put_many({names[-1]: b"1", b"a": b"1"}))
+            for key in names[:-1]:
+                await abandon_in_network(db, db.put(key, b"1"))
+            last = asyncio.create_task(db.run_transaction(lambda txn: txn.delete_many(names), pessimistic=pessimistic))
+            await asyncio.sleep(5)
+            assert not last.done()
+        await last
+        assert await settled(rig, db) == {b"a": b"1"}
+
+    Rig().run(test)
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        pytest.param(name, marks=pytest.mark.thorough if name in SAMPLE else pytest.mark.nightly)
+        for name, kind in KINDS.items()
+        if kind.repeats
+    ],
+)
+def test_a_service_that_cancels_its_calls_recovers_from_a_stall(name):
+    async def test(rig, db, call):
+        async def serve(count):
+            requests = []
+            for _ in range(count):
+                requests.append(asyncio.create_task(asyncio.wait_for(call(), 0.25)))
+                await asyncio.sleep(0.05)
+            return requests
+
+        db.link.holds = lambda: True
+        requests = await serve(60)
+        assert len(db.link.core.running.abandoned().writes) <= BACKLOG_MAX + 6  # those of one time limit
+        db.link.holds = lambda: False
+        requests += await serve(70)
+        results = await asyncio.gather(*requests, return_exceptions=True)
+        assert not [each for each in results[-10:] if isinstance(each, Exception)]
+
+    play(name, (), test, PATIENT_S)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("key", [b"other", b"hot"])
+def test_the_work_to_begin_a_write_does_not_grow_with_abandoned_ones(key):
+    async def function_calls(rig, abandoned):
+        db = await rig.open(PATIENT_S)
+        db.link.holds = lambda: True
+        await asyncio.gather(*(abandon(db.put(each, b"")) for n in range(abandoned) for each in (b"hot", b"%d" % n)))
+        await abandon(db.put(b"first", b""))
+        with cProfile.Profile() as profile:
+            calls = db.put(key, b""), db.run_transaction(lambda txn: txn.increment(key))
+            writes = list(map(asyncio.ensure_future, calls))
+            await asyncio.sleep(0)
+        await asyncio.gather(*map(abandon, writes))
+        return sum(each.callcount for each in profile.getstats())
+
+    async def test(rig):
+        assert await function_calls(rig, 20) + 100 > await function_calls(rig, 200)
 
     Rig().run(test)
 

@@ -6,7 +6,7 @@ A raw call that is given up sends nothing more. But what it has sent could be ov
 from __future__ import annotations
 
 from flaredb.client.core.retry import Core
-from flaredb.client.core.txn.key_ranges import WriteSet
+from flaredb.client.core.txn.key_ranges import PendingWrites, WriteSet
 from flaredb.client.plan_driver import PlanRun
 from flaredb.model.commands import DELETE_RANGE, Write
 from flaredb.model.outcomes import Cause, NotSent
@@ -16,33 +16,28 @@ KEPT_BACK = NotSent("an earlier write of this key, which this client has given u
 
 
 class AbandonedRequests:
-    """Those on the connections of one driver."""
+    """One driver's raw writes that were sent, then abandoned, and have no response yet."""
 
     def __init__(self, core: Core, links: KvLinks) -> None:
         self._core, self._links = core, links
         self._seen = core.last_given_up
-        self._writes: dict[PlanRun, tuple[int, WriteSet]] = {}
+        self.pending: PendingWrites[PlanRun] = PendingWrites()
 
     def overlap(self, write: Write) -> bool:
         """True if one of them shares a key with this write."""
         if self._seen is not (last := self._core.last_given_up):
             self._seen = last
-            for run in (call for link in self._links.all() for call in link.sent() if call not in self._writes):
+            for run in (call for link in self._links.all() for call in link.sent() if call not in self.pending.writes):
                 if isinstance(run, PlanRun) and type(run.step.command) is Write and run.is_given_up():
-                    self._writes[run] = _written(run.step.command)
-        if not self._writes:
-            return False
-        cf, wanted = _written(write)
-        return any(other == cf and each.shared_key(wanted) is not None for other, each in self._writes.values())
-
-    def forget(self, run: PlanRun) -> None:
-        """Note that a request has got its outcome."""
-        self._writes.pop(run, None)
+                    self.pending.add(run, _written(run.step.command))
+        waiting = self.pending.writes
+        return bool(waiting) and any(run in waiting for run, _ in self.pending.index.overlapping(_written(write)))
 
 
-def _written(write: Write) -> tuple[int, WriteSet]:
-    """Its column family, and its keys there."""
+def _written(write: Write) -> WriteSet:
+    """The keys of a write, each behind a byte for its column family."""
     first = write.operations[0]
+    cf = bytes([first[1]])
     if first[0] == DELETE_RANGE:
-        return first[1], WriteSet((), [(first[2], first[3])])
-    return first[1], WriteSet(each[2] for each in write.operations)
+        return WriteSet((), [(cf + first[2], cf + first[3] if first[3] else bytes([first[1] + 1]))])
+    return WriteSet(cf + each[2] for each in write.operations)

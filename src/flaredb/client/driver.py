@@ -97,7 +97,7 @@ class Driver(PlanDriver):
 
     def note_given_up(self, run: PlanRun, /) -> None:
         """See PlanDriver."""
-        self._abandoned.forget(run)
+        self._abandoned.pending.discard(run)
 
     def is_idle(self) -> bool:
         """True if no plan is under way but the one that looks after open transactions."""

@@ -36,7 +36,7 @@ class Answer(Protocol):
 class PlanRun(RoutedCall):
     """One plan that is running. It takes the outcome of each step by ``answered``."""
 
-    __slots__ = ("_driver", "_plan", "answer")
+    __slots__ = ("_driver", "_group", "_plan", "answer")
 
     def __init__(self, driver: PlanDriver, plan: Plan[object], answer: Answer) -> None:
         self._driver = driver
@@ -77,6 +77,7 @@ class PlanRun(RoutedCall):
             elif type(step) is Wait:
                 driver.call_later(step.duration_ms, self._waited)
             elif type(step) is AnyOf:
+                self._group = step.group  # or the garbage collector, by closing a part of the plan, frees the whole
                 if type(step.group) is Shield:
                     step.group.is_given_up = self.answer.done
                     if self.answer.done():  # in another thread, while the plan ran

@@ -62,6 +62,7 @@ def commit(
 
 def retry_work(core: TxnCore, txn: TxnState, retries: RetryPolicy, rerun: Rerun, failure: ConflictError) -> Plan[None]:
     """Like commit, for a single call that has had a conflict before its commit, and is rolled back."""
+    txn.stop_following()  # its work has waited
     return _Commit(core, txn, retries, rerun).run(failure)
 
 
@@ -95,7 +96,7 @@ def _end(core: TxnCore, txn: TxnState, retries: RetryPolicy, phase: Phase) -> li
 
 
 class _Commit:
-    """The attempts to commit a transaction with writes. They go on if the caller gives up, as the manual promises."""
+    """The attempts to commit a transaction with writes. They go on if the caller gives up, except behind a backlog."""
 
     __slots__ = ("_core", "_earlier", "_has_read", "_rerun", "_retries", "_running", "_txn")
 
@@ -104,13 +105,19 @@ class _Commit:
         self._has_read = bool(txn.attempt.start_ts)
         """The writes may depend on the transaction's reads or locks."""
         self._running = RunningCommit(txn.buffer, retries.deadline, core.driver())
-        self._earlier = abandoned.overlapping(txn, self._running.writes) if txn.follow(core.running) else None
+        self._earlier = None
+        if txn.follow(core.running):
+            self._earlier = abandoned.unfinished(core, txn, self._running.writes)
+            if self._earlier or any(abandoned.finished(txn, self._running.writes)):
+                txn.note_followed(())
+            self._running.is_queued = len(self._earlier) > abandoned.BACKLOG_MAX
         txn.stop_following()
 
     def run(self, failure: Exception | None = None) -> Plan[None]:
         try:
             yield from shielded(self._retry_loop(failure), self._running.shield)
         except GivenUp:
+            self._running.shield.is_given_up = lambda: True  # a database in memory has no driver that sets it
             self._core.running.abandon(self._running)
             raise
         except Exception as error:
@@ -160,13 +167,25 @@ class _Commit:
         for waiter in running.waiters:
             waiter.wake()
 
+    def _follow(self, earlier: dict[RunningCommit, bytes], deadline_ms: int) -> Plan[None]:
+        """Wait for the abandoned commits of its keys. Errors: LockTimeoutError; ClientError if it is dropped."""
+        core, running, self._earlier = self._core, self._running, None
+        self._retries.unlatch(core)  # they may be queued behind its place
+        while running.is_queued:
+            yield from abandoned.wait_for(core, earlier, deadline_ms)
+            earlier = {} if running.shield.is_given_up() else abandoned.unfinished(core, self._txn, running.writes)
+            running.is_queued = len(earlier) > abandoned.BACKLOG_MAX
+            if running.shield.is_given_up():  # last, because another thread may have seen it as queued
+                raise ClientError("its caller has left while it was queued")
+        yield from abandoned.wait_for(core, earlier, deadline_ms)
+
     def _work_and_attempt(self) -> Plan[Exception | None]:
         """Like _attempt, after a single call has made its reads and writes in a new transaction."""
         assert self._rerun is not None
         core, retries, earlier = self._core, self._retries, self._txn
         txn, work = self._rerun()
-        self._txn, self._earlier = txn, None  # the first run has waited
-        txn.stop_following()
+        self._txn = txn
+        txn.stop_following()  # the first run has waited
         if not earlier.may_be_conditional:
             txn.rule_out_conditional()
         try:
@@ -193,10 +212,7 @@ class _Commit:
             yield Background(release(core, attempt, unused, is_final=True))
         try:
             if self._earlier:
-                retries.unlatch(core)  # they may be queued behind its place
-                yield from abandoned.wait_for(core, self._earlier, deadline_ms)
-                txn.note_followed(self._earlier)
-                self._earlier = None
+                yield from self._follow(self._earlier, deadline_ms)
             if buffer.change is not None:  # it has no other stage
                 return None if (yield from try_conditional(core, txn, deadline_ms)) else Declined()
             if retries.awaited_key is not None:

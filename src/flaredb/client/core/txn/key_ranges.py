@@ -5,10 +5,15 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator
 from itertools import chain
+from typing import Generic
 
 from flaredb.client.core.scans import BEYOND_ALL_KEYS
+from flaredb.client.core.steps import T
 
 Range = tuple[bytes, bytes]
+
+INDEXED_KEYS_MAX = 1_024
+"""A write with more keys, or with a range, is compared at every lookup instead."""
 
 
 class KeyRanges:
@@ -67,23 +72,72 @@ def holds(key_range: Range, key: bytes) -> bool:
 class WriteSet:
     """The keys and ranges that a write may change or lock."""
 
-    __slots__ = ("_keys", "_ranges", "_sorted")
+    __slots__ = ("_sorted", "keys", "ranges")
 
     def __init__(self, keys: Iterable[bytes], ranges: Iterable[Range] = ()) -> None:
-        self._keys, self._ranges = set(keys), NO_RANGES.plus(ranges) or None
+        self.keys, self.ranges = set(keys), NO_RANGES.plus(ranges) or None
         self._sorted: list[bytes] = []
 
     def shared_key(self, other: WriteSet) -> bytes | None:
         """A key that is in both."""
-        if not self._keys.isdisjoint(other._keys):
-            return min(self._keys & other._keys)
-        if self._ranges is other._ranges is None:
-            return None
+        if not self.keys.isdisjoint(other.keys):
+            return min(self.keys & other.keys)
         return next(chain(self._within(other), other._within(self)), None)
 
     def _within(self, other: WriteSet) -> Iterator[bytes]:
         """Keys, and starts of ranges, that lie in the other's ranges."""
-        for each in other._ranges or ():
-            keys = self._sorted = self._sorted or sorted([*self._keys, *(low for low, _ in self._ranges or ())])
+        for each in other.ranges or ():
+            keys = self._sorted = self._sorted or sorted([*self.keys, *(low for low, _ in self.ranges or ())])
             if (at := bisect_left(keys, each[0])) < len(keys) and holds(each, keys[at]):
                 yield keys[at]
+
+
+class WriteIndex(Generic[T]):
+    """Writes by their keys. It only grows, so a transaction can keep it, and threads can share it without a lock."""
+
+    def __init__(self) -> None:
+        self.size = 0
+        self._by_key: dict[bytes, list[T]] = {}
+        self._wide: list[tuple[T, WriteSet]] = []
+
+    def add(self, write: T, written: WriteSet) -> None:
+        """Enter a write."""
+        self.size += 1
+        if written.ranges or len(written.keys) > INDEXED_KEYS_MAX:
+            self._wide.append((write, written))
+        else:
+            for key in written.keys:
+                self._by_key.setdefault(key, []).append(write)
+
+    def overlapping(self, wanted: WriteSet) -> Iterator[tuple[T, bytes]]:
+        """The writes that share a key with ``wanted``, each with that key. A key's newest write comes first."""
+        keys = self._by_key.keys() & wanted.keys
+        for low, high in wanted.ranges or ():
+            keys.update([key for key in list(self._by_key) if low <= key and (key < high or not high)])
+        yield from ((write, key) for key in sorted(keys) for write in reversed(self._by_key[key]))
+        for write, written in reversed(self._wide):
+            if (shared := written.shared_key(wanted)) is not None:
+                yield write, shared
+
+
+class PendingWrites(Generic[T]):
+    """The abandoned writes that can still land. Their index is rebuilt when most of its entries have ended."""
+
+    def __init__(self) -> None:
+        self.writes: dict[T, WriteSet] = {}
+        self.index: WriteIndex[T] = WriteIndex()
+
+    def add(self, write: T, written: WriteSet) -> None:
+        """Note that a write is abandoned."""
+        self.writes[write], index = written, None
+        while index is not self.index:  # another thread may replace it
+            (index := self.index).add(write, written)
+
+    def discard(self, write: T) -> None:
+        """Note that a write has ended."""
+        if self.writes.pop(write, None) and (size := (old := self.index).size) > 2 * len(self.writes):
+            new: WriteIndex[T] = WriteIndex()
+            for each in self.writes.copy().items():
+                new.add(*each)
+            if self.index is old and old.size == size:  # or another thread has added one
+                self.index = new

@@ -559,8 +559,7 @@ class TxnOperations:
             if txn.reads is not None:
                 self._rely_on(key for key in keys if key not in txn.buffer.writes)
         else:
-            if txn.follow(self.core.running):
-                yield from self.follow_abandoned(keys)
+            yield from self.follow_abandoned(keys)
             yield from self._begin(deadline_ms)
             txn.buffer.check_at_commit(keys)
             yield from keep_alive(self.core, txn)

@@ -7,14 +7,17 @@ from functools import cached_property
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import Group, Shield
-from flaredb.client.core.txn.key_ranges import WriteSet
+from flaredb.client.core.txn.key_ranges import PendingWrites, WriteSet
 from flaredb.client.core.txn.write_buffer import WriteBuffer
 
 
 class RunningCommit:
     """All attempts of one commit."""
 
-    has_ended = False
+    is_queued = False
+    """It waits behind a backlog, and is dropped if its caller gives up. So no other write needs to wait for it."""
+    ended_at = 0
+    """Once it has ended: the value of RunningCommits.ends then."""
     commit_ts = 0
     """Once it has ended: 0 if nothing was applied, MAX_TS if that is unknown."""
 
@@ -39,7 +42,8 @@ class RunningCommits:
         self._client = client
         self._seen = client.last_given_up
         self._awaited: dict[RunningCommit, None] = {}
-        self._abandoned: dict[RunningCommit, None] = {}
+        self._abandoned: PendingWrites[RunningCommit] = PendingWrites()
+        self.ends = 0
 
     def add(self, commit: RunningCommit) -> None:
         """Note that a commit begins."""
@@ -47,17 +51,19 @@ class RunningCommits:
 
     def abandon(self, commit: RunningCommit) -> None:
         """Note that its caller does not wait for it any more."""
-        self._abandoned[commit] = self._awaited.pop(commit, None)
-        if commit.has_ended:
-            self._abandoned.pop(commit, None)
+        if commit in self._awaited and not commit.is_queued:
+            self._abandoned.add(commit, commit.writes)
+        self._awaited.pop(commit, None)
+        if commit.ended_at:
+            self._abandoned.discard(commit)
 
     def end(self, commit: RunningCommit) -> None:
         """Note that it cannot come after a later write any more."""
-        commit.has_ended = True
+        commit.ended_at = self.ends = self.ends + 1
         self._awaited.pop(commit, None)
-        self._abandoned.pop(commit, None)
+        self._abandoned.discard(commit)
 
-    def abandoned(self) -> dict[RunningCommit, None]:
+    def abandoned(self) -> PendingWrites[RunningCommit]:
         """Those that are abandoned and have not ended."""
         if self._seen is not (last := self._client.last_given_up):
             for commit in self._awaited.copy():

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from enum import Enum
 
 from msgspec import Struct, field
@@ -12,7 +12,7 @@ from flaredb.client.core.errors import ClosedError, ConflictError, shown
 from flaredb.client.core.txn.adds import Summing
 from flaredb.client.core.txn.attempt import LOCK_TTL_MS, TTL_KEYS, TTL_MS_MIN, Attempt, HeldLock
 from flaredb.client.core.txn.key_errors import AGAIN
-from flaredb.client.core.txn.key_ranges import NO_RANGES, Range, holds
+from flaredb.client.core.txn.key_ranges import NO_RANGES, Range, WriteIndex, holds
 from flaredb.client.core.txn.own_rows import NO_ROWS, Entry, OwnRows
 from flaredb.client.core.txn.read_cache import ReadCache
 from flaredb.client.core.txn.read_set import ReadSet
@@ -139,8 +139,11 @@ class TxnState(Struct, eq=False):
     passed: list[Range] = field(default_factory=list)
     """The parts of these that they have read."""
 
-    earlier: dict[RunningCommit, None] | None = field(default_factory=dict)
-    """Abandoned commits that it may have to follow (abandoned.py); None once its own commit has begun."""
+    earlier: dict[WriteIndex[RunningCommit], int] | None = field(default_factory=dict)
+    """Indexes of the abandoned commits that it may have to follow (abandoned.py), each with RunningCommits.ends when it
+    first saw that index. None once its own commit has begun."""
+
+    followed: frozenset[RunningCommit] = frozenset()
 
     is_snapshot: bool = False
     """It cannot write, so it need not remember its reads."""
@@ -233,13 +236,14 @@ class TxnState(Struct, eq=False):
 
     def follow(self, running: RunningCommits) -> bool:
         """Remember the commits that are abandoned now. True if it knows of any."""
-        if self.earlier is not None and (abandoned := running.abandoned()):
-            self.earlier.update(abandoned)
+        ends, pending = running.ends, running.abandoned()
+        if self.earlier is not None and (index := pending.index).size:
+            self.earlier.setdefault(index, ends)
         return bool(self.earlier)
 
-    def note_followed(self, commits: Container[RunningCommit]) -> None:
+    def note_followed(self, commits: Iterable[RunningCommit]) -> None:
         """Note that these have ended. Its commit needs a timestamp above all of their requests."""
-        self.earlier = self.earlier and {each: None for each in self.earlier if each not in commits}
+        self.followed = self.followed.union(commits)
         self.is_one_call &= not self.attempt.start_ts
 
     def stop_following(self) -> None:
