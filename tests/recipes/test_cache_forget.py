@@ -1,15 +1,14 @@
 """What ``forget`` reaches, and what a hit costs."""
 
+import asyncio
 import runpy
 import weakref
 from dataclasses import dataclass
-from hashlib import sha256
 
-import msgspec
 import pytest
 
-from flaredb.recipes import Cache
-from flaredb.recipes import cache as cache_module
+from flaredb.recipes import Cache, aio
+from flaredb.testing import AsyncMemoryClient, AsyncMemoryDatabase
 from tests.recipes.test_cache_keys import Request, capturing, decorated, fresh, helper
 
 
@@ -39,10 +38,6 @@ def release(cache, parameters):
     names = {"__name__": "roles", "fresh": fresh}
     exec(f"def role({parameters}): return fresh()", names)
     return cache(names["role"])
-
-
-def old_key(*hashed):
-    return f"cache/{__name__}.app.<locals>.role/{sha256(msgspec.msgpack.encode(hashed)).hexdigest()}".encode()
 
 
 @pytest.mark.parametrize("make", [Settings, int, str, Request, lambda n: [n] * 2_000])
@@ -94,13 +89,33 @@ def test_it_reaches_a_running_computation(rig, cache, is_computed_meanwhile):
     assert [role(), role()] == [b"admin", None]
 
 
-@pytest.mark.parametrize("spelling", [(("ada",), {}), ((), {"user": "ada"})])
-@pytest.mark.parametrize(("settings", "scalars"), [(Settings(1), ()), (1, (1,))])
-def test_the_key_that_earlier_releases_delete_ends_a_result(rig, cache, spelling, settings, scalars):
-    role = app(cache, settings)
-    before = role("ada")
-    rig.db.delete(old_key(*spelling, *scalars))
-    assert role("ada") != before
+@pytest.mark.parametrize("parameters", ["user, site", "user, site=2"])
+def test_forget_reaches_a_default_that_another_release_passes_explicitly(cache, parameters):
+    role = release(cache, "user, site=1")
+    before = role(7)
+    release(cache, parameters).forget(7, 1)
+    assert role(7) != before
+
+
+@pytest.mark.parametrize("kind", [AsyncMemoryClient, AsyncMemoryDatabase])
+@pytest.mark.parametrize("last", range(3))
+async def test_concurrent_misses_store_their_result(kind, last):
+    gates, db = asyncio.Queue(), kind()
+
+    @aio.Cache(db, b"cache/", ttl=60, timeout=60, ignore="gates")
+    async def role(user, site=1):
+        gates.put_nowait((gate := asyncio.Event(), asyncio.current_task()))
+        await gate.wait()
+        return fresh()
+
+    async with db, asyncio.timeout(30):
+        calls = [asyncio.create_task(role(7)) for _ in range(3)]
+        computing = [await gates.get() for _ in calls]
+        computing.append(computing.pop(last))
+        for gate, call in computing:
+            gate.set()
+            result = await call
+        assert await role(7) == result
 
 
 def test_it_reaches_a_hit_between_its_two_reads(rig, cache, monkeypatch):
@@ -108,25 +123,6 @@ def test_it_reaches_a_hit_between_its_two_reads(rig, cache, monkeypatch):
     before = role("ada")
     monkeypatch.setattr(rig.db, "get", lambda key, **named: (get(key, **named), role.forget("ada"))[0])
     assert role("ada") != before
-
-
-def test_it_searches_all_markers_beside_earlier_releases_or_warns_once(rig, cache, monkeypatch, caplog):
-    cache_module._warn_of_search.cache_clear()
-    monkeypatch.setattr(cache_module, "SAMPLE_ROWS", 4)
-    role, scans, scan = app(cache, Settings(1)), [], rig.db.scan
-    role.forget("ada")
-    assert not caplog.records
-    monkeypatch.setattr(rig.db, "scan", lambda *args, **named: scans.append(args) or scan(*args, **named))
-    kept = list(map(role, range(8)))
-    role.forget("ada")
-    role.forget("bob")
-    assert (len(scans), caplog.text.count("forget can miss")) == (2, 1)
-    first, last = (old_key()[:-64] + digit * 64 for digit in (b"0", b"f"))
-    for keys in ([first, last + b"/state"], [last]):
-        rig.db.put_many(dict.fromkeys(keys, b"\x01"))
-        role.forget("ada")
-        assert not rig.db.get_dict(keys)
-    assert list(map(role, range(8))) == kept
 
 
 def test_each_result_lasts_its_ttl_and_markers_expire(rig, cache):

@@ -248,13 +248,17 @@ def level(user, site="main"):
     return 0
 
 
-def test_results_of_earlier_releases_are_found_and_forgotten(rig, cache):
-    for call in (((7, "main"), {}), ((7,), {})):
-        digest = sha256(msgspec.msgpack.encode(call)).hexdigest()
-        rig.db.put(f"cache/{__name__}.level/{digest}".encode(), msgspec.msgpack.encode(5))
-    assert cache(level)(7) == 5
-    cache(level).forget(7)
-    assert not rig.db.count(prefix=b"cache/")
+def rank(user):
+    return 0
+
+
+@pytest.mark.parametrize(("function", "args", "result"), [(rank, (7,), 5), (level, (7, "main"), 0)])
+def test_a_result_of_0_6_is_returned_only_if_every_forget_reaches_it(rig, cache, function, args, result):
+    digest = sha256(msgspec.msgpack.encode((args, {}))).hexdigest()
+    rig.db.put(f"cache/{__name__}.{function.__name__}/{digest}".encode(), msgspec.msgpack.encode(5))
+    assert cache(function)(7) == result
+    cache(function).forget(7)
+    assert cache(function)(7) == 0
 
 
 def test_a_decorator_can_change_a_default(cache):

@@ -199,7 +199,8 @@ def test_a_hit_of_a_cache_needs_no_timestamp(db):
     ]
 
 
-def test_a_hit_with_several_markers_is_one_batch(db):
+def test_a_default_costs_a_hit_one_more_get_and_forget_no_search(db):
     cached = Cache(db, b"c/", ttl=60)(lambda user, site=1: 7)
     cached("ada")
-    assert requests_of(db, lambda: cached("ada")) == ["timestamp", "KvBatchGet"]
+    assert requests_of(db, lambda: cached("ada")) == 3 * ONE_READ
+    assert requests_of(db, lambda: cached.forget("ada")) == ONE_WRITE

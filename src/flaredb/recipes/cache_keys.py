@@ -1,7 +1,7 @@
 """The keys of a cached call (ADR 59).
 
-A result is valid while the markers of its call keep their random values, and ``forget`` deletes them. Their keys are
-those under which releases up to 0.6 keep and forget results.
+A result is valid while the markers of its call keep their random values, and ``forget`` deletes them. Release 0.7
+checks and deletes these markers too, so their keys must not change.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ OMITTED = Ext(0, b"")
 """Stands for a default that cannot be encoded, such as a connection."""
 
 SCALAR_BYTES_MAX = 16_384
-"""Every call hashes the captured text that is part of the keys of 0.6."""
+"""Every call hashes the captured text that is part of its keys."""
 
 
 class Call(NamedTuple):
@@ -34,7 +34,7 @@ class Call(NamedTuple):
     """The closure's digest follows."""
     markers: list[bytes]
     old_result: bytes | None
-    """The marker in whose place 0.6 keeps the result, if that is certain."""
+    """The only marker, if a result that 0.6 has left in its place is certainly this call's."""
 
 
 class CacheKeys:
@@ -42,25 +42,25 @@ class CacheKeys:
 
     def __init__(self, function: Any, prefix: bytes) -> None:
         self._function = function
-        self.stem = prefix + f"{name_of(function)}/".encode()
-        self._stems = {self.stem, prefix + f"{_imported_as(function)}.{function.__qualname__}/".encode()}
+        self._stem = prefix + f"{name_of(function)}/".encode()
+        self._stems = {self._stem, prefix + f"{_imported_as(function)}.{function.__qualname__}/".encode()}
         self._signature = _signature_of(function)
         parameters = self._signature.parameters.values()
         self._defaults = {each.name: each.default for each in parameters if each.default is not each.empty}
         self._is_wrapper = hasattr(function, "__wrapped__")
-        self._cells = getattr(function, "__closure__", None) or ()
-        self._scalars = _fixed([each for each in map(value_in, self._cells) if issubclass(type(each), SCALARS)])
+        cells = getattr(function, "__closure__", None) or ()
+        self._scalars = _fixed([each for each in map(value_in, cells) if issubclass(type(each), SCALARS)])
         if self._scalars is OMITTED or len(encode_msgpack(self._scalars)) > SCALAR_BYTES_MAX:
             self._scalars = [digest(ascii(self._scalars))]
+        self._is_plain = (
+            inspect.isfunction(function) and function.__name__ != "<lambda>" and not (cells or self._defaults)
+        )
 
     def of(self, args: tuple[Any, ...], named: dict[str, Any]) -> Call:
         """Errors: TypeError."""
         try:
-            full, short, by_name, ordered = self._spellings(args, named)
-            own = digest((*full, *self._scalars, *_classes_in(full)))
-            markers = {stem + digest(each) for stem in self._stems for each in (short, ordered)} | {self.stem + own}
-            if self.has_unknown_old_keys:  # 0.6 also forgets the key of the call as it is spelled
-                markers |= {self.stem + digest((*each, *self._scalars)) for each in (short, by_name)}
+            full, short, ordered = self._spellings(args, named)
+            markers = sorted({stem + digest(each) for stem in self._stems for each in (short, ordered)})
         except (TypeError, ValueError) as error:
             wanted = "they must be what MessagePack can hold"
             raise TypeError(f"{name_of(self._function)} cannot be cached for these arguments: {wanted}") from error
@@ -69,51 +69,37 @@ class CacheKeys:
             names = enumerate(self._signature.parameters)
             passed = [at < len(args) or name in named for at, name in names if name in self._defaults]
         scalars = self._scalars if self._is_global else []  # the arguments of its decorator
-        results = self.stem + b"result/" + digest((full, short, passed, scalars, *_classes_in(full)))
-        return Call(results, sorted(markers), self.stem + own if self._is_plain() and not passed else None)
+        results = self._stem + b"result/" + digest((full, short, passed, scalars, *_classes_in(full)))
+        is_plain = self._is_plain and len(markers) == 1 and not (self._is_wrapper or any(_classes_in(full)))
+        return Call(results, markers, markers[0] if is_plain else None)
 
-    def as_spelled(self, args: tuple[Any, ...], named: dict[str, Any]) -> list[bytes]:
-        """The keys that do not depend on the signature, which another release of the program may have changed."""
-        return [stem + digest((args, named, *more)) for stem in self._stems for more in ((), self._scalars)]
-
-    @property
-    def has_unknown_old_keys(self) -> bool:
-        """True if the keys of 0.6 contain values that can differ between processes or releases of the program."""
-        return bool(self._scalars or self._defaults) or not self._is_plain()
+    def forgotten(self, args: tuple[Any, ...], named: dict[str, Any]) -> set[bytes]:
+        """The call's markers, those for any other signature, and the key where 0.7 looks for a result of 0.6."""
+        keys = {*self.of(args, named).markers, *(stem + digest((args, named)) for stem in self._stems)}
+        full = self._spellings(args, named)[0]
+        return keys | {self._stem + digest((*full, *self._scalars, *_classes_in(full)))}
 
     @cached_property
     def _is_global(self) -> bool:
         return is_global(self._function)  # not yet while it is being decorated
 
-    def _is_plain(self) -> bool:
-        """True if its name and the captured scalars are all that 0.6 knows the function by."""
-        function = self._function
-        if self._is_global:
-            return True
-        if not inspect.isfunction(function) or function.__name__ == "<lambda>" or self._is_wrapper or self._defaults:
-            return False
-        return [id(value_in(cell)) for cell in self._cells] == list(map(id, self._scalars))
-
     def _spellings(self, args: tuple[Any, ...], named: dict[str, Any]) -> list[Any]:
-        """With defaults; without them, by position and by name; with them, by position."""
+        """The arguments with defaults; without them, by position; with them, by position."""
         try:
             bound = self._signature.bind_partial(*args, **named)
         except TypeError:  # the function reports that, or its decorator takes the argument
-            return [(args, named)] * 4
+            return [(args, named)] * 3
         bound.apply_defaults()
         given, parameters = bound.arguments, self._signature.parameters
         usual = {name for name, default in self._defaults.items() if digest(given[name]) == digest(default)}
         names = [name for name in given if parameters[name].kind <= inspect.Parameter.POSITIONAL_OR_KEYWORD]
         ordered, rest = list(bound.args), bound.kwargs
         ordered += [rest.pop(name) for name in names[len(ordered) :]]  # those after one that a decorator passes
-
-        def without_defaults(leading: int) -> Any:
-            leading = leading if len(ordered) == len(names) else len(ordered)  # *args have no names
-            others = {name: given[name] for name in names[leading:]} | rest
-            return ordered[:leading], {name: others[name] for name in others.keys() - usual}
-
         first_usual = next((at for at, name in enumerate(names) if name in usual), len(names))
-        return [(bound.args, bound.kwargs), without_defaults(first_usual), without_defaults(0), (ordered, rest)]
+        leading = first_usual if len(ordered) == len(names) else len(ordered)  # *args have no names
+        others = {name: given[name] for name in names[leading:]} | rest
+        short = ordered[:leading], {name: others[name] for name in others.keys() - usual}
+        return [(bound.args, bound.kwargs), short, (ordered, rest)]
 
 
 def _imported_as(function: Any) -> str:

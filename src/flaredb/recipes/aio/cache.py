@@ -32,13 +32,10 @@ R = TypeVar("R")
 log = logging.getLogger(__name__)
 
 MARKER = b"\xc1"
-"""Begins a marker's value. MessagePack never uses this byte, so earlier releases see a miss."""
+"""Begins a marker's value. MessagePack never uses this byte, so it cannot be a result of 0.6."""
 
 COMPUTING_S = 600
 """Markers outlive ``ttl`` by this, so that they last through the computation. A slower function extends it."""
-
-SAMPLE_ROWS = 500
-UPGRADE_S = 3_600
 
 
 class Cache:
@@ -146,13 +143,12 @@ class Cached(typing.Generic[P, R]):
 
     async def _read(self, key: bytes, markers: list[bytes]) -> dict[bytes, bytes]:
         """The rows of a result and its markers. Unlike a batch, a get needs no timestamp from PD."""
-        if len(markers) > 1:
-            return await self._db.get_dict([key, *markers], timeout=self._timeout)
-        began_s = now_s()
-        rows = {key: await self._db.get(key, timeout=self._timeout)}
-        left_s = self._timeout and max(0.001, began_s + seconds_of(self._timeout) - now_s())
-        rows[markers[0]] = await self._db.get(markers[0], timeout=left_s)  # last, to see a forget between the two
-        return {each: value for each, value in rows.items() if value is not None}
+        began_s, rows, left_s = now_s(), {}, self._timeout
+        for each in (key, *markers):  # the markers last, to see a forget in between
+            if (value := await self._db.get(each, timeout=left_s)) is not None:
+                rows[each] = value
+            left_s = self._timeout and max(0.001, began_s + seconds_of(self._timeout) - now_s())
+        return rows
 
     def _valid_result(self, call: Call, closure: Closure, found: dict[bytes, bytes]) -> bytes | None:
         if call.old_result and not found.get(call.old_result, MARKER).startswith(MARKER):
@@ -160,8 +156,7 @@ class Cached(typing.Generic[P, R]):
         if (stored := found.get(call.results + closure.digest)) is None:
             return None
         version, written_at, data = stored.split(b" ", 2)
-        shared = [key for key in call.markers if key[-16:] in version]  # those for 0.6 vary with ignored variables
-        if any(_version_of(key, found.get(key, b"")) not in version for key in shared):
+        if any(_version_of(key, found.get(key, b"")) not in version for key in call.markers):
             return None
         if int(written_at) > closure.read_at_ns:  # by a closure that was equal once, but this one may have changed
             current = self._read_closure()
@@ -171,18 +166,17 @@ class Cached(typing.Generic[P, R]):
 
     async def _mark(self, call: Call, found: dict[bytes, bytes]) -> bytes | None:
         """Create or renew the markers before a computation. Returns their values, or None if the cluster is away."""
-        kept = {key: found[key] for key in call.markers if found.get(key, b"").startswith(MARKER)}
-        new = dict.fromkeys(set(call.markers) - kept.keys(), MARKER + secrets.token_hex(12).encode())
-        ttl = self._ttl + self._computing_s
+        version, ttl = b"", self._ttl + self._computing_s
         try:
-            if new:  # a repeated put could bring back a forgotten marker
-                await self._db.put_many(new, ttl=ttl, timeout=self._timeout, idempotent=False)
-            for key, value in kept.items():
-                await self._db.compare_and_swap(key, value, value, ttl=ttl, timeout=self._timeout)
+            for key in call.markers:
+                was = found.get(key)
+                value = was if was and was.startswith(MARKER) else MARKER + secrets.token_hex(12).encode()
+                swap = await self._db.compare_and_swap(key, was, value, ttl=ttl, timeout=self._timeout)
+                version += _version_of(key, value if swap else swap.previous or value)  # another miss may have won
         except ClientError as error:
             self._report(error)
             return None
-        return b"".join(_version_of(*each) for each in (kept | new).items())
+        return version
 
     def _read_closure(self) -> Closure:
         known, closure = self._closure, self._describe()
@@ -204,43 +198,8 @@ class Cached(typing.Generic[P, R]):
 
     async def forget(self, *args: P.args, **named: P.kwargs) -> None:
         """Make every closure and process compute this call again, however it is spelled. Errors: ClientError."""
-        call = self._keys.of(args, named)
         self._read_closure()  # captured contents may have changed
-        await self._db.delete_many({*call.markers, *self._keys.as_spelled(args, named)}, idempotent=True)
-        if self._keys.has_unknown_old_keys:
-            await self._delete_old_results()
-
-    async def _delete_old_results(self) -> None:
-        """Delete all results that releases up to 0.6 have of this function, since their keys do not show the call.
-
-        They lie among the markers in the order of hashes. So the first rows are a sample, and the others are read only
-        if it has such a result, or the flag which says that there was one recently.
-        """
-        flag, end = self._keys.stem + b"0", self._keys.stem + b"g"
-        start, is_upgrading = flag, False
-        while True:
-            rows = {}
-            async for key, value in self._db.scan(start, end, limit=SAMPLE_ROWS):
-                rows[key] = value.startswith(MARKER)
-            if old := [key for key, is_marker in rows.items() if not is_marker]:
-                await self._db.put(flag, MARKER, ttl=UPGRADE_S, idempotent=True)
-                await self._db.delete_many(old, idempotent=True)
-            is_upgrading |= bool(old) or flag in rows
-            if len(rows) < SAMPLE_ROWS:
-                return
-            if not is_upgrading:
-                _warn_of_search(self._name)
-                return
-            start = max(rows) + b"\0"
-
-
-@functools.cache
-def _warn_of_search(function: str) -> None:
-    log.warning(
-        "%s has too many results to search them all: if workers of FlareDB 0.6 or older still run it, "
-        "forget can miss their results",
-        function,
-    )
+        await self._db.delete_many(self._keys.forgotten(args, named), idempotent=True)
 
 
 def _version_of(marker: bytes, value: bytes) -> bytes:
