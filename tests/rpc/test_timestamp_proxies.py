@@ -3,21 +3,20 @@
 import asyncio
 from contextlib import AsyncExitStack
 from dataclasses import replace
-from random import Random
 
 import pytest
 
 from flaredb.model.cluster import StoreStats
-from flaredb.model.outcomes import NotSent
 from flaredb.model.timestamp_batches import BATCH_MAX, TimestampBatches
+from flaredb.pd_member.messages import NotLeading
 from flaredb.rpc import timestamp_proxy, timestamps
 from flaredb.rpc.channels import open_channel
 from flaredb.rpc.errors import RpcError
 from flaredb.rpc.pd import PdClient, PdClientTimes
 from flaredb.rpc.pd_leader import PdLeader
 from flaredb.server.grpc.server import Http2Server
-from flaredb.server.grpc.stream import Stream
-from flaredb.server.kv.timestamp_proxy import TimestampProxy, _Client
+from flaredb.server.kv.timestamp_proxy import TimestampProxy
+from flaredb.server.observe.counters import Counters
 from flaredb.server.pd import timestamp_proxies, timestamp_stream
 from flaredb.wire.pb import pdpb_pb2 as pdpb
 from tests.patience import HANG_S
@@ -50,7 +49,7 @@ class Cluster:
 
     async def add_store(self, number, is_old=False):
         pd = await self.pd_client()
-        proxy = TimestampProxy(pd)
+        proxy = TimestampProxy(pd, Counters())
         self.stack.callback(proxy.timestamps.close)
         server = Http2Server({} if is_old else proxy.routes())
         port = server.start("127.0.0.1", 0, "addr")
@@ -87,14 +86,15 @@ class Cluster:
         await self.add_store(11), await self.add_store(12)
         clients = await self.clients(32)
         async with asyncio.timeout(HANG_S):
-            while not all(client._proxy.stream for client in clients):
+            while not all(client._proxy.state == "idle" for client in clients):
                 await self.rounds(clients, 1)
         return clients
 
 
 @pytest.fixture
 async def cluster(tmp_path, monkeypatch):
-    monkeypatch.setattr(timestamps, "PROXY_WAIT_MS", HANG_MS)
+    monkeypatch.setattr(timestamp_proxy, "HEDGE_S", HANG_S)
+    monkeypatch.setitem(timestamp_proxy.TIMEOUTS_S, "awaited", HANG_S)
     monkeypatch.setattr(timestamp_proxy, "USE_S_MIN", HANG_S)
     monkeypatch.setattr(timestamp_proxy, "USE_S_MAX", HANG_S)
     monkeypatch.setattr(timestamp_stream, "OFFER_SECONDS", HANG_S)
@@ -129,97 +129,35 @@ async def test_few_clients_other_clients_and_those_of_older_stores_ask_pd(cluste
 @pytest.mark.parametrize("fault", ["stops", "freezes", "loses PD"])
 async def test_no_call_fails_with_its_proxy(cluster, monkeypatch, fault):
     clients = await cluster.crowd()
-    cluster.relays[0].freeze()
-    calls = asyncio.create_task(cluster.rounds(clients, 3))
-    await until(lambda: sum(client._is_at_proxy for client in clients) == 16)
-    if fault == "freezes":
-        monkeypatch.setattr(timestamps, "PROXY_WAIT_MS", 200)
+    clients = [client for client in clients if client._proxy._address == cluster.relays[0].address]
+    if fault != "stops":
+        monkeypatch.setattr(timestamp_proxy, "HEDGE_S", 0.02)
+        monkeypatch.setitem(timestamp_proxy.TIMEOUTS_S, "awaited", 0.02)
+    if fault == "loses PD":
+        await cluster.to_pd[0].close()
     else:
-        cluster.proxies[0].send_away() if fault == "stops" else await cluster.to_pd[0].close()
-        cluster.relays[0].heal()
-    assert await calls >= 3 * 16
-    async with asyncio.timeout(HANG_S):
-        while any(client._proxy._due_s for client in clients):
-            await cluster.rounds(clients, 1)
+        cluster.proxies[0].send_away() if fault == "stops" else cluster.relays[0].freeze()
+    assert await cluster.rounds(clients, 3) >= 3 * 16
+    await until(lambda: all(client._proxy.state == "none" for client in clients))
     cluster.relays[0].heal()  # late responses reach nobody
     await cluster.rounds(clients, 2)
     await until(lambda: not cluster.proxies[0].clients)
 
 
-@pytest.mark.parametrize("seed", range(3))
-async def test_timestamps_stay_new_and_unique_while_proxies_are_suspended_and_resumed(cluster, monkeypatch, seed):
-    clients, rng, suspended = await cluster.crowd(), Random(seed), []
-    send, suspend = Stream.send, timestamp_proxy.ProxyLink.suspend
-    proxied = {client._stream for proxy in cluster.proxies for client in proxy.clients}
+async def test_a_proxy_keeps_its_clients_while_pd_refuses_it(cluster, monkeypatch):
+    clients, refused = await cluster.crowd(), []
+    respond = timestamp_stream.TimestampStream._respond
 
-    def send_late(stream, data):
-        if stream in proxied:
-            asyncio.get_running_loop().call_later(rng.choice([0, 0.005, 0.03]), send, stream, data)
-        else:
-            send(stream, data)
+    def refuse_at_first(stream, result):
+        refused.append(stream)
+        respond(stream, NotLeading() if len(refused) <= 6 else result)
 
-    async def work(client):
-        while len(suspended) < 200:
-            await asyncio.sleep(rng.random() / 100)
-            await cluster.take(client)
-
-    monkeypatch.setattr(Stream, "send", send_late)
-    monkeypatch.setattr(timestamp_proxy.ProxyLink, "suspend", lambda link: (suspended.append(link), suspend(link)))
-    monkeypatch.setattr(timestamp_proxy, "GRACE_S", HANG_S)
-    monkeypatch.setattr(timestamps, "PROXY_WAIT_MS", 10)
-    monkeypatch.setattr(timestamps, "CHECK_S", 0.005)
-    async with asyncio.timeout(HANG_S):
-        await asyncio.gather(*map(work, clients[:8] * 2))
-    await until(lambda: all(client._proxy.stream for client in clients))
-    assert sum(relay.connections for relay in cluster.relays) == len(clients)
-
-
-async def test_clients_keep_a_proxy_that_responds_soon_after_pd_and_discard_its_late_response(cluster, monkeypatch):
-    clients = await cluster.crowd()
-    monkeypatch.setattr(timestamp_proxy, "GRACE_S", HANG_S)
-    monkeypatch.setattr(timestamps, "PROXY_WAIT_MS", 0)
-    held = []
-    with monkeypatch.context() as delay:
-        delay.setattr(_Client, "_respond", lambda *arguments: held.append(arguments))
-        await cluster.rounds(clients, 2)
-        await until(lambda: len(held) == len(clients))
-    monkeypatch.setattr(timestamps, "PROXY_WAIT_MS", HANG_MS)
-    calls = asyncio.create_task(cluster.rounds(clients, 2))
-    for proxied, old_ts in held:
-        proxied._respond(old_ts)
-    await calls
-    await until(lambda: all(client._proxy.stream for client in clients))
-    assert await cluster.rounds(clients, 1) < len(clients) / 2
-    assert sum(relay.connections for relay in cluster.relays) == len(clients)
-
-
-@pytest.mark.parametrize(("slow_s", "stays"), [(0.0, False), (HANG_S, True)])
-async def test_a_client_leaves_a_proxy_that_is_twice_too_slow_for_its_timeout(cluster, monkeypatch, slow_s, stays):
-    monkeypatch.setattr(timestamps, "SLOW_PROXY_S", slow_s)
-    client = (await cluster.crowd())[0]
-    for _ in range(2):
-        await until(lambda: client._proxy.stream and not client._is_at_proxy)
-        outcome = asyncio.get_running_loop().create_future()
-        for relay in cluster.relays:
-            relay.freeze()
-        client.ask(outcome.set_result, 200)
-        assert isinstance(await outcome, NotSent)
-        for relay in cluster.relays:
-            relay.heal()
-    assert (client._proxy._channel is not None) == stays
-    await cluster.take(client)
-
-
-@pytest.mark.parametrize("has_failed", [True, False])
-async def test_a_client_whose_proxy_fails_looks_whether_pd_has_a_new_leader(cluster, has_failed):
-    client = (await cluster.crowd())[0]
-    for relay in cluster.relays:
-        relay.freeze()
-    call = asyncio.create_task(cluster.take(client))
-    await until(lambda: client._is_at_proxy and client._pd.tracker._search is None)
-    client._proxy.leave(has_failed)
-    assert (client._pd.tracker._search is not None) == has_failed
-    await call
+    monkeypatch.setattr(timestamp_stream.TimestampStream, "_respond", refuse_at_first)
+    before = [proxy.counters.timestamps_proxied for proxy in cluster.proxies]
+    await cluster.rounds(clients * 2, 1)
+    assert len(refused) > 6
+    assert [proxy.counters.timestamps_proxied - 32 for proxy in cluster.proxies] == before
+    assert [len(proxy.clients) for proxy in cluster.proxies] == [16, 16]
 
 
 async def test_a_client_of_a_proxy_spares_pd_its_refreshes_unless_there_is_a_new_member(cluster):
@@ -250,7 +188,7 @@ async def test_clients_return_to_pd(cluster, monkeypatch):
     await cluster.add_store(11), await cluster.add_store(12)
     clients = await cluster.clients(32)
     await cluster.rounds(clients, 15)
-    await until(lambda: cluster.relays[0].connections and not any(client._proxy._channel for client in clients))
+    await until(lambda: cluster.relays[0].connections and all(client._proxy.state == "none" for client in clients))
     assert await cluster.rounds(clients, 1) == 32
 
 

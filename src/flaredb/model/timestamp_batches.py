@@ -8,9 +8,6 @@ from typing import Any
 BATCH_MAX = 10_000
 """Most timestamps in one request."""
 
-PROXY_WAIT_MS = 1_000
-"""A client asks PD itself if its proxy has not responded within this time."""
-
 Callback = Callable[[Any], None]
 _Caller = tuple[Callback, int, float]
 """What takes the outcome, the number of timestamps, and the deadline."""
@@ -28,6 +25,8 @@ class TimestampBatches:
         self._asked: list[_Caller] = []
         self.count = 0
         """How many timestamps the request under way asks for; 0: there is none."""
+        self.number = 1
+        """The number of the request under way, or else of the next."""
 
     def add(self, callback: Callback, count: int, due: float) -> None:
         """``callback`` will get the last of ``count`` consecutive timestamps. Pre: ``0 < count <= BATCH_MAX``."""
@@ -47,14 +46,10 @@ class TimestampBatches:
     def finish(self, last_ts: int) -> None:
         """Distribute the response, which has the last of the request's timestamps."""
         ts = last_ts - self.count
-        asked, self._asked, self.count = self._asked, [], 0
+        asked, self._asked, self.count, self.number = self._asked, [], 0, self.number + 1
         for callback, count, _ in asked:
             ts += count
             callback(ts)
-
-    def abandon(self) -> None:
-        """Let the callers of the request under way wait for the next. Pre: its response can no longer arrive."""
-        self._asked, self.waiting, self.count = [], [*self._asked, *self.waiting], 0
 
     def take_due(self, now: float) -> list[Callback]:
         """Remove the callers whose deadline has passed."""
@@ -65,8 +60,7 @@ class TimestampBatches:
         return late
 
     def fail(self, failure: object) -> None:
-        """Abandon the request, and give all callers this outcome."""
-        self.abandon()
-        callers, self.waiting = self.waiting, []
+        """Abandon the request, and give all callers this outcome. Pre: its response can no longer arrive."""
+        callers, self._asked, self.waiting, self.count = [*self._asked, *self.waiting], [], [], 0
         for callback, _, _ in callers:
             callback(failure)

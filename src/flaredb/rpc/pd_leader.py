@@ -97,11 +97,6 @@ class PdLeader:
         if address and self._address == address:
             self._address, self._failed = "", address
 
-    def verify(self) -> None:
-        """Search now, because the leader may have changed. Calls go to the known one meanwhile."""
-        if not self._is_closed:
-            self._refresh()
-
     async def close(self) -> None:
         """Stop searching."""
         self._is_closed = True

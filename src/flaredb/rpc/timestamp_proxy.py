@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import math
-import os
 from collections.abc import Callable
 from contextlib import suppress
+from random import SystemRandom
+from typing import Literal
 
 from flaredb.model.errors import ConfigError
-from flaredb.rpc.channels import Channel, open_channel
-from flaredb.rpc.connection import Stream
+from flaredb.rpc.channels import open_channel
 from flaredb.security.tls import Tls
 
 TAKE_TIMESTAMPS = "/flaredb.Timestamps/Take"
@@ -19,78 +19,97 @@ TAKE_TIMESTAMPS = "/flaredb.Timestamps/Take"
 TAKES_PROXY = ("flaredb-takes-proxy", "1")
 """Metadata of a Tso stream whose client can use a proxy."""
 
-USE_S_MIN = 10.0
-USE_S_MAX = 30.0
+USE_S_MIN, USE_S_MAX = 10.0, 30.0
 """After a random time between these, the client returns to PD, which may name another proxy."""
 
-GRACE_S, GRACE_TRIPS = 0.1, 4
-"""After a response of PD, a suspended proxy has this time left, and so many times as long as PD took."""
+HEDGE_S, HEDGE_TRIPS, ALLOWANCE_S_MAX, HALF_LIFE_S = 0.02, 4, 1.0, 3.0
+"""PD is asked too after HEDGE_S plus an allowance of so many of its response times, which fades until measured anew."""
+
+LOSSES_MAX = 3
+"""A proxy is slow if PD overtakes it so many times in a row. A pause or an election in PD causes only one loss."""
+
+State = Literal["none", "awaited", "idle", "asked", "hedged"]
+Event = Literal["offer", "request", "response", "served", "timeout", "rotate", "error"]
+
+TIMEOUTS_S: dict[State, float] = {"awaited": 3.0, "hedged": 30.0}
+TRANSITIONS: dict[State, dict[Event, State]] = {
+    "none": {"offer": "awaited"},
+    # The proxy owes its greeting, or a response that will be discarded. Requests go to PD.
+    "awaited": {"response": "idle", "timeout": "none", "error": "none"},
+    "idle": {"request": "asked", "rotate": "none", "error": "none"},
+    "asked": {"response": "idle", "timeout": "hedged", "rotate": "none", "error": "none"},
+    # PD is asked too, and the first response counts. If the callers are served in this state, PD has won.
+    "hedged": {"response": "idle", "served": "awaited", "timeout": "none", "error": "none"},
+}
 
 
 class ProxyLink:
     """Has at most one proxy. No call waits for it to connect."""
 
-    def __init__(self, tls: Tls, on_response: Callable[[bytes], None], on_left: Callable[[bool], None]) -> None:
-        """``on_left`` gets whether the proxy has failed. After it, no response of that proxy arrives any more."""
-        self._tls, self._on_response, self._on_left = tls, on_response, on_left
+    def __init__(self, tls: Tls, on_response: Callable[[bytes], None], ask_pd: Callable[[], None]) -> None:
+        """``on_response`` gets only responses to the request under way. ``ask_pd`` sends that request to PD."""
+        self._tls, self._on_response, self._ask_pd = tls, on_response, ask_pd
         self._loop = asyncio.get_running_loop()
-        self._channel: Channel | None = None
+        self.state: State = "none"
         self._timer: asyncio.TimerHandle | None = None
         self._address = ""
-        self._avoided_until_s = 0.0
-        self._failures = 0
-        """In a row. After one, that address is avoided for a while; after more all are, as stores may be overloaded."""
-
-        self._due_s: float | None = None
-        """When a suspended proxy must have responded; infinite until PD has."""
-
-        self.stream: Stream | None = None
-        """Set while the proxy takes requests."""
+        self._avoided_until_s = self._allowance_s = self._measured_s = 0.0
+        self._losses = self._failures = 0
+        self._backoff_factor = SystemRandom().uniform(4, 16)
 
     def offer(self, address: str) -> None:
-        """Connect to the proxy that PD has named, unless there is one already."""
+        """Connect to the proxy that PD has named. A failed one is avoided; after two all are, in case of overload."""
         is_avoided = self._loop.time() < self._avoided_until_s and (address == self._address or self._failures > 1)
-        if self._channel is None and not is_avoided:
+        if self.state == "none" and not is_avoided:
             with suppress(ConfigError):  # the certificates are being replaced
-                self._connect(address)
+                self._channel, self._address, self._losses = open_channel(address, self._tls), address, 0
+                self.stream = self._channel.begin(TAKE_TIMESTAMPS, self._on_message, lambda _: self.handle("error"))
+                self._rotate()
+                self.handle("offer")
 
-    def suspend(self) -> None:
-        """Stop waiting for the request under way. Its response is discarded, and makes the proxy usable again."""
-        assert self.stream is not None
-        self._due_s = math.inf
-        self._await_message(self.stream)
+    def send(self, request: bytes, left_s: float) -> None:
+        """Send a request whose callers have ``left_s``, of which PD gets at least half. Pre: the proxy is idle."""
+        self.handle("request", HEDGE_S + min(self._faded_allowance_s(), max(left_s / 2 - HEDGE_S, 0)))
+        self.stream.send(request)
 
-    def note_pd_response(self, took_s: float) -> None:
-        """A suspended proxy may only have waited for PD. It has failed if it does not respond soon after PD has."""
-        if self._due_s == math.inf:
-            self._due_s = self._loop.time() + GRACE_S + GRACE_TRIPS * took_s
-        elif self._due_s is not None and self._loop.time() > self._due_s:
-            self.leave(has_failed=True)
+    def note_pd_time(self, took_s: float) -> None:
+        """Note how long a response of PD took."""
+        self._allowance_s = max(self._faded_allowance_s(), min(HEDGE_TRIPS * took_s, ALLOWANCE_S_MAX))
+        self._measured_s = self._loop.time()
 
-    def leave(self, has_failed: bool = False) -> None:
-        """End the connection, if there is one."""
-        channel, self._channel, self.stream = self._channel, None, None
-        self._due_s = None
-        if channel is not None and self._timer is not None:
+    def backoff_s(self) -> float:
+        """How long to leave the search for PD's leader to the proxy. All clients' searches would swamp a slow PD."""
+        return 0 if self.state in ("none", "awaited") else (HEDGE_S + self._allowance_s) * self._backoff_factor
+
+    def handle(self, event: Event, timeout_s: float | None = None) -> None:
+        """Make the transition for an event, if the table has one."""
+        if (state := TRANSITIONS[self.state].get(event)) is None:
+            return
+        self._losses += event == "served"
+        self.state = state if self._losses < LOSSES_MAX else "none"
+        if self._timer is not None:
             self._timer.cancel()
-            self._avoided_until_s = self._loop.time() + USE_S_MIN if has_failed else 0.0
-            self._failures = self._failures + 1 if has_failed else 0
-            self._on_left(has_failed)
-            channel.abort()
+        timeout_s = TIMEOUTS_S.get(self.state, timeout_s)
+        self._timer = self._loop.call_later(timeout_s, self.handle, "timeout") if timeout_s else None
+        if self.state == "none":
+            self._failures = 0 if event == "rotate" else self._failures + 1
+            self._avoided_until_s = self._loop.time() + USE_S_MIN if self._failures else 0.0
+            self._rotation.cancel()
+            self.stream.cancel()
+            self._channel.abort()
+        if self.state in ("none", "hedged") and event != "served":
+            self._ask_pd()
 
-    def _await_message(self, stream: Stream) -> None:
-        def resume(_data: bytes) -> None:
-            self.stream, stream.on_message, self._due_s = stream, self._on_response, None
+    def _faded_allowance_s(self) -> float:
+        return self._allowance_s * math.exp2((self._measured_s - self._loop.time()) / HALF_LIFE_S)
 
-        self.stream, stream.on_message = None, resume
+    def _on_message(self, data: bytes) -> None:
+        is_wanted = self.state in ("asked", "hedged")
+        self.handle("response")
+        if is_wanted:
+            self._losses = 0
+            self._on_response(data)
 
-    def _connect(self, address: str) -> None:
-        channel = open_channel(address, self._tls)
-
-        def on_end(_error: object) -> None:
-            if self._channel is channel:
-                self.leave(has_failed=True)
-
-        self._await_message(channel.begin(TAKE_TIMESTAMPS, self._on_response, on_end))
-        self._channel, self._address = channel, address
-        self._timer = self._loop.call_later(USE_S_MIN + (USE_S_MAX - USE_S_MIN) * os.urandom(1)[0] / 255, self.leave)
+    def _rotate(self) -> None:
+        self._rotation = self._loop.call_later(SystemRandom().uniform(USE_S_MIN, USE_S_MAX), self._rotate)
+        self.handle("rotate")

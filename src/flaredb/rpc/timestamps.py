@@ -1,6 +1,6 @@
 """Timestamps from PD. Callers that ask at the same time share one request on one stream.
 
-The request goes to PD, or to a store that PD has named as a proxy. If that fails in any way, it goes to PD again.
+The request goes to PD, or to a store that PD has named as a proxy. If that is late or fails, PD is asked too.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import Any
 from google.protobuf.message import DecodeError
 
 from flaredb.model.outcomes import Cause, NotSent
-from flaredb.model.timestamp_batches import PROXY_WAIT_MS, TimestampBatches
+from flaredb.model.timestamp_batches import TimestampBatches
 from flaredb.rpc.background import before_waiting
 from flaredb.rpc.connection import Stream
 from flaredb.rpc.errors import RpcError
@@ -33,11 +33,8 @@ CROWD = 4
 CHECK_S = 0.05
 """How often deadlines are checked: callers may get their outcome later than their deadline by this much."""
 
-SLOW_PROXY_S = 0.1
-"""A caller's timeout counts against a proxy that has had the request for this long."""
-
 SPARED_S = 0.9
-"""For so long after a proxy's response PD is not asked for its members. Together with the interval of refreshes, it is
+"""For so long after using a proxy, PD is not asked for its members. Together with the interval of refreshes, it is
 less than PD waits for callers to learn of a new one (server/pd/newcomers.py)."""
 
 _LATE = "PD gave no timestamp in time"
@@ -52,14 +49,11 @@ class Timestamps:
         self._before_waiting = before_waiting(self._loop)
         self._batches = TimestampBatches()
         self._metadata = ((BOUNDS_KEY, PLAIN), TAKES_PROXY) if takes_proxy else ((BOUNDS_KEY, PLAIN),)
-        self._proxy = ProxyLink(pd.tls, self._take_from_proxy, self._on_proxy_left)
-        self._is_at_proxy = False
-        """A request is under way, and the proxy has it."""
+        self._proxy = ProxyLink(pd.tls, self._take_from_proxy, self._ask_pd)
+        self._at_pd = 0
+        """The number of the request that PD has not answered; 0: none. The proxy may have answered it already."""
 
-        self._has_timed_out = False
-        """A caller's deadline passed during the proxy's last request."""
-
-        self._asked_s = 0.0
+        self._asked_s = self._reopen_s = 0.0
         self._expected = 0
         """Average number of callers of the last requests."""
 
@@ -69,9 +63,6 @@ class Timestamps:
         self._opening: asyncio.Task[None] | None = None
         self._stream: Stream | None = None
         self._address = ""
-        self._requests: dict[int, bytes] = {}
-        """Encoded, by their count."""
-
         self.response = pdpb.TsoResponse()
         """The newest. Its ``signed_ts`` saves stores a call to PD (ADR 79); TiKV's PD sends none."""
 
@@ -85,12 +76,12 @@ class Timestamps:
 
     def close(self) -> None:
         """End the stream; callers get NotSent."""
+        self._proxy.handle("error")
         for running in (self._opening, self._checker):
             if running is not None:
                 running.cancel()
         self._opening = self._checker = None
         self._address = ""
-        self._proxy.leave()
         self._fail(NotSent("the client was closed", Cause.PD_UNREACHABLE))
 
     def _wake(self) -> None:
@@ -102,9 +93,7 @@ class Timestamps:
         self._is_woken = False
         if self._batches.count or not self._batches.waiting:
             return
-        if self._stream is None and self._proxy.stream is None:
-            self._opening = self._opening or self._loop.create_task(self._open())
-        elif CROWD <= self._expected > len(self._batches.waiting):
+        if CROWD <= self._expected > len(self._batches.waiting):
             self._coalescer = self._coalescer or self._loop.call_later(COALESCE_S, self._request)
         else:
             self._request()
@@ -126,74 +115,63 @@ class Timestamps:
         path, metadata = PD_METHODS["Tso"].path, (*self._metadata, *self._pd.forwarding(self._address))
         stream = self._stream = channel.begin(path, self._take_from_pd, on_end, metadata=metadata)
         self._pd.channels.track(self._address, stream)
-        self._wake()
+        self._ask_pd()
 
     def _request(self) -> None:
         """Ask for the timestamps of those who wait."""
         if self._coalescer is not None:
             self._coalescer.cancel()
             self._coalescer = None
-        stream = self._proxy.stream or self._stream
-        if stream is None or not self._batches.waiting:
-            return
-        self._expected = (self._expected + self._batches.begin()) // 2
-        count, self._is_at_proxy = self._batches.count, stream is not self._stream
-        self._asked_s = self._loop.time()
-        request = self._requests.get(count)
-        if request is None:
-            header = pdpb.RequestHeader(cluster_id=self._pd.cluster_id)
-            request = self._requests[count] = pdpb.TsoRequest(header=header, count=count).SerializeToString()
-        stream.send(request)
+        if waiting := self._batches.waiting:
+            self._expected = (self._expected + self._batches.begin()) // 2
+            if self._proxy.state == "idle":
+                self._proxy.send(self._encode_request(), min(due_s for _, _, due_s in waiting) - self._loop.time())
+            else:
+                self._ask_pd()
+
+    def _encode_request(self) -> bytes:
+        header = pdpb.RequestHeader(cluster_id=self._pd.cluster_id)
+        return pdpb.TsoRequest(header=header, count=self._batches.count).SerializeToString()
+
+    def _ask_pd(self) -> None:
+        """Send the request under way to PD, unless PD owes a response or the proxy still has time."""
+        if self._batches.count and not self._at_pd and self._proxy.state != "asked":
+            if self._stream is not None:
+                self._at_pd, self._asked_s = self._batches.number, self._loop.time()
+                self._stream.send(self._encode_request())
+            elif self._proxy.state != "hedged" or self._loop.time() >= self._reopen_s:
+                self._opening = self._opening or self._loop.create_task(self._open())
 
     def _take_from_pd(self, data: bytes) -> None:
-        took_s = self._loop.time() - self._asked_s
         self._pd.note_response(self._address, self._asked_s)
-        if (error := self._take(data, 0 if self._is_at_proxy else self._batches.count)) is not None:
+        self._proxy.note_pd_time(self._loop.time() - self._asked_s)
+        number, self._at_pd = self._at_pd, 0
+        if number != self._batches.number:  # these timestamps may be older than the callers who wait now
+            self._ask_pd()
+        elif (error := self._take(data)) is not None:
             self._fail(not_sent(error))
-            return
-        self._proxy.note_pd_response(took_s)
-        if self.response.proxy and self._stream is not None:
+        elif self.response.proxy and self._stream is not None:
             self._proxy.offer(self.response.proxy)
 
     def _take_from_proxy(self, data: bytes) -> None:
-        self._has_timed_out = False
-        if self._take(data, self._batches.count if self._is_at_proxy else 0) is not None:
-            self._proxy.leave(has_failed=True)
+        if self._take(data) is not None:
+            self._proxy.handle("error")
         elif not self.response.has_new_member:
             self._pd.tracker.spared_until_s = self._loop.time() + SPARED_S
 
-    def _on_proxy_left(self, has_failed: bool) -> None:
-        self._has_timed_out = False
-        if has_failed and self._batches.count:  # the proxy may have given up on a frozen leader
-            self._pd.tracker.verify()
-        self._return_to_pd()
-
-    def _on_proxy_slow(self, has_timed_out: bool) -> None:
-        if has_timed_out and self._has_timed_out:
-            self._proxy.leave(has_failed=True)
-        else:
-            self._has_timed_out = has_timed_out
-            self._proxy.suspend()
-            self._return_to_pd()
-
-    def _return_to_pd(self) -> None:
-        if self._is_at_proxy:
-            self._is_at_proxy = False
-            self._batches.abandon()
-        self._wake()
-
-    def _take(self, data: bytes, count: int) -> Exception | None:
-        """Distribute the response to a request for ``count`` timestamps, or return what is wrong with it."""
+    def _take(self, data: bytes) -> Exception | None:
+        """Distribute the response to the request under way, or return what is wrong with it."""
         try:
             response = pdpb.TsoResponse.FromString(data)
         except DecodeError as error:
             return error
-        refusal = error_of_header("Tso", response.header)
+        refusal, count = error_of_header("Tso", response.header), self._batches.count
         if refusal is not None or not 0 < count == response.count:
             return refusal or PdUnavailable(f"PD gave {response.count} timestamps in place of {count}")
-        self.response, self._is_at_proxy = response, False
+        self.response = response
         if response.has_new_member:
             self._pd.tracker.spared_until_s = 0.0
+        self._proxy.handle("served")
         self._batches.finish(self._pd.read_timestamp(response.timestamp))
         if self._batches.waiting:
             self._wake()
@@ -212,21 +190,23 @@ class Timestamps:
         now_s, batches = self._loop.time(), self._batches
         self._checker = self._loop.call_later(CHECK_S, self._check) if batches.count or batches.waiting else None
         late = batches.take_due(now_s)
-        if self._is_at_proxy:
-            if now_s - self._asked_s >= (SLOW_PROXY_S if late else PROXY_WAIT_MS / 1000):
-                self._on_proxy_slow(bool(late))
-        elif batches.count and now_s - self._asked_s >= self._pd.timeout_s:
+        if self._proxy.state in ("asked", "hedged") and not self.response.has_new_member:
+            self._pd.tracker.spared_until_s = now_s + SPARED_S
+        self._ask_pd()
+        if self._at_pd and now_s - self._asked_s >= self._pd.timeout_s + self._proxy.backoff_s():
             self._pd.note_timeout(self._address, self._asked_s)
-            if batches.count:
+            if self._at_pd:
                 self._fail(NotSent(_LATE, Cause.PD_UNREACHABLE))
+            self._reopen_s = now_s  # the backoff has passed already
         for callback in late:
             callback(NotSent(_LATE, Cause.PD_UNREACHABLE))
 
     def _fail(self, failure: NotSent) -> None:
         """End the stream to PD. The next caller opens another."""
-        stream, self._stream = self._stream, None
+        stream, self._stream, self._at_pd = self._stream, None, 0
         if stream is not None:
             stream.cancel()
         self._pd.forget_leader(self._address)
-        if not self._is_at_proxy:
+        self._reopen_s = self._loop.time() + self._proxy.backoff_s()
+        if self._proxy.state not in ("asked", "hedged"):
             self._batches.fail(failure)

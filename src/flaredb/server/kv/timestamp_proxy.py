@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 from flaredb.model.outcomes import NotSent
 from flaredb.model.timestamp_batches import BATCH_MAX
 from flaredb.model.timestamps import LOGICAL_BITS
@@ -11,17 +13,18 @@ from flaredb.rpc.timestamps import Timestamps
 from flaredb.server.grpc.call import Route, Status
 from flaredb.server.grpc.coroutines import UNSENT_BYTES_MAX, CallFailed, read_request
 from flaredb.server.grpc.stream import Stream
+from flaredb.server.observe.counters import Counters
 from flaredb.wire.pb import pdpb_pb2
 
-WAIT_MS = 10_000
-"""Clients ask PD themselves much sooner, but a late response still tells them that their proxy works."""
+WAIT_MS, RETRY_S = 10_000, 0.05
+"""The timeout of an attempt to get timestamps from PD, and the pause before the next."""
 
 
 class TimestampProxy:
-    """Any failure ends a client's stream, and that client then asks PD itself."""
+    """Retries PD for as long as a client waits. Only the client can tell whether it would fare better at PD."""
 
-    def __init__(self, pd: PdClient) -> None:
-        self.cluster_id = pd.cluster_id
+    def __init__(self, pd: PdClient, counters: Counters) -> None:
+        self.cluster_id, self.counters = pd.cluster_id, counters
         self.timestamps = Timestamps(pd)
         self.clients: set[_Client] = set()
 
@@ -59,6 +62,10 @@ class _Client:
             self.fail(Status.INVALID_ARGUMENT, f"ask for 1 to {BATCH_MAX} timestamps, and wait for the response")
         else:
             self._count = request.count
+            self._ask()
+
+    def _ask(self) -> None:
+        if not self._stream.is_over:
             self._proxy.timestamps.ask(self._respond, WAIT_MS, self._count)
 
     def on_end(self) -> None:
@@ -78,8 +85,9 @@ class _Client:
     def _respond(self, outcome: int | NotSent) -> None:
         """Pass PD's response on, with this client's part of its timestamps. All are of one millisecond."""
         if isinstance(outcome, NotSent):
-            self.fail(Status.UNAVAILABLE, outcome.reason)
+            asyncio.get_running_loop().call_later(RETRY_S, self._ask)
         elif not self._stream.is_over:
+            self._proxy.counters.timestamps_proxied += self._count
             response = self._proxy.timestamps.response
             response.count, self._count = self._count, 0
             response.timestamp.logical = outcome % (1 << LOGICAL_BITS)

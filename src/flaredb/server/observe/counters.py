@@ -97,6 +97,7 @@ class Counters:
     replica_checks: dict[str, int] = field(default_factory=dict)
     """Regions led here whose replicas were compared, by result (server/store/replica_checks.py)."""
 
+    timestamps_proxied: int = 0
     keys_prefetched: int = 0
     """Keys that threads have looked up before the store needed them (server/store/prefetch.py)."""
 

@@ -393,7 +393,7 @@ class StoreNode:
             self._end_damage,
         )
         self._closers.append(checking.stop)
-        proxy = TimestampProxy(self._pd_client)
+        proxy = TimestampProxy(self._pd_client, self.counters)
         self._closers.append(proxy.timestamps.close)
         routes |= checking.routes() | proxy.routes()
         server = Http2Server(routes, service.submit_gathered, limits, connections)

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from flaredb.model.timestamp_batches import PROXY_WAIT_MS, TimestampBatches
+from flaredb.model.timestamp_batches import TimestampBatches
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.pd.cluster.messages import TakeTimestamps, Timestamps
 from flaredb.sim.world import MS, Violation
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from flaredb.sim.machines.cluster import SimCluster
     from flaredb.sim.machines.store_node import StoreNode
 
-AVOIDED_MS = 10_000
+PROXY_WAIT_MS, AVOIDED_MS = 1_000, 10_000
 Done = Callable[[Timestamps | None], None]
 
 

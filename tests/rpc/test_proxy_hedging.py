@@ -1,0 +1,151 @@
+"""When clients keep or leave their proxy for timestamps. All times are virtual."""
+
+import asyncio
+from functools import wraps
+from random import Random
+
+import pytest
+
+from flaredb.model.outcomes import NotSent
+from flaredb.rpc import timestamp_proxy
+from tests.rpc.proxy_rig import Rig, VirtualLoop
+
+
+@pytest.fixture
+def rig(monkeypatch):
+    async def make():
+        return Rig(asyncio.get_running_loop(), monkeypatch)
+
+    with asyncio.Runner(loop_factory=VirtualLoop) as runner:
+        made = runner.run(make())
+        yield made
+        made.close()
+
+
+def in_virtual_time(test):
+    return wraps(test)(lambda rig, **others: rig.loop.run_until_complete(test(rig, **others)))
+
+
+@pytest.mark.parametrize("pause_s", [0.3, 1.5, 5])
+@in_virtual_time
+async def test_clients_keep_their_proxy_through_a_pause_of_a_pd_that_could_not_serve_them_all(rig, pause_s):
+    rig.pd_cost_s = 0.02
+    clients = await rig.clients(16)
+    rig.pd_busy_until_s = rig.loop.time() + pause_s
+    await rig.work(clients, 5)
+    rig.direct_requests = 0
+    assert max(await rig.work(clients, 5)) < 0.05
+    assert (rig.direct_requests, len(rig.connections)) == (0, 16)
+
+
+@pytest.mark.parametrize(("client_s", "proxy_s"), [(2, 2), (1, 3), (3, 1), (25, 25)])
+@in_virtual_time
+async def test_clients_keep_their_proxy_through_an_election_whoever_finds_the_leader_first(rig, client_s, proxy_s):
+    clients = await rig.clients(4)
+    rig.cut("client", "a")
+    rig.loop.call_later(client_s, rig.cut_off.remove, "client")
+    rig.loop.call_later(proxy_s, rig.cut_off.remove, "a")
+    assert max(await rig.work(clients, 1, timeout_s=30)) < min(client_s, proxy_s) + 0.5
+    await rig.work(clients, 25 if client_s < proxy_s else 1)
+    assert len(rig.proxies["a"].clients) == len(rig.connections) == 4
+    assert {client._proxy.state for client in clients} == {"idle"}
+
+
+@in_virtual_time
+async def test_clients_of_a_slow_pd_leave_the_search_for_its_leader_to_their_proxy(rig):
+    rig.pd_delay_s = lambda: 0.2
+    clients = await rig.clients(8)
+    rig.cut("client", "a")
+    calls = asyncio.create_task(rig.work(clients, 1))
+    await asyncio.sleep(1.5)
+    assert all(client._pd.tracker.spared_until_s > rig.loop.time() for client in clients)
+    rig.cut_off.clear()
+    await calls
+    assert rig.searches == 0
+
+
+@pytest.mark.parametrize(("pd_s", "longest_s"), [(0, 2.1), (0.3, 19.2)])
+@in_virtual_time
+async def test_clients_find_the_new_leader_if_their_proxy_freezes_with_the_old_one(rig, pd_s, longest_s):
+    rig.pd_delay_s = lambda: pd_s
+    clients = await rig.clients(8)
+    elected_s = rig.loop.time() + 1.4
+    rig.proxy_delay_s["a"], rig.pd_delay_s = lambda: 500, lambda: 500 * (rig.loop.time() < elected_s)
+    assert max(await rig.work(clients, 1)) < longest_s
+
+
+@in_virtual_time
+async def test_clients_do_not_wait_for_a_proxy_that_freezes_after_a_pause_of_a_slow_pd(rig):
+    rig.pd_delay_s = lambda: 0.1
+    clients = await rig.clients(8)
+    rig.pd_busy_until_s = rig.loop.time() + 2
+    await rig.work(clients, 1, 0.3)
+    rig.proxy_delay_s["a"] = lambda: 500
+    assert max(await rig.work(clients, 1)) < 1.2
+    assert rig.searches == 0
+
+
+@pytest.mark.parametrize(("calls", "pause_s"), [(40, 0.1), (4, 2)])
+@pytest.mark.parametrize("fault", [0.04, 0.5, 500, "cut off", "dead"])
+@in_virtual_time
+async def test_a_client_leaves_a_bad_proxy_for_another_and_hardly_waits(rig, fault, calls, pause_s):
+    clients, rig.named = await rig.clients(1), "b"
+    if fault == "cut off":
+        rig.cut("a")
+    elif fault == "dead":
+        rig.loop.call_later(0.001, rig.proxies["a"].send_away)
+    else:
+        rig.proxy_delay_s["a"] = lambda: fault
+    took = sorted(await rig.work(clients, calls, pause_s))
+    assert took[-1] < 0.03
+    assert took[-4] < 0.003
+    assert [len(proxy.clients) for proxy in rig.proxies.values()] == [0, 1]
+    assert rig.proxies["b"].counters.timestamps_proxied
+
+
+@pytest.mark.parametrize(("timeout_s", "longest_s"), [(20, 0.51), (0.2, 0.11)])
+@in_virtual_time
+async def test_a_slow_response_of_pd_excuses_a_slow_proxy_only_briefly(rig, timeout_s, longest_s):
+    rig.pd_busy_until_s = 1.4
+    clients = await rig.clients(1)
+    rig.proxy_delay_s["a"] = lambda: 0.5
+    assert max(await rig.work(clients, 8, 0.5, timeout_s)) < longest_s
+    assert not rig.proxies["a"].clients
+    assert rig.connections == ["a"]
+
+
+@in_virtual_time
+async def test_a_distant_client_keeps_its_proxy_and_seldom_asks_pd(rig):
+    rig.pd_delay_s = lambda: 0.08
+    await rig.work(await rig.clients(1), 100, 0)
+    assert rig.direct_requests <= 2
+    assert len(rig.proxies["a"].clients) == len(rig.connections) == 1
+
+
+@in_virtual_time
+async def test_a_client_keeps_a_proxy_that_is_late_now_and_then(rig):
+    clients = await rig.clients(1)
+    rig.proxy_delay_s["a"] = iter([0.05, 0.05, 0.001] * 10).__next__
+    await rig.work(clients, 30)
+    assert len(rig.proxies["a"].clients) == len(rig.connections) == 1
+
+
+@in_virtual_time
+async def test_a_caller_learns_why_pd_stays_away(rig):
+    (client,), outcome = await rig.clients(1), rig.loop.create_future()
+    rig.cut("client", "a")
+    client.ask(outcome.set_result, 60_000)
+    assert isinstance(await outcome, NotSent)
+    assert outcome.result().reason == "no leader"
+    assert not rig.proxies["a"].clients
+
+
+@pytest.mark.parametrize("seed", range(3))
+@in_virtual_time
+async def test_timestamps_stay_new_and_unique_whichever_response_comes_first(rig, monkeypatch, seed):
+    monkeypatch.setattr(timestamp_proxy, "HEDGE_TRIPS", 0)
+    monkeypatch.setattr(timestamp_proxy, "LOSSES_MAX", 6)
+    clients, rng = await rig.clients(3), Random(seed)
+    rig.pd_delay_s = rig.proxy_delay_s["a"] = lambda: rng.choice([0, 0.01, 0.03, 0.1])
+    await asyncio.gather(rig.work(clients, 80, 0), rig.work(clients, 20, 0.17))
+    assert min(rig.direct_requests, rig.proxies["a"].counters.timestamps_proxied) > 50
