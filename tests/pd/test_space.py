@@ -140,6 +140,15 @@ def test_stores_on_one_disk_lose_replicas_together_and_give_each_other_none():
     assert cluster.core.scheduling.controller.events["move-off-full-disk", "create"] == left
 
 
+def test_a_store_on_the_same_disk_is_no_relief_even_if_it_reports_more_room():
+    cluster = Disks((4_000,) * 4, (1, 1, 2, 3), zones="aabc")
+    cluster.sizes_mib[2] += 1_000
+    cluster.leave_free(1, 100)
+    cluster.run(5_000)
+    assert cluster.state(1) is SpaceState.BLOCKED
+    assert ("move-off-full-disk", "create") not in cluster.core.scheduling.controller.events
+
+
 def test_a_store_is_not_filled_beyond_its_mark_by_the_replicas_of_another():
     cluster = Disks((2_000,) * 4)
     for store_id in (2, 3, 4):

@@ -10,7 +10,6 @@ from flaredb.model.ids import StoreId
 class Relief:
     """Replicas leave a store because its disk is nearly full."""
 
-    since_ms: int
     measured_ms: int
     bytes_per_mib: float
     """What a MiB of replicas took on the disk at ``measured_ms``. Later reports also count those that have left."""

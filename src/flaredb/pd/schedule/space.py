@@ -185,7 +185,7 @@ def review_disks(view: View) -> bool:
                 disk = _on_same_disk(view, stats)
                 held_mib = sum(view.tally(each.store_id).peer_mib for each in disk)
                 bytes_per_mib = sum(each.used_size_bytes for each in disk) / max(held_mib, 1)
-                reliefs[store_id] = Relief(relief.since_ms if relief else view.now_ms, view.now_ms, bytes_per_mib)
+                reliefs[store_id] = Relief(view.now_ms, bytes_per_mib)
                 has_begun = True
         elif relief is not None and not _holds_too_much(view, store_id, 0):
             del reliefs[store_id]
@@ -226,8 +226,6 @@ def _holds_too_much(view: View, store_id: StoreId, unseen_bytes: int) -> bool:
 
 
 def is_no_relief(view: View, source: StoreId, target: StoreRecord) -> bool:
-    """True if the target is on the source's disk, and has not reported since that was found to be nearly full."""
-    stats = _report(target)
-    if stats is None or (target.heard_at_ms or 0) > view.disks.reliefs[source].since_ms:
-        return False
-    return any(each.store_id == source for each in _on_same_disk(view, stats))
+    """True if the target is on the source's disk."""
+    own, other = _report(view.stores.get(source)), _report(target)
+    return own is not None and other is not None and own.disk_id == other.disk_id != 0
