@@ -72,6 +72,7 @@ spec:
             - --data-dir=/data
             - --labels=zone=$(ZONE),host=$(NODE)
             - --initial-stores=3
+            - --isolation-level=address
             - --client-urls=https://0.0.0.0:2379
             - --advertise-client-urls=https://$(POD).pd.flaredb.svc:2379
             - --peer-urls=https://0.0.0.0:2380

@@ -90,7 +90,8 @@ PLANS = [
     ("a learner is added and stays one", THREE, 1, {**THREE, 4: L}, None, {}, "+4"),
     ("a learner moves and stays one", {**THREE, 4: L}, 1, {**THREE, 5: L}, None, {}, "+5 -4"),
     ("all but the leader move at once", THREE, 1, {1: V, 4: V, 5: V}, None, {}, "+4 +5 J^4^5v2v3 J -2 -3"),
-    ("two come, none goes: no joint change", {1: V}, 1, THREE, None, {}, "+2 +3 ^2 ^3"),
+    ("two come, none goes", {1: V}, 1, THREE, None, {}, "+2 +3 J^2^3 J"),
+    ("all move", THREE, 1, {4: V, 5: V, 6: V}, None, {}, "+4 +5 +6 J^4^5^6 J >4 Jv1v2v3 J -1 -2 -3"),
     ("two go at once", {1: V, 2: V, 3: V, 4: V, 5: V}, 1, THREE, None, {}, "Jv4v5 J -4 -5"),
 ]
 

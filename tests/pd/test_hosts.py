@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from bench.placement.fake_cluster import UNLIMITED, FakeCluster
 
+from flaredb.pd.cluster.messages import PutStore
 from flaredb.pd.cluster.schedule_messages import RemoveStore
 from flaredb.pd.cluster.settings import ReplicationConfig, ScheduleConfig
 from flaredb.pd.schedule.labels import Locations
@@ -44,7 +45,7 @@ def test_a_lost_replica_waits_for_another_host(level: str) -> None:
     cluster.run_until(lambda: hosts(cluster) == "abc" and cluster.peers_on(7))
     cluster.kill(7)
     cluster.run(90_000)
-    assert (hosts(cluster) == "abc") == bool(level)
+    assert hosts(cluster) == "abc"
     cluster.add_store(8, [("host", "d")])
     cluster.run_until(lambda: hosts(cluster) == "abd")
 
@@ -63,6 +64,26 @@ def test_hosts_stay_apart_even_if_the_location_labels_leave_them_out(labels: tup
         for made in cluster.regions.values():
             assert {HOSTS[peer.store_id - 1] for peer in made.region.peers} == set("abc")
         cluster.run(10_000)
+
+
+def test_a_new_cluster_waits_for_three_pods_even_on_one_node() -> None:
+    cluster = FakeCluster(initial_stores=3, replication=ReplicationConfig(isolation_level="address"))
+    for number, pod in enumerate(HOSTS[:6], 1):
+        assert cluster.core.waits_for
+        cluster.ask(PutStore(store(number, address=f"{pod}:{number}", labels=(("host", "node"),))))
+    cluster.start_regions([20])
+    assert hosts(cluster) == "abc"
+
+
+def test_stores_without_labels_are_spread_by_their_addresses() -> None:
+    locations = Locations([store(at, address=f"{host}:{at}") for at, host in enumerate(HOSTS, 1)], ("host",), ())
+    assert locations.is_ideal([1, 4, 6])
+    assert not locations.is_ideal([1, 2, 6])
+
+
+def test_a_store_that_lacks_its_zone_is_on_the_machine_of_its_siblings() -> None:
+    stores = [store(1, labels=(("host", "h"), ("zone", "a"))), store(2, labels=(("host", "h"),)), store(3)]
+    assert set(Locations(stores, ("zone", "host"), ()).domains["host"].values()) == {"h in a"}
 
 
 def test_the_first_machine_with_several_stores_is_told_from_those_without_labels() -> None:

@@ -77,11 +77,8 @@ def test_replicas_stay_on_different_machines_with_two_stores_each() -> None:
     assert machines() == {3}
     cluster.kill(5)
     cluster.kill(6)
-    cluster.run_until(lambda: not cluster.peers_on(5) and not cluster.peers_on(6))
-    assert machines() == {2}, "three replicas are more important than three machines"
-    cluster.revive(5)
-    cluster.revive(6)
-    cluster.run_until(lambda: machines() == {3})
+    cluster.run(QUICK.max_store_down_time_ms + 20_000)
+    assert machines() == {3}
 
 
 def test_an_idle_pd_wakes_up_ever_more_rarely() -> None:

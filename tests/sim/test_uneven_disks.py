@@ -2,7 +2,7 @@
 
 import pytest
 
-from flaredb.pd.schedule import filters, space
+from flaredb.pd.schedule import filters, planning, space
 from flaredb.pd.schedule.checkers import room
 from flaredb.sim.scenarios.uneven_disks import UnevenRun
 from flaredb.sim.world import Violation
@@ -32,5 +32,6 @@ def run_some():
 def test_a_known_bug_is_found(bug, monkeypatch):
     patch, told = BUGS[bug]
     monkeypatch.setattr(*patch)
+    monkeypatch.setattr(planning, "weakening", lambda *_: "")
     with pytest.raises(Violation, match=told):
         run_some()

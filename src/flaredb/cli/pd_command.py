@@ -10,7 +10,12 @@ import click
 from flaredb.cli.flags import comma_list
 from flaredb.cli.lazy import LazyCommands
 
-PLACES = {"cacert": "security.cacert-path", "split_keys": "bootstrap.split-keys", "initial_stores": "bootstrap.stores"}
+PLACES = {
+    "cacert": "security.cacert-path",
+    "split_keys": "bootstrap.split-keys",
+    "initial_stores": "bootstrap.stores",
+    "isolation_level": "replication.isolation-level",
+}
 """Flag -> the setting that it overrides, if not one of the same name."""
 
 
@@ -47,6 +52,7 @@ PLACES = {"cacert": "security.cacert-path", "split_keys": "bootstrap.split-keys"
     help="regions of a new cluster: split at these keys (text or hex:..)",
 )
 @click.option("--initial-stores", type=int, metavar="N", help="stores to wait for before placing these regions")
+@click.option("--isolation-level", metavar="LEVEL", help="host or address: replicas of a new cluster never share one")
 @click.option("--ready-file", metavar="FILE", help="write addresses and process id here once serving")
 @click.pass_context
 def pd(context: click.Context, /, config: Path | None, **flags: Any) -> int:

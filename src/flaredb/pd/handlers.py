@@ -78,7 +78,7 @@ from flaredb.pd.cluster.policies import PdPolicies
 from flaredb.pd.cluster.region_tree import RegionTree, StaleRegion, TreeChange
 from flaredb.pd.cluster.restores import Restores
 from flaredb.pd.cluster.state import CLUSTER_KEY, EXPIRING_KEY, IDENT_KEY, LAYOUT_KEY, PdState
-from flaredb.pd.cluster.stores import Stores, machine_of, version_on_disk
+from flaredb.pd.cluster.stores import Stores, address_host, machine_of, version_on_disk
 from flaredb.pd.cluster.timekeeping import TIMESTAMP_LAG_MS, Timekeeper
 from flaredb.pd.cluster.tso import TimestampOracle
 from flaredb.pd.cluster.version_gaps import VersionGaps
@@ -350,8 +350,9 @@ class Handlers:
             return "the first store"
         if len(self.stores.up_ids()) < wanted:
             return f"stores: {len(self.stores.up_ids())} of {wanted} have registered"
-        hosts = {machine_of(record.meta) for record in self.stores if record.is_up}
-        if self.settings.replication.isolation_level and len(hosts) < self.max_replicas:
+        level = self.settings.replication.isolation_level
+        hosts = {(address_host if level == "address" else machine_of)(each.meta) for each in self.stores if each.is_up}
+        if level and len(hosts) < self.max_replicas:
             return f"hosts: the stores of {len(hosts)} of {self.max_replicas} have registered"
         return ""
 

@@ -8,7 +8,13 @@ import pytest
 
 from flaredb.cli.ctl.waiting import Clock, CtlFailed, order_and_wait
 from flaredb.model.orders import SplitPolicy
-from flaredb.pd.cluster.schedule_messages import AddOperator, CancelOperator, RemovePeerOp, TransferPeerOp
+from flaredb.pd.cluster.schedule_messages import (
+    AddOperator,
+    CancelOperator,
+    RemovePeerOp,
+    SetStoreLabels,
+    TransferPeerOp,
+)
 from flaredb.status.pd_http import Pd, PdRefused
 from tests.cli.ctl.test_with_core import serving
 from tests.pd.test_resumed_moves import COPY_MS, three_and_a_spare
@@ -165,3 +171,16 @@ async def test_other_results(pd):
 async def test_a_move_is_not_done_because_another_order_has_removed_its_source():
     said, _ = await waited("transfer-peer", "cancel, remove", COPY_MS // 2)
     assert said.endswith("ended as cancel: it was cancelled by request")
+
+
+@pytest.mark.parametrize("flags", ["", "--wait --timeout 0.01"])
+@pytest.mark.parametrize(("source", "warns"), [(1, False), (2, True)])
+async def test_an_order_that_makes_a_region_need_one_machine_warns(flags, source, warns):
+    cluster, made = three_and_a_spare(halt_scheduling=True)
+    for store_id, host in enumerate("abca", 1):
+        cluster.ask(SetStoreLabels(store_id, (("host", host),)))
+    async with serving(cluster) as rig:
+        ran = await rig.run(f"operator add transfer-peer {made.region.id} {source} 4 {flags}")
+    assert ("warning: the region would no longer survive the loss of a machine" in ran.err) == warns
+    assert "survive" not in ran.out
+    cluster.run_until(lambda: not cluster.peers_on(source))

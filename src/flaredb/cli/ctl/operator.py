@@ -12,6 +12,7 @@ from flaredb.cli.flags import waiting_options
 from flaredb.cli.grammar import ID, CommonGroup, Session, data_option, pass_session
 from flaredb.cli.notation import KEYS
 from flaredb.cli.output import Column, Table
+from flaredb.cli.terminal import echo
 from flaredb.status.operator_line import ended_operator
 
 KINDS = ("admin", "leader", "region", "waiting")
@@ -142,6 +143,10 @@ def give(session: Session, body: dict[str, Any], wait: bool, timeout_s: float) -
     Errors: CtlFailed if it ends without success, or not in time.
     """
     if not wait:
-        session.say(session.pd.post("/operators", body))
+        answer = session.pd.post("/operators", body)
+        if isinstance(answer, str) and " Warning: " in answer:
+            answer, _, warning = answer.partition(" Warning: ")
+            echo(f"flaredb: warning: {warning}", err=True)
+        session.say(answer)
         return
     session.say(order_and_wait(session.pd, body, timeout_s))

@@ -55,6 +55,8 @@ def order_and_wait(pd: Pd, body: dict[str, Any], timeout_s: float, clock: Clock 
     before = _if_known(lambda: pd.region(region_id))
     earlier = newest_operator(pd, region_id)
     accepted = pd.post("/operators?object=true", body)  # an older PD responds with a sentence
+    if isinstance(accepted, dict) and "warning" in accepted:
+        echo(f"flaredb: warning: {accepted['warning']}", err=True)
 
     def look() -> tuple[str, str, list[int]]:
         # During an upgrade, the member that leads now may be older than the one that took the order.

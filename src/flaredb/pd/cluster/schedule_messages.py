@@ -420,6 +420,9 @@ class OperatorView:
     stalled_s: int = 0
     """For how long it has made no progress; 0 unless that is too long."""
 
+    warning: str = ""
+    """Which failure the region no longer survives because of this manual order."""
+
 
 @dataclass(frozen=True, slots=True)
 class ScatterResult:

@@ -44,13 +44,13 @@ class ReplicationConfig(Section, frozen=True, kw_only=True):
     """Replicas of each region."""
 
     location_labels: tuple[str, ...] = DEFAULT_LABELS
-    """Store labels from the widest location to the narrowest, such as zone, host; replicas are spread by them. Stores
-    without these labels count as being in the same location. PD: none."""
+    """Store labels from the widest location to the narrowest, such as zone, host; replicas are spread by them. A store
+    without the label host is on the machine that its address names. PD: none."""
 
-    isolation_level: Literal["", "host"] = ""
+    isolation_level: Literal["", "host", "address"] = ""
     """With "host", PD never gives two stores of one machine replicas of the same region. A region then lacks a replica
-    while there are too few machines, and a new cluster waits for them. Empty: replicas share a machine if there is no
-    other."""
+    while there are too few machines, and a new cluster waits for them. "address" does the same for stores with one
+    host in their addresses, such as those of a pod. Empty: replicas may share a machine if the cluster has too few."""
 
     @property
     def spread_by(self) -> tuple[str, ...]:

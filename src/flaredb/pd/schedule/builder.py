@@ -4,7 +4,8 @@
 - A leader that is to be removed first transfers its leadership.
 - Removals come last, and unreachable replicas are removed first.
 - If several voters change, one joint configuration changes them all. If only a new replica could take over the
-  leadership, the members change one at a time instead.
+  leadership, all new ones get their votes at once, and after the transfer all old ones lose theirs. Old and new voters
+  together survive every failure that both survive alone.
 
 Every configuration on the way must have a quorum of replicas that are alive and caught up: ``check_quorum`` goes
 through the plan and refuses it otherwise.
@@ -12,7 +13,7 @@ through the plan and refuses it otherwise.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import PeerId, StoreId
@@ -117,20 +118,26 @@ class _Draft:
         steps: list[Step] = [AddLearner(at) for at in (*self._lagging, *self._added)]
         stays = any(peer.store_id == self._leader.store_id for peer in self._stay)
         bridge = None if stays else self._bridge()
-        several = len(self._promotes) + len(self._demotes) > 1 and bool(self._demotes)
+        several = len(self._promotes) + len(self._demotes) > 1
+        promotes, demotes = tuple(self._promotes), tuple(self._demotes)
         if self._context.joint and several and (stays or bridge):
             leads = self._leader.store_id
             if bridge is not None:
                 steps.append(TransferLeader(leads, _at(bridge)))
                 leads = bridge.store_id
-            promotes, demotes = tuple(self._promotes), tuple(self._demotes)
-            steps += [EnterJoint(promotes, demotes), LeaveJoint(promotes, demotes)]
+            steps += self._at_once(promotes, demotes)
             steps += self._transfer_from(leads)
         else:
-            steps += [PromoteLearner(at) for at in self._promotes]
+            steps += self._at_once(promotes, ()) or [PromoteLearner(at) for at in promotes]
             steps += self._transfer_from(self._leader.store_id)
+            steps += self._at_once((), demotes)
         dead_first = sorted(self._gone, key=lambda at: (self._counts(at), at.store_id))
         return steps + [RemovePeer(at) for at in dead_first]
+
+    def _at_once(self, promotes: tuple[PeerAt, ...], demotes: tuple[PeerAt, ...]) -> list[Step]:
+        """The steps of a joint change; none if that is switched off, or only one voter changes."""
+        is_joint = self._context.joint and len(promotes) + len(demotes) > 1
+        return [EnterJoint(promotes, demotes), LeaveJoint(promotes, demotes)] if is_joint else []
 
     def _check_wanted(self, now: Mapping[StoreId, Peer], wanted: Wanted) -> None:
         if PeerRole.VOTER not in wanted.values():
@@ -202,6 +209,25 @@ def counts_for_quorum(record: RegionRecord, at: PeerAt, is_live: Callable[[Store
     return is_live(at.store_id) and not record.is_down(at.peer_id) and not record.is_pending(at.peer_id)
 
 
+def voters_in(wanted: Wanted) -> list[StoreId]:
+    """The stores that are to have voters."""
+    return [store_id for store_id, role in wanted.items() if role == PeerRole.VOTER]
+
+
+def configurations(record: RegionRecord, steps: Iterable[Step]) -> Iterator[tuple[Step, set[PeerAt]]]:
+    """Each step with the voters after it. A step into a joint configuration comes once for each half."""
+    voters = {_at(peer) for peer in record.region.peers if peer.role == PeerRole.VOTER}
+    for step in steps:
+        if isinstance(step, PromoteLearner):
+            voters = voters | {step.at}
+        elif isinstance(step, RemovePeer):
+            voters = voters - {step.at}
+        elif isinstance(step, EnterJoint):
+            yield step, voters
+            voters = (voters | set(step.promotes)) - set(step.demotes)
+        yield step, voters
+
+
 def check_quorum(
     record: RegionRecord, steps: Iterable[Step], is_live: Callable[[StoreId], bool], *, laggards: bool = False
 ) -> None:
@@ -209,32 +235,20 @@ def check_quorum(
 
     Errors: BuildError for the first configuration without a quorum of living voters.
     """
-    voters = {_at(peer) for peer in record.region.peers if peer.role == PeerRole.VOTER}
     alive = {
         at
         for at in map(_at, record.region.peers)
         if counts_for_quorum(record, at, is_live)
         or (laggards and is_live(at.store_id) and not record.is_down(at.peer_id))
     }
-    for step in steps:
-        joined: set[PeerAt] = set()
+    for step, voters in configurations(record, steps):
         if isinstance(step, AddLearner):
             alive.add(step.at)  # the step ends only after the learner has caught up
-        elif isinstance(step, PromoteLearner):
-            voters = voters | {step.at}
-        elif isinstance(step, RemovePeer):
-            voters = voters - {step.at}
-        elif isinstance(step, EnterJoint):
-            joined = voters
-            voters = (voters | set(step.promotes)) - set(step.demotes)
         elif isinstance(step, TransferLeader) and step.at not in alive:
             raise BuildError(f"{step.at}, which should lead, is down or lags")
-        else:
-            continue
-        for configuration in (joined, voters):
-            living = len(configuration & alive)
-            if configuration and living * 2 <= len(configuration):
-                raise BuildError(f"the step '{step}' would leave {living} of {len(configuration)} voters alive")
+        living = len(voters & alive)
+        if isinstance(step, AddLearner | PromoteLearner | RemovePeer | EnterJoint) and living * 2 <= len(voters):
+            raise BuildError(f"the step '{step}' would leave {living} of {len(voters)} voters alive")
 
 
 def _at(peer: Peer) -> PeerAt:

@@ -15,6 +15,7 @@ from flaredb.pd.cluster.stores import StoreRecord
 from flaredb.pd.schedule.labels import label
 from flaredb.pd.schedule.space import low_space, unreported_refusal
 from flaredb.pd.schedule.store_limits import Direction, cost
+from flaredb.pd.schedule.survival import weakening
 from flaredb.pd.schedule.view import View, voter_stores
 
 Filter = Callable[[View, StoreRecord], str]
@@ -219,4 +220,6 @@ def _isolation_refusal(view: View, record: RegionRecord, store: StoreRecord, rep
     loss = locations.score(replaced, others) - locations.score(store.meta.id, others)
     if loss == 1:
         return "no replica would be left in the leader-zones"
-    return f"the replicas would be less well spread by {', '.join(view.replication.spread_by)}" if loss > 0 else ""
+    if loss > 0:
+        return f"the replicas would be less well spread by {', '.join(view.replication.spread_by)}"
+    return weakening(view, record, [*others, store.meta.id])

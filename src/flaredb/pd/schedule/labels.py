@@ -6,10 +6,11 @@ from collections.abc import Collection, Iterable, Sequence
 from functools import cache
 from itertools import combinations
 
-from flaredb.model.cluster import StoreMeta
+from flaredb.model.cluster import StoreMeta, StoreState
 from flaredb.model.ids import StoreId
-from flaredb.model.labels import HOST_LABEL, ZONE_LABEL, label_value
-from flaredb.pd.cluster.stores import address_host
+from flaredb.model.labels import HOST_LABEL, ZONE_LABEL, Place, label_value
+from flaredb.model.survival import failures_survived_at_best
+from flaredb.pd.cluster.stores import address_host, machine_of
 
 _BASE = 100
 """Weight of a label relative to the next narrower one. It exceeds the number of a region's replicas, so a difference in
@@ -21,25 +22,30 @@ def label(store: StoreMeta, name: str) -> str:
     return label_value(store.labels, name)
 
 
-def _values(stores: Collection[StoreMeta], name: str) -> dict[StoreId, str]:
-    """A label of each store. Once a host has several stores, those without that label are told apart by address."""
-    values = {store.id: label(store, name) for store in stores}
-    given = [*filter(None, values.values())]
-    if name.lower() == HOST_LABEL and len(set(given)) < len(given):
-        at_address: dict[str, set[str]] = {}
-        for store in stores:
-            at_address.setdefault(address_host(store), set()).add(values[store.id])
-        for store in stores:
-            if not values[store.id] and len(beside := at_address[address_host(store)] - {""}) < 2:
-                values[store.id] = min(beside, default=address_host(store))
-    return values
+def _machines(stores: Collection[StoreMeta]) -> dict[StoreId, str]:
+    """The machine of each store. A store that lacks a label is on the machine of its siblings, if that is clear."""
+    places = {store.id: Place.of(store.labels, store.address) for store in stores}
+    names = {places[store.id]: machine_of(store) for store in stores}
+    labelled = [place for place in names if place.host]
+    complete = [place for place in labelled if place.zone]
+    for place in sorted(names.keys() - complete, reverse=True):
+        beside = {names[other] for other in (complete if place.host else labelled) if place.may_be(other)}
+        if len(beside) == 1:
+            names[place] = beside.pop()
+    return {store_id: names[place] for store_id, place in places.items()}
 
 
 class Locations:
     """Scores placements of a region's voters: first by how far apart they are, then by a voter in the leader-zones."""
 
     def __init__(self, stores: Collection[StoreMeta], labels: Sequence[str], leader_zones: Iterable[str]) -> None:
-        telling = [values for name in labels if len({*(values := _values(stores, name)).values()} - {""}) > 1]
+        self.domains = {name.lower(): {each.id: label(each, name) for each in stores} for name in (*labels, ZONE_LABEL)}
+        """The place of each store, by label or isolation level."""
+        self.domains[HOST_LABEL] = _machines(stores)
+        self.domains["address"] = {store.id: label(store, "address") or address_host(store) for store in stores}
+        self._staying = [store.id for store in stores if store.state == StoreState.UP and not store.replaced_by]
+        self.survives_at_best = cache(self._find_best_survival)
+        telling = [values for name in labels if len({*(values := self.domains[name.lower()]).values()} - {""}) > 1]
         self._places = {store.id: tuple(values[store.id] for values in telling) for store in stores}
         zones = {zone.lower() for zone in leader_zones}
         near = {store.id for store in stores if label(store, ZONE_LABEL) in zones}
@@ -47,6 +53,10 @@ class Locations:
         self._widest = 2 * _BASE ** (len(telling) - 1) if telling else 0
         self._best_totals: dict[int, int] = {}
         self._distance = cache(self._find_distance)
+
+    def _find_best_survival(self, kind: str, voters: int) -> int:
+        """How many machines or zones a region can lose at best on the stores that stay, even if they are down now."""
+        return failures_survived_at_best((self.domains[kind][at] for at in self._staying), voters)
 
     def is_remote(self, store_id: StoreId) -> bool:
         """True if there are stores in the leader-zones, and this is none of them."""

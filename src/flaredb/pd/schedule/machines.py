@@ -11,7 +11,6 @@ from flaredb.model.ids import StoreId
 from flaredb.model.labels import HOST_LABEL, ZONE_LABEL, Place
 from flaredb.model.limits import MIB
 from flaredb.pd.cluster.messages import PdError, PdErrorKind
-from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.cluster.schedule_messages import MachineStatus
 from flaredb.pd.cluster.stores import StoreRecord, address_host, machine_of
 from flaredb.pd.schedule.filters import is_disconnected, is_special, is_stopping, refusal
@@ -61,26 +60,6 @@ def machine_status(view: View, name: str, stores: Sequence[StoreRecord]) -> Mach
         sum(tally.peer_count for tally in tallies),
         sum(tally.peer_mib for tally in tallies),
     )
-
-
-def crowding_refusals(view: View, record: RegionRecord, source: StoreId) -> dict[StoreId, str]:
-    """The stores that must not take over a replica from a machine that is being drained, each with the reason.
-
-    If a machine fails or fills up meanwhile, the drain waits rather than weaken a region. A replica that is down goes
-    wherever it can.
-    """
-    drains = view.stores.drains
-    if not drains or view.is_down(source) or (name := machine_of(view.stores.get(source).meta)) not in drains:
-        return {}
-    others = [store.meta for store in map(view.store, voter_stores(record)) if store is not None and store.is_up]
-    taken, zones = set(map(machine_of, others)), Counter(map(_zone, others))
-    reasons = {}
-    for store in view.stores:
-        if machine_of(store.meta) in taken:
-            reasons[store.meta.id] = "its machine has a replica already"
-        elif drains[name] and zones[_zone(store.meta)] >= _minority(view) > 0:
-            reasons[store.meta.id] = "the region would depend on its zone"
-    return reasons
 
 
 def check_drain(view: View, name: str, own: Sequence[StoreRecord], ignores_zones: bool) -> bool:

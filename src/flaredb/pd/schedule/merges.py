@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from flaredb.model.cluster import StoreState
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.cluster.version import Version, parse_version
-from flaredb.pd.schedule.builder import BuildError, Plan, Wanted, build
+from flaredb.pd.schedule.builder import BuildError, Plan, Wanted
 from flaredb.pd.schedule.operator import Kind, Operator, Priority
-from flaredb.pd.schedule.planning import NO_KIND, build_context, operator_of
+from flaredb.pd.schedule.planning import NO_KIND, operator_of, planned
 from flaredb.pd.schedule.steps import MergeRegion, adjoin
 from flaredb.pd.schedule.view import View, roles
 
@@ -42,8 +44,8 @@ def planned_merge(
     brief = f"merge into region {target_id}"
     if roles(source) == wanted:
         return operator_of(source, DESC, Plan(steps, Kind.MERGE, brief), priority, kind)
-    moves = build(source, wanted, build_context(view), leader)
-    return operator_of(source, DESC, Plan((*moves.steps, *steps), Kind.MERGE | moves.kind, brief), priority, kind)
+    move = planned(view, source, DESC, wanted, priority, Kind.MERGE | kind, leader)
+    return replace(move, steps=(*move.steps, *steps), brief=brief)
 
 
 def bound_between(one: RegionRecord, other: RegionRecord) -> bytes:

@@ -105,10 +105,13 @@ class Operator:
     cause: str = ""
     """Why PD has begun it, as a clause; "" for an order."""
 
+    warning: str = ""
+    """How a manual order weakens the region (survival.py)."""
+
     @property
     def change(self) -> str:
         """What it does and why, as tools and the log show it."""
-        return f"{self.brief}; {self.cause}" if self.cause else self.brief
+        return "; ".join(filter(None, (self.brief, self.cause, self.warning)))
 
     @property
     def step(self) -> Step:
@@ -238,4 +241,5 @@ class Operator:
             self.started_at_ms,
             self.ended_at_ms,
             self.stalled_s(now_ms),
+            self.warning,
         )

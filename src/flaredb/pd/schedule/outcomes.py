@@ -47,7 +47,7 @@ class Outcomes:
             self._remember(order)
 
     def add(self, region_id: RegionId, start: Callable[[], Operator | None], wall_ms: int) -> OrderRecord:
-        """Record the order that ``start`` begins or queues. Errors: PdError."""
+        """Record the order that ``start`` begins or queues. The result's reason is its warning. Errors: PdError."""
         if len(self._orders) - len(self._ended) >= RUNNING_MAX:
             raise PdError(PdErrorKind.UNKNOWN, f"{RUNNING_MAX} orders are in progress; wait for some to finish")
         number = self._view.controller.history.last_number
@@ -57,7 +57,7 @@ class Outcomes:
         order_id = max(wall_ms, max(self._orders, default=0) + 1)
         goal, left = operator.goal() if operator else None, ((region.start_key, region.end_key),)
         self._save(OrderRecord(order_id, region.id, number, goal, left, (region.id,)))
-        return self._orders[order_id]
+        return replace(self._orders[order_id], reason=operator.warning if operator else "")
 
     def get(self, order_id: int) -> OrderRecord:
         """The order as it is now. Errors: PdError REGION_NOT_FOUND."""

@@ -6,16 +6,16 @@ again.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 
 from flaredb.model.ids import StoreId
 from flaredb.model.region import Peer, PeerRole
 from flaredb.pd.cluster.region_tree import RegionRecord
-from flaredb.pd.cluster.stores import StoreRecord, machine_of
+from flaredb.pd.cluster.stores import StoreRecord
 from flaredb.pd.schedule.filters import lasting_refusal, passing_refusal
-from flaredb.pd.schedule.machines import crowding_refusals
 from flaredb.pd.schedule.operator import Influence
 from flaredb.pd.schedule.space import region_weight
+from flaredb.pd.schedule.survival import weakening
 from flaredb.pd.schedule.view import NO_INFLUENCE, View, voter_stores
 
 
@@ -29,17 +29,25 @@ def leader_score(view: View, store_id: StoreId, coming: Influence = NO_INFLUENCE
     return (len(view.tally(store_id).leaders) + coming.leaders) / view.settings.weights(store_id)[0]
 
 
-def store_to_add(view: View, record: RegionRecord, replaced: StoreId | None = None) -> tuple[StoreId | None, str]:
-    """The best store for a new replica, or to take over the one on ``replaced``; or None and why there is none."""
-    others = voter_stores(record, replaced)
+def store_to_add(
+    view: View,
+    record: RegionRecord,
+    replaced: StoreId | None = None,
+    *,
+    chosen: Sequence[StoreId] = (),
+    is_last: bool = True,
+) -> tuple[StoreId | None, str]:
+    """The best store for a new replica, or to take over the one on ``replaced``; or None and why there is none.
+
+    If several are added at once, ``chosen`` has the earlier ones, and only the last decides what the region survives.
+    """
+    others = [*voter_stores(record, replaced), *chosen]
     fit: list[tuple[int, StoreRecord]] = []
     reasons: list[str] = []
-    crowded = {} if replaced is None else crowding_refusals(view, record, replaced)
-    taken = _taken_hosts(view, others, replaced)
-    for store in view.stores:
-        reason = lasting_refusal(view, record, store, None) or crowded.get(store.meta.id, "")
-        if not reason and taken and machine_of(store.meta) in taken:
-            reason = "its host has a replica already (isolation-level)"
+    for store in (each for each in view.stores if each.meta.id not in chosen):
+        reason = lasting_refusal(view, record, store)
+        if not reason and is_last:
+            reason = weakening(view, record, [*others, store.meta.id])
         if not reason:
             fit.append((view.locations().score(store.meta.id, others), store))
         elif (peer := record.region.peer_on(store.meta.id)) is None:
@@ -64,21 +72,13 @@ def store_to_add(view: View, record: RegionRecord, replaced: StoreId | None = No
     return None, "; ".join(reasons) or "there is no other store"
 
 
-def _taken_hosts(view: View, others: Iterable[StoreId], replaced: StoreId | None) -> set[str]:
-    """The hosts that must not get another replica. One that moves within its host changes nothing."""
-    if not view.replication.isolation_level:
-        return set()
-    hosts = {at: machine_of(store.meta) for at in (*others, replaced) if at and (store := view.store(at))}
-    return {*hosts.values()} - {hosts.get(replaced, "") if replaced else ""}
-
-
-def peer_to_remove(view: View, record: RegionRecord, among: Iterable[Peer]) -> Peer:
-    """The replica whose removal costs least.
+def removal_order(view: View, record: RegionRecord) -> list[StoreId]:
+    """The stores of the region's voters, beginning with the one whose removal costs least.
 
     Replicas that are down or lag come first, then those on damaged stores, then those closest to others; of equals a
-    follower before the leader, then the one on the fullest store. Pre: ``among`` is not empty.
+    follower before the leader, then the one on the fullest store.
     """
-    candidates = list(among)
+    candidates = [peer for peer in record.region.peers if peer.role == PeerRole.VOTER]
     leader_id = record.leader.id if record.leader else 0
 
     def loss(peer: Peer) -> tuple[object, ...]:
@@ -93,7 +93,7 @@ def peer_to_remove(view: View, record: RegionRecord, among: Iterable[Peer]) -> P
             -peer.store_id,
         )
 
-    return min(candidates, key=loss)
+    return [peer.store_id for peer in sorted(candidates, key=loss)]
 
 
 def better_place(view: View, record: RegionRecord) -> tuple[StoreId, StoreId] | None:
@@ -101,16 +101,13 @@ def better_place(view: View, record: RegionRecord) -> tuple[StoreId, StoreId] | 
     locations = view.locations()
     if locations.is_ideal(voter_stores(record)):
         return None
-    voters = [peer for peer in record.region.peers if peer.role == PeerRole.VOTER]
     free = [store.meta.id for store in view.stores if not lasting_refusal(view, record, store)]
-    while voters and free:
-        worst = peer_to_remove(view, record, voters)
-        voters.remove(worst)
-        others = voter_stores(record, worst.store_id)
-        present = locations.score(worst.store_id, others)
+    for worst in removal_order(view, record) if free else ():
+        others = voter_stores(record, worst)
+        present = locations.score(worst, others)
         view.examined += len(free)
         if any(locations.score(store_id, others) > present for store_id in free):
-            target, _ = store_to_add(view, record, worst.store_id)
+            target, _ = store_to_add(view, record, worst)
             if target is not None and locations.score(target, others) > present:
-                return worst.store_id, target
+                return worst, target
     return None

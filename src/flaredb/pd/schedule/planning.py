@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from flaredb.model.ids import StoreId
-from flaredb.model.region import PeerRole
 from flaredb.pd.cluster.region_tree import RegionRecord
-from flaredb.pd.schedule.builder import BuildContext, BuildError, Plan, Wanted, build
+from flaredb.pd.schedule.builder import BuildContext, BuildError, Plan, Wanted, build, configurations, voters_in
 from flaredb.pd.schedule.filters import STEADY_TARGET, is_catching_up, leader_target_refusal
 from flaredb.pd.schedule.operator import Kind, Operator, Priority
+from flaredb.pd.schedule.survival import weakening
 from flaredb.pd.schedule.view import View, voter_stores
 
 NO_KIND = Kind(0)
+SCATTER_DESC = "scatter-region"
 
 
 def planned(
@@ -24,18 +25,25 @@ def planned(
 ) -> Operator:
     """Make an operator that leads to the wanted replicas. ``kind`` is added to the kinds of its steps.
 
-    Errors: BuildError.
+    Errors: BuildError, also if a step would weaken the region. Where a user chose the stores, that is only a warning.
     """
     _check_sound_replica_stays(view, record, wanted)
     plan = build(record, wanted, build_context(view), leader)
-    return operator_of(record, desc, plan, priority, kind)
+    operator = operator_of(record, desc, plan, priority, kind)
+    # Without joint configurations, no move among three machines can avoid a fourth voter.
+    steps = plan.steps if view.config.enable_joint_consensus else ()
+    on_the_way = {frozenset(at.store_id for at in voters) for _, voters in configurations(record, steps)}
+    operator.warning = weakening(view, record, voters_in(wanted), on_the_way)
+    if operator.warning and (Kind.ADMIN not in kind or desc == SCATTER_DESC):
+        raise BuildError(operator.warning)
+    return operator
 
 
 def _check_sound_replica_stays(view: View, record: RegionRecord, wanted: Wanted) -> None:
     """PD knows only which stores are damaged, not which of their replicas. A new voter is sound, because all its rows
     were read for its snapshot. Errors: BuildError."""
     voters = voter_stores(record)
-    staying = [store_id for store_id, role in wanted.items() if role == PeerRole.VOTER]
+    staying = voters_in(wanted)
     damaged = [store_id for store_id in staying if store_id in voters and view.is_damaged(store_id)]
     if not damaged or any(view.is_live(store_id) for store_id in staying if store_id not in damaged):
         return

@@ -17,12 +17,12 @@ from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.schedule.builder import BuildError, counts_for_quorum
 from flaredb.pd.schedule.filters import STEADY_TARGET, lasting_refusal, leader_target_refusal, passing_refusal
 from flaredb.pd.schedule.operator import Kind, Operator, Priority
-from flaredb.pd.schedule.planning import planned
+from flaredb.pd.schedule.planning import SCATTER_DESC, planned
 from flaredb.pd.schedule.space import region_weight
 from flaredb.pd.schedule.steps import PeerAt
 from flaredb.pd.schedule.view import EXAMINED_MAX, View, roles
 
-DESC = "scatter-region"
+DESC = SCATTER_DESC
 GROUPS_MAX = 128
 QUEUE_MAX = 10_000
 BATCH = 64

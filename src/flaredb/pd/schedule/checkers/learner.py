@@ -12,14 +12,15 @@ from flaredb.model.cluster import StoreState
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.region import PeerRole
 from flaredb.pd.cluster.region_tree import RegionRecord
-from flaredb.pd.schedule.builder import BuildError
+from flaredb.pd.schedule.builder import BuildError, voters_in
 from flaredb.pd.schedule.checkers import oversized, replica
 from flaredb.pd.schedule.checkers.finding import Finding
 from flaredb.pd.schedule.filters import LEADER_TARGET, leader_target_refusal, says_slow
 from flaredb.pd.schedule.merges import planned_merge
 from flaredb.pd.schedule.operator import Kind, Operator, Priority
-from flaredb.pd.schedule.planning import planned
+from flaredb.pd.schedule.planning import SCATTER_DESC, planned
 from flaredb.pd.schedule.steps import RemovePeer, TransferLeader, adjoin
+from flaredb.pd.schedule.survival import weakening
 from flaredb.pd.schedule.view import View, roles
 from flaredb.wire.pd_states import MoveRecord
 
@@ -47,7 +48,8 @@ def check(view: View, record: RegionRecord, *, only_known: bool = False) -> Find
             continue
         wanted = roles(record)
         try:
-            if is_futile or voters >= view.replication.max_replicas:
+            is_surplus = voters >= view.replication.max_replicas
+            if is_futile or is_surplus or _weakens(view, record, {**wanted, peer.store_id: PeerRole.VOTER}):
                 del wanted[peer.store_id]
                 operator = _operator(view, record, REMOVE_DESC, wanted)
                 return Finding(operator, f"the learner on store {peer.store_id} is not needed")
@@ -61,6 +63,11 @@ def check(view: View, record: RegionRecord, *, only_known: bool = False) -> Find
     return None
 
 
+def _weakens(view: View, record: RegionRecord, wanted: dict[StoreId, PeerRole]) -> bool:
+    """True if the goal is unsafe for good. A store's short silence must not cost a finished copy."""
+    return bool(weakening(view, record, voters_in(wanted), only_lasting=True))
+
+
 def _was_given_up(view: View, record: RegionRecord, peer_id: int) -> bool:
     """True if the region's last operator was to promote or remove this learner."""
     operator = view.controller.last_ended(record.region.id)
@@ -69,7 +76,7 @@ def _was_given_up(view: View, record: RegionRecord, peer_id: int) -> bool:
 
 
 def unfinished_move(view: View, record: RegionRecord) -> MoveRecord | None:
-    """The region's move, unless it is over, or a store that is to get a replica is down or being removed."""
+    """The region's move, unless it is over or unsafe, or a store that is to get a replica is down or being removed."""
     move = view.settings.moves.of(record.region.id)
     if move is None:
         return None
@@ -79,6 +86,8 @@ def unfinished_move(view: View, record: RegionRecord) -> MoveRecord | None:
     voters = {peer.id for peer in record.region.peers if peer.role != PeerRole.LEARNER}
     if move.desc == REMOVE_DESC and voters.intersection(move.removed):
         return None  # it was cancelled too late, and the source may be gone already
+    if (not move.is_manual or move.desc == SCATTER_DESC) and _weakens(view, record, _goal(view, record, move)):
+        return None
     targets = map(StoreId, move.added)
     is_lost = any(view.is_down(each) or view.stores.get(each).meta.state != StoreState.UP for each in targets)
     return None if is_lost else move
@@ -99,20 +108,22 @@ def why_replan(view: View, operator: Operator, down: Container[StoreId], slow: C
 
 
 def _goal(view: View, record: RegionRecord, move: MoveRecord) -> dict[StoreId, PeerRole]:
-    """The replicas after the move. If the region has lost a voter meanwhile, a source stays in its place."""
+    """The replicas after the move. If the region has lost a voter meanwhile, a source stays in its place if it may."""
     peers = record.region.peers
     wanted = {peer.store_id: peer.role for peer in peers if peer.id not in move.removed}
     wanted |= dict.fromkeys(map(StoreId, move.added), PeerRole.VOTER)
     for source in peers if move.added else ():
         if source.id not in move.removed or view.is_down(source.store_id):
             continue
-        voters = [store_id for store_id, role in wanted.items() if role == PeerRole.VOTER]
+        voters = voters_in(wanted)
         lost = list(filter(view.is_down, voters))
         can_vote = source.role == PeerRole.VOTER or (lost and view.is_live(source.store_id))
         if can_vote and len(voters) - len(lost) < view.replication.max_replicas:
-            wanted[source.store_id] = PeerRole.VOTER
+            kept = {**wanted, source.store_id: PeerRole.VOTER}
             if len(voters) >= view.replication.max_replicas:
-                del wanted[lost[0]]
+                del kept[lost[0]]
+            if not _weakens(view, record, kept):
+                wanted = kept
     return wanted
 
 

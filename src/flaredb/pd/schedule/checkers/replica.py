@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from flaredb.model.cluster import StoreState
 from flaredb.model.ids import StoreId
 from flaredb.model.region import Peer, PeerRole
 from flaredb.pd.cluster.region_tree import RegionRecord
-from flaredb.pd.schedule.builder import BuildError
+from flaredb.pd.schedule.builder import BuildError, voters_in
 from flaredb.pd.schedule.checkers.finding import Finding
 from flaredb.pd.schedule.filters import is_slow, limit_refusal
 from flaredb.pd.schedule.operator import Kind, Priority
-from flaredb.pd.schedule.placement import better_place, peer_to_remove, store_to_add
+from flaredb.pd.schedule.placement import better_place, removal_order, store_to_add
 from flaredb.pd.schedule.planning import planned
 from flaredb.pd.schedule.store_limits import Direction
+from flaredb.pd.schedule.survival import weakening
 from flaredb.pd.schedule.view import View, roles, voter_stores
 
 
@@ -22,17 +25,13 @@ def check(view: View, record: RegionRecord) -> Finding | None:
     The order is: a lost replica, one on a store that is being removed, a missing one, a surplus one, a bad location.
     """
     config = view.config
-    if config.enable_remove_down_replica:
-        for peer in record.region.peers:
-            if _is_lost(view, record, peer):
-                return _fix(view, record, peer, "down", _why_lost(view, peer))
-    if config.enable_replace_offline_replica:
-        for peer in record.region.peers:
-            store = view.store(peer.store_id)
-            if store is not None and store.meta.state != StoreState.UP:
-                return _fix(
-                    view, record, peer, "offline", f"store {peer.store_id}, which holds a replica, is being removed"
-                )
+    waiting = None
+    for finding in _replacements(view, record):  # one that waits for a machine must not hold up the others
+        if finding.operator is not None:
+            return finding
+        waiting = waiting or finding
+    if waiting is not None:
+        return waiting
     wanted = [peer for peer in record.region.peers if not _is_kept(view, peer)]
     if config.enable_make_up_replica and len(wanted) < view.replication.max_replicas:
         return _make_up(view, record, len(wanted))
@@ -42,6 +41,16 @@ def check(view: View, record: RegionRecord) -> Finding | None:
     if config.enable_location_replacement and not record.pending_peers:
         return _improve(view, record)
     return None
+
+
+def _replacements(view: View, record: RegionRecord) -> Iterator[Finding]:
+    for peer in record.region.peers if view.config.enable_remove_down_replica else ():
+        if _is_lost(view, record, peer):
+            yield _fix(view, record, peer, "down", _why_lost(view, peer))
+    for peer in record.region.peers if view.config.enable_replace_offline_replica else ():
+        store = view.store(peer.store_id)
+        if store is not None and store.meta.state != StoreState.UP:
+            yield _fix(view, record, peer, "offline", f"store {peer.store_id}, which holds a replica, is being removed")
 
 
 def _is_kept(view: View, peer: Peer) -> bool:
@@ -78,7 +87,8 @@ def _fix(view: View, record: RegionRecord, peer: Peer, word: str, reason: str) -
     if limit:
         return Finding(None, f"{reason}, but {limit}")
     if len(voters) > view.replication.max_replicas or _is_kept(view, peer):
-        return _found(view, record, f"remove-extra-{word}-replica", wanted, reason)
+        if fewer := _without_surplus(view, record, [peer.store_id]):
+            return _found(view, record, f"remove-extra-{word}-replica", fewer, reason)
     target, why_not = store_to_add(view, record, peer.store_id)
     if target is None:
         return Finding(None, f"{reason}, but no store can take its place: {why_not}")
@@ -88,21 +98,39 @@ def _fix(view: View, record: RegionRecord, peer: Peer, word: str, reason: str) -
 
 def _make_up(view: View, record: RegionRecord, have: int) -> Finding:
     reason = f"it has {have} of {view.replication.max_replicas} replicas"
+    wanted = roles(record)
     target, why_not = store_to_add(view, record)
+    if target is None and have + 2 <= view.replication.max_replicas:
+        # On three machines, three or five voters survive the loss of one, but four do not.
+        if first := store_to_add(view, record, is_last=False)[0]:
+            wanted[first] = PeerRole.VOTER
+            target, _ = store_to_add(view, record, chosen=[first])
     if target is None:
         return Finding(None, f"{reason}, and no store can take another: {why_not}")
-    return _found(view, record, "make-up-replica", {**roles(record), target: PeerRole.VOTER}, reason)
+    return _found(view, record, "make-up-replica", {**wanted, target: PeerRole.VOTER}, reason)
 
 
 def _remove_extra(view: View, record: RegionRecord, voters: list[Peer]) -> Finding:
-    wanted = roles(record)
-    store_id = peer_to_remove(view, record, voters).store_id
-    del wanted[store_id]
     reason = f"it has {len(voters)} replicas where {view.replication.max_replicas} are wanted"
-    limit = _remove_limit(view, record, store_id)
-    if limit:
-        return Finding(None, f"{reason}, but {limit}")
+    wanted = _without_surplus(view, record, removal_order(view, record))
+    if not wanted:
+        return _improve(view, record) or Finding(None, f"{reason}, but with fewer it would survive fewer failures")
+    for store_id in sorted(roles(record).keys() - wanted.keys()):
+        if limit := _remove_limit(view, record, store_id):
+            return Finding(None, f"{reason}, but {limit}")
     return _found(view, record, "remove-extra-replica", wanted, reason)
+
+
+def _without_surplus(view: View, record: RegionRecord, candidates: list[StoreId]) -> dict[StoreId, PeerRole]:
+    """The replicas without the first candidate that can go, if need be together with a second voter; {} if none can."""
+    voters = removal_order(view, record)
+    seconds = voters if len(voters) - 2 >= view.replication.max_replicas else []
+    for first in candidates:
+        for second in (first, *seconds):
+            wanted = {at: role for at, role in roles(record).items() if at not in (first, second)}
+            if not weakening(view, record, voters_in(wanted)):
+                return wanted
+    return {}
 
 
 def _improve(view: View, record: RegionRecord) -> Finding | None:

@@ -87,11 +87,13 @@ class OperatorPages:
         """
         spec = bodies.operator_in(await bodies.read_object(request))
         if request.query.get("object") == "true":
-            return json_answer(shapes.order_object(await self._ask(AddOrder(spec))))
+            order = await self._ask(AddOrder(spec))
+            warned = {"reason": "", "warning": order.reason} if order.reason else {}
+            return json_answer(shapes.order_object(order) | warned)
         if isinstance(spec, ScatterRegionOp):
             await self._scatter(spec)
-        else:
-            await self._ask(AddOperator(spec))
+        elif warning := (await self._ask(AddOperator(spec))).warning:
+            return json_answer(f"The operator is created. Warning: {warning}")
         return json_answer("The operator is created.")
 
     async def order(self, request: web.Request) -> web.Response:
