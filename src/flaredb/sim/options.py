@@ -292,8 +292,11 @@ class SimOptions:
     zones: int = 0
     """Number of zones that the stores and PD's members are in; 0: they have no labels."""
 
+    machines: int = 0
+    """Number of machines that the stores and PD's members share; 0: each has its own."""
+
     zone_outage: bool = False
-    """After the run, check service while a zone fails and returns (zone_outage.py)."""
+    """After the run, check service while a zone or machines fail and return (zone_outage.py, machine_outage.py)."""
 
     slow_links: bool = False
     """After the run, check large writes on slow links (slow_links.py)."""

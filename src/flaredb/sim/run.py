@@ -17,6 +17,7 @@ from flaredb.sim.optimisations import patched
 from flaredb.sim.options import Sickness, SimOptions
 from flaredb.sim.scenarios.damaged_disks import DamagedRun
 from flaredb.sim.scenarios.full_disks import FullRun
+from flaredb.sim.scenarios.machine_outage import MachineOutage
 from flaredb.sim.scenarios.sickness import SickRun
 from flaredb.sim.scenarios.slow_links import SlowLinksRun
 from flaredb.sim.scenarios.uneven_disks import UnevenRun
@@ -107,6 +108,7 @@ def run(options: SimOptions, sink: Sink | None = None) -> Report:
                 FullRun(options.seed, sink).run()
             if options.zone_outage:
                 ZoneOutage(options.seed, sink).run()
+                MachineOutage(options.seed, sink).run()
             if options.slow_links:
                 SlowLinksRun(options.seed, sink).run()
             if options.damaged_disks:

@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 from zlib import crc32
 
@@ -76,6 +76,8 @@ class Invariants:
         self._ordered: set[tuple[RegionId, int]] = set()
         """(region, conf_ver) for which a membership change was ordered."""
         self._pd_epochs: dict[RegionId, RegionEpoch] = {}
+        self.check_configuration: Callable[[Region], None] = lambda _region: None
+        """A scenario's check of each state of a region that a replica applies."""
 
     # ------------------------------------------------ counts
 
@@ -97,6 +99,8 @@ class Invariants:
     def _note_region(self, region: Region) -> None:
         self._regions.add(region.id)
         self._owners.note(region)
+        if region.peers:  # an empty replica knows no members yet
+            self.check_configuration(region)
         for peer in region.peers:
             if self._first_roles.setdefault(peer.id, peer.role) is _LEARNER and peer.role is _VOTER:
                 self._joined.add(peer.id)

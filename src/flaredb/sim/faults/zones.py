@@ -1,4 +1,4 @@
-"""Zones: which process is in which, their failure as a whole, and the check of where replicas and leaders end up."""
+"""Zones and machines: which process is in which, their failure as a whole, and where replicas and leaders end up."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ PLACED_SECONDS = PAUSE_MS_MAX // 1_000 + 60
 
 
 class Zones:
-    """Stores, and the members of PD, take the zones in turn. At most one zone has failed at a time."""
+    """Stores, and the members of PD, take the zones and machines in turn. There is one failure at a time."""
 
     def __init__(self, cluster: SimCluster) -> None:
         self._cluster = cluster
         self._world = cluster.world
         self._rng = self._world.rng("zones")
-        self._failed = ""
+        self._failed: tuple[str, ...] = ()
         self._is_powerless = False
 
     def zone_of(self, name: str) -> str:
@@ -35,10 +35,15 @@ class Zones:
         count = min(self._cluster.options.zones, len(NAMES))
         return NAMES[(int(name.lstrip("spd") or 1) - 1) % count] if count else ""
 
+    def machine_of(self, name: str) -> str:
+        """The machine of a process."""
+        count = self._cluster.options.machines
+        return f"m{(int(name.lstrip('spd') or 1) - 1) % count + 1}" if count else name
+
     def labels_of(self, name: str) -> tuple[tuple[str, str], ...]:
         """The labels that a process starts with."""
-        zone = self.zone_of(name)
-        return ((HOST_LABEL, name), (ZONE_LABEL, zone)) if zone else ()
+        zone, host = self.zone_of(name), (HOST_LABEL, self.machine_of(name))
+        return (host, (ZONE_LABEL, zone)) if zone else (host,) if self._cluster.options.machines else ()
 
     # ------------------------------------------------ failures
 
@@ -49,10 +54,10 @@ class Zones:
             self.fail(zone, is_power_cut=self._rng.random() < 0.5)
             self._world.after(int(self._rng.choice((2, 8, 20)) * self._rng.random() * SECOND), self.recover)
 
-    def fail(self, zone: str, *, is_power_cut: bool) -> None:
-        """Cut the zone's power, or else its network: its processes then still reach each other."""
-        self._world.trace("all", "zone fails", f"{zone} {'power' if is_power_cut else 'network'}")
-        self._failed, self._is_powerless = zone, is_power_cut
+    def fail(self, *places: str, is_power_cut: bool) -> None:
+        """Cut the power of zones or machines, or else their network: their processes then still reach each other."""
+        self._world.trace("all", "zone fails", f"{' '.join(places)} {'power' if is_power_cut else 'network'}")
+        self._failed, self._is_powerless = places, is_power_cut
         if is_power_cut:
             for node in self._nodes():
                 node.die(self._rng.choice(("synced", "prefix")), "power cut")
@@ -63,10 +68,10 @@ class Zones:
         """End the failure, if there is one."""
         if not self._failed:
             return
-        self._world.trace("all", "zone recovers", self._failed)
+        self._world.trace("all", "zone recovers", " ".join(self._failed))
         cluster = self._cluster
         nodes = self._nodes() if self._is_powerless else []
-        self._failed, self._is_powerless, cluster.network.isolated = "", False, set()
+        self._failed, self._is_powerless, cluster.network.isolated = (), False, set()
         for store in cluster.stores:
             if store in nodes and not store.is_up:
                 store.start()
@@ -76,11 +81,14 @@ class Zones:
 
     def is_powerless(self, name: str) -> bool:
         """True if the process cannot be started before its zone recovers."""
-        return self._is_powerless and self.zone_of(name) == self._failed
+        return self._is_powerless and self._has_failed(name)
+
+    def _has_failed(self, name: str) -> bool:
+        return self.zone_of(name) in self._failed or self.machine_of(name) in self._failed
 
     def _nodes(self) -> list[StoreNode | PdNode]:
         nodes: list[StoreNode | PdNode] = [*self._cluster.stores, *self._cluster.pd.nodes]
-        return [node for node in nodes if self.zone_of(node.name) == self._failed]
+        return [node for node in nodes if self._has_failed(node.name)]
 
     # ------------------------------------------------ checks
 
