@@ -206,6 +206,13 @@ def test_only_living_voters_count_while_a_store_is_silent():
         )
 
 
+def test_a_safe_goal_waits_if_the_way_there_is_unsafe():
+    rig = rig_of(layout("-----", (2,) * 5), max_replicas=5)
+    record = rig.region(1, (11, 21, 31, 41, 51), down=(41, 51))
+    with pytest.raises(BuildError, match="loss of 2 machines"):
+        planned(rig.view, record, "move", dict.fromkeys((12, 22, 32, 41, 51), V), Priority.BALANCE)
+
+
 def test_empty_location_labels_switch_the_rule_off():
     rig = rig_of(layout("---", (2, 2, 2)), location_labels=())
     assert planned(rig.view, rig.region(1, (11, 21, 31)), "move", dict.fromkeys((11, 12, 21), V), Priority.BALANCE)

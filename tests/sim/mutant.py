@@ -55,6 +55,7 @@ class Mutant:
                 options,
                 zones=0,
                 zone_outage=False,
+                machine_outage=False,
                 sickness=0,
                 uneven_disks=False,
                 damaged_disks=False,

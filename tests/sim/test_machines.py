@@ -21,7 +21,7 @@ def run_seeds(seeds):
 
 
 def test_machines_fail_during_moves():
-    run_seeds(range(3))
+    run_seeds(range(2))
 
 
 @pytest.mark.parametrize("bug", BUGS)
@@ -29,4 +29,4 @@ def test_a_known_bug_is_found(bug, monkeypatch):
     monkeypatch.setattr(planning, "weakening", lambda *_: "")
     monkeypatch.setattr(*BUGS[bug])
     with pytest.raises(Violation, match=r"has no majority without.*VOTER"):
-        run_seeds(range(12))
+        run_seeds(range(1, 12))

@@ -296,7 +296,10 @@ class SimOptions:
     """Number of machines that the stores and PD's members share; 0: each has its own."""
 
     zone_outage: bool = False
-    """After the run, check service while a zone or machines fail and return (zone_outage.py, machine_outage.py)."""
+    """After the run, check service while a zone fails and returns (zone_outage.py)."""
+
+    machine_outage: bool = False
+    """After the run, check service while whole machines fail during moves (machine_outage.py)."""
 
     slow_links: bool = False
     """After the run, check large writes on slow links (slow_links.py)."""
@@ -385,6 +388,7 @@ def draw(seed: int, seconds: int = 60, optimisations: dict[str, bool] | None = N
     options.uneven_disks = not options.damaged_disks and Random(f"{seed}/uneven disks").random() < 1 / 8
     _upgrade(Random(f"{seed}/upgrades"), options.faults)
     _add_zones(Random(f"{seed}/zones"), options)
+    options.machine_outage = seed >= 1_000 and Random(f"{seed}/machines").random() < 1 / 16
     _fill_disks(Random(f"{seed}/full disks"), options)
     # Not by chance, so that the seeds that tests name keep their runs. Stores before 0.4 have no rights.
     options.admission = seed >= 1_000 and seed % 100 >= 70 and not options.faults.upgrade_ms

@@ -108,6 +108,7 @@ def run(options: SimOptions, sink: Sink | None = None) -> Report:
                 FullRun(options.seed, sink).run()
             if options.zone_outage:
                 ZoneOutage(options.seed, sink).run()
+            if options.machine_outage:
                 MachineOutage(options.seed, sink).run()
             if options.slow_links:
                 SlowLinksRun(options.seed, sink).run()

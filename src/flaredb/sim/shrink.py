@@ -159,6 +159,7 @@ def _candidates(best: Shrunk) -> Iterator[tuple[int, tuple[str, ...]]]:
         "full_disks",
         "damaged_disks",
         "zone_outage",
+        "machine_outage",
         "slow_links",
         "zones",
     ):
