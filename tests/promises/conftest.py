@@ -3,32 +3,46 @@ import re
 
 import pytest
 
-from tests.promises.kinds import KINDS, SAMPLE, SHORTCUTS
+from tests.promises.kinds import KINDS, QUICK_ROW, SAMPLE, SHORTCUTS, TABLE_SHORTCUTS
 
 SETTINGS = {"all on": (), "all off": SHORTCUTS, **{f"no {name}": (name,) for name in SHORTCUTS}}
+IN_CI = [pytest.mark.thorough, pytest.mark.simulated]
 
 
-def marks_of(off, is_sample=True):
-    """`make test` runs the sample with all shortcuts. `make thorough` adds the sample with each one off, and all other
-    rows with all on and all off. `make nightly` has the rest."""
-    if is_sample and not off:
+def marks_of(off, is_quick=True):
+    """CI runs a test with all shortcuts on and with all off, and `make nightly` with each single one off."""
+    if is_quick and not off:
         return []
-    return [pytest.mark.thorough, pytest.mark.simulated] if is_sample or len(off) != 1 else [pytest.mark.nightly]
+    return [pytest.mark.nightly] if len(off) == 1 else IN_CI
+
+
+def marks_of_row(name, off, is_costly):
+    """CI runs every row with all shortcuts, and the sample also without any, and without each of its own."""
+    if not off:
+        return marks_of(off, name == QUICK_ROW)
+    is_in_ci = name in SAMPLE and not is_costly and (off == SHORTCUTS or off[0] in SAMPLE[name])
+    return IN_CI if is_in_ci else [pytest.mark.nightly]
+
+
+def repeats_all_on(name, off):
+    return len(off) == 1 and off[0] in TABLE_SHORTCUTS and not name.startswith(("Table.", "IndexWrites."))
 
 
 def excluded_marks(config):
-    """The marks that ``-m`` rules out, if it is a plain conjunction."""
-    expression = config.option.markexpr
+    """The marks that ``-m`` rules out, if it is a conjunction."""
+    expression = re.sub(r"\([^()]*\)", "*", config.option.markexpr)
     return set() if re.search(r"\bor\b|\(", expression) else set(re.findall(r"not (\w+)", expression))
 
 
 def pytest_generate_tests(metafunc):
     """``off`` has the shortcuts that are switched off, and ``name`` is a row of the table if the test has ``rows``."""
     if (wanted := getattr(metafunc.function, "rows", None)) is not None:
-        rows = [name for name, kind in KINDS.items() if wanted(kind)]
-        cases = [(setting, name, marks_of(off, name in SAMPLE)) for setting, off in SETTINGS.items() for name in rows]
-        if metafunc.function.is_costly:
-            cases = [(each, name, [pytest.mark.nightly] if SETTINGS[each] else marks) for each, name, marks in cases]
+        cases = [
+            (setting, name, marks_of_row(name, off, metafunc.function.is_costly))
+            for setting, off in SETTINGS.items()
+            for name, kind in KINDS.items()
+            if wanted(kind) and not repeats_all_on(name, off)
+        ]
         # Collecting thousands of cases only to deselect them takes seconds. A test without any would count as skipped.
         excluded = excluded_marks(metafunc.config)
         cases = [case for case in cases if excluded.isdisjoint(mark.name for mark in case[2])] or cases[:1]

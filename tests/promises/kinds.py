@@ -367,19 +367,26 @@ KINDS |= {
     "Job.extend": Kind(job, lambda it, _: it.extend(2 * HOUR)),
 }
 
-SAMPLE = (
-    "Database.put with a ttl",
-    "Database.increment",
-    "Database.put_many across regions",
-    "Database.transaction",
-    "Database.run_transaction optimistic ttls across regions",
-    "Database.run_transaction pessimistic transfer in one region",
-    "View.update",
-    "Table.insert",
-    "Job.done",
-)
-"""Rows that take different ways to their commit."""
+SAMPLE = {
+    "Database.put with a ttl": ("write_lock_waits",),
+    "Database.increment": ("conditional_writes",),
+    "Database.put_many across regions": ("async_commit", "outcome_cache"),
+    "Database.transaction": ("local_latches",),
+    "Database.run_transaction optimistic ttls across regions": ("store_checks",),
+    "Database.run_transaction pessimistic transfer in one region": ("one_phase_commit",),
+    "View.update": ("single_gets",),
+    "Table.insert": ("read_cache",),
+    "Table.insert under a lease": ("read_leases",),
+    "Table.put_many after a scan": ("prefetched_keys",),
+    "Job.done": (),
+}
+"""Rows that take different ways to their commit, each with the shortcuts that CI switches off for it one by one."""
+
+QUICK_ROW = "Database.increment"
 
 SHORTCUTS = ("conditional_writes", "one_phase_commit", "async_commit", "local_latches", "write_lock_waits")
 SHORTCUTS += ("single_gets", "outcome_cache", "read_cache", "prefetched_keys", "store_checks", "read_leases")
 """The simulator's switches that change what a client sends for a write."""
+
+TABLE_SHORTCUTS = ("prefetched_keys", "read_leases")
+"""Switches whose code only tables reach."""

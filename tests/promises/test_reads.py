@@ -131,7 +131,7 @@ async def random_call(txn, rng):
     return await rng.choice(calls)()
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.thorough) for seed in range(1, 4))])
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.nightly) for seed in range(1, 4))])
 def test_results_and_conflicts_are_those_without_the_shortcuts(seed):
     async def test(rig):
         db, rng, results = await filled(rig), Random(seed), []
