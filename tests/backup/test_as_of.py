@@ -17,7 +17,7 @@ from flaredb.model.commands import DATA_CFS, PUT, TXN_CFS
 from flaredb.model.timestamps import Offset
 from flaredb.model.version_gaps import VersionGap
 from flaredb.txn.commands import MAX_TS
-from tests.marks import quick_first
+from tests.marks import nightly_after
 from tests.txn.clients import World
 from tests.txn.harness import Rows
 
@@ -61,7 +61,7 @@ class Interrupted(World):
         super().finish_locks(max_version)
 
 
-@pytest.mark.parametrize("seed", quick_first(10, range(30)))
+@pytest.mark.parametrize("seed", nightly_after(10, range(30)))
 def test_transactions_are_there_as_a_whole_or_not_at_all(seed: int) -> None:
     """All that had committed is there, nothing that committed later, and the locks that are left can be resolved."""
     original = Interrupted(seed)

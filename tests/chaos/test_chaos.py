@@ -64,18 +64,6 @@ def test_nothing_is_lost_for_long(fault: Fault, tmp_path: Path, capsys: Capture)
         print(f"\n  {fault.name}, {stores} stores: {played} times in {time.monotonic() - began_s:.0f} s, {figures}")
 
 
-def test_a_small_soak_of_all_faults(tmp_path: Path, capsys: Capture) -> None:
-    """``python -m tests.chaos.soak`` in miniature: it deals what is wanted, plays it, and adds it up."""
-    needs.skip_without()
-    playable = [fault.name for fault in FAULTS if not needs.lacks(fault.needs)]
-    wanted = {name: 1 for name in ("kill", "pause", "partition", "power cut") if name in playable}
-    soak = Soak(wanted, 1, tmp_path)
-    assert soak.run(), soak.table()
-    assert all(soak.totals.counts[name] >= 1 for name in wanted)
-    with capsys.disabled():
-        print(f"\n{soak.table()}")
-
-
 @pytest.mark.thorough
 def test_a_database_keeps_its_promises(tmp_path: Path, capsys: Capture) -> None:
     """The soak with more of the faults that leave outcomes unknown."""
@@ -84,6 +72,7 @@ def test_a_database_keeps_its_promises(tmp_path: Path, capsys: Capture) -> None:
     wanted = {name: times for name, times in HARSH.items() if name in playable}
     soak = Soak(wanted, 2, tmp_path)
     assert soak.run(), soak.table()
+    assert all(soak.totals.counts[name] >= 1 for name in wanted)
     assert all(soak.totals.database[kind, Outcome.DONE] for workload in WORKLOADS for kind in workload.KINDS)
     with capsys.disabled():
         print(f"\n{soak.table()}")

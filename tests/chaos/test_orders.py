@@ -22,6 +22,7 @@ from tests.chaos.workload import CALL_S, Setting, Workload, await_progress, summ
 from tests.integration.calls import Calls
 from tests.integration.cluster import Cluster
 from tests.integration.moves import QUICK_SCHEDULE, Orders
+from tests.marks import nightly_after
 from tests.patience import HANG_S
 
 pytestmark = [pytest.mark.process, pytest.mark.thorough]
@@ -113,7 +114,7 @@ def move_leader(orders: Orders, key: bytes) -> None:
     orders.wait_placed(region.id, set(map(orders.cluster.number_of, stores - {region.leader_store_id})))
 
 
-@pytest.mark.parametrize("layout", ["tenants", "tables"])
+@pytest.mark.parametrize("layout", nightly_after(1, ["tenants", "tables"]))
 def test_the_books_balance_through_splits_moves_and_kills(layout, tmp_path, capsys):
     prefix = tenant_prefix(0) if layout == "tenants" else b""
     with Cluster(tmp_path, stores=4, split_keys=()) as cluster, Calls(cluster.pd_address) as calls:

@@ -34,7 +34,7 @@ def seats(db):  # noqa: F811
     return make
 
 
-@pytest.mark.parametrize("seed", [*range(12), *(pytest.param(n, marks=pytest.mark.thorough) for n in range(12, 80))])
+@pytest.mark.parametrize("seed", [*range(12), *(pytest.param(n, marks=pytest.mark.nightly) for n in range(12, 80))])
 def test_following_the_advice_gives_the_table_of_a_clean_run(rig, seats, monkeypatch, seed):
     dice = random.Random(seed)
     stored = [Seat(0, "a", note="kept"), Seat(1, "b")]

@@ -178,7 +178,7 @@ VARIANTS = ("gevent after the import", "eventlet", "time_machine", "os forks a d
 
 
 @pytest.mark.parametrize(
-    "name", [pytest.param(name, marks=[pytest.mark.thorough] * (name in VARIANTS)) for name in PROGRAMS]
+    "name", [pytest.param(name, marks=[pytest.mark.nightly] * (name in VARIANTS)) for name in PROGRAMS]
 )
 def test_program(name, shared_cluster):
     if not find_spec(name.split()[0]):

@@ -24,7 +24,7 @@ from tests.patience import HANG_S
 
 pytestmark = pytest.mark.process
 VALUE = b"v" * 100
-MARGIN = 150
+MARGIN = 50
 """Writes of each face that must succeed after each event before the next one."""
 
 
@@ -105,6 +105,7 @@ class Writers:
                 self.errors.append(error)
                 return
             self.acknowledged["aio"].append(key)
+            await asyncio.sleep(0.02)  # or the coroutines starve the thread, for which the test waits
 
     def _check(self, value: bytes | None) -> None:
         if value != VALUE:

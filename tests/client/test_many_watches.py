@@ -57,7 +57,7 @@ async def hear_all(db, count):
 @pytest.mark.process
 @pytest.mark.parametrize("is_raw", [True, False], ids=["raw", "database"])
 @pytest.mark.parametrize(
-    ("count", "allowed"), [(12, 3), pytest.param(9_000, 100_000, marks=pytest.mark.thorough)], ids=["store", "streams"]
+    ("count", "allowed"), [(12, 3), pytest.param(9_000, 100_000, marks=pytest.mark.nightly)], ids=["store", "streams"]
 )
 async def test_watches_beyond_a_limit_get_their_events(is_raw, count, allowed):
     with Cluster(stores=1, config={"raftstore": {"max-watches": allowed}}) as cluster:

@@ -23,6 +23,7 @@ from flaredb.cli.server_command import server
 from flaredb.local.ports import PortPicker
 from flaredb.local.waiting import wait_until
 from flaredb.security.certificates import create_ca, create_node
+from tests.marks import nightly_after
 from tests.patience import HANG_S
 from tests.skips import NO_KUBERNETES
 from tests.tidy.sources import ROOT
@@ -127,7 +128,7 @@ def of_kubernetes(certificates: Path) -> list[Container]:
     return found
 
 
-@pytest.fixture(params=["compose", "kubernetes"])
+@pytest.fixture(params=nightly_after(1, ["kubernetes", "compose"]))
 def containers(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Containers]:
     if request.param == "compose":
         found, environment = of_compose(), {}

@@ -112,7 +112,7 @@ def back_up(monitored: Monitored, directory: Path) -> None:
 
 @pytest.fixture(scope="module")
 def monitored(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Monitored]:
-    with Cluster(stores=3, pds=3, tls=True) as cluster, cluster.connect() as db:
+    with Cluster(stores=3, pds=3, tls=True) as cluster, cluster.connect(timeout=HANG_S, idempotent=True) as db:
         db.put(b"key", b"value")
         assert db.get(b"key") == b"value"
         monitored = Monitored(cluster)

@@ -10,6 +10,7 @@ import pytest
 from tests.docs.blocks import blocks_of, commands_of
 from tests.docs.shell import Shell
 from tests.docs.test_blocks import run_block
+from tests.marks import nightly_after
 from tests.tidy.sources import ROOT
 
 BUILD_S = 1_800
@@ -17,7 +18,7 @@ BUILD_S = 1_800
 
 @pytest.mark.process
 @pytest.mark.thorough
-@pytest.mark.parametrize("has_go", [False, True], ids=["python", "go"])
+@pytest.mark.parametrize("has_go", nightly_after(1, [True, False]), ids=["go", "python"])
 def test_two_applications(tmp_path, has_go):
     if has_go:
         if not shutil.which("go"):

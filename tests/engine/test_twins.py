@@ -14,7 +14,7 @@ from flaredb.engine.memory import MemoryEngine
 from flaredb.engine.rocks import open_rocks
 from flaredb.engine.rocks_options import RocksOptions
 from tests.engine.killed import kill
-from tests.marks import quick_first
+from tests.marks import nightly_after
 
 CFS = (CF_DEFAULT, CF_LOCK, CF_RAFT)
 ALPHABET = (b"", b"\x00", b"a", b"\xff")
@@ -126,7 +126,7 @@ class Twins:
             assert list(self.rocks.scan(cf, b"", None)) == sorted(self.rows[cf].items())
 
 
-@pytest.mark.parametrize("seed", quick_first(2, range(6)))
+@pytest.mark.parametrize("seed", nightly_after(2, range(6)))
 def test_the_engines_are_twins(seed, tmp_path):
     twins = Twins(Random(seed), tmp_path)
     for _ in range(800):

@@ -11,7 +11,7 @@ import flaredb
 from flaredb.cli.official_client import connected
 from flaredb.model.keys import encode_memcomparable, split_point
 from tests.integration.cluster import CALM, Cluster
-from tests.marks import quick_first
+from tests.marks import nightly_after
 from tests.patience import HANG_S
 
 pytestmark = pytest.mark.process
@@ -37,7 +37,7 @@ def borders(rng: Random) -> list[bytes]:
     return sorted(found - {b""})
 
 
-@pytest.mark.parametrize("seed", quick_first(1, range(3)))
+@pytest.mark.parametrize("seed", nightly_after(1, range(3)))
 def test_every_client_sees_all_of_its_own_data(seed: int, tmp_path: Path) -> None:
     rng = Random(seed)
     raw, txn = (sorted(rng.sample(KEYS, 50)) for _ in range(2))

@@ -16,6 +16,7 @@ from flaredb.status.verdict import Level, judge
 from tests.chaos import needs
 from tests.chaos.disks import NEEDS, LoopDisk, fill
 from tests.integration.cluster import Cluster
+from tests.marks import nightly_after
 from tests.patience import HANG_S
 
 pytestmark = [pytest.mark.process, pytest.mark.thorough]
@@ -23,7 +24,7 @@ pytestmark = [pytest.mark.process, pytest.mark.thorough]
 ROWS = {b"k%d/%d" % (region, row): os.urandom(MIB // 2) for region in range(8) for row in range(3)}
 
 
-@pytest.mark.parametrize("left_mib", [30, 0], ids=["nearly full", "full"])
+@pytest.mark.parametrize("left_mib", nightly_after(1, [30, 0]), ids=["nearly full", "full"])
 def test_replicas_leave_a_disk_that_another_program_fills(tmp_path, left_mib):
     if reason := needs.lacks(NEEDS):
         pytest.skip(reason)

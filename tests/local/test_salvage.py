@@ -167,7 +167,7 @@ PLACES = {
 
 
 @pytest.mark.parametrize("place", PLACES)
-@pytest.mark.parametrize("seeds", [range(1), pytest.param(range(1, 8), marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("seeds", [range(1), pytest.param(range(1, 8), marks=pytest.mark.nightly)])
 def test_damage_costs_only_the_reported_ranges(sample, tmp_path, place, seeds):
     pattern, last_bytes = PLACES[place]
     for seed in seeds:

@@ -236,7 +236,7 @@ def test_orders_that_are_lost_are_repeated() -> None:
     "seed",
     [
         1,
-        *(pytest.param(seed, marks=pytest.mark.thorough) for seed in (0, 2, 3, 4)),
+        *(pytest.param(seed, marks=pytest.mark.nightly) for seed in (0, 2, 3, 4)),
         *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(5, 60)),
     ],
 )

@@ -12,6 +12,7 @@ from flaredb.model.keys import plain_key_from
 from flaredb.pd.cluster.schedule_messages import Why
 from flaredb.pd.schedule.schedulers.balance_hot_region import BalanceHotRegion
 from flaredb.pd.schedule.view import EXAMINED_MAX
+from tests.marks import nightly_after
 
 THOROUGH = pytest.mark.thorough
 SIX, TWELVE = Setup(layout(3, 2)), Setup(layout(3, 4))
@@ -67,7 +68,7 @@ def test_falling_demand_is_no_failed_split():
 
 
 @THOROUGH
-@pytest.mark.parametrize("scenario", [scenarios.warm, scenarios.slow_host, scenarios.host_down])
+@pytest.mark.parametrize("scenario", nightly_after(1, [scenarios.warm, scenarios.slow_host, scenarios.host_down]))
 def test_uneven_clusters(scenario):
     assert scenario(SIX)[1] >= 0.8
 

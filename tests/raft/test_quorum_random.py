@@ -22,7 +22,7 @@ from flaredb.raft import (
 )
 from flaredb.raft.confchange import changed
 from flaredb.raft.tracker import ProgressTracker
-from tests.marks import quick_first
+from tests.marks import nightly_after
 
 IDS = range(1, 8)
 QUORUM_CASES = 30_000
@@ -61,7 +61,7 @@ def some(rng: random.Random, least: int = 0) -> set[int]:
     return set(rng.sample(IDS, rng.randint(least, len(IDS))))
 
 
-@pytest.mark.parametrize("seed", quick_first(1, range(3)))
+@pytest.mark.parametrize("seed", nightly_after(1, range(3)))
 def test_majorities(seed: int) -> None:
     rng = random.Random(seed)
     for case in range(QUORUM_CASES // 3):
@@ -166,7 +166,7 @@ def some_change(rng: random.Random) -> ConfChangeV2:
     return ConfChangeV2(rng.choice(list(ConfChangeTransition)), steps)
 
 
-@pytest.mark.parametrize("seed", quick_first(1, range(3)))
+@pytest.mark.parametrize("seed", nightly_after(1, range(3)))
 def test_changes_of_configuration(seed: int) -> None:
     rng = random.Random(seed)
     accepted = 0

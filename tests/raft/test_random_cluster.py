@@ -8,12 +8,12 @@ from collections import Counter
 
 import pytest
 
-from tests.marks import quick_first
+from tests.marks import nightly_after
 
 from .cluster import Cluster
 
 SEEDS_PER_CHUNK = 30
-CHUNKS = quick_first(2, range(20))
+CHUNKS = nightly_after(2, range(20))
 
 
 @pytest.mark.parametrize("chunk", CHUNKS)

@@ -4,7 +4,7 @@ import pytest
 
 from flaredb.recipes import Lock, Queue
 from flaredb.recipes.line import Line
-from tests.marks import quick_first
+from tests.marks import nightly_after
 
 FEW, MANY = 200, 700
 ROUNDS = 10
@@ -49,7 +49,7 @@ def pile_up(queue, state, count):
                 assert queue.claim(0) is None
 
 
-@pytest.mark.parametrize("state", quick_first(2, ["waiting", "taken", "delayed", "dead", "done"]))
+@pytest.mark.parametrize("state", nightly_after(2, ["waiting", "taken", "delayed", "dead", "done"]))
 def test_a_claim_reads_the_same_whatever_the_backlog(rig, state, monkeypatch):
     monkeypatch.setattr("flaredb.recipes.raw_jobs.SWEEP_JOBS", 20)
 

@@ -13,6 +13,7 @@ from flaredb import ClientOptions
 from flaredb.errors import ClientError
 from flaredb.recipes import Cache, Counter, Election, LeaseLostError, Lock, Queue, RateLimiter, Semaphore
 from flaredb.testing import Cluster
+from tests.marks import nightly_after
 from tests.patience import HANG_S
 
 JOBS = 60
@@ -78,7 +79,7 @@ def cluster() -> Iterator[Cluster]:
 
 @pytest.mark.process
 @pytest.mark.thorough
-@pytest.mark.parametrize("connect", [flaredb.connect, flaredb.open])
+@pytest.mark.parametrize("connect", nightly_after(1, [flaredb.open, flaredb.connect]))
 def test_locks_queues_and_counters_through_a_killed_store(cluster: Cluster, connect) -> None:
     crew = Crew(cluster, connect)
     resource = Fenced()

@@ -26,6 +26,7 @@ from flaredb.txn.read_leases import is_lease
 from tests.cli.rig import run as run_here
 from tests.integration.busy_stores import KEYS
 from tests.integration.test_demo import demo
+from tests.marks import nightly_after
 from tests.patience import HANG_S
 from tests.releases import database, modelled, versioned
 from tests.releases.record import BEFORE_ROWS, COMMITTED, RAW_ROWS, UNFINISHED_RESTORE, run, serving, sets_barrier
@@ -42,7 +43,7 @@ WITH_CONTRACTS = [release for release in RECORDED if "python flaredb.Table.roll_
 """From 0.6 on, whose definitions of tables record what each upgrade changes."""
 WITH_PLACEMENT = [release for release in RECORDED if "command flaredb ctl machine drain" in RECORDED[release]]
 """From 0.7 on, whose PD stores loads, orders, ended operators and drains."""
-NEWEST_IS_QUICK = [*(pytest.param(each, marks=pytest.mark.thorough) for each in WITH_DATABASE[:-1]), WITH_DATABASE[-1]]
+NEWEST_IN_CI = nightly_after(1, reversed(WITH_DATABASE))
 
 
 def unpack(name, directory):
@@ -108,7 +109,7 @@ def test_the_stores_of_a_release_have_a_range_lock_and_a_tombstone(tmp_path, rel
     assert max(map(count_spans, directories)) == [1, 1]
 
 
-@pytest.mark.parametrize("release", NEWEST_IS_QUICK)
+@pytest.mark.parametrize("release", WITH_DATABASE)
 def test_the_directory_of_a_release_goes_on(tmp_path, release):
     with flaredb.open(unpack(f"{release}-directory", tmp_path / "shop"), timeout=HANG_S) as db:
         check_database(release, db)
@@ -127,7 +128,7 @@ def test_the_backups_of_a_release_refuse_a_copy_of_their_directory(tmp_path, rel
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("release", WITH_DATABASE)
+@pytest.mark.parametrize("release", NEWEST_IN_CI)
 def test_the_grown_directory_of_a_release_goes_on(tmp_path, release):
     shop = unpack(f"{release}-grown", tmp_path / "shop")
     authority = shop / "certs"
@@ -144,7 +145,7 @@ def test_the_grown_directory_of_a_release_goes_on(tmp_path, release):
             assert db.increment(b"db/today") == 2, "the first node makes the majority now"
 
 
-@pytest.mark.parametrize("release", NEWEST_IS_QUICK)
+@pytest.mark.parametrize("release", WITH_DATABASE)
 def test_the_backup_of_a_release_is_restored(tmp_path, release):
     place = unpack(f"{release}-backups", tmp_path) / "data"
     with Cluster(1) as cluster:
@@ -154,7 +155,7 @@ def test_the_backup_of_a_release_is_restored(tmp_path, release):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("release", WITH_DATABASE)
+@pytest.mark.parametrize("release", NEWEST_IN_CI)
 def test_the_pd_backup_of_a_release_serves_its_stores(tmp_path, release):
     data, file = unpack_demo(release, tmp_path / "demo"), unpack(f"{release}-backups", tmp_path) / "pd.json"
     shutil.rmtree(data / "pd")

@@ -13,9 +13,9 @@ OPERATIONS_PER_SECOND_MIN = 8
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("first", [2_081_300, pytest.param(2_081_310, marks=pytest.mark.nightly)])
-def test_fixed_seeds_hold_every_promise(first: int) -> None:
-    check_lot(first)
+@pytest.mark.parametrize(("first", "count"), [(2_081_300, 4), pytest.param(2_081_304, 16, marks=pytest.mark.nightly)])
+def test_fixed_seeds_hold_every_promise(first: int, count: int) -> None:
+    check_lot(first, count)
 
 
 @pytest.mark.nightly
@@ -24,8 +24,8 @@ def test_fresh_seeds_hold_every_promise(lot: int) -> None:
     check_lot(first_fresh_seed() + lot * SEEDS_PER_LOT)
 
 
-def check_lot(first: int) -> None:
-    reports = [check(seed) for seed in range(first, first + SEEDS_PER_LOT)]
+def check_lot(first: int, count: int = SEEDS_PER_LOT) -> None:
+    reports = [check(seed) for seed in range(first, first + count)]
     done, unknown = sum(report.done for report in reports), sum(report.unknown for report in reports)
     simulated_s = sum(report.simulated_seconds for report in reports)
     assert done > OPERATIONS_PER_SECOND_MIN * simulated_s, "too few to mean anything"

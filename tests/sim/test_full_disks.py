@@ -23,7 +23,7 @@ BUGS = {
 
 
 @pytest.mark.parametrize(
-    "seed", [0, *(pytest.param(seed, marks=pytest.mark.thorough) for seed in (1, 2, 3, 4, 133, 139))]
+    "seed", [0, *(pytest.param(seed, marks=pytest.mark.nightly) for seed in (1, 2, 3, 4, 133, 139))]
 )
 def test_a_full_disk_stops_growth_and_nothing_else(seed):
     FullRun(seed).run()

@@ -128,9 +128,13 @@ def used(monkeypatch: pytest.MonkeyPatch) -> set[str]:
 
 
 @pytest.mark.thorough
-def test_each_is_used_by_some_seeds_and_never_if_it_is_off(used: set[str]) -> None:
+@pytest.mark.parametrize("rare", [6, pytest.param(0, marks=pytest.mark.nightly)])
+def test_each_is_used_by_some_seeds_and_never_if_it_is_off(used: set[str], rare: int) -> None:
+    """The search may leave out ``rare`` optimisations, because the last few take most of its seeds."""
     never_used, never_off = set(DRAWN), set(DRAWN)
     for options in (draw(seed, 3) for seed in range(200)):
+        if max(len(never_used), len(never_off)) <= rare:
+            break
         off = {name for name, is_on in options.optimisations.items() if not is_on}
         if options.workload.transactional and (never_used - off or never_off & off):
             used.clear()
@@ -143,8 +147,8 @@ def test_each_is_used_by_some_seeds_and_never_if_it_is_off(used: set[str]) -> No
             assert not used & off, report.summary()
             never_used -= used
             never_off -= off
-    assert not never_used
-    assert not never_off
+    assert len(never_used) <= rare, never_used
+    assert len(never_off) <= rare, never_off
 
 
 @pytest.mark.usefixtures("used")

@@ -23,7 +23,7 @@ from flaredb.sim.workloads.official_clients import ask, resolve_old_locks
 from flaredb.sim.world import MS, SECOND, World
 from flaredb.txn.commands import Commit, LockRange, Mutation, Op, Prewrite, RangeMode, ResolveLock
 from flaredb.txn.rows import encode_key
-from tests.marks import quick_first
+from tests.marks import nightly_after
 
 KEYS = [b"t/%02d" % number for number in range(40)]
 PRIMARY = b"z"
@@ -101,7 +101,7 @@ class Abandoned:
 
 @pytest.mark.parametrize("by_keys", [False, True])
 @pytest.mark.parametrize("limit", [1, 1_024])
-@pytest.mark.parametrize("seed", quick_first(1, range(3)))
+@pytest.mark.parametrize("seed", nightly_after(1, range(3)))
 def test_no_deleted_row_returns(seed: int, limit: int, by_keys: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     case = Abandoned(seed)
     case.change_regions_before_requests(monkeypatch)

@@ -24,7 +24,7 @@ from .fresh import SECONDS, check
 SOAK_FROM = 1_000
 
 
-@pytest.mark.parametrize("seed", nightly_after(2, range(300, 306)))
+@pytest.mark.parametrize("seed", nightly_after(1, range(300, 306)))
 def test_short_runs_see_splits_and_moves_too(seed: int) -> None:
     """`make seeds` runs 20 s of faults, because many short seeds find more than few long ones."""
     report = check(seed, 20)
@@ -58,7 +58,7 @@ def test_a_cluster_that_cannot_elect_on_its_disks_forms_once_they_are_well() -> 
 HASH = "import sys; from tests.sim.fresh import check; print(check(int(sys.argv[1]), 10).trace_hash)"
 
 
-@pytest.mark.parametrize("seed", nightly_after(2, range(5)))
+@pytest.mark.parametrize("seed", nightly_after(1, range(5)))
 @pytest.mark.process
 def test_a_seed_runs_the_same_in_every_process(seed: int) -> None:
     hashes = set()

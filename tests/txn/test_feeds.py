@@ -10,7 +10,7 @@ from flaredb.txn import feed
 from flaredb.txn.commands import Mutation, Op, RangeMode
 from flaredb.txn.commits import ReadCommits, behind
 from flaredb.txn.span_view import with_spans
-from tests.marks import quick_first
+from tests.marks import nightly_after
 from tests.txn.harness import Rows
 
 KEYS = [b"k%02d" % number for number in range(24)]
@@ -37,7 +37,7 @@ class Model:
                 self.events.append(((ts, start_ts, key), None))
 
 
-@pytest.mark.parametrize("seed", quick_first(4, range(300)))
+@pytest.mark.parametrize("seed", nightly_after(12, range(300)))
 def test_watches_get_every_event_once_and_in_order(seed, monkeypatch):
     rng, rows, model = random.Random(seed), Rows(), Model()
     sizes = {"ENTRIES_MAX": (8, 64), "FILL_ENTRIES": (1, 5), "NARROW_ROWS": (0, 9, 99), "PAGE_ROWS": (1, 3, 50)}

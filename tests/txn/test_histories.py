@@ -9,12 +9,12 @@ import pytest
 
 from flaredb.engine.rocks import RocksEngine, open_rocks
 from flaredb.model.commands import DATA_CFS, PUT, Operation
-from tests.marks import quick_first
+from tests.marks import nightly_after
 from tests.txn.clients import World
 from tests.txn.harness import Rows
 
 
-@pytest.mark.parametrize("seed", quick_first(10, range(30)))
+@pytest.mark.parametrize("seed", nightly_after(10, range(30)))
 def test_clients_see_committed_transactions_in_order(seed: int) -> None:
     """Every read and every outcome agrees with the replay of the committed transactions."""
     World(seed).run(1000)

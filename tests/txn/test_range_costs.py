@@ -13,7 +13,7 @@ from flaredb.txn.commands import MAX_TS, PessimisticRollback, RangeMode, Resolve
 from flaredb.txn.range_garbage import next_range
 from flaredb.txn.span_view import with_spans
 from flaredb.txn.spans import END
-from tests.marks import quick_first
+from tests.marks import nightly_after
 from tests.txn.harness import Rows
 
 ROUND_KEYS = 6
@@ -97,7 +97,7 @@ def costs_after(kind, rounds):
     return costs
 
 
-@pytest.mark.parametrize("kind", quick_first(2, ["log", "random", "queue", "ascending"]))
+@pytest.mark.parametrize("kind", nightly_after(2, ["log", "random", "queue", "ascending"]))
 def test_ten_times_the_tombstones(kind):
     few, many = costs_after(kind, 60), costs_after(kind, 600)
     ratios = {

@@ -34,7 +34,7 @@ from flaredb.txn.rows import encode_key
 from flaredb.txn.span_changes import without_deletes
 from flaredb.txn.span_view import with_spans
 from flaredb.txn.spans import interval_of
-from tests.marks import quick_first
+from tests.marks import nightly_after
 from tests.txn.harness import Rows
 
 DELETE = RangeMode.DELETE
@@ -267,7 +267,7 @@ def events_of(rows, after_ts, ts):
     return found
 
 
-@pytest.mark.parametrize("seed", quick_first(5, range(25)))
+@pytest.mark.parametrize("seed", nightly_after(5, range(25)))
 def test_random_histories_look_like_deletes_of_each_key(seed, monkeypatch):
     monkeypatch.setattr(spans_module, "WRITTEN_MAX", 3)
     rng, rows, model = random.Random(seed), Rows(), Model()

@@ -222,7 +222,7 @@ class Library(RuleBasedStateMachine):
 
 @pytest.mark.filterwarnings("ignore::flaredb.errors.TableWarning")
 @pytest.mark.parametrize(
-    "examples", [12, pytest.param(100, marks=pytest.mark.thorough), pytest.param(1000, marks=pytest.mark.soak)]
+    "examples", [12, pytest.param(100, marks=pytest.mark.nightly), pytest.param(1000, marks=pytest.mark.soak)]
 )
 def test_a_table_answers_as_sqlite_does(examples):
     run_state_machine_as_test(Library, settings=settings(max_examples=examples, stateful_step_count=40, deadline=None))

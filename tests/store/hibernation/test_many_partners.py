@@ -72,7 +72,7 @@ def have_timed_out(followers, found):
     )
 
 
-@pytest.mark.parametrize("stores", [18, 48, pytest.param(200, marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("stores", [18, 48, pytest.param(200, marks=pytest.mark.nightly)])
 def test_heartbeats_do_not_grow_with_the_partners(stores):
     rng, ids = Random(stores), set(range(1, stores + 1))
     views = {own: StoreLiveness(own, CONFIG.raftstore, rng.getrandbits(62), 0, lambda _: 0) for own in ids}

@@ -8,7 +8,7 @@ from flaredb.model.commands import PUT, TXN_LATEST, TxnRead, Write
 from flaredb.store.reads import skipping, sparse_ranges
 from flaredb.txn import reads, rows, spans
 from flaredb.txn.commands import KvBatchGet, KvScan, RangeMode, ResolveLock
-from tests.marks import quick_first
+from tests.marks import nightly_after
 from tests.store.txn.rig import write
 from tests.store.txn.test_ranges import delete_range, filled, lock_range
 
@@ -60,7 +60,7 @@ def test_rows_that_a_restore_uncovers_are_not_skipped(monkeypatch):
     assert scan(rig) == [b"k", *found, b"kz"]
 
 
-@pytest.mark.parametrize("seed", quick_first(1, range(6)))
+@pytest.mark.parametrize("seed", nightly_after(1, range(6)))
 def test_random_histories(seed, monkeypatch):
     for module, name, value in [
         (spans, "WRITTEN_MAX", 3),

@@ -16,7 +16,7 @@ from flaredb.txn import reads
 from flaredb.txn.commands import CollectGarbage, Commit, KvScan, Mutation, Op, Prewrite
 from flaredb.txn.decide import decide
 from flaredb.txn.rows import DELETE
-from tests.marks import quick_first
+from tests.marks import nightly_after
 from tests.store.txn.rig import Rig, commit, write
 
 MS = 1 << 18
@@ -83,7 +83,7 @@ def table(tmp_path):
 
 
 @pytest.mark.parametrize("surveys", [False, True])
-@pytest.mark.parametrize("seed", quick_first(1, range(3)))
+@pytest.mark.parametrize("seed", nightly_after(1, range(3)))
 def test_scans_find_the_same_whatever_happens_to_the_rows(table, monkeypatch, seed, surveys):
     table.surveys = surveys
     for name, value in {"DELETES_PER_LOOK": 3, "EXPIRING_PER_LOOK": 3, "CHUNK_ROWS": 4, "LOOK_ROWS": 12}.items():
