@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable
 
 POLL_S = 0.005
+POLL_S_MAX = 0.1
 
 
 def pause(duration_s: float = POLL_S) -> None:
@@ -15,9 +16,9 @@ def pause(duration_s: float = POLL_S) -> None:
 
 def wait_until(condition: Callable[[], bool], deadline_s: float) -> bool:
     """True as soon as the condition holds, False if it does not within ``deadline_s`` seconds."""
-    end_s = time.monotonic() + deadline_s
+    began_s = time.monotonic()
     while not condition():
-        if time.monotonic() >= end_s:
+        if (waited_s := time.monotonic() - began_s) >= deadline_s:
             return False
-        pause()
+        pause(min(POLL_S + waited_s / 100, POLL_S_MAX))  # a condition may cost a server's CPU time
     return True
