@@ -7,7 +7,7 @@ SEED    ?= 1
 RUNS    ?= 10000
 SIM_SECONDS ?= 20
 ROUNDS ?= 5
-# More arguments for pytest, a mark that narrows `make thorough`, and the clients that `make interop` must run.
+# More arguments for pytest, such as a folder, a mark that narrows `make thorough`, and the clients that `make interop` must run.
 ARGS    =
 ONLY    =
 CLIENTS =
@@ -27,7 +27,7 @@ PYTEST  = $(BIN)/python -m pytest -q -n $(JOBS) --dist loadgroup --no-loadscope-
 # Python must keep its bytecode: otherwise each of the hundreds of processes in the tests compiles all modules again.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help demo test test-all thorough last-release nightly lowest newest newest-python verify fix lock proto bench soak service-soak seeds interop docs site clean
+.PHONY: help demo test test-all release-check thorough last-release nightly lowest newest newest-python verify fix lock proto bench soak service-soak seeds interop docs site clean
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 15
 
@@ -55,19 +55,26 @@ $(BENCH): $(DEV) requirements/bench.txt
 demo: $(RUN) ## a real three-store cluster, real data, one leader killed and restarted
 	@$(BIN)/flaredb demo --tour
 
-test: $(DEV) ## the tests, in four processes: make test JOBS=4
-	@$(PYTEST) -m 'not soak and not thorough and not nightly'
+# The quick tests hardly wait, so a second worker on a core would only collect them once more.
+test: JOBS = auto --maxprocesses 8
+test: $(DEV) ## the quick tests
+	@$(PYTEST) -m 'not process and not thorough and not soak and not nightly'
 
-test-all: $(DEV) ## the same, long runs on real processes, more random runs, known bugs put back
+test-all: $(DEV) ## the quick and the slow tests, also of one folder: make test-all ARGS=tests/pd
 	@$(PYTEST)
 
+release-check: ## everything before a release, as root: CI, nightly, and a short soak
+	@.ci/run
+	@$(MAKE) --no-print-directory nightly
+	@$(MAKE) --no-print-directory soak SECONDS=60 SERVICE_SECONDS=600 RUNS=300
+
 thorough: $(DEV) ## only what test-all adds to test
-	@$(PYTEST) -m 'thorough and not soak and not nightly$(if $(ONLY), and $(ONLY))'
+	@$(PYTEST) -m '(process or thorough) and not soak and not nightly$(if $(ONLY), and $(ONLY))'
 
 last-release: $(DEV) ## the last release's own tests of the public API and the guides, against today's source
 	@$(BIN)/python scripts/run_last_release.py -n $(JOBS) $(ARGS)
 
-nightly: $(DEV) ## what CI leaves out: new seeds of the simulator, trial runs of bench/, PD's failover, then `newest`
+nightly: $(DEV) ## what CI leaves out: further seeds and variants, all known bugs, trial runs of bench/, PD's failover, then `newest`
 	@$(PYTEST) -m 'nightly and not timed and not soak'
 	@$(PYTEST) -m timed -n 0
 	@$(MAKE) --no-print-directory newest
@@ -83,7 +90,7 @@ define try_versions
 	@$(PIP) --require-hashes -r requirements/pip.txt
 	@$(PIP) $(WANTED)
 	@$(PIP) --no-deps --no-build-isolation -e .
-	@$(PYTEST) -m 'not soak and not thorough and not nightly' $(VERSIONS_TESTS)
+	@$(PYTEST) -m 'not (process and thorough) and not soak and not nightly' $(VERSIONS_TESTS)
 endef
 lowest: override VENV := build/lowest
 lowest: WANTED := --require-hashes -r requirements/lowest.txt

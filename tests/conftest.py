@@ -137,7 +137,9 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             item.add_marker(pytest.mark.thorough)
         if (folder := item.path.parent).name not in ALONE:
             item.add_marker(pytest.mark.xdist_group(str(folder if folder.name in TOGETHER else item.path)))
-        if str(item.path).startswith(IN_VIRTUAL_TIME) and not _starts_processes(item):
+        if _starts_processes(item):
+            item.add_marker(pytest.mark.process)
+        elif str(item.path).startswith(IN_VIRTUAL_TIME):
             item.add_marker(pytest.mark.simulated)
     starts_processes = {item.path for item in items if _starts_processes(item)}
     items.sort(key=lambda item: (item.path.parent.name not in ("sim", *TOGETHER), item.path not in starts_processes))

@@ -1,7 +1,7 @@
 """Puts the temporary files of quick tests in memory, where the disk is not what they test.
 
-RocksDB syncs many files whenever it opens or closes a database, which is most of the time of such a test. Tests marked
-``thorough`` always use the disk, and so do all tests if TMPDIR is set.
+RocksDB syncs many files whenever it opens or closes a database, which is most of the time of such a test. Long tests
+of real processes always use the disk, and so do all tests if TMPDIR is set.
 """
 
 import os
@@ -51,7 +51,8 @@ class MemoryFiles:
     def pytest_runtest_setup(self, item):
         name = item.path.as_posix().removeprefix(f"{TESTS.as_posix()}/")
         is_long = any(map(item.get_closest_marker, ("thorough", "nightly", "soak")))
-        fits = name.startswith(IN_MEMORY) and not name.startswith(ON_DISK) and not is_long
+        has_servers = item.get_closest_marker("process") or name.startswith("integration/")
+        fits = name.startswith(IN_MEMORY) and not name.startswith(ON_DISK) and not (is_long and has_servers)
         tempfile.tempdir = self._memory if fits else self._disk
 
     def pytest_unconfigure(self):

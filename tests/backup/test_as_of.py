@@ -61,6 +61,7 @@ class Interrupted(World):
         super().finish_locks(max_version)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", nightly_after(10, range(30)))
 def test_transactions_are_there_as_a_whole_or_not_at_all(seed: int) -> None:
     """All that had committed is there, nothing that committed later, and the locks that are left can be resolved."""

@@ -82,6 +82,7 @@ def test_a_listing_from_a_cache_deletes_nothing(storage, folder):
     assert len(known_chunks(storage)) == 1
 
 
+@pytest.mark.thorough
 def test_a_backup_may_begin_and_end_at_any_step_of_pruning(tmp_path, monkeypatch):
     monkeypatch.setattr(os, "fsync", lambda _file: None)
 

@@ -40,6 +40,7 @@ def test_the_former_release_and_this_one_understand_each_others_reads():
     assert [decode_commits(encode_commits(each)) for each in (plain, with_range)] == [plain, with_range]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("memory_bytes", [1, 1_500, 1 << 20])
 def test_sorting_leaves_each_key_in_the_last_range_that_covers_it(monkeypatch, memory_bytes):
     monkeypatch.setattr(last_changes, "MEMORY_BYTES", memory_bytes)

@@ -367,6 +367,7 @@ def test_latest_without_a_window_is_the_last_backup_of_all_data_of_one_cluster(t
         choose(storage, Moment("latest"))
 
 
+@pytest.mark.thorough
 def test_sorting_keeps_the_last_change_of_each_key_in_few_files(monkeypatch):
     monkeypatch.setattr(last_changes, "MEMORY_BYTES", 2_000)
     monkeypatch.setattr(last_changes, "BLOCK_BYTES", 1_000)

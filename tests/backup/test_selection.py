@@ -17,6 +17,7 @@ def section(rows, start=b"", end=b""):
     return Section(start, end, lambda cf: rows.scan(DATA_CFS[cf], start, end or None))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(20))
 def test_each_range_alone_shows_what_readers_of_the_whole_cluster_see(seed):
     world, random = Interrupted(seed), Random(seed)

@@ -33,6 +33,7 @@ def books_of(shop):
     return shop.run(lambda tables: read_books(tables, SCALE))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("kind", WRITTEN)
 def test_a_transaction_that_is_applied_in_part_is_found(shop, kind):
     before = books_of(shop)

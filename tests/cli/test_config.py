@@ -129,6 +129,7 @@ def completed(words: str, place: int) -> list[str]:
     return [line.removeprefix("plain,") for line in lines]
 
 
+@pytest.mark.thorough
 def test_what_is_completed() -> None:
     assert completed("flaredb co", 1) == ["console", "config", "completion"]
     assert completed("flaredb kv ", 2)[:3] == ["get", "put", "delete"]

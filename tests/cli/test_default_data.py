@@ -24,6 +24,7 @@ def db(rig):
     return Database(rig.db)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("variable", "options", "is_database"),
     [

@@ -202,6 +202,7 @@ def test_an_import_stops_at_a_bad_line_and_goes_on_from_there(rig: Rig, tmp_path
     assert rig.db.get(b"z") == b"1"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("row", [b"k," + b"x" * 9_000_000, b"k" * 9_000 + b",1"], ids=["value", "key"])
 def test_a_row_that_is_too_large_is_named_and_can_be_left_out(row: bytes, rig: Rig, tmp_path: Path) -> None:
     file = tmp_path / "pairs.csv"
@@ -223,6 +224,7 @@ def test_an_endless_line_can_be_left_out(rig: Rig, monkeypatch: pytest.MonkeyPat
     assert list(rig.db) == [b"a", b"z"]
 
 
+@pytest.mark.thorough
 def test_an_import_tells_how_far_it_came_when_writes_fail(
     rig: Rig, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

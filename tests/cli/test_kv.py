@@ -201,6 +201,7 @@ def test_a_failure_is_one_line_and_code_1(rig: Rig) -> None:
     assert (ran.code, ran.err) == (1, "flaredb: /no/such.csv: No such file or directory\n")
 
 
+@pytest.mark.thorough
 def test_nobody_there_is_one_line_and_code_1() -> None:
     line = [sys.executable, "-m", "flaredb", "kv", "get", "k", "--pd", "127.0.0.1:1", "--timeout", "200ms"]
     ran = subprocess.run(line, capture_output=True, text=True)
@@ -219,6 +220,7 @@ async def test_while_pd_waits_for_stores_its_address_is_not_doubted(tmp_path: Pa
     assert "address" not in ran.stderr
 
 
+@pytest.mark.thorough
 def test_get_loads_only_what_it_needs() -> None:
     """The guard of `flaredb kv get`'s start: bench/calls/cold_start.py has the figure."""
     heavy = {

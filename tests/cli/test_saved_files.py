@@ -122,6 +122,7 @@ READ = {
 }
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("data", "options", "rows", "note"), READ.values(), ids=READ)
 def test_a_file_is_read(data, options, rows, note, rig):
     dry = imported(rig, data, options + " --dry-run")
@@ -197,6 +198,7 @@ def test_the_delimiter_of_a_tsv_is_detected_and_tabs_win(text, options, rows, ri
     assert (ran.code, dict(rig.db.scan())) == (0, rows)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("skip", [0, 3])
 @pytest.mark.parametrize("start", [b'"a"\n"b"', b'"a\n"'])
 def test_endless_columns_are_never_collected(start, skip, monkeypatch):

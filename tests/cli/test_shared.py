@@ -108,6 +108,7 @@ def test_every_command_can_be_loaded_and_says_what_it_is_for() -> None:
         assert command.help
 
 
+@pytest.mark.thorough
 def test_the_module_is_the_command() -> None:
     for line in (["--help"], ["kvv"]):
         ran = [

@@ -99,6 +99,7 @@ def test_tables_are_listed_shown_and_read(db):
         assert (ran.code, text in ran.err) == (code, True), ran
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("column", "cell", "options", "expected"),
     [

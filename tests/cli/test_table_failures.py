@@ -34,6 +34,7 @@ def seats(db):  # noqa: F811
     return make
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", [*range(12), *(pytest.param(n, marks=pytest.mark.nightly) for n in range(12, 80))])
 def test_following_the_advice_gives_the_table_of_a_clean_run(rig, seats, monkeypatch, seed):
     dice = random.Random(seed)
@@ -103,6 +104,7 @@ def test_a_dry_run_meets_what_the_table_refuses(rig, seats, text):
     assert (dry.code, dry.err.splitlines()[0]) == (1, ran.err.splitlines()[0])
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("command", ["table", "kv", "kv --if-absent"])
 def test_short_lines_for_long_rows_are_imported_a_few_at_a_time(rig, seats, monkeypatch, tmp_path, command):
     table, file = seats("seats", *(Seat(n, f"g{n}") for n in range(60))), str(tmp_path / "short.jsonl")

@@ -33,6 +33,7 @@ def everything(db):
         return list(moment.scan_with_expiry())
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("deleted", [LAYOUT.stem, LAYOUT.rows, LAYOUT.below("index")])
 @pytest.mark.parametrize("options", [[], ["--if-absent"]])
 def test_what_was_deleted_comes_back_with_its_very_expiry(rig, db, file, deleted, options):

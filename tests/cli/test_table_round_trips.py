@@ -18,6 +18,7 @@ def rows_of(db):
     return [LAYOUT.row(*pair) for pair in db.scan(prefix=LAYOUT.rows)]
 
 
+@pytest.mark.thorough
 @pytest.mark.filterwarnings("ignore::flaredb.errors.TableWarning")
 @pytest.mark.parametrize("form", ["csv", "jsonl"])
 @pytest.mark.parametrize(
@@ -62,6 +63,7 @@ def test_an_export_imports_while_a_unique_index_waits_for_its_build(rig, db):
     assert load(rig, "id,a,flaredb_version\n2,1,2\n", name="it").code == 1
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("upgrade", [{"a": lambda row: row["a"] * 2}, lambda row: row | {"a": row["a"] * 2}])
 @pytest.mark.parametrize("indexes", [{}, {"a": "a"}, {"b": flaredb.Unique("b")}])
 def test_an_export_with_older_rows_is_restored_without_the_indexes_that_their_upgrade_changes(

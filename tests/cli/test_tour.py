@@ -74,6 +74,7 @@ def make_tour(client: DictClient) -> tuple[Tour, io.StringIO]:
     return Tour(cast(LocalCluster, None), clients, cast(Probe, FakeProbe()), report), printed
 
 
+@pytest.mark.thorough
 def test_data_is_every_named_character_but_the_computed_ones() -> None:
     names = unicode_names()
     assert 34_000 < len(names) < 45_000
@@ -88,6 +89,7 @@ def test_second_value_differs_and_tells_the_character() -> None:
     assert other_value("é".encode()) == "é U+00E9".encode()
 
 
+@pytest.mark.thorough
 def test_load_read_scan_and_verify_agree_with_the_source() -> None:
     client = DictClient()
     on_tour, printed = make_tour(client)
@@ -113,6 +115,7 @@ def add_one(client: DictClient) -> None:
     client.data[b"LATIN SMALL LETTER FLARE"] = b"f"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("damage", "words"),
     [
@@ -145,6 +148,7 @@ def test_tour_wants_an_empty_cluster() -> None:
     assert client.data == {b"mine": b"precious"}
 
 
+@pytest.mark.thorough
 def test_pause_after_the_kill_counts_what_the_client_saw() -> None:
     client = DictClient()
     on_tour, printed = make_tour(client)
@@ -157,6 +161,7 @@ def test_pause_after_the_kill_counts_what_the_client_saw() -> None:
     assert sum(b" U+" in value for value in client.data.values()) == 1_000
 
 
+@pytest.mark.thorough
 def test_no_write_in_time_fails_the_tour(monkeypatch: pytest.MonkeyPatch) -> None:
     client = DictClient()
     on_tour, _ = make_tour(client)

@@ -19,6 +19,7 @@ def db(rig):
         yield db
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("line", WRITES)
 @pytest.mark.parametrize(("prefix", "part"), [(b"", "row"), (b"acme/", "index")])
 def test_a_write_to_the_keys_of_a_table(rig, db, line, prefix, part):

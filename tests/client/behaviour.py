@@ -102,6 +102,7 @@ class Behaviour:
         assert len(list(rows)) < 500
         assert list(rows) == []
 
+    @pytest.mark.thorough
     def test_a_scan_like_a_model(self, db: Any) -> None:
         rng = random.Random(7)
         model = {rng.randbytes(rng.randint(1, 3)): rng.randbytes(rng.randint(0, 9)) for _ in range(800)}
@@ -201,6 +202,7 @@ class Behaviour:
         with pytest.raises(ConfigError, match="use one of default, lock, write"):
             db.get(b"k", cf="raft")
 
+    @pytest.mark.thorough
     def test_values_that_expire(self, db: Any) -> None:
         db.put(b"a", b"v", ttl=0.5)
         db.put_many({b"b": b"v", b"Z": b"v"}, ttl=60)

@@ -95,6 +95,7 @@ def test_other_keys_of_a_counting_transaction_conflict_as_ever(db, pessimistic):
     assert dict(db.items()) == {b"k": b"2"}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("reverse", [False, True])
 @pytest.mark.parametrize("limit", [None, 0, 1, 2, 150, 399, 400, 401])
 def test_scans_have_new_counters_in_their_places(db, reverse, limit):
@@ -118,6 +119,7 @@ def test_scans_have_new_counters_in_their_places(db, reverse, limit):
     assert dict(db.items(b"k")) == rows | {b"k000": b"3"}
 
 
+@pytest.mark.thorough
 @both_kinds
 @pytest.mark.parametrize("before", [None, b"5"])
 def test_an_add_among_other_calls_has_the_effect_of_an_increment(db, pessimistic, before):

@@ -60,6 +60,7 @@ def test_a_value_is_found_whatever_its_alias(base, config):
             assert (found.net_price, found.model_extra or {}) == (7, {})
 
 
+@pytest.mark.thorough
 @every_base
 @pytest.mark.parametrize("inner", [Plain, Init])
 @pytest.mark.parametrize(("outer_name", "name"), [("the_part", "net_price"), ("thePart", "netPrice")])

@@ -64,6 +64,7 @@ def test_last_calls_of_a_process(code: str, shared_cluster: Cluster) -> None:
     assert "done" in ran.stdout
 
 
+@pytest.mark.thorough
 def test_a_first_call_that_is_too_late_says_so() -> None:
     code = f"""
 import flaredb

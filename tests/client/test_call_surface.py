@@ -43,6 +43,7 @@ def opened(kind, codec=None, value=b"5"):
             yield used
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("kind", KINDS)
 def test_calls_with_the_raw_arguments_have_the_raw_results(kind):
     for name, call in CALLS.items():

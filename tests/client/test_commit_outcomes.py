@@ -194,6 +194,7 @@ def requests_of(kind):
     return Case(kind, None, None, math.inf, None).served
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("stop", quick_first(1, ["timeout", "close", "cancel"]))
 def test_a_commit_that_is_stopped_tells_the_truth(kind, stop):

@@ -90,6 +90,7 @@ def test_a_single_call_is_one_request(db, name):
     assert requests_of(db, lambda: CALLS[name](db)) == ONE_WRITE
 
 
+@pytest.mark.thorough
 def test_the_leader_does_what_a_transaction_does():
     clock, rng = Clock(), Random(1)
     calls = [*CALLS.values(), lambda db: db.delete_range(b"a", b"c")]
@@ -236,6 +237,7 @@ def test_a_key_that_a_load_overwrites_counts_twice(db, more):
     assert dict(db.scan(prefix=b"load/")) == rows
 
 
+@pytest.mark.thorough
 def test_a_repeated_load_is_not_declined_for_its_own_versions(db):
     answers = []
 

@@ -201,6 +201,7 @@ def test_what_is_too_large_changes_nothing():
     assert [value for _, value in db.scan()] == [b"v"] * 20
 
 
+@pytest.mark.thorough
 def test_scans_and_reads_keep_no_versions_once_they_are_over():
     db = MemoryDatabase()
     db.put_many({b"%04d" % n: b"" for n in range(2_000)})

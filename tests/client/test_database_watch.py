@@ -162,6 +162,7 @@ async def test_a_cancelled_wait_loses_nothing(kind):
     assert (await watch.next(HANG_S)).key == b"k"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("options", [TWO_PHASES, ASYNC], ids=["two phases", "async"])
 def test_the_locks_of_a_client_that_died_are_resolved(options):
     outcomes = set()
@@ -198,6 +199,7 @@ def test_a_prewritten_lock_of_a_live_client_is_pushed():
     assert pairs(take(watch, 2)) == [(b"a", b"slow"), (b"b", b"slow")]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(6))
 def test_a_snapshot_and_its_watch_equal_every_later_snapshot(seed, monkeypatch):
     for name, small in (

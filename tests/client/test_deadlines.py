@@ -57,6 +57,7 @@ def assert_blames_no_server(error):
     assert not [words for words in BLAME if words in str(error)], error
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("kind", [MemoryClient, MemoryDatabase])
 @pytest.mark.parametrize(
     ("call", "why"),

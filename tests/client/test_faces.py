@@ -62,6 +62,7 @@ def test_clients_are_made_alike() -> None:
         assert public(real).keys() == public(double).keys()
 
 
+@pytest.mark.thorough
 def test_the_synchronous_calls_are_generated_from_the_others() -> None:
     checked = subprocess.run(
         [sys.executable, str(ROOT / "scripts" / "gen_sync_calls.py"), "--check"], capture_output=True, text=True

@@ -123,6 +123,7 @@ async def test_calls_made_together_share_frames() -> None:
         assert made.resolved == 1
 
 
+@pytest.mark.thorough
 def test_a_call_does_not_wait_for_the_answers_to_others() -> None:
     """Timers of uvloop may be early, and a frame whose timer was early once waited for any answer that came next."""
 

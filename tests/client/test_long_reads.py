@@ -98,6 +98,7 @@ CALLS = {
 each_call = pytest.mark.parametrize("call", CALLS.values(), ids=CALLS)
 
 
+@pytest.mark.thorough
 @each_call
 def test_it_goes_on_while_it_makes_progress(store, db, call):
     began_ms = store.now_ms
@@ -105,6 +106,7 @@ def test_it_goes_on_while_it_makes_progress(store, db, call):
     assert store.now_ms - began_ms > 40_000
 
 
+@pytest.mark.thorough
 @each_call
 def test_its_own_timeout_ends_it(store, db, call):
     began_ms = store.now_ms
@@ -114,6 +116,7 @@ def test_its_own_timeout_ends_it(store, db, call):
     assert 10_500 <= store.now_ms - began_ms <= 11_500  # a scan's first page has a row
 
 
+@pytest.mark.thorough
 @each_call
 def test_a_store_that_falls_silent_ends_it(store, db, call):
     began_ms, store.scans_left = store.now_ms, 20
@@ -126,6 +129,7 @@ def test_stores_that_do_not_stop_early_serve_scans(store, db):
     assert list(db.scan(keys_only=True)) == ENDS
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("reverse", [False, True])
 @pytest.mark.parametrize("gap", [15, 16, 17, 24, 25, 33])
 def test_a_scan_that_stops_early_loses_no_row(db, reverse, gap):
@@ -155,6 +159,7 @@ def test_long_attempts_are_repeated_but_not_for_ever(db, conflicts):
     assert next(attempts) - 1 == min(conflicts + 1, PROLONGED_ATTEMPTS)
 
 
+@pytest.mark.thorough
 def test_raw_counts_and_checksums(store):
     with store.open(MemoryClient) as raw:
         raw.put_many({b"%05d" % number: b"v" for number in range(20_000)})
@@ -246,6 +251,7 @@ def test_a_count_that_is_cancelled_stops():
     assert not client.txns.kept
 
 
+@pytest.mark.thorough
 def test_reads_leave_nothing_for_the_garbage_collector():
     with MemoryDatabase() as db, db.transaction() as txn:
         txn.get_many(ENDS)

@@ -79,6 +79,7 @@ class Mishap(Script):
         return LOST
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("trouble", ["none", "no store", "no PD", "rejected", "too old", "collected"])
 def test_a_commit_tells_the_truth_after_a_lost_response(trouble):
     for case in product([Prewrite, Commit], *[[False, True]] * 4, ["", STORE_VERSION]):

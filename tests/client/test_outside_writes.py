@@ -67,6 +67,7 @@ def runs_of(db, read, write):
     return len(runs)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("read", READS)
 @pytest.mark.parametrize("write", WRITES)
 def test_the_warning_points_at_the_write_and_the_retry_goes_on(db, read, write):

@@ -50,6 +50,7 @@ def all_pages(calls, **query):
     return [page.records for page in pages]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_scan_begins_at_or_after_a_key_in_its_direction(kind):
     with opened(kind) as calls:
@@ -65,6 +66,7 @@ def test_a_scan_begins_at_or_after_a_key_in_its_direction(kind):
             calls.scan(start_at=b"a", start_after=b"a")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("kind", KINDS)
 def test_pages_have_each_row_once_and_the_last_has_no_cursor(kind):
     with opened(kind) as calls:

@@ -80,6 +80,7 @@ def test_a_small_range_takes_one_scan_and_no_range_lock():
     assert db.count(prefix=b"r/") == 17
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("isolation", ["serializable", "snapshot"])
 @pytest.mark.parametrize("pessimistic", [False, True])
 def test_calls_around_range_deletes_agree_with_a_dict(isolation, pessimistic):

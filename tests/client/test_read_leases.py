@@ -71,6 +71,7 @@ def holder(client):
     return client
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("how", "expected"),
     [
@@ -83,6 +84,7 @@ def test_a_commit_under_a_lease_does_not_read_the_key(holder, how, expected):
     assert requests_of(holder, insert(holder, **how)[1]) == expected.split()
 
 
+@pytest.mark.thorough
 def test_the_region_of_the_key_gets_requests_by_time_and_not_by_commits(holder):
     sent = keep_busy(holder, 4 * LEASE_MS, pause_ms=5, keys=[b"row"])
     assert sent.count("ConditionalWrite") == 4 * LEASE_MS // 5
@@ -113,6 +115,7 @@ def test_a_change_commits_after_the_lease_even_if_its_lock_is_rolled_back(holder
         holder.do(insert(holder)[1])
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("keys", [[b"row"], [b"entry", b"row"]])
 @pytest.mark.parametrize("has_changed", [False, True])
 def test_a_commit_that_comes_after_the_lease_checks_the_key(holder, keys, has_changed):

@@ -123,6 +123,7 @@ def test_a_count_has_few_requests_in_flight_and_stops_at_an_error():
     assert len(client.scans) == 32
 
 
+@pytest.mark.thorough
 @both_ways
 @pytest.mark.parametrize("is_cold", [False, True])
 @pytest.mark.parametrize("step", [10_000, 500])
@@ -196,6 +197,7 @@ def test_a_lock_matters_only_when_the_scan_reaches_it():
     assert list(scan) == stored.pairs[40:]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(40))
 def test_results_are_right_while_regions_split_and_merge(monkeypatch, seed):
     monkeypatch.setattr(reads, "FIRST_PAGE_ROWS", 2)

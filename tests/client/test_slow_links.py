@@ -50,6 +50,7 @@ def pass_deadlines(rig):
     rig.links.now_ms = rig.db._core.now_ms = lambda: now_ms() + 1000 * HANG_S
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("direction", ["down", "up"])
 async def test_a_value_crosses_once_and_a_small_call_passes_it(rig, direction):
     large = await under_way(rig, transfer(rig, direction))

@@ -120,6 +120,7 @@ def test_the_leader_of_a_key_is_looked_up_in_the_data_that_has_it(monkeypatch) -
         assert cluster.leader(key) == key
 
 
+@pytest.mark.thorough
 async def test_the_fixtures_in_memory_share_their_data(flaredb_memory_database, flaredb_aio_memory_database) -> None:
     await flaredb_aio_memory_database.put(b"k", b"v")
     assert dict(flaredb_memory_database.items()) == {b"k": b"v"}

@@ -70,6 +70,7 @@ def order(part):
     return rank, tuple(map(order, part)) if isinstance(part, tuple) else part
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(3))
 def test_bytes_sort_as_values_do_and_read_back(seed):
     keys = random_tuples(seed)
@@ -78,6 +79,7 @@ def test_bytes_sort_as_values_do_and_read_back(seed):
         assert pack(one) < pack(other) if order(one) < order(other) else pack(one) == pack(other), (one, other)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(3))
 def test_the_bytes_are_those_of_foundationdb(seed):
     theirs = pytest.importorskip("fdb.tuple")
@@ -96,6 +98,7 @@ def test_the_stored_form_stays():
     assert unpack(b"\x1c" + b"\xff" * 8 + b"\x0c" + bytes(8)) == (2**64 - 1, 1 - 2**64)  # as Go and Java write them
 
 
+@pytest.mark.thorough
 def test_a_prefix_range_has_exactly_the_tuples_that_begin_with_its_parts():
     keys = [(pack(key), order(key)[1]) for key in random_tuples(0)]
     for prefix in random_tuples(0)[:100]:
@@ -222,6 +225,7 @@ async def test_transactions_and_snapshots_take_tuples():
 # ---------------------------------------------------------------- the notation of the command line
 
 
+@pytest.mark.thorough
 def test_what_is_shown_reads_back_as_the_same_bytes():
     for key in random_tuples(0):
         data = b"it's/" + pack(key)
@@ -245,6 +249,7 @@ def test_usual_keys_are_shown_as_tuples(prefix):
         assert shown_key(parse_key(f"{prefix!r}+{text}")) == f"{prefix!r}+{text}"
 
 
+@pytest.mark.thorough
 def test_other_keys_are_shown_as_before():
     texts = [
         b"('web', 10)",

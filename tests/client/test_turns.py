@@ -155,6 +155,7 @@ def test_without_range_locks_a_turn_is_on_keys(db):
     assert overtaken == [True, True, True, False]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("scans", [0, 1, 25, 50])
 @pytest.mark.parametrize("escalates", [False, True])
 def test_a_turn_leaves_the_keys_between_its_own_alone(db, scans, escalates, monkeypatch):

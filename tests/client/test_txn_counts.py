@@ -109,6 +109,7 @@ def test_expired_values_do_not_count():
         assert (db.count(), db.estimate_size()) == (1, flaredb.RangeSize(1, 3))
 
 
+@pytest.mark.thorough
 def test_the_rows_under_a_range_delete_do_not_count():
     with MemoryDatabase() as db:
         db.put_many({key(number): b"" for number in range(5_000)})

@@ -62,6 +62,7 @@ def run_until(client: MemoryClient, plan: Plan, steps: int) -> int:
             steps -= 1
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("options", [TWO_PHASES, ASYNC, ClientOptions()], ids=["two phases", "async", "one phase"])
 @pytest.mark.parametrize("pessimistic", [False, True])
 @pytest.mark.parametrize("then", ["read", "write", "collect"])

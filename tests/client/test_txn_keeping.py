@@ -130,6 +130,7 @@ def test_a_watch_holds_the_safe_point_at_its_position_while_it_is_used(monkeypat
     assert rig.collect() > position
 
 
+@pytest.mark.thorough
 def test_snapshots_of_the_past_share_that_barrier():
     rig = Rig()
     moments = [rig.timestamp() for _ in range(BARRIERS_MAX + 1)]
@@ -167,6 +168,7 @@ def test_a_snapshot_of_the_past_ends_if_its_barrier_has_lapsed():
         rig.run(snapshot.get(b"k")).result(0)
 
 
+@pytest.mark.thorough
 def test_a_barrier_that_pd_refuses_is_reported_with_the_limit_and_asked_for_again(caplog):
     rig = Rig()
     ts = rig.timestamp()

@@ -12,6 +12,7 @@ from tests.client.test_txn_plans import Interrupted
 KEYS = [b"%04d" % number for number in range(WRITTEN_ROWS_MAX + 1)]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("deletes", [False, True])
 def test_only_deletes_are_waited_for(monkeypatch, deletes):
     store = Interrupted()
@@ -25,6 +26,7 @@ def _nothing():
     yield from ()
 
 
+@pytest.mark.thorough
 def test_the_commit_stands_if_the_rest_fails():
     store = Interrupted()
     with MemoryDatabase(store) as db:

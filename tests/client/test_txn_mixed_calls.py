@@ -77,6 +77,7 @@ def on_dict(rows, name, key, low, high, flag, limit):
     }.get(name)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("pessimistic", [False, True])
 @pytest.mark.parametrize("isolation", ["serializable", "snapshot"])
 def test_a_transaction_is_as_if_it_ran_alone_at_its_commit(isolation, pessimistic):

@@ -27,6 +27,7 @@ def key(number):
     return b"k%04d" % number
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("pessimistic", [False, True])
 @pytest.mark.parametrize("seed", range(10))
 def test_scans_agree_with_a_dict_as_it_was_when_they_began(seed, pessimistic, monkeypatch):
@@ -67,6 +68,7 @@ def test_scans_agree_with_a_dict_as_it_was_when_they_began(seed, pessimistic, mo
         assert dict(db.scan()) == rows
 
 
+@pytest.mark.thorough
 @both_ways
 def test_taking_the_first_row_again_and_again_fetches_no_row_often(reverse):
     store = Counting()

@@ -61,6 +61,7 @@ def test_what_is_not_bytes_is_pointed_to_codecs(pair):
         db.put(*pair)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("use", "warns"),
     [

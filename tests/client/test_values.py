@@ -303,6 +303,7 @@ with flaredb.MemoryDatabase() as db:
 """
 
 
+@pytest.mark.thorough
 def test_frozen_times_are_stored_even_if_tables_are_first_used_while_frozen():
     pytest.importorskip("freezegun")
     done = subprocess.run([sys.executable, "-c", FROZEN], capture_output=True, text=True, timeout=HANG_S)

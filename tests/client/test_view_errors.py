@@ -207,6 +207,7 @@ def test_an_update_that_always_loses_ends_at_its_timeout(kind):
         assert view.get("k") != "mine"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("losses", [0, 3, 5])
 @pytest.mark.parametrize("kind", [ConflictError, DeadlockError, LockTimeoutError, KeyError])
 def test_an_exception_of_an_updates_function_reaches_the_caller(kind, losses):

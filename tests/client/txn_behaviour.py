@@ -93,6 +93,7 @@ class TxnBehaviour:
             assert list(txn.scan(b"b", b"bb")) == [(b"b", b"two")]
             assert list(txn.scan(prefix=b"c")) == []
 
+    @pytest.mark.thorough
     def test_a_scan_like_a_model(self, db: Any) -> None:
         rng = random.Random(3)
         model: dict[bytes, bytes] = {rng.randbytes(rng.randint(1, 2)): rng.randbytes(3) for _ in range(400)}
@@ -300,6 +301,7 @@ class TxnBehaviour:
         with pytest.raises(ValueError, match="timeout"):
             db.transaction(timeout=0)
 
+    @pytest.mark.thorough
     def test_many_keys(self, db: Any) -> None:
         pairs = {b"%06d" % number: b"v" * (number % 50) for number in range(4_200)}  # too many for one phase
         put(db, pairs)

@@ -65,6 +65,7 @@ def machine(tmp_path: Path) -> Machine:
     return Machine(tmp_path)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("members", "arguments", "pd", "role"),
     [
@@ -95,6 +96,7 @@ def test_it_fails_if_the_machine_cannot_serve(machine) -> None:
         assert "flaredb-pd has failed" in machine.install("1")
 
 
+@pytest.mark.thorough
 def test_an_installation_keeps_its_number_of_stores(machine, tmp_path) -> None:
     def installed(**variables: str) -> object:
         return machine.install("1", **variables) or read_toml(machine.etc / "store.toml").get("processes")
@@ -108,6 +110,7 @@ def test_an_installation_keeps_its_number_of_stores(machine, tmp_path) -> None:
     assert "must be auto" in installed(PROCESSES="all")
 
 
+@pytest.mark.thorough
 def test_the_newer_certificate_wins_whenever_its_file_was_written(machine, tmp_path, monkeypatch) -> None:
     def issue(directory: Path, days_ago: int) -> list[bytes]:
         monkeypatch.setattr(certificates, "BACKDATED", timedelta(days=days_ago))
@@ -126,6 +129,7 @@ def test_the_newer_certificate_wins_whenever_its_file_was_written(machine, tmp_p
     assert (machine.install("1"), pair(machine.etc)) == ("", renewed)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("installed", "given", "signer", "trusted"),
     [("b", "a", "b", "b"), ("b", "a", "a", "a"), ("b", "ba", "b", "ba"), ("ba", "b", "b", "b"), ("ba", "a", "a", "ba")],

@@ -146,6 +146,7 @@ def _is_selected(sample: Any, name: str, labels: str) -> bool:
     return True
 
 
+@pytest.mark.thorough
 def test_the_dashboard_is_up_to_date() -> None:
     made = subprocess.run([sys.executable, ROOT / "scripts" / "gen_dashboard.py", "--check"], check=False)
     assert made.returncode == 0

@@ -13,6 +13,7 @@ import pytest
 from tests.tidy.sources import ROOT
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("script", ["gen_docs.py", "gen_references.py"])
 def test_pages_are_up_to_date(script: str) -> None:
     made = subprocess.run(

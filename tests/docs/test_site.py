@@ -6,9 +6,12 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.tidy.sources import ROOT
 
 
+@pytest.mark.thorough
 def test_the_site_builds(tmp_path: Path) -> None:
     command = [sys.executable, str(ROOT / "scripts" / "build_site.py"), str(tmp_path / "site")]
     done = subprocess.run(command, capture_output=True, text=True, check=False)

@@ -167,6 +167,7 @@ class EngineContract:
 
     # --- scans ---
 
+    @pytest.mark.thorough
     @pytest.mark.parametrize("reverse", [False, True])
     @pytest.mark.parametrize("limit", [None, 0, 1, 2, 100])
     @pytest.mark.parametrize(

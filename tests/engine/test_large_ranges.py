@@ -93,6 +93,7 @@ async def test_a_purge_reaches_deleted_rows_behind_many_files_of_one_chunk(tmp_p
     assert rows == sorted(((key(number), b"") for number in range(40)), reverse=reverse)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("action", ["size", "delete"])
 def test_a_look_at_a_range_reads_few_long_values(tmp_path, monkeypatch, action):
     monkeypatch.setattr(rocks, "_FLUSHED_ROWS_MIN", 1)

@@ -126,6 +126,7 @@ def test_what_recovery_found_is_durable_after_open(tmp_path):
     again.close()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("reverse", [False, True])
 def test_a_damaged_table_file_raises_and_never_shortens_a_scan(tmp_path, reverse):
     engine = open_rocks(tmp_path / "db")
@@ -318,6 +319,7 @@ def test_deleted_ranges_stay_deleted_through_flush_and_reopen_and_under_a_snapsh
     again.close()
 
 
+@pytest.mark.thorough
 def test_the_size_estimate_is_that_of_rows_however_well_they_compress(tmp_path):
     engine = open_rocks(tmp_path / "db")
     rows = {key: random.Random(key).randbytes(200) + bytes(800) for key in random_rows(5_000)}
@@ -327,6 +329,7 @@ def test_the_size_estimate_is_that_of_rows_however_well_they_compress(tmp_path):
     engine.close()
 
 
+@pytest.mark.thorough
 def test_the_size_estimate_of_large_ranges_counts_files_and_memtables_of_one_family(tmp_path):
     engine = open_rocks(tmp_path / "db", RocksOptions(compression="none"))
     rows = random_rows(20_000)
@@ -388,6 +391,7 @@ def test_a_range_reader_reads_on_behind_many_deleted_rows(tmp_path):
     engine.close()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(5))
 def test_a_range_reader_finds_every_row_between_deleted_ones(tmp_path, seed):
     rng = random.Random(seed)

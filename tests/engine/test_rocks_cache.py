@@ -10,6 +10,8 @@ from flaredb.engine.rocks import open_rocks
 from flaredb.engine.rocks_options import RocksOptions
 from flaredb.model.limits import MIB
 
+pytestmark = pytest.mark.thorough
+
 IO_COUNTERS = Path("/proc/thread-self/io")
 OPTIONS = RocksOptions.with_memory(2 * MIB, 0)
 GETS = 200

@@ -41,6 +41,7 @@ def damaged(directory, offset):
     return file
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("offset", [100, 20_000, -3, *range(-1_700, 0, 180)])
 def test_a_read_is_right_or_fails_and_writes_go_on(tmp_path, offset):
     file = damaged(tmp_path, offset)

@@ -85,6 +85,7 @@ def cut_manifest(directory: Path) -> None:
     manifest.write_bytes(manifest.read_bytes()[:-60])
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("damage", [cut_log, zero_end_of_log, remove_log, cut_manifest, hurt_end_of_manifest])
 def test_synced_writes_that_are_gone(tmp_path: Path, damage: Callable[[Path], None]) -> None:
     directory = killed(tmp_path)
@@ -118,6 +119,7 @@ def halve(file: Path) -> None:
     os.truncate(file, file.stat().st_size // 2)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("is_marked", [True, False])
 @pytest.mark.parametrize("damage", [halve, Path.unlink])
 @pytest.mark.parametrize("which", [0, 1, 2])
@@ -174,6 +176,7 @@ def test_tables_without_the_file_that_begins_everything(tmp_path: Path, several_
     assert len(list((tmp_path / "copy").glob("*.sst"))) == 3
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("content", [b"", b"\0" * 12, b"short", b"\xff" * 12])
 def test_a_mark_that_cannot_be_read_is_no_mark(tmp_path: Path, content: bytes) -> None:
     directory = killed(tmp_path)

@@ -7,11 +7,14 @@ from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 
+import pytest
+
 from flaredb.engine.rocks import open_rocks
 from flaredb.engine.rocks_options import RocksOptions
 from flaredb.model.limits import MIB
 
 
+@pytest.mark.thorough
 def test_flushes_come_later_as_the_data_grows(tmp_path: Path) -> None:
     options = replace(RocksOptions(), write_buffers_size_bytes=32 * MIB, first_write_buffers_size_bytes=4 * MIB)
     rng, flushed_at, filled = random.Random(1), [], 0

@@ -74,6 +74,7 @@ TEARS = {
 }
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("between", [lambda _: None, lambda engine: engine.flush(), ingest])
 @pytest.mark.parametrize("tear", TEARS)
 def test_missing_sectors_are_damage_only_before_the_last_sync(tmp_path, tear, between):
@@ -85,6 +86,7 @@ def test_missing_sectors_are_damage_only_before_the_last_sync(tmp_path, tear, be
     assert image.rows() == ROWS[:3]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("offset", [0, 4, 5, 6, 9, 30_000, -1])
 def test_a_flipped_bit_is_damage_however_old_the_mark_is(tmp_path, offset):
     image = Image(tmp_path)
@@ -113,6 +115,7 @@ def test_a_log_that_a_flush_has_synced_is_never_torn(tmp_path):
     image.check_refused()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("end", ["missing", "short", "zeros"])
 def test_an_older_log_without_its_end_leaves_no_hole(tmp_path, end):
     image = Image(tmp_path)

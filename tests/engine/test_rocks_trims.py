@@ -14,6 +14,8 @@ from flaredb.engine.rocks_errors import wal_files
 from flaredb.engine.rocks_options import RocksOptions
 from tests.engine.killed import copy_live
 
+pytestmark = pytest.mark.thorough
+
 FEW = replace(RocksOptions(), memtable_ranges_max=8, memtable_log_ranges_max=8)
 
 

@@ -42,6 +42,7 @@ def ballast_bytes(disk):
     return (disk.directory / BALLAST_FILE).stat().st_size
 
 
+@pytest.mark.thorough
 def test_the_ballast_follows_the_data(disk, engine):
     engine.space()
     assert START_BYTES < ballast_bytes(disk) < MIB
@@ -146,6 +147,7 @@ def test_the_reserve_follows_the_disk_and_the_data(capacity_bytes, table_bytes, 
     assert options.kept_bytes(capacity_bytes, table_bytes) == kept_bytes
 
 
+@pytest.mark.thorough
 def test_a_roomy_disk_is_looked_at_seldom_and_the_ballast_still_covers_the_writes_in_between(disk, monkeypatch):
     disk.capacity_bytes = 8 * GIB
     engine = open_rocks(disk.directory)
@@ -217,6 +219,7 @@ def test_a_sync_waits_if_the_ballast_frees_nothing(disk, engine):
     assert not engine.make_room()
 
 
+@pytest.mark.thorough
 def test_a_large_ballast_keeps_room_for_a_pd_on_the_same_disk_while_it_can(disk, engine):
     write(engine, 16 * MIB)
     engine.flush()

@@ -126,6 +126,7 @@ class Twins:
             assert list(self.rocks.scan(cf, b"", None)) == sorted(self.rows[cf].items())
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", nightly_after(2, range(6)))
 def test_the_engines_are_twins(seed, tmp_path):
     twins = Twins(Random(seed), tmp_path)

@@ -180,6 +180,7 @@ def test_a_reported_member_that_cannot_be(member: dict[str, int]) -> None:
         region_from_pb(metapb_pb2.Region(id=1, peers=[member]))
 
 
+@pytest.mark.thorough
 async def test_a_refused_request_is_not_kept() -> None:
     """Its error knew, by its trace, the request that it answered, for as long as nobody looked for cycles."""
     target = KvTarget(1)

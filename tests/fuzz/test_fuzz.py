@@ -14,11 +14,13 @@ SLICE = {"kv": 1_200, "pd": 10_000, "peer": 5_000, "bytes": 20_000, "disk": 500,
 """Cases in make test: three to five seconds each on one core."""
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", SLICE)
 async def test_slice(name: str) -> None:
     await Run(1, [name]).play(SLICE[name])
 
 
+@pytest.mark.thorough
 async def test_a_run_gives_every_target_its_share() -> None:
     run = Run(1, ["bytes", "disk"])
     await run.play(CASES_PER_SEED + 200)

@@ -22,6 +22,8 @@ from flaredb.testing import Cluster
 from tests.integration.cluster import CALM
 from tests.patience import HANG_S
 
+pytestmark = pytest.mark.process
+
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:

@@ -64,6 +64,7 @@ def app(db: AsyncMemoryClient, **options: Any) -> Starlette:
     return made
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("is_view", [False, True])
 @pytest.mark.parametrize("kind", [AsyncMemoryClient, AsyncMemoryDatabase, MemoryClient, MemoryDatabase])
 def test_a_session_from_login_to_logout(kind, is_view) -> None:

@@ -53,6 +53,7 @@ def cache(db: MemoryClient) -> Any:
     return caches["default"]
 
 
+@pytest.mark.thorough
 def test_values(cache: Any, db: MemoryClient) -> None:
     cache.set("order", {"item": "tea", "count": 2})
     assert cache.get("order") == {"item": "tea", "count": 2}

@@ -122,6 +122,7 @@ def test_paused_child_is_stopped_too(tmp_path: Path) -> None:
     assert child.exit_code == -signal.SIGTERM
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("program", [SERVES, STUBBORN], ids=["polite", "stubborn"])
 def test_child_ends_when_its_parent_is_killed(program: str, tmp_path: Path) -> None:
     parent = subprocess.Popen([sys.executable, "-c", PARENT, str(tmp_path), program], stdout=subprocess.PIPE, text=True)
@@ -166,6 +167,7 @@ COMMAND = (
 )
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
 def test_first_signal_stops_politely(number: signal.Signals, tmp_path: Path) -> None:
     with subprocess.Popen(

@@ -54,6 +54,7 @@ def test_a_sentence_shows_where_a_key_ends() -> None:
     )
 
 
+@pytest.mark.thorough
 def test_a_key_cut_anywhere_is_printable_and_is_never_silently_read_as_another() -> None:
     chance = random.Random(1)
     parts = [

@@ -142,6 +142,7 @@ def random_roles(rng: Random) -> dict[int, PeerRole]:
     return {store: rng.choice([V, V, V, L]) for store in rng.sample(range(1, 9), rng.randint(0, 6))}
 
 
+@pytest.mark.thorough
 def test_every_configuration_on_the_way_has_a_living_quorum_and_a_living_leader() -> None:
     rng, plans = Random(1), 0
     for _ in range(6_000):

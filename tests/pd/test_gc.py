@@ -82,6 +82,7 @@ def test_a_barrier_below_the_safe_point_is_refused_as_too_late(driver: Driver) -
     assert driver.ask(SetGcBarrier(b"backup", 30, FOREVER_S)) == GcBarrier(b"backup", 30, FOREVER_S)
 
 
+@pytest.mark.thorough
 def test_barriers_are_limited_in_number(driver: Driver) -> None:
     for number in range(BARRIERS_MAX):
         driver.ask(SetGcBarrier(b"%d" % number, 1, 60))

@@ -72,6 +72,7 @@ def test_empty_replicas_that_will_be_merged_do_not_move():
     assert BalanceRegion().schedule(rig.view).operators
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", [0, 1, 3])
 def test_no_replica_moves_twice_when_a_store_joins(seed):
     rng = Random(seed)

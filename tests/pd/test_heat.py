@@ -62,6 +62,7 @@ def test_an_impossible_period_counts_as_a_minute(seconds: int) -> None:
     assert minutes[-1] == 60
 
 
+@pytest.mark.thorough
 def test_the_hottest_ranges_are_kept_apart() -> None:
     history, chance = Heat(), Random(5)
     hot = {b"%05d" % number for number in chance.sample(range(1_000), 20)}
@@ -110,6 +111,7 @@ def test_samples_divide_a_region_and_steady_traffic_keeps_its_ranges() -> None:
     assert {start: amount for start, amount in writes.items() if amount} == {b"w": 10}
 
 
+@pytest.mark.thorough
 def test_ever_new_keys_get_ranges_within_the_bound() -> None:
     reads, _ = sampled(lambda minute: [b"%03d/%03d" % (minute, at) for at in range(128)], 50)
     assert len(reads) == RANGES_MAX

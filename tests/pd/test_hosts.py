@@ -36,6 +36,7 @@ def test_a_new_cluster_waits_for_enough_hosts() -> None:
     assert hosts(cluster) == "abc"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("level", ["", "host"])
 def test_a_lost_replica_waits_for_another_host(level: str) -> None:
     cluster = cluster_of(7, level)

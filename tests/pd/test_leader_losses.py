@@ -30,6 +30,7 @@ def seconds_until_return(cluster):
     return seconds
 
 
+@pytest.mark.thorough
 def test_the_wait_doubles_with_each_failed_return_and_is_forgotten(cluster):
     for least_s, well_ms in (0, 0), (10, 0), (20, 0), (40, FORGET_MS), (0, 0):
         lose_leaders(cluster)

@@ -150,6 +150,7 @@ def test_the_last_machine_of_a_zone_goes_only_on_demand():
     assert "leader-zones" in refused(machines("abcd", leader_zones=("a",)), DrainMachine("h1"))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("zones", "reason"), [("----", "loss of a machine"), ("aabbc", "loss of a zone")])
 def test_a_drain_waits_rather_than_weaken_a_region(zones, reason):
     cluster = machines(zones, halt_scheduling=True)

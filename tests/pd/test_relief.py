@@ -364,6 +364,7 @@ def test_the_load_crosses_the_wire_and_may_be_absent():
     assert stats_from_pb(later).cpu.regions[1].obstacle is Obstacle.NONE
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("absurd", [float("inf"), float("-inf"), float("nan"), -1.0, 0.0, 1e308])
 def test_no_number_in_a_report_stops_pd(absurd):
     for changed in range(8):

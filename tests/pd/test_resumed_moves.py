@@ -77,6 +77,7 @@ def await_end(cluster: FakeCluster, stores: set[int]) -> None:
     assert copies(cluster) == 1
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("joint", [True, False])
 @pytest.mark.parametrize("source", [1, 3], ids=["leader", "follower"])
 def test_a_move_survives_a_restart_of_pd_after_any_of_its_orders(source: int, joint: bool) -> None:
@@ -124,6 +125,7 @@ def test_a_move_waits_for_its_target_after_a_restart_of_both() -> None:
     await_end(cluster, {1, 2, 4})
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("joint", [True, False])
 @pytest.mark.parametrize("restarts", [False, True])
 @pytest.mark.parametrize(("source", "lost"), [(3, 2), (1, 2), (3, 3)])
@@ -226,6 +228,7 @@ def test_a_move_to_a_store_that_leaves_is_given_up() -> None:
     await_end(cluster, {1, 2, 3})
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("receives", "timeouts"), [(0, 1), (1, COPY_TIMEOUTS_MAX)])
 def test_a_copy_gets_more_time_while_its_store_receives(receives: int, timeouts: int) -> None:
     cluster, made = moving()
@@ -261,6 +264,7 @@ def test_a_move_as_0_6_saves_it_is_read_also_by_0_5() -> None:
     assert load_record(saved, earlier).added == {4: 20}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("settings", [{"halt_scheduling": True}, {"replica_schedule_limit": 0}], ids=str)
 def test_a_move_is_finished_while_pd_begins_nothing(settings: dict[str, object]) -> None:
     for orders in range(1, 5):
@@ -305,6 +309,7 @@ def test_an_order_promotes_a_learner_that_was_added_manually(replaces: bool) -> 
     await_end(cluster, {1, 2, 4})
 
 
+@pytest.mark.thorough
 def test_a_copy_that_advances_neither_times_out_nor_counts_as_stalled() -> None:
     cluster, made = moving()
     end_ms = cluster.now_ms + (COPY_TIMEOUTS_MAX + 1) * slow_ms(SIZE_MIB)
@@ -340,6 +345,7 @@ def test_a_cancellation_that_comes_too_late_removes_no_voter() -> None:
     assert made.region.peers == peers
 
 
+@pytest.mark.thorough
 def test_a_move_that_times_out_is_undone_while_scheduling_is_halted() -> None:
     cluster, made = moving(halt_scheduling=True)
     made.catches_up_at = dict.fromkeys(made.catches_up_at, 1 << 60)

@@ -40,6 +40,7 @@ def is_even(values: list[int], part: float = 0.1) -> bool:
     return all(abs(value - average) <= part * average for value in values)
 
 
+@pytest.mark.thorough
 def test_a_steady_cluster_of_three_stores_stays_quiet() -> None:
     cluster = cluster_with(3, [20] * 30)
     cluster.run(300_000)
@@ -47,6 +48,7 @@ def test_a_steady_cluster_of_three_stores_stays_quiet() -> None:
     assert not [note for note in cluster.notes if note.event.startswith("operator")]
 
 
+@pytest.mark.thorough
 def test_a_fourth_store_fills_up_until_it_is_even_and_then_nothing_moves_any_more() -> None:
     rng = Random(7)
     cluster = cluster_with(3, [rng.randint(16, 32) for _ in range(60)])
@@ -62,6 +64,7 @@ def test_a_fourth_store_fills_up_until_it_is_even_and_then_nothing_moves_any_mor
     assert replicas == [3] * 60
 
 
+@pytest.mark.thorough
 def test_replicas_stay_on_different_machines_with_two_stores_each() -> None:
     cluster = FakeCluster(QUICK, split_keys=tuple(b"%02d" % number for number in range(29)), initial_stores=6)
     for store_id in range(1, 7):
@@ -81,6 +84,7 @@ def test_replicas_stay_on_different_machines_with_two_stores_each() -> None:
     assert machines() == {3}
 
 
+@pytest.mark.thorough
 def test_an_idle_pd_wakes_up_ever_more_rarely() -> None:
     cluster = cluster_with(3, [20] * 300)
     cluster.heartbeat_ms = 10_000_000
@@ -121,6 +125,7 @@ def test_scattering_waits_for_the_store_limit_and_takes_no_ids_meanwhile() -> No
     assert cluster.core.last_id - ids_before < 30
 
 
+@pytest.mark.thorough
 def test_moves_keep_to_the_store_limit() -> None:
     cluster = cluster_with(3, [30] * 40, ScheduleConfig(store_limit=15.0))
     cluster.run(5_000)
@@ -154,6 +159,7 @@ def test_a_drained_store_ends_as_a_tombstone_and_does_not_come_back() -> None:
     )
 
 
+@pytest.mark.thorough
 def test_a_removal_is_called_off() -> None:
     cluster = cluster_with(4, [20] * 40, ScheduleConfig(store_limit=15.0))
     cluster.run(5_000)
@@ -166,6 +172,7 @@ def test_a_removal_is_called_off() -> None:
     assert cluster.peers_on(2)
 
 
+@pytest.mark.thorough
 def test_the_replicas_of_a_dead_store_are_all_replaced_and_it_may_come_back_empty_handed() -> None:
     cluster = cluster_with(4, [20] * 40, QUICK)
     cluster.run(5_000)
@@ -193,6 +200,7 @@ def test_with_nowhere_to_go_nothing_is_scheduled_and_the_reason_is_told() -> Non
     assert "store 3, which holds a replica, is down, but no store can take its place: there is no other store" in why
 
 
+@pytest.mark.thorough
 def test_more_replicas_are_made_when_more_are_wanted_and_fewer_when_fewer() -> None:
     cluster = cluster_with(5, [20] * 20)
     cluster.run(5_000)
@@ -205,6 +213,7 @@ def test_more_replicas_are_made_when_more_are_wanted_and_fewer_when_fewer() -> N
     assert cluster.quiet_for(120_000)
 
 
+@pytest.mark.thorough
 def test_replicas_move_apart_by_their_labels_and_then_rest() -> None:
     schedule = ScheduleConfig(store_limit=UNLIMITED)
     keys = tuple(b"%04d" % index for index in range(1, 12))
@@ -224,6 +233,7 @@ def test_replicas_move_apart_by_their_labels_and_then_rest() -> None:
     assert cluster.quiet_for(120_000)
 
 
+@pytest.mark.thorough
 def test_orders_that_are_lost_are_repeated() -> None:
     cluster = cluster_with(3, [20] * 20)
     cluster.lose_every = 2
@@ -232,6 +242,7 @@ def test_orders_that_are_lost_are_repeated() -> None:
     cluster.run_until(lambda: is_even(list(cluster.sizes().values())) and cluster.is_quiet())
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "seed",
     [
@@ -320,6 +331,7 @@ def test_the_hold_ends_by_itself() -> None:
 # ---------------------------------------------------------------- splits and scattering
 
 
+@pytest.mark.thorough
 def test_a_thousand_keys_split_one_region_and_the_call_answers_when_all_is_cut() -> None:
     cluster = cluster_with(3, [100])
     cluster.run(2_000)

@@ -69,6 +69,7 @@ class Disks(FakeCluster):
         return self.ask(GetStoreStatus(store_id))[0].space
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("sizes_mib", "disks", "is_old", "shares"),
     [
@@ -97,6 +98,7 @@ def test_a_store_that_does_not_name_its_disk_ends_the_division_of_shared_ones():
     assert [region_weight(rig.view, store_id) for store_id in (1, 2, 3)] == [1, 1, 1]
 
 
+@pytest.mark.thorough
 def test_a_weight_takes_the_place_of_the_disks_size():
     cluster = Disks((4_000, 4_000, 4_000, 4_000, 8_000))
     cluster.ask(SetStoreWeight(5, 1.0, 0.5))
@@ -104,6 +106,7 @@ def test_a_weight_takes_the_place_of_the_disks_size():
     assert cluster.counts() == pytest.approx((16, 16, 16, 16, 8), abs=1)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("is_old", [False, True])
 def test_as_many_replicas_leave_as_must_and_they_return_only_after_a_while(is_old, monkeypatch):
     monkeypatch.setattr(space, "CALM_MS", 120_000)
@@ -121,6 +124,7 @@ def test_as_many_replicas_leave_as_must_and_they_return_only_after_a_while(is_ol
     cluster.run_until(lambda: cluster.counts()[0] > 14, 120_000)
 
 
+@pytest.mark.thorough
 def test_replicas_leave_a_disk_that_fills_slowly_before_it_is_full():
     cluster = Disks((2_000,) * 4)
     cluster.leave_free(1, 400)
@@ -130,6 +134,7 @@ def test_replicas_leave_a_disk_that_fills_slowly_before_it_is_full():
         cluster.run(1_000)
 
 
+@pytest.mark.thorough
 def test_stores_on_one_disk_lose_replicas_together_and_give_each_other_none():
     cluster = Disks((4_000,) * 6, (1, 1, 2, 3, 4, 5))
     before = cluster.counts()
@@ -149,6 +154,7 @@ def test_a_store_on_the_same_disk_is_no_relief_even_if_it_reports_more_room():
     assert ("move-off-full-disk", "create") not in cluster.core.scheduling.controller.events
 
 
+@pytest.mark.thorough
 def test_a_store_is_not_filled_beyond_its_mark_by_the_replicas_of_another():
     cluster = Disks((2_000,) * 4)
     for store_id in (2, 3, 4):
@@ -161,6 +167,7 @@ def test_a_store_is_not_filled_beyond_its_mark_by_the_replicas_of_another():
     assert cluster.state(1) is SpaceState.BLOCKED
 
 
+@pytest.mark.thorough
 def test_replicas_stay_in_their_zone():
     cluster = Disks((2_000,) * 5, zones="aabbc")
     cluster.leave_free(1, 0)

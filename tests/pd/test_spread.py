@@ -24,6 +24,7 @@ def is_spread_over_hosts(model):
     )
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "setup",
     [
@@ -49,12 +50,14 @@ def test_drawn_clusters(seed):
     assert is_spread_over_hosts(model)
 
 
+@pytest.mark.thorough
 def test_a_spread_outlasts_a_pause_with_a_new_leader_of_pd():
     model, share = scenarios.pause(replace(SIX, work="tenants"))
     assert share >= 0.9
     assert ("merge-region", "create") not in model.core.scheduling.controller.events
 
 
+@pytest.mark.thorough
 def test_falling_demand_is_no_failed_split():
     model = SIX.started()
     while len(model.regions) == 1:
@@ -89,6 +92,7 @@ def test_a_host_that_joins_during_a_pause_gets_data_and_the_load_stays_even():
     assert model.serve(9) >= 0.95 * before
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("work", "callers"), [("transfers", 192), pytest.param("orders-tables", 24, marks=THOROUGH)])
 def test_a_small_cluster_takes_no_split_that_slows_it(work, callers):
     model = scenarios.ramp(Setup(layout(3, 1), work, callers=callers))[0]
@@ -96,6 +100,7 @@ def test_a_small_cluster_takes_no_split_that_slows_it(work, callers):
     assert "requests with keys in both parts could add" in model.ask(Why(region_id=region_id))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("work", "has_proxies"), [("puts", False), ("puts", True), ("gets", False)])
 def test_pd_limits_only_clients_that_ask_it_for_each_timestamp(work, has_proxies):
     model = Model(TWELVE.hosts, regions=12)

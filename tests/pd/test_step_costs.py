@@ -42,6 +42,7 @@ def test_a_placement_is_ideal_only_if_none_is_better(seed):
         assert ideal == best if all(values) and not seed % 2 else ideal <= best
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("zones", "replicas"), [("abc", 3), ("abc", 5), ("ab", 3), ("a", 3), ("abcd", 7)])
 def test_no_other_store_is_examined_for_a_well_placed_region(zones, replicas):
     rig = zoned(zones, replicas)
@@ -57,6 +58,7 @@ def test_a_changed_label_is_noticed():
     assert not rig.view.locations().is_ideal([1, 2, 3])
 
 
+@pytest.mark.thorough
 def test_a_round_over_regions_that_cannot_be_improved_takes_short_steps(monkeypatch):
     rig, checked, check = zoned("ab"), [], patrol.check_region
     rig.store(STORES, labels={"zone": "c", "host": "lost"}, is_full=True, capacity_bytes=1 << 30)
@@ -69,6 +71,7 @@ def test_a_round_over_regions_that_cannot_be_improved_takes_short_steps(monkeypa
     assert checked == list(range(1, len(rig.regions) + 1))
 
 
+@pytest.mark.thorough
 def test_scattering_takes_short_steps_and_leaves_room_for_the_other_parts(monkeypatch):
     rig, checked, check = zoned("abc", regions=30), set(), patrol.check_region
     monkeypatch.setattr(patrol, "check_region", lambda view, one, _: checked.add(one.region.id) or check(view, one))
@@ -95,6 +98,7 @@ def test_the_search_for_a_leader_to_move_takes_short_steps_and_ends():
     assert not outcome.operators
 
 
+@pytest.mark.thorough
 def test_balance_finds_its_move_behind_fuller_stores_that_have_none():
     rig = zoned("abcccccccc", regions=0)
     for number in range(400):  # no replica can leave zone a or b, and few stores of zone c have any
@@ -109,6 +113,7 @@ def test_balance_finds_its_move_behind_fuller_stores_that_have_none():
     assert any(scheduler.schedule(rig.view).operators for _ in range(3)), "the next move needs no second long search"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("kind", [BalanceLeader, BalanceRegion])
 def test_a_long_search_pauses_in_proportion_to_the_stores(kind, monkeypatch):
     rig, outcomes, schedule = zoned("abcccccccc", regions=0), [], kind.schedule

@@ -72,6 +72,7 @@ class Rig:
         return self.pd.core.gc.safe_point >> LOGICAL_BITS
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("machines", [(1, 2, 3, 4), (1, 1, 1, 1), (1, 2), (1, 1)])
 @pytest.mark.parametrize("error_ms", [DAY_MS, -DAY_MS])
 @pytest.mark.parametrize("restarts", [False, True])
@@ -199,6 +200,7 @@ def test_versions_get_old_although_timestamps_are_far_ahead():
     assert (collected[0], collected[2]) == (False, True)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "call", [m.UpdateGcSafePoint, m.AdvanceTxnSafePoint, lambda ts: m.UpdateServiceSafePoint(GC_WORKER, FOREVER_S, ts)]
 )

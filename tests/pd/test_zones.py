@@ -71,6 +71,7 @@ def prefer(cluster, zones):
     assert cluster.ask(SetScheduleConfig((("leader-zones", zones),))) is None
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("zones", "replicas", "allowed"),
     [
@@ -91,6 +92,7 @@ def test_a_new_cluster_is_spread_from_its_first_moment_and_stays_so(zones, repli
     assert spreads(cluster) <= allowed
 
 
+@pytest.mark.thorough
 def test_a_zone_that_was_down_for_long_gets_its_replicas_and_leaders_back():
     cluster = zoned("aabbcc", leader_zones=("a",))
     cluster.run(1_000)
@@ -138,6 +140,7 @@ def test_only_an_older_cluster_keeps_its_labels(cluster_version, record, in_file
         assert settings.replication.location_labels == expected
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("zones", "preferred"), [("aabbcc", "a"), ("abcde", "e"), ("abcd", "A,b"), ("aab--", "b")])
 def test_leaders_go_to_the_leader_zones_and_are_balanced_there(zones, preferred):
     cluster = zoned(zones)
@@ -149,6 +152,7 @@ def test_leaders_go_to_the_leader_zones_and_are_balanced_there(zones, preferred)
     assert max(near) - min(near) <= 2
 
 
+@pytest.mark.thorough
 def test_scatter_a_drain_and_an_eviction_keep_leaders_in_their_zone():
     cluster = zoned("aaabbcc", replicas=5, leader_zones=("a",))
     cluster.run(2_000)
@@ -224,6 +228,7 @@ def test_reject_leader_empties_a_store_even_in_a_leader_zone_and_without_balance
     assert cluster.leaders()[1] == 0
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("weights", "expected"),
     [((1, 0.01, 0.01), [12, 0, 0]), ((100, 1, 1), [12, 0, 0]), ((0.2, 0.1, 0.1), [6, 3, 3]), ((1, 2, 3), [2, 4, 6])],

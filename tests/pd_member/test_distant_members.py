@@ -21,6 +21,7 @@ def distant_group(round_trip_ms: int) -> Group:
     return group
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("round_trip_ms", [0, 130, 220, 300])
 @pytest.mark.parametrize("pause_ms", [20, 7_000])
 def test_no_timestamp_waits_for_another_member(round_trip_ms: int, pause_ms: int) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from msgspec.structs import replace
 
 from flaredb.pd.cluster.config import PdConfig
@@ -17,6 +18,7 @@ def stays(group, node, duration_ms):
     return group.leader() is node
 
 
+@pytest.mark.thorough
 def test_leadership_returns_to_the_zone_once_its_member_has_settled_unless_a_priority_is_higher():
     group = Group(config=PdConfig(schedule=ScheduleConfig(leader_zones=("east",))))
     far = group.await_leader()

@@ -96,6 +96,7 @@ def test_a_layout_of_several_entries_is_made_again_if_the_leader_dies_in_between
     assert [record.region.start_key for record in core.regions] == [b"", *split_keys]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(6))
 def test_a_failover_takes_less_than_three_seconds_where_members_wait_for_the_cpu(seed: int) -> None:
     """They are off the CPU for half of the time, so their ticks come late, and not to all alike."""

@@ -39,6 +39,7 @@ async def settled(rig, db):
     return {key: value for key, (value, _) in (await rig.rows()).items()}
 
 
+@pytest.mark.thorough
 @kinds(lambda kind: kind.commits == 1 and not kind.gives_way, is_costly=True)
 @pytest.mark.parametrize("delay", ["a lock", "a change of leader", "its timeout"])
 def test_it_never_lands_after_the_next_write(name, off, delay):
@@ -105,6 +106,7 @@ REMOVALS = {
 }
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("removal", [pytest.param(name, marks=marks_of((), "=" not in name)) for name in REMOVALS])
 @pytest.mark.parametrize("times_out", [False, True])
 def test_a_key_that_does_not_exist_yet_is_removed(removal, times_out):
@@ -122,6 +124,7 @@ def test_a_key_that_does_not_exist_yet_is_removed(removal, times_out):
     Rig().run(test)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "remove",
     [
@@ -143,6 +146,7 @@ def test_a_row_that_does_not_exist_yet_is_removed(remove):
     Rig().run(test)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("prefix", [b"few/", b"lot/"])
 def test_a_range_delete_spares_a_later_key(prefix):
     async def test(rig):

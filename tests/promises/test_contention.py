@@ -22,6 +22,7 @@ async def counts(rig):
     return {each.key: each for each in store.contention.recent(store.now_ms)}
 
 
+@pytest.mark.thorough
 def test_each_lost_commit_is_one_conflict_at_its_key(without):
     async def test(rig):
         db, lost = await keys(await rig.open()), 0
@@ -41,6 +42,7 @@ def test_each_lost_commit_is_one_conflict_at_its_key(without):
     Rig(without).run(test)
 
 
+@pytest.mark.thorough
 def test_a_client_reports_its_own_conflicts_together_before_it_closes(without):
     async def test(rig):
         db, attempts = await rig.open(), []
@@ -56,6 +58,7 @@ def test_a_client_reports_its_own_conflicts_together_before_it_closes(without):
     Rig(without).run(test)
 
 
+@pytest.mark.thorough
 def test_scans_swaps_and_deadlocks_count(without):
     async def test(rig):
         db = await keys(await rig.open())
@@ -78,6 +81,7 @@ def test_scans_swaps_and_deadlocks_count(without):
     Rig(without).run(test)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("is_range", [False, True])
 def test_a_long_wait_counts_once_with_its_time_and_its_holder(without, is_range):
     async def test(rig):
@@ -97,6 +101,7 @@ def test_a_long_wait_counts_once_with_its_time_and_its_holder(without, is_range)
     Rig(without).run(test)
 
 
+@pytest.mark.thorough
 def test_a_read_waits_for_a_commit(without):
     async def test(rig):
         db = await keys(await rig.open())
@@ -113,6 +118,7 @@ def test_a_read_waits_for_a_commit(without):
     Rig(without).run(test)
 
 
+@pytest.mark.thorough
 def test_a_lone_client_has_no_conflicts(without):
     async def test(rig):
         db = await keys(await rig.open())
@@ -126,6 +132,7 @@ def test_a_lone_client_has_no_conflicts(without):
     Rig(without).run(test)
 
 
+@pytest.mark.thorough
 def test_waits_for_locks_and_semaphores_count_but_not_those_of_candidates(without):
     async def take(lock):
         async with lock:
@@ -150,6 +157,7 @@ def test_waits_for_locks_and_semaphores_count_but_not_those_of_candidates(withou
     Rig(without).run(test)
 
 
+@pytest.mark.thorough
 def test_the_jobs_of_a_queue_count_together(without):
     async def test(rig):
         db = await rig.open()

@@ -96,6 +96,7 @@ SITUATIONS = {
 }
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("bounds", [(), (*TABLE_BOUNDS, b"jobs/job/")], ids=["in one region", "across regions"])
 @pytest.mark.parametrize("name", SITUATIONS)
 def test_a_guess_changes_nothing(name, off, bounds):

@@ -15,6 +15,8 @@ from tests.promises.kinds import LEASED_BOUNDS, TABLE_BOUNDS, Page, busy_pages, 
 from tests.promises.rig import Rig, outcome
 from tests.promises.test_reads import listed, sent
 
+pytestmark = pytest.mark.thorough
+
 DEFINITION = pack(("table", "pages", "definition"))
 
 
@@ -230,7 +232,6 @@ def test_busy_clients_do_not_starve_a_change(change):
     Rig(bounds=LEASED_BOUNDS).run(test)
 
 
-@pytest.mark.thorough
 def test_an_import_of_many_definitions_waits_for_their_leases_together():
     names = [f"t{number}" for number in range(7)]
 

@@ -49,6 +49,7 @@ def long_values_in(answer):
     return (found + [each.value for each in getattr(answer, "results", ())]).count(VALUE)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", WITH_RESULTS)
 def test_results_stay_within_the_limit_of_the_store(name, off):
     call, expected = WITH_RESULTS[name]

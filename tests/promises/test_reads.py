@@ -131,6 +131,7 @@ async def random_call(txn, rng):
     return await rng.choice(calls)()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.nightly) for seed in range(1, 4))])
 def test_results_and_conflicts_are_those_without_the_shortcuts(seed):
     async def test(rig):
@@ -161,6 +162,7 @@ FIRST_READS = {
 }
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("bounds", [(), TABLE_BOUNDS], ids=["one region", "three regions"])
 @pytest.mark.parametrize("name", FIRST_READS)
 def test_the_definition_comes_with_the_first_read_in_its_region(name, bounds):
@@ -228,6 +230,7 @@ def test_the_write_carries_the_checks_of_many_scans_in_its_region():
     Rig().run(test)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("inserted", [b"z", b"a000+", b"a058+"])
 def test_the_checks_of_a_drained_queue_do_not_repeat_all_deleted_keys(inserted, monkeypatch):
     monkeypatch.setattr(store_checks, "CHECK_ROWS_MAX", 200)
@@ -246,6 +249,7 @@ def test_the_checks_of_a_drained_queue_do_not_repeat_all_deleted_keys(inserted, 
     Rig().run(test)
 
 
+@pytest.mark.thorough
 def test_a_finished_scan_keeps_no_overwritten_value():
     async def test(rig):
         txn, value = (await rig.open()).transaction(), bytes(1_000)
@@ -283,6 +287,7 @@ CHANGES |= {b"a1": False, b"a4": False, b"o": False, b"t3": False}
 """Whether a put of the key concerns ``reading_widely``."""
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("obstacle", OBSTACLES)
 def test_a_change_is_found_whoever_checks(obstacle, monkeypatch):
     async def test(rig):
@@ -296,6 +301,7 @@ def test_a_change_is_found_whoever_checks(obstacle, monkeypatch):
     Rig().run(test)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("bound", [b"a2", b"a4", b"h4", b"h9"])
 @pytest.mark.parametrize("key", [b"a1", b"a5+", b"h5", b"i"])
 def test_a_region_splits_before_its_check(bound, key):
@@ -329,6 +335,7 @@ def test_two_that_check_at_the_same_time_have_no_write_skew(off, scans):
     Rig(off).run(test)
 
 
+@pytest.mark.thorough
 def test_a_long_transaction_that_could_lose_on_any_row_soon_locks_them_all():
     async def test(rig):
         db, rivals = await filled(rig), []

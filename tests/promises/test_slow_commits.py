@@ -12,6 +12,8 @@ from flaredb.txn.commands import Commit, Op, Prewrite, TxnHeartBeat
 from tests.promises.rig import Rig, outcome
 from tests.promises.slow_link import SlowLink
 
+pytestmark = pytest.mark.thorough
+
 
 async def read_beside(rig, write, keys):
     """The result of ``write``, and the longest time that a read has taken meanwhile."""

@@ -11,6 +11,8 @@ from flaredb.txn.commands import KvBatchGet, KvScan, Prewrite
 from tests.promises.rig import Rig
 from tests.promises.slow_link import SlowLink
 
+pytestmark = pytest.mark.thorough
+
 ROWS = {b"k%03d" % n: bytes(40 * KIB if 100 <= n < 130 else 1) for n in range(230)}
 RATE = 60_000
 

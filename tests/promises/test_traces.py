@@ -106,6 +106,7 @@ def test_a_block_that_loses_names_its_key_only_in_messages(off, traces):
     assert {name for name, value in told if "secret" in str(value)} == {"exception.message", "exception.stacktrace"}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", ["View.update", "Table.update", "Database.put_many across regions"])
 def test_calls_that_retry_by_themselves_tell_each_conflict(name, traces):
     async def test(_rig, _db, call):

@@ -10,6 +10,7 @@ from . import interaction
 SCENARIOS = sorted((Path(__file__).parent / "testdata").glob("*.txt"))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("path", SCENARIOS, ids=lambda p: p.stem)
 def test_scenario(path: Path) -> None:
     differences = interaction.run_file(path, rewrite=os.environ.get("FLAREDB_REWRITE") == "1")

@@ -24,6 +24,8 @@ from flaredb.raft.confchange import changed
 from flaredb.raft.tracker import ProgressTracker
 from tests.marks import nightly_after
 
+pytestmark = pytest.mark.thorough
+
 IDS = range(1, 8)
 QUORUM_CASES = 30_000
 CHANGE_CASES = 30_000

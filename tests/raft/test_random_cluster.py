@@ -16,6 +16,7 @@ SEEDS_PER_CHUNK = 30
 CHUNKS = nightly_after(2, range(20))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("chunk", CHUNKS)
 def test_no_seed_breaks_a_property(chunk: int) -> None:
     """A failure names its seed and how to run it again."""

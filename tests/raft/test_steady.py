@@ -39,6 +39,7 @@ BUGS = [
 """The shortcut, a piece of its source, and what replaces that."""
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seeds", [range(12), pytest.param(range(12, 120), marks=pytest.mark.nightly)])
 def test_twins_agree_under_faults_snapshots_and_changes_of_leader_and_members(seeds):
     taken = Counter()

@@ -6,6 +6,8 @@ from flaredb.recipes import Lock, Queue
 from flaredb.recipes.line import Line
 from tests.marks import nightly_after
 
+pytestmark = pytest.mark.thorough
+
 FEW, MANY = 200, 700
 ROUNDS = 10
 

@@ -420,6 +420,7 @@ def test_a_module_that_is_loaded_again_keeps_its_results(cache, tmp_path):
     assert len({runpy.run_path(path, {"cache": cache, "fresh": fresh})["result"] for _ in range(2)}) == 1
 
 
+@pytest.mark.thorough
 def test_recipes_do_not_load_the_tables():
     code = "import sys, flaredb.recipes.aio; sys.exit('flaredb.client.tables' in sys.modules)"
     subprocess.run([sys.executable, "-c", code], check=True, timeout=60)

@@ -116,6 +116,7 @@ def test_the_age_is_that_of_the_oldest_ready_job_also_after_large_commits(shop, 
     assert queue.stats() == (1, 1, 0, 0, pytest.approx(30, abs=0.1))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(4))
 def test_the_counts_follow_random_calls_and_nothing_is_left(shop, seed):
     chance, queue = random.Random(seed), Queue(shop.db, b"q/", deadline=10, tries_max=99)

@@ -361,5 +361,6 @@ def test_a_key_that_is_text_is_refused_at_once(rig: Rig, make: Callable[..., obj
         make(rig.db, "name")
 
 
+@pytest.mark.thorough
 def test_the_recipes_for_asyncio_need_no_import_of_their_own() -> None:
     subprocess.run([sys.executable, "-c", "import flaredb; flaredb.recipes.aio.Lock"], check=True)

@@ -61,6 +61,7 @@ def open_other(db):
     return type(db)(db.store)
 
 
+@pytest.mark.thorough
 def test_a_busy_worker_claims_most_jobs_by_one_write(db):
     backlog(db, 200)
     worker = Queue(db, b"q/")
@@ -106,12 +107,14 @@ def test_a_claim_that_was_read_ahead_has_its_whole_deadline(db, clock):
     assert (sorted(numbers(other, 9)), other.claim(0)) == (list(range(9)), None)
 
 
+@pytest.mark.thorough
 def test_workers_that_never_race_keep_the_order(db):
     backlog(db, 100)
     workers = [Queue(db, b"q/") for _ in range(2)]
     assert [number for _ in range(50) for worker in workers for number in numbers(worker, 1)] == list(range(100))
 
 
+@pytest.mark.thorough
 def test_eight_workers_spread_over_a_backlog(db):
     backlog(db, 800)
     workers, rivals = [Queue(db, b"q/") for _ in range(8)], []

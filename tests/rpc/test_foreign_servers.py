@@ -115,6 +115,7 @@ async def check_calls(channel: Channel) -> None:
     assert caught.value.code is Status.UNIMPLEMENTED
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("way", ["plain", "tls", "unix"])
 async def test_calls_to_grpcio(way: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)  # paths of sockets are short

@@ -99,6 +99,7 @@ def test_r07_without_the_time_that_passed_a_client_reads_what_was_overwritten() 
     breaks(store_leases.test_a_leader_that_stood_still_reads_by_a_round, a_tick_for_each_step, r"b'1' not in \[b'1'\]")
 
 
+@pytest.mark.thorough
 def test_r07_leases_allow_for_clocks_of_different_speed() -> None:
     store_leases.test_no_other_leader_is_elected_while_a_lease_is_valid_though_clocks_differ()
 

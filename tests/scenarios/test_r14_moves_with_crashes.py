@@ -22,6 +22,8 @@ from tests.store.harness import Cluster
 from tests.store.move_rig import ADD, LEARNER, R1, REMOVE, cluster
 from tests.store.replicas.move_mutants import MUTANTS
 
+pytestmark = pytest.mark.thorough
+
 MOVES = ((1, 4), (2, 1), (3, 2), (4, 3))
 """From one store to another; in the end the region is where it was."""
 WRITE_EVERY_MS = 20

@@ -135,6 +135,7 @@ def crash_between_them() -> None:
 REPLAYS = [second_while_the_first_is_written, first_once_more_behind_the_second, crash_between_them]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("replay", REPLAYS, ids=lambda replay: replay.__name__)
 def test_r16_two_snapshots_leave_what_the_second_holds(replay: Any) -> None:
     replay()

@@ -37,6 +37,7 @@ def shake_hands(server_files: Path, client_files: Path, client_name: str, host: 
                 continue
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("host", ["10.0.0.7", "store-7.example", "localhost", "127.0.0.1", "::1"])
 def test_strict_rules_accept_them(host: str, tmp_path: Path) -> None:
     create_ca(tmp_path)

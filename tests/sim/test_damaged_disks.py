@@ -36,6 +36,7 @@ BUGS = {
 """The patch, a part of the violation, and the seed at which the search begins."""
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", [1, 5, 8])
 def test_no_last_copy_is_discarded(seed):
     DamagedRun(seed).run()

@@ -85,6 +85,7 @@ def _true_history(rng: Random) -> Iterator[TimedOperation]:
             value, expires = new, clock + ttl_s * SECOND if ttl_s else NEVER
 
 
+@pytest.mark.thorough
 def test_right_answers_are_accepted() -> None:
     for seed in range(200):
         wrong = check_expiring(list(_true_history(Random(seed))), SKEW_US)

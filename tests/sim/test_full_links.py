@@ -15,6 +15,8 @@ from flaredb.sim.world import MS, SECOND, World
 from flaredb.store.replication import incoming
 from flaredb.wire.frames import encode_envelopes
 
+pytestmark = pytest.mark.thorough
+
 FAST, SLOW, SHARED, CRIPPLED = (LinkSpeed(mbit * 125_000) for mbit in (1_000, 10, 5, 2))
 
 
@@ -117,7 +119,6 @@ def test_followers_that_ignore_probes_get_no_leaders(monkeypatch):
     assert writers.first.store.led_count
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("repaired", [FAST, SHARED])
 def test_leaders_return_only_when_the_links_are_repaired(repaired):
     writers = Writers(FAST, 12, balances=True)
@@ -134,7 +135,6 @@ def test_leaders_return_only_when_the_links_are_repaired(repaired):
     assert not store.speed.own.is_slow
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(("count", "kib"), [(1, 20), (8, 20), (1, 200), (3, 400), (1, 1500)])
 def test_uploads_leave_another_region_half_of_the_link(count, kib):
     writers = Writers(SLOW, 4)
@@ -147,7 +147,6 @@ def test_uploads_leave_another_region_half_of_the_link(count, kib):
     assert any(answer is None for answer, _ in uploads)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(("mbit", "trip_ms", "kib"), [(25, 2, 512), (4.7, 2, 512), (1.4, 100, 128), (0.45, 300, 32)])
 def test_a_store_with_supported_links_keeps_its_leaders(mbit, trip_ms, kib):
     """Two links may share 10 Mbit/s. The lower rates are what a loss of 1% leaves to TCP."""
@@ -169,7 +168,6 @@ def cripple_links_but_one(node, neighbour):
     )
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("number", range(4))
 def test_leaders_of_five_replicas_leave_a_crippled_zone_at_once(number):
     writers = Writers(FAST, replicas=5, seed=number)

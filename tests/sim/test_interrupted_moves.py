@@ -94,6 +94,7 @@ def split(move: Move) -> None:
     move.cluster.mover._order(*move.leader(), SplitOrder(SplitPolicy.SCAN))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.nightly) for seed in range(1, 20))])
 @pytest.mark.parametrize("interrupt", [restart_pd, change_pd_leader, change_leader, crash_leader, split])
 def test_a_move_goes_on(interrupt, seed: int, monkeypatch) -> None:

@@ -95,6 +95,7 @@ def test_small_histories(why: str, history: list[Operation], expected: bool) -> 
     assert (check_key(history) is None) is expected
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("slice_number", SLICES)
 def test_all_checkers_agree(slice_number: int) -> None:
     rng = Random(f"histories {slice_number}")
@@ -126,6 +127,7 @@ def _busy_history(operations: int, clients: int) -> list[Operation]:
     return history
 
 
+@pytest.mark.thorough
 def test_a_hundred_thousand_operations_on_one_hot_key() -> None:
     history = _busy_history(100_000, 50)
     started = time.process_time()
@@ -150,6 +152,7 @@ def crowd(writers: int) -> list[Operation]:
     return [*writes, *reads, Operation(READ, 3_000, 3_001, b"0")]
 
 
+@pytest.mark.thorough
 def test_what_many_clients_do_at_a_time_is_searched_in_few_states() -> None:
     """Seed 9005282 had eleven writes at the same time, for which the search needed too many states."""
     history = crowd(12)

@@ -98,6 +98,7 @@ def short_days(monkeypatch):
     monkeypatch.setattr("flaredb.pd.cluster.region_loads.KEPT_MS", 60_000)
 
 
+@pytest.mark.thorough
 def test_a_full_core_is_relieved_within_30_s_and_the_regions_merge_long_after_the_load():
     loaded = Loaded(1)
     alone = loaded.run(10, loaded.any_key)

@@ -173,6 +173,7 @@ def test_a_run_names_those_that_are_off() -> None:
     assert drawn(1, 10, settings).describe().endswith("optimisations off: survey")
 
 
+@pytest.mark.thorough
 def test_shrinking_leaves_the_one_that_a_failure_needs() -> None:
     def attempt(options: SimOptions) -> Report:
         return Report(options.seed, failure="a stale read" * options.optimisations["lease_reads"], fault_seconds=1)

@@ -99,6 +99,7 @@ class Abandoned:
         return not node.is_up or any(node.disk.engine.scan("txn-history", encode_key(PRIMARY), None))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("by_keys", [False, True])
 @pytest.mark.parametrize("limit", [1, 1_024])
 @pytest.mark.parametrize("seed", nightly_after(1, range(3)))
@@ -108,6 +109,7 @@ def test_no_deleted_row_returns(seed: int, limit: int, by_keys: bool, monkeypatc
     assert case.rows_after_collecting(limit, by_keys) == 0
 
 
+@pytest.mark.thorough
 def test_rows_return_if_pd_trusts_the_collector(monkeypatch: pytest.MonkeyPatch) -> None:
     update = GcSafePoints.update
     monkeypatch.setattr(GcSafePoints, "update", lambda gc, *arguments: gc.finish(update(gc, *arguments)))

@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from io import StringIO
 
+import pytest
+
 from flaredb.sim.machines import snapshots
 from flaredb.sim.options import SimOptions
 from flaredb.sim.run import run
@@ -20,6 +22,7 @@ def runs_with_breaks(monkeypatch):
         yield run(SimOptions(seed, seconds=4), trace).failure, trace.getvalue()
 
 
+@pytest.mark.thorough
 def test_transfers_are_resumed_at_many_points(monkeypatch):
     points = set()
     for failure, trace in runs_with_breaks(monkeypatch):

@@ -46,6 +46,7 @@ def _fails_with_crashes_of_two_stores(options: SimOptions) -> Report:
     return Report(options.seed, failure="s1 region 3: acknowledged entry 5" if fails else "", fault_seconds=9.5)
 
 
+@pytest.mark.thorough
 def test_everything_that_does_not_matter_goes() -> None:
     seed = next(n for n in range(100) if drawn(n, 60).faults.crash_ms and drawn(n, 60).stores > 3)
     found = _fails_with_crashes_of_two_stores(drawn(seed, 60))
@@ -105,6 +106,7 @@ def test_a_wrong_setting_is_refused_with_the_cure(why: str, setting: str, told: 
         with_setting(drawn(1, 10), setting)
 
 
+@pytest.mark.thorough
 def test_runs_in_several_processes_are_those_of_one(monkeypatch) -> None:
     outputs, traces, reports = [], [], sim_command._reports
 

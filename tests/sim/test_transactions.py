@@ -10,6 +10,7 @@ from flaredb.sim.options import draw
 from flaredb.sim.run import run
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", [3, pytest.param(9, marks=pytest.mark.nightly)])
 def test_transactions_under_faults(seed: int) -> None:
     """Seed 3 once left requests waiting for PD's time for ever."""

@@ -56,6 +56,7 @@ TROUBLES = [
 ]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("trouble", TROUBLES, ids=str)
 def test_a_machine_is_one_finding_and_a_single_store_is_seen(trouble):
     whole, single = changed(many(), M2, **trouble), changed(many(), [46], **trouble)
@@ -101,6 +102,7 @@ def test_scripts_get_every_store():
     assert (busy["outlier_ids"], busy["rates"]["cpu_share"], busy["rates"]["writes_per_s"]) == ([47], 0.97, 6_000)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("machines", [1, 4, 24, 48])
 @pytest.mark.parametrize("sort", ["id", "writes"])
 def test_top_shows_the_sick_and_the_busy_store_on_a_small_screen(machines, sort):

@@ -47,6 +47,7 @@ LONG_READS: dict[str, Command] = {
 }
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", LONG_READS)
 def test_a_long_read_takes_many_steps_and_others_are_answered_between_them(name: str) -> None:
     cluster = loaded()
@@ -60,6 +61,7 @@ def test_a_long_read_takes_many_steps_and_others_are_answered_between_them(name:
     assert not isinstance(leader.answers[token], Exception)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", ["batch get", "scan", "batch scan"])
 def test_an_answer_beyond_its_limit_is_refused_with_the_setting(name: str) -> None:
     cluster = loaded(answer_bytes_max=MIB)
@@ -114,6 +116,7 @@ def test_answers_and_syncs_leave_before_a_long_read_goes_on(monkeypatch: pytest.
     assert in_steps_with_answers[-1] == 0, "the answer leaves in a step of its own, because it is long, too"
 
 
+@pytest.mark.thorough
 def test_reads_wait_while_clients_leave_answers_unread_and_are_refused_in_the_end() -> None:
     cluster = loaded()
     leader = cluster.await_leader(1)
@@ -310,6 +313,7 @@ def test_an_empty_range_is_as_of_the_moment_of_its_scan() -> None:
     assert cluster.scan(ALL, b"q/", b"q0", limit=1) == [(b"q/002500", b"new")]
 
 
+@pytest.mark.thorough
 def test_deleted_rows_of_the_real_engine_are_purged_for_the_first_who_meets_them(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:

@@ -257,6 +257,7 @@ def _rows(node: Node, found: Region) -> list[tuple[bytes, bytes]]:
     return list(node.engine.scan("default", found.start_key, found.end_key or None))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("first", [0, *(pytest.param(at, marks=pytest.mark.nightly) for at in range(10, 80, 10))])
 def test_random_moves(first: int) -> None:
     outcomes = run_seeds(run, range(first, first + 10))

@@ -351,6 +351,7 @@ def run_for_long(run_one: Callable[[int], Counter[str]]) -> int:
     return count
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("first", [0, *(pytest.param(at, marks=pytest.mark.nightly) for at in range(15, 120, 15))])
 def test_random_faults(first: int) -> None:
     outcomes = run_seeds(run, range(first, first + 15))

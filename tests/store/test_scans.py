@@ -115,6 +115,7 @@ def counting(rig):
         yield rows, read_bytes, written_bytes
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("size", SIZES)
 @pytest.mark.parametrize("job", ["garbage", "expiry", "split", "backfill"])
 def test_beside_a_client_steps_are_small_on_all_replicas_and_most_scan_nothing(job, size):
@@ -131,6 +132,7 @@ def test_beside_a_client_steps_are_small_on_all_replicas_and_most_scan_nothing(j
     assert sum(count for (_, at), count in rows.items() if at == rig.leader.id) <= 1_100 + 60 * rounds
 
 
+@pytest.mark.thorough
 def test_jobs_share_the_budget():
     def rounds(*jobs):
         rig = Scanned()
@@ -174,6 +176,7 @@ def test_a_check_that_renews_its_snapshot_keeps_the_growth_since_its_start():
     assert done.estimated == (1, 1)
 
 
+@pytest.mark.thorough
 def test_an_idle_leader_spares_its_followers_and_sleeps_between_slices():
     rig = Scanned()
     rig.run_for(QUIET_MS)
@@ -184,6 +187,7 @@ def test_an_idle_leader_spares_its_followers_and_sleeps_between_slices():
     assert 3_000 / rig.run_jobs() <= 40
 
 
+@pytest.mark.thorough
 def test_a_follower_counts_the_deletions_that_it_applies_against_its_budget():
     def rounds(collects):
         rig = Scanned()
@@ -201,6 +205,7 @@ def test_a_follower_counts_the_deletions_that_it_applies_against_its_budget():
     assert rounds(collects=True) > 1.3 * rounds(collects=False)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("writers", [1, 6])
 def test_garbage_is_collected_faster_than_writers_make_it(writers):
     rig = Scanned()

@@ -279,6 +279,7 @@ def test_requests_before_the_first_regions_are_held(cluster: Cluster) -> None:
     assert node.answers[token] is None
 
 
+@pytest.mark.thorough
 def test_restart_of_one_and_of_all_stores_keeps_acknowledged_writes(cluster: Cluster) -> None:
     for i in range(50):
         assert cluster.put(LEFT, b"k%02d" % i, b"%d" % i) is None

@@ -45,6 +45,7 @@ class Rows:
         return read(KvScan(low, high, scans, 9, key_only=True, tally=ESTIMATE), self).tally
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("shape", SHAPES)
 def test_the_estimate_is_near_the_truth(shape):
     keys = sorted(set(SHAPES[shape](random.Random(1))))
@@ -64,6 +65,7 @@ def test_deleted_keys_do_not_count():
     assert rows.estimate().keys == pytest.approx(ROWS / 4, rel=0.1)
 
 
+@pytest.mark.thorough
 def test_no_shape_and_no_limit_make_it_read_on():
     rows = Rows(b"x" * depth + b"%d" % number for depth in range(1_500) for number in range(40))
     assert rows.estimate(scans=2**31).keys > 1_000

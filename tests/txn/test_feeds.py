@@ -37,6 +37,7 @@ class Model:
                 self.events.append(((ts, start_ts, key), None))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", nightly_after(12, range(300)))
 def test_watches_get_every_event_once_and_in_order(seed, monkeypatch):
     rng, rows, model = random.Random(seed), Rows(), Model()

@@ -14,6 +14,7 @@ from tests.txn.clients import World
 from tests.txn.harness import Rows
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", nightly_after(10, range(30)))
 def test_clients_see_committed_transactions_in_order(seed: int) -> None:
     """Every read and every outcome agrees with the replay of the committed transactions."""

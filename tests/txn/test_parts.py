@@ -34,6 +34,7 @@ def rows() -> RowsInParts:
     return RowsInParts()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(2000, 2010))
 def test_random_histories(seed: int) -> None:
     World(seed, RowsInParts()).run(1000)

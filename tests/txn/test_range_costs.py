@@ -97,6 +97,7 @@ def costs_after(kind, rounds):
     return costs
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("kind", nightly_after(2, ["log", "random", "queue", "ascending"]))
 def test_ten_times_the_tombstones(kind):
     few, many = costs_after(kind, 60), costs_after(kind, 600)

@@ -267,6 +267,7 @@ def events_of(rows, after_ts, ts):
     return found
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", nightly_after(5, range(25)))
 def test_random_histories_look_like_deletes_of_each_key(seed, monkeypatch):
     monkeypatch.setattr(spans_module, "WRITTEN_MAX", 3)

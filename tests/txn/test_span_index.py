@@ -9,6 +9,7 @@ from flaredb.txn.span_index import by_start
 from flaredb.txn.spans import NO_SPANS, TOMBSTONE, Span
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("index", [NO_SPANS.tombstones, NO_SPANS.fences], ids=["by prefix", "by start"])
 @pytest.mark.parametrize("seed", range(3))
 def test_random_changes(seed, index, monkeypatch):

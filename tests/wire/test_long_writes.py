@@ -70,6 +70,7 @@ def test_a_write_encoded_in_parts_is_the_same() -> None:
     assert decode_entry(encode_long_write(7, write, WALL_MS)) == decode_entry(whole)
 
 
+@pytest.mark.thorough
 def test_a_very_long_write() -> None:
     operations: list[Operation] = [(PUT, 0, b"%d" % number, b"") for number in range(70_000)]
     data = encode_write(1, operations)

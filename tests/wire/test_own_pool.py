@@ -36,6 +36,7 @@ assert type(response).FromString(response.SerializeToString()).kvs[0].key == b"k
 """
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("implementation", ["upb", "python"])
 def test_our_names_are_free_before_and_after_our_import(implementation: str) -> None:
     """Programs with old generated code, such as that of etcd3, have to run protobuf as pure Python."""

@@ -80,6 +80,7 @@ ORDERS = [
 ]
 
 
+@pytest.mark.thorough
 async def test_what_each_line_orders(ctl: CtlRig) -> None:
     for line, call in ORDERS:
         ran = await ctl.done(*line.split(" "))

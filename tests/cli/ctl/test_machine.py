@@ -62,6 +62,7 @@ async def test_a_drain_that_is_stuck_or_cancelled_fails_with_the_reason(monkeypa
         assert "cancelled" in ran.err
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("new_labels", [(), (("host", "h1"), ("zone", "a")), (("host", "renamed"),)])
 async def test_a_store_that_appears_there_with_other_labels_keeps_the_machine_running(monkeypatch, new_labels):
     cluster = machines()

@@ -123,6 +123,7 @@ def has_result(name, cluster):
     }[name]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("event", ["", "restart", "split"])
 @pytest.mark.parametrize("name", sorted(ORDERS.keys() - {"scatter-region"}))
 @both_releases
@@ -132,6 +133,7 @@ async def test_the_report_is_true_if_the_first_step_is_disturbed(name, event, pd
     assert said.endswith("is done") or (event and name not in ("transfer-peer", "add-peer")), said
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("event", ["restart", "split", "split, restart"])
 @pytest.mark.parametrize("name", ["transfer-peer", "add-peer", "add-learner", "merge-region"])
 @both_releases
@@ -153,6 +155,7 @@ async def test_the_wait_outlasts_an_election_that_an_older_member_wins(event):
     assert said.endswith("is done") == has_result("add-peer", cluster) == (not event), said
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("pd", "event"), [(ById, ""), (ById, "restart"), (OlderPd, "")])
 async def test_an_order_is_done_even_if_pd_has_undone_it_since(pd, event):
     said, cluster = await waited("add-peer", event, 2 * COPY_MS, halted=False, pd=pd)

@@ -181,6 +181,7 @@ def test_durations() -> None:
     ]
 
 
+@pytest.mark.thorough
 def test_a_look_at_stores_loads_nothing_heavy() -> None:
     heavy = {"grpc", "rich", "aiohttp", "msgspec", "uvloop", "asyncio"}
     code = (

@@ -58,6 +58,7 @@ async def test_a_drain_is_over_when_the_store_is_a_tombstone(ctl: CtlRig) -> Non
     assert drain.told[3].text == "no region left; waiting for PD to mark it as Tombstone"
 
 
+@pytest.mark.thorough
 async def test_a_drain_that_is_stuck_says_why(ctl: CtlRig) -> None:
     drain = Drain(ctl, stuck_at=1)
     ctl.fake.answers[Why] = "no other store has room"

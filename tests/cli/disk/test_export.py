@@ -89,6 +89,7 @@ FATES = {
 }
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("stored", "value", "doubt"), FATES.values(), ids=FATES)
 def test_locks_are_judged(stored, value, doubt, export):
     pairs, said = export([version(b"k"), *stored], "--prefix", "k")
@@ -102,6 +103,7 @@ def test_undecided_values_go_to_a_second_file(export, tmp_path):
     assert "no complete replica of [raw 't', +inf)" in said
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("stored", [[], [lock(b"k", b"x")], log(b"damaged"), log(write((commands.PUT, 0, b"k", b"")))])
 def test_the_result_says_whether_there_are_doubts(stored, export, tmp_path):
     export([version(b"k"), *stored])
@@ -154,6 +156,7 @@ RANGES = {
 }
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("stored", "value", "doubt"), RANGES.values(), ids=RANGES)
 def test_range_deletes_are_judged(stored, value, doubt, export):
     pairs, said = export([version(b"k"), *stored], "--prefix", "k")

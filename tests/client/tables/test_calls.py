@@ -135,6 +135,7 @@ def test_a_row_that_has_left_the_range_is_not_deleted(db):
     assert numbers(issues.scan()) == [1]
 
 
+@pytest.mark.thorough
 def test_a_delete_that_is_too_large_removes_nothing_unless_it_is_in_batches(monkeypatch):
     monkeypatch.setattr(sync_deletes, "DELETED_AT_ONCE", 30)
     with small_database() as db:

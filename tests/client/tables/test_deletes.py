@@ -53,6 +53,7 @@ def test_there_is_no_warning_if_the_caller_has_chosen_or_no_row_has_none(loans, 
         assert loans.index("returned").delete_range(prefix, **more) == rows
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "delete",
     [

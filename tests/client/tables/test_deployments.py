@@ -247,6 +247,7 @@ class Deployments(RuleBasedStateMachine):
                     assert name not in checked.entries or (version > stored and (version, name) != (2, "email"))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("examples", [6, pytest.param(60, marks=pytest.mark.nightly)])
 def test_programs_of_three_versions_agree_with_a_model(examples):
     options = settings(max_examples=examples, stateful_step_count=25, deadline=None)

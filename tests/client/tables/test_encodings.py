@@ -40,6 +40,7 @@ def test_programs_that_store_the_same_json_share_a_table(db, value, upgrades):
         assert table.get(1).it == each
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("upgrades", [[], [{}], [dict]])
 @pytest.mark.parametrize(
     ("before", "value", "after"),

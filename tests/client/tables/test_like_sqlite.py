@@ -220,6 +220,7 @@ class Library(RuleBasedStateMachine):
         return [Book(*row[:4], list(row[4])) for row in rows]
 
 
+@pytest.mark.thorough
 @pytest.mark.filterwarnings("ignore::flaredb.errors.TableWarning")
 @pytest.mark.parametrize(
     "examples", [12, pytest.param(100, marks=pytest.mark.nightly), pytest.param(1000, marks=pytest.mark.soak)]

@@ -139,6 +139,7 @@ def test_a_record_comes_once_however_many_of_its_items_match(db, reverse):
     assert [by_label.count(("web", "a")), by_label.count("web"), by_label.count("web", start="c")] == [1, 4, 3]
 
 
+@pytest.mark.thorough
 def test_a_scan_does_not_meet_the_rows_again_that_its_transaction_moves(db):
     issues = declare(db)
     issues.put_many(map(issue, range(300)))

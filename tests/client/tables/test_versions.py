@@ -250,6 +250,7 @@ def holding(part):
     return make_dataclass("Whole", [("id", int), ("parts", list[part])])
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("library", ["dataclass", "msgspec", "pydantic"])
 @pytest.mark.parametrize("is_nested", [False, True])
 def test_a_default_that_changes_warns_until_it_is_saved(db, library, is_nested):

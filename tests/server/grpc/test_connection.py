@@ -352,6 +352,7 @@ CONNECTION_FAULTS: list[tuple[str, Script, int]] = [
 ]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("script", "code"), [c[1:] for c in CONNECTION_FAULTS], ids=[c[0] for c in CONNECTION_FAULTS])
 def test_faults_of_the_connection(script: Script, code: int) -> None:
     peer = Peer()
@@ -391,6 +392,7 @@ def test_what_a_client_sends_before_it_knows_that_its_call_is_over_is_ignored() 
     assert peer.give(late) == []
 
 
+@pytest.mark.thorough
 def test_pings_between_calls_are_no_flood() -> None:
     peer = Peer()
     for number in range(5_000):

@@ -115,6 +115,7 @@ async def test_a_stream_answers_in_order_and_ends_with_its_client_or_a_failure()
         assert await call.code() is grpc.StatusCode.INVALID_ARGUMENT
 
 
+@pytest.mark.thorough
 async def test_a_slow_coroutine_slows_its_client_and_loses_nothing() -> None:
     async with serving() as (service, _unary, stream):
         service.goes_on.clear()

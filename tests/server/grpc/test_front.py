@@ -162,6 +162,7 @@ async def test_stopping_does_not_wait_for_ever() -> None:
             await call
 
 
+@pytest.mark.thorough
 async def test_a_client_that_reads_nothing_is_not_read_from() -> None:
     """Its windows are wide open, so only its socket holds the answers back."""
     async with serve(unsent_bytes_max=1 << 20) as rig, connect(rig.port) as (reader, writer):

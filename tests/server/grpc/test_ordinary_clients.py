@@ -78,6 +78,7 @@ def upload_in_turns(peer, windows, streams, size):
         assert 128 * KIB <= windows[1] <= 256 * KIB, "a stream neither waits nor gathers window"
 
 
+@pytest.mark.thorough
 def test_large_requests_take_turns_instead_of_being_refused():
     peer = Peer(message_bytes_max=2 * MIB, crowded_bytes=256 * KIB, stream_window_bytes=128 * KIB)
     peer.give(peer.open(1, TALK))

@@ -291,6 +291,7 @@ async def test_a_stream_cut_midway_drops_its_answers() -> None:
 # ---------------------------------------------------------------- bounds
 
 
+@pytest.mark.thorough
 async def test_a_slow_reader_gets_every_answer_once() -> None:
     limit = 1 << 20
     async with serve(KvServiceSettings(stream_unwritten_bytes_max=limit)) as rig:

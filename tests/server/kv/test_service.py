@@ -149,6 +149,7 @@ async def test_a_write_of_very_many_rows_is_one_request_of_the_store() -> None:
         assert len(rig.store.requests) == 2
 
 
+@pytest.mark.thorough
 async def test_other_calls_are_served_between_the_parts_of_a_long_write() -> None:
     async with serve() as rig:
         keys = [b"%06d" % number for number in range(20 * ROWS_AT_ONCE)]

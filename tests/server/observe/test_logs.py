@@ -304,6 +304,7 @@ def test_repeated_lines_are_held_back_and_counted() -> None:
     assert "[test_logs.py:" in stream.getvalue()
 
 
+@pytest.mark.thorough
 def test_kinds_of_repeated_lines_are_bounded() -> None:
     setup_logging("info", stream=io.StringIO())
     limited = once_per(10, by=("store_id",), now_s=lambda: 0.0)

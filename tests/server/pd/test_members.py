@@ -33,6 +33,8 @@ from tests.patience import HANG_S
 from tests.server.pd_rig import PdRig, pd_node, until
 from tests.silent_relay import SilentRelay
 
+pytestmark = pytest.mark.thorough
+
 QUICK = {"tick-interval": "50ms", "election-interval": "500ms"}
 
 
@@ -293,7 +295,6 @@ def voters(node: PdNode) -> int:
     return sum(peer.role is PeerRole.VOTER for peer in region.peers)
 
 
-@pytest.mark.thorough
 async def test_members_are_removed_and_preferred_by_the_calls_of_pd_ctl(members: Members) -> None:
     leader = await members.await_leader()
     other, third = members.followers()
@@ -320,7 +321,6 @@ async def test_members_are_removed_and_preferred_by_the_calls_of_pd_ctl(members:
     await until(lambda: ended == [1])  # it stops by itself
 
 
-@pytest.mark.thorough
 async def test_an_idle_client_follows_when_the_only_member_is_replaced_at_once(tmp_path: Path) -> None:
     async with contextlib.AsyncExitStack() as stack:
         picker, ended = PortPicker(), []

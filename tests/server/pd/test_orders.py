@@ -214,6 +214,7 @@ ORDERS: list[tuple[str, str, str, Any, list[Any], Any]] = [
 ]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("case", "method", "path", "body", "asked", "answer"), ORDERS, ids=[row[0].replace(" ", "-") for row in ORDERS]
 )
@@ -314,6 +315,7 @@ REFUSALS: list[tuple[str, str, str, Any, int, str]] = [
 ]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("case", "method", "path", "body", "status", "words"), REFUSALS, ids=[row[0].replace(" ", "-") for row in REFUSALS]
 )

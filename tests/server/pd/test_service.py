@@ -312,6 +312,7 @@ async def test_timestamps_come_in_order_and_only_grow(pd: PdRig) -> None:
     assert (lowest.physical << 18) + lowest.logical > newest
 
 
+@pytest.mark.thorough
 async def test_requests_for_timestamps_that_do_not_wait_for_each_other_are_all_answered_in_order(pd):
     """The first ones wait for PD to save its bound, and more of them than fit into the stream's queue."""
     counts, stream = range(1, 300), pd.stream("Tso")
@@ -493,6 +494,7 @@ async def test_the_directory_of_a_store_is_refused(tmp_path: Path) -> None:
     await node.stop()
 
 
+@pytest.mark.thorough
 async def test_of_many_calls_at_once_none_is_dropped(pd: PdRig) -> None:
     method = PD_METHODS["GetMembers"]
     call = pd.channel.unary_unary(method.path, None, None)

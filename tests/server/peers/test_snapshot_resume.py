@@ -54,6 +54,7 @@ async def test_only_what_is_missing_or_damaged_is_sent_again(tmp_path, gate, dam
         assert rig.on_disk() == [rig.received[0].file.name]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("cause", ["lost file", "refusal", "full disk", "earlier release"])
 async def test_a_transfer_that_cannot_be_resumed_fails_and_the_next_leaves_nothing_of_it(
     tmp_path, gate, monkeypatch, cause

@@ -66,10 +66,12 @@ async def exchange(rig: SnapshotRig) -> None:
     assert 16 * MIB < rig.sent.bytes_sent < 17 * MIB
 
 
+@pytest.mark.thorough
 async def test_a_snapshot_arrives_whole_and_is_told_to_both_cores_once(rig: SnapshotRig) -> None:
     await exchange(rig)
 
 
+@pytest.mark.thorough
 def test_the_same_under_uvloop(tmp_path: Path) -> None:
     async def run() -> None:
         async with snapshot_rig(tmp_path) as made:
@@ -294,6 +296,7 @@ async def test_snapshots_wait_for_a_place_and_the_queue_is_bounded(tmp_path: Pat
         assert rig.outcomes == [False, True, True, True]
 
 
+@pytest.mark.thorough
 async def test_the_source_is_read_only_a_little_ahead_of_the_network(rig: SnapshotRig) -> None:
     """The receiver's disk is slow: the sender holds a few MiB, not the snapshot."""
     gate = threading.Event()
@@ -328,6 +331,7 @@ def _receive_until_killed(directory: Path, pipe: Connection) -> None:
     asyncio.run(run())
 
 
+@pytest.mark.thorough
 async def test_a_transfer_is_resumed_after_its_receiver_was_killed(tmp_path: Path) -> None:
     context = multiprocessing.get_context("spawn")
     ours, theirs = context.Pipe()

@@ -56,6 +56,7 @@ async def test_a_copy_of_a_running_store_is_refused(tmp_path: Path) -> None:
             assert known.watch.copy_address
 
 
+@pytest.mark.thorough
 async def test_an_older_copy_serves_only_if_that_is_accepted(tmp_path: Path) -> None:
     async with running_pd(tmp_path) as rig:
         target = FakePd()

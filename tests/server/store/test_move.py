@@ -56,6 +56,7 @@ def rows(node: StoreNode) -> int:
     return sum(engine.get(CF_DEFAULT, key) is not None for key in KEYS)
 
 
+@pytest.mark.thorough
 async def test_a_replica_is_added_by_a_snapshot_and_leads_after_the_first_store_stops(
     tmp_path: Path, pd: FakePd
 ) -> None:

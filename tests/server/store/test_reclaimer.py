@@ -70,6 +70,7 @@ async def shrunk(engine, size_bytes):
         await asyncio.sleep(0.01)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("restart", [False, True])
 @pytest.mark.parametrize("by_range", [False, True])
 async def test_space_comes_back(engine, tmp_path, by_range, restart):
@@ -120,6 +121,7 @@ def looks(monkeypatch):
     return seen
 
 
+@pytest.mark.thorough
 async def test_rows_that_a_snapshot_holds_are_tried_ever_more_rarely_and_go_after_it(engine, looks):
     async with running(engine):
         with engine.snapshot() as snapshot:
@@ -130,6 +132,7 @@ async def test_rows_that_a_snapshot_holds_are_tried_ever_more_rarely_and_go_afte
         await shrunk(engine, MIB)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("how", ["as a range", "one by one", "while files are examined"])
 async def test_a_long_pause_ends_when_many_rows_are_deleted(engine, looks, monkeypatch, how):
     """A large store that has given replicas away reads for seconds, finds too little, and pauses for minutes."""
@@ -202,6 +205,7 @@ async def look_once(engine):
         await reclaimer.stop()
 
 
+@pytest.mark.thorough
 async def test_no_compaction_begins_that_could_fill_the_disk(engine, purges, disk):
     """That would stop the store."""
     delete(engine, KEYS[::2] + [table.first_key for table in engine.tables(CF_DEFAULT)])
@@ -213,6 +217,7 @@ async def test_no_compaction_begins_that_could_fill_the_disk(engine, purges, dis
     assert engine.stats()["sst_bytes"] < 5 * MIB
 
 
+@pytest.mark.thorough
 async def test_deleted_rows_need_no_room_unless_a_snapshot_shows_them(engine, purges, disk):
     with engine.snapshot():
         delete(engine, span=(b"", None))
@@ -246,6 +251,7 @@ async def forced(engine):
         await reclaimer.stop()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("room_bytes", [-MIB // 8, MIB // 2], ids=["not even for a flush", "not for a file"])
 async def test_a_forced_compaction_does_not_fill_the_disk_and_says_so(engine, purges, disk, room_bytes):
     tables = engine.tables(CF_DEFAULT)
@@ -255,6 +261,7 @@ async def test_a_forced_compaction_does_not_fill_the_disk_and_says_so(engine, pu
     assert bool(purges) == (room_bytes > 0)
 
 
+@pytest.mark.thorough
 async def test_a_forced_compaction_goes_file_by_file_on_a_nearly_full_disk(engine, purges, disk):
     tables = engine.tables(CF_DEFAULT)
     leave_room(disk, engine, 4 * MIB)

@@ -21,6 +21,7 @@ from tests.patience import HANG_S
 from tests.store.replicas.test_other_replicas import HIGH, LOW
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("owner", "opens", "checked", "is_kept"),
     [

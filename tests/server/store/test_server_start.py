@@ -11,6 +11,8 @@ from asyncio import create_subprocess_exec
 from asyncio.subprocess import PIPE
 from pathlib import Path
 
+import pytest
+
 from flaredb.engine.base import CF_META
 from flaredb.engine.rocks import open_rocks
 from flaredb.local.processes import Processes
@@ -25,6 +27,8 @@ from flaredb.server.settings.settings import load_pd_settings
 from flaredb.store.replicas.bootstrap import create_regions, write_store_ident
 from tests.patience import HANG_S
 from tests.server.fake_pd import FakePd
+
+pytestmark = pytest.mark.thorough
 
 
 def flaredb(*arguments: str) -> list[str]:

@@ -291,6 +291,7 @@ async def test_silent_connections_do_not_shut_others_out() -> None:
     await status.stop()
 
 
+@pytest.mark.thorough
 def test_binding_the_port_loads_no_http_library() -> None:
     code = "import sys, flaredb.server.store.status_port; sys.exit('aiohttp' in sys.modules)"
     environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}

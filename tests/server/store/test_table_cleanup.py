@@ -33,6 +33,7 @@ async def run(path, puts=(), deletes=(), size_bytes=10):
         engine.close()
 
 
+@pytest.mark.thorough
 async def test_small_files_that_overlap_nothing_are_merged(tmp_path):
     counts = [len(await run(tmp_path, [b"%03d" % number])) for number in range(16)]
     assert max(counts) < 2 * table_cleanup.SMALL_FILES_MIN

@@ -61,6 +61,7 @@ class Limited(Rig):
         return results
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("size", [200, 2 * KIB, 10 * KIB, 100 * KIB, 600 * KIB])
 @pytest.mark.parametrize("callers", [1, 40])
 @pytest.mark.parametrize("kind", ["put", "get", "one transaction"])

@@ -158,6 +158,7 @@ def test_all_replicas_decide_by_the_middle_clock() -> None:
     assert 0 <= expiry_ms - rig.now_ms - 60_000 * 2 <= 2 * TTL_MS
 
 
+@pytest.mark.thorough
 def test_expired_rows_leave_the_disk_of_every_replica(rig: Rig) -> None:
     rig.write(*(expiring(b"%03d" % number) for number in range(SLICE_ROWS + 50)), expiring(b"z", 30_000), stays(b"zz"))
     rig.run_for(TTL_MS)
@@ -171,6 +172,7 @@ def test_expired_rows_leave_the_disk_of_every_replica(rig: Rig) -> None:
     assert all(rig.replica(store).stats.size_bytes < 1_000 for store in (1, 2, 3)), "sizes follow"
 
 
+@pytest.mark.thorough
 def test_snapshots_splits_and_restarts_keep_the_expiry(rig: Rig) -> None:
     rig.write(expiring(b"a", 30_000), expiring(b"m", 30_000), stays(b"z"))
     left, _right = rig.split(WHOLE, b"m")
@@ -205,6 +207,7 @@ def test_a_swap_sees_the_expiry_of_a_row_that_is_not_applied_yet(rig: Rig) -> No
     assert leader.answers[claim] == CasResult(True, None)
 
 
+@pytest.mark.thorough
 def test_deletions_overtake_writes_that_bring_more_rows_in_a_step_than_a_slice_has() -> None:
     cluster = Cluster([WHOLE], stores=3, config=CONFIG.changed(sweep_interval_ms=100))
     leader, count = cluster.await_leader(1), 2 * SLICE_ROWS

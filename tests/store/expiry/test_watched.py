@@ -26,6 +26,7 @@ def left(rig):
     return len(rig.rows(rig.await_leader(1).id)) - 300
 
 
+@pytest.mark.thorough
 def test_rows_that_expire_together_are_deleted_soon(rig):
     for ttl_ms in (500, 4_000, 9_000):
         rig.write(*(expiring(b"goes%03d" % number, ttl_ms) for number in range(600)))

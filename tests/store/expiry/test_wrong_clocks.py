@@ -64,6 +64,7 @@ class Rig(Cluster):
         return [key for key, _ in self.rows(self.leader)]
 
 
+@pytest.mark.thorough
 @ERRORS
 @pytest.mark.parametrize(("stores", "pd"), [(3, "new"), (3, "old"), (3, "down"), (1, "new"), (1, "old"), (1, "down")])
 def test_a_leader_whose_clock_jumps_goes_by_the_cluster_time(stores, pd, error_ms):
@@ -79,6 +80,7 @@ def test_a_leader_whose_clock_jumps_goes_by_the_cluster_time(stores, pd, error_m
     assert DAY_MS - 10_000 < rig.ask(GetTtl(b"during")).left_ms < DAY_MS
 
 
+@pytest.mark.thorough
 @ERRORS
 @pytest.mark.parametrize(("stores", "pd"), [(3, "new"), (3, "old"), (3, "down"), (1, "new"), (1, "old")])
 @pytest.mark.parametrize("wrong", [0, 1])
@@ -107,6 +109,7 @@ def test_a_store_that_hears_no_other_clock_refuses_only_what_depends_on_the_time
     assert rig.get(rig.whole, b"k") == b"v"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("stores", [1, 3])
 @pytest.mark.parametrize("how", ["all clocks jump", "suspended", "stopped"])
 def test_values_expire_when_time_has_really_passed(stores, how):

@@ -91,6 +91,7 @@ def report_backlog(cluster, leader, looks):
         cluster.run_for(200)
 
 
+@pytest.mark.thorough
 def test_a_region_is_stuck_in_the_end_although_bytes_trickle():
     cluster, leader = started()
     cluster.drop = lambda envelope: envelope.message.msg_type is MessageType.MsgAppend

@@ -11,6 +11,8 @@ from flaredb.store.replication import backlog, transfer_leader
 from tests.store.harness import TICK_MS, put
 from tests.store.move_rig import LEARNER, NEW, R1, cluster, fill, follower_of
 
+pytestmark = pytest.mark.thorough
+
 ELECTION_MS = 10 * TICK_MS
 NOTICED_MS = (CHECK_ELECTIONS + BEHIND_ELECTIONS + 1) * ELECTION_MS
 SHORT_LOG = {"raft_log_gc_count_limit": 30, "raft_log_gc_threshold": 10}

@@ -74,6 +74,7 @@ def test_a_stalled_leader_hands_over_and_answers_what_waits(sync_ms, idle_ms):
     assert refusal.leader.store_id == cluster.leader_of(1).id
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("sync_ms", [(300, 0, 0), (0, 300, 0), (300, 0, 0, 300, 0)])
 def test_writes_do_not_wait_for_a_slower_minority(sync_ms):
     first = region(1, stores=range(1, len(sync_ms) + 1))
@@ -201,6 +202,7 @@ def test_a_stopping_store_prefers_a_successor_that_was_not_slow():
     assert cluster.leader_of(1).id == 3
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("sync_ms", [(3_000, 3_000, 3_000), (2_000, 900, 1_200), (0, 2_000, 2_000), (2_000, 2_000, 0)])
 @pytest.mark.parametrize("idle_ms", [0, 12_000])
 def test_the_leader_stays_if_no_majority_is_faster(sync_ms, idle_ms):
@@ -215,6 +217,7 @@ def test_the_leader_stays_if_no_majority_is_faster(sync_ms, idle_ms):
     assert cluster.terms() == terms
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.parametrize("slow", [(2, 3), (2,)])
 def test_slow_stores_elect_a_leader_and_keep_it(seed, slow):
@@ -259,6 +262,7 @@ def test_one_pause_is_forgiven_and_repeated_ones_are_not():
     assert cluster.slow() == {1, 2, 3}
 
 
+@pytest.mark.thorough
 def test_responses_do_not_pile_up_behind_a_hanging_sync():
     cluster = Disks()
     cluster.sync_ms[2] = HANGS
@@ -283,6 +287,7 @@ def test_a_region_hibernates_without_a_hanging_replica_which_catches_up_later():
     assert cluster.terms() == terms
 
 
+@pytest.mark.thorough
 def test_a_replica_that_steps_aside_is_not_stuck_and_deposes_nobody_when_it_is_back():
     cluster = Disks()
     cluster.stall_leader()
@@ -298,6 +303,7 @@ def test_a_replica_that_steps_aside_is_not_stuck_and_deposes_nobody_when_it_is_b
     assert cluster.terms() == terms
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("slow", "down", "demoted"), [(2, 3, 3), (2, 3, 2), (1, 3, 3)])
 def test_a_slow_store_is_waited_for_if_the_outgoing_voters_of_a_move_need_it(slow, down, demoted):
     cluster, new = Disks(spare_stores=1), Peer(14, 4)

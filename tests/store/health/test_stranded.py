@@ -9,6 +9,7 @@ from tests.store.harness import Cluster, region
 from tests.store.ranges.test_merge import merge
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("is_heard", [True, False])
 def test_a_replica_whose_region_moved_away_and_merged_ends_or_is_reported(is_heard):
     source = region(1, b"", b"m")

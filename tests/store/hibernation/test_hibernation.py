@@ -214,6 +214,7 @@ def test_sleepers_that_are_members_go_on_sleeping_when_pd_was_asked() -> None:
         assert len(node.checked) in range(4, 7), "about once in the time after which a leader is missed"
 
 
+@pytest.mark.thorough
 def test_pd_is_asked_of_one_sleeper_a_second_however_many_there_are() -> None:
     borders = [b"", *(b"%02d" % number for number in range(1, 20)), b""]
     regions = [region(number + 1, borders[number], borders[number + 1]) for number in range(20)]
@@ -491,6 +492,7 @@ CAUGHT_BY: list[tuple[Mutant, Callable[[], None]]] = [
 ]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("make", "test"), CAUGHT_BY, ids=lambda value: value.__name__)
 def test_a_mistake_put_back_is_caught(make: Mutant, test: Callable[[], None]) -> None:
     with make(), pytest.raises(AssertionError):

@@ -18,6 +18,8 @@ from flaredb.wire.suspects import suspects_in
 from tests.store.harness import CONFIG, TICK_MS, Cluster, put
 from tests.store.writes.test_full_disks import fill
 
+pytestmark = pytest.mark.thorough
+
 ELECTION_TICKS = CONFIG.raftstore.election_timeout_ticks_min
 ELECTION_MS = ELECTION_TICKS * TICK_MS
 STORES = 13

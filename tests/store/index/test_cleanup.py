@@ -70,6 +70,7 @@ def restore_dead(rig):
     rig.do(Write(operations, 500))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("count", [3, 200])
 @pytest.mark.parametrize("delete", [delete_range, lambda rig: rig.do(TxnDelete(b"k", b"l"))], ids=["delete", "destroy"])
 def test_a_deleted_range_leaves_only_the_rows_of_later_writes(delete, count):

@@ -69,6 +69,7 @@ def small_feeds(monkeypatch):
         monkeypatch.setattr(feed, name, size)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("options", [{"value": bytes(300)}, {"ttl_ms": HOUR_MS}], ids=["long values", "ttls"])
 def test_garbage_collection_reads_what_has_changed(options):
     def cost(rows):
@@ -93,6 +94,7 @@ def test_raw_expiry_reads_what_has_expired():
     assert cost(2_000) == cost(200) < 20
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("ttl_ms", [0, HOUR_MS])
 def test_a_watch_begins_without_reading_its_range(ttl_ms):
     def cost(rows):
@@ -115,6 +117,7 @@ def test_a_narrow_watch_does_not_read_the_changes_of_others():
     assert cost(2_000) == cost(200) < 10
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["many transactions", "one transaction", "one key", "a range delete"])
 def test_a_backlog_is_read_a_few_times_at_most(kind):
     def cost(rows):

@@ -43,6 +43,7 @@ def test_a_put_that_commits_after_its_expiry_is_collected():
     assert not rig.rows(rig.leader.id, "txn-latest")
 
 
+@pytest.mark.thorough
 def test_a_wide_watch_gets_past_deleted_index_rows(tmp_path, monkeypatch):
     engines = []
     monkeypatch.setattr(
@@ -69,6 +70,7 @@ def test_a_wide_watch_gets_past_deleted_index_rows(tmp_path, monkeypatch):
             engine.close()
 
 
+@pytest.mark.thorough
 def test_expired_raw_rows_free_a_full_disk_after_an_upgrade():
     rig = Movable(5_000)
     rig.do(Write([(PUT_EXPIRING, 0, b"raw", b"v", 3_000)], 4))
@@ -81,6 +83,7 @@ def test_expired_raw_rows_free_a_full_disk_after_an_upgrade():
     assert not rig.rows(rig.leader.id)
 
 
+@pytest.mark.thorough
 def test_expired_raw_rows_free_a_full_disk():
     rig = Movable(5_000)
     rig.do(Write([(PUT_EXPIRING, 0, b"raw", b"v", 3_000)], 4))
@@ -90,6 +93,7 @@ def test_expired_raw_rows_free_a_full_disk():
     assert not rig.rows(rig.leader.id)
 
 
+@pytest.mark.thorough
 def test_a_full_store_without_a_leader_does_not_write_its_expired_keys_again_and_again():
     rig = started()
     rig.do(Write([(PUT_EXPIRING, 0, b"%0100d" % number, b"v", 2_000) for number in range(300)], 300))

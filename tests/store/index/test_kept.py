@@ -77,6 +77,7 @@ def test_a_watch_completes_the_index_of_its_own_range(way):
     assert not rig.leader.store.index.missing_in(encode_key(b""), b"")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("way", WAYS)
 def test_young_garbage_and_expiries_that_came_without_an_index_are_collected(way):
     rig = Movable(100)

@@ -66,6 +66,7 @@ def test_keys_of_transactions_are_cut_in_their_encoded_form():
     assert key(400) < decode_memcomparable(best(found).key) < key(600)
 
 
+@pytest.mark.thorough
 def test_the_cut_avoids_the_keys_between_which_transactions_go():
     def within_a_tenant(rng):
         tenant = rng.choice((range(550), range(550, 1_000)))
@@ -195,6 +196,7 @@ def test_only_a_busy_store_reports_regions_with_little_load(cpu, count):
     assert len(load.report().regions) == count
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("steps", "at_once", "share"), [(1_500, 1, 0.86), (30, 50, 0.02), (150, 0, 0.1)])
 def test_small_batches_show_as_the_fixed_cost_of_steps_and_long_steps_do_not(steps, at_once, share):
     cluster = Cluster([WHOLE])
@@ -212,6 +214,7 @@ def test_a_small_quota_counts_as_the_whole_core():
     assert found.regions[0].cuts
 
 
+@pytest.mark.thorough
 def test_the_keys_a_second_count_a_transaction_once_however_it_commits():
     commit = TxnWrite(Commit([key(1), key(2)], 1, 2), 30)
     check = TxnRead(CheckReads(*ABSENT.bounds(), 0, 2, checks=ABSENT))

@@ -66,6 +66,7 @@ class Rig(Cluster):
         )
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["raw", "transactional"])
 @pytest.mark.parametrize("sync_ms", [{}, {1: 300}, {3: 300}], ids=["fast", "slow leader", "slow follower"])
 def test_a_region_that_is_written_all_the_time_is_merged(kind, sync_ms):
@@ -82,6 +83,7 @@ def test_a_region_that_is_written_all_the_time_is_merged(kind, sync_ms):
         assert answers.keys() & dict(rig.rows(3)).keys() == {key for key, answer in answers.items() if answer is None}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["raw", "transactional"])
 def test_held_writes_go_on_if_a_replica_does_not_catch_up_and_the_store_rests_meanwhile(kind):
     rig = Rig()

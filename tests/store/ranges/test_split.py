@@ -498,6 +498,7 @@ def test_split_that_a_new_leader_overwrites_happens_nowhere(cluster: Cluster) ->
     assert settle(cluster, 2) == [left, right]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("keep", ["synced", "prefix"])
 @pytest.mark.parametrize("victims", quick_first(1, ["all", "leader", "follower"]))
 def test_crash_between_any_two_steps_of_a_split(victims: str, keep: str) -> None:

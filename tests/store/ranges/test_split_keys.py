@@ -108,6 +108,7 @@ def test_a_bound_by_load_also_precedes_the_keys_that_no_request_has_named(count,
     assert not divided(TENANTS, by_load([key for key in tenants_keys if key.startswith(hot)]))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(20))
 def test_no_small_tenant_is_divided_whatever_its_name_and_keys(seed):
     rng = Random(seed)

@@ -24,6 +24,7 @@ def put_random(rig, rng, count):
     return keys
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("old", [600, 3_000])
 def test_a_refilled_table_is_scanned_without_its_former_rows(old, monkeypatch):
     monkeypatch.setattr(sparse_ranges, "LIVE_MAX", 128)
@@ -60,6 +61,7 @@ def test_rows_that_a_restore_uncovers_are_not_skipped(monkeypatch):
     assert scan(rig) == [b"k", *found, b"kz"]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", nightly_after(1, range(6)))
 def test_random_histories(seed, monkeypatch):
     for module, name, value in [

@@ -205,6 +205,7 @@ def test_a_lease_counts_from_the_sending_of_the_round_that_was_answered() -> Non
     assert (answers(effects), rounds(effects)) == ([], 2)
 
 
+@pytest.mark.thorough
 def test_no_other_leader_is_elected_while_a_lease_is_valid_though_clocks_differ() -> None:
     """The leader's clock is as slow, and the others' are as fast, as is allowed."""
     slow, fast = 1 - CLOCK_RATE_PERCENT / 100, 1 + CLOCK_RATE_PERCENT / 100
@@ -338,6 +339,7 @@ def test_a_new_leader_reads_nothing_before_it_has_committed_in_its_own_term() ->
 # ------------------------------------------------ the promise
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("lease_reads", [True, False], ids=["by lease", "by ReadIndex itself"])
 def test_a_restarted_follower_withholds_its_vote_for_an_election_timeout(lease_reads: bool) -> None:
     """It may have answered a heartbeat just before it stopped, and the leader counts on that."""

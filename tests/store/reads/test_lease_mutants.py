@@ -36,6 +36,7 @@ CAUGHT_BY: dict[str, Callable[[], None]] = {
 }
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", sorted(MUTANTS))
 def test_a_mistake_put_back_is_caught(name: str) -> None:
     with MUTANTS[name](), pytest.raises(Exception):  # noqa: B017 - an assertion, or an invariant that broke

@@ -82,6 +82,7 @@ def table(tmp_path):
     engine.close()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("surveys", [False, True])
 @pytest.mark.parametrize("seed", nightly_after(1, range(3)))
 def test_scans_find_the_same_whatever_happens_to_the_rows(table, monkeypatch, seed, surveys):
@@ -123,6 +124,7 @@ def test_scans_find_the_same_whatever_happens_to_the_rows(table, monkeypatch, se
     assert remembered > 300
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("reverse", [False, True])
 @pytest.mark.parametrize("fate", ["deleted", "expired", "collected"])
 def test_takes_from_worn_queues_pass_over_little(table, monkeypatch, reverse, fate):
@@ -178,6 +180,7 @@ def test_a_store_keeps_its_ranges_up_to_date():
     assert first() == [b"050"]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("reverse", [False, True])
 @pytest.mark.parametrize("order", ["up", "down", "shuffled", "one by one", "expired"])
 def test_the_first_scan_after_mass_deletes_passes_over_little(table, monkeypatch, reverse, order):

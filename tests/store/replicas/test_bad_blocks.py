@@ -67,6 +67,7 @@ def test_a_leader_that_cannot_copy_its_rows_hands_over():
     made.run_until(lambda: made.leader_of(1) not in (None, leader))
 
 
+@pytest.mark.thorough
 def test_a_row_that_no_replica_can_read_does_not_stall_its_region(damaged):
     made = cluster(3)
     fill(made, 3)

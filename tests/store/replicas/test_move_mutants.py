@@ -42,12 +42,14 @@ CAUGHT_BY: dict[str, Callable[[], None]] = {
 }
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", sorted(MUTANTS))
 def test_a_mistake_put_back_is_caught(name: str) -> None:
     with MUTANTS[name](), pytest.raises(Exception):  # noqa: B017 - an assertion, or an invariant that broke
         CAUGHT_BY[name]()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", sorted(MUTANTS))
 def test_without_the_mistake_it_passes(name: str) -> None:
     CAUGHT_BY[name]()

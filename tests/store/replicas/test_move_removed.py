@@ -100,6 +100,7 @@ def test_a_learner_removed_while_cut_off_learns_of_it() -> None:
     made.run_until(lambda: R1 not in node.store.peers)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("cut", "limit"), [(0, 4), (20, 7)], ids=["at once", "after lost questions"])
 def test_a_removed_learner_ends_within_some_election_timeouts(cut: int, limit: int) -> None:
     made = cluster(abnormal_leader_missing_duration_ms=3_600_000, hibernate_regions=False)
@@ -161,6 +162,7 @@ def forged(peer: Peer, to_peer: int, is_tombstone: bool) -> RaftReceived:
     )
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("hibernate", [False, True])
 @pytest.mark.parametrize("is_tombstone", [False, True])
 def test_no_message_deletes_replicas_that_lead_or_hear_their_leader(is_tombstone: bool, hibernate: bool) -> None:
@@ -188,6 +190,7 @@ def test_no_message_deletes_replicas_that_have_no_leader_while_pd_counts_them_in
     assert made.get(made.newest(1), b"key0001") == b"x" * 10
 
 
+@pytest.mark.thorough
 def test_a_replica_that_has_lost_what_its_leader_counts_on_is_not_sound() -> None:
     """Its disk is an old copy: it cannot follow, and PD hears of it late."""
     made = cluster(stores=3)

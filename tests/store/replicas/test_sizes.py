@@ -133,6 +133,7 @@ def test_splits_that_a_follower_applies_together():
     made.run_until(lambda: is_true(made))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("at", [5, 600])
 def test_a_merge_adds_sizes_and_doubts(at, counts):
     made = filled()
@@ -151,6 +152,7 @@ def test_a_snapshot_brings_its_size(counts):
     stays_true_through_a_restart(made, counts)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("hibernates", [False, True])
 def test_regions_of_an_earlier_release_are_counted_once(hibernates, counts, monkeypatch):
     made = filled(split_region_check_tick_interval_ms=10**6, sweep_interval_ms=4_000 if hibernates else 100)
@@ -175,6 +177,7 @@ def counting(monkeypatch):
     return made
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("event", ["write", "range delete", "split", "order", "restart"])
 def test_what_happens_during_a_count_is_not_lost(event, monkeypatch):
     made = counting(monkeypatch)
@@ -217,6 +220,7 @@ def test_a_count_that_meets_damage_stops_no_store(monkeypatch, counts):
     assert counts == ["count"] * 3
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("large_bytes", [100, 5_000, 100_000])
 def test_samples_follow_mixed_rows_or_ask_for_a_count(large_bytes):
     """A few large values are overwritten, in a fixed pattern, among many small ones that come and go."""

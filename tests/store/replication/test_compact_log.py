@@ -43,6 +43,7 @@ def hibernate(cluster: Cluster) -> None:
     cluster.run_until(lambda: not any(node.store.awake for node in cluster.live()), limit_ms=60_000)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("cache_bytes", [1000, 8 << 20])
 @pytest.mark.parametrize("pause_ms", [0, 5, 10, 15, 20, 25])
 def test_a_large_entry_goes_whenever_the_compaction_of_others_meets_it(pause_ms: int, cache_bytes: int) -> None:

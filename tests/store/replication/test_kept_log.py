@@ -15,6 +15,7 @@ def short_logs(monkeypatch):
     monkeypatch.setattr(settings, "LOG_BYTES_MIN", ENTRIES_MIN * settings.LOG_BYTES_PER_ENTRY)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("region_bytes", "given", "snapshots"),
     [(0, {}, 1), (1_000_000, {}, 0), (1_000_000, {"raft_log_gc_count_limit": ENTRIES_MIN}, 1)],
@@ -34,6 +35,7 @@ def test_a_store_that_was_down_gets_a_large_region_from_the_log(region_bytes, gi
     assert made.snapshots_sent == snapshots
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("written", "afterwards", "snapshots"), [(5 * ENTRIES_MIN, 0, 1), (5 * ENTRIES_MIN, 5 * ENTRIES_MIN, 2)]
 )

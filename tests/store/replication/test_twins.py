@@ -188,6 +188,7 @@ def run(seed, shortcuts):
     shortcuts.taken["other members"] += cluster.newest(1).epoch.conf_ver - region(1).epoch.conf_ver
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seeds", [range(2), pytest.param(range(2, 20), marks=pytest.mark.nightly)])
 def test_twins_agree_under_loss_slow_disks_splits_and_moves(monkeypatch, seeds):
     shortcuts = Shortcuts(monkeypatch)

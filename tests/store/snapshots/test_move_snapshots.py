@@ -61,6 +61,7 @@ def test_a_crash_while_rows_are_written_begins_the_filling_again() -> None:
     assert node.files is restarted.files
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("rounds", range(12))
 @pytest.mark.parametrize("keep", ["synced", "prefix"])
 @pytest.mark.parametrize("bulk_load_bytes_min", [0, 1 << 20], ids=["tables", "batches"])
@@ -90,6 +91,7 @@ def test_a_large_snapshot_is_taken_in_as_a_whole_and_a_small_one_in_batches() ->
         assert made.rows(4) == made.rows(made.await_leader(1).id)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("then", ["nothing", "crash", "removal"])
 def test_table_files_are_taken_in_a_few_at_a_time_but_not_during_a_flush(monkeypatch, then: str) -> None:
     monkeypatch.setattr(install, "INGEST_BYTES", 400)
@@ -113,6 +115,7 @@ def test_table_files_are_taken_in_a_few_at_a_time_but_not_during_a_flush(monkeyp
     assert made.rows(4) == made.rows(made.await_leader(1).id)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("flush_ends", [True, False])
 def test_table_files_wait_for_a_flush_without_work_but_not_for_ever(flush_ends: bool) -> None:
     made = cluster(install_slice_bytes=200, bulk_load_bytes_min=0)
@@ -392,6 +395,7 @@ def test_a_snapshot_is_refused_when_a_neighbour_took_its_range_after_its_replica
     assert made.rows(4) == made.rows(made.await_leader(1).id)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("is_voter", [False, True])
 @pytest.mark.parametrize("chunk", [b"\xff\xff", encode_chunk(0, [(b"zz", b"another region's")])])
 @pytest.mark.parametrize("restarts", [False, True])

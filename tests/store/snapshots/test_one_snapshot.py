@@ -77,6 +77,7 @@ def test_a_new_leader_does_not_wait_for_its_own_snapshot_once_the_log_will_do() 
     move.check_filled()
 
 
+@pytest.mark.thorough
 def test_a_new_leader_keeps_its_log_for_the_snapshot_of_the_former_one(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("flaredb.store.settings.LOG_BYTES_MIN", 30 * 1024)
     move = SlowMove(raft_log_gc_threshold=5)
@@ -87,6 +88,7 @@ def test_a_new_leader_keeps_its_log_for_the_snapshot_of_the_former_one(monkeypat
     move.check_filled()
 
 
+@pytest.mark.thorough
 def test_the_log_outlasts_its_limits_until_the_receiver_has_caught_up() -> None:
     move = SlowMove(**SHORT_LOG)
     made = move.made
@@ -99,6 +101,7 @@ def test_the_log_outlasts_its_limits_until_the_receiver_has_caught_up() -> None:
     made.run_until(lambda: move.leader().storage.apply_state.truncated_index > 200)
 
 
+@pytest.mark.thorough
 def test_the_log_is_not_kept_for_a_receiver_that_falls_further_behind() -> None:
     move = SlowMove(**SHORT_LOG)
     made = move.made
@@ -162,6 +165,7 @@ def test_a_transfer_is_aborted_if_its_log_fills_the_disk() -> None:
     assert "the disk needs the space" in move.why_abort()
 
 
+@pytest.mark.thorough
 def test_a_learner_is_pending_until_it_has_what_was_written_during_its_transfer() -> None:
     move = SlowMove()
     made = move.made
@@ -176,6 +180,7 @@ def test_a_learner_is_pending_until_it_has_what_was_written_during_its_transfer(
     made.run_until(lambda: not move.leader().reports.pending)
 
 
+@pytest.mark.thorough
 def test_a_piece_keeps_its_log_while_the_snapshot_of_its_parent_travels() -> None:
     move = SlowMove(**SHORT_LOG)
     made = move.made

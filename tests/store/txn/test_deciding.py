@@ -285,6 +285,7 @@ def test_a_command_on_many_keys_lets_others_pass_while_it_is_decided() -> None:
     assert len(rig.rows(1, "txn-lock")) == len(MANY) + 1
 
 
+@pytest.mark.thorough
 def test_a_command_on_many_keys_begins_again_when_a_deletion_comes_between() -> None:
     rig = Rig()
     rig.put(*MANY)

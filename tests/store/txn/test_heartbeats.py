@@ -18,6 +18,7 @@ def status(start_ts, now_ts):
     return write(CheckTxnStatus(KEY, start_ts, 0, now_ts, rollback_if_not_exist=True))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("is_locked", [False, True])
 def test_nobody_rolls_back_a_transaction_whose_heartbeat_came_before_its_prewrite(is_locked):
     rig = Rig()
@@ -43,6 +44,7 @@ def test_garbage_collection_and_its_own_client_still_end_it(end):
     assert not rig.do(status(start_ts, rig.take_ts())).lock_ttl
 
 
+@pytest.mark.thorough
 def test_heartbeats_that_wait_for_the_latch_count_and_make_one_entry():
     rig = Rig()
     start_ts = rig.take_ts()

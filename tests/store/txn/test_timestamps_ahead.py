@@ -88,6 +88,7 @@ def test_every_command_has_a_rule():
     assert {kind.__name__ for kind in kinds} == {kind.__name__ for kind in REQUIRED_TS}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", COMMANDS)
 def test_a_timestamp_ahead_of_pd_is_refused_and_leaves_no_trace(name):
     rig, ts = begin()
@@ -97,6 +98,7 @@ def test_a_timestamp_ahead_of_pd_is_refused_and_leaves_no_trace(name):
     assert rig.read(KEY) == rig.read(OTHER) == b"new"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", COMMANDS)
 def test_a_signed_timestamp_needs_no_pd_and_proves_no_later_one(name):
     rig, ts = begin()

@@ -70,6 +70,7 @@ def rig(monkeypatch):
     return made
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("keys", [KEYS, KEYS[:1] * 20], ids=["many", "hot"])
 @pytest.mark.parametrize("kind", READING)
 def test_a_step_reads_few_long_values_also_for_repeated_commands(rig, kind, keys):
@@ -80,6 +81,7 @@ def test_a_step_reads_few_long_values_also_for_repeated_commands(rig, kind, keys
     assert not rig.leader.store.value_budget.held_bytes
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("is_one_client", [True, False])
 @pytest.mark.parametrize("kind", RETURNING)
 def test_unread_responses_stop_further_commands(rig, kind, is_one_client):
@@ -146,6 +148,7 @@ def test_locks_whose_values_exceed_one_response_are_refused(rig, signs, values):
     assert sum(rig.reads) == values
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("key", KEYS[:2], ids=["same key", "other key"])
 def test_the_newcomers_of_a_hot_key_starve_no_waiter(rig, key):
     busy, token = Clients(), None

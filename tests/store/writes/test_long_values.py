@@ -61,6 +61,7 @@ def check_unread_responses(rig, commands, is_one_client=True):
     assert not rig.leader.store.value_budget.held_bytes
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("is_one_client", [True, False])
 @pytest.mark.parametrize("kind", RETURNING)
 def test_unread_responses_stop_further_writes(rig, kind, is_one_client):

@@ -110,6 +110,7 @@ def test_later_writes_of_the_region_wait_for_it() -> None:
     made.run_until(lambda: all(made.rows(store_id)[-1] == (key, b"newer") for store_id in (1, 2, 3)))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("rounds", range(0, 14, 2))
 @pytest.mark.parametrize("keep", ["synced", "prefix"])
 def test_a_crash_in_the_middle_loses_and_repeats_nothing(rounds: int, keep: str) -> None:
@@ -133,6 +134,7 @@ def test_a_snapshot_taken_in_the_middle_leads_to_the_same_rows() -> None:
     assert made.rows(4) == made.rows(leader.id) == ROWS
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("applied", [1, 20, 40])
 def test_a_follower_that_gets_such_a_snapshot_reads_no_part(applied: int) -> None:
     """The read was to run before the write; the snapshot comes with half of it."""

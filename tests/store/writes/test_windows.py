@@ -76,6 +76,7 @@ def holding(client):
     return rig, tokens
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("later", "value"),
     [
