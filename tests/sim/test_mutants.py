@@ -32,12 +32,14 @@ CONTROL_SECONDS = 10
 """Length of a run without the bug. The seeds of test_fresh_seeds.py, which are longer, also run without it."""
 
 
-def _parameter(mutant: Mutant) -> object:
-    return pytest.param(mutant, id=mutant.name, marks=[pytest.mark.soak] if mutant.is_slow else [])
+def _parameter(mutant: Mutant, *marks: pytest.MarkDecorator) -> object:
+    return pytest.param(mutant, id=mutant.name, marks=[pytest.mark.soak] if mutant.is_slow else marks)
 
 
-@pytest.mark.nightly
-@pytest.mark.parametrize("mutant", [_parameter(mutant) for mutant in ALL])
+@pytest.mark.parametrize(
+    "mutant",
+    [_parameter(each, pytest.mark.thorough if each.name in FREQUENT else pytest.mark.nightly) for each in ALL],
+)
 def test_a_known_bug_is_found(mutant: Mutant) -> None:
     def is_expected(failure: str) -> bool:
         return bool(failure) and any(part in failure for part in mutant.told.split("|"))
