@@ -7,6 +7,7 @@ import pytest
 from bench.placement.fake_cluster import UNLIMITED, FakeCluster
 
 from flaredb import __version__
+from flaredb.model.cluster import StoreState
 from flaredb.model.region import PeerRole, has_majority
 from flaredb.pd.cluster import schedule_messages as m
 from flaredb.pd.cluster.settings import ReplicationConfig, ScheduleConfig
@@ -224,3 +225,23 @@ def test_a_manual_order_warns_and_is_finished_by_the_next_leader():
     assert "loss of a machine" in cluster.ask(m.AddOperator(m.TransferPeerOp(cluster.first.region.id, 31, 12))).warning
     cluster.restart_pd()
     cluster.settle(3, [31])
+
+
+def test_a_drain_that_waits_for_a_missing_replica_lets_it_be_added():
+    rig = rig_of(layout("----", (2, 2, 2, 1)), max_replicas=5)
+    rig.store(41, labels={"host": "h4"}, state=StoreState.OFFLINE)
+    assert check_region(rig.view, rig.region(1, (11, 21, 31, 41))).operator.desc == "make-up-replica"
+    assert check_region(rig.view, rig.region(2, (11, 12, 21, 31, 41))).operator.desc == "replace-offline-replica"
+
+
+def test_a_lost_replica_does_not_make_a_sound_one_surplus():
+    rig = Rig((1, 2), max_store_down_time_ms=60_000)
+    rig.store(3, state=StoreState.OFFLINE)
+    rig.store(4, heard_ms_ago=900_000)
+    rig.settings.set_limits(4, 1, 1)
+    findings = []
+    for region_id in range(1, 9):
+        findings.append(finding := check_region(rig.view, rig.region(region_id, (1, 2, 3, 4), down=(4,))))
+        if finding.operator:
+            rig.controller.add(finding.operator)
+    assert {each.operator and each.operator.desc for each in findings} == {"remove-extra-down-replica", None}

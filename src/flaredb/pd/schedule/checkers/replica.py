@@ -26,16 +26,13 @@ def check(view: View, record: RegionRecord) -> Finding | None:
     """
     config = view.config
     waiting = None
-    for finding in _replacements(view, record):  # one that waits for a machine must not hold up the others
+    for finding in _repairs(view, record):  # one that waits for a machine must not hold up the others
         if finding.operator is not None:
             return finding
         waiting = waiting or finding
     if waiting is not None:
         return waiting
-    wanted = [peer for peer in record.region.peers if not _is_kept(view, peer)]
-    if config.enable_make_up_replica and len(wanted) < view.replication.max_replicas:
-        return _make_up(view, record, len(wanted))
-    voters = [peer for peer in wanted if peer.role == PeerRole.VOTER]
+    voters = [peer for peer in record.region.peers if peer.role == PeerRole.VOTER]
     if config.enable_remove_extra_replica and len(voters) > view.replication.max_replicas:
         return _remove_extra(view, record, voters)
     if config.enable_location_replacement and not record.pending_peers:
@@ -43,7 +40,7 @@ def check(view: View, record: RegionRecord) -> Finding | None:
     return None
 
 
-def _replacements(view: View, record: RegionRecord) -> Iterator[Finding]:
+def _repairs(view: View, record: RegionRecord) -> Iterator[Finding]:
     for peer in record.region.peers if view.config.enable_remove_down_replica else ():
         if _is_lost(view, record, peer):
             yield _fix(view, record, peer, "down", _why_lost(view, peer))
@@ -51,6 +48,9 @@ def _replacements(view: View, record: RegionRecord) -> Iterator[Finding]:
         store = view.store(peer.store_id)
         if store is not None and store.meta.state != StoreState.UP:
             yield _fix(view, record, peer, "offline", f"store {peer.store_id}, which holds a replica, is being removed")
+    have = sum(not _is_kept(view, peer) for peer in record.region.peers)
+    if view.config.enable_make_up_replica and have < view.replication.max_replicas:
+        yield _make_up(view, record, have)
 
 
 def _is_kept(view: View, peer: Peer) -> bool:
@@ -81,6 +81,8 @@ def _why_lost(view: View, peer: Peer) -> str:
 def _fix(view: View, record: RegionRecord, peer: Peer, word: str, reason: str) -> Finding:
     """Replace the replica, or only remove it if the region has more than enough."""
     voters = [other for other in record.region.peers if not _is_kept(view, other)]
+    if view.config.enable_remove_down_replica and not _is_lost(view, record, peer):
+        voters = [other for other in voters if not _is_lost(view, record, other)]  # those are the first to go
     wanted = roles(record)
     del wanted[peer.store_id]
     limit = _remove_limit(view, record, peer.store_id)
