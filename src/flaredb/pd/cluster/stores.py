@@ -134,13 +134,16 @@ class Stores:
             self._check_process(known, request, now_ms)
             known.meta = replace(_merged(known.meta, store), process=_newer(known.meta.process, request.process))
         if request.process.has_default_host:
-            for meta in relabelled_clones(known.meta, former, (record.meta for record in self)):
-                self._records[meta.id].meta = meta
-                self._state.put_store(meta)
+            self._relabel_clones(known.meta, former)
         self._state.put_store(known.meta)
         self._join_drain(known)
         self._note_uses(request.process)
         return self._refresh_version()
+
+    def _relabel_clones(self, store: StoreMeta, former: StoreMeta) -> None:
+        for meta in relabelled_clones(store, former, (record.meta for record in self)):
+            self._records[meta.id].meta = meta
+            self._state.put_store(meta)
 
     def report(self, stats: StoreStats, now_ms: int, wall_ms: int, process: StoreProcess = NO_PROCESS) -> StoreRecord:
         """Record a store's heartbeat. Errors: PdError for a store that is unknown or removed, and for a copy."""
@@ -149,6 +152,8 @@ class Stores:
             raise PdError(PdErrorKind.STORE_TOMBSTONE, f"store {stats.store_id} was removed from the cluster")
         self._judge_process(record, process, now_ms)
         self._note_uses(process)
+        if process.has_default_host and record.heard_at_ms is None and machine_of(record.meta) not in self.drains:
+            self._relabel_clones(record.meta, record.meta)  # it may have registered with a leader of 0.7
         if record.is_replaced:
             # It did not register again, so it has been running all the time.
             self._note("two stores give the same address", record.meta, replaced_by=record.meta.replaced_by)

@@ -35,6 +35,15 @@ def _machines(stores: Collection[StoreMeta]) -> dict[StoreId, str]:
     return {store_id: names[place] for store_id, place in places.items()}
 
 
+def _host_names(stores: Collection[StoreMeta], machines: dict[StoreId, str]) -> list[dict[StoreId, str]]:
+    """The machines without the addresses that tell clones apart, if at least three names remain.
+
+    Seeming clones may be one machine with two addresses, so different names are the safer choice.
+    """
+    names = {store.id: machines[store.id].replace(f"@{address_host(store)}", "") for store in stores}
+    return [names] if names != machines and len({*names.values()}) >= 3 else []
+
+
 class Locations:
     """Scores placements of a region's voters: first by how far apart they are, then by a voter in the leader-zones."""
 
@@ -45,7 +54,9 @@ class Locations:
         self.domains["address"] = {store.id: label(store, "address") or address_host(store) for store in stores}
         self._staying = [store.id for store in stores if store.state == StoreState.UP and not store.replaced_by]
         self.survives_at_best = cache(self._find_best_survival)
-        telling = [values for name in labels if len({*(values := self.domains[name.lower()]).values()} - {""}) > 1]
+        wider = {HOST_LABEL: _host_names(stores, self.domains[HOST_LABEL])}
+        levels = [values for name in map(str.lower, labels) for values in (*wider.get(name, ()), self.domains[name])]
+        telling = [values for values in levels if len({*values.values()} - {""}) > 1]
         self._places = {store.id: tuple(values[store.id] for values in telling) for store in stores}
         zones = {zone.lower() for zone in leader_zones}
         near = {store.id for store in stores if label(store, ZONE_LABEL) in zones}
