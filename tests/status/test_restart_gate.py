@@ -8,7 +8,7 @@ from flaredb.cli.status.command import look
 from flaredb.status import gather, store_pages
 from flaredb.status.facts import PdMemberFacts
 from flaredb.status.store_pages import Page
-from flaredb.status.verdict import Level, judge
+from flaredb.status.verdict import Level, advice, judge
 from tests.status.cluster_facts import cluster, region, store
 from tests.status.test_gather import CannedPd, a_store
 
@@ -69,3 +69,12 @@ def test_pd_decides_whether_a_silent_process_has_stopped_or_is_out_of_reach(monk
     monkeypatch.setattr(store_pages, "ask_store", lambda at, *_: Page("[9]", answered=at != silent))
     assert look(SimpleNamespace(pd=CannedPd(pages)))[1].level == has_stopped
     assert len(waits) == bool(silent)
+
+
+@pytest.mark.parametrize("state", ["Disconnected", "Down"])
+@pytest.mark.parametrize(("hosts", "waits"), [("abca", True), ("abcc", False), ("abcd", False), ("aaca", False)])
+def test_no_repair_is_promised_while_replicas_wait_for_a_third_machine(state, hosts, waits):
+    stores = (store(n, state if n == 3 else "Up", address=f"{at}:{n}") for n, at in enumerate(hosts, 1))
+    verdict = judge(facts := cluster(tuple(stores), spreads_by_host=True))
+    assert ("are re-created elsewhere" in verdict.moving_sentence) != waits
+    assert ("add a machine" in verdict.moving_sentence) == ("add a machine" in advice(facts, verdict)) == waits

@@ -147,6 +147,16 @@ def needed_machines(facts: ClusterFacts, gone: Collection[int]) -> tuple[set[str
     )
 
 
+def lacks_machine(facts: ClusterFacts, gone: Collection[int]) -> bool:
+    """True if PD lets lost replicas wait, because on the remaining stores their regions would depend on one machine."""
+    staying = [store for store in facts.stores if store.state != "Offline"]
+    with_gone, without = (
+        failures_survived_at_best((store_domain(store, HOST_LABEL) for store in stores), facts.replicas_wanted)
+        for stores in (staying, [store for store in staying if store.id not in gone])
+    )
+    return facts.spreads_by_host and with_gone > without == 0
+
+
 def named_domains(kind: str, domains: Iterable[str], conjunction: str) -> str:
     """As in "zone a", "zone a or b" or "hosts a, b and 5 others"."""
     names = sorted(domains)

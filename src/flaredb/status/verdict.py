@@ -22,7 +22,7 @@ from flaredb.status.backups import (
 from flaredb.status.clocks import SET_CLOCK, clock_note, clock_troubles, offset_note
 from flaredb.status.damage import damage_advice, damage_found, damage_troubles, still_damaged
 from flaredb.status.facts import ClusterFacts, Reach, RegionFacts, StoreFacts
-from flaredb.status.failure_domains import Survival, named_domains, needed_machines, survival
+from flaredb.status.failure_domains import Survival, lacks_machine, named_domains, needed_machines, survival
 from flaredb.status.first_release import FULL_STOP, first_release_trouble
 from flaredb.status.holds import hold_notes, is_named, late_work
 from flaredb.status.machines import by_machine, findings, machine_of, named_stores
@@ -161,7 +161,7 @@ def advice(facts: ClusterFacts, verdict: Verdict) -> str:
     if facts.wrong_clocks and not verdict.gone:
         return SET_CLOCK
     awaited = [store for store in facts.stores if store.id in verdict.gone and store.state in ("Up", "Disconnected")]
-    start = _cure_for_lack(facts, verdict.gone)
+    start = _cure_for_lack(facts, verdict.gone) or _lack_of_machines(facts, verdict.gone)
     if awaited and not start:
         start = f"start {named_stores(facts, (store.id for store in awaited))} again"
     if any(store.reach != Reach.GONE for store in awaited):
@@ -408,6 +408,7 @@ def _moving(facts: ClusterFacts, gone: frozenset[int], remaining_s: float | None
             parts.append(f"{who} {is_are} being drained, {count(held, 'region')} left on {it}{stuck}")
         else:
             parts.append(f"{who} {is_are} drained, and about to be removed (Tombstone)")
+    lack = lack or _lack_of_machines(facts, gone)
     for who, stores in findings(facts, (store for store in facts.stores if store.state == "Down")):
         if held := _held(facts, stores):
             if dead:
@@ -470,6 +471,14 @@ def _lack_of_stores(facts: ClusterFacts, gone: Collection[int]) -> str:
     stores = f"{count(_staying(facts, gone), 'store')} for {count(facts.replicas_wanted, 'replica')}"
     cure = _cure_for_lack(facts, gone)
     return cure and f"{stores}, so {cure}"
+
+
+def _lack_of_machines(facts: ClusterFacts, gone: Collection[int]) -> str:
+    """What helps if replicas wait for a machine; "" if they do not."""
+    if not lacks_machine(facts, gone):
+        return ""
+    may_return = (store.id for store in facts.stores if store.id in gone and store.state != "Offline")
+    return f"start {named_stores(facts, may_return)} again, or add a machine"
 
 
 def _cure_for_lack(facts: ClusterFacts, gone: Collection[int]) -> str:
