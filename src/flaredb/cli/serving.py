@@ -42,7 +42,9 @@ def serve(run: Callable[[Settings], int], settings: Settings, data_dir: str, adv
         from flaredb.server.store.damaged_directory import read_health
 
         with suppress(OSError):
-            if not read_health(data_dir).damage:  # a later start replaces a damaged store
+            # PD refuses a store that is too old in the same way. A later start replaces a damaged store.
+            is_removed = isinstance(error, MemberRemoved) or "was removed" in str(error)
+            if is_removed and not read_health(data_dir).damage:
                 mark.write_text(f"{error}\n", encoding="utf-8")
         raise
     except StateCorrupted as error:
