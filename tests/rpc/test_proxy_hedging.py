@@ -62,16 +62,34 @@ async def test_clients_of_a_slow_pd_leave_the_search_for_its_leader_to_their_pro
     rig.cut_off.clear()
     await calls
     assert rig.searches == 0
+    assert rig.health_checks == len(clients)
 
 
-@pytest.mark.parametrize(("pd_s", "longest_s"), [(0, 2.1), (0.3, 19.2)])
+@pytest.mark.parametrize("freezes_s", [0, 1.5])
+@in_virtual_time
+async def test_clients_of_a_slow_pd_soon_leave_a_proxy_that_freezes_during_an_election(rig, freezes_s):
+    rig.pd_delay_s = lambda: 0.3
+    clients = await rig.clients(8)
+    frozen_s = rig.loop.time() + freezes_s
+    rig.proxy_delay_s["a"] = lambda: 500 * (rig.loop.time() >= frozen_s)
+    rig.cut("client", "a")
+    rig.loop.call_later(1.6, rig.cut_off.clear)
+    assert max(await rig.work(clients, 1)) < freezes_s + 3.1
+
+
+@pytest.mark.parametrize(("pd_s", "longest_s"), [(0, 2.1), (0.3, 3.1)])
 @in_virtual_time
 async def test_clients_find_the_new_leader_if_their_proxy_freezes_with_the_old_one(rig, pd_s, longest_s):
     rig.pd_delay_s = lambda: pd_s
     clients = await rig.clients(8)
     elected_s = rig.loop.time() + 1.4
     rig.proxy_delay_s["a"], rig.pd_delay_s = lambda: 500, lambda: 500 * (rig.loop.time() < elected_s)
-    assert max(await rig.work(clients, 1)) < longest_s
+    began_s, attempts = rig.loop.time(), [rig.loop.create_future() for _ in clients]
+    for client, attempt in zip(clients, attempts, strict=True):
+        client.ask(attempt.set_result, 20_000)
+    await asyncio.gather(*attempts)  # as without a proxy, the attempt at a frozen leader fails, and the call retries
+    await rig.work(clients, 1, 0)
+    assert rig.loop.time() - began_s < longest_s
 
 
 @in_virtual_time

@@ -11,6 +11,7 @@ from typing import Literal
 
 from flaredb.model.errors import ConfigError
 from flaredb.rpc.channels import open_channel
+from flaredb.rpc.pulse import HEALTH_CHECK
 from flaredb.security.tls import Tls
 
 TAKE_TIMESTAMPS = "/flaredb.Timestamps/Take"
@@ -53,7 +54,7 @@ class ProxyLink:
         self.state: State = "none"
         self._timer: asyncio.TimerHandle | None = None
         self._address = ""
-        self._avoided_until_s = self._allowance_s = self._measured_s = 0.0
+        self._avoided_until_s = self._allowance_s = self._measured_s = self._check_due_s = 0.0
         self._losses = self._failures = 0
         self._backoff_factor = SystemRandom().uniform(4, 16)
 
@@ -80,6 +81,13 @@ class ProxyLink:
     def backoff_s(self) -> float:
         """How long to leave the search for PD's leader to the proxy. All clients' searches would swamp a slow PD."""
         return 0 if self.state in ("none", "awaited") else (HEDGE_S + self._allowance_s) * self._backoff_factor
+
+    def check_health(self, timeout_s: float) -> None:
+        """Leave a late proxy if it ignores a health check too. Any response counts, including an error status."""
+        if self.state == "hedged" and self._loop.time() >= self._check_due_s:
+            self._check_due_s = self._loop.time() + timeout_s
+            timer = self._loop.call_later(timeout_s, self.handle, "error")
+            self._channel.begin(HEALTH_CHECK, lambda _: None, lambda _: timer.cancel(), b"")
 
     def handle(self, event: Event, timeout_s: float | None = None) -> None:
         """Make the transition for an event, if the table has one."""

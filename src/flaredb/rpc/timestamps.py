@@ -29,7 +29,6 @@ costs as much as ten callers, and those that get their timestamps together share
 
 CROWD = 4
 
-
 CHECK_S = 0.05
 """How often deadlines are checked: callers may get their outcome later than their deadline by this much."""
 
@@ -107,14 +106,9 @@ class Timestamps:
             self._fail(not_sent(error))
             return
         self._opening = None
-
-        def on_end(error: RpcError | None) -> None:
-            if self._stream is stream:
-                self._on_end(error)
-
         path, metadata = PD_METHODS["Tso"].path, (*self._metadata, *self._pd.forwarding(self._address))
-        stream = self._stream = channel.begin(path, self._take_from_pd, on_end, metadata=metadata)
-        self._pd.channels.track(self._address, stream)
+        self._stream = channel.begin(path, self._take_from_pd, self._on_end, metadata=metadata)
+        self._pd.channels.track(self._address, self._stream)
         self._ask_pd()
 
     def _request(self) -> None:
@@ -178,10 +172,10 @@ class Timestamps:
         return None
 
     def _on_end(self, error: RpcError | None) -> None:
-        if error is None:
-            failure = not_sent(PdUnavailable("PD closed the stream of timestamps"))
-        else:
-            failure = not_sent(error_of_status("Tso", self._address, error))
+        if self._stream is None:  # _fail is cancelling it
+            return
+        cause = None if error is None else error_of_status("Tso", self._address, error)
+        failure = not_sent(cause or PdUnavailable("PD closed the stream of timestamps"))
         if failure.cause is Cause.OTHER_CLUSTER:
             failure.cause = Cause.PD_UNREACHABLE  # the search for the leader decides: PD may have moved
         self._fail(failure)
@@ -192,6 +186,7 @@ class Timestamps:
         late = batches.take_due(now_s)
         if self._proxy.state in ("asked", "hedged") and not self.response.has_new_member:
             self._pd.tracker.spared_until_s = now_s + SPARED_S
+        self._proxy.check_health(self._pd.timeout_s)
         self._ask_pd()
         if self._at_pd and now_s - self._asked_s >= self._pd.timeout_s + self._proxy.backoff_s():
             self._pd.note_timeout(self._address, self._asked_s)
