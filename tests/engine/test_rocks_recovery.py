@@ -218,3 +218,29 @@ def test_a_tail_that_cannot_be_kept_is_not_cut_off(tmp_path):
     image.zero(image.synced_bytes, image.synced_bytes + PAGE)
     (image.path / f"cut-{image.log.name}-at-{image.synced_bytes}").mkdir()
     image.check_refused(EngineError)
+
+
+def test_a_tail_that_does_not_fit_on_the_disk_leaves_no_partial_copy(tmp_path, monkeypatch):
+    def fill_disk(source, target):
+        target.write(source.read(PAGE))
+        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+
+    image = Image(tmp_path)
+    image.zero(image.synced_bytes, image.synced_bytes + PAGE)
+    with monkeypatch.context() as patch:
+        patch.setattr("shutil.copyfileobj", fill_disk)
+        image.check_refused(EngineError)
+    assert not list(image.path.glob("cut-*"))
+    assert image.rows() == ROWS[:3]
+
+
+def test_a_cut_deletes_all_earlier_tails_but_the_newest_twenty(tmp_path):
+    image = Image(tmp_path)
+    earlier = [image.path / f"cut-{number}.log-at-7" for number in range(25)]
+    for second, file in enumerate([notes := image.path / "cut-notes-at-noon", *earlier]):
+        file.touch()
+        os.utime(file, (second, second))
+    os.truncate(image.log, image.synced_bytes + 100)
+    assert image.rows() == ROWS[:3]
+    new = image.path / f"cut-{image.log.name}-at-{image.synced_bytes}"
+    assert set(image.path.glob("cut-*")) == {notes, *earlier[-20:], new}

@@ -21,6 +21,9 @@ _BATCH = struct.Struct("<QI")
 
 _Cuts = list[tuple[Path, int]]
 
+EARLIER_TAILS_MAX = 20
+"""A cut deletes older tails, or a server that keeps crashing would fill its disk."""
+
 TAIL_CUT = "the end of a log is incomplete, and was moved to a file cut-... beside it"
 _ADVICE = "this is normal after a crash; but if the disk ignores fsync, acknowledged writes may be missing"
 
@@ -96,13 +99,20 @@ def _writes(record: bytes) -> range:
 
 def _cut(cuts: _Cuts) -> None:
     """Move each tail to a file of its own. The newest goes first, so that another power cut leaves no hole."""
+    earlier = cuts[0][0].parent.glob("cut-*-at-*[0-9]") if cuts else ()
+    for old in sorted(earlier, key=os.path.getmtime)[:-EARLIER_TAILS_MAX]:
+        old.unlink()
     for path, size_bytes in reversed(cuts):
         kept = path.with_name(f"cut-{path.name}-at-{size_bytes}")
         with path.open("r+b") as file, kept.open("wb") as tail:
             file.seek(size_bytes)
-            shutil.copyfileobj(file, tail)
-            tail.flush()
-            os.fsync(tail.fileno())
+            try:
+                shutil.copyfileobj(file, tail)
+                tail.flush()
+                os.fsync(tail.fileno())
+            except OSError:
+                kept.unlink()  # or it would hold the last free space of a full disk
+                raise
             sync_directory(path.parent)
             log.warning(TAIL_CUT, extra={"fields": {"file": str(kept), "size_bytes": tail.tell(), "advice": _ADVICE}})
             file.truncate(size_bytes)
