@@ -5,8 +5,9 @@ import cProfile
 
 import pytest
 
+from flaredb.client.core.txn import reads
 from flaredb.client.core.txn.abandoned import BACKLOG_MAX
-from flaredb.errors import LockTimeoutError, UndeterminedError
+from flaredb.errors import ConflictError, LockTimeoutError, UndeterminedError
 from flaredb.model.outcomes import Rejected
 from flaredb.testing import AsyncMemoryDatabase
 from tests.promises.conftest import marks_of
@@ -327,5 +328,34 @@ def test_a_retry_leaves_its_local_latch_to_the_commit_that_it_waits_for():
 
         await db.run_transaction(work, timeout=0.25)
         assert await db.get(b"a") == b"0++"
+
+    Rig().run(test)
+
+
+@pytest.mark.parametrize(
+    ("read", "call"),
+    [
+        ("get", lambda db: db.view("few/", "json").pop("new")),
+        ("next_page", lambda db: db.delete_range(prefix=b"few/")),
+    ],
+)
+def test_a_write_follows_a_cancelled_call_that_had_a_conflict_at_its_first_read(monkeypatch, read, call):
+    real = getattr(reads, read)
+
+    def lose_once(*_arguments):
+        monkeypatch.setattr(reads, read, real)
+        raise ConflictError("lost", key=b"few/new")
+
+    async def test(rig):
+        db = await rig.open(PATIENT_S)
+        await db.put(b"few/new", b"1")
+        monkeypatch.setattr(reads, read, lose_once)
+        db.link.holds = lambda: True
+        await abandon(call(db))
+        db.link.holds = lambda: False
+        assert db.link.core.commits == 1
+        await db.put(b"few/new", b"2")
+        assert not db.link.core.commits
+        assert await settled(rig, db) == {b"few/new": b"2"}
 
     Rig().run(test)

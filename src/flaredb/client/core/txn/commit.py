@@ -62,7 +62,7 @@ def commit(
 
 def retry_work(core: TxnCore, txn: TxnState, retries: RetryPolicy, rerun: Rerun, failure: ConflictError) -> Plan[None]:
     """Like commit, for a single call that has had a conflict before its commit, and is rolled back."""
-    txn.stop_following()  # its work has waited
+    txn.stop_following()  # its work has waited, and has noted its keys in the buffer before it read them
     return _Commit(core, txn, retries, rerun).run(failure)
 
 
