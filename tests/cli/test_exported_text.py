@@ -30,6 +30,7 @@ def compact(fields):
     return json.dumps(fields, ensure_ascii=False, separators=(",", ":")).encode()
 
 
+@pytest.mark.thorough
 @SEEDED
 @given(PAIRS, FORMS, st.booleans(), st.booleans())
 def test_pairs_come_back(pairs, form, is_hex, has_more):
@@ -40,6 +41,7 @@ def test_pairs_come_back(pairs, form, is_hex, has_more):
     assert [entry[1:3] for entry in read_entries(lines_of(target), form, False)] == pairs
 
 
+@pytest.mark.thorough
 @SEEDED
 @given(PAIRS)
 def test_pairs_come_back_as_version_0_1_wrote_them(pairs):
@@ -48,6 +50,7 @@ def test_pairs_come_back_as_version_0_1_wrote_them(pairs):
     assert [entry[1:3] for entry in read_entries(lines_of(target), "csv", False)] == pairs
 
 
+@pytest.mark.thorough
 @SEEDED
 @given(TEXTS, st.lists(st.tuples(TEXTS, TEXTS.filter(bool)), max_size=3), FORMS)
 def test_objects_come_back(name, rows, form):

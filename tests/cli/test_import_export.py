@@ -46,6 +46,7 @@ def test_what_is_exported_is_imported(form: str, options: list[str], rig: Rig, t
     assert dict(rig.db.scan()) == ODD
 
 
+@pytest.mark.thorough
 @given(st.lists(st.tuples(st.binary(min_size=1, max_size=8), st.text(max_size=8)), max_size=20), st.booleans())
 def test_any_pairs_come_back(pairs: list[tuple[bytes, str]], is_csv: bool) -> None:
     import io

@@ -207,6 +207,7 @@ def test_a_talk_on_a_terminal(
     ]
 
 
+@pytest.mark.thorough
 def test_a_shell_without_a_terminal_loads_no_prompt() -> None:
     code = (
         "import io, sys\nfrom flaredb.cli.main import main\nsys.stdin = io.StringIO('help')\n"

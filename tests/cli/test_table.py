@@ -268,6 +268,7 @@ BOOKS = st.builds(
 )
 
 
+@pytest.mark.thorough
 @settings(max_examples=30, suppress_health_check=list(HealthCheck))
 @given(st.lists(BOOKS, max_size=4, unique_by=(lambda book: book.isbn, lambda book: book.title)))
 def test_export_and_import_round_trip(rig, db, books, tmp_path, records):

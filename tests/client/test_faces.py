@@ -107,6 +107,7 @@ def test_the_environment_names_the_cluster(monkeypatch: pytest.MonkeyPatch) -> N
     assert flaredb.connect("c/?timeout=1s", timeout=3).options.timeout_ms == 3_000
 
 
+@pytest.mark.thorough
 def test_nobody_there() -> None:
     with flaredb.connect(NOBODY, timeout=0.3) as db:
         with pytest.raises(ConnectionError, match=r"PD at 127\.0\.0\.1:1 refuses connections") as caught:
@@ -148,6 +149,7 @@ def test_a_client_that_is_not_closed_says_so() -> None:
     db.close()
 
 
+@pytest.mark.thorough
 def test_one_loop_per_asyncio_client() -> None:
     db = aio.connect(NOBODY)
 

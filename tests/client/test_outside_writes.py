@@ -90,6 +90,7 @@ def test_as_an_error_the_warning_ends_a_transfer_after_one_debit(db):
     assert [account.balance for account in accounts.scan()] == [50, 0]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("pessimistic", [False, True])
 def test_the_last_error_names_the_cause(db, pessimistic):
     def work(txn):

@@ -189,6 +189,7 @@ def test_it_gives_way_to_a_younger_writer_and_then_takes_its_turn():
     assert db.count() == 2
 
 
+@pytest.mark.thorough
 def test_a_commit_without_an_answer_is_undetermined():
     db = filled()
     db.store.before = lambda command: ResponseLost("cut") if isinstance(command, Commit) else None

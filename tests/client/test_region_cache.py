@@ -114,6 +114,7 @@ def lessons(draw: st.DrawFn) -> RegionRoute:
     return route(region(draw(st.integers(1, 5)), start, end, draw(st.integers(1, 4))), draw(st.integers(1, 3)))
 
 
+@pytest.mark.thorough
 @given(st.lists(lessons(), max_size=30))
 def test_whatever_is_learned_ranges_never_overlap(given_routes: list[RegionRoute]) -> None:
     cache = cache_of(*given_routes)

@@ -91,6 +91,7 @@ async def test_a_write_leaves_a_store_that_responds_but_has_lost_the_region(rig)
         await rig.db.put(b"k", b"1")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("is_frozen", [False, True])
 async def test_a_slow_or_frozen_store_without_a_successor_is_waited_for(rig, is_frozen):
     rig.stores[0].holds = True
@@ -104,6 +105,7 @@ async def test_a_slow_or_frozen_store_without_a_successor_is_waited_for(rig, is_
     await put
 
 
+@pytest.mark.thorough
 async def test_a_blocked_event_loop_is_not_taken_for_silence(rig):
     rig.others_hold(False)
     rig.stores[0].decide = lambda _request: threading.Event().wait(0.6) or None
@@ -118,6 +120,7 @@ async def test_a_write_on_a_silent_connection_is_undetermined_and_the_next_one_s
     await rig.db.put(b"k", b"2")
 
 
+@pytest.mark.thorough
 async def test_a_large_write_gets_time_for_its_transfer(rig):
     rig.relay.silence()
     put = asyncio.create_task(rig.db.put(b"k", bytes(2 << 20)))
@@ -126,6 +129,7 @@ async def test_a_large_write_gets_time_for_its_transfer(rig):
     await put
 
 
+@pytest.mark.thorough
 async def test_a_write_that_arrives_on_a_replaced_connection_does_not_undo_a_later_one(rig):
     rig.relay.silence()
     with pytest.raises(UndeterminedError):
@@ -137,6 +141,7 @@ async def test_a_write_that_arrives_on_a_replaced_connection_does_not_undo_a_lat
     assert await rig.db.get(b"k") == b"new"
 
 
+@pytest.mark.thorough
 async def test_a_rebuilt_cluster_with_the_same_addresses_and_ids_is_not_used(rig):
     rig.pd.cluster_id += 1
     for number, (server, port) in list(rig.servers.items()):
@@ -157,6 +162,7 @@ async def test_a_route_to_a_former_store_at_the_same_address_does_not_end_writes
     await put
 
 
+@pytest.mark.thorough
 async def test_a_store_remembers_a_connected_client_however_many_others_come_and_go(rig, monkeypatch):
     monkeypatch.setattr("flaredb.server.kv.fences.CLIENTS_MAX", 1)
     for _ in range(3):

@@ -60,6 +60,7 @@ async def test_a_value_crosses_once_and_a_small_call_passes_it(rig, direction):
     assert rig.relay.carried_bytes < 1.1 * len(VALUE)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("rig", ["no chunks"], indirect=True)
 async def test_calls_behind_the_response_of_an_older_store_are_sent_once(rig):
     large = await under_way(rig, rig.db.get(b"large"))
@@ -80,6 +81,7 @@ async def test_a_heartbeat_passes_an_upload_that_a_proxy_has_buffered(rig):
     large.cancel()
 
 
+@pytest.mark.thorough
 async def test_a_download_survives_a_change_of_leader(rig):
     large = await under_way(rig, rig.db.get(b"large"))
     rig.others_hold(False)
@@ -93,6 +95,7 @@ async def test_a_download_leaves_a_store_that_freezes(rig):
     assert await large is None  # the other toy stores are empty
 
 
+@pytest.mark.thorough
 async def test_a_request_is_not_repeated_while_the_leader_works_on_it(rig):
     rig.stores[0].holds = True
     get = asyncio.create_task(rig.db.get(b"k"))
@@ -102,6 +105,7 @@ async def test_a_request_is_not_repeated_while_the_leader_works_on_it(rig):
     assert [request.command for store in rig.stores for request in store.requests].count(Get(0, b"k")) == 1
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("direction", ["down", "up"])
 async def test_a_cancelled_transfer_frees_the_link(rig, direction):
     (await under_way(rig, transfer(rig, direction))).cancel()
@@ -124,6 +128,7 @@ async def test_an_incomplete_upload_is_not_undetermined(rig):
         await transfer(rig, "up", timeout=0.2)
 
 
+@pytest.mark.thorough
 async def test_the_response_to_a_watch_may_arrive_past_its_deadline(rig):
     class Extended(Call):
         is_extended = True

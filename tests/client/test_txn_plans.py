@@ -53,6 +53,7 @@ def test_writes_that_depend_on_no_read_are_tried_again_after_a_conflict() -> Non
         assert (snap.get(b"k"), left) == (b"mine", 0)
 
 
+@pytest.mark.thorough
 def test_run_transaction_repeats_its_work_until_it_succeeds() -> None:
     store = MemoryStore()
     db, other = MemoryClient(store), MemoryClient(store)
@@ -128,6 +129,7 @@ def _rest(plan: Plan, outcome: Any) -> Plan:
             outcome = yield plan.send(outcome)
 
 
+@pytest.mark.thorough
 def test_a_commit_of_run_transaction_has_all_of_its_time() -> None:
     store = Interrupted()
     slow_until_s = time.monotonic() + 0.3
@@ -157,6 +159,7 @@ async def test_run_transaction_of_asyncio() -> None:
         assert await db.run_transaction(work) == b"1"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("failure", [ResponseLost("the test says so"), Refusal(Cause.STALE_COMMAND, "may be applied")])
 @pytest.mark.parametrize("lost", [Prewrite, Commit])
 def test_a_commit_without_an_answer_is_undetermined(lost: type, failure: object) -> None:

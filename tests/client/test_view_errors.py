@@ -191,6 +191,7 @@ def test_a_counter_that_the_view_computes_keeps_its_expiry(shared_cluster, pessi
         assert row() == ("n", 11, expires_at)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("kind", [MemoryClient, MemoryDatabase])
 def test_an_update_that_always_loses_ends_at_its_timeout(kind):
     with kind() as db:

@@ -209,6 +209,7 @@ def test_the_image_is_made_of_files_that_exist() -> None:
     assert not [name for name in copied if not (ROOT / name).exists()]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("program", ["docker-compose", "docker-compose-2"])
 def test_docker_compose_accepts_its_file(program: str) -> None:
     """Version 2 has another parser of YAML than later ones."""

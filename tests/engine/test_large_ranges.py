@@ -67,6 +67,7 @@ async def test_purges_rewrite_only_what_is_in_front_of_a_scan(engine, monkeypatc
     assert untouched <= {table.name for table in engine.tables(CF_DEFAULT)}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("reverse", [False, True])
 async def test_a_purge_reaches_deleted_rows_behind_many_files_of_one_chunk(tmp_path, monkeypatch, reverse):
     """A scan of keys takes 64 rows at once, however large their values are."""

@@ -153,6 +153,7 @@ def test_a_damaged_table_file_raises_and_never_shortens_a_scan(tmp_path, reverse
     engine.close()
 
 
+@pytest.mark.thorough
 def test_damage_that_a_compaction_meets_is_told_as_damage_by_the_next_write(tmp_path):
     """The library refuses every write after it, with the error of the compaction."""
     engine = open_rocks(tmp_path / "db")

@@ -199,6 +199,7 @@ def test_only_a_failed_read_is_damage(action, code, of_read, of_open):
         assert raised.type is expected
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("end", ["whole", "short", "torn"])
 def test_the_tail_that_is_cut_off_is_kept_and_logged_once(tmp_path, caplog, end):
     image = Image(tmp_path)

@@ -116,6 +116,7 @@ def test_a_copy_of_the_ballast_that_takes_no_space_is_made_anew(disk, engine):
     assert ballast_bytes(disk) == 0
 
 
+@pytest.mark.thorough
 def test_rocksdb_compacts_only_while_that_fits(disk, engine):
     for _ in range(3):
         write(engine, MIB)
@@ -172,6 +173,7 @@ def test_a_roomy_disk_is_looked_at_seldom_and_the_ballast_still_covers_the_write
         engine.close()
 
 
+@pytest.mark.thorough
 def test_work_on_a_full_disk_writes_neither_messages_nor_options(disk, engine):
     def own_files():
         return {path.name: path.stat().st_size for path in disk.directory.glob("[LO]*")}

@@ -146,6 +146,7 @@ operations = st.lists(
 )
 
 
+@pytest.mark.thorough
 @settings(max_examples=150, deadline=None)
 @given(st.lists(operations, max_size=8), st.integers(0, 8), st.integers(0, 2**16))
 def test_a_crash_leaves_the_state_after_some_batch_at_or_past_the_last_sync(batches, sync_after, seed):

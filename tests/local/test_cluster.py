@@ -249,6 +249,7 @@ class StatusHandler(BaseHTTPRequestHandler):
         pass
 
 
+@pytest.mark.thorough
 def test_applied_index_is_read_from_the_status_address() -> None:
     with HTTPServer(("127.0.0.1", 0), StatusHandler) as server:
         thread = threading.Thread(target=server.serve_forever)

@@ -104,6 +104,7 @@ def test_ready_file_of_an_earlier_process_does_not_count(tmp_path: Path) -> None
         assert child.ready_facts() is None
 
 
+@pytest.mark.thorough
 def test_stubborn_child_is_killed_after_the_deadline(tmp_path: Path) -> None:
     with Processes(tmp_path) as processes:
         child = add(processes, tmp_path, STUBBORN)

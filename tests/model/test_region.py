@@ -67,6 +67,7 @@ def test_contains_as_end(case: str, start: bytes, end: bytes, key: bytes, allowe
     assert _region(start, end).contains_as_end(key) is allowed, case
 
 
+@pytest.mark.thorough
 @given(short_keys, short_keys, short_keys, short_keys)
 def test_ranges_overlap_if_some_key_lies_in_both(a: bytes, b: bytes, c: bytes, d: bytes) -> None:
     """Compared with trying every short key: enough, for the bounds are shorter than the longest key tried."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -13,6 +14,7 @@ from tests.pd.helpers import Driver
 CONFIG = PdConfig(id_window=5)
 
 
+@pytest.mark.thorough
 @settings(max_examples=100, deadline=None)
 @given(st.lists(st.one_of(st.integers(1, 12), st.sampled_from(["restart", "power cut"])), max_size=30))
 def test_ids_only_grow_whatever_happens_between(events: list[int | str]) -> None:

@@ -141,6 +141,7 @@ REPORTS = st.builds(
 )
 
 
+@pytest.mark.thorough
 @settings(max_examples=300, deadline=None)
 @given(st.lists(REPORTS, max_size=25))
 def test_any_reports_leave_the_tree_as_the_list(reports: list[Region]) -> None:

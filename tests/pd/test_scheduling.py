@@ -116,6 +116,7 @@ def test_the_first_region_gets_its_replicas_when_stores_join() -> None:
     assert cluster.quiet_for(60_000)
 
 
+@pytest.mark.thorough
 def test_scattering_waits_for_the_store_limit_and_takes_no_ids_meanwhile() -> None:
     cluster = cluster_with(4, [30] * 12, ScheduleConfig(store_limit=4.0))
     cluster.run(3_000)

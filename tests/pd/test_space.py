@@ -280,6 +280,7 @@ class Receiving(Disks):
         self.foreign_mib[disk] -= coming_mib
 
 
+@pytest.mark.thorough
 def test_the_temporary_space_of_moves_sends_no_replica_away():
     cluster = Receiving((2_000,) * 3)
     cluster.copy_ms = 5_000

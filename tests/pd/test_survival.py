@@ -45,6 +45,7 @@ def rig_of(labels, **settings):
     return rig
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(8))
 def test_every_safe_goal_has_safe_steps_and_every_other_is_refused_or_warned_of(seed):
     rng, zones, replicas = Random(seed), ("---", "-----", "aabbcc", "abcde")[seed % 4], (3, 5)[seed // 4]

@@ -187,6 +187,7 @@ def test_a_bound_counts_only_once_it_is_durable(call: TakeTimestamps | RaiseTime
     assert isinstance(driver.step(SyncDone(sync.sequence))[0], Answer)
 
 
+@pytest.mark.thorough
 @settings(max_examples=100, deadline=None)
 @given(st.lists(st.tuples(st.sampled_from([0, 100, 300, 700, -3_000]), st.booleans(), st.booleans()), max_size=30))
 def test_no_timestamp_leaves_above_the_bound_on_disk(steps: list[tuple[int, bool, bool]]) -> None:
@@ -220,6 +221,7 @@ EVENTS = st.one_of(
 )
 
 
+@pytest.mark.thorough
 @settings(max_examples=200, deadline=None)
 @given(st.lists(EVENTS, max_size=40))
 def test_every_timestamp_is_above_all_before(events: list[tuple[str, int]]) -> None:

@@ -188,6 +188,7 @@ def test_a_write_behind_a_backlog_is_dropped_only_if_it_is_cancelled():
     Rig().run(test)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("pessimistic", [False, True])
 def test_a_write_follows_all_of_a_long_backlog(pessimistic):
     async def test(rig):
@@ -332,6 +333,7 @@ def test_a_retry_leaves_its_local_latch_to_the_commit_that_it_waits_for():
     Rig().run(test)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("read", "call"),
     [

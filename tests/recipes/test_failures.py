@@ -32,6 +32,7 @@ class Failing(MemoryClient):
             raise self.errors.pop(0)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("wait", "is_silent"), [*((wait, False) for wait in WAITS), ("lock", True)])
 def test_a_wrong_address_is_raised(wait, is_silent, monkeypatch):
     monkeypatch.setattr("flaredb.client.core.retry.STARTING_MS_MAX", 0)

@@ -61,6 +61,7 @@ def test_threads_share_a_lock(rig: Rig) -> None:
     assert not [thread for thread in threading.enumerate() if thread.name == "flaredb-lease"]
 
 
+@pytest.mark.thorough
 def test_a_lock_that_was_lost_or_failed_can_be_taken_again(rig: Rig) -> None:
     lock = Lock(rig.db, b"l", ttl=1)
     assert lock.acquire() == 1
@@ -78,6 +79,7 @@ def test_a_lock_that_was_lost_or_failed_can_be_taken_again(rig: Rig) -> None:
     lock.release()
 
 
+@pytest.mark.thorough
 def test_the_loss_of_a_lock_is_told(rig: Rig) -> None:
     late, next_one = Lock(rig.db, b"l", ttl=1), Lock(rig.db, b"l", ttl=1000)
     with contextlib.ExitStack() as work:
@@ -101,6 +103,7 @@ def test_a_semaphore_has_so_many_places(rig: Rig) -> None:
     holders[1].release()
 
 
+@pytest.mark.thorough
 def test_a_semaphore_that_threads_share_says_so(rig: Rig) -> None:
     semaphore = Semaphore(rig.db, b"s", 2)
     is_inside, may_end = threading.Event(), threading.Event()

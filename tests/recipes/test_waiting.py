@@ -71,6 +71,7 @@ async def serve(holder, name, served):
         served.append(name)
 
 
+@pytest.mark.thorough
 @ALL
 @in_loop
 async def test_waiters_are_served_in_order(db):
@@ -86,6 +87,7 @@ async def test_waiters_are_served_in_order(db):
         assert not await db.count(prefix=b"l/line/wait/")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("make", [Slow, slow_database])
 @in_loop
 async def test_a_waiter_does_not_poll(db):
@@ -97,6 +99,7 @@ async def test_a_waiter_does_not_poll(db):
         assert len(looks) <= 2
 
 
+@pytest.mark.thorough
 @ALL
 @in_loop
 async def test_a_dead_holder_and_a_dead_waiter_are_passed(db):
@@ -118,6 +121,7 @@ async def test_a_waiter_that_was_passed_gets_its_place_back(db):
     assert await Lock(db, b"l").acquire(0) is None
 
 
+@pytest.mark.thorough
 @ALL
 @in_loop
 async def test_a_cancellation_at_any_moment_leaves_nothing_behind(db):
@@ -139,6 +143,7 @@ async def test_a_cancellation_at_any_moment_leaves_nothing_behind(db):
     assert not [task for task in asyncio.all_tasks() if task.get_name() == "flaredb-lease"]
 
 
+@pytest.mark.thorough
 @ALL
 @in_loop
 async def test_workers_share_the_jobs(db):

@@ -49,6 +49,7 @@ class PingCounter:
             self.left -= 1
 
 
+@pytest.mark.thorough
 async def test_only_a_connection_with_calls_pings(monkeypatch: pytest.MonkeyPatch) -> None:
     """PD of TiKV answers other pings with GOAWAY (too_many_pings)."""
     monkeypatch.setattr(sockets, "PING_AFTER_S", 0.02)
@@ -145,6 +146,7 @@ async def copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter | None
                 writer.write(data)
 
 
+@pytest.mark.thorough
 async def test_a_pd_that_falls_silent_is_dialled_anew(monkeypatch: pytest.MonkeyPatch) -> None:
     """Its machine is gone, but nothing closes the connection. Pings would notice only after 10 s or more."""
     monkeypatch.setattr(sockets, "PING_AFTER_S", 3_600)

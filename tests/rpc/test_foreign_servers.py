@@ -146,6 +146,7 @@ async def test_deadlines_and_cancellations_reach_the_server() -> None:
         assert (caught.value.code, caught.value.is_unsent) == (Status.DEADLINE_EXCEEDED, False)
 
 
+@pytest.mark.thorough
 async def test_a_slow_reader_holds_the_server_back_but_no_other_call() -> None:
     async with echo() as server, open_channel(server.address) as channel:
         call = channel.stream_stream("/t/pour")()

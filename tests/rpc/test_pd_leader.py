@@ -39,6 +39,7 @@ async def group():
         yield Group(stack, *members, await stack.enter_async_context(SilentRelay(members[0].address)))
 
 
+@pytest.mark.thorough
 async def test_a_new_client_passes_a_frozen_leader_that_the_followers_still_name(group):
     group.relay.freeze()
     call = asyncio.create_task(group.client(group.relay.address, group.second.address).alloc_id())
@@ -48,6 +49,7 @@ async def test_a_new_client_passes_a_frozen_leader_that_the_followers_still_name
     assert call.result() == 201
 
 
+@pytest.mark.thorough
 async def test_calls_and_heartbeats_leave_a_frozen_leader_once_another_leads(group):
     client = group.client(group.relay.address)
     await client.connect()
@@ -60,6 +62,7 @@ async def test_calls_and_heartbeats_leave_a_frozen_leader_once_another_leads(gro
     assert call.result() == 201
 
 
+@pytest.mark.thorough
 async def test_a_slow_leader_keeps_its_calls_and_its_connection(group):
     client = group.client(group.relay.address)
     await client.connect()
@@ -70,6 +73,7 @@ async def test_a_slow_leader_keeps_its_calls_and_its_connection(group):
     assert (await call, group.relay.connections) == (101, 1)
 
 
+@pytest.mark.thorough
 async def test_a_silent_heartbeat_stream_is_replaced(group):
     client = group.client(group.relay.address, call_timeout_ms=500)
     await client.connect()
@@ -94,6 +98,7 @@ async def test_an_idle_client_learns_of_a_new_member_and_outlives_the_old_one(gr
     assert await client.alloc_id() == 201
 
 
+@pytest.mark.thorough
 async def test_a_pd_that_is_slow_to_accept_gets_more_time_and_no_second_connection(group):
     times = PdClientTimes(call_timeout_ms=100, retry_window_ms=0, refresh_ms=3_600_000, slow_timeout_ms=3_600_000)
     client = PdClient([group.relay.address], times)

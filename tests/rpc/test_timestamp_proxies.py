@@ -24,6 +24,8 @@ from tests.pd.helpers import store
 from tests.server.pd_rig import running_pd, until
 from tests.silent_relay import SilentRelay
 
+pytestmark = pytest.mark.thorough
+
 HANG_MS = int(HANG_S * 1000)
 
 
@@ -105,7 +107,6 @@ async def cluster(tmp_path, monkeypatch):
         yield Cluster(stack, rig)
 
 
-@pytest.mark.thorough
 async def test_the_requests_at_pd_follow_the_stores_and_not_the_calls(cluster):
     clients = await cluster.crowd()
     assert [len(proxy.clients) for proxy in cluster.proxies] == [16, 16]
@@ -120,7 +121,6 @@ async def test_the_requests_at_pd_follow_the_stores_and_not_the_calls(cluster):
     await asyncio.gather(*(unevenly(*each) for each in enumerate(clients * 2)))
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(("count", "takes_proxy", "is_old"), [(8, True, False), (32, False, False), (32, True, True)])
 async def test_few_clients_other_clients_and_those_of_older_stores_ask_pd(cluster, count, takes_proxy, is_old):
     await cluster.add_store(11, is_old), await cluster.add_store(12, is_old)
@@ -128,7 +128,6 @@ async def test_few_clients_other_clients_and_those_of_older_stores_ask_pd(cluste
     assert sum(relay.connections for relay in cluster.relays) == (count if is_old else 0)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("fault", ["stops", "freezes", "loses PD"])
 async def test_no_call_fails_with_its_proxy(cluster, monkeypatch, fault):
     clients = await cluster.crowd()
@@ -175,7 +174,6 @@ async def test_a_proxy_keeps_its_clients_while_pd_refuses_it(cluster, monkeypatc
     assert [len(proxy.clients) for proxy in cluster.proxies] == [16, 16]
 
 
-@pytest.mark.thorough
 async def test_a_client_of_a_proxy_spares_pd_its_refreshes_unless_there_is_a_new_member(cluster):
     client, newcomers = (await cluster.crowd())[0], cluster.rig.node.loop.newcomers
     for newcomers._known_at_s, spares in (0.0, True), (float("inf"), False):
@@ -198,7 +196,6 @@ async def test_clients_that_began_together_do_not_refresh_together(cluster, monk
     assert len(set(skips)) > 1
 
 
-@pytest.mark.thorough
 async def test_clients_return_to_pd(cluster, monkeypatch):
     monkeypatch.setattr(timestamp_proxy, "USE_S_MIN", 0.1)
     monkeypatch.setattr(timestamp_proxy, "USE_S_MAX", 0.2)

@@ -119,6 +119,7 @@ def newborn_removed_at_once() -> None:
     made.await_caught_up(rig.right.id, rig.right.peer_on(slow.id))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("replay", [newborn_first, parent_first, newborn_removed_at_once], ids=lambda f: f.__name__)
 def test_r11_no_two_replicas_of_a_store_own_the_same_keys(replay: Callable[[], None]) -> None:
     replay()

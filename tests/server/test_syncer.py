@@ -290,6 +290,7 @@ async def test_after_a_stall_the_thread_syncs_until_the_disk_has_been_fast_for_l
     assert on_the_loop == [True, False, False, False, True]
 
 
+@pytest.mark.thorough
 async def test_clients_can_be_cut_off_while_a_sync_blocks_the_event_loop(threaded):
     server = Http2Server({})
     address = ("127.0.0.1", server.start("127.0.0.1", 0))

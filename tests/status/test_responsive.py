@@ -43,6 +43,7 @@ def members(monkeypatch):
         yield Pd(",".join(f"127.0.0.1:{server.server_port}" for server in servers), HANG_S), *servers
 
 
+@pytest.mark.thorough
 def test_an_order_is_not_sent_to_a_frozen_member(members):
     pd, first, _ = members
     first.freezes_after = 0
@@ -59,6 +60,7 @@ def test_a_member_that_knows_the_leader_is_preferred(members, monkeypatch, both)
     assert ("POST" in first.asked) == both
 
 
+@pytest.mark.thorough
 def test_an_order_whose_member_freezes_is_reported_and_not_repeated(members):
     pd, first, second = members
     first.freezes_after = 1

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from itertools import pairwise
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -22,6 +23,7 @@ def region(start: bytes, end: bytes) -> Region:
     return Region(RegionId(7), start, end, INITIAL_EPOCH, ())
 
 
+@pytest.mark.thorough
 @given(st.sets(BYTES.filter(bool), min_size=1, max_size=6), st.lists(BYTES))
 def test_every_encoded_key_stays_in_its_region_and_the_regions_stay_neighbours(
     cuts: set[bytes], keys: list[bytes]

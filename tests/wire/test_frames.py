@@ -64,6 +64,7 @@ def expanded(batch: list[RaftEnvelope]) -> list[RaftEnvelope]:
     return [each.expanded() if type(each) is Flat else each for each in batch]
 
 
+@pytest.mark.thorough
 @settings(max_examples=150, deadline=None)
 @given(st.lists(envelopes, max_size=4))
 def test_every_field_survives_the_round_trip(batch: list[RaftEnvelope]) -> None:

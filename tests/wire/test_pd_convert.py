@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -13,6 +14,8 @@ from flaredb.model.region import Region
 from flaredb.wire import pd_convert
 from flaredb.wire.pb import pdpb_pb2 as pdpb
 from tests.wire.test_convert import PEERS, REGIONS
+
+pytestmark = pytest.mark.thorough
 
 SMALL = st.integers(0, 2**32 - 1)
 LARGE = st.integers(0, 2**64 - 1)

@@ -15,6 +15,7 @@ from flaredb.wire.peer_stream import FrameReader, Hello, encode_frame
 frames = st.lists(st.tuples(st.integers(1, 255), st.binary(max_size=60)), max_size=6)
 
 
+@pytest.mark.thorough
 @given(frames, st.lists(st.integers(1, 40), max_size=20))
 def test_any_chunking_gives_the_same_frames(sent: list[tuple[int, bytes]], chunk_lengths: list[int]) -> None:
     stream = b"".join(encode_frame(kind, body) for kind, body in sent)

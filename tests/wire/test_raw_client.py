@@ -82,6 +82,7 @@ COMMANDS: st.SearchStrategy[Command] = st.one_of(
 )
 
 
+@pytest.mark.thorough
 @given(COMMANDS)
 def test_a_command_arrives_as_it_was(command: Command) -> None:
     method, encoded = encode_request(command, CONTEXT)
@@ -96,6 +97,7 @@ def test_a_command_arrives_as_it_was(command: Command) -> None:
     assert message.context.region_epoch.conf_ver == 4  # type: ignore[attr-defined]
 
 
+@pytest.mark.thorough
 @given(st.lists(st.tuples(COMMANDS, st.integers(0, 2**63)), max_size=5))
 def test_frames_arrive(items: list[tuple[Command, int]]) -> None:
     encoded = [(*encode_request(command, CONTEXT), number) for command, number in items]

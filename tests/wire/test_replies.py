@@ -90,6 +90,7 @@ def test_varint_is_protobufs(number: int) -> None:
     )
 
 
+@pytest.mark.thorough
 @given(
     st.lists(
         st.tuples(
@@ -120,6 +121,7 @@ def test_frames_joined_are_one_frame() -> None:
     assert list(batch.request_ids) == [3, 1, 2]
 
 
+@pytest.mark.thorough
 @given(st.lists(st.tuples(st.binary(max_size=300), st.binary(max_size=300))))
 def test_rows_in_pieces_are_the_same_response(rows: list[tuple[bytes, bytes]]) -> None:
     pieces = encode_rows_in_pieces(rows)

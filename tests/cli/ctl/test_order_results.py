@@ -176,6 +176,7 @@ async def test_a_move_is_not_done_because_another_order_has_removed_its_source()
     assert said.endswith("ended as cancel: it was cancelled by request")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("flags", ["", "--wait --timeout 0.01"])
 @pytest.mark.parametrize(("source", "warns"), [(1, False), (2, True)])
 async def test_an_order_that_makes_a_region_need_one_machine_warns(flags, source, warns):

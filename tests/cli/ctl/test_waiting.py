@@ -97,6 +97,7 @@ async def test_pd_may_be_away_for_a_while(ctl: CtlRig) -> None:
     assert 29 < time.now_s < 32
 
 
+@pytest.mark.thorough
 async def test_the_command_tells_of_a_drain_in_lines(ctl: CtlRig) -> None:
     Drain(ctl)
     ran = await ctl.run("store", "delete", "2", "--wait")

@@ -115,6 +115,7 @@ async def stores_of(served: Served, region_id: int) -> list[str]:
     return found[4].split()
 
 
+@pytest.mark.thorough
 async def test_a_store_is_drained_to_a_tombstone(served: Served) -> None:
     # A drain takes a few milliseconds here: it begins when the command has seen what there is to move.
     await served.done("config set replica-schedule-limit 0")
@@ -133,6 +134,7 @@ async def test_a_store_is_drained_to_a_tombstone(served: Served) -> None:
     assert (await served.run("store 4")).err == "flaredb: store 4 does not exist\n"
 
 
+@pytest.mark.thorough
 async def test_a_drain_that_would_leave_too_few_stores_is_refused(served: Served) -> None:
     await served.done("store delete 4 --wait")
     ran = await served.run("store delete 3 --wait")

@@ -53,6 +53,7 @@ async def test_a_status_port_tells_where_pd_is(server: Server) -> None:
     assert said.endswith("is not PD's address but a store's status port, whose PD is at 127.0.0.1:2379")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "line", ["kv get a", "bench put --seconds 0.1 --timeout 0.3", "shell -e stores", "ctl store", "doctor"]
 )

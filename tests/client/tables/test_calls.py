@@ -55,6 +55,7 @@ def small_database():
     return MemoryDatabase(options=flaredb.ClientOptions(transaction_bytes_max=20_000))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("kind", [str, bytes])
 @settings(deadline=None, max_examples=25)
 @given(st.lists(st.text("a\0\1ÿ", max_size=3), min_size=2, max_size=8))

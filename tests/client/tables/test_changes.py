@@ -128,6 +128,7 @@ def test_another_declaration_of_the_same_name_is_refused_for_queries_and_harmles
             call()
 
 
+@pytest.mark.thorough
 def test_a_builder_does_not_complete_an_index_that_was_dropped_and_added_again(db, old):
     new = declare(db, BY_STATE)
 

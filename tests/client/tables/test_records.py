@@ -91,6 +91,7 @@ def test_equal_values_are_one_key(db, kind, one, same):
         things.insert(thing(one + (timedelta(1) if kind is datetime else 1), same))
 
 
+@pytest.mark.thorough
 @settings(deadline=None)
 @given(st.lists(st.decimals(allow_nan=False, allow_infinity=False), min_size=2, max_size=8))
 def test_decimals_sort_by_value_and_are_read_back(numbers):

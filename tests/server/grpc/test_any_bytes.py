@@ -6,6 +6,7 @@ import itertools
 import random
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -51,6 +52,7 @@ def test_the_conversation_is_a_valid_one() -> None:
     assert outcomes[3][0] == message(b"a") + message(b"b")
 
 
+@pytest.mark.thorough
 @given(st.lists(st.integers(0, len(WHOLE)), max_size=30))
 @settings(deadline=None)
 def test_cuts_do_not_matter(cuts: list[int]) -> None:
@@ -75,6 +77,7 @@ FRAMES = st.tuples(
 )
 
 
+@pytest.mark.thorough
 @given(st.lists(FRAMES, max_size=30))
 @settings(deadline=None)
 def test_any_frames(frames: list[tuple[int, int, int, bytes]]) -> None:

@@ -36,6 +36,7 @@ def _parse(text: str) -> Series:
     }
 
 
+@pytest.mark.thorough
 @given(st.lists(st.floats(0, 100), max_size=50))
 @settings(deadline=None)
 def test_histogram_counts_each_duration_in_the_first_bound_that_holds_it(seconds: list[float]) -> None:

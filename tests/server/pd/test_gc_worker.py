@@ -45,6 +45,7 @@ async def test_the_gc_safe_point_waits_for_older_transactions(pd: PdRig) -> None
     assert not loop.core.holds(0)
 
 
+@pytest.mark.thorough
 async def test_a_slow_round_delays_the_stores_but_not_the_client(pd: PdRig, monkeypatch: pytest.MonkeyPatch) -> None:
     locks: asyncio.Future[int] = asyncio.Future()
     monkeypatch.setattr(pd.node.gc_worker, "_finish_old_txns", lambda _ts: locks)

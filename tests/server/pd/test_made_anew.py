@@ -6,6 +6,8 @@ import time
 from pathlib import Path
 from random import Random
 
+import pytest
+
 from flaredb.pd_member.recovery import begin_from_rows, rows_of_cluster
 from flaredb.server.pd.node import open_engine
 from flaredb.server.peers.identify import identify
@@ -15,6 +17,7 @@ from tests.server.pd_rig import pd_node, running_pd, until
 from tests.server.store.test_node import running, settings_for
 
 
+@pytest.mark.thorough
 async def test_stores_report_all_they_know_to_a_pd_that_knows_only_their_cluster(tmp_path: Path) -> None:
     async with running_pd(tmp_path) as rig:
         target, cluster_id = FakePd(), rig.cluster_id

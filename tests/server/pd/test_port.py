@@ -172,6 +172,7 @@ async def test_a_silent_connection_is_closed() -> None:
     await mux.stop()
 
 
+@pytest.mark.thorough
 async def test_too_many_connections_are_refused_and_the_others_go_on() -> None:
     mux = PortMux(no_http, connections=ConnectionLimits(1, "a test"))
     port = start(mux)

@@ -245,6 +245,7 @@ async def test_a_new_cluster_step_by_step(pd: PdRig) -> None:
     assert not (await pd.call("IsSnapshotRecovering")).marked
 
 
+@pytest.mark.thorough
 async def test_before_bootstrap_stores_are_listed_as_an_error_not_as_a_crash(pd: PdRig) -> None:
     response = await pd.raw("GetAllStores")
     assert response.header.error.type == pdpb.NOT_BOOTSTRAPPED
@@ -407,6 +408,7 @@ async def test_an_unknown_enum_number_is_refused_with_a_status(pd: PdRig) -> Non
     assert refusal.value.code() is grpc.StatusCode.INVALID_ARGUMENT
 
 
+@pytest.mark.thorough
 async def test_etcd_answers_that_transactional_clients_ask_for(pd: PdRig) -> None:
     listing = ETCD_CLUSTER_METHODS["MemberList"]
     call = pd.channel.unary_unary(listing.path, listing.request.SerializeToString, listing.response.FromString)
@@ -459,6 +461,7 @@ async def test_an_initial_layout_reaches_the_stores_that_poll_for_it(tmp_path: P
     assert [item.peers[0].store_id for item in regions] == [1, 2, 3]
 
 
+@pytest.mark.thorough
 async def test_a_restart_keeps_the_cluster(tmp_path: Path) -> None:
     async with running_pd(tmp_path) as pd:
         before, _ = pd.cluster_id, await pd.bootstrap()

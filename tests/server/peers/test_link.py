@@ -364,6 +364,7 @@ def test_counters_start_at_zero() -> None:
     assert PeerCounters() == PeerCounters(0, 0, 0, 0, 0, 0, 0, 0)
 
 
+@pytest.mark.thorough
 async def test_a_connection_that_does_not_close_hides_no_other_error(net: Net) -> None:
     """A store that PD refuses stops while others connect, and must end with PD's reason."""
 

@@ -17,6 +17,8 @@ from flaredb.wire.snapshot_stream import ChunkFrame, SentChunks, SnapshotHead, e
 from tests.server.peers.test_snapshots import dial, eventually
 from tests.server.snapshot_rig import CLUSTER, ONE, TWO, Source, snapshot_envelope, snapshot_rig
 
+pytestmark = pytest.mark.thorough
+
 CHUNK = Random(1).randbytes(MIB)
 QUICK = SnapshotLimits(check_interval_ms=10, resume_pause_ms=10)
 CRAWLING = replace(QUICK, bytes_per_second=1_000)

@@ -26,6 +26,7 @@ from tests.server.store.test_node import call, pd, running, serving, settings_fo
 __all__ = ["pd"]
 
 
+@pytest.mark.thorough
 async def test_a_store_with_data_starts_without_pd(tmp_path: Path, pd: FakePd) -> None:
     settings = settings_for(tmp_path, pd)
     async with serving(settings) as node:

@@ -167,6 +167,7 @@ async def test_what_a_busy_store_has_put_off_is_compacted_once_it_is_calm(engine
         await shrunk(engine, 2 * MIB)
 
 
+@pytest.mark.thorough
 async def test_a_long_pause_goes_on_through_a_few_deletes(engine, looks, monkeypatch):
     monkeypatch.setattr(reclaimer_module, "PAUSE_PER_READING", 1e9)
     tables = engine.tables(CF_DEFAULT)

@@ -121,6 +121,7 @@ def test_a_leader_does_not_sleep_while_a_follower_lacks_something() -> None:
     assert len({peer_of(node).applied_index for node in cluster.live()}) == 1
 
 
+@pytest.mark.thorough
 def test_a_leader_does_not_sleep_while_a_living_store_lacks_its_replica() -> None:
     """The store shares no other region with the leader's, so it has no reason of its own to say that it lives."""
     cluster = sleeping(stores=4)
@@ -336,6 +337,7 @@ def other_leader(cluster: Cluster, old: Node) -> Node | None:
     return next((node for node in leading if peer_of(node).node.raft.commit_to_current_term()), None)
 
 
+@pytest.mark.thorough
 def test_two_stores_that_lose_sight_of_each_other_alone_do_not_stop_the_region() -> None:
     cluster = sleeping()
     old = cluster.await_leader(1)

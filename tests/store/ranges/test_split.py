@@ -554,6 +554,7 @@ def test_single_replica_splits_too() -> None:
 # ------------------------------------------------ any sequence
 
 
+@pytest.mark.thorough
 @given(
     keys=st.lists(st.binary(min_size=1, max_size=3), min_size=1, max_size=12),
     group=st.integers(1, 3),

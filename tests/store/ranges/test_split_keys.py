@@ -147,6 +147,7 @@ def test_a_bound_is_valid_between_raw_and_transactional_rows():
                 assert right not in encoded or encode_memcomparable(decode_memcomparable(bound)) == bound
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "key_of", [lambda at: b"%09d" % at, lambda at: pack(("event", at)), lambda at: Random(at).randbytes(16)]
 )

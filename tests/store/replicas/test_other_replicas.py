@@ -50,6 +50,7 @@ async def test_a_replica_that_is_behind_does_not_vouch_for_the_rows(monkeypatch)
         await check(made, region(1), leader, {behind})
 
 
+@pytest.mark.thorough
 async def test_steady_writes_do_not_prevent_a_replacement():
     made = Cluster([region(1)])
     made.put(region(1), b"a", b"1")

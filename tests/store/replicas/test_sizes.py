@@ -92,6 +92,7 @@ def test_a_split_near_the_edges_needs_no_count(keys, counts):
     stays_true_through_a_restart(made, counts)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("keys", [[key(600)], [key(number) for number in range(40, ROWS, 40)]], ids=["two", "many"])
 def test_other_pieces_are_counted_and_pd_is_told(keys):
     made = filled()

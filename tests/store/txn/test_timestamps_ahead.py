@@ -110,6 +110,7 @@ def test_a_signed_timestamp_needs_no_pd_and_proves_no_later_one(name):
     assert "ahead of PD" not in repr(answer)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("key", [SIGNING_KEY, b""])
 def test_a_wrong_signature_only_makes_the_store_ask_pd(key):
     rig, ts = begin()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -16,6 +17,7 @@ PUTS = st.tuples(st.just("put"), CFS, KEYS, st.none() | st.binary(max_size=2))
 RANGES = st.tuples(st.just("delete range"), CFS, KEYS, st.none() | KEYS)
 
 
+@pytest.mark.thorough
 @given(st.dictionaries(KEYS, st.binary(max_size=2)), st.lists(PUTS | RANGES, max_size=30))
 def test_it_sees_what_the_batch_will_have_done(
     stored: dict[bytes, bytes], operations: list[tuple[str, int, bytes, bytes | None]]
