@@ -15,6 +15,9 @@ if sys.platform == "linux":
 
 UNSENT_BYTES_MAX = 32 * KIB
 
+_NOTSENT_LOWAT = getattr(socket, "TCP_NOTSENT_LOWAT", 25 if sys.platform == "linux" else 0)
+"""Some builds of Python, such as conda-forge's, lack the name although the kernel has the option."""
+
 _SEGMENTS = Struct("=152xI36xI")
 """tcpi_data_segs_in and tcpi_delivered of struct tcp_info."""
 
@@ -23,9 +26,9 @@ _MIN_RTT = Struct("=148xI")
 
 def limit_unsent(sock: socket.socket | None) -> None:
     """Keep the kernel from queueing megabytes that nothing can overtake or cancel. Bytes in flight do not count."""
-    if sock is not None and hasattr(socket, "TCP_NOTSENT_LOWAT"):
+    if sock is not None and _NOTSENT_LOWAT:
         with suppress(OSError):
-            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, UNSENT_BYTES_MAX)
+            sock.setsockopt(socket.IPPROTO_TCP, _NOTSENT_LOWAT, UNSENT_BYTES_MAX)
 
 
 def segments(sock: socket.socket) -> tuple[int, int]:
