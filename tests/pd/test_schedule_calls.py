@@ -377,7 +377,7 @@ def test_why_a_region_waits_for_a_silent_store() -> None:
     driver.ask(ReportRegion(heartbeat(record.region, down_peers=[DownPeer(record.region.peers[2], 60)])))
     assert driver.ask(Why(region_id=ONE)).startswith(
         "Region 1 waits: its replica on store 3 does not respond; it is replaced once the store has been silent for "
-        "1800 s."
+        "1800 s, if enough stores and machines are left."
     )
     assert "it is disconnected: no heartbeat for 60 s" in driver.ask(Why(store_id=StoreId(3)))
 

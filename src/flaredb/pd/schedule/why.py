@@ -143,7 +143,7 @@ class Explainer:
         if silent:
             return (
                 f"{name} waits: its replica on store {which} does not respond; it is replaced once the store has been "
-                f"silent for {patience_s} s."
+                f"silent for {patience_s} s, if enough stores and machines are left."
             )
         return f"{name} waits: its replica on store {which} lags and is catching up."
 
