@@ -22,6 +22,7 @@ RUN    := $(VENV)/.installed-run
 DEV    := $(VENV)/.installed-dev
 BENCH  := $(VENV)/.installed-bench
 PIP     = $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile
+QUICK  := -m 'not process and not thorough and not soak and not nightly'
 PYTEST  = $(BIN)/python -m pytest -q -n $(JOBS) --dist loadgroup --no-loadscope-reorder $(ARGS)
 
 # Python must keep its bytecode: otherwise each of the hundreds of processes in the tests compiles all modules again.
@@ -58,7 +59,7 @@ demo: $(RUN) ## a real three-store cluster, real data, one leader killed and res
 # The quick tests hardly wait, so a second worker on a core would only collect them once more.
 test: JOBS = auto --maxprocesses 8
 test: $(DEV) ## the quick tests
-	@$(PYTEST) -m 'not process and not thorough and not soak and not nightly'
+	@$(PYTEST) $(QUICK) --ignore=tests/tidy
 
 test-all: $(DEV) ## the quick and the slow tests, also of one folder: make test-all ARGS=tests/pd
 	@$(PYTEST)
@@ -68,7 +69,7 @@ release-check: ## everything before a release, as root: CI, nightly, and a short
 	@$(MAKE) --no-print-directory nightly
 	@$(MAKE) --no-print-directory soak SECONDS=60 SERVICE_SECONDS=600 RUNS=300
 
-thorough: $(DEV) ## only what test-all adds to test
+thorough: $(DEV) ## only the slow tests
 	@$(PYTEST) -m '(process or thorough) and not soak and not nightly$(if $(ONLY), and $(ONLY))'
 
 last-release: $(DEV) ## the last release's own tests of the public API and the guides, against today's source
@@ -109,12 +110,12 @@ newest-python: VERSIONS_TESTS := tests/model tests/recipes/test_cache_keys.py te
 newest-python: ## on Python 3.14: the tests that depend most on the interpreter, and real clusters
 	$(try_versions)
 
-verify: $(DEV) ## lint, types, dependency rules; writes nothing
+verify: $(DEV) ## lint, types, dependency rules, links; writes nothing
 	@$(BIN)/ruff check src tests scripts bench
 	@$(BIN)/ruff format --check src tests scripts bench
 	@$(BIN)/mypy
 	@$(BIN)/lint-imports --no-cache
-	@$(BIN)/python -m pytest -q -p no:cacheprovider tests/tidy/test_store_layers.py
+	@$(BIN)/python -m pytest -q -p no:cacheprovider $(QUICK) tests/tidy
 
 fix: $(DEV) ## format and fix what ruff can fix
 	@$(BIN)/ruff check --fix src tests scripts bench

@@ -17,5 +17,6 @@ def test_every_member_hands_out_every_entry() -> None:
     assert group.applied == {1: 4, 2: 4, 3: 4}
 
 
+@pytest.mark.thorough
 def test_an_idle_group_stays_below_six_kilobytes() -> None:
     assert raft_core.idle_group_bytes(200) < raft_core.IDLE_BYTES_MAX

@@ -160,6 +160,7 @@ REFUSED = {
 }
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("data", "options", "cause"), REFUSED.values(), ids=REFUSED)
 def test_a_file_is_refused(data, options, cause, rig):
     ran = imported(rig, data, options)
@@ -231,6 +232,7 @@ def test_json_that_would_lose_a_field_or_is_too_deep(rig):
         assert (ran.code, f"more than {NESTING_MAX} deep" in ran.err) == (code, bool(code))
 
 
+@pytest.mark.thorough
 def test_an_open_quote_does_not_read_on_forever(monkeypatch):
     monkeypatch.setattr(csv_rows, "LINE_BYTES_MAX", 200_000)
     with pytest.raises(BadLine, match="begins on line 1 is longer"):

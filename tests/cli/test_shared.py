@@ -39,6 +39,7 @@ def test_bytes_as_text(case: str, raw: bytes, text: str) -> None:
     assert parse_key(text) == raw
 
 
+@pytest.mark.thorough
 @given(st.one_of(st.binary(max_size=20), st.text(max_size=20).map(lambda text: text.encode("utf-8", "replace"))))
 def test_what_is_shown_reads_back(raw: bytes) -> None:
     text = shown(raw)

@@ -40,6 +40,7 @@ def test_keys_that_belong_to_no_table_get_no_warning(rig, db):
     rig.done("delete", "--all", "--yes", *DATABASE)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("line", [*WRITES, "import -"])
 def test_a_write_to_raw_data_by_default_while_the_database_is_used(rig, db, line, monkeypatch):
     def warns(*options):

@@ -63,6 +63,7 @@ def test_transactions_that_count_do_not_conflict(db, pessimistic, isolation):
     assert db.count(prefix=b"row/") == 3
 
 
+@pytest.mark.thorough
 @both_kinds
 @pytest.mark.parametrize("reads_first", [False, True])
 @pytest.mark.parametrize("read", READS.values(), ids=READS)

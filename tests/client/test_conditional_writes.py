@@ -214,6 +214,7 @@ def load_of(count):
     return {b"load/%d" % number: b"v" for number in range(count)}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("chosen", "keys_max"), [({}, WRITTEN_ROWS_MAX), ({"batch_keys_max": 512}, 512)])
 def test_a_load_is_one_request_up_to_a_limit(db, chosen, keys_max):
     db._operations.core().options = deepcopy(flaredb.ClientOptions(**chosen))

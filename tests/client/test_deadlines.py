@@ -79,6 +79,7 @@ def test_too_much_work(store, kind, call, why, monkeypatch):
     assert isinstance(error, TimeoutError) != error.undetermined
 
 
+@pytest.mark.thorough
 def test_ranges_that_are_deleted_key_by_key_or_summed(store, monkeypatch):
     monkeypatch.setattr("flaredb.client.core.txn.range_deletes.can_lock_ranges", lambda *_: iter(()))
     with store.open(MemoryDatabase) as db, store.open(MemoryClient) as raw:
@@ -111,6 +112,7 @@ def test_conflicts_are_named_at_whichever_step_the_time_ends(store, timeout_ms):
     assert_blames_no_server(error)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("timeout_ms", range(700, 1_100, 80))
 def test_a_lock_is_named_at_whichever_step_the_time_ends(store, timeout_ms):
     with store.open(MemoryDatabase) as db, db.transaction(pessimistic=True, timeout=3_600) as holder:

@@ -71,6 +71,7 @@ def call_all(target, **given):
             list(result)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("place", ["memory", pytest.param("servers", marks=pytest.mark.process)])
 def test_every_call_works_with_one(place, request):
     url = request.getfixturevalue("shared_cluster").url if place == "servers" else None

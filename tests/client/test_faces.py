@@ -140,6 +140,7 @@ async def test_use_after_close_aio() -> None:
             await anext(db.scan())
 
 
+@pytest.mark.thorough
 def test_a_client_that_is_not_closed_says_so() -> None:
     db = flaredb.connect(NOBODY)
     with pytest.raises(ConnectionError):
@@ -182,6 +183,7 @@ async def test_too_many_calls_are_refused() -> None:
             await db.get(b"k")
 
 
+@pytest.mark.thorough
 async def test_a_cancelled_call_leaves_nothing_behind() -> None:
     async with aio.connect(NOBODY, timeout=0.3) as db:
         call = asyncio.create_task(db.get(b"k"))

@@ -366,6 +366,7 @@ async def test_heartbeats_and_uploads_do_not_wait_for_each_others_responses(hear
         assert not made.links.all()[0].unsent()
 
 
+@pytest.mark.thorough
 async def test_a_store_gets_no_more_uploads_than_its_stream_would_take() -> None:
     async with rig() as made:
         made.store.holds = True

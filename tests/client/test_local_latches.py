@@ -72,6 +72,7 @@ def client():
     assert not made.txn_core.latches._queues
 
 
+@pytest.mark.thorough
 def test_of_many_commits_of_one_key_only_the_winner_is_sent(client):
     commits = [client.run(each.commit()) for each in [client.increment(b"a", b"%d" % n) for n in range(600)]]
     client.serve()

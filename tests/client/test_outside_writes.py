@@ -103,6 +103,7 @@ def test_the_last_error_names_the_cause(db, pessimistic):
     assert "wait longer" not in str(caught.value)
 
 
+@pytest.mark.thorough
 def test_a_write_that_outlasts_the_lock_of_a_turn_is_noticed(db):
     runs = []
 

@@ -159,6 +159,7 @@ def test_rows_that_are_fetched_ahead_are_no_reads_of_the_transaction(large, used
     assert [each.passed() for each in txn.txn.reads.ranges] == [(b"k", key(checked - 1) + b"\x00")]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("counts_bytes", [True, False])
 def test_a_scan_holds_about_a_window_of_bytes(monkeypatch, counts_bytes):
     monkeypatch.setattr("flaredb.client.core.read_window.BYTES_MAX", window := 128 * 1024)

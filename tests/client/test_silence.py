@@ -112,6 +112,7 @@ async def test_a_blocked_event_loop_is_not_taken_for_silence(rig):
     await rig.db.put(b"k", b"1")
 
 
+@pytest.mark.thorough
 async def test_a_write_on_a_silent_connection_is_undetermined_and_the_next_one_served(rig):
     rig.relay.silence()
     with pytest.raises(UndeterminedError, match="gone silent"):
@@ -153,6 +154,7 @@ async def test_a_rebuilt_cluster_with_the_same_addresses_and_ids_is_not_used(rig
             await call(b"k")
 
 
+@pytest.mark.thorough
 async def test_a_route_to_a_former_store_at_the_same_address_does_not_end_writes_to_the_present_one(rig):
     rig.stores[0].holds = True
     put = asyncio.create_task(rig.db.put(b"k", b"1"))

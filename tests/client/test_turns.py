@@ -255,6 +255,7 @@ def test_a_change_between_the_snapshot_and_the_lock_is_a_conflict(db):
         txn.commit()
 
 
+@pytest.mark.thorough
 def test_a_dropped_transaction_releases_its_ranges(db):
     txn = db.transaction(pessimistic=True)
     txn.count(prefix=b"r/")

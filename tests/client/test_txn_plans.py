@@ -32,6 +32,7 @@ class Interrupted(MemoryStore):
         return super()._outcome(core, step)
 
 
+@pytest.mark.thorough
 def test_writes_that_depend_on_no_read_are_tried_again_after_a_conflict() -> None:
     store = Interrupted()
     db, other = MemoryClient(store), MemoryClient(store)

@@ -137,6 +137,7 @@ def test_a_commit_with_an_add_keeps_its_other_locks_while_it_waits(monkeypatch):
     waiting.end()
 
 
+@pytest.mark.thorough
 async def test_the_locks_of_a_commit_that_a_client_in_memory_has_dropped_get_no_heartbeats():
     async with AsyncMemoryDatabase() as db, db.transaction(pessimistic=True) as holder:
         await holder.count(prefix=b"y/")

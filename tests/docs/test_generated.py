@@ -27,6 +27,7 @@ def test_every_setting_has_a_meaning() -> None:
     assert not re.findall(r"^\| `([\w-]+)`.*\|  \|$", text, re.MULTILINE)
 
 
+@pytest.mark.thorough
 def test_the_references_have_what_running_releases_offered():
     pages = {path.stem: path.read_text(encoding="utf-8") for path in (ROOT / "docs" / "reference").glob("*.md")}
     classes = {part.partition("\n")[0]: part for part in pages["python"].split("\n### ")}

@@ -118,6 +118,7 @@ def test_a_look_at_a_range_reads_few_long_values(tmp_path, monkeypatch, action):
         assert 0 < len(read) < 40
 
 
+@pytest.mark.thorough
 def test_the_size_of_a_few_long_values_is_exact(tmp_path):
     with closing(rocks.open_rocks(tmp_path)) as engine:
         batch = engine.batch()

@@ -297,6 +297,7 @@ def test_a_batch_of_another_engine_is_refused(tmp_path):
     engine.close()
 
 
+@pytest.mark.thorough
 def test_deleted_ranges_stay_deleted_through_flush_and_reopen_and_under_a_snapshot(tmp_path):
     engine: RocksEngine = open_rocks(tmp_path / "db")
     rows = random_rows(3000)

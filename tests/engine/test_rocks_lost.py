@@ -39,6 +39,7 @@ def only(directory: Path, pattern: str) -> Path:
     return file
 
 
+@pytest.mark.thorough
 def test_nothing_is_said_where_nothing_is_lost(tmp_path: Path) -> None:
     for directory in (killed(tmp_path), tmp_path / "live"):
         for _ in range(2):
@@ -209,6 +210,7 @@ def record(kind: int, size_bytes: int) -> bytes:
     return b"crc." + size_bytes.to_bytes(2, "little") + bytes([kind]) + b"x" * size_bytes
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("pattern", ["*.log", "MANIFEST-*"])
 def test_a_record_over_which_the_library_would_hang(tmp_path: Path, pattern: str) -> None:
     directory = killed(tmp_path)

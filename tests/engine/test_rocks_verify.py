@@ -5,6 +5,8 @@ from __future__ import annotations
 from contextlib import closing
 from random import Random
 
+import pytest
+
 from flaredb.engine.rocks import open_rocks
 from flaredb.engine.rocks_log import BLOCK_BYTES, Ending, encode_records, read_records, scan_log
 from flaredb.engine.rocks_verify import damage_of_logs, damage_of_table
@@ -18,6 +20,7 @@ def write(engine, rows):
     engine.sync()
 
 
+@pytest.mark.thorough
 def test_every_part_of_a_table_is_verified_even_if_its_rows_are_deleted(tmp_path):
     rng = Random(0)
     with closing(open_rocks(tmp_path)) as engine:

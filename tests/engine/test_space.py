@@ -92,6 +92,7 @@ def test_syncs_get_the_ballast_piece_by_piece_but_not_the_part_for_the_next_star
     assert START_BYTES <= ballast_bytes(disk) < whole_bytes
 
 
+@pytest.mark.thorough
 def test_starts_on_a_disk_without_a_free_byte_fit_and_leave_ballast_for_the_next(disk, engine):
     write(engine, 1_000)
     engine.space()

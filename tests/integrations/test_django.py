@@ -229,6 +229,7 @@ def test_incr_in_a_database_does_not_revive_a_counter_that_is_deleted_meanwhile(
     assert list(db.keys()) == []
 
 
+@pytest.mark.thorough
 def test_clear_is_not_limited_by_the_size_of_a_transaction():
     with MemoryDatabase(options=flaredb.ClientOptions(transaction_bytes_max=100_000)) as db:
         cache = backend(db)

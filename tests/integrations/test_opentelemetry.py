@@ -115,6 +115,7 @@ def test_a_failed_call_says_why(traces: Traces) -> None:
     assert span.attributes["flaredb.backoff_ms"] > 0
 
 
+@pytest.mark.thorough
 def test_calls_that_are_not_sampled_are_left_alone() -> None:
     FlareDBInstrumentor().instrument(tracer_provider=TracerProvider(sampler=ALWAYS_OFF, shutdown_on_exit=False))
     try:

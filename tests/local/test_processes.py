@@ -83,6 +83,7 @@ def test_child_that_never_becomes_ready_is_told(tmp_path: Path) -> None:
             child.wait_ready(0.1)
 
 
+@pytest.mark.thorough
 def test_killed_child_can_be_started_again(tmp_path: Path) -> None:
     with Processes(tmp_path) as processes:
         child = add(processes, tmp_path, SERVES)
@@ -180,6 +181,7 @@ def test_first_signal_stops_politely(number: signal.Signals, tmp_path: Path) -> 
         assert command.stdout.read() == f"stopping\nended by {int(number)} {-signal.SIGTERM}\n"
 
 
+@pytest.mark.thorough
 def test_second_signal_kills(tmp_path: Path) -> None:
     with subprocess.Popen(
         [sys.executable, "-c", COMMAND, str(tmp_path), STUBBORN], stdout=subprocess.PIPE, text=True

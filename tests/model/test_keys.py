@@ -31,6 +31,7 @@ def test_region_state_key_round_trip_and_place(region_id: RegionId) -> None:
     assert keys.REGION_STATES_START <= key < keys.REGION_STATES_END
 
 
+@pytest.mark.thorough
 @given(ids, ids)
 def test_region_state_keys_sort_by_region(one: RegionId, other: RegionId) -> None:
     assert (keys.region_state_key(one) < keys.region_state_key(other)) == (one < other)
@@ -130,6 +131,7 @@ def test_memcomparable_keys_are_no_prefixes_of_each_other(one: bytes, other: byt
         assert not keys.encode_memcomparable(other).startswith(keys.encode_memcomparable(one))
 
 
+@pytest.mark.thorough
 @given(some_keys)
 def test_what_is_not_exactly_one_encoded_key_is_refused(data: bytes) -> None:
     """Whatever decodes is the encoding of what it decodes to: no second spelling of a key exists."""
@@ -182,6 +184,7 @@ def test_a_shown_range_says_where_it_is_open(start: bytes, end: bytes, shown: st
     assert keys.format_range(start, end) == shown
 
 
+@pytest.mark.thorough
 @given(some_keys)
 def test_a_key_can_be_written_in_each_notation(key: bytes) -> None:
     for written in (keys.format_key(key), "hex:" + key.hex(), "b64:" + base64.b64encode(key).decode()):
@@ -240,6 +243,7 @@ bounds = (
 )
 
 
+@pytest.mark.thorough
 @given(bounds, some_keys)
 @example(b"1234567\x00\xfe!", b"1234567")
 @example(b"12345678\xff", b"12345678")

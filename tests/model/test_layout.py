@@ -23,6 +23,7 @@ def _region(number: int, start: bytes, end: bytes, stores: tuple[int, ...] = (1,
     return Region(RegionId(number), start, end, INITIAL_EPOCH, peers)
 
 
+@pytest.mark.thorough
 @given(st.sets(st.binary(min_size=1, max_size=4), max_size=8), st.randoms())
 def test_ranges_that_tile_the_space_are_accepted_in_any_order(split_keys: set[bytes], rng: random.Random) -> None:
     bounds = [b"", *sorted(split_keys), b""]
@@ -95,6 +96,7 @@ def test_ranges_with_gaps_can_still_be_checked_for_overlaps() -> None:
         check_no_overlap([*apart, _region(2, b"a\x00", b"c")])
 
 
+@pytest.mark.thorough
 @given(st.lists(st.tuples(st.binary(max_size=2), st.binary(max_size=2)), min_size=2, max_size=5))
 def test_an_overlap_of_any_two_is_found(bounds: list[tuple[bytes, bytes]]) -> None:
     regions = [_region(number, start, end) for number, (start, end) in enumerate(bounds, 1) if not end or start < end]

@@ -145,6 +145,7 @@ def test_stores_on_one_disk_lose_replicas_together_and_give_each_other_none():
     assert cluster.core.scheduling.controller.events["move-off-full-disk", "create"] == left
 
 
+@pytest.mark.thorough
 def test_a_store_on_the_same_disk_is_no_relief_even_if_it_reports_more_room():
     cluster = Disks((4_000,) * 4, (1, 1, 2, 3), zones="aabc")
     cluster.sizes_mib[2] += 1_000

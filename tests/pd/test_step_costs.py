@@ -86,6 +86,7 @@ def test_scattering_takes_short_steps_and_leaves_room_for_the_other_parts(monkey
     assert checked
 
 
+@pytest.mark.thorough
 def test_the_search_for_a_leader_to_move_takes_short_steps_and_ends():
     rig = zoned("a", regions=0)
     for number in range(300):  # half of the stores have all the replicas

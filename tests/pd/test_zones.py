@@ -184,6 +184,7 @@ def test_leaders_stay_away_from_a_sick_store_and_return_once_it_has_settled(tell
     assert 9_000 <= cluster.run_until(lambda: leading(cluster) == {"a": 1}) <= 13_000
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("zones", "near"), [("abc", 0), ("aab", 4)])
 def test_a_full_store_in_a_leader_zone_gets_no_leader_until_it_has_room(zones, near):
     cluster = zoned(zones, regions=4, leader_zones=("a",))

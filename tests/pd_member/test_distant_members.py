@@ -45,6 +45,7 @@ def test_other_calls_do_not_wait_for_the_bound() -> None:
         assert token in group.answers
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("is_planned", [False, True])
 def test_the_bound_has_passed_when_the_next_leader_serves(is_planned: bool) -> None:
     group = distant_group(300)

@@ -19,6 +19,7 @@ class Hanging(Group):
             super()._perform(node, effect)
 
 
+@pytest.mark.thorough
 def test_it_does_not_lead_whatever_its_priority():
     group = Hanging()
     first = group.await_leader()
@@ -58,6 +59,7 @@ def shown_states(member):
     return sorted(decode_member(answer).state for answer in answers)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("failure", ["hangs", "crashes"])
 def test_the_leader_may_fail_as_soon_as_all_members_are_shown_as_well(failure):
     group, first = two_join()

@@ -120,6 +120,7 @@ def test_calls_that_retry_by_themselves_tell_each_conflict(name, traces):
     assert all(span.attributes["flaredb.attempts"] == len(conflicts(span)) + 1 for span in spans)
 
 
+@pytest.mark.thorough
 def test_spans_end_however_their_calls_do(traces):
     async def test(rig):
         db = await keys(await rig.open())

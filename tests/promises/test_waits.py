@@ -8,8 +8,9 @@ from flaredb.txn.commands import CheckTxnStatus, ConditionalWrite, PessimisticLo
 from tests.promises.kinds import pages, pages_of
 from tests.promises.rig import Rig
 
+pytestmark = pytest.mark.thorough
 
-@pytest.mark.thorough
+
 def test_callers_that_wait_for_one_holder_take_no_locks():
     async def test(rig):
         db = await rig.open()
@@ -22,7 +23,6 @@ def test_callers_that_wait_for_one_holder_take_no_locks():
     Rig().run(test)
 
 
-@pytest.mark.thorough
 def test_callers_return_to_one_request_after_a_series_of_holders():
     async def test(rig):
         db, sums = await rig.open(), []
@@ -94,7 +94,6 @@ def test_an_update_whose_function_uses_up_its_time_is_still_written():
     Rig().run(test)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("losses", [0, 3, 5])
 @pytest.mark.parametrize("timeout", [None, 20])
 def test_the_time_of_an_updates_function_is_not_taken_from_its_write(losses, timeout):

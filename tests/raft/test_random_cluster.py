@@ -33,6 +33,7 @@ def test_no_seed_breaks_a_property(chunk: int) -> None:
     assert seen["change"] >= 20
 
 
+@pytest.mark.thorough
 def test_a_seed_decides_everything() -> None:
     first, second = (Cluster(7, verbose=True).run() for _ in range(2))
     assert list(first.trace) == list(second.trace)

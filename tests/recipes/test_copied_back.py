@@ -30,12 +30,14 @@ def lost_jobs(shop):
     return rows
 
 
+@pytest.mark.thorough
 def test_a_worker_that_would_wait_finds_them(shop):
     shop.db.put_many(lost_jobs(shop))
     assert new_queue(shop).claim(HANG_S).data == LETTERS[0]
     assert [new_queue(shop).claim(0).data for _ in LETTERS[1:]] == LETTERS[1:]
 
 
+@pytest.mark.thorough
 def test_a_worker_that_is_never_idle_finds_them(shop, monkeypatch):
     monkeypatch.setattr("flaredb.recipes.database_jobs.SWEEP_S", 0)
     shop.db.put_many(lost_jobs(shop))
@@ -51,6 +53,7 @@ def test_workers_that_look_only_once_find_them_within_a_minute(shop):
     assert [new_queue(shop).claim(0).data for _ in LETTERS] == LETTERS
 
 
+@pytest.mark.thorough
 def test_a_place_waits_an_hour_for_its_job(shop):
     rows = list(lost_jobs(shop).items())
     shop.db.put_many(dict(rows[:20]))

@@ -28,6 +28,7 @@ def test_a_long_round_trip_adds_no_request(make):
     Rig().run(test)
 
 
+@pytest.mark.thorough
 @each_recipe
 @pytest.mark.parametrize("timeout_s", [0, 20])
 def test_a_commit_with_an_unknown_outcome_is_taken_over_or_undone(make, timeout_s):
@@ -44,6 +45,7 @@ def test_a_commit_with_an_unknown_outcome_is_taken_over_or_undone(make, timeout_
     Rig().run(test)
 
 
+@pytest.mark.thorough
 @each_recipe
 def test_a_lease_that_has_expired_during_its_commit_is_not_reported(make):
     async def test(rig):

@@ -72,6 +72,7 @@ def test_a_busy_worker_claims_most_jobs_by_one_write(db):
     assert sent == {"timestamp": 160, "ConditionalWrite": 160, "KvScan": 20, "KvBatchGet": 20}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("padding", "pause_s"), [(database_jobs.AHEAD_BYTES_MAX, 0), (0, 1)], ids=["large", "slow"])
 def test_large_or_slow_jobs_are_not_read_ahead(db, clock, padding, pause_s):
     backlog(db, 20, padding)

@@ -142,6 +142,7 @@ async def test_unavailable_is_retried_until_it_works(pd: FakePd) -> None:
     await client.close()
 
 
+@pytest.mark.thorough
 async def test_pd_away_ends_with_an_error_that_names_it(client: PdClient, pd: FakePd) -> None:
     await pd.stop()
     with pytest.raises(PdUnavailable, match=pd.address) as unavailable:
@@ -205,6 +206,7 @@ async def test_a_lone_pd_with_an_unreachable_url_is_used_where_it_answers(pd: Fa
     await client.close()
 
 
+@pytest.mark.thorough
 async def test_no_leader_known(pd: FakePd) -> None:
     pd.advertised = []
     client = PdClient([pd.address], HASTY)
@@ -223,6 +225,7 @@ async def test_another_cluster_behind_the_same_address_is_refused(client: PdClie
     assert client.cluster_id == 77
 
 
+@pytest.mark.thorough
 async def test_an_http_server_at_pds_address_is_an_error_not_a_hang() -> None:
     async def http(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(b"HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\n\r\n")

@@ -33,6 +33,7 @@ async def relay():
     await server.stop(0)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("stalls", [False, True])
 async def test_an_extended_call_lasts_while_its_response_arrives(relay, skip, stalls):
     async with channels.open_channel(relay.address) as channel:

@@ -157,6 +157,7 @@ def test_how_descriptors_are_shared_out() -> None:
     assert share_descriptors(512, 64).clients_below == 24
 
 
+@pytest.mark.thorough
 def test_a_server_may_open_as_many_files_as_the_hard_limit_says() -> None:
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     program = (

@@ -78,6 +78,7 @@ CASES = [
 ]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("case", "needed", "name", "rights", "line"), CASES, ids=[row[0] for row in CASES])
 async def test_who_gets_in(
     case: str, needed: Right, name: str, rights: Right | None, line: str, caplog: pytest.LogCaptureFixture

@@ -329,6 +329,7 @@ async def test_the_thread_syncs_while_a_disk_that_was_fast_is_slow(threaded, slo
     assert await last_is_on_the_loop([0.0001, 0.005, 0.005])
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("inline", [False, True])
 async def test_a_sync_without_room_is_not_begun_and_waits(inline):
     engine, outcomes, asked = MemoryEngine(), [], []

@@ -162,6 +162,7 @@ def test_every_patch_can_be_applied_and_is_undone() -> None:
     assert [vars(owner)[attribute] for owner, attribute, _ in patches] == before
 
 
+@pytest.mark.thorough
 def test_seeds_mix_them_and_some_have_all() -> None:
     seeds = [draw(seed).optimisations for seed in range(200)]
     assert 30 < sum(all(is_on.values()) for is_on in seeds) < 70

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
+
 from flaredb.sim.machines.cluster import SimCluster
 from flaredb.sim.machines.network import Weather
 from flaredb.sim.options import Faults, draw
 from flaredb.sim.world import SECOND, World
 
 
+@pytest.mark.thorough
 def test_a_deposed_leader_that_does_not_know_it_is_never_asked_again() -> None:
     """Seed 2081147: its state is older than its successor's, which looked as if PD went back."""
     world = World(1)

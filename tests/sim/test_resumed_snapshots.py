@@ -33,6 +33,7 @@ def test_transfers_are_resumed_at_many_points(monkeypatch):
     assert len(points) >= 4
 
 
+@pytest.mark.thorough
 def test_a_sender_that_skips_the_lost_chunks_is_noticed(monkeypatch):
     monkeypatch.setattr(SentChunks, "after", lambda self, held: [])
     assert any("not whole" in failure for failure, _ in runs_with_breaks(monkeypatch))

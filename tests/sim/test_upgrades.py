@@ -11,6 +11,7 @@ from flaredb.sim.run import run
 from .feature_mutants import UPGRADES
 
 
+@pytest.mark.thorough
 def test_ordinary_seeds_have_upgrades():
     assert 20 <= sum(bool(draw(seed).faults.upgrade_ms) for seed in range(200)) <= 60
 

@@ -20,6 +20,7 @@ def facts_of(group):
     )
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("leads", [True, False])
 def test_the_member_with_the_wrong_clock_is_named_until_it_is_set(leads):
     group = Group()

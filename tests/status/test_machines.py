@@ -90,6 +90,7 @@ def test_each_disk_counts_once(ids, disk_id, disks):
     assert (machine["available_bytes"], machine["capacity_bytes"]) == (disks * 60 * GIB, disks * 100 * GIB)
 
 
+@pytest.mark.thorough
 def test_scripts_get_every_store():
     stores = store_table(many(), judge(many()), False)
     assert [row[0] for row in stores.rows] == [str(n) for n in range(1, 49)]
@@ -118,6 +119,7 @@ def test_a_label_is_plain_text_and_leaves_room_for_the_figures():
     assert any("[/b]x" in line and "x-7" in line and "6,000" in line for line in found)
 
 
+@pytest.mark.thorough
 def test_a_healthy_cluster_of_three_replicas_survives_a_failure():
     sets = [frozenset(), frozenset({1}), frozenset({4})]
     levels = set()

@@ -137,6 +137,7 @@ def test_reads_wait_while_clients_leave_answers_unread_and_are_refused_in_the_en
     assert "server.max-answers-size" in str(late)
 
 
+@pytest.mark.thorough
 def test_a_client_that_leaves_its_answers_unread_waits_alone() -> None:
     cluster = loaded()
     leader = cluster.await_leader(1)
@@ -152,6 +153,7 @@ def test_a_client_that_leaves_its_answers_unread_waits_alone() -> None:
     assert isinstance(cluster.call(leader, ALL, Get(0, b"001"), client=slow), ServerIsBusy)
 
 
+@pytest.mark.thorough
 def test_many_scans_of_a_client_that_reads_nothing_hold_little_memory() -> None:
     """Their answers do not count as taken; what the store holds for it is a few answers, and others feel nothing."""
     answer_bytes = ROWS * ROW_BYTES
@@ -172,6 +174,7 @@ def test_many_scans_of_a_client_that_reads_nothing_hold_little_memory() -> None:
     assert len(cluster.call(leader, ALL, Scan(0, b"", b"", 10_000), client=Clients())) == ROWS
 
 
+@pytest.mark.thorough
 def test_scans_at_once_share_the_memory_for_answers() -> None:
     """When it is used up they go on one after the other: what they hold together stays below it and one answer."""
     answer_bytes = ROWS * ROW_BYTES

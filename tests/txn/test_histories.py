@@ -41,6 +41,7 @@ class EngineRows(Rows):
         self._engine.write(batch)
 
 
+@pytest.mark.thorough
 def test_the_same_on_a_real_engine(tmp_path: Path) -> None:
     """An engine is a View as good as a dict."""
     engine = open_rocks(tmp_path / "data")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from itertools import pairwise
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -21,6 +22,7 @@ def test_keys_survive_encoding(key: bytes) -> None:
     assert rows.decode_key(rows.encode_key(key)) == key
 
 
+@pytest.mark.thorough
 @given(st.binary(max_size=20), st.binary(max_size=20), TIMES)
 def test_rows_of_a_key_lie_before_the_next_key(one: bytes, other: bytes, ts: int) -> None:
     """All rows of a key sort between it and the next larger key, whatever their timestamps."""

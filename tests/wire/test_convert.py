@@ -42,12 +42,14 @@ STORES = st.builds(
 )
 
 
+@pytest.mark.thorough
 @given(REGIONS)
 def test_a_region_survives_the_wire(region: Region) -> None:
     sent = convert.region_to_pb(region).SerializeToString()
     assert convert.region_from_pb(metapb.Region.FromString(sent)) == region
 
 
+@pytest.mark.thorough
 @given(STORES)
 def test_a_store_survives_the_wire(store: StoreMeta) -> None:
     sent = convert.store_to_pb(store).SerializeToString()

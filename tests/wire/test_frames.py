@@ -169,6 +169,7 @@ def test_every_truncation_is_refused() -> None:
             decode_envelopes(encoded[:length])
 
 
+@pytest.mark.thorough
 @settings(max_examples=200, deadline=None)
 @given(st.binary(max_size=80))
 def test_garbage_raises_only_frame_errors(garbage: bytes) -> None:

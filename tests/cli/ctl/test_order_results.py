@@ -143,6 +143,7 @@ async def test_an_order_that_copies_survives_while_scheduling_is_halted(name, ev
     assert said.endswith("is done") == has_result(name, cluster) == is_possible, said
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", ["transfer-peer", "add-learner", "merge-region"])
 async def test_the_removal_of_its_learner_is_not_taken_for_an_orders_success(name):
     said, _ = await waited(name, "cancel", COPY_MS // 2)

@@ -153,6 +153,7 @@ def test_a_delete_that_is_too_large_removes_nothing_unless_it_is_in_batches(monk
         assert issues.check().entries == {"slug": 1, "by_state": 1, "by_label": 5}
 
 
+@pytest.mark.thorough
 def test_a_delete_makes_as_many_calls_for_many_rows_as_for_few(db, monkeypatch):
     issues, calls, run = declare(db), [], db._client._run
     monkeypatch.setattr(db._client, "_run", lambda *arguments: calls.append(1) or run(*arguments))

@@ -334,6 +334,7 @@ def test_a_rewrite_does_not_skip_the_rows_that_its_old_class_refuses(db):
     assert [found.title for found in new.scan()] == ["a", "None"]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("move", [lambda n: n + 1, lambda n: n + 7, lambda n: 29 - n, lambda n: n * 7 % 30])
 def test_a_rewrite_moves_rows_to_keys_that_later_rows_give_up(db, move):
     issues = declare(db)

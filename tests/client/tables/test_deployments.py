@@ -269,6 +269,7 @@ def test_a_rename_a_change_of_unit_and_a_new_field_beside_old_and_new_writers(db
     assert [(found.id, found.balance) for found in third.index("money").scan("y")] == [(2, 19_990), (3, 19_990)]
 
 
+@pytest.mark.thorough
 def test_each_release_of_the_rename_in_the_guide_works_beside_the_previous_one(db):
     (code,) = [block for block in blocks(ROOT / "docs/reference/tables.md") if '"copy-name"' in block]
     guide = {"db": db.view("guide/"), "dataclass": dataclass, "replace": replace}

@@ -87,6 +87,7 @@ def test_any_frames(frames: list[tuple[int, int, int, bytes]]) -> None:
     check_sums(peer)
 
 
+@pytest.mark.thorough
 @given(st.integers(), st.integers(1, 8))
 @settings(deadline=None)
 def test_mutated_conversations(seed: int, changes: int) -> None:

@@ -186,6 +186,7 @@ async def test_a_client_that_reads_nothing_is_not_read_from() -> None:
         await until(lambda: not connection.streams, "all answers")
 
 
+@pytest.mark.thorough
 async def test_a_client_that_takes_nothing_is_cut_off_where_others_need_the_memory() -> None:
     limits = {"ping_seconds": 0.1, "silence_seconds": 100.0, "stuck_seconds": 0.2, "all_unsent_bytes_max": 1 << 20}
     async with serve(**limits) as rig, connect(rig.port) as (reader, writer), connect(rig.port) as (_, other):

@@ -170,6 +170,7 @@ async def test_a_bad_row_far_behind_refuses_all_of_a_long_write() -> None:
         assert not rig.store.requests
 
 
+@pytest.mark.thorough
 async def test_a_long_write_counts_as_waiting_while_it_is_read() -> None:
     async with serve(KvServiceSettings(unary_calls_max=1)) as rig:
         keys = [b"%06d" % number for number in range(20 * ROWS_AT_ONCE)]

@@ -100,6 +100,7 @@ def test_levels_have_the_names_of_tikv(level: int, name: str) -> None:
     assert f"] [{name}] [" in TextFormatter().format(_record("x", level))
 
 
+@pytest.mark.thorough
 @given(message=st.text(), value=st.text())
 @settings(deadline=None)
 def test_a_record_is_always_one_line_and_its_value_can_be_read_back(message: str, value: str) -> None:

@@ -143,6 +143,7 @@ async def test_grpc_and_http_share_the_port_at_the_same_time(pd: PdRig) -> None:
     assert {status for status, _ in answers[50:]} == {200}
 
 
+@pytest.mark.thorough
 async def test_large_messages_pass(pd: PdRig) -> None:
     keys = [b"%09d" % number + bytes(1_000) for number in range(9_000)]
     first = await pd.bootstrap()

@@ -191,6 +191,7 @@ async def test_bytes_that_are_no_request(pd: PdRig) -> None:
         assert "the request is no" in (await stream.details() or "")
 
 
+@pytest.mark.thorough
 async def test_a_compressed_message_is_unpacked_unless_it_is_too_large(pd: PdRig) -> None:
     """Some kilobytes of it may be hundreds of megabytes."""
     call = pd.channel.unary_unary(PD_METHODS["GetMembers"].path)

@@ -104,6 +104,7 @@ async def test_heartbeats_and_small_writes_overtake_a_large_one(rig):
     assert rig.out.counters.bytes_sent < 1.01 * len(LARGE)
 
 
+@pytest.mark.thorough
 async def test_a_connection_that_trickles_is_kept_and_its_regions_are_reported(rig):
     await rig.start()
     rig.allow(0)
@@ -127,6 +128,7 @@ async def test_a_dead_data_connection_is_replaced_within_an_election_timeout_and
     assert rig.hellos == [FrameKind.HELLO, FrameKind.DATA_HELLO, FrameKind.DATA_HELLO]
 
 
+@pytest.mark.thorough
 async def test_a_link_to_a_quiet_store_is_pinged_only_after_it_was_used(rig):
     await rig.start()
     async with asyncio.timeout(HANG_S):
@@ -155,6 +157,7 @@ async def test_a_dead_control_connection_is_replaced_without_a_loss_of_appends(r
     assert (rig.hellos, rig.unreached) == ([FrameKind.HELLO, FrameKind.DATA_HELLO, FrameKind.HELLO], [])
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("new_data_bytes", [0, -1], ids=["silent", "no welcome"])
 async def test_appends_take_the_control_connection_only_while_no_data_connection_works(rig, new_data_bytes):
     await rig.start()
@@ -172,6 +175,7 @@ async def test_appends_take_the_control_connection_only_while_no_data_connection
     assert rig.hellos.count(FrameKind.HELLO) == 1
 
 
+@pytest.mark.thorough
 async def test_data_connections_that_carry_only_a_few_bytes_get_neither_the_appends_nor_more_patience(rig):
     await rig.start()
     rig.allow(0)

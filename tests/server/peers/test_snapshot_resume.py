@@ -38,6 +38,7 @@ async def interrupt(rig, gate):
     return source, partial
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("damaged_at", "received_mib"), [(None, 6), (5 * MIB // 2, 8)])
 async def test_only_what_is_missing_or_damaged_is_sent_again(tmp_path, gate, damaged_at, received_mib):
     async with snapshot_rig(tmp_path, QUICK) as rig:

@@ -229,6 +229,7 @@ async def test_a_sender_that_stops_closes_its_sources(rig: SnapshotRig) -> None:
     assert (late.closed, len(rig.outcomes)) == (1, 6)
 
 
+@pytest.mark.thorough
 async def test_a_sender_that_hangs_does_not_hold_its_place(tmp_path: Path) -> None:
     gate = threading.Event()
     async with snapshot_rig(tmp_path, SnapshotLimits(stall_timeout_ms=200)) as rig:
@@ -239,6 +240,7 @@ async def test_a_sender_that_hangs_does_not_hold_its_place(tmp_path: Path) -> No
         await eventually(lambda: rig.outcomes == [False])
 
 
+@pytest.mark.thorough
 async def test_a_receiver_that_hangs_does_not_hold_the_senders_place(rig: SnapshotRig, tmp_path: Path) -> None:
     async def welcome_then_nothing(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(encode_frame(FrameKind.WELCOME))
@@ -260,6 +262,7 @@ async def test_a_receiver_that_hangs_does_not_hold_the_senders_place(rig: Snapsh
     await server.wait_closed()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("timeout_ms", "taken_term"), [(0, 7), (3_600_000, 6)], ids=["hangs", "goes on"])
 async def test_a_new_leaders_snapshot_replaces_only_one_that_hangs(
     tmp_path: Path, timeout_ms: int, taken_term: int
@@ -441,6 +444,7 @@ async def test_what_is_not_a_snapshot_is_refused_with_the_reason(
     assert all(rig.files.open(name) for name in rig.on_disk())
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("chunks", "told"),
     [

@@ -42,6 +42,7 @@ async def test_a_store_with_data_starts_without_pd(tmp_path: Path, pd: FakePd) -
         await eventually(lambda: store_id in pd.stores and len(pd.region_heartbeats) > beats)
 
 
+@pytest.mark.thorough
 async def test_a_copy_of_a_running_store_is_refused(tmp_path: Path) -> None:
     async with running_pd(tmp_path) as rig:
         target = FakePd()
@@ -80,6 +81,7 @@ async def test_an_older_copy_serves_only_if_that_is_accepted(tmp_path: Path) -> 
             assert node.store_id == store_id
 
 
+@pytest.mark.thorough
 async def test_a_new_disk_takes_the_address_of_the_old_one(tmp_path: Path) -> None:
     """PD asks the address itself who is there now."""
     async with running_pd(tmp_path) as rig:

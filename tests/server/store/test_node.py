@@ -267,6 +267,7 @@ async def test_data_of_another_cluster_is_refused_and_left_alone(tmp_path: Path,
     assert not pd.stores
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("setting", ["addr", "status-addr", "peer-addr"])
 async def test_port_in_use_names_its_setting_and_registers_nothing(
     tmp_path: Path, pd: FakePd, setting: str, capfd: pytest.CaptureFixture[str]

@@ -85,6 +85,7 @@ def spoil(file):
     file.write_bytes(b"spoilt" + file.read_bytes()[6:])
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("lasts", [False, True])
 @pytest.mark.parametrize("pattern", ["*.sst", "MANIFEST-*", "CURRENT", "VERSION", "received"])
 async def test_a_start_gives_up_the_files_only_if_the_damage_lasts(tmp_path, dispensable, pattern, lasts):

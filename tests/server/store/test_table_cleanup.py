@@ -46,6 +46,7 @@ async def test_a_dead_file_goes_although_live_rows_fill_its_range(tmp_path):
     assert sum(table.size_bytes for table in tables) < 3 * MIB
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("whole_bytes_max", [0, table_cleanup.WHOLE_BYTES_MAX])
 async def test_a_file_is_rewritten_only_once_it_is_mostly_dead(tmp_path, monkeypatch, whole_bytes_max):
     monkeypatch.setattr(table_cleanup, "WHOLE_BYTES_MAX", whole_bytes_max)

@@ -75,6 +75,7 @@ def test_a_limit_of_bytes_holds_for_any_size(size, callers, kind):
     assert len(results) * size / 30 == pytest.approx(20 * KIB, rel=0.1)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("callers", [1, 200])
 def test_a_limit_of_requests_holds_for_all_connections_and_for_nobody_else(callers):
     rig = Limited(requests=20)

@@ -100,6 +100,7 @@ def test_a_region_is_stuck_in_the_end_although_bytes_trickle():
     assert leader.store.stuck.region_ids == (FOUND.id,)
 
 
+@pytest.mark.thorough
 def test_entries_that_are_sent_again_and_again_are_no_progress():
     cluster, leader = started(write_timeout_ms=1_000)
     cluster.drop = lambda envelope: bool(envelope.message.entries)  # as followers without room do

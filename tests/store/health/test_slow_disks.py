@@ -155,6 +155,7 @@ def test_an_idle_store_notices_its_disk_and_gives_hibernated_leaders_away():
     assert cluster.slow() == {1}
 
 
+@pytest.mark.thorough
 def test_recovery_takes_longer_after_a_relapse():
     cluster = Disks()
     took_ms = []

@@ -206,6 +206,7 @@ def test_a_replica_that_was_removed_in_its_sleep_hears_of_it_from_pd() -> None:
     assert made.rows(victim.id) == []
 
 
+@pytest.mark.thorough
 def test_sleepers_that_are_members_go_on_sleeping_when_pd_was_asked() -> None:
     made = sleeping(abnormal_leader_missing_duration_ms=MISSING_MS)
     made.run_for(5 * MISSING_MS)

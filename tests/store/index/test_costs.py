@@ -84,6 +84,7 @@ def test_garbage_collection_reads_what_has_changed(options):
     assert cost(2_000) <= cost(200) + 2 < 30
 
 
+@pytest.mark.thorough
 def test_raw_expiry_reads_what_has_expired():
     def cost(rows):
         rig = started()

@@ -62,6 +62,7 @@ def index_rows(node):
 WAYS = [Movable.lead_from_a_snapshot, Movable.run_as_release_0_4]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("way", WAYS)
 def test_a_watch_completes_the_index_of_its_own_range(way):
     rig = Movable(HOUR_MS)

@@ -78,11 +78,13 @@ def test_the_cut_avoids_the_keys_between_which_transactions_go():
     assert found.regions[0].write_share == 1
 
 
+@pytest.mark.thorough
 def test_transfers_between_any_keys_make_a_split_costly():
     (load,) = report(lambda rng: transfer(rng.randrange(20_000), rng.randrange(20_000))).regions
     assert min(load.cuts, key=lambda cut: abs(cut.below - 0.5)).added > 0.7
 
 
+@pytest.mark.thorough
 def test_a_commit_spans_the_keys_that_it_has_read():
     def copy(rng):
         source, target = key(rng.randrange(20_000)), key(rng.randrange(20_000))
@@ -93,11 +95,13 @@ def test_a_commit_spans_the_keys_that_it_has_read():
     assert min(load.cuts, key=lambda cut: abs(cut.below - 0.5)).added > 0.7
 
 
+@pytest.mark.thorough
 def test_large_batches_over_all_keys_can_be_divided():
     cut = best(report(lambda rng: BatchGet(0, [key(rng.randrange(1_000)) for _ in range(64)]), at_once=4))
     assert max(cut.left, cut.right) < 0.62
 
 
+@pytest.mark.thorough
 def test_no_cut_divides_one_key_or_appends():
     numbers = count()
     for command_of, obstacle in (
@@ -109,6 +113,7 @@ def test_no_cut_divides_one_key_or_appends():
         assert (load.cuts, load.obstacle) == ((), obstacle)
 
 
+@pytest.mark.thorough
 def test_two_keys_or_two_ranges_with_appends_are_separated():
     assert best(report(lambda rng: Get(0, rng.choice((b"a", b"b"))))).key == b"b"
     numbers = count()

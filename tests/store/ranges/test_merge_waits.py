@@ -98,6 +98,7 @@ def test_held_writes_go_on_if_a_replica_does_not_catch_up_and_the_store_rests_me
     assert sum(busy) < 10
 
 
+@pytest.mark.thorough
 def test_no_write_is_held_for_a_replica_whose_disk_stalls():
     rig = Rig()
     rig.sync_ms = {3: 60_000}
@@ -151,6 +152,7 @@ def test_a_merge_that_a_leader_has_applied_before_its_own_sync_survives_a_power_
     rig.run_until(lambda: len(rig.regions_of(1)) == 1 and rig.rows(1) == [(b"a", b"w"), (b"z", b"w")], 30_000)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["raw", "transactional"])
 def test_held_writes_are_answered_truly_if_the_leader_changes(kind):
     rig = Rig()

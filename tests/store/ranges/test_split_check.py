@@ -124,6 +124,7 @@ def test_a_check_is_cut_into_slices() -> None:
     assert slices > 10, "slices are bounded in bytes too"
 
 
+@pytest.mark.thorough
 @given(st.lists(st.tuples(st.binary(min_size=1, max_size=4), st.integers(0, 600)), max_size=80))
 @settings(max_examples=60, deadline=None)
 def test_pieces_are_near_the_split_size_whatever_the_rows(sizes: list[tuple[bytes, int]]) -> None:
@@ -157,6 +158,7 @@ def fill(cluster: Cluster, keys: list[bytes], size_bytes: int = 100) -> None:
                 break
 
 
+@pytest.mark.thorough
 def test_region_splits_by_itself_once_it_has_outgrown_its_size() -> None:
     cluster = Cluster([WHOLE], config=SMALL)
     fill(cluster, [b"%06d" % n for n in range(15)])
@@ -308,6 +310,7 @@ def test_the_store_asks_for_as_many_ids_as_there_are_cuts() -> None:
     assert asked == [AskSplit(alone, 2)]
 
 
+@pytest.mark.thorough
 def test_regions_get_larger_as_the_store_gets_more() -> None:
     cluster = Cluster([WHOLE], config=SMALL.changed(region_split_size_limit_bytes=4000))
     fill(cluster, [b"%06d" % n for n in range(50)])

@@ -159,6 +159,7 @@ def test_within_what_is_allowed_no_lease_is_suspended() -> None:
         assert leader.store.lease_clock.is_trusted
 
 
+@pytest.mark.thorough
 def test_leases_are_back_once_clocks_agree_for_a_window() -> None:
     cluster, leader = make_cluster(CONFIG.changed(hibernate_regions=False))
     offsets_ms = {1: 0, 2: 0, 3: 0}

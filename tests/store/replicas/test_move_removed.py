@@ -208,6 +208,7 @@ def test_a_replica_that_has_lost_what_its_leader_counts_on_is_not_sound() -> Non
     assert node.store.sound_region_ids() == [R1]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("hibernate", [False, True])
 def test_pds_word_alone_deletes_no_replica(hibernate: bool) -> None:
     """PD may repeat what a liar told it, or another region's that got the same id."""

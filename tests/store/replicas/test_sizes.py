@@ -84,6 +84,7 @@ def test_neither_a_restart_nor_a_new_leader_reads_a_region(counts):
     stays_true_through_a_restart(made, counts)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("keys", [[b"z"], [key(5)], [key(5), key(ROWS - 5), b"z"]])
 def test_a_split_near_the_edges_needs_no_count(keys, counts):
     made = filled()
@@ -103,6 +104,7 @@ def test_other_pieces_are_counted_and_pd_is_told(keys):
     assert told[R1].approximate_size_bytes == made.nodes[1].store.peers[R1].stats.size_bytes
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("is_lost", [False, True])
 def test_followers_take_the_sizes_of_a_split_check_or_count_themselves(is_lost, counts):
     made = filled()

@@ -62,6 +62,7 @@ def test_a_large_entry_goes_whenever_the_compaction_of_others_meets_it(pause_ms:
     assert [log_bytes(cluster, store_id) < 10_000 for store_id in (1, 2, 3)] == [True] * 3
 
 
+@pytest.mark.thorough
 def test_the_size_of_a_log_is_remembered_while_its_region_hibernates() -> None:
     whole = region(1)
     config = CONFIG.changed(raft_log_gc_threshold=1000, raft_log_gc_size_threshold_bytes=10_000)

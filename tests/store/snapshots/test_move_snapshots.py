@@ -189,6 +189,7 @@ def test_a_failed_snapshot_is_sent_again_after_a_while() -> None:
     made.await_caught_up(1, NEW)
 
 
+@pytest.mark.thorough
 def test_engine_snapshots_for_sending_are_bounded() -> None:
     regions = [region(number, bytes([number]), bytes([number + 1])) for number in range(2, 8)]
     regions = [region(1, b"", b"\x02"), *regions, region(8, b"\x08", b"")]

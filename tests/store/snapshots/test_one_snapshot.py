@@ -134,6 +134,7 @@ def test_the_pieces_get_snapshots_of_their_own_if_that_one_fails() -> None:
     move.check_filled()
 
 
+@pytest.mark.thorough
 def test_a_change_of_members_does_not_end_a_split_check(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("flaredb.store.ranges.split_check.SLICE_ROWS_MAX", 1)
     made = cluster()

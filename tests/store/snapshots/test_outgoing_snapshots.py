@@ -58,6 +58,7 @@ def test_every_row_of_the_region_and_no_other(count: int) -> None:
     assert counting.pages < 10 + count / 100
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("size_bytes", [128, 64 * KIB, 2 * MIB])
 def test_a_page_holds_about_one_chunk_however_large_its_rows_are(size_bytes: int) -> None:
     rows = [(CF_DEFAULT, b"k%06d" % number, b"v" * size_bytes) for number in range(32)]

@@ -99,6 +99,7 @@ def test_followers_refuse_reads_of_transactions() -> None:
     assert isinstance(answer, NotLeader)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("ends_in", ["commit", "rollback", "pessimistic rollback"])
 def test_a_command_without_keys_finishes_all_locks_of_the_region(ends_in: str) -> None:
     rig = Rig()

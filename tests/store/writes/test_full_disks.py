@@ -103,6 +103,7 @@ def test_a_full_leader_hands_over_to_a_store_with_room_and_gets_no_leader_back(r
     assert rig.do(put(b"k", b"v")) is None
 
 
+@pytest.mark.thorough
 def test_a_full_follower_stays_behind_is_sent_little_and_still_learns_of_a_delete(rig):
     full = followers(rig)[0]
     fill(rig, full)
@@ -147,6 +148,7 @@ def test_a_store_that_has_room_but_not_for_its_snapshot_makes_no_majority(rig):
     assert not rig.do(TxnWrite(Prewrite([Mutation(Op.DELETE, b"old")], b"old", ts, 3_000), 3)).errors
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("is_leader_full", [False, True])
 def test_a_long_log_is_not_kept_for_a_dead_replica_while_a_live_one_is_full(rig, monkeypatch, is_leader_full):
     monkeypatch.setattr(compact_log, "LOG_BYTES_MIN", 100 * KIB)
@@ -174,6 +176,7 @@ def test_a_write_that_would_overfill_the_disk_is_refused_before_the_next_tick(ri
     assert isinstance(rig.do(put(b"k", bytes(64 * KIB))), DiskFull)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("message_bytes", [1, MIB])
 def test_a_follower_that_stayed_behind_catches_up_if_the_other_one_has_no_room_at_all(message_bytes):
     rig = Rig(CONFIG.changed(raft_max_size_per_msg_bytes=message_bytes))

@@ -35,6 +35,7 @@ def transactional(rig, key):
     return TxnWrite(prewrite(rig.take_ts(), key, value=VALUE).command, MIB)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("write", [raw, transactional])
 @pytest.mark.parametrize(("congested_links", "in_log"), [(0, 5), (1, 5), (2, 2)])
 def test_only_links_that_a_majority_needs_hold_writes_back(write, congested_links, in_log):
