@@ -171,6 +171,26 @@ def test_abandoned_writes_finish_in_their_order():
     Rig().run(test)
 
 
+@pytest.mark.thorough
+@pytest.mark.parametrize(("other", "regions"), [(b"b", 1), (b"z", 2)])
+def test_commits_that_waited_for_an_abandoned_one_do_not_conflict_with_each_other(other, regions):
+    async def test(rig):
+        db = await rig.open(PATIENT_S)
+
+        def write(value):
+            return db.run_transaction(lambda txn: txn.put_many({b"a": value, other: value}))
+
+        await write(b"first")
+        db.link.prewrite_delay_s = 0.1
+        await abandon(write(b"abandoned"))
+        db.link.sent.clear()
+        await asyncio.gather(*(write(b"%d" % number) for number in range(6)))
+        assert db.link.prewrites == 6 * regions
+        assert await settled(rig, db) == {b"a": b"5", other: b"5"}
+
+    Rig().run(test)
+
+
 def test_a_write_behind_a_backlog_is_dropped_only_if_it_is_cancelled():
     async def test(rig):
         db = await rig.open(PATIENT_S)

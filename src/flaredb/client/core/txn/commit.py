@@ -4,7 +4,7 @@ A commit first waits for its client's abandoned commits of the same keys (abando
 through the same stages:
 
 1. **Queue.** A small optimistic transaction waits for its client's other commits of the same keys. One that has read
-   nothing, and has lost before, takes its turn instead (retries.py).
+   nothing does so only after a cancelled commit, whose waiters wake together. After losses it takes its turn.
 2. **Conditional write.** One try to let the leader decide all the rest (conditional.py), if forms.py allows that.
    Keys under a read lease need not lie in the same region (read_leases.py).
 3. **Lock.** An attempt that holds any lock, or needs one, locks all of its keys, and then its counters (sums.py).
@@ -205,7 +205,7 @@ class _Commit:
         """Result: None if the attempt has succeeded; otherwise what has stopped it."""
         core, txn, retries, has_read = self._core, self._txn, self._retries, self._has_read
         attempt, buffer, deadline_ms = txn.attempt, txn.buffer, retries.deadline.ms
-        held, failure = len(attempt.locks), None
+        held, failure, has_waited = len(attempt.locks), None, bool(self._earlier and core.running.last_given_up)
         txn.enter(Phase.COMMITTING)
         if attempt.asked:  # but not those that the commit will lock
             unused = [key for key in attempt.asked if key not in buffer.adds and key not in buffer.writes]
@@ -218,7 +218,7 @@ class _Commit:
             if retries.awaited_key is not None:
                 yield from _lock_since_snapshot(core, txn, retries.awaited_key, deadline_ms)
             else:
-                yield from retries.queue(core, txn, has_read)
+                yield from retries.queue(core, txn, has_read, has_waited)
                 if txn.reads is not None and txn.reads.stable and buffer.writes:
                     from flaredb.client.core.txn.read_leases import rely_on_leases  # here, because only tables need it
 

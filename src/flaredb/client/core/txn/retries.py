@@ -244,7 +244,7 @@ class RetryPolicy:
             self.unlatch(core)
         yield from self._turn.take(core, txn, self._turn_ms, self.deadline.ms)
 
-    def queue(self, core: TxnCore, txn: TxnState, has_read: bool) -> Plan[None]:
+    def queue(self, core: TxnCore, txn: TxnState, has_read: bool, has_waited: bool = False) -> Plan[None]:
         """The first stage of a commit. Errors: ConflictError if another of this client has won; those of take_turn."""
         attempt, buffer, latches = txn.attempt, txn.buffer, core.latches
         if not has_read:
@@ -252,15 +252,15 @@ class RetryPolicy:
                 yield from self._expect_writers(core, txn)
             if self.needs_turn:
                 yield from self.take_turn(core, txn)
-        elif txn.is_pessimistic or attempt.for_update_ts or attempt.asked_ranges:
+        if txn.is_pessimistic or attempt.for_update_ts or attempt.asked_ranges:
             return  # the holder of a latch may be waiting for its locks
-        elif latches is not None and 0 < len(buffer.writes) <= KEYS_MAX:
+        if (has_read or has_waited) and latches is not None and 0 < len(buffer.writes) <= KEYS_MAX:
             self._place = place = latches.join(buffer.writes, self._place)
             if place.blocked_at:
                 busiest, since_ms = latches.busiest_key(place), core.now_ms()
                 yield from latches.wait(place, self.deadline.ms)
                 core.count_wait(busiest, since_ms)
-            if (key := latches.changed_since(buffer.writes, attempt.start_ts)) is not None:
+            if has_read and (key := latches.changed_since(buffer.writes, attempt.start_ts)) is not None:
                 raise changed_since_start(key)
 
     def _expect_writers(self, core: TxnCore, txn: TxnState) -> Plan[None]:

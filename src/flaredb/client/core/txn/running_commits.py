@@ -40,7 +40,7 @@ class RunningCommits:
 
     def __init__(self, client: Core) -> None:
         self._client = client
-        self._seen = client.last_given_up
+        self.last_given_up = client.last_given_up
         self._awaited: dict[RunningCommit, None] = {}
         self._abandoned: PendingWrites[RunningCommit] = PendingWrites()
         self.ends = 0
@@ -65,9 +65,9 @@ class RunningCommits:
 
     def abandoned(self) -> PendingWrites[RunningCommit]:
         """Those that are abandoned and have not ended."""
-        if self._seen is not (last := self._client.last_given_up):
+        if self.last_given_up is not (last := self._client.last_given_up):
             for commit in self._awaited.copy():
                 if commit.shield.is_given_up():
                     self.abandon(commit)
-            self._seen = last
+            self.last_given_up = last
         return self._abandoned
