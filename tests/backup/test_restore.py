@@ -248,7 +248,8 @@ def test_as_of_refuses_the_versions_that_an_earlier_restore_did_not_bring(shop, 
             patch.setattr(ClusterRows, "write", fail)
         else:
             rewrite(tmp_path, **{"versions_since": shop.now_ts()} if cause == "collected" else {"cluster_id": 1})
-        shop.backup("restore", tmp_path, *PREFIX, "--replace", code=int(cause == "interrupted"))
+        source = ("--cluster", 1) if cause == "another cluster" else ()
+        shop.backup("restore", tmp_path, *PREFIX, *source, "--replace", code=int(cause == "interrupted"))
     shop.backup("create", tmp_path)
     assert "an earlier restore" in shop.backup("restore", tmp_path, *own, "--replace", "--as-of", moment, code=1)
 
