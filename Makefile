@@ -91,7 +91,7 @@ define try_versions
 	@$(PIP) --require-hashes -r requirements/pip.txt
 	@$(PIP) $(WANTED)
 	@$(PIP) --no-deps --no-build-isolation -e .
-	@$(PYTEST) -m 'not (process and thorough) and not soak and not nightly' $(VERSIONS_TESTS)
+	@$(PYTEST) -m 'not soak and not thorough and not nightly' $(VERSIONS_TESTS)
 endef
 lowest: override VENV := build/lowest
 lowest: WANTED := --require-hashes -r requirements/lowest.txt

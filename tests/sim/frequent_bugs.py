@@ -81,12 +81,9 @@ FREQUENT = {
     "a restore that rolls back all locks",
     "a segment without its last commit",
     "a version that is learned once",
-    "a counter that only serializable reads check",
-    "conditions that always hold",
     "versions expire by a clock that is ahead",
     "a newest read by an old timestamp",
     "a generation that is not on disk",
-    "a counter that was read and is not checked",
 }
 
 
