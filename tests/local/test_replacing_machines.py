@@ -73,7 +73,8 @@ def is_removed(directory, member):
 
 
 @pytest.mark.process
-@pytest.mark.thorough
+@pytest.mark.nightly
+@pytest.mark.timed  # its 35 processes need the machine for themselves
 def test_three_machines_of_three_stores_are_replaced_beside_a_writer(tmp_path):
     hosts = [f"127.{192 + os.getpid() % 60}.{os.getpid() // 60 % 250}.{number}" for number in range(1, 7)]
     places = [tmp_path.resolve() / f"m{number}" for number in range(6)]
