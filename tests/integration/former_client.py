@@ -1,4 +1,4 @@
-"""A program of a former version, which works until its input ends. It prints the outcome and kind of each call."""
+"""A program of a former version. It makes a call of the kind that each line of input names, and prints the outcome."""
 
 import contextlib
 import itertools
@@ -6,6 +6,8 @@ import os
 import random
 import sys
 import threading
+import traceback
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
 import flaredb
@@ -84,23 +86,21 @@ def table_works(address, stack):
     return {"table": index}
 
 
-def repeat(work, is_over, tell):
-    """Do ``work`` until ``is_over`` is set, and tell each outcome: "done", "unknown", or the error that ends it."""
-    while not is_over.wait(0.2):
-        try:
-            work()
-        except UndeterminedError:
-            tell("unknown")
-        except Exception as error:
-            tell(repr(error))
-            raise
-        else:
-            tell("done")
+def outcome_of(work):
+    """Do ``work`` once. Returns "done", "unknown", or the error."""
+    try:
+        work()
+    except UndeterminedError:
+        return "unknown"
+    except Exception as error:
+        traceback.print_exc()
+        return repr(error)
+    return "done"
 
 
 def main(address, version):
     assert flaredb.__version__ == version, "the former version runs"
-    rng, is_over = random.Random(2), threading.Event()
+    rng = random.Random(2)
     with contextlib.ExitStack() as stack:
         has_database = hasattr(flaredb, "open")
         db = stack.enter_context((flaredb.open if has_database else flaredb.connect)(address, timeout=PATIENCE_S))
@@ -112,16 +112,13 @@ def main(address, version):
         works = {"transfer": move, **(database_works(address, stack) if has_database else {})}
         if hasattr(flaredb, "Table"):
             works |= table_works(address, stack)
-        for name, work in works.items():
 
-            def tell(outcome, name=name):
-                os.write(1, f"former {name}:{outcome}\n".encode())
+        def call(name):
+            os.write(1, f"{name}:{outcome_of(works[name])}\n".encode())
 
-            thread = threading.Thread(target=repeat, args=(work, is_over, tell))
-            thread.start()
-            stack.callback(thread.join)
-        sys.stdin.read()
-        is_over.set()
+        with ThreadPoolExecutor(len(works)) as threads:
+            for line in sys.stdin:
+                threads.submit(call, line.strip())
 
 
 if __name__ == "__main__":

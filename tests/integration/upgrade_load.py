@@ -8,18 +8,24 @@ import sys
 import threading
 from collections import Counter
 from functools import partial
+from queue import SimpleQueue
 
 import flaredb
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.sync_client import Client
-from flaredb.local.waiting import wait_until
 from tests.integration import former_client
-from tests.integration.former_client import ACCOUNTS, database_works, repeat, table_works, transfer
+from tests.integration.former_client import ACCOUNTS, database_works, outcome_of, table_works, transfer
 from tests.patience import HANG_S
+
+PAUSE_S = 1.0
 
 
 class Load:
-    """Each kind of work has a thread. At the end all that was acknowledged must be there."""
+    """Each kind of work has a thread. At the end all that was acknowledged must be there.
+
+    The threads pause between calls, and those that have made their progress wait for the others. Otherwise they would
+    use all CPU time, and the quick kinds would take it from the transfers, which need several attempts.
+    """
 
     def __init__(self, address, former, version, *, with_database=False, with_tables=False):
         """``with_database``: both versions also use ttls, watches and a Lock. ``with_tables``: and a table."""
@@ -33,7 +39,7 @@ class Load:
             env=os.environ | former,
         )
         self._rng = random.Random(1)
-        self._is_over = threading.Event()
+        self._changed, self._is_over, self._goal = threading.Condition(), False, None
         self._done, self._unknown, self._failed = Counter(), Counter(), []
         works = {
             "raw": self._put_raw,
@@ -47,48 +53,72 @@ class Load:
         shared = database_works(address, self._open) if with_database else {}
         if with_tables:
             shared |= table_works(address, self._open)
-        works |= shared
-        self._names = [*works, *(f"former {name}" for name in ("transfer", *shared))]
-        self._threads = [
-            threading.Thread(target=repeat, args=(work, self._is_over, partial(self._note, name)))
-            for name, work in works.items()
-        ]
-        self._threads.append(threading.Thread(target=self._follow_former))
+        self._former_outcomes = {name: SimpleQueue() for name in ("transfer", *shared)}
+        calls = {name: partial(outcome_of, work) for name, work in (works | shared).items()}
+        calls |= {f"former {name}": partial(self._ask_former, name) for name in self._former_outcomes}
+        self._names = list(calls)
+        self._threads = [threading.Thread(target=self._repeat, args=each) for each in calls.items()]
+        self._follower = threading.Thread(target=self._follow_former)
 
     def __enter__(self):
-        for thread in self._threads:
+        for thread in (self._follower, *self._threads):
             thread.start()
         return self
 
     def __exit__(self, kind, *_):
-        self._is_over.set()
+        with self._changed:
+            self._is_over = True
+            self._changed.notify_all()
         with self._open, self.db, self._raw, self._former:
-            self._former.stdin.close()
             for thread in self._threads:
                 thread.join()
+            self._former.stdin.close()
+            self._follower.join()
             if kind is None:
                 assert not self._failed
                 assert self._former.wait() == 0
                 self._check_all()
 
-    def await_progress(self, steps=3):
-        """Wait until each kind of work has succeeded some more times."""
-        before = self._done.copy()
-        wait_until(lambda: self._failed or all(self._done[at] >= before[at] + steps for at in self._names), HANG_S)
-        assert not self._failed
-        assert not [name for name in self._names if self._done[name] < before[name] + steps]
+    def await_progress(self):
+        """Wait until each kind of work has succeeded twice more, so at least once in a call that begins from now on."""
+        with self._changed:
+            goal = self._goal = self._done + Counter(2 * self._names)
+            self._changed.notify_all()
+            self._changed.wait_for(lambda: self._failed or self._done >= goal, HANG_S)
+            self._goal = None
+            self._changed.notify_all()  # so the next stop of a server meets calls of every kind
+            assert not self._failed
+            assert not goal - self._done
 
-    def _note(self, name, outcome):
-        if outcome in ("done", "unknown"):
-            (self._done if outcome == "done" else self._unknown)[name] += 1
-        else:
-            self._failed.append((name, outcome))
+    def _repeat(self, name, call):
+        while True:
+            outcome = call()
+            with self._changed:
+                if outcome in ("done", "unknown"):
+                    (self._done if outcome == "done" else self._unknown)[name] += 1
+                else:
+                    self._failed.append((name, outcome))
+                self._changed.notify_all()
+                self._await_turn(name)
+                if self._is_over or self._failed:
+                    return
+
+    def _await_turn(self, name):
+        if self._goal is None:
+            self._changed.wait_for(lambda: self._is_over or self._goal, PAUSE_S)
+        self._changed.wait_for(lambda: self._is_over or not self._goal or self._done[name] < self._goal[name])
+
+    def _ask_former(self, name):
+        with contextlib.suppress(BrokenPipeError):
+            os.write(self._former.stdin.fileno(), f"{name}\n".encode())
+        return self._former_outcomes[name].get()
 
     def _follow_former(self):
         for line in self._former.stdout:
-            self._note(*line.decode().strip().split(":", 1))
-        if not self._is_over.is_set():
-            self._failed.append(("former", "has ended"))
+            name, outcome = line.decode().strip().split(":", 1)
+            self._former_outcomes[name].put(outcome)
+        for outcomes in self._former_outcomes.values():
+            outcomes.put("the program has ended")
 
     def _put_raw(self):
         self._raw.put_many({letter + b"%06d" % self._done["raw"]: b"1" for letter in (b"A", b"z")})
