@@ -1,5 +1,7 @@
 import logging
 import re
+import zlib
+from itertools import product
 
 import pytest
 
@@ -28,6 +30,17 @@ def repeats_all_on(name, off):
     return len(off) == 1 and off[0] in TABLE_SHORTCUTS and not name.startswith(("Table.", "IndexWrites."))
 
 
+def cases_of(test):
+    """CI runs the sample in all variants of a test, and each other row in one, which its name chooses."""
+    variants = list(product(*test.variants.values()))
+    for (setting, off), (name, kind) in product(SETTINGS.items(), KINDS.items()):
+        if test.rows(kind) and not repeats_all_on(name, off):
+            chosen = variants if name in SAMPLE else [variants[zlib.crc32(name.encode()) % len(variants)]]
+            for variant in variants:
+                marks = marks_of_row(name, off, test.is_costly) if variant in chosen else [pytest.mark.nightly]
+                yield pytest.param(name, off, *variant, id="-".join(map(str, (setting, name, *variant))), marks=marks)
+
+
 def excluded_marks(config):
     """The marks that ``-m`` rules out, if it is a conjunction."""
     expression = re.sub(r"\([^()]*\)", "*", config.option.markexpr)
@@ -36,23 +49,12 @@ def excluded_marks(config):
 
 def pytest_generate_tests(metafunc):
     """``off`` has the shortcuts that are switched off, and ``name`` is a row of the table if the test has ``rows``."""
-    if (wanted := getattr(metafunc.function, "rows", None)) is not None:
-        cases = [
-            (setting, name, marks_of_row(name, off, metafunc.function.is_costly))
-            for setting, off in SETTINGS.items()
-            for name, kind in KINDS.items()
-            if wanted(kind) and not repeats_all_on(name, off)
-        ]
+    if hasattr(test := metafunc.function, "rows"):
+        cases = list(cases_of(test))
         # Collecting thousands of cases only to deselect them takes seconds. A test without any would count as skipped.
         excluded = excluded_marks(metafunc.config)
-        cases = [case for case in cases if excluded.isdisjoint(mark.name for mark in case[2])] or cases[:1]
-        metafunc.parametrize(
-            ("name", "off"),
-            [
-                pytest.param(name, SETTINGS[setting], id=f"{setting}-{name}", marks=marks)
-                for setting, name, marks in cases
-            ],
-        )
+        cases = [case for case in cases if excluded.isdisjoint(mark.name for mark in case.marks)] or cases[:1]
+        metafunc.parametrize(("name", "off", *test.variants), cases)
     elif "off" in metafunc.fixturenames:
         cases = [pytest.param(off, id=setting, marks=marks_of(off)) for setting, off in SETTINGS.items()]
         metafunc.parametrize("off", cases)

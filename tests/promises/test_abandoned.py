@@ -41,8 +41,11 @@ async def settled(rig, db):
 
 
 @pytest.mark.thorough
-@kinds(lambda kind: kind.commits == 1 and not kind.gives_way, is_costly=True)
-@pytest.mark.parametrize("delay", ["a lock", "a change of leader", "its timeout"])
+@kinds(
+    lambda kind: kind.commits == 1 and not kind.gives_way,
+    is_costly=True,
+    delay=["a lock", "a change of leader", "its timeout"],
+)
 def test_it_never_lands_after_the_next_write(name, off, delay):
     usual = undisturbed(name, off)
     key = usual.keys[-1]

@@ -93,11 +93,14 @@ def time_limit_s(name):
     return KINDS[name].commits * (KINDS[name].timeout_s or TIMEOUT_S) + 0.1
 
 
-def kinds(wanted=lambda _kind: True, is_costly=False):
-    """Run a test for the rows that are wanted. ``is_costly``: only `make nightly` switches shortcuts off."""
+def kinds(wanted=lambda _kind: True, is_costly=False, **variants):
+    """Run a test for the rows that are wanted, and for all values of one further argument, if ``variants`` has one.
+
+    ``is_costly``: only `make nightly` switches shortcuts off.
+    """
 
     def with_rows(test):
-        test.rows, test.is_costly = wanted, is_costly
+        test.rows, test.is_costly, test.variants = wanted, is_costly, variants
         return test
 
     return with_rows
@@ -134,8 +137,7 @@ async def among(rivals, call, passes_max):
     return told
 
 
-@kinds(lambda kind: not kind.gives_way)
-@pytest.mark.parametrize("rivals_commit", [True, False])
+@kinds(lambda kind: not kind.gives_way, rivals_commit=[True, False])
 def test_it_gets_its_turn_on_keys_that_are_always_locked(name, off, rivals_commit):
     usual = undisturbed(name, off)
 
@@ -226,8 +228,7 @@ def test_a_commit_that_has_started_continues_after_a_cancellation(name, off):
     play(name, off, test, PATIENT_S)
 
 
-@kinds(lambda kind: kind.commits == 1)
-@pytest.mark.parametrize("delay_s", [0.3, 30])
+@kinds(lambda kind: kind.commits == 1, delay_s=[0.3, 30])
 def test_close_waits_a_moment_for_its_commit(name, off, delay_s):
     usual = undisturbed(name, off)
 
@@ -294,8 +295,7 @@ def test_a_slow_response_costs_one_retry(name, off):
     play(name, off, test, PATIENT_S)
 
 
-@kinds()
-@pytest.mark.parametrize("then", ["a read", "a newer value", "the manual's procedure"])
+@kinds(then=["a read", "a newer value", "the manual's procedure"])
 def test_a_late_request_changes_nothing(name, off, then):
     """The client is cut off at each request of its commit. For the manual's procedure its clock also leaps then."""
     usual, kind = undisturbed(name, off), KINDS[name]
