@@ -13,18 +13,8 @@ FOLDERS = {
     "applications": {
         "workers": "worker processes with a synchronous client each, against PostgreSQL with two standbys",
         "orders": "an application in the manner of TPC-C, in three layouts of regions, against PostgreSQL",
-        "juicefs": "JuiceFS creating files, with its metadata in FlareDB and in etcd",
     },
     "calls": {
-        "client": "the Python clients: FlareDB's, TiKV's official one, etcd's",
-        "transactions": "transactions from Python and Go, with and without contention, against etcd",
-        "sync_call": "a synchronous get, against a bare blocking socket",
-        "database": "a database's single calls against raw ones and etcd; serializable transactions",
-        "watch": "how long events take to reach a watch of a database, and what it costs writers",
-        "deleted": "takes from a transactional queue, before and after many jobs",
-        "ranges": "range deletes, contention, counters, ids and large transactions",
-        "tables": "a page of a table with a million rows, against one with a thousand",
-        "tls": "what TLS costs",
         "rights": "what rights by prefix cost",
         "directory": "a database in a directory beside sqlite3, or its start beside another version",
         "cold_start": "what a cold command of the command line costs",
@@ -43,12 +33,9 @@ FOLDERS = {
         "pd_scale": "PD's own CPU time with 100 stores and 100,000 regions",
     },
     "regions": {
-        "split": "splits and many regions",
         "moves": "moves between stores",
-        "large_move": "a region grows to its limit, splits, and moves under load through a restart of PD",
-        "snapshot_stream": "sending a snapshot, against a plain copy",
-        "idle": "regions at rest, and a restart with a long log",
-        "many": "puts over many regions, store cores alone",
+        "idle": "the CPU time and memory of 10,000 idle regions",
+        "many": "puts over many regions, against puts over three",
     },
     "faults": {
         "neighbour": "one client's gets and puts while others do their worst",
@@ -63,10 +50,7 @@ FOLDERS = {
     },
     "components": {
         "profile": "where a store's time goes",
-        "store_core": "the store cores alone: CPU time of a put",
-        "raft_core": "the Raft core alone: entries per second, memory of a group",
         "pd_regions": "time until a new PD leader knows all regions",
-        "sim": "the simulator: simulated cluster-hours per minute",
     },
     "ab": {
         "ab": "two versions of FlareDB against each other, or an optimisation on and off",

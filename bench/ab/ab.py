@@ -23,9 +23,9 @@ from pathlib import Path
 
 from bench.ab import gains
 from bench.ab.switches import source_without
-from bench.comparison.compare import KEYS, make_generator
+from bench.comparison.compare import KEYS
 from bench.harness.flare_cluster import FlareCluster, settings_of
-from bench.harness.load.generator import Figures, Work, flare_target
+from bench.harness.load.generator import Figures, Generator, Work, flare_target
 from bench.harness.machine import cpu_seconds
 from bench.harness.reporting import median_ratio, print_markdown, turn_order
 
@@ -111,7 +111,7 @@ def main(argv: list[str] | None = None) -> None:
 def compare(arguments: argparse.Namespace) -> None:
     """Measure both sides and print the ratios."""
     works = arguments.works or DEFAULT_WORKS.split(",")
-    generator = make_generator()
+    generator = Generator()
     runs: dict[str, tuple[list[Figures], list[Figures]]] = {work: ([], []) for work in works}
     with ExitStack() as open_:
         directory = Path(open_.enter_context(tempfile.TemporaryDirectory(prefix="flaredb-bench-")))
@@ -127,7 +127,7 @@ def compare(arguments: argparse.Namespace) -> None:
             open_.enter_context(FlareCluster(directory / str(number), KEYS, source=source, config=config))
             for number, (source, config) in enumerate(sides)
         ]
-        targets = [flare_target(cluster.routes(), cluster.pids, cluster.pd_address) for cluster in clusters]
+        targets = [flare_target(cluster.routes(), cluster.pids) for cluster in clusters]
         for target in targets:
             generator.run(target, Work("batch", 256, keys=KEYS), 1, 0, fill=True)
         for number in range(arguments.rounds or 5):

@@ -1,1 +1,1 @@
-"""Whole applications, beside PostgreSQL or etcd."""
+"""Whole applications, beside PostgreSQL."""

@@ -1,4 +1,4 @@
-"""The chart of a comparison: how many times etcd's operations per second each workload does, as SVG and PNG."""
+"""The chart of a comparison: how many times etcd's operations per second each workload does."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ ROW_INCHES = 0.3
 
 
 def draw(found: dict[str, Any], directory: Path) -> None:
-    """Write chart.svg and chart.png. A bar to the left of 1 is a workload where etcd is faster."""
+    """Write chart.svg. A bar to the left of 1 is a workload where etcd is faster."""
     rows = [*found.get("database", ()), *({**row, "name": f"raw {row['name']}"} for row in found["rows"])][::-1]
     if not rows:
         return
@@ -45,5 +45,4 @@ def draw(found: dict[str, Any], directory: Path) -> None:
     axes.spines[["top", "right"]].set_visible(False)
     figure.tight_layout()
     figure.savefig(directory / "chart.svg", metadata={"Date": None})
-    figure.savefig(directory / "chart.png", dpi=120)
     pyplot.close(figure)

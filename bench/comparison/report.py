@@ -20,7 +20,7 @@ RESULTS = Path(__file__).parents[1] / "results"
 
 
 def write_report(found: dict[str, Any], directory: Path) -> str:
-    """Write table.md, chart.svg and chart.png beside results.json. Returns the table."""
+    """Write table.md and chart.svg beside results.json. Returns the table."""
     text = "\n".join(_parts(found)) + "\n"
     (directory / "table.md").write_text(text, encoding="utf-8")
     try:
@@ -51,10 +51,10 @@ def _parts(found: dict[str, Any]) -> Iterable[str]:
         yield "## Raw data\n"
         yield f"Load by the {found['generator']}, on three regions. Server CPU is that of the stores, without PD.\n"
         yield from _rows(found["rows"])
-    yield from _third_side(found)
     yield from _memory(found.get("memory", []))
     yield from _recovery(found.get("recovery"))
-    yield from _commands(found)
+    if found["commands"]:
+        yield "[results.json](results.json) has each round's figures and the generator's commands."
 
 
 _COLUMNS: tuple[tuple[str, str, Callable[[float], str]], ...] = (
@@ -91,37 +91,19 @@ def _rows(rows: Sequence[dict[str, Any]]) -> Iterable[str]:
     yield "| work | | " + " | ".join(name for name, _, _ in _COLUMNS) + " | errors |"
     yield "|---|---|" + "---:|" * (len(_COLUMNS) + 1)
     for row in rows:
-        yield from _pair(row, "etcd")
+        yield from _pair(row)
     yield ""
 
 
-def _pair(row: dict[str, Any], other: str) -> Iterable[str]:
-    """A workload's lines: FlareDB, the ``other`` side, and the ratios."""
-    for who, side in (("FlareDB", row["ours"]), (other, row["theirs"])):
+def _pair(row: dict[str, Any]) -> Iterable[str]:
+    """A workload's lines: FlareDB, etcd, and the ratios."""
+    for who, side in (("FlareDB", row["ours"]), ("etcd", row["theirs"])):
         cells = [shown(middle(side, figure)) for _, figure, shown in _COLUMNS]
         errors = sum(each["errors"] + each["missing"] for each in side)
         yield f"| {row['name'] if who == 'FlareDB' else ''} | {who} | {' | '.join(cells)} | {errors} |"
     known = [any(each[figure] for each in row["theirs"]) for _, figure, _ in _COLUMNS]
     ratios = [with_spread(row, column[1]) if has else "" for column, has in zip(_COLUMNS, known, strict=True)]
     yield f"| | ratio | {' | '.join(ratios)} | |"
-
-
-def _third_side(found: dict[str, Any]) -> Iterable[str]:
-    """FlareDB beside a cluster that was running already."""
-    if not found.get("against"):
-        return
-    yield "## Against a third side\n"
-    address, stores = found["against"]["address"], found["against"]["leading_stores"]
-    yield (
-        f"The cluster at {address}, of which {stores} stores lead regions, loaded as FlareDB is, in the same rounds. "
-        "CPU time is known only of servers on this machine (`--against-pids`).\n"
-    )
-    yield "| work | | " + " | ".join(name for name, _, _ in _COLUMNS) + " | errors |"
-    yield "|---|---|" + "---:|" * (len(_COLUMNS) + 1)
-    for row in found["rows"]:
-        if row.get("others"):
-            yield from _pair({**row, "theirs": row["others"]}, "third side")
-    yield ""
 
 
 def _memory(entries: Sequence[dict[str, Any]]) -> Iterable[str]:
@@ -145,17 +127,6 @@ def _recovery(kills: dict[str, list[float]] | None) -> Iterable[str]:
     for who, name in (("FlareDB", "flaredb"), ("etcd", "etcd")):
         yield f"| {who} | {len(kills[name])} | {statistics.median(kills[name]):.2f} | {max(kills[name]):.2f} |"
     yield ""
-
-
-def _commands(found: dict[str, Any]) -> Iterable[str]:
-    if not found["commands"]:
-        return
-    yield "## Commands\n"
-    yield "ROUTES holds FlareDB's regions and leaders, rewritten for every run by `bench/harness/load/generator.py`.\n"
-    yield "```text"
-    for entry in found["commands"]:
-        yield f"# {entry['row']}\n{entry['command']}"
-    yield "```"
 
 
 def main(argv: list[str]) -> None:

@@ -1,1 +1,1 @@
-"""One component at a time: the store, Raft, PD and the simulator."""
+"""One component at a time: a store under the profiler, and PD."""

@@ -16,10 +16,10 @@ import sysconfig
 from collections import Counter
 from pathlib import Path
 
-from bench.comparison.compare import KEYS, make_generator
+from bench.comparison.compare import KEYS
 from bench.harness.demo import pause
 from bench.harness.flare_cluster import FlareCluster
-from bench.harness.load.generator import Work, flare_target
+from bench.harness.load.generator import Generator, Work, flare_target
 
 RATE_HZ = 400
 
@@ -76,9 +76,9 @@ def main(argv: list[str] | None = None) -> None:
     parser.add_argument("--lines", type=int, default=45)
     arguments = parser.parse_args(argv)
     py_spy()
-    generator = make_generator()
+    generator = Generator()
     with FlareCluster(keys=KEYS) as cluster:
-        target = flare_target(cluster.routes(), cluster.pids, cluster.pd_address)
+        target = flare_target(cluster.routes(), cluster.pids)
         generator.run(target, Work("batch", 256, keys=KEYS), 1, 0, fill=True)
         raw = cluster.directory / "stacks"
         watching = record(cluster.pids[0], arguments.seconds, raw)

@@ -1,1 +1,1 @@
-"""Splits, moves and large numbers of regions."""
+"""Moves and large numbers of regions."""

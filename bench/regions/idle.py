@@ -1,11 +1,9 @@
-"""Figures of regions at rest: ``python -m bench idle [--regions 10000] [--only one,three,restart,processes]``.
+"""Figures of regions at rest: ``python -m bench idle [--regions 10000] [--only three,processes]``.
 
-one:       one store with so many regions, each its only replica: memory of Python objects, CPU at rest, time to wake
-three:     three stores that hold a replica of every region each, in one process: the same, per store
-restart:   a store with 500,000 log entries that are not compacted: time until it answers
+three:     three stores in one process, each with a replica of every region: memory, CPU at rest, and time to wake
 processes: three store processes with so many regions: CPU at rest and memory, per process
 
-The first three run store cores on RocksDB without sockets: what a step costs, reports to PD encoded but not sent. Rest
+The first runs store cores on RocksDB without sockets: what a step costs, reports to PD encoded but not sent. Rest
 is measured in virtual time: the stores are stepped whenever they want to be, as fast as it goes, and the CPU time is
 divided by the time that passed for them.
 """
@@ -22,15 +20,18 @@ import tempfile
 import time
 import tracemalloc
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
-from bench.harness.demo import pause
+from bench.harness.demo import await_true, pause
+from bench.harness.flare_cluster import SETTLE_SECONDS_MAX, FlareCluster
 from bench.harness.machine import cpu_seconds
-from bench.regions.split import Cluster
+from bench.regions.splitting import split_at
 
 from flaredb.engine.base import Engine
 from flaredb.engine.rocks import open_rocks
+from flaredb.local.probe import ProbeFailed, status_json
 from flaredb.model.commands import PUT, Request, Write
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.region import INITIAL_EPOCH, Peer, Region
@@ -47,18 +48,13 @@ from flaredb.store.messages import (
     SyncDone,
 )
 from flaredb.store.store import Store
-from flaredb.wire.entries import encode_write
 from flaredb.wire.frames import decode_envelopes, encode_envelopes
 from flaredb.wire.pd_convert import heartbeat_to_pb
 
-FIGURES = ("one", "three", "restart", "processes")
+FIGURES = ("three", "processes")
 DEFAULTS = StoreConfig()
-DEMO = DEFAULTS.changed(
-    raft_base_tick_interval_ms=50, raft_max_election_timeout_ticks=16, pd_heartbeat_tick_interval_ms=5_000
-)
 REST_SECONDS = 120
 WAKES = 40
-RESTART_ENTRIES = 500_000
 MIB = 1024 * 1024
 
 
@@ -192,23 +188,22 @@ def scratch() -> Iterator[Path]:
         shutil.rmtree(directory, ignore_errors=True)
 
 
-def at_rest(name: str, stores: int, count: int, seconds: float = REST_SECONDS) -> None:
-    """The figures one and three."""
+def at_rest(stores: int, count: int, seconds: float) -> None:
+    """The figures of store cores with default settings."""
     with scratch() as directory:
-        for config, what in ((DEFAULTS, "default settings, ticks of 80 ms"), (DEMO, "the demo's, ticks of 50 ms")):
-            made = Stores(directory, stores, config)
-            made.create(count)
-            made.cpu_seconds, made.reports = 0.0, 0
-            made.rest(seconds)
-            cores = made.cpu_seconds / seconds / stores
-            reports = made.reports / seconds / stores
-            print(f"{name}, {what}: {100 * cores:.2f} % of a core per store, {reports:.0f} reports to PD per second")
-            regions = make_regions(count, stores)
-            wakes = sorted(made.put(regions[number * len(regions) // WAKES]) for number in range(min(WAKES, count)))
-            median, worst = 1000 * statistics.median(wakes), 1000 * wakes[-1]
-            print(f"{name}, {what}: first write to a sleeping region {median:.2f} ms, at most {worst:.2f} ms")
-            made.close()
-    print(f"{name}: {object_bytes(stores, count) / MIB:.1f} MiB of Python objects per store")
+        made = Stores(directory, stores, DEFAULTS)
+        made.create(count)
+        made.cpu_seconds, made.reports = 0.0, 0
+        made.rest(seconds)
+        cores = made.cpu_seconds / seconds / stores
+        reports = made.reports / seconds / stores
+        print(f"{100 * cores:.2f} % of a core per store, {reports:.0f} reports to PD per second")
+        regions = make_regions(count, stores)
+        wakes = sorted(made.put(regions[number * len(regions) // WAKES]) for number in range(min(WAKES, count)))
+        median, worst = 1000 * statistics.median(wakes), 1000 * wakes[-1]
+        print(f"first write to a sleeping region {median:.2f} ms, at most {worst:.2f} ms")
+        made.close()
+    print(f"{object_bytes(stores, count) / MIB:.1f} MiB of Python objects per store")
 
 
 def object_bytes(stores: int, count: int) -> float:
@@ -226,55 +221,36 @@ def object_bytes(stores: int, count: int) -> float:
     return (after - before) / stores
 
 
-def restart(entries: int = RESTART_ENTRIES) -> None:
-    """See the module."""
-    config = DEFAULTS.changed(
-        raft_log_gc_threshold=10 * entries, raft_log_gc_count_limit=10 * entries, raft_log_gc_size_limit_bytes=1 << 40
-    )
-    with scratch() as directory:
-        made = Stores(directory, 1, config)
-        [region] = make_regions(1, 1)
-        made.inboxes[StoreId(1)].append(RegionsListed((region,)))
-        made.settle()
-        node = made.stores[StoreId(1)].awake[region.id].node
-        payload = encode_write(region.epoch.version, [(PUT, 0, b"k", b"v" * 128)])
-        for _ in range(entries // 1000):
-            node.propose_batch([payload] * 1000)
-            made.stores[StoreId(1)].touched.add(region.id)
-            made.settle()
-        # As a killed process leaves it: nothing is flushed, everything is in the log of the engine.
-        copy = directory / "copy"
-        shutil.copytree(directory / f"1-{config.raftstore.raft_base_tick_interval_ms}", copy)
-        made.close()
-        began = time.perf_counter()
-        engine = open_rocks(copy)
-        opened = time.perf_counter()
-        made.engines = {StoreId(1): engine}
-        made.stores = {StoreId(1): made._open(StoreId(1))}
-        loaded = time.perf_counter()
-        made.settle()
-        made.put(region)
-        ended = time.perf_counter()
-        made.close()
-    print(
-        f"restart with {entries:,} log entries: {ended - began:.2f} s until the first write is answered "
-        f"(RocksDB {opened - began:.2f} s, the store's state {loaded - opened:.2f} s)"
-    )
+def _has_regions(cluster: FlareCluster, count: int) -> bool:
+    """Whether PD and every store have ``count`` regions, and PD knows a leader of each."""
+    try:
+        regions = cluster.probe.regions()
+        if len(regions) != count or not all(region.leader_store_id for region in regions):
+            return False
+        return all(len(status_json(store.ports.status_address, "/regions")) == count for store in cluster.stores)
+    except ProbeFailed:
+        return False
+
+
+def _private_bytes(pid: int) -> int:
+    lines = Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines()
+    return sum(int(line.split()[1]) * 1024 for line in lines if line.startswith("Private_"))
 
 
 def processes(count: int, seconds: float) -> None:
     """See the module."""
-    with Cluster(split_keys=("i", "j"), config=PROCESS_CONFIG) as cluster:
+    with FlareCluster(split_keys=("i", "j"), config=PROCESS_CONFIG) as cluster:
         # All leaders will be where the first region's is: PD would move one after the other, and wake them.
         cluster.hold_still()
         for first in range(0, count - 3, 1_000):
-            cluster.split([b"i/%06d" % number for number in range(first, min(first + 1_000, count - 3))])
-            cluster.await_regions(min(first + 1_003, count))
+            split_at(cluster, [b"i/%06d" % number for number in range(first, min(first + 1_000, count - 3))])
+            has_all = partial(_has_regions, cluster, min(first + 1_003, count))
+            await_true(has_all, SETTLE_SECONDS_MAX, "all stores have the new regions")
         pause(3 * seconds)
         before = [cpu_seconds([pid]) for pid in cluster.pids]
         pause(seconds)
         shares = [100 * (cpu_seconds([pid]) - used) / seconds for pid, used in zip(cluster.pids, before, strict=True)]
-        size = cluster.uss_bytes() / 3 / MIB
+        size = sum(map(_private_bytes, cluster.pids)) / 3 / MIB
     print(
         f"processes, {count:,} regions on each of three stores: {max(shares):.2f} % of a core where all are led, "
         f"{min(shares):.2f} % where none is, {sum(shares) / 3:.2f} % on average; {size:.0f} MiB each"
@@ -295,17 +271,12 @@ def main(argv: list[str] | None = None) -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--only", default=",".join(FIGURES), help="with commas between")
     parser.add_argument("--regions", type=int, default=10_000)
-    parser.add_argument("--entries", type=int, default=RESTART_ENTRIES)
     parser.add_argument("--seconds", type=float, default=REST_SECONDS, help="of rest, virtual or real")
     arguments = parser.parse_args(argv)
     figures = arguments.only.split(",")
     if not set(figures) <= set(FIGURES):
         parser.error(f"--only takes some of {','.join(FIGURES)}")
-    if "one" in figures:
-        at_rest("one store", 1, arguments.regions, arguments.seconds)
     if "three" in figures:
-        at_rest("three stores", 3, arguments.regions, arguments.seconds)
-    if "restart" in figures:
-        restart(arguments.entries)
+        at_rest(3, arguments.regions, arguments.seconds)
     if "processes" in figures:
         processes(arguments.regions, min(arguments.seconds, 60))

@@ -1,15 +1,11 @@
-"""A snapshot of 64 MiB between two stores over loopback, against a plain copy of the same bytes over such a connection.
-
-    python -m bench snapshot_stream [--mib 64] [--rounds 5] [--data-dir DIR]
+"""Times a snapshot between two stores over loopback, and a plain copy of the same bytes, for ``bench moves``.
 
 The plain copy sends the bytes in pieces of 256 KiB through asyncio and writes them to a file, without checks and syncs.
-Sender and receiver are two processes. Prints the medians and their ratio, and by how much the
-receiver's memory grew.
+Sender and receiver are two processes.
 """
 
 from __future__ import annotations
 
-import argparse
 import asyncio
 import multiprocessing
 import os
@@ -26,7 +22,6 @@ from typing import Any
 import uvloop
 
 from flaredb.model.ids import ClusterId, PeerId, RegionId, StoreId
-from flaredb.model.limits import MIB
 from flaredb.raft import ConfState, Message, MessageType, Snapshot, SnapshotMetadata
 from flaredb.server.observe.peer_counters import SnapshotCounters
 from flaredb.server.peers.server import PeerServer
@@ -183,18 +178,3 @@ def compare(size_bytes: int, rounds: int, data_dir: str | None = None, bytes_per
             process.kill()
     assert received == rounds, f"{received} snapshots arrived, {rounds} were sent"
     return replace(found, grown_kib=grown_kib)
-
-
-def main(argv: list[str] | None = None) -> float:
-    """Print the figures; returns the ratio."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--mib", type=int, default=64)
-    parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--data-dir", default=None, help="on the disk to measure")
-    arguments = parser.parse_args(argv)
-    found = compare(arguments.mib * MIB, arguments.rounds, arguments.data_dir)
-    for what, seconds in (("snapshot", found.snapshot_s), ("plain copy", found.copy_s)):
-        print(f"{f'{what} of {arguments.mib} MiB':24}{seconds:8.3f} s {arguments.mib / seconds:8.0f} MiB/s")
-    ratio = found.snapshot_s / found.copy_s
-    print(f"ratio {ratio:.2f}; the receiver grew by {found.grown_kib / 1024:.0f} MiB")
-    return ratio

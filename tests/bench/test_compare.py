@@ -5,21 +5,19 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Iterator, Mapping
-from functools import partial
 from pathlib import Path
 from typing import Any
 
 import bench.__main__ as door
 import pytest
 from bench.ab import ab
-from bench.calls import client
 from bench.comparison import compare
 from bench.comparison.report import write_report
-from bench.components import profile, store_core
+from bench.components import profile
 from bench.harness.etcd_client import EtcdByBytes
 from bench.harness.etcd_cluster import EtcdCluster, etcd_binary
 from bench.harness.flare_cluster import FlareCluster
-from bench.harness.load.generator import Compiled, Figures, Generator, InPython, NoCompiler, Target, Work, flare_target
+from bench.harness.load.generator import Figures, Generator, NoCompiler, Target, Work, flare_target
 
 import flaredb
 from flaredb.local.ports import PortPicker
@@ -32,7 +30,7 @@ KEYS = 300
 PATIENCE_S = 60.0
 
 
-class Patient(Compiled):
+class Patient(Generator):
     """Measures again where nothing was done in the time: on a busy machine all may stand still for longer than a run.
 
     So, too, where etcd had errors: its leader may have changed.
@@ -131,11 +129,10 @@ def test_the_comparison_is_measured_and_told(
     tmp_path: Path,
     etcd: str,
     generator: Generator,
-    flare: FlareCluster,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    monkeypatch.setattr(compare, "make_generator", lambda: generator)
+    monkeypatch.setattr(compare, "Generator", lambda: generator)
     monkeypatch.setattr(compare, "FlareCluster", CalmCluster)
     monkeypatch.setattr(compare, "CACHE_KEYS", KEYS)
     monkeypatch.setattr(compare, "MEMORY_FILLS", 1)
@@ -145,14 +142,10 @@ def test_the_comparison_is_measured_and_told(
     monkeypatch.setattr(compare, "CACHE_ROW", compare.row(compare.CACHE_ROW.name, "batch", 8, 100, KEYS))
     monkeypatch.setattr(compare, "READ_INDEX_ROW", compare.row(compare.READ_INDEX_ROW.name, "batch", 8, 100, KEYS))
     results = tmp_path / "results"
-    against = ["--against", f"tikv://{flare.pd_address}", "--against-pids", ",".join(map(str, flare.pids))]
-    door.main(["--rounds", "1", "--seconds", "0.2", "--warm-up", "0.1", "--results", str(results), *against])
+    door.main(["--rounds", "1", "--seconds", "0.2", "--warm-up", "0.1", "--results", str(results)])
     found = json.loads((results / "results.json").read_text())
     assert sum(run["errors"] + run["missing"] for row in found["rows"] for run in row["ours"] + row["theirs"]) == 0
     assert all(run["operations"] for row in found["rows"] for run in row["ours"] + row["theirs"])
-    others = [row["others"] for row in found["rows"] if row["name"] in {each.name for each in rows}]
-    assert all(run["operations"] and not run["errors"] + run["missing"] for (run,) in others), "the third side"
-    assert found["against"]["leading_stores"] == 3
     assert found["recovery"]["flaredb"]
     table = (results / "table.md").read_text()
     assert table in capsys.readouterr().out
@@ -160,7 +153,6 @@ def test_the_comparison_is_measured_and_told(
     for layout in ("default settings", "three regions"):
         assert f"| transfer, 64 in flight; {layout} |" in table
     assert found["database_regions"] == {"default settings": 1, "three regions": 3}
-    assert table.count("| third side |") == len(rows)
     for row in rows:
         assert f"| {row.name} | FlareDB |" in table
 
@@ -202,19 +194,12 @@ async def test_etcd_is_read_and_written_by_bytes(tmp_path: Path, etcd: str) -> N
         assert await db.get(b"key") == b"v" * 300
         assert await db.get(b"other") is None
         await db.close()
-        target = compare.Target((cluster.leader_address,), tuple(cluster.pids))
-        work = Work("etcd", 4, keys=KEYS)
-        assert wait_until(lambda: InPython().run(target, work, 0.2, 0.1).operations > 0, PATIENCE_S)
-
-
-def test_the_store_cores_alone_take_puts() -> None:
-    assert store_core.microseconds_per_put(0.3, 16) > 0
 
 
 def test_two_versions_are_loaded_in_turns(
     generator: Generator, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr(ab, "make_generator", lambda: generator)
+    monkeypatch.setattr(ab, "Generator", lambda: generator)
     monkeypatch.setattr(ab, "FlareCluster", CalmCluster)
     source = str(Path(flaredb.__file__).parents[1])
     ab.main(["--before", source, "--works", "put256", "--rounds", "1", "--seconds", "0.2", "--warm-up", "0.1"])
@@ -227,15 +212,3 @@ def test_shares_are_told_of_stacks(tmp_path: Path) -> None:
     inclusive, own, total = profile.shares(tmp_path / "stacks")
     assert (inclusive["main (a.py:1)"], inclusive["work (a.py:2)"]) == (4, 3)
     assert (own["main (a.py:1)"], own["work (a.py:2)"], total) == (1, 3, 4)
-
-
-def test_clients_are_compared(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    monkeypatch.setattr("bench.harness.flare_cluster.FlareCluster", partial(FlareCluster, tmp_path, config=CALM))
-    monkeypatch.setattr(client, "WORK", (("put", 4), ("get", 1)))
-    # Without a warm-up the first operation of each counts, however long it takes.
-    client.main(["--rounds", "1", "--seconds", "0.3", "--warm-up", "0"])
-    out = capsys.readouterr().out
-    assert "put, 4" in out
-    assert "sync" in out

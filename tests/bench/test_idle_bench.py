@@ -1,15 +1,17 @@
 """The benchmarks of regions at rest and of many regions, run tiny so that they cannot rot; only memory is judged."""
 
 import pytest
+from bench.harness.load.generator import NoCompiler
 from bench.regions import idle, many
 
 
+@pytest.mark.process
 @pytest.mark.nightly
 def test_regions_at_rest_are_measured(capsys: pytest.CaptureFixture[str]) -> None:
-    idle.main(["--only", "one,three,restart", "--regions", "10", "--entries", "2000", "--seconds", "2"])
+    idle.main(["--regions", "10", "--seconds", "1"])
     printed = capsys.readouterr().out
-    assert printed.count("% of a core") == 4
-    assert "restart with 2,000 log entries" in printed
+    assert "first write to a sleeping region" in printed
+    assert "processes, 10 regions" in printed
 
 
 @pytest.mark.thorough
@@ -18,7 +20,11 @@ def test_a_sleeping_replica_takes_less_than_a_kilobyte_and_a_half() -> None:
     assert (many_regions - few) / 200 < 1_500
 
 
+@pytest.mark.process
 @pytest.mark.nightly
 def test_puts_over_many_regions_are_measured(capsys: pytest.CaptureFixture[str]) -> None:
-    many.main(["--regions", "2,8", "--puts", "300", "--rounds", "1"])
-    assert capsys.readouterr().out.count("us of CPU per put") == 2
+    try:
+        many.main(["--regions", "8", "--rounds", "1"])
+    except NoCompiler as error:
+        pytest.skip(str(error))
+    assert capsys.readouterr().out.count("us of CPU per put") == 1

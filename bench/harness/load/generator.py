@@ -1,6 +1,6 @@
-"""Makes load and measures it: the compiled generator of flareload.c, built here; where that fails, the one in Python.
+"""Builds and runs flareload.c, which makes load and measures it.
 
-The one in Python is no fair judge: on a small machine it takes more of the cores than the servers it measures.
+A generator in Python would take more of a small machine's cores than the servers that it measures.
 """
 
 from __future__ import annotations
@@ -8,12 +8,10 @@ from __future__ import annotations
 import json
 import shutil
 import subprocess
-import sys
 import tempfile
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Protocol
 
 from bench.harness.routes import Route
 
@@ -23,7 +21,7 @@ BUILD = ("-O2", "-Wall", "-Wextra", "-o", str(BUILT), str(SOURCES / "flareload.c
 CURE = "Debian and Ubuntu: apt-get install gcc libnghttp2-dev; Fedora: dnf install gcc libnghttp2-devel"
 
 
-class NoCompiler(Exception):
+class NoCompiler(SystemExit):
     """The compiled generator cannot be built here; the message says why and what to install."""
 
 
@@ -50,7 +48,6 @@ class Target:
     addresses: tuple[str, ...]
     pids: tuple[int, ...]
     routes: tuple[Route, ...] = ()
-    pd_address: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,10 +68,10 @@ class Figures:
     """The longest operation; 0 if the generator does not tell it."""
 
 
-def flare_target(routes: Sequence[Route], pids: Sequence[int], pd_address: str = "") -> Target:
+def flare_target(routes: Sequence[Route], pids: Sequence[int]) -> Target:
     """FlareDB's stores, each once."""
     addresses = tuple(dict.fromkeys(route.address for route in routes))
-    return Target(addresses, tuple(pids), tuple(routes), pd_address)
+    return Target(addresses, tuple(pids), tuple(routes))
 
 
 def build() -> Path:
@@ -92,17 +89,7 @@ def build() -> Path:
     return BUILT
 
 
-class Generator(Protocol):
-    """Either of the two below."""
-
-    name: str
-
-    def run(self, target: Target, work: Work, seconds: float, warm_up: float, *, fill: bool = False) -> Figures:
-        """One run, or with ``fill`` every key written once. Errors: SystemExit with the generator's words."""
-        ...
-
-
-class Compiled:
+class Generator:
     """The generator in C."""
 
     name = "compiled generator (bench/harness/load/flareload.c)"
@@ -121,7 +108,7 @@ class Compiled:
         return [*words, *target.addresses]
 
     def run(self, target: Target, work: Work, seconds: float, warm_up: float, *, fill: bool = False) -> Figures:
-        """As Generator.run."""
+        """One run, or with ``fill`` every key written once. Errors: SystemExit with the generator's words."""
         with tempfile.NamedTemporaryFile("w", suffix=".routes") as routes:
             for route in target.routes:
                 start, context = route.start_key.hex() or "-", route.context.SerializeToString().hex()
@@ -142,24 +129,4 @@ class Compiled:
             found["missing"],
             found["server_cpu_s"] / thousands,
             found["generator_cpu_s"] / thousands,
-        )
-
-
-class InPython:
-    """kv_load.py, for machines without a compiler. It makes no mixed load."""
-
-    name = "generator in Python (bench/harness/load/kv_load.py): no fair judge, see bench/README.md"
-
-    def run(self, target: Target, work: Work, seconds: float, warm_up: float, *, fill: bool = False) -> Figures:  # noqa: ARG002
-        """As Generator.run, but ``fill`` writes random keys for a while, so some may stay without a value."""
-        words = [sys.executable, "-m", "bench.harness.load.kv_load", "--mode", work.protocol]
-        words += ["--in-flight", str(work.in_flight)]
-        words += ["--pd", target.pd_address] if target.routes else ["--etcd", target.addresses[0]]
-        words += ["--op", "get" if work.reads_percent > 50 else "put", "--keys", str(work.keys)]
-        words += ["--seconds", f"{seconds:g}", "--warm-up", f"{warm_up:g}", "--pids", ",".join(map(str, target.pids))]
-        words += ["--value-bytes", str(work.value_bytes), "--batch", str(work.frame)]
-        found = json.loads(subprocess.run(words, check=True, capture_output=True, text=True).stdout)
-        cpu, operations = found["server_cpu_s_per_1000"], round(found["ops_per_s"] * seconds)
-        return Figures(
-            found["ops_per_s"], found["p50_ms"], found["p99_ms"], operations, found["errors"], 0, cpu or 0.0, 0.0
         )

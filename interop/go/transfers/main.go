@@ -1,4 +1,4 @@
-// Command transfers measures transfers between random accounts for `python -m bench transactions`, with TiKV's Go client
+// Command transfers measures transfers between random accounts for `make bench`, with TiKV's Go client
 // or with etcd's. It prints one line of JSON.
 package main
 
