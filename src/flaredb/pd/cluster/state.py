@@ -7,9 +7,12 @@
     10 02 02               the timeline, the branch and its last backups, and the backup location that is in use
     10 03                  versions that restores have removed
     10 03 01               unfinished restores; present from the first restore on
+    10 03 10               stores with damaged data, until a week after it has healed
     10 03 11               machines that are being drained
     10 04 hash:u64be       a bound that merges spare
     10 05                  present once a store has held a transactional value that expires
+    10 05 01               present once a store has held a range lock or a range tombstone
+    10 05 02               present once a store has held a range tombstone in the format of 0.5
     10 06                  policies (wire/policies.py)
     10 07                  true while a rebuilt PD has not heard which policies the stores have
     10 07 01               policies of stores that conflict with PD's
