@@ -22,7 +22,7 @@ esac
 exec {program} "$@"
 """
 CURL = "curl --proto-default https --cacert $FLAREDB_CA --cert $FLAREDB_CERT --key $FLAREDB_KEY "
-NEEDS_CLUSTER = re.compile(r"flaredb (kv|shell|status|ctl store)(?!.*--db)")
+NEEDS_CLUSTER = re.compile(r"flaredb (kv|shell|status|ctl store)(?!.*--db (?!\$db))")
 
 
 class ConfinedShell(Shell):

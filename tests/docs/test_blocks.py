@@ -23,7 +23,7 @@ from tests.tidy.sources import ROOT
 
 DOCUMENTS = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md")), *sorted((ROOT / "docs/reference").glob("*.md"))]
 SHOWN_BY = "shown by "
-LOOKS = re.compile(r"flaredb (status( --db .*)?|ctl why .*|ctl (store|region|member leader show)|shell -e regions.*)")
+LOOKS = re.compile(r"flaredb (status|ctl why .*|ctl (store|region|member leader show)|shell -e regions.*)( --db .*)?")
 """What these show of a cluster that has just started, or changed, may take PD a moment to hear."""
 
 EXACT = re.compile(r"python (first|shop)\.py.*|flaredb (kv get stock/tea|(kv get|table|shell) .*--db \./(data|shop).*)")

@@ -56,14 +56,14 @@ def test_a_cluster(tmp_path, monkeypatch, is_confined):
         shell = ConfinedShell(tmp_path, monkeypatch, "color", "logs/") if is_confined else Shell(tmp_path)
         stack.callback(shell.close)
         run_block(shell, BLOCKS[0])
-        with flaredb.connect(shell.run("printenv FLAREDB_URL")[1][0]) as db:
+        with flaredb.connect(shell.run("echo $db")[1][0]) as db:
             write_until_refused(db)
         assert len(shell.run("jobs -rp")[1]) == len(disks)
         shell.run("kill -KILL $(jobs -p); wait")
         for disk in disks:
             stack.enter_context(disk.full())
         run_block(shell, replace(BLOCKS[0], text=BLOCKS[0].text.partition("$ flaredb kv put")[0]))
-        before, put, after = FULL_DISK.text.rpartition("flaredb kv put color blue")
+        before, put, after = FULL_DISK.text.rpartition("flaredb kv put color blue --db $db")
         run_block(shell, replace(FULL_DISK, text=f"{before}until {put} 2> refused.txt; do sleep 1; done{after}"))
 
 

@@ -101,7 +101,13 @@ encoding_option = click.option(
 @data_command("import", is_bulk=True, creates=True, command_class=ImportCommand)
 @click.argument("name", metavar="FILE", shell_complete=complete_files)
 @click.option("--format", "form", type=click.Choice(FORMATS), help="file format  [default: by the file's extension]")
-@click.option("--skip", type=click.IntRange(min=0), default=0, metavar="N", help="leave out the first N lines")
+@click.option(
+    "--skip",
+    type=click.IntRange(min=0),
+    default=0,
+    metavar="N",
+    help="skip the data in the first N lines, but use their header row",
+)
 @click.option("--plain", is_flag=True, help="take text literally: hex:, b64: and b'..' mean nothing")
 @click.option("--key-column", "key_field", metavar="NAME", help="take the key from this column; the row is the value")
 @click.option("--prefix", type=KEY, default=b"", metavar="KEY", help="with --key-column: put this before every key")

@@ -107,7 +107,13 @@ def _choices(given: dict[str, Any], form: str) -> Choices:
 @click.option("--if-absent", is_flag=True, help="write only the rows whose key the table lacks")
 @click.option("--no-expiry", is_flag=True, help="ignore the file's expiry times: all rows stay")
 @click.option("--dry-run", "is_dry", is_flag=True, help="try the import, and write nothing")
-@click.option("--skip", type=click.IntRange(min=0), default=0, metavar="N", help="leave out the first N lines")
+@click.option(
+    "--skip",
+    type=click.IntRange(min=0),
+    default=0,
+    metavar="N",
+    help="skip the data in the first N lines, but use their header row",
+)
 @delimiter_option
 @encoding_option
 @click.option("--plain", is_flag=True, help='take text literally, with spaces after delimiters and escaped:".."')
