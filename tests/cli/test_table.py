@@ -67,6 +67,14 @@ def load(rig, text, *options, name="books"):
     return run("table", "import", name, "-", "--format", "jsonl" if text.startswith("{") else "csv", *options)
 
 
+def test_a_scan_cuts_long_cells_only_for_people(books):
+    books.put(Book("1" * 100, "x" * 2000))
+    ran = run("table", "scan", "books", "-o", "table")
+    assert ("1" * 100 in ran.out, "x" * 77 + "..." in ran.out, "x" * 78 in ran.out) == (True, True, False)
+    assert "values of title are cut" in ran.err
+    assert all("x" * 2000 in done("scan", "books", *form) for form in ((), ("-o", "json")))
+
+
 def test_tables_are_listed_shown_and_read(db):
     declare(db.view("app/")).put_many([issue(1, labels=["a", "b"]), issue(2, slug="x\ty\x1b"), issue(3, state="done")])
     view = ("--view", "app/")
@@ -87,6 +95,9 @@ def test_tables_are_listed_shown_and_read(db):
     assert numbers("web", "--start", 2, "--reverse", "--limit", 1) == ["3"]
     assert numbers("web", "open", "--index", "by_state", "--end", "2026-01-05T02:00Z") == ["1"]
     assert numbers("web", "--index", "by_label") == numbers("--index", "slug", "--startswith", "s1") == ["1"]
+    states = ("web", "--index", "by_state", "--in", "open", "--in", "done")
+    assert numbers(*states, "--start", "2026-01-05T02:00Z") == numbers(*states, "--offset", 1) == ["2", "3"]
+    assert done("scan", "issues", *view, "--keys-only", "--offset", 2) == "project\tnumber\nweb\t3\n"
     for words, code, text in [
         (("get", "issues", "web", "9"), 3, "has no row (web, 9)"),
         (("get", "issues", "web"), 2, "one value for each field"),

@@ -36,14 +36,22 @@ class PageQuery:
     """The range, direction and size of pages. Errors: TypeError, ValueError."""
 
     def __init__(
-        self, start: object, end: object, prefix: object, reverse: bool, limit: int, options: ClientOptions
+        self,
+        start: object,
+        end: object,
+        prefix: object,
+        reverse: bool,
+        limit: int,
+        options: ClientOptions,
+        order: bytes = b"",
     ) -> None:
+        """``order`` names another order than that of the keys, whose cursors are then refused."""
         if isinstance(limit, bool) or not isinstance(limit, int) or limit < 1:
             raise ValueError(f"the limit of a page must be an integer of at least 1, not {limit!r}")
         self.low, self.high = check_range(start, end, prefix, options)
         self._limit = limit
         self._key_bytes_max = options.key_size_bytes_max
-        self._checksum = crc32(b"%d %d %b%b" % (bool(reverse), len(self.low), self.low, self.high))
+        self._checksum = crc32(b"%d %d %b%b" % (bool(reverse), len(self.low), self.low, self.high) + order)
         self._stem = _common_prefix(self.low, self.high)
 
     def page(self, rows: list[Keyed]) -> Page[Keyed]:

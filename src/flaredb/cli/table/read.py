@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Sequence
 from typing import Any
 
 import click
+import msgspec
 
 from flaredb.cli.exits import EXIT_DONE, EXIT_NO
 from flaredb.cli.grammar import CommonCommand
@@ -24,6 +25,9 @@ from flaredb.client.tables.untyped import StoredTable, VersionedRow, column_name
 
 HEAD_ROWS = 100
 """A scan has columns for the fields of the class, and for those of its first rows."""
+
+CELL_CHARACTERS = 80
+"""In the form "table", a scan cuts longer values, except those of the key."""
 
 _NUMBERS = ("int", "float", "decimal")
 _NEGATIVE = re.compile(r"-\d+(?:\.\d+)?")
@@ -67,6 +71,15 @@ async def get(call: Call, name: str, key: tuple[str, ...], view: bytes | None) -
 @click.option("--startswith", metavar="TEXT", help="what that field begins with")
 @click.option("--limit", type=click.IntRange(min=1), metavar="N", help="print at most N rows")
 @click.option("--reverse", is_flag=True, help="in descending order")
+@click.option(
+    "--in",
+    "choices",
+    metavar="VALUE",
+    multiple=True,
+    help="a value of the next field; repeat it to merge rows in the order of the further fields",
+)
+@click.option("--offset", type=click.IntRange(min=0), default=0, metavar="N", help="skip the first N rows")
+@click.option("--keys-only", is_flag=True, help="print only the fields of the key, without reading the rows")
 async def scan(
     call: Call,
     name: str,
@@ -77,6 +90,9 @@ async def scan(
     startswith: str | None,
     limit: int | None,
     reverse: bool,
+    choices: tuple[str, ...],
+    offset: int,
+    keys_only: bool,
     view: bytes | None,
 ) -> None:
     """Print the rows of one snapshot in the order of the key, or of an index.
@@ -86,13 +102,37 @@ async def scan(
     async with call.database.snapshot(timeout=call.timeout_s) as moment:
         table = await opened(call, moment, view, name)
         columns = table.key if index is None else table.index(index).columns
-        low, high = (None if bound is None else _values(columns, (*prefix, bound))[-1] for bound in (start, end))
-        query, values = Query(moment, table, index), _values(columns, prefix)
+        first = (*prefix, *choices[:1])
+        low, high = (None if bound is None else _values(columns, (*first, bound))[-1] for bound in (start, end))
+        prefixes = [_values(columns, (*prefix, choice)) for choice in choices] or None
         try:
-            found = query.scan(values, start=low, end=high, startswith=startswith, reverse=reverse, limit=limit)
-            await _print(call, table, found)
+            found = Query(moment, table, index).scan(
+                () if prefixes else _values(columns, prefix),
+                prefixes=prefixes,
+                start=low,
+                end=high,
+                startswith=startswith,
+                reverse=reverse,
+                offset=offset,
+                limit=limit,
+                keys_only=keys_only,
+            )
+            await (_print_keys if keys_only else _print)(call, table, found)
         except TypeError as error:  # a bound that cannot be compared with the field
             raise click.UsageError(str(error)) from error
+
+
+async def _print_keys(call: Call, table: StoredTable, found: AsyncIterator[tuple[Any, ...]]) -> None:
+    columns = [Column(_line(column.name), is_number=column.type in _NUMBERS) for column in table.key]
+    with Rows(call.session.form, columns) as rows:
+        async for key in found:
+            row = {
+                column.name: value.decode()
+                if column.type == "utf8" and value is not None
+                else msgspec.to_builtins(value)
+                for column, value in zip(table.key, key, strict=True)
+            }
+            rows.add(["" if value is None else _line(value) for value in row.values()], row)
 
 
 async def _print(call: Call, table: StoredTable, found: AsyncIterator[VersionedRow]) -> None:
@@ -102,12 +142,20 @@ async def _print(call: Call, table: StoredTable, found: AsyncIterator[VersionedR
     names = column_names(table.stored, (row for _, row in head)) + [VERSION] * (table.stored.version > 1)
     numbers = {field.name for field in table.stored.fields if field.type in _NUMBERS and not field.each}
     shown, unshown, older = set(names), set[str](), 0
+    keys, cut = {column.name for column in table.key}, set[str]()
     with Rows(call.session.form, [Column(_line(name), is_number=name in numbers) for name in names]) as rows:
         head.reverse()
         while each := head.pop() if head else await anext(found, None):
             whole = with_version(table, *each)
-            rows.add(["" if whole.get(name) is None else _line(whole[name]) for name in names], whole)
+            cells = ["" if whole.get(name) is None else _line(whole[name]) for name in names]
+            for at, name in enumerate(names if rows.form == "table" else ()):
+                if len(cells[at]) > CELL_CHARACTERS and name not in keys:
+                    cells[at] = cells[at][: CELL_CHARACTERS - 3] + "..."
+                    cut.add(name)
+            rows.add(cells, whole)
             unshown, older = unshown or whole.keys() - shown, older + (each[0] < table.stored.version)
+    if cut:
+        echo(f"flaredb: long values of {_line(min(cut))} are cut; table get and -o tsv show them whole", err=True)
     if unshown and chosen(call.session.form) in ("table", "tsv"):
         echo(f"flaredb: not shown: fields that only later rows have, such as {min(unshown)}; use -o jsonl", err=True)
     tell_older(table, older)

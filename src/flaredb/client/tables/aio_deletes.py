@@ -9,10 +9,11 @@ from typing import Any, TypeVar
 
 from flaredb.client.core.errors import ClientError, ClosedError, TableError, TableWarning, TransactionTooLargeError
 from flaredb.client.core.limits import Timeout
-from flaredb.client.tables.aio_reads import BYTES_AT_ONCE, Index, Query, Reader, chunks
+from flaredb.client.tables.aio_matches import Reader
+from flaredb.client.tables.aio_reads import BYTES_AT_ONCE, Index, Query
 from flaredb.client.tables.aio_rows import Rows
 from flaredb.client.tables.aio_source import Source
-from flaredb.client.tables.bounds import Bounds
+from flaredb.client.tables.bounds import Bounds, Selection
 from flaredb.client.tables.stored import span
 from flaredb.client.txn.aio_transaction import Transaction
 from flaredb.values.errors import warn_caller
@@ -49,7 +50,8 @@ class RangeDeletes(Query[R]):
         None sorts before ``end``. Pass ``skip_none=True`` to keep such records, or ``skip_none=False`` to remove them.
         Without either they are removed after a TableWarning.
         """
-        wanted = Bounds(self._declared, self._columns, prefix, start, end, startswith, bool(skip_none))
+        query = Selection(self._declared, self._columns, prefix, None, start, end, startswith, bool(skip_none))
+        (wanted,) = query.parts
         if skip_none is not None:
             wanted.none_below_end.clear()
         if bool(everything) != (prefix == () and start in (None, ()) and end is None and not startswith):
@@ -63,19 +65,19 @@ class RangeDeletes(Query[R]):
             await txn._run(txn._operations.follow_abandoned((), [rows]))
 
         if in_batches:
-            return await self._delete_in_batches(wanted, follow_abandoned, timeout)
+            return await self._delete_in_batches(query, follow_abandoned, timeout)
 
         async def work(txn: Transaction) -> int:
             await follow_abandoned(txn)
             with Deletion(txn).all_or_none() as deletion:
-                async for keys in self._keys(txn, wanted, None):
+                async for keys in self._keys(txn, query, None):
                     await self._delete_all(txn, keys, deletion, wanted)
             return deletion.rows
 
         return await self._transact(work, timeout)
 
     async def _delete_in_batches(
-        self, wanted: Bounds, follow_abandoned: Callable[[Transaction], Awaitable[None]], timeout: Timeout
+        self, query: Selection, follow_abandoned: Callable[[Transaction], Awaitable[None]], timeout: Timeout
     ) -> int:
         if isinstance(self._source, Transaction):
             raise ValueError("a delete in batches cannot be a part of a transaction")
@@ -89,7 +91,7 @@ class RangeDeletes(Query[R]):
             # Release 0.4 removes the id when it changes an index. Rows may also be left without a definition.
             if first_id is not None and await table_id(txn) not in (0, first_id):
                 raise TableError(f"table {layout.name!r} was dropped during the delete")
-            return await self._delete_some(txn, keys, wanted)
+            return await self._delete_some(txn, keys, query.parts[0])
 
         async def delete(keys: list[bytes]) -> None:
             nonlocal deleted
@@ -108,24 +110,30 @@ class RangeDeletes(Query[R]):
                 first_id = await table_id(moment)
             await self._transact(follow_abandoned, timeout)
             async with self._source.snapshot(timeout=timeout) as moment:
-                async for keys in self._keys(moment, wanted, timeout):
+                async for keys in self._keys(moment, query, timeout):
                     await delete(keys)
         except ClientError as error:
             error.args = (f"{error}; stopped after {deleted:,} rows: delete the range again",)
             raise
         return deleted
 
-    async def _keys(self, reader: Reader, wanted: Bounds, timeout: Timeout) -> AsyncIterator[list[bytes]]:
+    async def _keys(self, reader: Reader, query: Selection, timeout: Timeout) -> AsyncIterator[list[bytes]]:
         """Iterate over lists of the primary keys in a range."""
-        index, low, high = await self._range(reader, wanted, timeout)
-        stem = low.removesuffix(wanted.low)
+        index, (wanted,) = await self._open(reader, query, timeout), query.parts
+        stem = self._declared.layout.stem_of(index)
+        low, high = stem + wanted.low, stem + wanted.high
         for (first, last), warning in wanted.none_below_end.items():
             async for _ in reader.scan(stem + first, stem + last, keys_only=True, limit=1, timeout=timeout):
                 warn_caller(warning, TableWarning)
         found: Any = reader.scan(low, high, keys_only=index is None, timeout=timeout)  # type: ignore[call-overload]
-        begin = len(self._declared.layout.rows)
-        async for chunk in chunks(found, lambda _: DELETED_AT_ONCE):
-            yield [each[begin:] if index is None else each[1] for each in chunk]
+        keys = []
+        async for each in found:
+            keys.append(each[len(stem) :] if index is None else each[1])
+            if len(keys) == DELETED_AT_ONCE:
+                yield keys
+                keys = []
+        if keys:
+            yield keys
 
     async def _delete_all(
         self, txn: Transaction, keys: list[bytes], deletion: Deletion, wanted: Bounds | None = None

@@ -1,15 +1,27 @@
-"""The range of keys that a query of a table or an index covers."""
+"""The ranges of keys that a query of a table or an index covers."""
 
 from __future__ import annotations
 
+from bisect import bisect_right
+from collections.abc import Iterable
 from datetime import UTC, datetime
 from functools import cached_property
+from itertools import islice
+from operator import attrgetter
 from typing import Any
 
 from flaredb.client.core.limits import prefix_end
 from flaredb.client.tables.declaration import Declaration, as_tuple
 from flaredb.client.tables.stored import Column, span
-from flaredb.tuples import pack
+from flaredb.tuples import pack, unpack_leading
+
+PREFIXES_MAX = 1_000
+
+Range = tuple[bytes, bytes, bytes]
+"""The stored beginning of the keys with one prefix, and the bounds [low, high) of those that a query wants."""
+
+Position = tuple[bytes, bytes]
+"""Orders the keys of several prefixes: the rest of a key after its prefix, and then its beginning."""
 
 _NAIVE, _AWARE = (pack((datetime(1970, 1, 1, tzinfo=zone),))[:-2] for zone in (None, UTC))
 """What all packed datetimes of a kind begin with."""
@@ -29,7 +41,12 @@ class Bounds:
         skip_none: bool = False,
     ) -> None:
         values, self._table = as_tuple(prefix), declared.layout.name
-        stem = pack(declared.parts(columns, values))
+        try:
+            stem = self.prefix = pack(declared.parts(columns, values))
+        except TypeError as error:
+            if isinstance(prefix, list | set | frozenset | range):
+                error.args = (f"{error}; a prefix is a value or a tuple, and queries take several as prefixes=",)
+            raise
         self.open_columns = columns[len(values) :]
         """Those after the prefix."""
 
@@ -84,3 +101,73 @@ class Bounds:
                 f"{text!r:.80} for the field {column}"
             )
         return pack((text,))[:-1]
+
+
+class Selection:
+    """What a query covers: the Bounds of its ``prefix``, or of each of its ``prefixes``. Errors: as Bounds."""
+
+    def __init__(
+        self,
+        declared: Declaration[Any],
+        columns: tuple[Column, ...],
+        prefix: Any,
+        prefixes: Iterable[Any] | None,
+        *limits: Any,
+    ) -> None:
+        """``limits``: the further arguments of Bounds."""
+        self.is_merged = prefixes is not None
+        given = [prefix] if prefixes is None else _listed(declared.layout.name, prefix, prefixes)
+        by_prefix = {(each := Bounds(declared, columns, one, *limits)).prefix: each for one in given}
+        self.parts = [by_prefix[each] for each in sorted(by_prefix)]
+        self._fields = len(as_tuple(given[0])) if given else 0
+        self.repeats = any(column.each for column in columns[0 if len(self.parts) > 1 else self._fields :])
+        """A record can have several entries in these ranges."""
+
+        self.incomparable = {stem: why for part in self.parts for stem, why in part.incomparable.items()}
+
+    def ranges(self, stem: bytes, after: bytes | None = None, reverse: bool = False) -> list[Range]:
+        """The ranges below the stem of rows or entries, or what a scan has left of them after a stored key."""
+        ranges = [(stem + part.prefix, stem + part.low, stem + part.high) for part in self.parts]
+        if after is None:
+            return ranges
+        begin = len(stem) + len(self._prefix_of(after[len(stem) :]))
+        rest, own = after[begin:], after[:begin]
+        if reverse:
+            ends = (head + rest + b"\x00" * (head < own) for head, _, _ in ranges)
+            return [(head, low, max(low, min(high, end))) for (head, low, high), end in zip(ranges, ends, strict=True)]
+        return [(head, min(high, max(low, head + rest + b"\x00" * (head <= own))), high) for head, low, high in ranges]
+
+    def _prefix_of(self, key: bytes) -> bytes:
+        return pack(unpack_leading(key)[0][: self._fields]) if self.is_merged else self.parts[0].prefix
+
+    def first(self, stem: bytes, entries: list[bytes], reverse: bool) -> bytes | None:
+        """Which of a row's entries a scan meets first; None if it covers none."""
+        inside: dict[Position, bytes] = {}
+        for entry in entries:
+            key = entry[len(stem) :]
+            part = self.parts[bisect_right(self.parts, key, key=attrgetter("prefix")) - 1]
+            if part.low <= key < part.high:
+                inside[key[len(part.prefix) :], part.prefix] = entry
+        return inside[max(inside) if reverse else min(inside)] if inside else None
+
+    def pages(self, stem: bytes) -> tuple[bytes, bytes, bytes]:
+        """The range of cursors, and what else tells those of this query from others.
+
+        With ``prefixes``, a cursor is a position in their common order, so the next page may have other prefixes.
+        """
+        if not self.is_merged:
+            return stem + self.parts[0].low, stem + self.parts[0].high, b""
+        return *span(stem), b"merged"
+
+
+def _listed(table: str, prefix: Any, prefixes: Iterable[Any]) -> list[Any]:
+    if isinstance(prefixes, str | bytes) or not isinstance(prefixes, Iterable):
+        raise TypeError(f"table {table!r}: prefixes must be a list of values or of tuples, not {prefixes!r:.80}")
+    if as_tuple(prefix):
+        raise ValueError(f"table {table!r}: pass either a prefix or prefixes, and put common values into each tuple")
+    given = list(islice(prefixes, PREFIXES_MAX + 1))
+    if len(given) > PREFIXES_MAX:
+        raise ValueError(f"table {table!r}: a query can have at most {PREFIXES_MAX:,} prefixes")
+    if len({len(as_tuple(each)) for each in given}) > 1:
+        raise ValueError(f"table {table!r}: all prefixes of a query must have the same number of values")
+    return given

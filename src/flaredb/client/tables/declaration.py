@@ -28,6 +28,7 @@ from flaredb.client.tables.stored import (
     StoredIndex,
     described,
     key_of,
+    values_of,
     version_of,
 )
 from flaredb.client.tables.versions import Upgrades, Versions
@@ -285,6 +286,10 @@ class Declaration(Generic[R]):
     def packed_key(self, key: Any) -> bytes:
         """The primary key that a caller names. Errors: TypeError, ValueError."""
         return pack(self.parts(self.key, as_tuple(key), is_whole=True))
+
+    def unpacked_key(self, key: bytes) -> Any:
+        """The primary key as a caller names it: a tuple, or the value of a key that was declared as one name."""
+        return values_of(key)[0] if self.has_plain_key else values_of(key)
 
     def packed_keys(self, keys: Iterable[Any]) -> Iterator[bytes]:
         """Like packed_key for many, lazily."""

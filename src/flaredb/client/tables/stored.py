@@ -248,6 +248,10 @@ class Layout:
         """What the entries of an index begin with."""
         return _index_stem(self.stem, index.name, index.version)
 
+    def stem_of(self, index: StoredIndex | None) -> bytes:
+        """What the keys of a query begin with: the entries of an index, or else the rows."""
+        return self.rows if index is None else self.entries_of(index)
+
     def parse(self, data: bytes) -> Definition:
         """The definition in a stored value. Errors: TableError."""
         try:

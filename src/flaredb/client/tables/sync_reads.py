@@ -5,36 +5,31 @@ from __future__ import annotations
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
-from typing import Any, Generic, Never, TypeVar, overload
+from typing import Any, Generic, Literal, Never, TypeVar, overload
 
 from flaredb.client.core.errors import CodecError
 from flaredb.client.core.limits import Timeout
 from flaredb.client.pages import Page, PageQuery
-from flaredb.client.tables.bounds import Bounds
+from flaredb.client.tables.bounds import Selection
 from flaredb.client.tables.declaration import Declaration, as_tuple
+from flaredb.client.tables.merging import Merge, together
 from flaredb.client.tables.stored import StoredIndex, span
+from flaredb.client.tables.sync_matches import Found, IndexReplacedError, Matches, Reader
 from flaredb.client.tables.sync_source import Source
-from flaredb.client.txn.sync_transaction import Snapshot, Transaction, UncheckedReads
+from flaredb.client.txn.sync_transaction import Snapshot, Transaction
 from flaredb.client.views.joining import client_of
 from flaredb.model.limits import MIB
 
 R = TypeVar("R")
 T = TypeVar("T")
 
-Reader = Transaction | Snapshot | UncheckedReads
 OnInvalid = Callable[[CodecError], object]
-Found = tuple[bytes, bytes, bytes]
-"""A stored key in the range of a query, with the primary key and the stored value of its row."""
 
 ROWS_AT_ONCE = 256
 ROWS_AT_ONCE_MAX = 4_096
 BYTES_AT_ONCE = 2 * MIB
 FIRST_ROWS = 16
 """How many rows a query of an index reads at a time while their size is unknown, unless it has a limit."""
-
-
-class _IndexReplacedError(Exception):
-    """The stored index is not the one that a query has assumed."""
 
 
 class Query(Generic[R]):
@@ -45,6 +40,10 @@ class Query(Generic[R]):
     ``startswith``: the text or bytes that the field after the prefix begins with. ``skip_none``: leave out the records
     that have None in that field. ``timeout``: seconds for each step of the call, such as a page of a scan.
     ``on_invalid``: is called with the CodecError of each row that does not fit the class, which is left out.
+
+    ``prefixes``: in place of ``prefix``, up to 1,000 prefixes with the same number of values, as in SQL's ``IN``. Their
+    records are merged in the order of the remaining fields. ``offset``: skip so many records, without fetching them.
+    ``keys_only``: return the primary keys, as ``get`` takes them, without fetching the records.
 
     Errors: TypeError and ValueError for values that do not fit the fields, such as a naive bound on aware datetimes;
     CodecError for a row that does not fit the class; TableError if the table is stored with another key or index;
@@ -57,6 +56,40 @@ class Query(Generic[R]):
         self._index = index
         self._columns = declared.key if index is None else declared.index(index).columns
 
+    @overload
+    def scan(
+        self,
+        prefix: Any = ...,
+        *,
+        start: Any = ...,
+        end: Any = ...,
+        reverse: bool = ...,
+        limit: int | None = ...,
+        startswith: str | bytes | None = ...,
+        skip_none: bool = ...,
+        timeout: Timeout = ...,
+        on_invalid: OnInvalid | None = ...,
+        prefixes: Iterable[Any] | None = ...,
+        offset: int = ...,
+        keys_only: Literal[False] = ...,
+    ) -> Iterator[R]: ...
+    @overload
+    def scan(
+        self,
+        prefix: Any = ...,
+        *,
+        start: Any = ...,
+        end: Any = ...,
+        reverse: bool = ...,
+        limit: int | None = ...,
+        startswith: str | bytes | None = ...,
+        skip_none: bool = ...,
+        timeout: Timeout = ...,
+        on_invalid: OnInvalid | None = ...,
+        prefixes: Iterable[Any] | None = ...,
+        offset: int = ...,
+        keys_only: bool,
+    ) -> Iterator[Any]: ...
     def scan(
         self,
         prefix: Any = (),
@@ -69,11 +102,53 @@ class Query(Generic[R]):
         skip_none: bool = False,
         timeout: Timeout = None,
         on_invalid: OnInvalid | None = None,
-    ) -> Iterator[R]:
+        prefixes: Iterable[Any] | None = None,
+        offset: int = 0,
+        keys_only: bool = False,
+    ) -> Iterator[Any]:
         """Iterate over the records. If several items of a record's list match, it comes once, at the first."""
-        wanted = Bounds(self._declared, self._columns, prefix, start, end, startswith, skip_none)
-        return self._scan(wanted, reverse, limit, timeout, on_invalid)
+        wanted = Selection(self._declared, self._columns, prefix, prefixes, start, end, startswith, skip_none)
+        _check_count("offset", offset)
+        if limit is not None:
+            _check_count("limit", limit)
+        return self._scan(wanted, reverse, offset, limit, keys_only, timeout, on_invalid)
 
+    @overload
+    def page(
+        self,
+        prefix: Any = ...,
+        *,
+        start: Any = ...,
+        end: Any = ...,
+        limit: int = ...,
+        reverse: bool = ...,
+        after: str | None = ...,
+        startswith: str | bytes | None = ...,
+        skip_none: bool = ...,
+        timeout: Timeout = ...,
+        on_invalid: OnInvalid | None = ...,
+        prefixes: Iterable[Any] | None = ...,
+        offset: int = ...,
+        keys_only: Literal[False] = ...,
+    ) -> Page[R]: ...
+    @overload
+    def page(
+        self,
+        prefix: Any = ...,
+        *,
+        start: Any = ...,
+        end: Any = ...,
+        limit: int = ...,
+        reverse: bool = ...,
+        after: str | None = ...,
+        startswith: str | bytes | None = ...,
+        skip_none: bool = ...,
+        timeout: Timeout = ...,
+        on_invalid: OnInvalid | None = ...,
+        prefixes: Iterable[Any] | None = ...,
+        offset: int = ...,
+        keys_only: bool,
+    ) -> Page[Any]: ...
     def page(
         self,
         prefix: Any = (),
@@ -87,24 +162,34 @@ class Query(Generic[R]):
         skip_none: bool = False,
         timeout: Timeout = None,
         on_invalid: OnInvalid | None = None,
-    ) -> Page[R]:
-        """The next ``limit`` records of a scan. ``after``: the cursor of the query's previous page."""
-        wanted = Bounds(self._declared, self._columns, prefix, start, end, startswith, skip_none)
+        prefixes: Iterable[Any] | None = None,
+        offset: int = 0,
+        keys_only: bool = False,
+    ) -> Page[Any]:
+        """The next ``limit`` records of a scan. ``after``: the cursor of the query's previous page.
 
-        def read(index: StoredIndex | None, low: bytes, high: bytes, is_assumed: bool) -> Page[Found]:
-            query = PageQuery(low, high, None, reverse, limit, client_of(reader).options)
-            rows = self._rows(reader, index, low, high, reverse, limit + 1, timeout, query.last_key(after), is_assumed)
+        An ``offset`` counts from the cursor. With ``prefixes``, a cursor stays valid if you add or remove prefixes.
+        """
+        wanted = Selection(self._declared, self._columns, prefix, prefixes, start, end, startswith, skip_none)
+        _check_count("offset", offset)
+
+        def read(index: StoredIndex | None, is_assumed: bool) -> Page[Found]:
+            matches = Matches(reader, self._declared, index, wanted, timeout, reverse, is_assumed)
+            low, high, order = wanted.pages(matches.stem)
+            query = PageQuery(low, high, None, reverse, limit, client_of(reader).options, order)
+            rows_at_once = partial(self._rows_at_once, reader, limit + 1)
+            rows = matches.found(rows_at_once, query.last_key(after), offset, limit, keys_only, spare=1)
             return query.page(list(rows))
 
         page = None
         with self._moment(timeout) as reader:
-            # A transaction would depend on a wrong range too.
-            if isinstance(reader, Snapshot) and self._index is not None and (assumed := self._assumed_range(wanted)):
-                self._allow_lease(reader)
-                with suppress(_IndexReplacedError, ValueError):  # the cursor may belong to a newer index
-                    page = read(*assumed, is_assumed=True)
-            first_rows = limit + 1 if after is None and type(limit) is int else 0
-            page = page or read(*self._range(reader, wanted, timeout, reverse, first_rows), is_assumed=False)
+            if assumed := self._assumed_index(reader, wanted):
+                with suppress(IndexReplacedError, ValueError):  # the cursor may belong to a newer index
+                    page = read(assumed, is_assumed=True)
+            first_rows = limit + 1 if after is None and type(limit) is int and not (offset or keys_only) else 0
+            page = page or read(self._open(reader, wanted, timeout, reverse, first_rows), is_assumed=False)
+        if keys_only:
+            return Page([self._declared.unpacked_key(key) for _, key, _ in page.records], page.cursor)
         return Page([each for _, key, data in page.records for each in self._valid(key, data, on_invalid)], page.cursor)
 
     def count(
@@ -116,16 +201,18 @@ class Query(Generic[R]):
         startswith: str | bytes | None = None,
         skip_none: bool = False,
         timeout: Timeout = None,
+        prefixes: Iterable[Any] | None = None,
     ) -> int:
         """The number of records that a scan returns."""
-        wanted = Bounds(self._declared, self._columns, prefix, start, end, startswith, skip_none)
+        wanted = Selection(self._declared, self._columns, prefix, prefixes, start, end, startswith, skip_none)
         with self._moment(timeout) as reader:
-            index, low, high = self._range(reader, wanted, timeout)
-            if not any(column.each for column in wanted.open_columns):
-                rows: int = reader.count(low, high, timeout=timeout)
-                return rows
+            matches = Matches(reader, self._declared, self._open(reader, wanted, timeout), wanted, timeout)
+            if not wanted.repeats:
+                operations, ranges = reader._operations, wanted.ranges(matches.stem)
+                counts = [operations.count(low, high, None, None, timeout) for _, low, high in ranges]
+                return sum(reader._run(together(operations, counts), timeout))
             rows = 0
-            for _ in self._rows(reader, index, low, high, False, None, timeout):
+            for _ in matches.found(partial(self._rows_at_once, reader, None), keys_only=True):
                 rows += 1
             return rows
 
@@ -145,50 +232,73 @@ class Query(Generic[R]):
         layout = self._declared.layout
         reader._operations.core.note_stable(layout.definition, layout.rows_end)
 
-    def _assumed_range(self, wanted: Bounds) -> tuple[StoredIndex | None, bytes, bytes] | None:
-        """What ``_range`` returns if the definition is as it was last seen."""
-        known, layout, index = self._declared.confirmed, self._declared.layout, None
-        if wanted.incomparable:
-            return None
-        if self._index is not None and (known is None or (index := known.index(self._index)) is None):
-            return None
-        stem = layout.rows if index is None else layout.entries_of(index)
-        return index, stem + wanted.low, stem + wanted.high
+    def _known_index(self, wanted: Selection) -> StoredIndex | None:
+        """What ``_open`` returns if the definition is as it was last seen."""
+        known = self._declared.confirmed
+        return None if known is None or self._index is None or wanted.incomparable else known.index(self._index)
 
-    def _confirm_index(self, assumed: StoredIndex, definition: bytes | None) -> None:
-        """Errors: _IndexReplacedError; TableError and IndexNotReadyError, as for any query."""
-        if self._declared.ready_index(self._declared.definition(definition), assumed.name) != assumed:
-            raise _IndexReplacedError
-
-    def _range(
-        self, reader: Any, wanted: Bounds, timeout: Timeout, reverse: bool = False, limit: int | None = 0
-    ) -> tuple[StoredIndex | None, bytes, bytes]:
-        """``reverse``, ``limit``: of the scan that follows. A transaction fetches a page with the definition."""
-        layout = self._declared.layout
+    def _assumed_index(self, reader: Reader, wanted: Selection) -> StoredIndex | None:
+        """The index that a snapshot may scan ahead of the definition. A transaction would depend on a wrong one."""
+        if not isinstance(reader, Snapshot) or self._declared.layout.definition in reader._definitions:
+            return None
         self._allow_lease(reader)
-        will_scan = limit is None or (type(limit) is int and limit > 0)
-        if will_scan and not isinstance(reader, Snapshot) and (assumed := self._assumed_range(wanted)):
-            operations, scan = reader._operations.for_call(None, timeout), (assumed[1:], reverse, limit)
+        return self._known_index(wanted)
+
+    def _open(
+        self, reader: Reader, wanted: Selection, timeout: Timeout, reverse: bool = False, limit: int | None = 0
+    ) -> StoredIndex | None:
+        """Check the definition, and return the query's index.
+
+        ``reverse``, ``limit``: of the scan that follows. A transaction fetches a page with the definition.
+        """
+        layout, operations = self._declared.layout, reader._operations.for_call(None, timeout)
+        self._allow_lease(reader)
+        known, will_scan = self._known_index(wanted), (limit is None or limit > 0) and not wanted.is_merged
+        if isinstance(reader, Snapshot):
+            operations.txn.check_open()
+            if layout.definition not in reader._definitions:
+                reader._definitions[layout.definition] = reader.get(layout.definition, timeout=timeout)
+            stored = reader._definitions[layout.definition]
+        elif will_scan and (known or (self._index is None and not wanted.incomparable)):
+            scan = wanted.ranges(layout.stem_of(known))[0][1:], reverse, limit
             stored = reader._run(operations.get_before_scan(layout.definition, scan), timeout)
         else:
             stored = reader.get(layout.definition, timeout=timeout)
         definition = self._declared.definition(stored)
         index = None if self._index is None else self._declared.ready_index(definition, self._index)
-        stem = layout.rows if index is None else layout.entries_of(index)
-        for other, why in wanted.incomparable.items():
-            for _ in reader.scan(*span(stem + other), keys_only=True, limit=1, timeout=timeout):
-                raise TypeError(why)
-        return index, stem + wanted.low, stem + wanted.high
+        if wanted.incomparable:
+            reasons = {layout.stem_of(index) + other: why for other, why in wanted.incomparable.items()}
+            others = Merge(operations, [(stem, *span(stem)) for stem in reasons], False, True, 1)
+            reader._run(others.fetch(1), timeout)
+            for name, _ in others.take(1):
+                raise TypeError(next(why for stem, why in reasons.items() if name.startswith(stem)))
+        return index
 
     def _scan(
-        self, wanted: Bounds, reverse: bool, limit: int | None, timeout: Timeout, on_invalid: OnInvalid | None
-    ) -> Iterator[R]:
+        self,
+        wanted: Selection,
+        reverse: bool,
+        offset: int,
+        limit: int | None,
+        keys_only: bool,
+        timeout: Timeout,
+        on_invalid: OnInvalid | None,
+    ) -> Iterator[Any]:
         # Without "with": an iterator may be dropped half way, and the snapshot ends when it is collected.
         reader = self._source if isinstance(self._source, Reader) else self._source.snapshot(timeout=timeout)
-        index, low, high = self._range(reader, wanted, timeout, reverse, limit)
-        for _, key, data in self._rows(reader, index, low, high, reverse, limit, timeout):
-            if valid := self._valid(key, data, on_invalid):
-                yield valid[0]
+        assumed, rows_at_once = self._assumed_index(reader, wanted), partial(self._rows_at_once, reader, limit)
+        while True:
+            index = assumed or self._open(reader, wanted, timeout, reverse, 0 if offset or keys_only else limit)
+            matches = Matches(reader, self._declared, index, wanted, timeout, reverse, is_assumed=bool(assumed))
+            try:
+                for _, key, data in matches.found(rows_at_once, None, offset, limit, keys_only):
+                    if keys_only:
+                        yield self._declared.unpacked_key(key)
+                    elif valid := self._valid(key, data, on_invalid):
+                        yield valid[0]
+                return
+            except IndexReplacedError:  # before the first record
+                assumed = None
 
     def _valid(self, key: bytes, data: bytes, on_invalid: OnInvalid | None) -> list[R]:
         """The record of a row, unless ``on_invalid`` has taken its error."""
@@ -199,55 +309,6 @@ class Query(Generic[R]):
                 raise
             on_invalid(error)
             return []
-
-    def _rows(
-        self,
-        reader: Reader,
-        index: StoredIndex | None,
-        low: bytes,
-        high: bytes,
-        reverse: bool,
-        limit: int | None,
-        timeout: Timeout,
-        after: bytes | None = None,
-        is_assumed: bool = False,
-    ) -> Iterator[Found]:
-        """``is_assumed``: the definition has not been read. It comes with the first rows, and must have ``index``."""
-        layout = self._declared.layout
-        if index is None:
-            rows = reader.scan(low, high, start_after=after, reverse=reverse, limit=limit, timeout=timeout)
-            for name, data in rows:
-                yield name, name[len(layout.rows) :], data
-            return
-        size = limit
-        # A row may have several entries. A transaction may also change them while it scans, so it remembers the rows.
-        remembers, returned = not isinstance(reader, Snapshot) and after is None, set()
-        while True:
-            read = 0
-            pairs = reader.scan(low, high, start_after=after, reverse=reverse, limit=size, timeout=timeout)
-            for entries in chunks(pairs, partial(self._rows_at_once, reader, size)):
-                names = [layout.rows + key for _, key in entries]
-                found = reader.get_many(names + [layout.definition] * is_assumed, timeout=timeout)
-                if is_assumed:
-                    self._confirm_index(index, found.pop())
-                    is_assumed = False
-                self._declared.row_bytes = sum(map(len, filter(None, found))) // len(found)
-                for (entry, key), row in zip(entries, found, strict=True):
-                    own = [] if row is None else layout.entries_if_any(index, key, layout.row(key, row))
-                    if own != [entry]:
-                        own = sorted((each for each in own if low <= each < high), reverse=reverse)
-                    if row is not None and own and (key not in returned if remembers else own[0] == entry):
-                        if remembers:
-                            returned.add(key)
-                        yield entry, key, row
-                        if (limit := limit and limit - 1) == 0:
-                            return
-                read, after = read + len(entries), entries[-1][0]
-            if is_assumed:
-                self._confirm_index(index, reader.get(layout.definition, timeout=timeout))
-            if not size or read < size:
-                return
-            size *= 2
 
     def _rows_at_once(self, reader: Reader, limit: int | None, passed: int) -> int:
         """A transaction's number does not grow, because its commit checks all that it has read."""
@@ -360,14 +421,6 @@ class TableReads(Query[R]):
         return asks
 
 
-def chunks(pairs: Iterator[T], size: Callable[[int], int]) -> Iterator[list[T]]:
-    """The pairs of a scan, in lists. ``size`` gives the length of the next one, from the number of pairs so far."""
-    chunk, passed, length = [], 0, size(0)
-    for pair in pairs:
-        chunk.append(pair)
-        if len(chunk) == length:
-            yield chunk
-            passed += length
-            chunk, length = [], size(passed)
-    if chunk:
-        yield chunk
+def _check_count(name: str, number: int) -> None:
+    if isinstance(number, bool) or not isinstance(number, int) or number < 0:
+        raise ValueError(f"{name} must be an integer of at least 0, not {number!r}")

@@ -11,7 +11,6 @@ from flaredb.client.tables.bounds import Bounds
 from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.records import record_type
 from flaredb.client.tables.results import Progress, TableCheck
-from flaredb.client.tables.stored import values_of
 from flaredb.client.tables.sync_check import check_table
 from flaredb.client.tables.sync_jobs import BATCH_ROWS, Jobs
 from flaredb.client.tables.sync_reads import TableReads
@@ -90,8 +89,9 @@ class Table(TableWrites[R]):
         )
         if declared.versions.current > 1:
             watch._check_values = self._confirm_version
-        key: Callable[[bytes], Any] = (lambda data: values_of(data)[0]) if declared.has_plain_key else values_of
-        codec = Codec(declared.packed_key, key, declared.records.encode, partial(declared.decode, None))
+        codec = Codec(
+            declared.packed_key, declared.unpacked_key, declared.records.encode, partial(declared.decode, None)
+        )
         return TypedWatch(watch, Coding(codec, rows))
 
     # ------------------------------------------------------------ changes while others write

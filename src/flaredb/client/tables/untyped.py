@@ -25,6 +25,8 @@ VersionedRow = tuple[int, Row]
 class StoredTable(Declaration[VersionedRow]):
     """Declares a table as it is stored. Its records are rows as they are, with their version: nothing upgrades them."""
 
+    has_plain_key = False
+
     def __init__(self, layout: Layout, stored: Definition) -> None:
         self.layout = layout
         self.stored = stored

@@ -69,6 +69,8 @@ class Snapshot(_Reads):
         core = txn_core(client._core)
         super().__init__(client, TxnOperations(core, False, timeout, past_ts=timestamp_at(at), has_cache=False))
         self._operations.txn.is_snapshot = True
+        self._definitions: dict[bytes, bytes | None] = {}
+        """The definitions of tables that its queries have read, by their keys."""
 
     @property
     def ts(self) -> int:
