@@ -114,8 +114,9 @@ def move_leader(orders: Orders, key: bytes) -> None:
     orders.wait_placed(region.id, set(map(orders.cluster.number_of, stores - {region.leader_store_id})))
 
 
+@pytest.mark.parametrize("rounds", nightly_after(1, [1, len(SPLITS)]))
 @pytest.mark.parametrize("layout", nightly_after(1, ["tenants", "tables"]))
-def test_the_books_balance_through_splits_moves_and_kills(layout, tmp_path, capsys):
+def test_the_books_balance_through_splits_moves_and_kills(layout, rounds, tmp_path, capsys):
     prefix = tenant_prefix(0) if layout == "tenants" else b""
     with Cluster(tmp_path, stores=4, split_keys=()) as cluster, Calls(cluster.pd_address) as calls:
         orders = Orders(cluster, calls)
@@ -124,7 +125,7 @@ def test_the_books_balance_through_splits_moves_and_kills(layout, tmp_path, caps
         orders.settle_down()
         with OrderEntry(Setting(cluster.pd_address, seed=1, pace_s=0.02), layout) as workload:
             progress = partial(await_progress, [workload], HANG_S)
-            for bounds in SPLITS:
+            for bounds in SPLITS[:rounds]:
                 keys = [encode_memcomparable(prefix + pack(("table", *bound))) for bound in bounds]
                 progress()
                 for key in keys:

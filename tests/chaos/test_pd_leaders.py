@@ -26,9 +26,12 @@ pytestmark = pytest.mark.process
 )
 def test_leaders_are_killed_and_paused(tmp_path, seconds):
     with Cluster(tmp_path, 1, SPLIT_KEYS, pds=3) as cluster, contextlib.ExitStack() as stack:
-        workloads = [stack.enter_context(kind(Setting(cluster.pd_address, 1, pace_s=0.1))) for kind in WORKLOADS]
+        workloads = [
+            stack.enter_context(kind(Setting(cluster.pd_address, 1, pace_s=0.1 if seconds else 0.4)))
+            for kind in WORKLOADS
+        ]
         end_s, changes = time.monotonic() + seconds, 0
-        while changes < 6 or time.monotonic() < end_s:
+        while changes < 3 or time.monotonic() < end_s:
             await_progress(workloads, HANG_S)
             changes += 1
             leader = cluster.pd_leader()

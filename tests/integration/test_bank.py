@@ -15,10 +15,10 @@ from flaredb.model.keys import encode_memcomparable
 from flaredb.rpc.pd import PdClient
 from flaredb.testing import Cluster
 from tests.integration.bank_client import ACCOUNTS
+from tests.marks import nightly_after
 from tests.tidy.sources import ROOT
 
 pytestmark = [pytest.mark.process, pytest.mark.thorough]
-ROUNDS = 6
 CLIENTS = 2
 TRANSFERS = 15
 """What each client commits at least before it is killed."""
@@ -54,12 +54,13 @@ async def split(cluster: Cluster, key: bytes) -> None:
         await pd.close()
 
 
-def test_the_sum_never_changes(tmp_path: Path) -> None:
+@pytest.mark.parametrize("rounds", nightly_after(1, [2, 6]))
+def test_the_sum_never_changes(tmp_path: Path, rounds: int) -> None:
     with Cluster(stores=3) as cluster, flaredb.open(cluster.url) as db:
         with db.transaction(timeout=30) as txn:
             txn.put_many(dict.fromkeys(ACCOUNTS, b"100"))
         tellers: list[Teller] = []
-        for number in range(ROUNDS):
+        for number in range(rounds):
             working = [Teller(cluster, tmp_path, number * CLIENTS + each) for each in range(CLIENTS)]
             tellers += working
             if number % 2:

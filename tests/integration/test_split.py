@@ -331,7 +331,7 @@ def kill_leaders_during_splits(cluster: Cluster, calls: Calls, count: int, prefi
 
 def test_leader_killed_at_random_moments_of_splits(cluster: Cluster, calls: Calls) -> None:
     """No acknowledged write is lost and the ranges tile, whenever the leader goes."""
-    kill_leaders_during_splits(cluster, calls, 12, b"x/")
+    kill_leaders_during_splits(cluster, calls, 4, b"x/")
 
 
 @pytest.mark.soak

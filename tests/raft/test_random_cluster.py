@@ -13,7 +13,7 @@ from tests.marks import nightly_after
 from .cluster import Cluster
 
 SEEDS_PER_CHUNK = 30
-CHUNKS = nightly_after(2, range(20))
+CHUNKS = nightly_after(1, range(20))
 
 
 @pytest.mark.thorough

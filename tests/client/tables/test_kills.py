@@ -14,13 +14,15 @@ from flaredb.testing import Cluster
 from flaredb.tuples import pack
 from tests.client.tables.issues import declare, issue
 from tests.client.tables.programs import ROWS
+from tests.marks import nightly_after
 from tests.patience import HANG_S
 from tests.tidy.sources import ROOT
 
 pytestmark = [pytest.mark.process, pytest.mark.thorough]
 
 
-def test_indexes_are_built_and_rows_rewritten_beside_writers_and_kills():
+@pytest.mark.parametrize("kills", nightly_after(1, [1, 2]))
+def test_indexes_are_built_and_rows_rewritten_beside_writers_and_kills(kills):
     with Cluster(stores=3) as cluster, flaredb.open(cluster.url, timeout=HANG_S) as db, ExitStack() as stack:
         seeds, issues = count(), declare(db)
         declare(db, {}).put_many(map(issue, range(ROWS)))
@@ -40,7 +42,7 @@ def test_indexes_are_built_and_rows_rewritten_beside_writers_and_kills():
         writers = [start("write") for _ in range(3)]
         assert all(writer.stdout.readline() for writer in writers)
         for role in ("build", "rewrite"):
-            for _ in range(2):
+            for _ in range(kills):
                 kill_after(start(role), 3)
                 kill_after(writers.pop(0), 5)
                 writers.append(start("write"))
