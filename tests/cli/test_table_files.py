@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shlex
 
 import pytest
@@ -103,3 +104,41 @@ def test_a_wrong_type_is_corrected_by_a_drop(rig):
 def test_an_unnamed_column_with_late_text_is_stored_only_from_the_start(rig):
     ran = imported(rig, "id,,x\n" + "".join(f"{n},,x\n" for n in range(120)) + "z,late,x\n", KEY)
     assert "table drop`, and import the whole file again with --type column2=str" in ran.err
+
+
+BANK = 'Konto;"Giro\nIBAN;DE02 1203\n\nZeitraum;01.01.2024\nSaldo;1.200,50\n' + (
+    "Tag;Text;Betrag;Notiz\n05.01.2024;Miete;-800,00\n06.01.2024;Tee;-4,50;bar\n07.01.2024;Lohn;2.000\n"
+)
+
+
+@pytest.mark.parametrize("key", ["--line-column n", "--key-column Tag"])
+@pytest.mark.parametrize("top", ["--header-line 6", "--skip 5"])
+def test_a_report_with_lines_above_its_header_and_short_rows_loads(rig, key, top):
+    text, options = BANK if "header" in top else BANK.replace('"', ""), f"{key} --type Betrag=float --decimal-mark ,"
+    assert "--skip 5" in imported(rig, text.replace('"', ""), options).err
+    assert "--short-rows" in imported(rig, text, f"{options} {top}").err
+    assert imported(rig, text, f"{options} {top} --short-rows").code == 0
+    assert [(row["Betrag"], row["Notiz"]) for row in rows()] == [(-800, ""), (-4.5, "bar"), (2000, "")]
+
+
+def test_a_skipped_line_does_not_silently_become_the_header(rig):
+    assert "--header-line 1" in imported(rig, "Account,Savings\nDay,Sum\n5.1.,12\n", "--line-column n --skip 1").err
+    assert rows() == [{"n": 3, "Day": "5.1.", "Sum": "12"}]
+    done("drop", "t", "--yes")
+    assert "skipped line is taken" in imported(rig, "Account,Savings\nA,B\nc,d\n", "--line-column n --skip 1").err
+
+
+@pytest.mark.parametrize(
+    ("text", "options", "expected"),
+    [
+        ('id,kg\na,"3.150,25"\nb,bad\nc,"2.000"\n', KG, [3150.25, 2000]),
+        ('id,kg\na,1.5\nb,bad\nc,"2,000"\n', KG, [1.5, 2000]),
+        ("id,day\na,13/01/2024\nb,bad\nc,02/03/2024\n", DAY, ["2024-01-13", "2024-03-02"]),
+        ("id,kg,x\na,bad,x\nb,NA,y\nc,1,z\nd,2,z\n", "--line-column n --type kg=int", ["y", "z", "z"]),
+        ("Title;x\nid;kg\n1;1\n2;bad\n3;3\n", "--line-column n --type kg=int --skip 1", [1, 3]),
+    ],
+)
+def test_an_import_that_goes_on_as_advised_keeps_what_it_has_inferred(rig, text, options, expected):
+    advice = re.search(r"leave out .* with (--skip .*)", imported(rig, text, options).err)[1]
+    assert imported(rig, text, f"{options} {advice}").code == 0
+    assert [list(row.values())[-1] for row in rows()] == expected

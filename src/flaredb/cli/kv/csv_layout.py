@@ -58,6 +58,12 @@ class Reading:
     layout_of: Callable[[list[str], Reading], Layout] | None = None
     """Is called in place of find_layout, and gives columns with the same heading names of their own."""
 
+    header_line: int = 0
+    """The line of a table's header row; 0: it has to be found."""
+
+    pads_rows: bool = False
+    """The cells that a row lacks at its end are empty."""
+
     @property
     def quote(self) -> str | None:
         """The ``quotechar`` of the csv module."""

@@ -49,6 +49,8 @@ def read_rows(lines: Iterable[bytes], reading: Reading) -> Iterator[tuple[int, d
     gaps = [at for at, name in enumerate(names) if not name] if names.count("") > 1 else []
     last: Row | None = None
     for line, row in _Sieve(layout, reading).data(rows, notation):
+        if reading.pads_rows:
+            row.extend([""] * (len(names) - len(row)))
         if len(row) != len(names):
             raise BadLine(line, _misfit(row, layout))
         last = line, row
@@ -70,9 +72,11 @@ def _misfit(row: list[str], layout: Layout) -> str:
         return f"{reason}: remove this Markdown code fence"
     if len(row) > len(layout.names):
         more = ", or add a column to the header row" if layout.has_headings else ", or use --key-column"
-        more += ", or name all columns with --columns" * (layout.columns is not None)
+        more += ", or name all columns with --columns, or that row with --header-line" * (layout.columns is not None)
         return f"{reason}: put quotes around a text with {layout.delimiter!r}{more}"
-    return f"{reason}; check --delimiter" if len(row) == 1 and re.search(r"[,;\t|:= ]", row[0]) else reason
+    if len(row) == 1 and re.search(r"[,;\t|:= ]", row[0]):
+        reason += "; check --delimiter"
+    return reason + "; if rows may end early, add --short-rows" * (layout.columns is not None)
 
 
 def _split_head(lines: Iterator[bytes]) -> tuple[list[bytes], Iterator[bytes]]:

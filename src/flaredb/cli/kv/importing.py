@@ -312,13 +312,13 @@ def _noting(what: str) -> Iterator[Note]:
 def _tell_reached(writing: Writing, progress: Progress, bad_line: int = 0) -> None:
     """Say how to go on. ``bad_line``: the last line of what cannot be imported; 0 if the file is not the cause."""
     if not writing.dry_run:
-        at, options = writing.line_done, writing.tables.assumed_options()
+        at, options = writing.line_done, writing.tables.assumed_options
         none = "nothing was written" if bad_line or writing.is_done else "no write was confirmed"
         done = f"every {writing.noun} up to line {at:,} is written" if writing.written else none
-        how = f"go on with --skip {at}{options}" if at else "import it again"
+        how = f"go on with --skip {at}{options(at)}" if at else "import it again"
         if bad_line and writing.is_done:
             lines = f"line {bad_line:,}" if bad_line == at + 1 else f"lines {at + 1:,} to {bad_line:,}"
-            how = f"correct the file and {how}, or leave out {lines} with --skip {bad_line}{options}"
+            how = f"correct the file and {how}, or leave out {lines} with --skip {bad_line}{options(bad_line)}"
         _tell(f"{done}; {how}")
     _tell(progress.summary(writing.written))
 

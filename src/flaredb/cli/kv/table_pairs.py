@@ -74,8 +74,8 @@ class TablePairs:
     def _unverified(self) -> list[str]:
         return [f"the fields of the rows of table {name!r}, which are copied as they are" for name in self._foreign]
 
-    def assumed_options(self) -> str:
-        """The options with which the rest of the file is read like the lines so far, each after a space."""
+    def assumed_options(self, _skip: int, /) -> str:
+        """The options with which the file is read after a --skip like the lines so far, each after a space."""
         return ""
 
     def start_again(self) -> str:

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any
 
 import click
@@ -57,6 +58,8 @@ class FileRows:
         self.cells = cells
         self.is_new = table is None
         self.note: Note = lambda _topic, _line, _sentence: None
+        self.header_options: Callable[[int], str] = lambda _skip: ""
+        """The options with which an import that skips so many lines finds the same header row."""
         self.unchecked: dict[int, list[str]] = {}
         """For lines that are not written yet: the fields that the file gives as they are to be stored."""
         self._is_defined = table is not None
@@ -139,6 +142,9 @@ class FileRows:
     def _layout_of(self, head: list[str], reading: Reading) -> csv_layout.Layout:
         """Find the columns of a csv, and their fields. Errors: BadFile."""
         found = header.find_columns(head, reading, self.choices.columns)
+        self.header_options = partial(header.resuming_options, head, reading, self.choices.columns, found)
+        if self.is_new and self.choices.columns is None and not reading.header_line:
+            header.note_if_skipped(found, reading)
         self.cells.spelling.prefers_point = found.delimiter == ","
         if "" in found.names:
             self._choose_unnamed(found, csv_layout.split_head(head, reading)[2][found.delimiter])

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import re
+import shlex
 from collections import Counter
+from contextlib import suppress
 from dataclasses import replace
 from itertools import count
 
 from flaredb.cli.kv.csv_layout import (
     DELIMITERS,
+    SEP_LINE,
     HeadRows,
     Layout,
     NoKeyColumn,
@@ -24,6 +27,7 @@ from flaredb.cli.kv.lines import BadFile
 _NO_HEADER = "if the file has no header row, add --no-header, or name its columns with --columns"
 _NO_KEY = "if it has no key, --line-column numbers its rows"
 _MADE_UP = re.compile(r"column\d+|.+_\d+")
+_DIGIT = re.compile(r"\d")
 _NUMBER = re.compile(r"[-+]?\d[\d.,]*")
 
 
@@ -37,6 +41,10 @@ def find_columns(head: list[str], reading: Reading, given: list[str] | None) -> 
     key = reading.key_field or ""
     if given is not None:
         found = _without_header(head, reading, given)
+    elif reading.header_line:
+        found = _at_line(head, reading)
+    elif below := _below_preamble(head, reading):
+        found = below
     elif not key:
         found = _by_width(head, reading)
     else:
@@ -53,6 +61,70 @@ def find_columns(head: list[str], reading: Reading, given: list[str] | None) -> 
             max(found.lines_before, 1), f'there is no "{key}", only {", ".join(found.columns):.200}; {advice}'
         )
     return found
+
+
+def note_if_skipped(found: Layout, reading: Reading) -> None:
+    """Say that a line which --skip leaves out names the columns of a new table."""
+    if found.names and found.lines_before <= reading.skip and not reading.key_field:
+        text = "this skipped line is taken as the header row; --header-line N names another one"
+        reading.note("skipped header", found.lines_before, text)
+
+
+def resuming_options(head: list[str], reading: Reading, given: list[str] | None, found: Layout, skip: int) -> str:
+    """The options that lead to the same layout once ``skip`` lines are left out, each after a space."""
+    line = f" --header-line {found.lines_before}"
+    reading = replace(reading, skip=skip, note=lambda _topic, _line, _sentence: None)
+    for options, again in (("", reading), (line, replace(reading, header_line=found.lines_before))):
+        with suppress(BadFile):
+            if find_columns(head, again, given) == found:
+                return options
+    return f"{line} --delimiter {shlex.quote(found.delimiter.replace(chr(9), 'tab'))}"
+
+
+def _at_line(head: list[str], reading: Reading) -> Layout:
+    """The layout whose header row the user has named. Errors: BadFile."""
+    line = reading.header_line
+    # The lines above it may have unpaired quotes, unless they belong to a header row of several lines.
+    alone = [text if at >= line or SEP_LINE.fullmatch(text) else "\n" for at, text in enumerate(head, 1)]
+    for lines in (head, alone):
+        tables = split_head(lines, replace(reading, skip=line))[2]
+        rows = {mark: [each for each in rows if each[0] >= line] for mark, rows in tables.items()}
+        if firsts := {mark: own[0][1] for mark, own in rows.items() if own and (own[0][0] == line or lines is alone)}:
+            best = max(firsts, key=lambda m: (bool(columns_named(reading.key_field or "", firsts[m])), len(firsts[m])))
+            if head[line - 1].strip() and (lines is alone or len(firsts[best]) > 1):
+                return with_headings(head, rows[best], 0, best, reading)
+    raise BadFile(line, "there is no header row in this line: check --header-line")
+
+
+def _below_preamble(head: list[str], reading: Reading) -> Layout | None:
+    """The layout if a row is evidently the header row although others precede it. Errors: BadFile.
+
+    Such a row has distinct names without digits, while a column below it mostly has digits. It is as wide as any row
+    below it, and either wider than all above it, or the first that --skip leaves in.
+    """
+    tables, key = split_head(head, reading)[2], reading.key_field
+    for delimiter, rows in tables.items():
+        cells = [trimmed(row, 0) for _, row in rows]
+        for at, names in enumerate(cells[:-1]):
+            is_first = rows[at - 1][0] <= reading.skip < rows[at][0]
+            if not at or not (is_first or len(names) > max(1, *map(len, cells[:at]))):
+                continue
+            below = [row for row in cells[at + 1 :] if len(row) > 1]
+            is_named = len(set(names)) == len(names) > 1 and all(names) and not any(map(_DIGIT.search, names))
+            if (
+                not is_named
+                or not below
+                or len(names) < max(map(len, below))
+                or (key and not columns_named(key, names))
+            ):
+                continue
+            digits = Counter(place for row in below for place, cell in enumerate(row) if _DIGIT.search(cell))
+            if 3 * max(digits.values(), default=0) > 2 * len(below):
+                if len(names) == len(cells[at - 1]):
+                    advice = f"if line {rows[at - 1][0]} is that, add --header-line {rows[at - 1][0]}"
+                    reading.note("headings", rows[at][0], f"this line is taken as the header row; {advice}")
+                return with_headings(head, rows, at, delimiter, reading)
+    return None
 
 
 def _without_header(head: list[str], reading: Reading, names: list[str]) -> Layout:

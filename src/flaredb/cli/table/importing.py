@@ -5,6 +5,7 @@ from __future__ import annotations
 import csv
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
+from dataclasses import replace
 from datetime import UTC, tzinfo
 from typing import Any
 from zoneinfo import ZoneInfo
@@ -14,6 +15,7 @@ import click
 from flaredb.cli.completion import files as complete_files
 from flaredb.cli.kv.calls import Call, check_may_read_stdin
 from flaredb.cli.kv.csv_layout import Note, Reading
+from flaredb.cli.kv.csv_rows import HEAD_LINES
 from flaredb.cli.kv.formats import FORMATS, Entry
 from flaredb.cli.kv.importing import (
     ImportCommand,
@@ -57,6 +59,10 @@ def _choices(given: dict[str, Any], form: str) -> Choices:
         columns = [name.strip() for row in csv.reader(given["columns"].splitlines()) for name in row]
     if form == "jsonl" and (columns is not None or given["nulls"]):
         raise click.UsageError("--no-header, --columns and --null are for csv: leave them out, or add --format csv")
+    if form == "jsonl" and (given["header_line"] or given["short_rows"]):
+        raise click.UsageError("--header-line and --short-rows are for csv: leave them out, or add --format csv")
+    if given["header_line"] and columns is not None:
+        raise click.UsageError("--no-header and --columns are for a file without a header row: leave --header-line out")
     if given["line_offset"] and not given["line_column"]:
         raise click.UsageError("--line-offset needs --line-column")
     key = given["key"] if form == "jsonl" else tuple(name or numbered(0) for name in given["key"])
@@ -82,6 +88,13 @@ def _choices(given: dict[str, Any], form: str) -> Choices:
 @click.option("--line-column", metavar="NAME", help="add a column of line numbers, as the key of a file without one")
 @click.option("--line-offset", type=click.IntRange(min=0), default=0, metavar="N", help="add N to those numbers")
 @click.option("--no-header", is_flag=True, help="the csv has no header row: its columns are column1, column2, ...")
+@click.option(
+    "--header-line",
+    type=click.IntRange(1, HEAD_LINES),
+    metavar="N",
+    help="the csv's header row; lines above it are left out",
+)
+@click.option("--short-rows", is_flag=True, help="rows of the csv may end early; their other cells are empty")
 @click.option("--columns", metavar="A,B,...", help="the csv has no header row, and these are its columns")
 @click.option(
     "--type",
@@ -127,8 +140,8 @@ async def import_(call: Call, name: str, file: str, view: bytes | None, **given:
     A table that does not exist is created only with --key-column or --line-column. Its fields are then text, unless
     --type says otherwise, and a program adds indexes with build_indexes().
 
-    An import is not atomic, but it is safe to run again. After an error it names the line and column, and --skip
-    continues from there.
+    An import is not atomic, but it is safe to run again. After an error it names the line and column, and the options
+    that continue from there.
     """
     if file == "-":
         check_may_read_stdin(call.session)
@@ -146,6 +159,7 @@ async def import_(call: Call, name: str, file: str, view: bytes | None, **given:
 
     def read(source: Lines, note: Note) -> Iterator[Entry]:
         reading = Reading(None, given["delimiter"], given["skip"], given["plain"], note, not given["no_quotes"])
+        reading = replace(reading, header_line=given["header_line"] or 0, pads_rows=given["short_rows"])
         return rows.entries(source, form, reading)
 
     with ExitStack() as stack:

@@ -57,7 +57,12 @@ class Spelling:
     """The first cell that was read by that preference."""
 
     _seen: dict[str, tuple[str, str]] = field(default_factory=dict)
-    """By option: what the file's cells have shown so far, and the first such cell."""
+    """By option: the value that the file's cells have shown so far, and the first such cell."""
+
+    def inferred_options(self) -> str:
+        """The options that say what the cells so far have shown, each after a space."""
+        given = {"--decimal-mark": self.decimal_mark, "--date-order": self.date_order}
+        return "".join(f" {name} {self._seen[name][0]}" for name in given if name in self._seen and not given[name])
 
     def advised(self, reason: str, advice: str) -> str:
         """The reason, with advice about options if the command has them."""
@@ -79,7 +84,7 @@ class Spelling:
         mark = next(iter(found))
         if mark == "," and self.assumed:
             raise self._misread(f"has {_MARKS[mark]}")
-        self._agree("--decimal-mark", _MARKS[mark], text)
+        self._agree("--decimal-mark", mark, text)
         if len(found) > 1:
             self.assumed = self.assumed or text
         return found[mark]
@@ -139,7 +144,7 @@ class Spelling:
             raise Undecided(self.advised(f"may mean {' or '.join(map(str, found.values()))}", f"add {orders}"))
         order, day = next(iter(found.items()))
         if order and len(found) == 1:
-            self._agree("--date-order", _ORDERS[order], text)
+            self._agree("--date-order", order, text)
         return day, rest
 
     def _readings(self, first: str, second: str, last: str) -> dict[str, tuple[str, str, str]]:
@@ -161,7 +166,8 @@ class Spelling:
     def _agree(self, option: str, way: str, text: str) -> None:
         earlier, example = self._seen.setdefault(option, (way, text))
         if earlier != way:
-            raise ValueError(f'has {way}, but "{example[:40]}" above was read with {earlier}')
+            ways = _MARKS | _ORDERS
+            raise ValueError(f'has {ways[way]}, but "{example[:40]}" above was read with {ways[earlier]}')
 
 
 def _day(year: int, month: str, day: str) -> date | None:
