@@ -3,7 +3,7 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import field, make_dataclass, replace
 from datetime import datetime
 from itertools import count
 from uuid import UUID, uuid4
@@ -34,10 +34,10 @@ MASS, TO_MASS = ("mass", int, 0), {"mass": TO_GRAMS["grams"], "kilos": None}
 DOUBLED = {"kilos": lambda row: row["kilos"] * 2}
 
 
-def test_no_write_raises_the_version_if_the_upgrade_fails_on_one_row(db):
+def test_no_write_raises_the_version_if_the_upgrade_fails_on_most_rows(db):
     old, kind = program(db, [KILOS])
     old.put_many(map(kind, range(120)))
-    (new, kind), stored = program(db, [GRAMS], {"grams": lambda row: 1 // (119 - row["id"])}), list(db.scan())
+    (new, kind), stored = program(db, [GRAMS], {"grams": lambda row: 1 // (row["id"] < 59)}), list(db.scan())
     for call in (
         lambda it: it.put(kind(1)),
         lambda it: it.insert(kind(500)),
@@ -46,11 +46,16 @@ def test_no_write_raises_the_version_if_the_upgrade_fails_on_one_row(db):
         lambda it: it.delete_many([1, 2]),
         lambda it: it.delete_range(end=3),
     ):
-        with db.transaction() as txn, pytest.raises(CodecError, match=r"row \(119\).*keeps version 1"):
+        with db.transaction() as txn, pytest.raises(CodecError, match=r"row \(59\).*keeps version 1"):
             call(new.within(txn))
     assert list(db.scan()) == stored
-    old.delete(119)
-    new.put(kind(1))
+    old.delete_range(start=60)
+    with pytest.raises(CodecError, match="keeps version 1"):
+        new.build_indexes()
+    with pytest.warns(TableWarning, match=r"although 1 of 60 rows do not fit.*row \(59\)"):
+        new.put(kind(500))
+    new.put(kind(501))
+    assert len(new.check().problems) == 1
 
 
 @pytest.mark.parametrize("timeout", [None, 1000])
@@ -208,3 +213,70 @@ def test_a_superseded_upgrade_serves_gets_only_until_a_call_reads_the_definition
     for call in (lambda: one.put(kind(1)), lambda: list(one.scan()), lambda: one.get(1), lambda: one.get_many([1])):
         with pytest.raises(TableError):
             call()
+
+
+Stats, Renamed = make_dataclass("Stats", [("favorites", int)]), make_dataclass("Renamed", [("likes", int, 0)])
+FAVORITES, LIKES = ("favorites", int), ("likes", int, 0)
+
+
+@pytest.mark.parametrize(
+    ("before", "value", "after", "upgrade", "lost"),
+    [
+        (FAVORITES, 250, [LIKES], None, "favorites"),
+        (FAVORITES, 250, [LIKES], {}, "favorites"),
+        (FAVORITES, 250, [("token", UUID, field(default_factory=uuid4))], {}, "favorites"),
+        (FAVORITES, 250, [LIKES], {"hearts": lambda row: row["favorites"], "favorites": None}, "hearts"),
+        (FAVORITES, 250, [LIKES], lambda row: {"id": row["id"]}, "favorites"),
+        (("likes", int), 250, [LIKES], lambda row: {"id": row["id"]}, "likes"),
+        (("on", bool), False, [("active", bool, True)], {}, "on"),
+        (("stats", Stats), Stats(250), [("stats", Renamed)], {}, "stats.favorites"),
+        (("stats", list[Stats]), [Stats(250)], [("stats", list[Renamed])], {}, "stats.favorites"),
+        (FAVORITES, 250, [FAVORITES, LIKES], {}, None),
+        (FAVORITES, 250, [], {}, None),
+        (FAVORITES, 250, [LIKES], {"favorites": None}, None),
+        (FAVORITES, 250, [LIKES], {"likes": lambda _: 0}, None),
+        (FAVORITES, 250, [LIKES, NOTE], {"likes": lambda row: row["favorites"]}, None),
+        (FAVORITES, 250, [LIKES, NOTE], lambda row: {"id": row["id"], "likes": 2 * row["favorites"]}, None),
+    ],
+)
+@pytest.mark.filterwarnings("ignore:.*default_factory")
+def test_a_trial_finds_a_stored_value_that_would_read_as_a_default(db, before, value, after, upgrade, lost):
+    old, kind = program(db, [before])
+    old.put(kind(1, value))
+    new, _ = program(db, after, *[upgrade] * (upgrade is not None))
+    problems = new.check_upgrade().problems
+    assert problems == new.check().problems
+    assert [f"value of {lost} in 1 of the rows" in text for text in problems] == [True] * bool(lost)
+
+
+def test_a_value_that_an_alias_reads_is_not_lost(db):
+    pydantic = pytest.importorskip("pydantic")
+    old, kind = program(db, [FAVORITES])
+    old.put_many([kind(1, 0), kind(2, 250)])
+    model = pydantic.create_model(
+        "Kind", id=(int, ...), likes=(int, pydantic.Field(0, alias="favorites")), note=(str, "")
+    )
+    assert db.table("it", model, key="id").check()
+
+
+@pytest.mark.parametrize("upgrades", [{}, {2: {}}, {2: {"tags": lambda row: row["tags"]}}])
+def test_a_model_that_converts_an_earlier_type_works_in_any_version(db, upgrades):
+    pydantic = pytest.importorskip("pydantic")
+
+    class Post(pydantic.BaseModel):
+        id: int
+        tags: list[str]
+
+        @pydantic.field_validator("tags", mode="before")
+        @classmethod
+        def split(cls, value):
+            return value.split(",") if isinstance(value, str) else value
+
+    old, kind = program(db, [("tags", str)], *upgrades.values())
+    old.put(kind(1, "a,b"))
+    new = db.table("it", Post, key="id", version=len(upgrades) + 1, upgrades=upgrades)
+    assert new.get(1).tags == ["a", "b"]
+    with pytest.warns(TableWarning, match="stored as str"):
+        new.build_indexes()
+    new.put(Post(id=2, tags=["c"]))
+    assert [post.tags for post in new.scan()] == [["a", "b"], ["c"]]

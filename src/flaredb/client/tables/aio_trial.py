@@ -39,7 +39,8 @@ async def require_trial(
 ) -> bool:
     """Call this before ``new`` replaces ``stored``. True if the caller must rewrite the rows for them to be right.
 
-    ``own``: the stored keys of the rows that the caller writes. Errors: that of the first row that does not fit.
+    ``own``: the stored keys of the rows that the caller writes. Errors: that of the first row that does not fit;
+    for a write, only if most rows do not.
     """
     replaces = purpose in ("put", "delete")
     trial = Trial(txn, declared, stored, new, "write" if replaces else purpose)
@@ -54,7 +55,7 @@ async def require_trial(
 class Trial:
     """Judges each row, and computes its entries in the indexes that have yet to be built.
 
-    Only a "check" goes on after a row that does not fit. Errors: TableError if a declared index is stored otherwise.
+    A "check" and a "write" go on after an unfit row. Errors: TableError if a declared index is stored otherwise.
     """
 
     def __init__(
@@ -82,6 +83,8 @@ class Trial:
         self._versions = Counter[int]()
         self._hashes: defaultdict[int, array[int]] = defaultdict(partial(array, "q"))
         self._problems: list[str] = []
+        self._unfit = 0
+        self._first_unfit: ClientError | None = None
         self._now_ms = source._operations.core.now_ms
         self.needs_rewrite = False
 
@@ -103,6 +106,13 @@ class Trial:
                 rows += 1
             if deadline is not None:  # a slow upgrade may need longer for one page than a transaction has
                 deadline.note_progress()
+        if self._first_unfit is not None:
+            if 2 * self._unfit > rows:
+                self._fail(self._first_unfit)
+            self._problems.append(
+                f"a write raises the version to {self._new.version}, although {self._unfit:,} of {rows:,} rows do not "
+                f"fit it; check() lists them, and put or delete corrects them. The first: {self._first_unfit}"
+            )
         await self._find_duplicates(reader, skipped)
         names, current = {field.name for field in self._declared.fields}, self._declared.versions.current
         lacking = [
@@ -112,7 +122,7 @@ class Trial:
             for column in index.columns
             if column.name not in names and column.default is UNSET
         ]
-        problems = self._problems + self._check.mixed_zones() + lacking
+        problems = self._problems + self._check.findings() + lacking
         counts = {index.name: self._counts[index.name] for index in self._indexes if not index.ready}
         old = {version: rows for version, rows in sorted(self._versions.items()) if version < current}
         return TableCheck(rows, counts, [], problems[:PROBLEMS_MAX], old)
@@ -127,7 +137,10 @@ class Trial:
                 if index.unique:
                     self._hashes[hash(entry) % BUCKETS].append(hash(entry))
         except (CodecError, KeyTooLargeError) as error:
-            self._fail(error)
+            if self._purpose != "write":
+                self._fail(error)
+            else:
+                self._unfit, self._first_unfit = self._unfit + 1, self._first_unfit or error
 
     def _entries(self, key: bytes, version: int, stored: Row) -> list[tuple[StoredIndex, bytes]]:
         """Errors: CodecError or KeyTooLargeError if the row does not fit."""

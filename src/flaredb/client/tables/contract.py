@@ -19,26 +19,31 @@ _TEXTS = {"str", "uuid", "date", "datetime", "time", "timedelta", "decimal", "by
 _WIDER = {("float", "int"), ("decimal", "int"), ("decimal", "float"), ("datetime", "date")}
 
 
-def contradictions(stored: Definition, versions: Versions, fields: tuple[Field, ...]) -> Iterator[str]:
-    """Why the program may mean something else by a version than those that have written the table."""
+def contradictions(
+    stored: Definition, versions: Versions, fields: tuple[Field, ...], converts: bool = False
+) -> Iterator[str]:
+    """Why the program may mean something else by a version than those that have written the table.
+
+    ``converts``: the class can read values of other types, as Pydantic's do. Those then cause only a warning.
+    """
     recorded = {each.version: each for each in stored.upgrades}
     for number, own in versions.declared.items():
         if number in recorded and str(recorded[number]) != str(own):
             yield f"the upgrade to version {number} {recorded[number]}, but this program's {own}"
     # In version 1, a class with other types may be about to call rewrite(old=).
     if stored.version == versions.current > 1 and stored.fields:
-        yield from _of_class(stored, recorded.get(stored.version), versions, fields)
+        yield from _of_class(stored, recorded.get(stored.version), versions, fields, converts)
 
 
 def _of_class(
-    stored: Definition, recorded: StoredUpgrade | None, versions: Versions, fields: tuple[Field, ...]
+    stored: Definition, recorded: StoredUpgrade | None, versions: Versions, fields: tuple[Field, ...], converts: bool
 ) -> Iterator[str]:
     own = versions.declared.get(stored.version)
     upgrade = recorded or own or StoredUpgrade(stored.version)
     for known, field in _pairs(stored, fields) if stored.detailed else ():  # 0.5 does not record a changed type
         forms = {_form(known), _form(field)}
         is_other_upgrade = field.name in upgrade.sets and forms & _TEXTS and forms & {"int", "float"}
-        if is_other_upgrade or _unrelated(known, field):
+        if (is_other_upgrade and not (converts and field.validated)) or (_unrelated(known, field) and not converts):
             yield _difference(known, field)
     names, own_names = ({field.name for field in each} for each in (stored.fields, fields))
     added, lacking = own_names - names, (names - own_names).intersection(upgrade.sets)

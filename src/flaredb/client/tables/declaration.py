@@ -188,7 +188,8 @@ class Declaration(Generic[R]):
                 raise TableError(f"table {name!r}: {text}")
 
     def _check_contract(self, stored: Definition) -> None:
-        if stored.version > 1 and (found := "; ".join(contradictions(stored, self.versions, self.fields))):
+        converts = is_model(self.records.kind)
+        if stored.version > 1 and (found := "; ".join(contradictions(stored, self.versions, self.fields, converts))):
             raise TableError(
                 f"this program contradicts table {self.layout.name!r}: {found}. Declare the change as a further "
                 "version; if the stored one is a mistake that no saved row relies on, call roll_back() or redefine()"
@@ -359,10 +360,10 @@ class Declaration(Generic[R]):
                 )
         return ""
 
-    def as_read(self, row: Row, record: R) -> Row:
-        """An upgraded row with the values that its record has."""
+    def as_written(self, row: Row, record: R) -> Row:
+        """The fields that the record of an upgraded row has, with its values."""
         try:
-            return row | self.records._row(record)
+            return self.records._row(record)
         except Exception:  # a class may read what it cannot write
             return row
 

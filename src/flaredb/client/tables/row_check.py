@@ -10,6 +10,7 @@ import msgspec
 from flaredb.client.core.errors import CodecError
 from flaredb.client.tables.declaration import CHANGING, Declaration
 from flaredb.client.tables.fields import zones_in
+from flaredb.client.tables.lost_values import LostValues
 from flaredb.client.tables.stored import Definition, Layout, Row, StoredIndex, key_of, shown_key
 
 PROBLEMS_MAX = 100
@@ -24,6 +25,7 @@ class RowCheck:
         self._layout = layout
         self._definition = definition
         self._declared = declared
+        self._lost = None if declared is None else LostValues(declared)
         columns = (*definition.key, *(column for index in indexes for column in index.columns))
         self._zones: dict[str, dict[str, bytes]] = {c.name: {} for c in columns if c.type == "datetime"}
         """For the datetimes in keys and indexes: the first row of each kind."""
@@ -43,7 +45,9 @@ class RowCheck:
                 raise layout.unfit(key, misread)
             if warns:
                 declared.warn_of_factories(record, json)
-            read = declared.as_read(row, record)
+            read = row | (written := declared.as_written(row, record))
+            if self._lost is not None:
+                self._lost.take(key, version, stored, row, record, written)
             why = self._missed(key, stored, read)
             if not why and row is not stored and row != declared.upgraded(key, version, stored):
                 why = CHANGING.format(version)
@@ -70,9 +74,9 @@ class RowCheck:
         except TypeError as error:
             raise self._layout.unfit(key, f"has no key: {error}") from None
 
-    def mixed_zones(self) -> list[str]:
-        """The fields in which every bound of a query would be refused, by the rows so far."""
-        return [
+    def findings(self) -> list[str]:
+        """What the rows so far show together: lost values, and fields in which every bound would be refused."""
+        return ([] if self._lost is None else self._lost.problems()) + [
             f"the field {name} has naive datetimes, as in row {shown_key(first['naive'])}, and aware ones, as in row "
             f"{shown_key(first['aware'])}"
             for name, first in self._zones.items()

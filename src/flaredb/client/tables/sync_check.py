@@ -45,7 +45,7 @@ def check_table(
         for _, entry, sign in comparison.entries():
             digest = blake2b(repr(entry).encode(), digest_size=16).digest()
             sums[crc32(entry[0]) % BUCKETS] += sign * int.from_bytes(digest)
-        problems = comparison.problems + comparison.check.mixed_zones()
+        problems = comparison.problems + comparison.check.findings()
         if differing := set([bucket for bucket, total in enumerate(sums) if total][:PROBLEMS_MAX]):
             problems += _Comparison(moment, layout, comparison.definition).differences(differing)
         unfinished = [

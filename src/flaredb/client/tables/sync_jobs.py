@@ -113,7 +113,7 @@ class Jobs(Generic[R]):
             for key, data in found.items():
                 with suppress(CodecError):
                     row = declared.upgraded(key, *self._layout.versioned_row(key, data))
-                    rows.append(declared.as_read(row, declared.record(key, msgspec.json.encode(row))))
+                    rows.append(row | declared.as_written(row, declared.record(key, msgspec.json.encode(row))))
         return rows
 
     # ------------------------------------------------------------ indexes
