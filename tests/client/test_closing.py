@@ -82,3 +82,11 @@ async def test_a_close_that_is_cancelled_still_ends_everything(shared_cluster, i
         assert not driver.pd.channels._channels
         assert asyncio.all_tasks() <= before
     gc.collect()  # a socket that was left open warns
+
+
+@pytest.mark.process
+async def test_a_closed_directory_says_so_when_it_is_entered_again(tmp_path):
+    await (db := aio.open(tmp_path / "db")).close()
+    with pytest.raises(flaredb.ClosedError, match="closed"):
+        async with db:
+            await db.get(b"key")

@@ -12,11 +12,13 @@ from flaredb import aio
 from flaredb.local.ports import PortPicker
 from flaredb.recipes import Queue
 from flaredb.testing import Cluster
+from tests.client.tables.issues import declare, issue
 from tests.patience import HANG_S
 from tests.promises.kinds import Page, hit, pages_of
 
 pytest.importorskip("opentelemetry.sdk")
 
+from opentelemetry import context
 from opentelemetry.sdk.trace import ReadableSpan, TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
@@ -87,7 +89,7 @@ def test_a_call_is_a_span_of_the_caller(cluster: Cluster, traces: Traces) -> Non
         assert traces.take_names() == ["put", "commit", "transaction"]
         with db.snapshot() as snapshot:
             snapshot.get(b"t")
-        assert traces.take_names() == ["open_snapshot", "get", "roll_back"]
+        assert traces.take_names() == ["open_snapshot", "get", "close_snapshot"]
         assert db.watch(prefix=b"w").next(timeout=0.1) is None
         assert traces.take_names() == ["watch"]
 
@@ -168,3 +170,22 @@ def test_a_synchronous_transaction_has_its_calls_and_conflicts(cluster, traces):
     assert {span.parent.span_id for span in spans if span.parent} == {txn.context.span_id}
     assert txn.attributes["flaredb.attempts"] == 2
     assert [(event.name, event.attributes["db.collection.name"]) for event in txn.events] == [("conflict", "pages")]
+
+
+@pytest.mark.process
+def test_queries_name_their_index_and_suppressed_calls_have_no_span(cluster: Cluster, traces: Traces) -> None:
+    with flaredb.open(cluster.url, timeout=HANG_S) as db:
+        issues = declare(db)
+        token = context.attach(context.set_value(context._SUPPRESS_INSTRUMENTATION_KEY, True))
+        try:
+            with db.transaction() as txn:
+                issues.within(txn).put(issue(1))
+            with db.snapshot() as moment:
+                assert len(list(issues.within(moment).scan())) == 1
+        finally:
+            context.detach(token)
+        assert traces.take() == []
+        assert issues.index("slug").page(prefixes=["s1"]).records == list(issues.index("by_state").scan())
+        assert issues.count() == 1
+        named = {(span.name, span.attributes.get("flaredb.index")) for span in traces.take()}
+        assert named == {("page", "slug"), ("scan", "by_state"), ("count", None)}

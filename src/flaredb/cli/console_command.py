@@ -50,9 +50,12 @@ async def _serve(session: Session, directory: Directory | None, port: int) -> No
     from flaredb.client.aio_client import Client
     from flaredb.client.core.limits import ClientOptions
     from flaredb.client.directory.use import wait_async
+    from flaredb.rpc.heads import name_program
+    from flaredb.server.observe.slow_calls import CONSOLE_AGENT
     from flaredb.server.pd.console.standalone import serving
     from flaredb.status.pd_http import Pd
 
+    name_program(CONSOLE_AGENT)
     intro = "Open this link in a browser. It works once. Ctrl-C stops the console."
 
     async def find_pd() -> Pd:

@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections.abc import Generator
 from typing import Any
 
+from opentelemetry.context import _SUPPRESS_INSTRUMENTATION_KEY, get_value
 from opentelemetry.trace import (
     INVALID_SPAN,
     Link,
+    NonRecordingSpan,
     Span,
     SpanKind,
     StatusCode,
@@ -31,9 +33,11 @@ TRANSACTIONS = ("transaction", "run_transaction")
 class CallSpan:
     """Collects what the client does for one call of the program. Its caller and the I/O thread both use it."""
 
-    def __init__(self, tracer: Tracer, name: str, table: str = "", txn: CallSpan | None = None) -> None:
+    def __init__(
+        self, tracer: Tracer, name: str, table: str = "", txn: CallSpan | None = None, index: str = ""
+    ) -> None:
         """``txn``: the transaction that the call is part of."""
-        self._tracer, self._table = tracer, table
+        self._tracer, self._table, self._index = tracer, table, index
         self.name, self.txn = name, txn
         self.span: Span = INVALID_SPAN
         self._outer: Span = INVALID_SPAN
@@ -54,6 +58,8 @@ class CallSpan:
         attributes: dict[str, str | int] = {"db.system.name": "flaredb", "db.operation.name": self.name}
         if self._table:
             attributes["db.collection.name"] = self._table
+        if self._index:
+            attributes["flaredb.index"] = self._index
         parent = self._outer = get_current_span()
         links = []
         if self.txn is not None:
@@ -63,6 +69,10 @@ class CallSpan:
             else:  # the program has begun a span of its own since
                 links.append(Link(self.txn.span.get_span_context()))
         self.is_started = True
+        # Instrumentations that are older than the key use its plain name.
+        if get_value(_SUPPRESS_INSTRUMENTATION_KEY) or get_value("suppress_instrumentation"):
+            self.span = NonRecordingSpan(parent.get_span_context())
+            return
         self.span = self._unended["span"] = self._tracer.start_span(
             self.name, set_span_in_context(parent), SpanKind.CLIENT, attributes, links
         )

@@ -146,7 +146,9 @@ def _transaction_of(subject: Any) -> CallSpan | None:
 
 def _new_call(tracer: Tracer, name: str, subject: Any) -> CallSpan:
     txn, declared = _transaction_of(subject), getattr(subject, "_declared", None)
-    return CallSpan(tracer, name, "" if declared is None else declared.layout.name, txn)
+    if declared is None:
+        return CallSpan(tracer, name, txn=txn)
+    return CallSpan(tracer, name, declared.layout.name, txn, getattr(subject, "_index", None) or "")
 
 
 @contextmanager
@@ -365,6 +367,8 @@ def _name_of_plan(plan: Plan[object], caller: FrameType | None) -> str:
     while caller is not None and caller.f_globals.get("__name__", "").startswith("flaredb."):
         if caller.f_code.co_qualname.partition(".")[0].endswith("Watch"):
             return ""  # it waits for changes for as long as there are none
+        if caller.f_code.co_qualname in ("Snapshot.__exit__", "Snapshot.__aexit__"):
+            return "close_snapshot"
         name, caller = caller.f_code.co_name, caller.f_back
     return str(getattr(plan, "__name__", "")).strip("_") if name.startswith("_") else name
 

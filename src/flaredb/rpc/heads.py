@@ -16,6 +16,8 @@ Metadata = tuple[tuple[str, str], ...]
 USER_AGENT = b"grpc-python-flaredb"
 """Stores send region errors of scans only to clients that they know by this beginning (server/kv/client_kind.py)."""
 
+_agent = [USER_AGENT]
+
 HEADER_BYTES_MAX = 256 * 1024
 _CACHED_MAX = 64
 _STATUSES = {b"%d" % status: status for status in Status}
@@ -26,6 +28,11 @@ _OF_HTTP = {
     b"404": Status.UNIMPLEMENTED,
     **dict.fromkeys((b"429", b"502", b"503", b"504"), Status.UNAVAILABLE),
 }
+
+
+def name_program(name: str) -> None:
+    """End the user agent of this process's requests with a name. Call it before the first request."""
+    _agent[1:] = [name.encode()]
 
 
 def request_head(authority: str, is_tls: bool, path: str, metadata: Metadata, timeout_s: float | None) -> bytes:
@@ -51,7 +58,7 @@ def _request_fields(authority: str, is_tls: bool, path: str, metadata: Metadata)
     own = (
         literal(b"content-type", b"application/grpc"),
         literal(b"grpc-accept-encoding", b"identity"),
-        literal(b"user-agent", USER_AGENT),
+        literal(b"user-agent", b" ".join(_agent)),
         *(literal(name.encode(), value.encode()) for name, value in metadata),
     )
     return b"".join(fixed), b"".join(own)

@@ -18,7 +18,7 @@ from flaredb.server.kv.batch_commands import BatchStream
 from flaredb.server.kv.context import ServiceContext
 from flaredb.server.kv.limits import KvServiceSettings
 from flaredb.server.observe.counters import Counters
-from flaredb.server.observe.slow_calls import KEPT_PER_MINUTE
+from flaredb.server.observe.slow_calls import CONSOLE_AGENT, KEPT_PER_MINUTE, SlowCalls
 from flaredb.wire.pb import kvrpcpb_pb2
 from flaredb.wire.pb import tikvpb_pb2 as pb
 from tests.patience import HANG_S
@@ -47,6 +47,7 @@ class FakeStream:
     """A gRPC stream without a network, whose client takes no answers."""
 
     is_paused = False
+    user_agent = ""
     head = SimpleNamespace(metadata=())
 
     def __init__(self) -> None:
@@ -175,6 +176,20 @@ async def test_the_slowest_requests_of_each_minute_are_kept() -> None:
     batch.take(frame("RawGet"))
     store.release()
     assert len(counters.slow.recent()) == KEPT_PER_MINUTE + 1
+
+
+@pytest.mark.parametrize(("log_from_s", "listed"), [(0, 1), (HANG_S, 0)])
+@pytest.mark.parametrize("requests", [1, 2])
+async def test_requests_of_the_console_are_listed_only_if_they_are_logged(log_from_s, listed, requests) -> None:
+    store, counters = ToyStore(), Counters()
+    counters.slow = SlowCalls(log_from_s)
+    batch, stream, _ = rigged_stream(store, counters)
+    stream.user_agent = f"grpc-python-flaredb {CONSOLE_AGENT}"
+    store.holds = True
+    batch.take(frame(*["RawGet"] * requests))
+    store.release()
+    assert answered(counters) == {"raw_get": requests}
+    assert len(counters.slow.recent()) == listed
 
 
 async def test_slow_requests_name_their_region() -> None:

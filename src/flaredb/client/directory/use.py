@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 from urllib.parse import quote
 
 from flaredb.client.clock import now_s
-from flaredb.client.core.errors import ClusterChangedError, ConnectionError
+from flaredb.client.core.errors import ClosedError, ClusterChangedError, ConnectionError
 from flaredb.client.directory import layout
 from flaredb.client.directory.backup_warning import warn_of_backups
 from flaredb.client.directory.descriptors import Descriptor
@@ -202,7 +202,7 @@ class Directory:
 
     def _check_open(self) -> None:
         if self._is_closed:
-            raise self._cannot_start("the database was closed")
+            raise ClosedError(f"the database {self.path} was closed: open it again")
         self.check_in_place(warns=False)
 
     def _cannot_start(self, reason: str) -> ConnectionError:

@@ -237,7 +237,8 @@ class BatchStream:
         request_id, kind, region_id, command = slot
         self._unanswered -= 1
         self._unanswered_bytes -= kind.share_bytes
-        self._context.counts.answered(kind.call.name, kind.arrived_s, 1, region_id, self._stream.connection, command)
+        client, agent = self._stream.connection, self._stream.user_agent
+        self._context.counts.answered(kind.call.name, kind.arrived_s, 1, region_id, client, command, agent)
         return request_id
 
     def _count_answered(self) -> None:
@@ -254,7 +255,9 @@ class BatchStream:
         for kind, times in ((kinds[0], count),) if is_one_kind else Counter(kinds).items():
             self._unanswered_bytes -= times * kind.share_bytes
             at, client = kinds.index(kind), self._stream.connection
-            self._context.counts.answered(kind.call.name, kind.arrived_s, times, region_ids[at], client, commands[at])
+            self._context.counts.answered(
+                kind.call.name, kind.arrived_s, times, region_ids[at], client, commands[at], self._stream.user_agent
+            )
         self._unanswered -= count
         if not self._closed:
             self._request_ids += ids

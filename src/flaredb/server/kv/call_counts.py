@@ -32,6 +32,7 @@ class CallCounts:
         region_id: int = 0,
         client: Any = None,
         command: Command | None = None,
+        user_agent: str = "",
     ) -> None:
         """Count ``times`` answered requests of this method that arrived together, the first for this region.
 
@@ -46,7 +47,7 @@ class CallCounts:
             names = getattr(client, "caller", NOBODY).label, self.clients.busiest
             key = b"" if command is None else first_key(command)
             call = SlowCall(took_s, int(time()), call_type(name), region_id, times, steps_s, disk_s, *names, key)
-            slow.note(now_s, call)
+            slow.note(now_s, call, user_agent)
 
     def failed(self, name: str) -> None:
         """Count a call of this method that ended in a gRPC status or an error text."""

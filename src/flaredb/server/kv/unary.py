@@ -145,7 +145,9 @@ class UnaryCalls:
             encode_long(rows, reply.answer)
         else:
             reply.answer(call.answer(result))
-        self._context.counts.answered(call.name, arrived_s, 1, self._region_id, reply.client, self._command)
+        self._context.counts.answered(
+            call.name, arrived_s, 1, self._region_id, reply.client, self._command, reply.user_agent
+        )
 
     def _finish_rounded_scan(
         self, call: RawCall, scan: Scan, route: Route, reply: Reply, result: Any, arrived_s: float

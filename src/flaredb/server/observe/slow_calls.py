@@ -9,6 +9,9 @@ from typing import Any, NamedTuple
 
 from flaredb.rpc.log_event import log_event
 
+CONSOLE_AGENT = "flaredb-console"
+"""Ends the console's user agent. On a quiet store, its scans would fill the list that it shows."""
+
 MINUTES = 15
 KEPT_PER_MINUTE = 8
 _TIMES = ("took_ms", "steps_ms", "disk_ms")
@@ -57,8 +60,10 @@ class SlowCalls:
         self._minutes: deque[list[SlowCall]] = deque(maxlen=MINUTES)
         """The calls of each minute, slowest first."""
 
-    def note(self, now_s: float, call: SlowCall) -> None:
+    def note(self, now_s: float, call: SlowCall, user_agent: str = "") -> None:
         """Keep a call if it is among the slowest of this minute. ``now_s`` is monotonic time."""
+        if user_agent.endswith(CONSOLE_AGENT) and call.took_s < self._log_from_s:
+            return
         if now_s > self.until_s:
             self.until_s = now_s + 60
             self._minutes.append([])

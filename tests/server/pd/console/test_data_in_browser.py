@@ -102,6 +102,9 @@ async def test_a_directory_is_browsed_with_the_keyboard(browser: Browser, tmp_pa
             await browser.press(key)
         await browser.until(f"{slugs}.join() == 'null'")
 
+        await tab_to(browser, "Data")
+        await browser.until(f"{slugs}.length == 2 && document.querySelector('#keys h2').textContent == 'Table issues'")
+
         await tab_to(browser, "Cluster")
         await browser.until("document.querySelector('#stores tbody button')")
         await browser.click("#stores tbody button:last-child")

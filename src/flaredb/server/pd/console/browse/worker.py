@@ -105,7 +105,11 @@ class Worker:
 
 async def _serve(address: str) -> None:
     from flaredb.client.aio_client import Client  # here, because PD itself needs neither
+    from flaredb.rpc.heads import name_program
+    from flaredb.server.observe.slow_calls import CONSOLE_AGENT
     from flaredb.server.pd.console.browse.reader import Reader
+
+    name_program(CONSOLE_AGENT)
 
     async def respond(number: bytes, body: bytes) -> None:
         status, result = await reader.answer(b64decode(body))

@@ -352,5 +352,12 @@ byId("value").onclose = () => {
     location.hash = address({ key: "", form: "", part: "" }).replace(/^#$/, "#prefix="); // "#" would scroll to the top
   }
 };
+if (!location.href.includes("#")) {
+  // The list of all keys would begin with the entries of a table's indexes.
+  const tables = await browse(JSON.stringify({ show: "tables" })).catch(() => null);
+  if (tables?.rows.length && !location.href.includes("#")) {
+    history.replaceState(null, "", addressOfPrefix(tables.rows[0].name));
+  }
+}
 addEventListener("hashchange", () => show());
 show();
