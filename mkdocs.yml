@@ -17,6 +17,7 @@ nav:
       - Regions: docs/regions.md
       - Transactions: docs/transactions.md
       - Tables and keys: docs/modelling.md
+      - Common designs: docs/designs.md
       - Recipes: docs/recipes.md
       - TiKV's clients: docs/compatibility.md
       - Guarantees and limits: docs/sizing.md

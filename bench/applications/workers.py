@@ -12,6 +12,7 @@ queue        put, claim and done of a job; in PostgreSQL by SKIP LOCKED, without
 insert       a record into a table with two indexes, one of them unique
 spread       the same with the definition, the indexes and the rows in three regions, against one region
 page         50 records by an index
+feed         the newest 20 records of 15 customers, by that index; before 0.8, from a scan of each
 scan         1,000 pairs; from here on, rate and CPU time count rows
 load         1,000 new pairs in one transaction; in PostgreSQL by executemany, not by COPY
 load_table   the same with records
@@ -44,7 +45,19 @@ from flaredb.tuples import pack
 
 IN_BATCHES = ("scan", "load", "load_table")
 IN_REGIONS = {"regions": "transfer", "spread": "insert"}
-WORKS = ("get", "put", "increment", "transfer", "contended", "queue", "insert", *IN_REGIONS, "page", *IN_BATCHES)
+WORKS = (
+    "get",
+    "put",
+    "increment",
+    "transfer",
+    "contended",
+    "queue",
+    "insert",
+    *IN_REGIONS,
+    "page",
+    "feed",
+    *IN_BATCHES,
+)
 SPLIT_KEYS = {
     "transfer": [account(ACCOUNTS // 3), account(ACCOUNTS * 2 // 3)],
     "insert": [pack(("table", "orders", part)) for part in ("index", "row")],

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import heapq
+import inspect
 import random
 from dataclasses import dataclass
-from itertools import count
+from itertools import count, islice
 from typing import Any
 
 import flaredb
@@ -14,6 +16,7 @@ ACCOUNTS = 20_000
 HOT_ACCOUNTS = 20
 CUSTOMERS = 20
 PAGE = 50
+FEED, FEED_CUSTOMERS = 20, 15
 BATCH = 1_000
 VALUE = b"x" * 100
 CALL_SECONDS_MAX = 60
@@ -59,6 +62,9 @@ class Calls:
     def _customer(self) -> int:
         return self._chance.randrange(CUSTOMERS)
 
+    def _friends(self) -> list[int]:
+        return self._chance.sample(range(CUSTOMERS), FEED_CUSTOMERS)
+
     def _orders(self, size: int) -> list[Order]:
         ids = (next(self._ids) for _ in range(size))
         return [Order(each, f"r{each}", each % CUSTOMERS, "x" * 60) for each in ids]
@@ -68,7 +74,7 @@ class Calls:
 
 
 class FlareCalls(Calls):
-    """Uses only what release 0.4 has, since ``--before`` runs it with other versions."""
+    """Needs only what release 0.4 has, since ``--before`` runs it with other versions."""
 
     def __init__(self, worker: int, url: str) -> None:
         super().__init__(worker)
@@ -77,6 +83,7 @@ class FlareCalls(Calls):
         self._table = self._db.table(
             "orders", Order, key="id", indexes={"reference": flaredb.Unique("reference"), "customer": "customer"}
         )
+        self._has_prefixes = "prefixes" in inspect.signature(self._table.page).parameters
 
     def prepare(self) -> None:
         self._db.put_many(dict.fromkeys(map(account, range(ACCOUNTS)), b"0"))
@@ -114,6 +121,16 @@ class FlareCalls(Calls):
 
     def page(self) -> None:
         assert len(self._table.index("customer").page(self._customer(), limit=PAGE).records) == PAGE
+
+    def feed(self) -> None:
+        if self._has_prefixes:
+            found = self._table.index("customer").page(prefixes=self._friends(), reverse=True, limit=FEED).records
+        else:
+            with self._db.snapshot() as moment:
+                index = self._table.within(moment).index("customer")
+                scans = [index.scan(each, reverse=True, limit=FEED) for each in self._friends()]
+                found = list(islice(heapq.merge(*scans, key=lambda order: order.id, reverse=True), FEED))
+        assert len(found) == FEED
 
     def scan(self) -> None:
         assert len(list(self._db.scan(self._account(ACCOUNTS - BATCH), limit=BATCH))) == BATCH
@@ -199,6 +216,10 @@ class PostgresCalls(Calls):
     def page(self) -> None:
         query = f"SELECT * FROM orders WHERE customer = %s ORDER BY id LIMIT {PAGE}"
         assert len([Order(*row) for row in self._db.execute(query, [self._customer()]).fetchall()]) == PAGE
+
+    def feed(self) -> None:
+        query = f"SELECT * FROM orders WHERE customer = ANY(%s) ORDER BY id DESC LIMIT {FEED}"
+        assert len([Order(*row) for row in self._db.execute(query, [self._friends()]).fetchall()]) == FEED
 
     def scan(self) -> None:
         query = f"SELECT * FROM pairs WHERE key >= %s ORDER BY key LIMIT {BATCH}"

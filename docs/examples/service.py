@@ -1,4 +1,4 @@
-"""A small shop: sessions that expire, counters, a table of orders with a queue, workers and a leader.
+"""A small shop: sessions that expire, counters, a table of orders with a feed and a queue, workers and a leader.
 
 Besides FlareDB it needs `pip install fastapi uvicorn`. Start it with `uvicorn service:app`, and further instances with
 a --port of their own. All of them share one database: the directory ./shop, or the cluster that FLAREDB_URL names.
@@ -13,7 +13,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from typing import Annotated
 
-from fastapi import Cookie, FastAPI, HTTPException, Request, Response
+from fastapi import Cookie, FastAPI, HTTPException, Query, Request, Response
 from fastapi.responses import JSONResponse
 
 from flaredb import aio, codecs
@@ -122,6 +122,19 @@ def make_app(name: str) -> FastAPI:
         except ValueError as error:
             raise HTTPException(400, str(error)) from error
         return {"orders": {str(order.number): order.item for order in page.records}, "next": page.cursor}
+
+    @app.get("/feed")
+    async def feed(
+        friend: Annotated[list[str], Query()], after: str | None = None, session: Annotated[str, Cookie()] = ""
+    ) -> dict[str, object]:
+        """What some customers have bought, the newest first, as in /feed?friend=ada&friend=bob."""
+        await customer_of(session)
+        theirs = [(customer, "packed") for customer in friend]
+        try:
+            page = await orders.index("by_customer").page(prefixes=theirs, limit=PAGE_ORDERS, reverse=True, after=after)
+        except ValueError as error:
+            raise HTTPException(400, str(error)) from error
+        return {"bought": [(order.customer, order.item) for order in page.records], "next": page.cursor}
 
     @app.get("/report")
     async def report() -> str:

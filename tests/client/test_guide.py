@@ -28,7 +28,7 @@ def blocks(document: Path) -> list[str]:
 
 GUIDES = [
     ROOT / "README.md",
-    *(ROOT / f"docs/{name}.md" for name in ("transactions", "modelling", "recipes", "compatibility")),
+    *(ROOT / f"docs/{name}.md" for name in ("transactions", "modelling", "designs", "recipes", "compatibility")),
     *(ROOT / f"docs/reference/{name}.md" for name in ("client", "tables", "recipes", "raw")),
 ]
 

@@ -63,6 +63,9 @@ def shop(between: Any) -> None:
         rest = until_served(lambda: second.get("/orders", params={"after": page["next"]}))
         assert [number for number in (*page["orders"], *rest["orders"]) if number in orders] == orders[::-1]
         assert rest["next"] is None
+        feed = until_served(lambda: first.get("/feed", params={"friend": ["bob", "ada"]}))
+        assert (feed["bought"], bool(feed["next"])) == ([["ada", "tea"]] * service.PAGE_ORDERS, True)
+        assert first.get("/feed", params={"friend": "ada", "after": page["next"]}).status_code == 400
 
 
 @pytest.mark.process
