@@ -82,6 +82,8 @@ OWN = {
     "kvrpcpb.RawBatchGetRequest 1004 page_bytes uint32",
     "kvrpcpb.ScanRequest 1010 extra_key bytes",
     "kvrpcpb.ScanRequest 1011 checks bytes",
+    "kvrpcpb.ScanRequest 1012 parts repeated:bytes",
+    "kvrpcpb.ScanResponse 1012 part_rows repeated:uint32",
     "kvrpcpb.ScanResponse 1010 extra_value repeated:bytes",
     "kvrpcpb.ScanResponse 1011 verdicts bytes",
     "kvrpcpb.ScanResponse 1001 is_tally bool",

@@ -115,6 +115,6 @@ _TABLE: dict[type, Callable[[Any], Footprint]] = {
     txn.KvBatchGet: lambda c: Footprint(GET, c.keys, len(c.keys), True, _VALUE),
     txn.CheckReads: _of_check,
     txn.KvScan: lambda c: Footprint(
-        TALLY if c.tally else SCAN, (c.end_key if c.reverse else c.start_key,), c.limit, True
+        TALLY if c.tally else SCAN, (c.end_key if c.reverse else c.start_key,), c.limit * (len(c.parts) or 1), True
     ),
 }

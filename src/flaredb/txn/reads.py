@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Generator, Iterable, Iterator
+from dataclasses import replace
 from itertools import groupby
 from typing import NamedTuple
 
@@ -46,6 +48,7 @@ from flaredb.txn.rows import (
     HEAD_BYTES,
     PUT,
     PUT_EXPIRING,
+    PUT_LONG,
     Lock,
     decode_key,
     decode_keys,
@@ -139,6 +142,8 @@ def read_slices(
         return PairsAnswer([], tally=(yield from estimate(view, *bounds, judged_at(command), command.limit)))
     if command.tally == COUNT:
         return (yield from _count(command, view, region))
+    if command.parts:
+        return (yield from _scan_parts(command, view, region, answer))
     step = max(command.sample_step, 1)
     wanted = (command.limit - 1) * step + 1
     return (yield from _page(_scan(command, view, region, answer, wanted), answer, wanted, command.page_bytes, step))
@@ -303,7 +308,7 @@ def _batch_get(command: KvBatchGet, view: View, answer: PairsAnswer) -> Iterator
 
 def _scan(command: KvScan, view: View, region: _Bounds, answer: PairsAnswer, wanted: int) -> Iterator[int]:
     start, end = encoded_bounds(command.start_key, command.end_key, region)
-    least, passed = CHUNK_ROWS_MIN, 0
+    least, passed = 1 if command.parts else CHUNK_ROWS_MIN, 0
     while len(answer.pairs) < wanted and (end is None or start < end):
         if command.may_stop and passed - len(answer.pairs) >= COUNT_ROWS:
             answer.rest = plain_key_from(end if command.reverse and end is not None else start)
@@ -317,6 +322,24 @@ def _scan(command: KvScan, view: View, region: _Bounds, answer: PairsAnswer, wan
             break
         start, end = chunk.rest
         passed += count
+
+
+def _scan_parts(command: KvScan, view: View, region: _Bounds, answer: PairsAnswer) -> Generator[int, None, PairsAnswer]:
+    """Stop before the first part that cannot be answered in full. Its client then scans it alone."""
+    (start, end), counts = encoded_bounds(command.start_key, command.end_key, region), []
+    whole, room_bytes = replace(command, start_key=b"", end_key=b""), command.page_bytes or sys.maxsize
+    for low, high in command.parts:
+        bounds, found = (encode_key(low), encode_key(high)), PairsAnswer([])
+        if bounds[0] < start or (end is not None and bounds[1] > end):
+            break
+        yield from _page(_scan(whole, view, bounds, found, command.limit), found, command.limit, room_bytes)
+        if (room_bytes := room_bytes - size_of_rows(found.pairs)) <= 0 or found.rest is not None:
+            break
+        answer.pairs += found.pairs
+        answer.expiries |= found.expiries
+        counts.append(len(found.pairs))
+    answer.part_rows = tuple(counts)
+    return answer
 
 
 def _count(command: KvScan, view: View, region: _Bounds) -> Generator[int, None, PairsAnswer]:
@@ -415,6 +438,9 @@ def _add_pairs(
                 pairs.append((key, b"" if key_only else row[HEAD_BYTES:]))
                 continue
             if kind == DELETE:
+                continue
+            if kind == PUT_LONG and key_only:
+                pairs.append((key, b""))
                 continue
             if kind == PUT_EXPIRING:
                 if now_ms < (expires_ms := expiry_of(row)):

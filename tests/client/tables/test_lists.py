@@ -53,9 +53,11 @@ class Post:
 class Regions(Recording):
     """Tells its clients of regions that begin at ``cuts``."""
 
-    cuts = ()
+    cuts, ignores_parts = (), False
 
     def _outcome(self, core, step):
+        if self.ignores_parts and isinstance(getattr(step, "command", None), KvScan):
+            step = replace(step, command=replace(step.command, parts=()))
         if not isinstance(step, AskTxnPd):
             return super()._outcome(core, step)
         peer, bounds = Peer(1, 1), [b"", *map(encode_memcomparable, sorted(self.cuts)), b""]
@@ -147,11 +149,11 @@ def compare(rng, db, posts, queries):
                 compare_query(rng, within, posts)
 
 
-def filled(rng, db):
+def filled(rng, db, cuts=25):
     """The posts that it has stored, and keys at which regions may begin."""
     posts = {(post.author, post.id): post for post in (random_post(rng) for _ in range(150))}
     posts_of(db).put_many(posts.values())
-    return posts, rng.sample(list(db.scan(keys_only=True)), 25)
+    return posts, rng.sample(list(db.scan(keys_only=True)), cuts)
 
 
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.thorough) for seed in range(1, 5))])
@@ -160,7 +162,7 @@ def test_queries_equal_sorted_lists(seed, monkeypatch):
     monkeypatch.setattr(sync_matches, "ENTRIES_AT_ONCE", [1024, 3][seed % 2])
     monkeypatch.setattr(sync_matches, "REMEMBERED_MAX", [1000, 1000, 4][seed % 3])
     with MemoryDatabase(store) as db:
-        posts, store.cuts = filled(rng, db)
+        posts, store.cuts = filled(rng, db, [12, 40][seed % 2])
     with MemoryDatabase(store) as db:
         compare(rng, db, posts, 12 if seed else 4)
     assert len({each.end_key for each in store.requests if isinstance(each, KvScan)} & set(store.cuts)) > 3
@@ -217,6 +219,20 @@ def test_a_query_fetches_only_the_rows_that_it_returns(store, issues, name, quer
     assert store.rows_fetched() == 2 * len(found)
     assert [number for _, number in source.scan(**query, limit=3, keys_only=True)] == found
     assert store.rows_fetched() == 2 * len(found)
+
+
+@pytest.mark.parametrize(("regions", "is_old", "scans"), [(1, False, 1), (2, False, 2), (1, True, 6)])
+def test_prefixes_share_a_request_for_each_region_unless_the_store_is_old(store, issues, regions, is_old, scans):
+    store.ignores_parts = is_old
+    with MemoryDatabase(store) as db:
+        entries = db.scan(prefix=pack(("table", "issues", "index", "by_state")), keys_only=True)
+        store.cuts = [next(key for key in entries if b"p3" in key)][: regions - 1]
+    with MemoryDatabase(store) as db:
+        index = declare(db).index("by_state")
+        index.page()
+        store.requests.clear()
+        assert numbers(index.page(prefixes=OPEN, limit=5, reverse=True).records) == [98, 96, 94, 92, 90]
+    assert sum(isinstance(each, KvScan) for each in store.requests) == scans
 
 
 def test_an_offset_in_the_order_of_the_key_skips_keys_only(store, issues):

@@ -53,3 +53,7 @@ def test_many_rows_keep_their_times_of_expiry():
 
 def test_many_rows_keep_the_key_at_which_their_scan_has_stopped():
     assert long_rows(PairsAnswer(list(MANY), rest=b"z")) is None
+
+
+def test_many_rows_keep_the_counts_of_their_parts():
+    assert long_rows(PairsAnswer(list(MANY), part_rows=(len(MANY),))) is None

@@ -40,6 +40,21 @@ def test_they_wait_for_a_commit_that_has_its_timestamp():
     assert rig.answered(scanned).extra_value == b"v"
 
 
+@pytest.mark.parametrize(
+    ("end", "page_bytes", "counts"), [(b"z", 0, (2, 0, 1, 1)), (b"c5", 0, (2, 0)), (b"z", 15, (2, 0)), (b"z", 1, ())]
+)
+def test_a_scan_answers_only_whole_parts_within_its_range(end, page_bytes, counts):
+    rig = Rig()
+    for key in (b"a1", b"a2", b"a3", b"between", b"c1"):
+        rig.put(key, value=b"four")
+    rig.do(prewrite(rig.take_ts(), b"d1"))
+    parts = ((b"a", b"b"), (b"b1", b"b2"), (b"c", b"d"), (b"d", b"e"))
+    answer = rig.do(TxnRead(KvScan(b"a", end, 2, rig.take_ts(), reverse=True, page_bytes=page_bytes, parts=parts)))
+    assert answer.part_rows == counts
+    found = [(key, value == b"four") for key, value in answer.pairs]
+    assert found == [(b"a3", True), (b"a2", True), (b"c1", True), (b"d1", False)][: sum(counts)]
+
+
 def test_a_later_commit_comes_after_the_check():
     rig = Rig()
     rig.put(b"a")

@@ -7,7 +7,9 @@ from dataclasses import dataclass
 
 from flaredb.client.core.results import Row
 from flaredb.client.core.steps import Plan, T, Together
+from flaredb.client.core.txn.joined_scans import neighbours, prefetch_pages
 from flaredb.client.core.txn.operations import TxnOperations
+from flaredb.client.core.txn.read_cache import ReadCache
 from flaredb.client.core.txn.reads import TxnCursor
 from flaredb.client.tables.bounds import Position, Range
 
@@ -15,8 +17,9 @@ RANGES_AT_ONCE = 64
 HORIZON_MAX = 4_096
 """A round of requests aims at no more rows than this."""
 
-PAGE_ROWS_MIN, PAGE_ROWS_UNLIMITED = 3, 16
-"""A range is asked for at least so many rows; the second number applies to a scan without a limit."""
+PAGE_ROWS_MIN = 3
+PAGE_ROWS_UNLIMITED = 16
+"""A scan without a limit aims at so many rows for each range."""
 
 
 @dataclass(slots=True)
@@ -43,6 +46,7 @@ class Merge:
             if low < high
         ]
         self._fetched: list[tuple[Position, Row]] = []
+        self._cache = operations.txn.cache or ReadCache()
 
     def lacks(self, count: int) -> bool:
         """True if ``fetch`` is needed before the next ``count`` rows can be taken."""
@@ -50,11 +54,18 @@ class Merge:
 
     def fetch(self, count: int) -> Plan[None]:
         """Read until the next ``count`` rows are known."""
+        self._operations.txn.check_open()
         horizon = max(count, min(self._left or PAGE_ROWS_UNLIMITED * len(self._parts), HORIZON_MAX))
         while self.lacks(count):
             parts = self._undecided(horizon)
             share = min(horizon, 2 * horizon // len(parts) + PAGE_ROWS_MIN)
-            yield from together(self._operations, [self._fetch_page(part, share) for part in parts])
+            if self._cache is not self._operations.txn.cache:
+                self._cache.clear()
+            for part in parts:  # with a read-ahead, each range would fetch far more than its share
+                part.cursor.page_rows, part.cursor.ahead, part.cursor.cache = share, None, self._cache
+            groups = neighbours(self._operations.core, [part.cursor for part in parts])
+            yield from together(self._operations, [self._prefetch(group) for group in groups if len(group) > 1])
+            yield from together(self._operations, list(map(self._fetch_page, parts)))
             self._fetched.sort(reverse=self._reverse)
 
     def take(self, count: int) -> list[Row]:
@@ -75,9 +86,14 @@ class Merge:
             and (edge is None or part.last is None or (part.last > edge if self._reverse else part.last < edge))
         ]
 
-    def _fetch_page(self, part: _Part, rows: int) -> Plan[None]:
+    def _prefetch(self, cursors: list[TxnCursor]) -> Plan[None]:
+        if not self._operations.txn.protects_scans:  # which must lock a range before it reads
+            deadline = self._operations._deadline()
+            cursors[0].view = yield from self._operations._view(deadline.ms)
+            yield from prefetch_pages(self._operations.core, cursors, deadline)
+
+    def _fetch_page(self, part: _Part) -> Plan[None]:
         cursor, head = part.cursor, part.head
-        cursor.page_rows, cursor.ahead = rows, None  # each range would read far ahead on its own
         if page := [((row[0][len(head) :], head), row) for row in (yield from self._operations.page(cursor))]:
             self._fetched += page
             part.last = page[-1][0]
