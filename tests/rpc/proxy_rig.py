@@ -10,7 +10,6 @@ from flaredb.model.pd_errors import PdUnavailable
 from flaredb.rpc import timestamp_proxy
 from flaredb.rpc.connection import Stream
 from flaredb.rpc.pd import PdClient
-from flaredb.rpc.pulse import HEALTH_CHECK
 from flaredb.rpc.timestamps import Timestamps
 from flaredb.server.kv.timestamp_proxy import TimestampProxy, _Client
 from flaredb.server.observe.counters import Counters
@@ -40,7 +39,7 @@ class Rig:
         self.loop, self.named = loop, "a"
         self.pd_cost_s, self.pd_delay_s = 0.001, lambda: 0
         self.proxy_delay_s = {"a": lambda: 0.001, "b": lambda: 0.001}
-        self.pd_busy_until_s = self.issued = self.health_checks = self.direct_requests = self.searches = 0
+        self.pd_busy_until_s = self.issued = self.direct_requests = self.searches = 0
         self.cut_off = set()
         """The names of those who find no leader of PD."""
         self.connections, self.received, self._to_pd, self._made = [], set(), [], []
@@ -126,21 +125,12 @@ class Rig:
         handler = _Client(self.proxies[name], served)
         self.connections.append(name)
 
-        checks = []
-
-        def begin(path, on_message, on_end, _request=None):
-            if path == HEALTH_CHECK:
-                self.health_checks += 1
-                checks.append(check := Stream(b"", on_message, on_end))
-                self.loop.call_later(self.proxy_delay_s[name](), check.end, None)
-                return check
+        def begin(_path, on_message, on_end):
             stream.on_message, stream.on_end, stream.send = on_message, on_end, handler.on_message
             return stream
 
         def abort():
             served.is_over = True
             handler.on_cancel()
-            for check in checks:
-                check.cancel()
 
         return SimpleNamespace(begin=begin, abort=abort)

@@ -55,14 +55,34 @@ async def test_clients_keep_their_proxy_through_an_election_whoever_finds_the_le
 async def test_clients_of_a_slow_pd_leave_the_search_for_its_leader_to_their_proxy(rig):
     rig.pd_delay_s = lambda: 0.2
     clients = await rig.clients(8)
-    rig.cut("client", "a")
     calls = asyncio.create_task(rig.work(clients, 1))
-    await asyncio.sleep(1.5)
+    rig.loop.call_later(0.85, rig.cut, "client")
+    rig.cut("a")
+    await asyncio.sleep(1.2)
     assert all(client._pd.tracker.spared_until_s > rig.loop.time() for client in clients)
     rig.cut_off.clear()
     await calls
     assert rig.searches == 0
-    assert rig.health_checks == len(clients)
+
+
+@pytest.mark.parametrize("timeout_s", [0.5, 30])
+@pytest.mark.parametrize("election_s", [0, 1.6, 12])
+@pytest.mark.parametrize("pd_s", [0, 0.3])
+@in_virtual_time
+async def test_clients_soon_find_a_new_leader_from_which_their_proxy_is_cut_off(rig, pd_s, election_s, timeout_s):
+    async def retry(client):
+        while True:
+            client.ask((outcome := rig.loop.create_future()).set_result, timeout_s * 1000)
+            if not isinstance(await outcome, NotSent):
+                return
+
+    rig.pd_delay_s = lambda: pd_s
+    clients = await rig.clients(8)
+    rig.pd_delay_s, elected_s = lambda: 0, rig.loop.time() + election_s
+    rig.cut("client", "a")
+    rig.loop.call_at(elected_s, rig.cut_off.remove, "client")
+    await asyncio.gather(*map(retry, clients))
+    assert rig.loop.time() - elected_s < min(1.6 if pd_s else 0.3, timeout_s / 2 + 0.1)
 
 
 @pytest.mark.parametrize("freezes_s", [0, 1.5])
@@ -96,7 +116,7 @@ async def test_clients_find_the_new_leader_if_their_proxy_freezes_with_the_old_o
 async def test_clients_do_not_wait_for_a_proxy_that_freezes_after_a_pause_of_a_slow_pd(rig):
     rig.pd_delay_s = lambda: 0.1
     clients = await rig.clients(8)
-    rig.pd_busy_until_s = rig.loop.time() + 2
+    rig.pd_busy_until_s = rig.loop.time() + 1.5
     await rig.work(clients, 1, 0.3)
     rig.proxy_delay_s["a"] = lambda: 500
     assert max(await rig.work(clients, 1)) < 1.2

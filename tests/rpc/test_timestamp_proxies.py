@@ -146,18 +146,6 @@ async def test_no_call_fails_with_its_proxy(cluster, monkeypatch, fault):
     await until(lambda: not cluster.proxies[0].clients)
 
 
-async def test_a_health_check_tells_a_frozen_proxy_from_one_that_waits_for_pd(cluster):
-    links = {client._proxy._address: client._proxy for client in await cluster.crowd()}
-    frozen, waiting = (links[relay.address] for relay in cluster.relays)
-    cluster.relays[0].freeze()
-    frozen.state = waiting.state = "hedged"
-    frozen.check_health(0.01), waiting.check_health(HANG_S)
-    streams = waiting.stream.connection.streams
-    assert len(streams) == 2
-    await until(lambda: frozen.state == "none" and len(streams) == 1)
-    assert waiting.state == "hedged"
-
-
 async def test_a_proxy_keeps_its_clients_while_pd_refuses_it(cluster, monkeypatch):
     clients, refused = await cluster.crowd(), []
     respond = timestamp_stream.TimestampStream._respond

@@ -11,7 +11,6 @@ from typing import Literal
 
 from flaredb.model.errors import ConfigError
 from flaredb.rpc.channels import open_channel
-from flaredb.rpc.pulse import HEALTH_CHECK
 from flaredb.security.tls import Tls
 
 TAKE_TIMESTAMPS = "/flaredb.Timestamps/Take"
@@ -54,9 +53,11 @@ class ProxyLink:
         self.state: State = "none"
         self._timer: asyncio.TimerHandle | None = None
         self._address = ""
-        self._avoided_until_s = self._allowance_s = self._measured_s = self._check_due_s = 0.0
+        self._avoided_until_s = self._allowance_s = self._measured_s = 0.0
         self._losses = self._failures = 0
-        self._backoff_factor = SystemRandom().uniform(4, 16)
+        self._jitter = SystemRandom().uniform(0.5, 1.5)
+        self.backoff_s = 0.0
+        """How long to leave the search for PD's leader to the proxy. All clients' searches would swamp a slow PD."""
 
     def offer(self, address: str) -> None:
         """Connect to the proxy that PD has named. A failed one is avoided; after two all are, in case of overload."""
@@ -70,6 +71,7 @@ class ProxyLink:
 
     def send(self, request: bytes, left_s: float) -> None:
         """Send a request whose callers have ``left_s``, of which PD gets at least half. Pre: the proxy is idle."""
+        self.backoff_s = min(HEDGE_TRIPS * (HEDGE_S + self._allowance_s), ALLOWANCE_S_MAX, left_s / 3) * self._jitter
         self.handle("request", HEDGE_S + min(self._faded_allowance_s(), max(left_s / 2 - HEDGE_S, 0)))
         self.stream.send(request)
 
@@ -77,17 +79,6 @@ class ProxyLink:
         """Note how long a response of PD took."""
         self._allowance_s = max(self._faded_allowance_s(), min(HEDGE_TRIPS * took_s, ALLOWANCE_S_MAX))
         self._measured_s = self._loop.time()
-
-    def backoff_s(self) -> float:
-        """How long to leave the search for PD's leader to the proxy. All clients' searches would swamp a slow PD."""
-        return 0 if self.state in ("none", "awaited") else (HEDGE_S + self._allowance_s) * self._backoff_factor
-
-    def check_health(self, timeout_s: float) -> None:
-        """Leave a late proxy if it ignores a health check too. Any response counts, including an error status."""
-        if self.state == "hedged" and self._loop.time() >= self._check_due_s:
-            self._check_due_s = self._loop.time() + timeout_s
-            timer = self._loop.call_later(timeout_s, self.handle, "error")
-            self._channel.begin(HEALTH_CHECK, lambda _: None, lambda _: timer.cancel(), b"")
 
     def handle(self, event: Event, timeout_s: float | None = None) -> None:
         """Make the transition for an event, if the table has one."""

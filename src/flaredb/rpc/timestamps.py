@@ -186,13 +186,12 @@ class Timestamps:
         late = batches.take_due(now_s)
         if self._proxy.state in ("asked", "hedged") and not self.response.has_new_member:
             self._pd.tracker.spared_until_s = now_s + SPARED_S
-        self._proxy.check_health(self._pd.timeout_s)
         self._ask_pd()
-        if self._at_pd and now_s - self._asked_s >= self._pd.timeout_s + self._proxy.backoff_s():
+        if self._at_pd and now_s - self._asked_s >= self._pd.timeout_s:
             self._pd.note_timeout(self._address, self._asked_s)
             if self._at_pd:
                 self._fail(NotSent(_LATE, Cause.PD_UNREACHABLE))
-            self._reopen_s = now_s  # the backoff has passed already
+            self._reopen_s = now_s  # the proxy has had its head start
         for callback in late:
             callback(NotSent(_LATE, Cause.PD_UNREACHABLE))
 
@@ -202,6 +201,6 @@ class Timestamps:
         if stream is not None:
             stream.cancel()
         self._pd.forget_leader(self._address)
-        self._reopen_s = self._loop.time() + self._proxy.backoff_s()
+        self._reopen_s = self._loop.time() + self._proxy.backoff_s
         if self._proxy.state not in ("asked", "hedged"):
             self._batches.fail(failure)
