@@ -185,6 +185,7 @@ class Reader(Protocol):
         limit: int | None = None,
         keys_only: bool = False,
         deleted_max: int | None = None,
+        ahead_bytes: int = 0,
     ) -> Iterator[tuple[bytes, bytes]]:
         """Rows (key, value) of [start, end), ascending, or the same set descending when `reverse`.
 
@@ -193,6 +194,7 @@ class Reader(Protocol):
         than that; without it they may take long. An engine may ignore it if deleted rows cost it nothing.
         Rows under a range deletion do not count. RocksDB skips them at once, except within the deletion's own memtable,
         or in a file that was compacted while a snapshot kept them. It rewrites that file after the snapshot.
+        `ahead_bytes` says how much to read from a file at once; with 0 the engine begins small. It may ignore that.
         The scan shows the state at the moment of this call. Pass a limit if one is known, because an engine may read
         ahead. Finish or drop the iterator before the engine is closed; advancing it later raises `EngineClosed`.
         """

@@ -212,6 +212,7 @@ class _TableReader:
         limit: int | None = None,
         keys_only: bool = False,
         deleted_max: int | None = None,  # noqa: ARG002 - deleted rows cost nothing here
+        ahead_bytes: int = 0,  # noqa: ARG002
     ) -> Iterator[tuple[bytes, bytes]]:
         self._check_usable()
         table = _table(self._tables, cf)

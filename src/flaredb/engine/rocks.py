@@ -261,7 +261,7 @@ class RocksSnapshot(Reader):
             raise EngineClosed(f"{self.path}: the snapshot is closed")
         self._engine._check_usable()
 
-    def _iterator(self, cf: str, end: bytes | None, deleted_max: int | None) -> tuple[Any, Any]:  # noqa: ARG002
+    def _iterator(self, cf: str, end: bytes | None, deleted_max: int | None, ahead_bytes: int) -> tuple[Any, Any]:  # noqa: ARG002
         return self._iterators[cf], None
 
 
@@ -555,8 +555,10 @@ class RocksEngine(Reader):
             if problem and not failed_before:
                 raise kind(f"{self.path}: closed, but the last flush failed: {problem}")
 
-    def _iterator(self, cf: str, end: bytes | None, deleted_max: int | None) -> tuple[Any, Any]:
+    def _iterator(self, cf: str, end: bytes | None, deleted_max: int | None, ahead_bytes: int) -> tuple[Any, Any]:
         bounds = _bounds(end, self._limit(deleted_max))
+        if ahead_bytes:
+            bounds.set_readahead_size(ahead_bytes)
         return self._sources[cf].iter(bounds), bounds
 
     def span_to_purge(self, cf: str, start: bytes, end: bytes | None, place: ScanPlace) -> tuple[bytes, bytes | None]:

@@ -160,9 +160,10 @@ class Reader:
         limit: int | None = None,
         keys_only: bool = False,
         deleted_max: int | None = None,
+        ahead_bytes: int = 0,
     ) -> Iterator[tuple[bytes, bytes]]:
         self._check_usable()
-        iterator, bounds = self._iterator(cf, end, deleted_max)
+        iterator, bounds = self._iterator(cf, end, deleted_max, ahead_bytes)
         if end is not None and start >= end:
             return iter(())
         live = LiveScan(iterator, bounds, start, end, reverse, keys_only, self._SHARED_ITERATORS)
@@ -191,7 +192,7 @@ class Reader:
         except Exception as error:
             raise_read_error(self.path, error, live.place)
 
-    def _iterator(self, cf: str, end: bytes | None, deleted_max: int | None) -> tuple[Any, Any]:
+    def _iterator(self, cf: str, end: bytes | None, deleted_max: int | None, ahead_bytes: int) -> tuple[Any, Any]:
         """An iterator of the reader's state, perhaps with `end` as its upper bound, and the options that it needs."""
         raise NotImplementedError
 

@@ -1,7 +1,9 @@
 """Long scans read their long values through an iterator, and short scans read little more than their rows."""
 
 import os
+import sys
 from contextlib import closing
+from pathlib import Path
 from random import Random
 from resource import RUSAGE_SELF, getrusage
 from unittest.mock import patch
@@ -58,6 +60,23 @@ def test_many_collected_versions_do_not_fail_a_scan(tmp_path):
             batch.delete("txn-history", value_key(encode_key(pairs[99][0]), ts))
         engine.write(batch)
         assert scan(engine, 200) == pairs
+
+
+@pytest.mark.thorough
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux counts a thread's reads")
+@pytest.mark.parametrize("size", [2_000, 10_000])
+def test_a_full_page_reads_its_values_from_the_file_at_once(tmp_path, size):
+    def count(name):
+        return int(Path("/proc/thread-self/io").read_text().split(f"{name}: ")[1].split()[0])
+
+    with closing(open_rocks(tmp_path)) as engine:
+        pairs, rows = fill(engine, 8 * (2**20 // size), size), 2**20 // size
+        engine.flush()
+        calls, size_bytes = count("syscr"), count("rchar")
+        for at in range(0, len(pairs), rows):
+            assert scan(engine, rows, pairs[at][0]) == pairs[at : at + rows]
+        assert count("syscr") - calls <= 8 * 6  # also for its keys, its first value and the files' indexes
+        assert count("rchar") - size_bytes <= 10 * 2**20
 
 
 @pytest.mark.thorough

@@ -32,7 +32,7 @@ class SkippingView:
     The store's ranges tell of the engine's present. A read that goes on in a snapshot calls ``keep`` first.
     """
 
-    __slots__ = ("_engine", "_is_kept", "_known", "_moment", "_spans", "_sparse", "_ts", "_values", "_values_end")
+    __slots__ = ("_engine", "_is_kept", "_known", "_moment", "_spans", "_sparse", "_ts", "_values", "_values_due")
 
     def __init__(
         self, engine: Engine, moment: Moment, sparse: SparseRanges, ts: int, spans: Callable[[], Spans | None]
@@ -46,8 +46,8 @@ class SkippingView:
         self._known = {_LATEST: sparse.latest, _LOCKS: sparse.locks}
         self._is_kept = False
         self._values: ValueCursor | None = None
-        self._values_end = b""
-        """The end of a long scan, until its next long value begins a cursor."""
+        self._values_due: tuple[bytes, int] | None = None
+        """The end of a long scan and its number of rows at hand, until its next long value begins a cursor."""
 
     def keep(self, start: bytes, end: bytes | None) -> None:
         """Copy what is known of the range that is read. Pre: the first call is in the step in which the read began.
@@ -69,8 +69,9 @@ class SkippingView:
         if self._values is not None and (value := self._values.advance_to(key)) is not None:
             return value
         value, self._values = self._moment.get(cf, key), None
-        if self._values_end and not self._is_kept and len(value or b"") <= VALUE_BYTES_MAX:
-            self._values, self._values_end = ValueCursor(self._engine, key + b"\x00", self._values_end), b""
+        if self._values_due and not self._is_kept and (size_bytes := len(value or b"")) <= VALUE_BYTES_MAX:
+            (end, rows), self._values_due = self._values_due, None
+            self._values = ValueCursor(self._engine, key + b"\x00", end, rows * size_bytes)
         return value
 
     def multi_get(self, cf: str, keys: Sequence[bytes]) -> list[bytes | None]:
@@ -106,7 +107,7 @@ class SkippingView:
             if len(rows) >= limit:
                 break
         if len(rows) >= SCAN_ROWS_MIN and cf == _LATEST and not reverse:
-            self._values_end = end or _ABOVE_EVERY_KEY
+            self._values_due = end or _ABOVE_EVERY_KEY, len(rows)
         return iter(rows)
 
     def _look_up(self, cf: str, known: SparseRange, low: bytes, high: bytes, reverse: bool, limit: int) -> Rows:

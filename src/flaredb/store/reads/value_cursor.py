@@ -9,6 +9,9 @@ SCAN_ROWS_MIN = 65
 VALUE_BYTES_MAX = 32 * KIB
 """Fewer rows, as in a client's first page, or larger values gain too little for what is read beyond their end."""
 
+AHEAD_BYTES_MIN, AHEAD_BYTES_MAX = 512 * KIB, 1_152 * KIB
+"""So many values, up to a client's page, are read at once. The engine's own steps are at most 256 KiB."""
+
 PASSED_MAX = 64
 ROWS_PER_GET, ROW_BYTES = 4, 4 * KIB
 """A get costs about as much as passing so many rows of up to that size."""
@@ -19,8 +22,9 @@ class ValueCursor:
 
     __slots__ = ("_credit", "_rows")
 
-    def __init__(self, reader: Reader, start: bytes, end: bytes | None) -> None:
-        self._rows = reader.scan("txn-history", start, end, deleted_max=PASSED_MAX)
+    def __init__(self, reader: Reader, start: bytes, end: bytes | None, expected_bytes: int) -> None:
+        ahead_bytes = min(expected_bytes * 9 // 8, AHEAD_BYTES_MAX) if expected_bytes >= AHEAD_BYTES_MIN else 0
+        self._rows = reader.scan("txn-history", start, end, deleted_max=PASSED_MAX, ahead_bytes=ahead_bytes)
         self._credit = PASSED_MAX
 
     def advance_to(self, key: bytes) -> bytes | None:
