@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import functools
 import logging
-import secrets
 import sys
 import typing
 from collections.abc import Callable, Collection
@@ -19,9 +18,9 @@ from flaredb.client.clock import now_s
 from flaredb.client.views.sync_view import View
 from flaredb.errors import ClientError
 from flaredb.recipes.arguments import check_at_least, seconds_of
-from flaredb.recipes.cache_keys import CacheKeys, Call
+from flaredb.recipes.cache_keys import CacheKeys, Call, marker_value, version_of
 from flaredb.recipes.calls import DbOrView, Key, locate
-from flaredb.recipes.closures import Closure
+from flaredb.recipes.closures import Captured
 from flaredb.recipes.threads import Db
 from flaredb.values.comparing import warn_if_converted
 from flaredb.values.formats import has_model, to_builtin
@@ -30,9 +29,6 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 log = logging.getLogger(__name__)
-
-MARKER = b"\xc1"
-"""Begins a marker's value. MessagePack never uses this byte, so it cannot be a result of 0.6."""
 
 COMPUTING_S = 600
 """Markers outlive ``ttl`` by this, so that they last through the computation. A slower function extends it."""
@@ -91,10 +87,7 @@ class Cached(typing.Generic[P, R]):
         self._db = db
         self._name = f"{function.__module__}.{function.__qualname__}"
         self._keys = CacheKeys(function, prefix)
-        self._describe = functools.partial(Closure, function, ignore, functools.partial(_stand_in, db))
-        self._closure: Closure | None = None
-        self._computing: set[object] = set()
-        """The running computations of the current closure."""
+        self._captured = Captured(function, ignore, functools.partial(_stand_in, db))
         self._computing_s: float = COMPUTING_S
         self._ttl = ttl
         self._timeout = timeout
@@ -104,24 +97,22 @@ class Cached(typing.Generic[P, R]):
         self._refuses_changes = has_model(kind)  # for other results, programs rely on the annotation's conversion
 
     def __call__(self, *args: P.args, **named: P.kwargs) -> R:
-        call, closure = self._keys.of(args, named), self._closure
-        if closure is None or closure.is_reassigned():
-            closure = self._read_closure()
+        call, closure = self._keys.of(args, named), self._captured.last()
         key, found = call.results + closure.digest, {}
         with contextlib.suppress(ClientError, ValueError):  # away, or written by another version of the function
             found = self._read(key, call.markers)
-            if (data := self._valid_result(call, closure, found)) is not None:
+            if (data := call.valid_result(found, closure, self._captured)) is not None:
                 return self._codec.decode_value(data)  # type: ignore[no-any-return]
         version = self._mark(call, found)
-        self._read_closure()
+        self._captured.read()
         began_s, computation = now_s(), object()
-        self._computing.add(computation)
+        self._captured.computing.add(computation)
         try:
             made = self._function(*args, **named)
         finally:
-            closure = self._read_closure()
-            is_current = computation in self._computing
-            self._computing.discard(computation)
+            closure = self._captured.read()
+            is_current = computation in self._captured.computing
+            self._captured.computing.discard(computation)
         self._computing_s = max(self._computing_s, 2 * (now_s() - began_s))
         try:
             data = msgspec.msgpack.encode(made, enc_hook=to_builtin)  # dicts keep their order
@@ -150,42 +141,18 @@ class Cached(typing.Generic[P, R]):
             left_s = self._timeout and max(0.001, began_s + seconds_of(self._timeout) - now_s())
         return rows
 
-    def _valid_result(self, call: Call, closure: Closure, found: dict[bytes, bytes]) -> bytes | None:
-        if call.old_result and not found.get(call.old_result, MARKER).startswith(MARKER):
-            return found[call.old_result]
-        if (stored := found.get(call.results + closure.digest)) is None:
-            return None
-        version, written_at, data = stored.split(b" ", 2)
-        if any(_version_of(key, found.get(key, b"")) not in version for key in call.markers):
-            return None
-        if int(written_at) > closure.read_at_ns:  # by a closure that was equal once, but this one may have changed
-            current = self._read_closure()
-            current.read_at_ns = max(current.read_at_ns, int(written_at))
-            return data if current.digest == closure.digest else None
-        return data
-
     def _mark(self, call: Call, found: dict[bytes, bytes]) -> bytes | None:
         """Create or renew the markers before a computation. Returns their values, or None if the cluster is away."""
         version, ttl = b"", self._ttl + self._computing_s
         try:
             for key in call.markers:
-                was = found.get(key)
-                value = was if was and was.startswith(MARKER) else MARKER + secrets.token_hex(12).encode()
+                value = marker_value(was := found.get(key))
                 swap = self._db.compare_and_swap(key, was, value, ttl=ttl, timeout=self._timeout)
-                version += _version_of(key, value if swap else swap.previous or value)  # another miss may have won
+                version += version_of(key, value if swap else swap.previous or value)  # another miss may have won
         except ClientError as error:
             self._report(error)
             return None
         return version
-
-    def _read_closure(self) -> Closure:
-        known, closure = self._closure, self._describe()
-        if known is not None and self._computing and known.digest != closure.digest:
-            if not known.identify_changes(closure):
-                self._computing.clear()
-            closure = self._describe()
-        self._closure = closure
-        return closure
 
     def _report(self, error: ClientError) -> None:
         if type(error) is not self._failure:
@@ -198,12 +165,8 @@ class Cached(typing.Generic[P, R]):
 
     def forget(self, *args: P.args, **named: P.kwargs) -> None:
         """Make every closure and process compute this call again, however it is spelled. Errors: ClientError."""
-        self._read_closure()  # captured contents may have changed
+        self._captured.read()  # captured contents may have changed
         self._db.delete_many(self._keys.forgotten(args, named), idempotent=True)
-
-
-def _version_of(marker: bytes, value: bytes) -> bytes:
-    return b"%b=%b," % (marker[-16:], value)
 
 
 def _decoder_name(decode: Any) -> str:

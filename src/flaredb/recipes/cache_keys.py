@@ -1,4 +1,4 @@
-"""The keys of a cached call (ADR 59).
+"""The keys and rows of a cached call (ADR 59).
 
 A result is valid while the markers of its call keep their random values, and ``forget`` deletes them. Release 0.7
 checks and deletes these markers too, so their keys must not change.
@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import copy
 import inspect
+import secrets
 from collections.abc import Iterator
 from enum import Enum
 from functools import cached_property
@@ -16,9 +17,12 @@ from typing import Any, NamedTuple
 
 from msgspec.msgpack import Ext
 
-from flaredb.recipes.closures import SCALARS, digest, is_global, name_of, value_in
+from flaredb.recipes.closures import SCALARS, Captured, Closure, digest, is_global, name_of, value_in
 from flaredb.values.comparing import field_names
 from flaredb.values.formats import encode_msgpack
+
+MARKER = b"\xc1"
+"""Begins a marker's value. MessagePack never uses this byte, so it cannot be a result of 0.6."""
 
 OMITTED = Ext(0, b"")
 """Stands for a default that cannot be encoded, such as a connection."""
@@ -35,6 +39,31 @@ class Call(NamedTuple):
     markers: list[bytes]
     old_result: bytes | None
     """The only marker, if a result that 0.6 has left in its place is certainly this call's."""
+
+    def valid_result(self, found: dict[bytes, bytes], closure: Closure, captured: Captured) -> bytes | None:
+        """The encoded result among the rows that were read, unless it was forgotten or belongs to other values."""
+        if self.old_result and not found.get(self.old_result, MARKER).startswith(MARKER):
+            return found[self.old_result]
+        if (stored := found.get(self.results + closure.digest)) is None:
+            return None
+        version, written_at, data = stored.split(b" ", 2)
+        if any(version_of(key, found.get(key, b"")) not in version for key in self.markers):
+            return None
+        if int(written_at) > closure.read_at_ns:  # by a closure that was equal once, but this one may have changed
+            current = captured.read()
+            current.read_at_ns = max(current.read_at_ns, int(written_at))
+            return data if current.digest == closure.digest else None
+        return data
+
+
+def marker_value(was: bytes | None) -> bytes:
+    """The value with which a miss creates or renews a marker."""
+    return was if was and was.startswith(MARKER) else MARKER + secrets.token_hex(12).encode()
+
+
+def version_of(marker: bytes, value: bytes) -> bytes:
+    """How a result names one of the markers on which it depends."""
+    return b"%b=%b," % (marker[-16:], value)
 
 
 class CacheKeys:

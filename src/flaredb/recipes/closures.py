@@ -179,6 +179,29 @@ class Closure:
         return place, [self._variable(*each, path) for each in cells]
 
 
+class Captured:
+    """The last reading of a function's closure, and the computations that are running with it."""
+
+    def __init__(self, function: Any, ignored: Collection[str], stand_in: Callable[[Any], Any]) -> None:
+        self._describe = functools.partial(Closure, function, ignored, stand_in)
+        self._closure: Closure | None = None
+        self.computing: set[object] = set()
+
+    def last(self) -> Closure:
+        """The last reading, unless a variable has been assigned since."""
+        return self.read() if (closure := self._closure) is None or closure.is_reassigned() else closure
+
+    def read(self) -> Closure:
+        """Read the values now."""
+        known, closure = self._closure, self._describe()
+        if known is not None and self.computing and known.digest != closure.digest:
+            if not known.identify_changes(closure):
+                self.computing.clear()
+            closure = self._describe()
+        self._closure = closure
+        return closure
+
+
 def _members(value: Any) -> list[Any] | None:
     kind: Any = type(value)
     if kind is functools.partial:
