@@ -170,13 +170,12 @@ class _Commit:
     def _follow(self, earlier: dict[RunningCommit, bytes], deadline_ms: int) -> Plan[None]:
         """Wait for the abandoned commits of its keys. Errors: LockTimeoutError; ClientError if it is dropped."""
         core, running, self._earlier = self._core, self._running, None
+        running.has_waited = core.running.last_given_up is not None
         self._retries.unlatch(core)  # they may be queued behind its place
         while running.is_queued:
             yield from abandoned.wait_for(core, earlier, deadline_ms)
             earlier = {} if running.shield.is_given_up() else abandoned.unfinished(core, self._txn, running.writes)
-            running.is_queued = len(earlier) > abandoned.BACKLOG_MAX
-            if running.shield.is_given_up():  # last, because another thread may have seen it as queued
-                raise ClientError("its caller has left while it was queued")
+            running.set_queued(len(earlier) > abandoned.BACKLOG_MAX)
         yield from abandoned.wait_for(core, earlier, deadline_ms)
 
     def _work_and_attempt(self) -> Plan[Exception | None]:
@@ -205,7 +204,7 @@ class _Commit:
         """Result: None if the attempt has succeeded; otherwise what has stopped it."""
         core, txn, retries, has_read = self._core, self._txn, self._retries, self._has_read
         attempt, buffer, deadline_ms = txn.attempt, txn.buffer, retries.deadline.ms
-        held, failure, has_waited = len(attempt.locks), None, bool(self._earlier and core.running.last_given_up)
+        held, failure = len(attempt.locks), None
         txn.enter(Phase.COMMITTING)
         if attempt.asked:  # but not those that the commit will lock
             unused = [key for key in attempt.asked if key not in buffer.adds and key not in buffer.writes]
@@ -218,7 +217,7 @@ class _Commit:
             if retries.awaited_key is not None:
                 yield from _lock_since_snapshot(core, txn, retries.awaited_key, deadline_ms)
             else:
-                yield from retries.queue(core, txn, has_read, has_waited)
+                yield from retries.queue(core, txn, self._running, has_read)
                 if txn.reads is not None and txn.reads.stable and buffer.writes:
                     from flaredb.client.core.txn.read_leases import rely_on_leases  # here, because only tables need it
 

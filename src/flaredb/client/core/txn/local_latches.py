@@ -9,6 +9,7 @@ This only saves work. Stores check every commit as before, so a latch can be tak
 
 from __future__ import annotations
 
+import sys
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Set
 
@@ -29,9 +30,9 @@ class Place:
 
     __slots__ = ("blocked_at", "held_since_ms", "keys", "latches", "waiter")
 
-    def __init__(self, latches: LocalLatches, keys: Set[bytes], now_ms: int) -> None:
+    def __init__(self, latches: LocalLatches, now_ms: int) -> None:
         self.latches = latches
-        self.keys = keys
+        self.keys: Set[bytes] = frozenset()
         self.blocked_at = 0
         """Number of keys at which others are ahead."""
         self.held_since_ms = now_ms
@@ -42,7 +43,9 @@ class LocalLatches:
     """The queues of one driver's transactions. A place joins all of its queues at once, so no waits form a circle."""
 
     def __init__(self, now_ms: Callable[[], int]) -> None:
-        self._now_ms = now_ms
+        self.now_ms = now_ms
+        self.patience_ms = sys.maxsize
+        """How long the last transaction had run that was interrupted in a queue: probably the callers' time limit."""
         self._queues: dict[bytes, list[Place]] = {}
         self._woken: deque[Group] = deque()
         self._is_waking = False
@@ -50,33 +53,42 @@ class LocalLatches:
         self._earlier_commits: dict[bytes, int] = {}
 
     def join(self, keys: Iterable[bytes], earlier: Place | None) -> Place:
-        """Queue at these keys, unless the place of an earlier attempt has them all."""
+        """Queue at these keys, unless an earlier attempt holds one: a row's rerun often has other index entries."""
         wanted = dict.fromkeys(keys).keys()  # a set's order would vary with the process, and with it who goes on first
-        if earlier is not None and earlier.latches is self and wanted <= earlier.keys:
+        if earlier is not None and earlier.latches is self and not wanted.isdisjoint(earlier.keys):
             return earlier
         self.leave(earlier)
-        place = Place(self, wanted, self._now_ms())
-        for key in wanted:
-            queue = self._queues.get(key)
-            if queue is None:
-                self._queues[key] = [place]
-            else:
-                queue.append(place)
-                place.blocked_at += 1
+        return self._append(Place(self, self.now_ms()), wanted)
+
+    def _append(self, place: Place, keys: Set[bytes]) -> Place:
+        place.keys = keys
+        for key in keys:
+            queue = self._queues.setdefault(key, [])
+            place.blocked_at += bool(queue)
+            queue.append(place)
         return place
 
-    def busiest_key(self, place: Place) -> bytes:
-        """The key of a waiting place that has the longest queue."""
-        return max(place.keys, key=lambda key: len(self._queues[key]))
+    def longest_queue(self, place: Place) -> tuple[int, bytes]:
+        """The length and the key of the longest queue in which a place waits."""
+        return max((len(self._queues[key]), key) for key in place.keys)
 
-    def wait(self, place: Place, deadline_ms: int) -> Plan[None]:
-        """Wait until ``place`` is the first at its keys. It leaves them after half of the time that the call has."""
-        until_ms = (self._now_ms() + deadline_ms) // 2
-        while place.blocked_at:
-            now_ms = self._now_ms()
-            if now_ms >= until_ms:
+    def wait(self, place: Place, began_ms: int, deadline_ms: int, is_far_back: bool) -> Plan[None]:
+        """Wait until ``place`` is the first at its keys. It leaves them after half of the time that the call has left.
+
+        One that is far back stays, but goes to the end after two thirds of its caller's time. Or in a queue that keeps
+        growing, each would become the first just too late.
+        """
+        if is_far_back:
+            yield from self._wait(place, began_ms + min(self.patience_ms, deadline_ms - began_ms) * 2 // 3)
+            if keys := place.blocked_at and place.keys:
                 self.leave(place)
-                return
+                self._append(place, keys)
+        yield from self._wait(place, deadline_ms if is_far_back else (self.now_ms() + deadline_ms) // 2)
+        if place.blocked_at:
+            self.leave(place)
+
+    def _wait(self, place: Place, until_ms: int) -> Plan[None]:
+        while place.blocked_at and (now_ms := self.now_ms()) < until_ms:
             place.waiter = Group()
             yield AnyOf(place.waiter, (), min(now_ms + HOLD_MS, until_ms))
             if place.blocked_at:
@@ -102,7 +114,7 @@ class LocalLatches:
     def _advance(self, place: Place) -> None:
         place.blocked_at -= 1
         if not place.blocked_at:
-            place.held_since_ms = self._now_ms()
+            place.held_since_ms = self.now_ms()
             if place.waiter is not None:
                 self._woken.append(place.waiter)
 
@@ -116,7 +128,7 @@ class LocalLatches:
             self._is_waking = False
 
     def _pass_overdue(self, keys: Iterable[bytes]) -> None:
-        before_ms = self._now_ms() - HOLD_MS
+        before_ms = self.now_ms() - HOLD_MS
         for first in [self._queues[key][0] for key in keys]:
             if not first.blocked_at and first.held_since_ms <= before_ms:
                 self.leave(first)

@@ -592,7 +592,7 @@ class TxnOperations:
 
     def leave(self) -> None:
         """Abandon it if it is still open. A commit under way keeps its heartbeats."""
-        self._retries.keep_place(False)  # nobody would use its place at the local latches if that commit loses
+        self._retries.keep_place(False, self.txn.phase in (Phase.OPEN, Phase.COMMITTING))  # no rerun will need it
         if self.is_open:
             self.abandon()
 

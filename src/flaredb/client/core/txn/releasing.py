@@ -49,9 +49,8 @@ def release_ranges(core: TxnCore, attempt: Attempt, left_out: KeyRanges = NO_RAN
 
 def release_all(core: TxnCore, attempt: Attempt) -> list[Background]:
     """The steps that remove all locks of a transaction that has prewritten no key."""
-    plans = (
-        [release(core, attempt, [*attempt.locks, *attempt.asked], is_final=True)]
-        if attempt.locks or attempt.asked
-        else []
-    )
+    if attempt.asked:  # such a request can arrive after the release
+        core.note_outcome(attempt.start_ts, 0)
+    keys = [*attempt.locks, *attempt.asked]
+    plans = [release(core, attempt, keys, is_final=True)] if keys else []
     return [Background(plan) for plan in plans + ([release_ranges(core, attempt)] if attempt.asked_ranges else [])]

@@ -31,6 +31,7 @@ from flaredb.client.core.txn.local_latches import KEYS_MAX, Place
 from flaredb.client.core.txn.locks import LockWait, clear_way
 from flaredb.client.core.txn.outside_writes import OutsideCall
 from flaredb.client.core.txn.regions import TxnCore, cut_range
+from flaredb.client.core.txn.running_commits import RunningCommit
 from flaredb.client.core.txn.state import Phase, TxnState
 from flaredb.client.core.txn.turns import TURN_KEYS_MAX, Turn
 from flaredb.client.core.txn.validation import confirm_guesses
@@ -244,7 +245,7 @@ class RetryPolicy:
             self.unlatch(core)
         yield from self._turn.take(core, txn, self._turn_ms, self.deadline.ms)
 
-    def queue(self, core: TxnCore, txn: TxnState, has_read: bool, has_waited: bool = False) -> Plan[None]:
+    def queue(self, core: TxnCore, txn: TxnState, running: RunningCommit, has_read: bool) -> Plan[None]:
         """The first stage of a commit. Errors: ConflictError if another of this client has won; those of take_turn."""
         attempt, buffer, latches = txn.attempt, txn.buffer, core.latches
         if not has_read:
@@ -254,12 +255,15 @@ class RetryPolicy:
                 yield from self.take_turn(core, txn)
         if txn.is_pessimistic or attempt.for_update_ts or attempt.asked_ranges:
             return  # the holder of a latch may be waiting for its locks
-        if (has_read or has_waited) and latches is not None and 0 < len(buffer.writes) <= KEYS_MAX:
+        if (has_read or running.has_waited) and latches is not None and 0 < len(buffer.writes) <= KEYS_MAX:
             self._place = place = latches.join(buffer.writes, self._place)
             if place.blocked_at:
-                busiest, since_ms = latches.busiest_key(place), core.now_ms()
-                yield from latches.wait(place, self.deadline.ms)
+                (length, busiest), since_ms = latches.longest_queue(place), core.now_ms()
+                running.is_queued = has_read and length > 2  # one of those ahead will almost certainly win
+                yield from latches.wait(place, self._first_ms, self.deadline.ms, running.is_queued)
                 core.count_wait(busiest, since_ms)
+                self._began_ms = core.now_ms()  # it has not lost for being slow, so its rerun needs no turn
+                running.set_queued(False)
             if has_read and (key := latches.changed_since(buffer.writes, attempt.start_ts)) is not None:
                 raise changed_since_start(key)
 
@@ -273,9 +277,11 @@ class RetryPolicy:
 
     # ------------------------------------------------------------ the end of a commit
 
-    def keep_place(self, is_wanted: bool) -> None:
+    def keep_place(self, is_wanted: bool, is_interrupted: bool = False) -> None:
         """Say whether the place at the local latches will be used again after a conflict. Safe in any thread."""
         self._keeps_place = is_wanted
+        if is_interrupted and (place := self._place) is not None and place.keys:
+            place.latches.patience_ms = place.latches.now_ms() - self._first_ms
 
     def unlatch(self, core: TxnCore) -> None:
         """Give the place at the local latches up, if there is one."""

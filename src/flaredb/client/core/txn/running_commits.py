@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import cached_property
 
 from flaredb.client.core.deadlines import Deadline
+from flaredb.client.core.errors import ClientError
 from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import Group, Shield
 from flaredb.client.core.txn.key_ranges import PendingWrites, WriteSet
@@ -16,6 +17,8 @@ class RunningCommit:
 
     is_queued = False
     """It waits behind a backlog, and is dropped if its caller gives up. So no other write needs to wait for it."""
+    has_waited = False
+    """It has waited for a cancelled commit, whose waiters wake together."""
     ended_at = 0
     """Once it has ended: the value of RunningCommits.ends then."""
     commit_ts = 0
@@ -25,6 +28,12 @@ class RunningCommit:
         self._buffer, self.deadline, self.driver = buffer, deadline, driver
         self.shield = Shield()
         self.waiters: list[Group] = []
+
+    def set_queued(self, is_queued: bool) -> None:
+        """Say after a wait whether it is still behind a backlog. Errors: ClientError if it is dropped."""
+        was_queued, self.is_queued = self.is_queued, is_queued
+        if was_queued and self.shield.is_given_up():  # last, because another thread may have seen it as queued
+            raise ClientError("its caller has left while it was queued")
 
     @cached_property
     def writes(self) -> WriteSet:
