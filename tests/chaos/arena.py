@@ -31,6 +31,8 @@ from tests.integration.moves import equal_checksums
 from tests.patience import HANG_S
 
 PAUSES_S = (0.3, 1.0, 3.0)
+SUCCESSES_MIN = 150
+"""Operations that must succeed before a fault, or it would prove nothing."""
 """Shorter than an election, about as long, and much longer (elections: 0.5 to 0.8 s)."""
 WORKLOADS = (Bank, Tickets, Expiry, Feed, Locking, Jobs, Counting)
 CLOCK_ERROR_S = 1.1
@@ -53,12 +55,13 @@ class Arena:
         with_clocks: bool = False,
         with_database: bool = True,
         pace_s: float = 0.0,
+        database_pace_s: float = 0.2,
         crowd: int = 1,
         patience_s: float = HANG_S,
         config: Mapping[str, Any] | None = None,
     ) -> None:
-        """``pace_s`` and ``crowd``: as Load. ``patience_s``: until clients must get on well again after a
-        fault. ``config``: tables for every store's file.
+        """``pace_s`` and ``crowd``: as Load. ``database_pace_s``: as Setting. ``patience_s``: until clients must
+        get on well again after a fault. ``config``: tables for every store's file.
         """
         self.chance = random.Random(seed)
         self.seed = seed
@@ -69,7 +72,7 @@ class Arena:
         self.links: Links | None = None
         self.clocks: dict[int, WallClock] = {}
         """By number of the store; 0 is PD."""
-        setting = Setting(self.cluster.pd_address, seed, clock_error_s=CLOCK_ERROR_S * with_clocks)
+        setting = Setting(self.cluster.pd_address, seed, database_pace_s, clock_error_s=CLOCK_ERROR_S * with_clocks)
         self.workloads = [kind(setting) for kind in WORKLOADS if with_database]
         """The clients of ``flaredb.open``; those of ``load`` use raw data."""
         self.counts: Counter[str] = Counter()
@@ -109,19 +112,25 @@ class Arena:
 
     def play(self, fault: Callable[[Arena], None]) -> None:
         """One fault: only when the clients get on well, and with fresh keys."""
-        self.wait_busy()
         self.wait_for_database()
+        self.wait_busy()
         self.bring_back()
         fault(self)
         self.load.generation += 1
 
     def wait_busy(self) -> None:
-        """Wait for the rate of success that a fault needs to mean something."""
-        self.cluster.wait_for(self.history.is_busy, self._patience_s)
+        """Wait until more operations have succeeded. A rate would be out of reach on a slow machine."""
+        wanted = self.history.successes + SUCCESSES_MIN
+
+        def is_busy() -> bool:
+            return self.history.successes >= wanted
+
+        self.cluster.wait_for(is_busy, self._patience_s)
 
     def wait_for_database(self) -> None:
         """Wait until every kind of call on the database has succeeded once more. That needs PD."""
-        await_progress(self.workloads, self._patience_s)
+        with self.load.resting():
+            await_progress(self.workloads, self._patience_s)
 
     def database_outcomes(self) -> Counter[tuple[str, Outcome]]:
         """Of all workloads, by kind of call."""

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import random
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from typing import Self
 
 from tests.patience import HANG_S
@@ -14,10 +15,11 @@ Worker = tuple[str, Callable[[str, random.Random], None]]
 
 
 class ClientThreads:
-    """As a context manager: the clients at work. They are to look at ``_stop`` after each call."""
+    """As a context manager: the clients at work. They are to call ``_rest`` after each call."""
 
     def __init__(self, seed: int, workers: Sequence[Worker]) -> None:
-        self._stop = threading.Event()
+        self._stop, self._may_work = threading.Event(), threading.Event()
+        self._may_work.set()
         self._problems: list[BaseException] = []
         self._threads = [
             threading.Thread(target=self._guarded, args=(run, name, random.Random(f"{seed} {name}")), name=name)
@@ -41,9 +43,24 @@ class ClientThreads:
         assert not hanging, f"clients that never came back: {hanging}"
         self.check()
 
+    @contextmanager
+    def resting(self) -> Iterator[None]:
+        """The clients begin no call in this block, and so leave the CPU to others on a slow machine."""
+        self._may_work.clear()
+        try:
+            yield
+        finally:
+            self._may_work.set()
+
     def check(self) -> None:
         """Errors: AssertionError if a client broke."""
         assert not self._problems, f"clients broke: {self._problems}"
+
+    def _rest(self, duration_s: float) -> bool:
+        """False if the client is to stop."""
+        self._stop.wait(duration_s)
+        self._may_work.wait()
+        return not self._stop.is_set()
 
     def _guarded(self, run: Callable[[str, random.Random], None], name: str, chance: random.Random) -> None:
         try:

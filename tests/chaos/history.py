@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 import itertools
-import time
-from collections import defaultdict, deque
+from collections import defaultdict
 from dataclasses import dataclass
 from enum import Enum
 
 from flaredb.sim.checks.linearizability import Kind, Operation, SearchTooLarge, Value, check_key
 
-RATE_MIN = 50
-"""Successful operations per second without which a fault proves nothing."""
 UNKNOWN_SHARE_MAX = 0.30
 """Part of all operations whose outcome may stay unknown in a run that proves something."""
 
@@ -51,7 +48,7 @@ class History:
         self.keys: set[bytes] = set()
         """Every key that somebody used."""
         self._moments = itertools.count(1)
-        self._successes_s: deque[float] = deque(maxlen=RATE_MIN)
+        self.successes = 0
 
     def begin(self, kind: Kind, key: bytes, client: str, value: Value = None, expected: Value = None) -> Call:
         """Record an invocation. To be called before anything is sent."""
@@ -101,15 +98,11 @@ class History:
         self.done(call, found)
 
     def _succeeded(self) -> None:
-        self._successes_s.append(time.monotonic())
+        self.successes += 1
 
     def refused(self, call: Call) -> None:
         """The operation certainly did not and will not happen."""
         call.outcome = Outcome.REFUSED
-
-    def is_busy(self) -> bool:
-        """True if RATE_MIN operations succeeded within the last second."""
-        return len(self._successes_s) == RATE_MIN and self._successes_s[0] > time.monotonic() - 1.0
 
     def count(self, outcome: Outcome) -> int:
         """How many writes and swaps, and reads that were answered, ended so."""

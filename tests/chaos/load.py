@@ -213,8 +213,7 @@ class Load(ClientThreads):
     def _rolls(self, chance: random.Random) -> Iterator[float]:
         while not self._stop.is_set():
             yield chance.random()
-            if self._pace_s:
-                self._stop.wait(self._pace_s)
+            self._rest(self._pace_s)
 
     def _register(self, chance: random.Random) -> bytes:
         return self._register_of(chance.choice(REGION_LETTERS), chance.randrange(REGISTERS_PER_REGION))

@@ -14,6 +14,7 @@ from tests.chaos.arena import WORKLOADS, Arena
 from tests.chaos.faults import FAULTS, Fault, cut_power_of_lying_disks
 from tests.chaos.history import Outcome
 from tests.chaos.soak import Soak
+from tests.marks import nightly_after
 
 pytestmark = pytest.mark.process
 
@@ -33,7 +34,7 @@ def test_nothing_is_lost_by_one_of_each(faults: list[Fault], tmp_path: Path, cap
     chosen = [fault for fault in faults if not needs.lacks(fault.needs)]
     if not chosen:
         pytest.skip(needs.lacks(faults[0].needs))
-    with _arena(tmp_path, chosen, seed=1) as arena:
+    with _arena(tmp_path, chosen, seed=1, pace_s=0.1, database_pace_s=0.6) as arena:
         for fault in chosen:
             arena.play(fault.play)
         figures = arena.finish()
@@ -65,11 +66,12 @@ def test_nothing_is_lost_for_long(fault: Fault, tmp_path: Path, capsys: Capture)
 
 
 @pytest.mark.thorough
-def test_a_database_keeps_its_promises(tmp_path: Path, capsys: Capture) -> None:
+@pytest.mark.parametrize("faults", nightly_after(1, [dict.fromkeys(HARSH, 1), HARSH]), ids=["once", "repeated"])
+def test_a_database_keeps_its_promises(faults: dict[str, int], tmp_path: Path, capsys: Capture) -> None:
     """The soak with more of the faults that leave outcomes unknown."""
     needs.skip_without()
     playable = [fault.name for fault in FAULTS if not needs.lacks(fault.needs)]
-    wanted = {name: times for name, times in HARSH.items() if name in playable}
+    wanted = {name: times for name, times in faults.items() if name in playable}
     soak = Soak(wanted, 2, tmp_path)
     assert soak.run(), soak.table()
     assert all(soak.totals.counts[name] >= 1 for name in wanted)
@@ -97,19 +99,21 @@ def test_a_disk_that_forgets_is_noticed(tmp_path: Path) -> None:
         assert arena.history.violations()
 
 
-def _arena(directory: Path, faults: list[Fault], seed: int, stores: int = 3) -> Arena:
+def _arena(directory: Path, faults: list[Fault], seed: int, **options) -> Arena:
     return Arena(
         directory,
         seed,
-        stores=stores,
         with_disks=any(fault.on_disks for fault in faults),
         with_links=any(fault.on_links for fault in faults),
         with_clocks=any(fault.on_clocks for fault in faults),
+        **options,
     )
 
 
-@pytest.mark.parametrize("call_s", [30, pytest.param(5, marks=[pytest.mark.nightly, pytest.mark.timed])])
-def test_pd_keeps_its_promises_while_its_leaders_fail(call_s: int) -> None:
+@pytest.mark.parametrize(
+    ("times", "call_s"), [(1, 30), pytest.param(3, 5, marks=[pytest.mark.nightly, pytest.mark.timed])]
+)
+def test_pd_keeps_its_promises_while_its_leaders_fail(times: int, call_s: int) -> None:
     """A call may take 5 s during a failover. Beside other tests it gets more, because they take the CPU."""
     needs.skip_without()
-    assert pd_soak.main(["--kills", "3", "--cuts", "3", "--pauses", "3", "--call-seconds", str(call_s)]) == 0
+    assert pd_soak.main(f"--kills {times} --cuts {times} --pauses {times} --call-seconds {call_s}".split()) == 0

@@ -74,7 +74,7 @@ class Workload(ClientThreads):
         raise NotImplementedError
 
     def _goes_on(self) -> bool:
-        return not self._stop.wait(self.setting.pace_s)
+        return self._rest(self.setting.pace_s)
 
     def _attempt(self, kind: str, call: Callable[..., Any], *arguments: Any, note: bytes = b"") -> tuple[Outcome, Any]:
         """The outcome and result of a call. Errors that no fault explains are raised."""
@@ -110,16 +110,23 @@ class Workload(ClientThreads):
 
 
 def await_progress(workloads: Sequence[Workload], patience_s: float) -> None:
-    """Wait until every kind of call has succeeded once more. Errors: AssertionError."""
+    """Wait until every kind of call has succeeded once more. The workloads that are through rest meanwhile.
 
-    def successes() -> dict[str, int]:
-        return {kind: times for workload in workloads for kind, times in workload.successes().items()}
+    Errors: AssertionError.
+    """
+    before = {workload: workload.successes() for workload in workloads}
 
     def stuck() -> list[str]:
-        return [kind for kind, times in successes().items() if times == before[kind]]
+        kinds = []
+        for workload, old in list(before.items()):
+            kinds += (own := [kind for kind, times in workload.successes().items() if times == old[kind]])
+            if not own:
+                del before[workload]
+                rests.enter_context(workload.resting())
+        return kinds
 
-    before = successes()
-    assert wait_until(lambda: not stuck(), patience_s), f"no success in {patience_s:g} s: {stuck()}"
+    with contextlib.ExitStack() as rests:
+        assert wait_until(lambda: not stuck(), patience_s), f"no success in {patience_s:g} s: {stuck()}"
 
 
 def summary(outcomes: Counter[tuple[str, Outcome]]) -> str:
