@@ -75,7 +75,7 @@ thorough: $(DEV) ## only the slow tests
 last-release: $(DEV) ## the last release's own tests of the public API and the guides, against today's source
 	@$(BIN)/python scripts/run_last_release.py -n $(JOBS) $(ARGS)
 
-nightly: $(DEV) ## what CI leaves out: further seeds and variants, all known bugs, trial runs of bench/, PD's failover, then `newest`
+nightly: $(DEV) ## what CI leaves out: further seeds and variants, the other known bugs, trial runs of bench/, PD's failover, then `newest`
 	@$(PYTEST) -m 'nightly and not timed and not soak'
 	@$(PYTEST) -m timed -n 0
 	@$(MAKE) --no-print-directory newest
