@@ -41,6 +41,7 @@ class Shell:
         """With ``machines`` the shell runs in their network, where it can use the ports that the documents name."""
         self._directory = directory
         self._inside = machines.inside if machines else []
+        self._patience_s = 3 * HANG_S if machines else HANG_S  # one command there installs three machines
         self._ports = {} if machines else free_ports()
         self._env = os.environ | {
             "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
@@ -60,7 +61,7 @@ class Shell:
         self._bash.type(f'{self._here(command)}\necho "--end-- $?"\n')
         printed: list[str] = []
         try:
-            for line in self._bash.lines(HANG_S):
+            for line in self._bash.lines(self._patience_s):
                 before, end, status = line.partition("--end-- ")
                 if before or not end:
                     printed.append(before)
@@ -68,7 +69,7 @@ class Shell:
                     return int(status), printed
         except Empty:
             pass
-        raise AssertionError(f"{command!r} did not come back within {HANG_S} s; so far: {printed}{self._log_ends()}")
+        raise AssertionError(f"{command!r} still runs after {self._patience_s} s; so far: {printed}{self._log_ends()}")
 
     def start(self, command: str, last: str) -> list[str]:
         """Start a command that goes on serving; its lines up to the one that is like ``last``."""

@@ -8,7 +8,7 @@ import os
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import pytest
@@ -48,9 +48,19 @@ def hosts(tmp_path: Path, packages: Path) -> Iterator[machines.Machines]:
         for address in ADDRESSES:
             running.run(address, f"printf '[global]\\nno-index = 1\\nfind-links = {packages}\\n' > /etc/pip.conf")
             running.run(address, f"mkdir {unit} && printf '[Service]\\n{two}\\n' > {unit}/cores.conf")
+        install_libraries(running, ADDRESSES[1:], packages)
         yield running
     finally:
         running.close()
+
+
+def install_libraries(hosts: machines.Machines, addresses: Sequence[str], packages: Path) -> None:
+    """Installing them on each machine takes long, so only the first machine leaves that to install.sh."""
+    first, *others = addresses
+    hosts.run(first, f"python3 -m venv /opt/flaredb && /opt/flaredb/bin/pip install --no-deps {packages}/*.whl")
+    ssh = hosts.programs / "ssh"
+    for other in others:
+        subprocess.run(f"{ssh} {first} tar -C /opt -c flaredb | {ssh} {other} tar -C /opt -x", shell=True, check=True)
 
 
 def output(shell: Shell, command: str) -> str:
@@ -98,12 +108,18 @@ def writing(shell: Shell, hosts: machines.Machines) -> Iterator[subprocess.Popen
 LAYOUTS = {"kv put hello": ("123", "123"), "create-node 10.0.0.4": ("1234", "123"), "disable --now": ("124", "124")}
 """The arguments of ``check_layout`` after the block with these words."""
 
+UPGRADE = "do ssh root@$host sh flaredb/install.sh $host; until"
+"""Words of the block that installs all machines again. CI leaves it out, because another block does so with one."""
+
 
 @pytest.mark.process
 @pytest.mark.thorough
 @pytest.mark.timeout(1800)
 @pytest.mark.skipif(bool(machines.lacks()), reason=machines.lacks())
-def test_machines_come_and_go_beside_a_writer(hosts: machines.Machines, tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    "restarts_all", [False, pytest.param(True, marks=[pytest.mark.nightly, pytest.mark.timed])], ids=["short", "whole"]
+)
+def test_machines_come_and_go_beside_a_writer(hosts: machines.Machines, tmp_path: Path, restarts_all: bool) -> None:
     checkout = tmp_path / "checkout"
     checkout.mkdir()
     for name in CHECKOUT:
@@ -114,7 +130,7 @@ def test_machines_come_and_go_beside_a_writer(hosts: machines.Machines, tmp_path
         for block in blocks_of(ROOT / "docs" / ON_MACHINES):
             if "prometheus" in block.text and shutil.which("prometheus") is None:
                 pytest.skip("all was run but the part on monitoring: Prometheus is not installed")
-            if block.kind == "console":
+            if block.kind == "console" and (restarts_all or UPGRADE not in block.text):
                 run_block(shell, block)
             for words in [words for words in layouts if words in block.text]:
                 check_layout(shell, *layouts.pop(words))
@@ -126,14 +142,13 @@ def test_machines_come_and_go_beside_a_writer(hosts: machines.Machines, tmp_path
         query = "ssh root@10.0.0.1 promtool query instant http://localhost:9090 \"'sum(up) == 9 == count(up)'\""
         output(shell, f"until {query} | grep '=> 9 '; do sleep 1; done")
 
-        status, said = shell.run("ssh root@10.0.0.3 sh flaredb/install.sh 10.0.0.3")
-        assert (status, said[-1].endswith("has failed")) == (1, True), "its stores and its member were removed"
-        hosts.cut_power("10.0.0.3")
-
-        for verb in ("stop", "start"):
-            output(
-                shell, f"for host in $hosts; do ssh root@$host systemctl {verb} flaredb-pd flaredb-store & done; wait"
-            )
+        if restarts_all:
+            status, said = shell.run("ssh root@10.0.0.3 sh flaredb/install.sh 10.0.0.3")
+            assert (status, said[-1].endswith("has failed")) == (1, True), "its stores and its member were removed"
+            hosts.cut_power("10.0.0.3")
+            for verb in ("stop", "start"):
+                services = f"systemctl {verb} flaredb-pd flaredb-store"
+                output(shell, f"for host in $hosts; do ssh root@$host {services} & done; wait")
         output(shell, "until flaredb status | grep 'Survives the failure of any 1 host'; do sleep 1; done")
         hosts.cut_power("10.0.0.1")
         output(shell, "flaredb kv put after 'a machine was lost' --timeout 120")

@@ -23,7 +23,7 @@ def main() -> None:
             except UndeterminedError:
                 continue
             acknowledged |= rows
-            if select.select([sys.stdin], [], [], 0.1)[0]:
+            if select.select([sys.stdin], [], [], 0.5)[0]:
                 if not sys.stdin.readline():
                     break
                 print("writing", flush=True)
