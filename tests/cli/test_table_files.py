@@ -135,6 +135,7 @@ def test_a_skipped_line_does_not_silently_become_the_header(rig):
         ('id,kg\na,1.5\nb,bad\nc,"2,000"\n', KG, [1.5, 2000]),
         ("id,day\na,13/01/2024\nb,bad\nc,02/03/2024\n", DAY, ["2024-01-13", "2024-03-02"]),
         ("id,kg,x\na,bad,x\nb,NA,y\nc,1,z\nd,2,z\n", "--line-column n --type kg=int", ["y", "z", "z"]),
+        ('id,n,kg\na,1,1\nb,"1,5",1\nc,1,1.250\n', f"{KG} --type n=int", [1, 1.25]),  # nothing from a bad line
         ("Title;x\nid;kg\n1;1\n2;bad\n3;3\n", "--line-column n --type kg=int --skip 1", [1, 3]),
     ],
 )

@@ -315,10 +315,10 @@ def _tell_reached(writing: Writing, progress: Progress, bad_line: int = 0) -> No
         at, options = writing.line_done, writing.tables.assumed_options
         none = "nothing was written" if bad_line or writing.is_done else "no write was confirmed"
         done = f"every {writing.noun} up to line {at:,} is written" if writing.written else none
-        how = f"go on with --skip {at}{options(at)}" if at else "import it again"
+        how = f"go on with --skip {at}{options(at, at)}" if at else "import it again"
         if bad_line and writing.is_done:
             lines = f"line {bad_line:,}" if bad_line == at + 1 else f"lines {at + 1:,} to {bad_line:,}"
-            how = f"correct the file and {how}, or leave out {lines} with --skip {bad_line}{options(bad_line)}"
+            how = f"correct the file and {how}, or leave out {lines} with --skip {bad_line}{options(at, bad_line)}"
         _tell(f"{done}; {how}")
     _tell(progress.summary(writing.written))
 

@@ -74,8 +74,8 @@ class TablePairs:
     def _unverified(self) -> list[str]:
         return [f"the fields of the rows of table {name!r}, which are copied as they are" for name in self._foreign]
 
-    def assumed_options(self, _skip: int, /) -> str:
-        """The options with which the file is read after a --skip like the lines so far, each after a space."""
+    def assumed_options(self, _line_done: int, _skip: int, /) -> str:
+        """The options with which the file is read after a --skip like the written lines, each after a space."""
         return ""
 
     def start_again(self) -> str:

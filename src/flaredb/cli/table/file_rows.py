@@ -100,7 +100,7 @@ class FileRows:
 
     def entry(self, line: int, cells: dict[str, Any], is_csv: bool) -> Entry:
         """The same for one row. Errors: BadLine."""
-        cells = self._with_line(line, cells, is_csv)
+        cells, self.cells.spelling.line = self._with_line(line, cells, is_csv), line
         for name in self._blank:
             if cells[name].strip():
                 again = START_AGAIN if self.is_new else "import the whole file again"

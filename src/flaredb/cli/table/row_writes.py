@@ -60,9 +60,9 @@ class RowWrites(TablePairs):
     def _unverified(self) -> list[str]:
         return self._checks.unverified() if self._checks else []
 
-    def assumed_options(self, skip: int, /) -> str:
+    def assumed_options(self, line_done: int, skip: int, /) -> str:
         """See TablePairs."""
-        return self._rows.cells.spelling.inferred_options() + self._rows.header_options(skip)
+        return self._rows.cells.spelling.inferred_options(line_done) + self._rows.header_options(skip)
 
     def start_again(self) -> str:
         """See TablePairs."""

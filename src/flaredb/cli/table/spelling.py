@@ -56,13 +56,17 @@ class Spelling:
     assumed: str = ""
     """The first cell that was read by that preference."""
 
-    _seen: dict[str, tuple[str, str]] = field(default_factory=dict)
-    """By option: the value that the file's cells have shown so far, and the first such cell."""
+    line: int = 0
+    """The line whose cells are being read."""
 
-    def inferred_options(self) -> str:
-        """The options that say what the cells so far have shown, each after a space."""
+    _seen: dict[str, tuple[str, str, int]] = field(default_factory=dict)
+    """By option: the value that the file's cells have shown so far, and the first such cell with its line."""
+
+    def inferred_options(self, last_line: int) -> str:
+        """The options that say what the cells up to this line have shown, each after a space."""
         given = {"--decimal-mark": self.decimal_mark, "--date-order": self.date_order}
-        return "".join(f" {name} {self._seen[name][0]}" for name in given if name in self._seen and not given[name])
+        shown = {name: way for name, (way, _, line) in self._seen.items() if line <= last_line}
+        return "".join(f" {name} {shown[name]}" for name in given if name in shown and not given[name])
 
     def advised(self, reason: str, advice: str) -> str:
         """The reason, with advice about options if the command has them."""
@@ -164,7 +168,7 @@ class Spelling:
         return int(digits) if len(digits) == 4 else first + (int(digits) - first) % 100
 
     def _agree(self, option: str, way: str, text: str) -> None:
-        earlier, example = self._seen.setdefault(option, (way, text))
+        earlier, example, _ = self._seen.setdefault(option, (way, text, self.line))
         if earlier != way:
             ways = _MARKS | _ORDERS
             raise ValueError(f'has {ways[way]}, but "{example[:40]}" above was read with {ways[earlier]}')
