@@ -143,3 +143,19 @@ def test_an_import_that_goes_on_as_advised_keeps_what_it_has_inferred(rig, text,
     advice = re.search(r"leave out .* with (--skip .*)", imported(rig, text, options).err)[1]
     assert imported(rig, text, f"{options} {advice}").code == 0
     assert [list(row.values())[-1] for row in rows()] == expected
+
+
+@pytest.mark.parametrize(
+    ("text", "options", "expected"),
+    [
+        ('id,kg\na,"3,5"\nb,bad\nc,bad\nd,2.000\n', KG, [3.5, 2000]),
+        ("id,day\na,13/01/2024\nb,bad\nc,bad\nd,02/03/2024\n", DAY, ["2024-01-13", "2024-03-02"]),
+        ("Title;x\nid;kg\n1;1\n2;bad\n3;bad\n4;4\n", "--line-column n --type kg=int --skip 1", [1, 4]),
+    ],
+)
+def test_the_advice_after_a_second_error_repeats_that_after_the_first(rig, text, options, expected):
+    advice = ""
+    for _ in range(2):
+        advice = re.search(r"leave out .* with (--skip .*)", imported(rig, text, f"{options} {advice}").err)[1]
+    assert imported(rig, text, f"{options} {advice}").code == 0
+    assert [list(row.values())[-1] for row in rows()] == expected

@@ -73,12 +73,15 @@ def note_if_skipped(found: Layout, reading: Reading) -> None:
 def resuming_options(head: list[str], reading: Reading, given: list[str] | None, found: Layout, skip: int) -> str:
     """The options that lead to the same layout once ``skip`` lines are left out, each after a space."""
     line = f" --header-line {found.lines_before}"
+    delimiter = f" --delimiter {shlex.quote(found.delimiter.replace(chr(9), 'tab'))}"
+    if reading.header_line:  # perhaps from earlier advice, which this advice replaces
+        return f" --header-line {reading.header_line}" + delimiter * bool(reading.delimiter)
     reading = replace(reading, skip=skip, note=lambda _topic, _line, _sentence: None)
     for options, again in (("", reading), (line, replace(reading, header_line=found.lines_before))):
         with suppress(BadFile):
             if find_columns(head, again, given) == found:
                 return options
-    return f"{line} --delimiter {shlex.quote(found.delimiter.replace(chr(9), 'tab'))}"
+    return line + delimiter
 
 
 def _at_line(head: list[str], reading: Reading) -> Layout:

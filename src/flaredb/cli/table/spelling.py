@@ -63,10 +63,13 @@ class Spelling:
     """By option: the value that the file's cells have shown so far, and the first such cell with its line."""
 
     def inferred_options(self, last_line: int) -> str:
-        """The options that say what the cells up to this line have shown, each after a space."""
+        """The options that say what the cells up to this line have shown, each after a space.
+
+        Given options are repeated, because they may come from earlier advice, which this advice replaces.
+        """
         given = {"--decimal-mark": self.decimal_mark, "--date-order": self.date_order}
         shown = {name: way for name, (way, _, line) in self._seen.items() if line <= last_line}
-        return "".join(f" {name} {shown[name]}" for name in given if name in shown and not given[name])
+        return "".join(f" {name} {way}" for name in given if (way := given[name] or shown.get(name)))
 
     def advised(self, reason: str, advice: str) -> str:
         """The reason, with advice about options if the command has them."""
