@@ -309,6 +309,7 @@ def test_keys_are_those_that_get_takes(db):
     [
         ({"prefix": ["p1", "p2"]}, TypeError, "several as prefixes="),
         ({"prefixes": "p1"}, TypeError, "must be a list"),
+        ({"prefixes": bytearray(b"p1")}, TypeError, "must be a list"),
         ({"prefixes": ["p1", 2]}, TypeError, "does not fit the field project"),
         ({"prefix": "p1", "prefixes": ["open"]}, ValueError, "either a prefix or prefixes"),
         ({"prefixes": ["p1", ("p2", "open")]}, ValueError, "same number of values"),

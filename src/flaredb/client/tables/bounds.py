@@ -161,7 +161,7 @@ class Selection:
 
 
 def _listed(table: str, prefix: Any, prefixes: Iterable[Any]) -> list[Any]:
-    if isinstance(prefixes, str | bytes) or not isinstance(prefixes, Iterable):
+    if isinstance(prefixes, str | bytes | bytearray | memoryview) or not isinstance(prefixes, Iterable):
         raise TypeError(f"table {table!r}: prefixes must be a list of values or of tuples, not {prefixes!r:.80}")
     if as_tuple(prefix):
         raise ValueError(f"table {table!r}: pass either a prefix or prefixes, and put common values into each tuple")
