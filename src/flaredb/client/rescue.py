@@ -89,12 +89,12 @@ class Rescue:
 
     async def _rescue(self, link: KvLink, stuck: _Stuck) -> None:
         try:
-            by_region = {step.route.region.id: step.route for _, step in stuck}
-            routes = self._core.rng.sample(list(by_region.values()), min(len(by_region), REGIONS_MAX))
+            by_region = {step.route.region.id: step for _, step in stuck}
+            steps = self._core.rng.sample(list(by_region.values()), min(len(by_region), REGIONS_MAX))
             moved: dict[RegionId, Peer | None] = {}
-            await asyncio.gather(*(self._ask(route, moved) for route in routes))
+            await asyncio.gather(*(self._ask(step, moved) for step in steps))
             if not moved:
-                await asyncio.sleep(len(routes) / REGIONS_MAX + link.pulse.slowdown_ms / 1000)
+                await asyncio.sleep(len(steps) / REGIONS_MAX + link.pulse.slowdown_ms / 1000)
         finally:
             self._asking.discard(link.store_id)
         # An answer says nothing about a request that was made after the question, or whose store has come back.
@@ -104,10 +104,10 @@ class Rescue:
             self._redirect(call.step.route, moved[call.step.route.region.id])
         link.abandon(set(calls), "another store leads the region now")
 
-    async def _ask(self, route: Route, moved: dict[RegionId, Peer | None]) -> None:
+    async def _ask(self, step: AskStore, moved: dict[RegionId, Peer | None]) -> None:
         """Put the region into ``moved`` with its leader if that is on another store, or with None if it is gone."""
-        answer = asyncio.get_running_loop().create_future()
-        self._begin(leader_by_replicas(route, self._core.now_ms), answer)
+        route, answer = step.route, asyncio.get_running_loop().create_future()
+        self._begin(leader_by_replicas(step, self._core.now_ms), answer)
         with suppress(FlareDBError):
             leader = await answer
             if leader is None:  # the replicas may all have moved since the route was cached
