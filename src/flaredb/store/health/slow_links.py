@@ -59,6 +59,9 @@ class _Trial:
     size_bytes: int
     sent_ms: int
     reached: set[StoreId]
+    supported_ms: float
+    """What they would take on supported links. It is fixed at the start: their queue lengthens round trips."""
+
     took_ms: int = 0
     """Until they had reached a majority; 0: they have not."""
 
@@ -130,10 +133,8 @@ class SlowLinks:
             self._begin(store, region, sources[self._trials % len(sources)], size_bytes)
 
     def _recheck(self, store: StoreState, trial: _Trial) -> None:
-        election_ms, slow = store.speed.election_ms, store.speed.slow_links
-        probed = [other for other in slow if trial.region.peer_on(other)] or slow
-        supported_ms = trial.size_bytes * len(probed) / _supported_rate(store, probed)
-        limit_ms = max(2 * self._others_took_ms + election_ms // 4, supported_ms)
+        election_ms = store.speed.election_ms
+        limit_ms = max(2 * self._others_took_ms + election_ms // 4, trial.supported_ms)
         is_fast = trial.source == store.store_id and 0 < trial.took_ms <= limit_ms
         if is_fast or store.now_ms - self._slow_since_ms >= SLOW_MAX * election_ms:
             self._trial = None
@@ -145,7 +146,10 @@ class SlowLinks:
 
     def _begin(self, store: StoreState, region: Region, source: StoreId, size_bytes: int) -> None:
         self._trials += 1
-        self._trial = _Trial(region, source, size_bytes, store.now_ms, {source})
+        slow = store.speed.slow_links
+        probed = [other for other in slow if region.peer_on(other)] or slow
+        supported_ms = size_bytes * len(probed) / _supported_rate(store, probed) if probed else 0
+        self._trial = _Trial(region, source, size_bytes, store.now_ms, {source}, supported_ms)
         for target in _sound_voters(store, region):
             if target != source:
                 _pass_on(store, Probe(store.store_id, source, target, size_bytes, store.now_ms))
