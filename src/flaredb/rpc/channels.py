@@ -32,7 +32,7 @@ class Channel:
         self._tls = tls
         self._is_tls = tls.grpc_context() is not None
         self._line: Line | None = None
-        self._lines: set[Line] = set()
+        self._lines: dict[Line, None] = {}
         """Also those that only finish their calls, after GOAWAY."""
 
         self._waiting: dict[Stream, bool] = {}
@@ -190,7 +190,7 @@ class Channel:
         self._note_handshake()
         self._line = line
         self.streams_max = line.connection.streams_max
-        self._lines.add(line)
+        self._lines[line] = None
         line.on_closed = self._forget
         waiting, self._waiting = self._waiting, {}
         for stream in waiting:
@@ -208,7 +208,7 @@ class Channel:
                 stream.end(RpcError(Status.UNAVAILABLE, text, is_unsent=True, dial=error))
 
     def _forget(self, line: Line) -> None:
-        self._lines.discard(line)
+        self._lines.pop(line, None)
         if self._line is line:
             self._line = None
         if not self._lines:

@@ -63,7 +63,7 @@ class Http2Protocol(asyncio.Protocol):
         self._socket = transport.get_extra_info("socket")
         limit_unsent(self._socket)
         self.connection.round_trip_us = partial(round_trip_us, self._socket)
-        self._server.protocols.add(self)
+        self._server.protocols[self] = None
         self._handshake = self._loop.call_later(self._limits.handshake_seconds, self._on_handshake_time)
         self.flush()
 
@@ -86,7 +86,7 @@ class Http2Protocol(asyncio.Protocol):
         self._handshake.cancel()
         if self._timer is not None:
             self._timer.cancel()
-        self._server.protocols.discard(self)
+        self._server.protocols.pop(self, None)
         self.connection.lose()
         self._perform()
         self.connection.take_output()
@@ -232,7 +232,7 @@ class Http2Server:
         self.limits = limits or Limits()
         self.held = Held()
         self.loop = asyncio.get_running_loop()
-        self.protocols: set[Http2Protocol] = set()
+        self.protocols: dict[Http2Protocol, None] = {}
         self._dirty: list[Http2Protocol] = []
         self._is_flush_planned = False
         self._connection_limits = connections

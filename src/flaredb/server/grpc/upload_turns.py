@@ -25,7 +25,7 @@ class UploadTurns:
         self._window_bytes = window_bytes
         self._cut_bytes = window_bytes - min(SMALL_WINDOW_BYTES, window_bytes // 2)
         self._emit = emit
-        self._opened: set[Stream] = set()
+        self._opened: dict[Stream, None] = {}
         self.is_on = False
 
     def review(self, streams: Iterable[Stream]) -> None:
@@ -46,7 +46,7 @@ class UploadTurns:
         for stream in opened:
             if stream not in self._opened:
                 self._open(stream)
-        self._opened = set(opened)
+        self._opened = dict.fromkeys(opened)
 
     def _open(self, stream: Stream) -> None:
         """Make up for the cut, less what the stream has left over from an earlier time."""
@@ -61,4 +61,4 @@ class UploadTurns:
         self._emit(f.settings({f.INITIAL_WINDOW_SIZE: self._window_bytes}))
         for stream in self._opened:
             stream.uncredited_bytes -= self._cut_bytes  # it has got these twice now
-        self._opened = set()
+        self._opened = {}

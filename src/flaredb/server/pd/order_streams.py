@@ -96,13 +96,13 @@ class OrderStreams:
         """Number of orders dropped because their store had no stream or a full queue."""
 
         self._streams: dict[StoreId, OrderStream] = {}
-        self._open: set[OrderStream] = set()
+        self._open: dict[OrderStream, None] = {}
         """All streams, also those of stores that have not reported a region yet."""
 
     def open(self) -> OrderStream:
         """A new stream; ``forget`` it when it has ended."""
         stream = OrderStream()
-        self._open.add(stream)
+        self._open[stream] = None
         return stream
 
     def bind(self, store_id: StoreId, stream: OrderStream) -> None:
@@ -114,7 +114,7 @@ class OrderStreams:
 
     def forget(self, stream: OrderStream) -> None:
         """Called when the stream has ended."""
-        self._open.discard(stream)
+        self._open.pop(stream, None)
         self._unbind(stream)
 
     def _unbind(self, stream: OrderStream) -> None:
