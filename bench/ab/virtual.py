@@ -22,21 +22,22 @@ from bench.ab.switches import all_but, patches_without
 from greenlet import getcurrent, greenlet
 
 import flaredb
+import flaredb.client.clock
 from flaredb.client.core.limits import Timeout
 from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import Immediate, Plan, T
 from flaredb.client.plan_driver import PlanRun
 from flaredb.client.txn.cores import txn_core
 from flaredb.engine.memory import MemoryEngine
-from flaredb.model.ids import StoreId
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.settings import ScheduleConfig
 from flaredb.sim.machines.cluster import SimCluster
-from flaredb.sim.machines.disk import DiskSpeed
-from flaredb.sim.machines.network import Weather
 from flaredb.sim.machines.store_node import StoreNode
 from flaredb.sim.machines.txn_driver import TxnDriver
 from flaredb.sim.options import SimOptions
+from flaredb.sim.system.disk import DiskSpeed
+from flaredb.sim.system.network import Weather
+from flaredb.sim.system.process import Costs, Process
 from flaredb.sim.world import MS, SECOND, World
 from flaredb.store.store import Store
 from flaredb.txn.rows import encode_key
@@ -85,10 +86,10 @@ class _Driver(TxnDriver):
 
 
 class VirtualClient(flaredb.Client):
-    """A client whose plans run in the simulator. It makes no connection."""
+    """A client whose plans run in the simulator."""
 
     def __init__(self, cluster: VirtualCluster, name: str) -> None:
-        super().__init__("127.0.0.1:1", timeout=60)
+        super().__init__(cluster.pd.addresses[0], timeout=60)
         self._world = cluster.world
         self._core = Core(self.options, self._core.now_ms, cluster.world.rng(name))
         self.driver = _Driver(cluster, name, txn_core(self._core))
@@ -107,20 +108,17 @@ class VirtualCluster(SimCluster):
     def __init__(self, off: Collection[str], seed: int, bounds: Iterable[bytes]) -> None:
         still = ScheduleConfig(leader_schedule_limit=0, region_schedule_limit=0, merge_schedule_limit=0)
         pd = PdConfig(split_keys=tuple(map(encode_key, sorted(bounds))), initial_stores=3, schedule=still)
-        options = SimOptions(seed, pd=pd, optimisations=all_but(off), check_every=10**9, regions_max=1_000)
+        options = SimOptions(
+            seed, pd=pd, optimisations=all_but(off), check_every=10**9, regions_max=1_000, costs=Costs()
+        )
         super().__init__(World(seed), replace(options, weather=Weather(200, 300), disk=DiskSpeed(500, 1_000)))
         self.counts: Counter[str] = Counter()
         self.rng = self.world.rng("workload")
         self._numbers = count()
 
-    def make_store(self, node: StoreNode) -> Store:
-        store = super().make_store(node)
-        store.parts.check_txns = None  # its calls would count as the store's
-        return store
-
-    def send_raft(self, source: StoreNode, to_store: StoreId, frame: bytes) -> None:
-        self.counts["Raft bytes"] += len(frame)
-        super().send_raft(source, to_store, frame)
+    def on_store_opened(self, node: StoreNode) -> None:
+        super().on_store_opened(node)
+        node.store.parts.check_txns = None  # its calls would count as the store's
 
     def open(self) -> flaredb.Database:
         """A new client that knows its cluster, as in a program that has run for a while."""
@@ -173,7 +171,12 @@ class VirtualCluster(SimCluster):
 
     def _totals(self) -> dict[str, int]:
         peers = [peer for node in self.stores if node.store for peer in node.store.peers.values()]
-        return {**self.counts, "entries": sum(peer.last_index for peer in peers if peer.is_leader)}
+        sent_bytes = sum(node.server.counters.peers.bytes_sent for node in self.stores)
+        return {
+            **self.counts,
+            "Raft bytes": sent_bytes,
+            "entries": sum(peer.last_index for peer in peers if peer.is_leader),
+        }
 
 
 @contextmanager
@@ -184,7 +187,8 @@ def virtual_cluster(off: Collection[str], seed: int, bounds: Iterable[bytes] = (
     clock = SimpleNamespace(
         clock_gettime=lambda _: world.now_us / SECOND, clock_gettime_ns=lambda _: world.now_us * 1_000, CLOCK_TAI=0
     )
-    with patch("flaredb.client.clock.time", clock), ExitStack() as undo:
+    world.patched.patches.append((flaredb.client.clock, "time", clock))
+    with world, Process(cluster.network, "callers").loop.entered(), ExitStack() as undo:
         for each in patches_without(off):
             undo.enter_context(patch.object(*each))
         cluster.start()

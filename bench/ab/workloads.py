@@ -11,7 +11,7 @@ from bench.ab.virtual import Figures, VirtualClient, virtual_cluster
 from greenlet import greenlet
 
 import flaredb
-from flaredb.sim.machines.disk import DiskSpeed
+from flaredb.sim.system.disk import DiskSpeed
 from flaredb.txn.rows import encode_key
 
 Off = Collection[str]

@@ -9,13 +9,13 @@ from flaredb.model.commands import Get, Request
 from flaredb.model.errors import ConfigError
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.raft import RaftInvariantError
-from flaredb.sim.machines.snapshots import KeptSnapshots
 from flaredb.store.messages import Fatal, Input, RequestsReceived, Sync, SyncDone
 from flaredb.store.store import Store
 from flaredb.wire.entries import EntryCorrupted
 from flaredb.wire.records import StateCorrupted
 from tests.fuzz.mutate import Hints, Mutator
 from tests.store.harness import CONFIG, Cluster, put, region
+from tests.store.kept_snapshots import KeptSnapshots
 
 REGIONS = (region(1, b"", b"m", (1,)), region(2, b"m", b"", (1,)))
 DETECTED = (StateCorrupted, EntryCorrupted, ConfigError, RaftInvariantError)

@@ -11,7 +11,6 @@ from flaredb.model.ids import ClusterId, StoreId
 from flaredb.model.region import INITIAL_EPOCH
 from flaredb.server.kv.limits import KvServiceSettings
 from flaredb.server.kv.service import KvService
-from flaredb.sim.machines.snapshots import KeptSnapshots
 from flaredb.store.invariants import check_store
 from flaredb.store.messages import (
     AskSplit,
@@ -32,6 +31,7 @@ from flaredb.wire.txn_calls import TXN_CALLS
 from tests.fuzz.driven import FakeCall
 from tests.fuzz.mutate import Hints, Mutator
 from tests.store.harness import CONFIG, region
+from tests.store.kept_snapshots import KeptSnapshots
 
 CLUSTER_ID = ClusterId(5)
 STORE_ID = StoreId(1)

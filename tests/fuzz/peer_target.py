@@ -13,7 +13,6 @@ from flaredb.model.commands import PUT
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.region import Peer, PeerRole, Region, RegionEpoch
 from flaredb.raft import ConfState, Entry, EntryType, Message, MessageType, Snapshot, SnapshotMetadata
-from flaredb.sim.machines.snapshots import KeptSnapshots
 from flaredb.store.messages import (
     Fatal,
     Input,
@@ -36,6 +35,7 @@ from flaredb.wire.states import encode_region
 from tests.fuzz.kv_target import WITNESS_ID, WITNESS_ROWS
 from tests.fuzz.mutate import Hints, Mutator
 from tests.store.harness import CONFIG, region
+from tests.store.kept_snapshots import KeptSnapshots
 
 STORE_ID = StoreId(1)
 STEP_MS = 10

@@ -14,7 +14,6 @@ from flaredb.pd_member.config import GroupConfig
 from flaredb.pd_member.member import PdMember
 from flaredb.pd_member.messages import NOT_LEADING, Effect, Input
 from flaredb.pd_member.start import InitialMember, begin_with, read_local_member
-from flaredb.sim.machines.snapshots import KeptSnapshots
 from flaredb.store.messages import (
     Fatal,
     Note,
@@ -31,6 +30,7 @@ from flaredb.store.messages import (
 from flaredb.wire.pd_members import MemberRecord
 from tests.pd.helpers import WALL_MS
 from tests.store.harness import cut_chunks
+from tests.store.kept_snapshots import KeptSnapshots
 
 GROUP = GroupConfig(tick_ms=100, election_ms=1_000)
 

@@ -1,69 +1,47 @@
 """The asyncio database, with its tables and recipes, on a simulated cluster in virtual time."""
 
 import asyncio
-import itertools
-import math
 import re
-import selectors
+import warnings
 from contextlib import asynccontextmanager
-from random import Random
-from types import SimpleNamespace
 
 import pytest
 
 from flaredb import aio
+from flaredb.client.core.errors import SelfConflictWarning
 from flaredb.client.core.steps import AskStore
 from flaredb.client.txn.cores import txn_core
-from flaredb.client.txn.performer import TxnPerformer
 from flaredb.errors import ClientError
 from flaredb.model.outcomes import ResponseLost
-from flaredb.model.timestamps import NO_OFFSET
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.settings import ReplicationConfig
+from flaredb.pd_member.config import GroupConfig
+from flaredb.sim.machines.client import Relay, StoreCalls
 from flaredb.sim.machines.cluster import SimCluster
-from flaredb.sim.machines.txn_driver import TxnDriver
+from flaredb.sim.machines.txn_driver import NEVER, TxnDriver
 from flaredb.sim.optimisations import OPTIMISATIONS, patched
 from flaredb.sim.options import SimOptions
-from flaredb.sim.world import MS, SECOND, World
+from flaredb.sim.system.process import Process
+from flaredb.sim.world import SECOND, World
 from flaredb.store.config import StoreConfig
 from flaredb.txn.commands import Prewrite
 from flaredb.txn.rows import encode_key
+from flaredb.wire.raw_client import context_of
+from flaredb.wire.txn_client import encode_txn_request
 
 HANG_S = 600
 """Of virtual time."""
 
 
-class _Selector(selectors.SelectSelector):
-    """Runs the cluster while the event loop would wait."""
-
-    def __init__(self, world, has_work):
-        super().__init__()
-        self._world, self._has_work = world, has_work
-
-    def select(self, timeout=None):
-        if timeout != 0:
-            assert self._world.now_us < HANG_S * SECOND, "it never ends"
-            self._world.run_until(self._world.now_us + math.ceil((timeout or 1) * SECOND), self._has_work)
-        return []
-
-
-class _Loop(asyncio.SelectorEventLoop):
-    def __init__(self, world):
-        self.time = lambda: world.now_us / SECOND
-        super().__init__(_Selector(world, lambda: bool(self._ready)))
-
-
 class Link(TxnDriver):
     """One client's driver. A test sees its requests to the store, and can delay them or their responses."""
 
+    steps_left = NEVER
+    """All clients share the test's process, so one that dies only stands still."""
+
     def __init__(self, cluster, name, core):
-        self.loop = asyncio.get_running_loop()
-        self.core, self.name = core, name
-        pd = SimpleNamespace(
-            offset=NO_OFFSET, is_restored=False, forked_ts=0, tls=None, forget_leader=lambda _address: None
-        )
-        self._performer = TxnPerformer(self, pd, None)
-        super().__init__(cluster, name, txn_core(core))
+        super().__init__(cluster, name, txn_core(core), asyncio.get_running_loop().process)
+        self.name = name
         self.sent, self._held, self._waiting = [], [], {}
         self.on_send = lambda: None
         self.holds = lambda: False
@@ -78,8 +56,14 @@ class Link(TxnDriver):
     def must_raise(self, _error, _answer):
         return False
 
+    def perform(self, step, run):
+        if isinstance(step, AskStore):
+            self._ask_store(step, run.answered)
+        else:
+            super().perform(step, run)
+
     def _ask_store(self, step, done):
-        world, token = self._cluster.world, object()
+        token = object()
         self._waiting[token] = done
         self.sent.append(step.command)
         self.on_send()
@@ -89,27 +73,36 @@ class Link(TxnDriver):
                 done(outcome)
 
         left_ms = max(step.due_ms - self.core.now_ms(), 0)
-        world.after(min(left_ms, step.try_ms or left_ms) * MS, lambda: finish(ResponseLost("no response came")))
+        self.loop.call_later(min(left_ms, step.try_ms or left_ms) / 1000, finish, ResponseLost("no response came"))
+        delay_s = self.prewrite_delay_s * isinstance(step.command, Prewrite)
+        call = Relay(None, lambda outcome: self.loop.call_later(delay_s, finish, outcome))
+        call.step, (call.method, call.request) = step, self._encode(step)
         if self.holds():
-            self._held.append(SimpleNamespace(encoded=self._encode(step), try_ms=0))
+            self._held.append(call)
         else:
-            delay_us = int(self.prewrite_delay_s * SECOND) * isinstance(step.command, Prewrite)
-            super()._ask_store(step, lambda outcome: world.after(delay_us, lambda: finish(outcome)))
+            network = self._cluster.network
+            slow_us = network.least_delay_us(self.name, "s1") - network.weather.delay_us_min
+            self.loop.call_later(slow_us / SECOND, self._send, call)
 
     def _encode(self, step):
-        return super()._encode(step) if isinstance(step, AskStore) else step.encoded
+        context = context_of(step.route, self.pd.cluster_id)
+        return encode_txn_request(step.command, context, signed_ts=self.transactional()._timestamps.response.signed_ts)
+
+    def _send(self, call):
+        """What is in the network arrives, even if its client has given up or was closed meanwhile."""
+        call.due_ms = self.core.now_ms() + HANG_S * 1_000
+        self._cluster.wire.send(call.step.route.store_id, call, call.step.is_limited)
 
     def deliver(self):
         """Let the requests arrive that were held. Nobody waits for their responses."""
         while self._held:
-            request = self._held.pop(0)
-            request.due_ms = self.core.now_ms() + 1_000
-            super()._ask_store(request, lambda _outcome: None)
+            call = self._held.pop(0)
+            call._take = lambda _outcome: None
+            self._send(call)
 
     async def close(self):
-        self.core.is_closing, self.core.txn = True, self.core
-        await self._performer.close()
-        self.closed = True
+        self.core.is_closing = True
+        await super().close()
         while self._waiting:
             self._waiting.popitem()[1](ResponseLost("the client was closed"))
 
@@ -128,6 +121,7 @@ class Rig:
         self._is_on = {name: name not in off for name in OPTIMISATIONS}
         config = StoreConfig().changed(**store)
         options = SimOptions(1, stores, stores, check_every=10_000, pd=pd, store=config, optimisations=self._is_on)
+        options.store_heartbeat_ms, options.pd_group = 10_000, GroupConfig(tick_ms=1_000, election_ms=4_000)
         self.cluster = SimCluster(self.world, options)
         self._opened = []
 
@@ -146,27 +140,27 @@ class Rig:
                 for db in self._opened:
                     await db.close()
 
-        with patched(self._is_on), pytest.MonkeyPatch.context() as patch:
-            self._replace_clocks_and_chance(patch)
+        with self.world, patched(self._is_on), pytest.MonkeyPatch.context() as patch:
             patch.setattr("flaredb.client.core.txn.protocol.LOCK_TTL_MS", 3_000)  # or readers wait 20 s for each test
+            warnings.simplefilter("ignore", SelfConflictWarning)  # tests make their rivals within transactions
             self.cluster.start()
             self.world.run_until(HANG_S * SECOND, self.cluster.is_formed)
-            with asyncio.Runner(loop_factory=lambda: _Loop(self.world)) as runner:
-                return runner.run(main())
+            self.cluster.wire = StoreCalls(self.cluster, "wire")._links
+            process = Process(self.cluster.network, "test")
+            process.boot()
+            task = process.loop.create_task(main())
+            self.world.run_until(HANG_S * SECOND, task.done)
+            assert task.done(), "it never ends"
+            return task.result()
 
-    def _replace_clocks_and_chance(self, patch):
-        rng = Random(1)
-        clock = SimpleNamespace(
-            clock_gettime=lambda _: self.now_s, clock_gettime_ns=lambda _: self.world.now_us * 1_000, CLOCK_TAI=0
-        )
-        patch.setattr("flaredb.client.clock.time", clock)
-        patch.setattr("flaredb.recipes.aio.database_jobs.time", SimpleNamespace(time_ns=itertools.count().__next__))
-        patch.setattr("secrets.token_hex", lambda size: rng.randbytes(size).hex())
-        patch.setattr("random.SystemRandom", lambda: rng)
+    def block(self, duration_us):
+        """Let the cluster run while the test's event loop is blocked."""
+        self.world.run_until(self.world.now_us + duration_us)
+        asyncio.get_running_loop().now_us = self.world.now_us
 
     async def open(self, timeout=5):
         """A database that knows its cluster, as in any running program. Its driver is ``db.link``."""
-        client = aio.Client("127.0.0.1:1", timeout=timeout)  # it makes no connection
+        client = aio.Client(self.cluster.pd.addresses[0], timeout=timeout)
         client._core.rng.seed(len(self._opened))
         db = aio.Database(client)
         db.link = client._driver = Link(self.cluster, f"c{len(self._opened)}", client._core)

@@ -1,7 +1,8 @@
 """A client of the rig behind a link with a long round trip and a low rate."""
 
+import asyncio
+
 from flaredb.server.turns.work import answer_bytes
-from flaredb.sim.world import SECOND
 
 
 class SlowLink:
@@ -30,4 +31,4 @@ class SlowLink:
             self._free_s[direction] = max(self._free_s[direction], now_s) + size_bytes / self._bytes_per_s
             wait_s += self._free_s[direction] - now_s
             self.longest_queue_s = max(self.longest_queue_s, wait_s)
-        self._rig.world.after(int((wait_s + self._delay_s) * SECOND), arrive)
+        asyncio.get_running_loop().call_later(wait_s + self._delay_s, arrive)

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from flaredb.model.limits import KIB
-from flaredb.sim.machines.network import Weather
+from flaredb.sim.system.network import Weather
 from tests.promises.kinds import CALLS, HOUR
 from tests.promises.rig import Rig
 
@@ -58,13 +58,14 @@ def test_results_stay_within_the_limit_of_the_store(name, off):
         db, keys = await rig.open(timeout=60), [b"%d" % number for number in range(CALLERS)]
         for key in keys:
             await db.put(key, VALUE)
-        cluster, deliver, at_once = rig.cluster, rig.cluster.deliver_answers, []
+        loop, at_once = rig.cluster.stores[0].server.loop, []
+        perform = loop._perform
 
-        def count(node, answers):
-            at_once.append(sum(long_values_in(answer) for _, answer in answers))
-            deliver(node, answers)
+        def count(effect):
+            at_once.append(sum(long_values_in(answer) for _, answer in getattr(effect, "answers", ())))
+            perform(effect)
 
-        cluster.deliver_answers, cluster.network.weather = count, Weather(100, 100)  # all requests arrive together
+        loop._perform, rig.cluster.network.weather = count, Weather(100, 100)  # all requests arrive together
         results = await asyncio.gather(*(call(db, key) for key in keys))
         assert results.count(expected) == CALLERS
         assert max(at_once) <= ROOM + 1

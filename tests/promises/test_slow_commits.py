@@ -197,6 +197,7 @@ def test_a_short_lease_is_renewed_although_that_takes_more_than_a_third_of_it():
 def test_readers_get_the_old_value_while_a_large_one_is_in_the_log():
     async def test(rig):
         db, value = await rig.open(), bytes(2 * MIB)
+        rig.cluster.stores[0].server._syncer._distrusted_until_s = 1e9  # so its thread syncs
         await db.put(b"a", b"old")
         await asyncio.sleep(1)
         syncs_us = iter([1.2 * SECOND])

@@ -151,7 +151,8 @@ def test_it_gets_its_turn_on_keys_that_are_always_locked(name, off, rivals_commi
 
         holds = zip([usual.keys[0], usual.keys[-1]] * 2, (0.031, 0.043, 0.037, 0.047), strict=True)
         rivals = [lambda each=each: outcome(hold(*each)) for each in holds]
-        told = await among(rivals, call, 60 * KINDS[name].commits * patience(off))
+        # If it keeps meeting the same key, it waits for nine holders in each of two forms, while up to 72 rivals pass.
+        told = await among(rivals, call, 80 * KINDS[name].commits * patience(off))
         assert (told, shape(await rig.rows())) == (usual.result, usual.after)
 
     # The turns are in the store's line, so that is no mere shortcut here.

@@ -8,6 +8,7 @@ from flaredb.errors import ConflictError, LockTimeoutError
 from tests.integrations.test_opentelemetry import traces  # noqa: F401
 from tests.promises.kinds import hit, keys, pages, pages_of
 from tests.promises.rig import Rig, outcome
+from tests.promises.slow_link import SlowLink
 from tests.promises.test_table import kinds, play
 
 # ruff: noqa: F811
@@ -109,7 +110,9 @@ def test_a_block_that_loses_names_its_key_only_in_messages(off, traces):
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", ["View.update", "Table.update", "Database.put_many across regions"])
 def test_calls_that_retry_by_themselves_tell_each_conflict(name, traces):
-    async def test(_rig, _db, call):
+    async def test(rig, db, call):
+        rng = rig.world.rng("test")
+        SlowLink(rig, db, round_trip_s=0).extra_s = lambda _command: rng.random() / 500  # so the calls interleave
         traces.take()
         await asyncio.gather(*(call() for _ in range(6)))
         return traces.take()

@@ -4,6 +4,11 @@ import asyncio
 
 import pytest
 
+from flaredb.client.core.limits import ClientOptions
+from flaredb.client.core.retry import Core
+from flaredb.client.core.txn import single_calls
+from flaredb.client.core.txn.regions import TxnCore
+from flaredb.sim.machines.txn_driver import TxnDriver
 from flaredb.txn.commands import CheckTxnStatus, ConditionalWrite, PessimisticLock
 from tests.promises.kinds import pages, pages_of
 from tests.promises.rig import Rig
@@ -86,7 +91,7 @@ def test_one_slow_look_at_a_holder_does_not_end_the_wait():
 def test_an_update_whose_function_uses_up_its_time_is_still_written():
     async def test(rig):
         def slowly(_old):
-            rig.world.run_until(rig.world.now_us + 1_200_000)
+            rig.block(1_200_000)
             return 1
 
         assert await rig.other.view("", "json").update("a", slowly, timeout=1) == 1
@@ -99,14 +104,16 @@ def test_an_update_whose_function_uses_up_its_time_is_still_written():
 def test_the_time_of_an_updates_function_is_not_taken_from_its_write(losses, timeout):
     async def test(rig):
         db, seen = await rig.open(), []
+        core = TxnCore(Core(ClientOptions(), lambda: rig.world.now_us // 1_000, rig.world.rng("rival")))
+        rival = TxnDriver(rig.cluster, "rival", core)  # in a process that is not blocked
 
         def change(old):
             seen.append(old)
             if len(seen) <= losses:
-                rig.other._begin(rig.other._operations.put(b"a", b"%d" % len(seen), None, None, None, None))
-                rig.world.run_until(rig.world.now_us + 100_000)
+                rival.start(single_calls.put(core, b"a", b"%d" % len(seen), None), lambda _: None)
+                rig.block(100_000)
             else:
-                rig.world.run_until(rig.world.now_us + 31_000_000)
+                rig.block(31_000_000)
                 db.link.prewrite_delay_s = 0.8
             return "mine"
 

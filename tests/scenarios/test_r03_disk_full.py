@@ -21,13 +21,13 @@ from flaredb.model.ids import StoreId
 from flaredb.server.observe.histogram import Timeline
 from flaredb.server.store.loop import LoopSettings, StoreLoop
 from flaredb.server.syncer import Syncer
-from flaredb.sim.machines.snapshots import KeptSnapshots
 from flaredb.store.messages import RegionsListed, RequestsReceived
 from flaredb.store.store import Store
 from tests.scenarios.promises import breaks, promise
 from tests.server.fake_pd import eventually
 from tests.server.loop_rig import FakeServer, FakeSink
 from tests.store.harness import CONFIG, put, region
+from tests.store.kept_snapshots import KeptSnapshots
 
 FOUND = region(1, stores=(1,))
 ENGINE_FAILED = 74

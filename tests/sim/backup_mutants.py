@@ -5,9 +5,9 @@ from dataclasses import replace
 from msgspec import structs
 
 from flaredb.backup import follower, outcomes, plan, replay, selection, windows
-from flaredb.sim.machines.disk import DiskSpeed
-from flaredb.sim.machines.network import Weather
 from flaredb.sim.options import Workload
+from flaredb.sim.system.disk import DiskSpeed
+from flaredb.sim.system.network import Weather
 
 from .mutant import Mutant
 from .shapes import with_faults

@@ -9,8 +9,8 @@ from flaredb.model.timestamp_batches import TimestampBatches
 from flaredb.pd.cluster.gc import GcSafePoints
 from flaredb.pd.cluster.timekeeping import Timekeeper
 from flaredb.pd.cluster.tso import TimestampOracle
-from flaredb.sim.machines.network import Weather
 from flaredb.sim.options import Workload
+from flaredb.sim.system.network import Weather
 from flaredb.store.expiry.timekeeping import Timekeeping
 
 from .mutant import Mutant

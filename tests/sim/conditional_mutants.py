@@ -4,9 +4,9 @@ from dataclasses import replace
 
 from flaredb.client.core.txn.attempt import Attempt
 from flaredb.client.core.txn.state import KnownValue
-from flaredb.sim.machines.disk import DiskSpeed
-from flaredb.sim.machines.network import Weather
 from flaredb.sim.options import Workload
+from flaredb.sim.system.disk import DiskSpeed
+from flaredb.sim.system.network import Weather
 from flaredb.store.txn import hot_keys
 from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.txn import conditional, decide, prewriting, reads
@@ -17,10 +17,10 @@ from .mutant import Mutant
 from .shapes import with_faults
 
 
-def IMPATIENT(options):
-    """Clients repeat many requests before their responses come."""
-    load = Workload(writers=1, once=0, pinned=0, think_ms=20, serializable=8, read_try_ms=5)
-    return replace(with_faults()(options), workload=load)
+def REPEATING(options):
+    """Clients repeat many requests whose responses are lost."""
+    load = Workload(writers=1, once=0, pinned=0, think_ms=20, serializable=8)
+    return replace(with_faults()(options), workload=load, weather=Weather(loss=0.3))
 
 
 def TABLES(options):
@@ -50,7 +50,7 @@ CONDITIONAL_MUTANTS = tuple(
             "was decided as",
             DATABASE,
         ),
-        ("a repeated conditional write", (conditional, "outcome", lambda *_: UNKNOWN), "was reported as", IMPATIENT),
+        ("a repeated conditional write", (conditional, "outcome", lambda *_: UNKNOWN), "was reported as", REPEATING),
         (
             "a read lease that ends by force",
             (decide, "honouring_leases", lambda operations, *_: operations),

@@ -47,21 +47,10 @@ class Mutant:
             "early_acks": Random(f"{seed}/promises").random() < 0.5,
         }
         options = draw(seed, self.seconds, dict.fromkeys(OPTIMISATIONS, True) | varied)
-        options.faults.fill_ms, options.disk_spread, options.full_disks = 0, 1, False
+        options.faults.fill_ms, options.disk_spread = 0, 1
         options.workload.continuous_backup, options.workload.table_writers = False, 0
         options.timestamp_proxies = 0
-        return self.shape(
-            replace(
-                options,
-                zones=0,
-                zone_outage=False,
-                machine_outage=False,
-                sickness=0,
-                uneven_disks=False,
-                damaged_disks=False,
-                slow_links=False,
-            )
-        )
+        return self.shape(replace(options.without_scenarios(), zones=0))
 
     @contextmanager
     def installed(self) -> Iterator[None]:

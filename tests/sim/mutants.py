@@ -16,6 +16,7 @@ from .shapes import (
     LONG_DEATHS,
     MOVES,
     OLD_COPIES,
+    PATIENT_WRITERS,
     PD_DEPOSED,
     PD_FAILOVERS,
     SLOW_CLOCKS,
@@ -79,13 +80,9 @@ def _term_not_persisted() -> Patches:
 
 
 def _sync_does_nothing() -> Patches:
-    from flaredb.sim.machines.disk import Disk
+    from flaredb.sim.system.disk import Disk
 
-    def sync(self: Any, sequence: int, done: Any, failed: Any) -> None:
-        incarnation = self._incarnation
-        self._world.after(100, lambda: done(sequence) if incarnation == self._incarnation else None)
-
-    return [(Disk, "sync", sync)]
+    return [(Disk, "sync", lambda _disk, _engine: None)]
 
 
 def _applied_index_seldom_written() -> Patches:
@@ -540,9 +537,7 @@ MUTANTS = (
     Mutant("a long write that ends early", _long_write_ends_early, 10, "linearizable", SMALL_PARTS, first_seed=3),
     Mutant("swaps that do not see each other", _swap_decided_before_the_log, 20, ""),
     Mutant("a client that repeats unknown writes", _client_repeats_unknown_writes, 20, "", EVERYTHING, first_seed=2),
-    Mutant(
-        "a proposal confirmed by its index alone", _overtaken_proposal_is_confirmed, 40, "", STALE_LEADERS, first_seed=4
-    ),
+    Mutant("a proposal confirmed by its index alone", _overtaken_proposal_is_confirmed, 40, "", PATIENT_WRITERS),
     Mutant("votes for shorter logs", _log_not_compared_in_votes, 10, "without entry", EVERYTHING),
     Mutant("learners that count", _learner_counts, 20, "Raft has", EVERYTHING),
     Mutant("a forgotten tombstone", _tombstone_forgotten, 40, "", EVERYTHING, first_seed=6),

@@ -7,9 +7,9 @@ from dataclasses import replace
 from typing import Any
 
 from flaredb.pd.cluster.settings import ReplicationConfig
-from flaredb.sim.machines.disk import DiskSpeed
-from flaredb.sim.machines.network import Weather
 from flaredb.sim.options import Faults, SimOptions, Workload
+from flaredb.sim.system.disk import DiskSpeed
+from flaredb.sim.system.network import Weather
 from flaredb.sim.world import MS
 
 Shape = Callable[[SimOptions], SimOptions]
@@ -104,6 +104,9 @@ def with_write_delay(faults: Shape) -> Shape:
 
 
 STALE_LEADERS = busy(with_faults(partition_ms=800, pause_ms=800))
+PATIENT_WRITERS = busy(with_faults(partition_ms=800, pause_ms=800), writers=1, once=12, pinned=1)
+"""Clients that wait for a deposed leader's answer. The real one leaves as soon as it hears of another leader."""
+
 SLOW_FOLLOWERS = busy(on_slow_disks(with_faults(partition_ms=3_000)))
 SPLITS = busy(on_slow_disks(with_faults(split_ms=150, order_ms=3_000)), writers=12, think_ms=10, hot_keys=30, reads=0.4)
 SPLITS_CUT_SHORT = with_late_syncs(with_faults(split_ms=60, order_ms=5_000, power_cut_ms=600))

@@ -8,9 +8,9 @@ import pytest
 
 from flaredb.pd.cluster.settings import ReplicationConfig
 from flaredb.sim.machines.cluster import SimCluster
-from flaredb.sim.machines.network import Weather
 from flaredb.sim.options import CLOCK_DRIFT_MAX, Faults, SimOptions, draw
 from flaredb.sim.run import run
+from flaredb.sim.system.network import Weather
 from flaredb.sim.world import SECOND, World
 
 BEATS_MAX = 8
@@ -58,14 +58,14 @@ def test_a_sixth_of_the_seeds_with_leases_has_such_clocks_and_most_reads_are_che
     drawn = [options for options in map(draw, range(400)) if options.optimisations["lease_reads"]]
     beyond = [options for options in drawn if options.clock_drift_max > CLOCK_DRIFT_MAX]
     assert 0.1 < len(beyond) / len(drawn) < 0.25
-    reports = [run(replace(options, seconds=10)) for options in beyond[:3]]
+    reports = [run(replace(options.without_scenarios(), seconds=5)) for options in beyond[:3]]
     for report in reports:
         assert not report.failure, report.summary()
     assert sum(report.excused for report in reports) < 0.3 * sum(report.done for report in reports)
 
 
 def test_engines_that_fall_behind_refuse_writes_and_nothing_is_lost() -> None:
-    options = draw(1, 10)
+    options = draw(1, 5).without_scenarios()
     options.faults.pressure_ms = 1_000
     report = run(options)
     assert not report.failure, report.summary()

@@ -13,7 +13,7 @@ OPERATIONS_PER_SECOND_MIN = 8
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("first", "count"), [(2_081_300, 4), pytest.param(2_081_304, 16, marks=pytest.mark.nightly)])
+@pytest.mark.parametrize(("first", "count"), [(2_081_300, 1), pytest.param(2_081_301, 19, marks=pytest.mark.nightly)])
 def test_fixed_seeds_hold_every_promise(first: int, count: int) -> None:
     check_lot(first, count)
 

@@ -3,17 +3,15 @@
 import pytest
 
 from flaredb.model.commands import PUT, Request, Write
-from flaredb.model.errors import RegionError, ServerIsBusy, UndeterminedResult
 from flaredb.model.limits import KIB
+from flaredb.model.outcomes import Cause
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.settings import ReplicationConfig, ScheduleConfig
 from flaredb.sim.machines.cluster import SimCluster
-from flaredb.sim.machines.links import LinkSpeed
-from flaredb.sim.machines.network import Weather
 from flaredb.sim.options import SimOptions, split_keys
+from flaredb.sim.system.network import LinkSpeed, Weather
 from flaredb.sim.world import MS, SECOND, World
 from flaredb.store.replication import incoming
-from flaredb.wire.frames import encode_envelopes
 
 pytestmark = pytest.mark.thorough
 
@@ -23,7 +21,7 @@ FAST, SLOW, SHARED, CRIPPLED = (LinkSpeed(mbit * 125_000) for mbit in (1_000, 10
 class Writers:
     """They write to the regions that one store leads at first, wherever these are led later."""
 
-    def __init__(self, speed, regions=1, balances=False, replicas=3, seed=1):
+    def __init__(self, speed, regions=1, balances=False, replicas=3, seed=1, trip_ms=0):
         schedule = ScheduleConfig(halt_scheduling=not balances, max_merge_region_size=0)
         pd = PdConfig(
             split_keys=split_keys(regions),
@@ -32,6 +30,8 @@ class Writers:
             replication=ReplicationConfig(max_replicas=replicas),
         )
         options = SimOptions(seed, stores=replicas, replicas=replicas, regions=regions, pd=pd, links=speed)
+        if trip_ms:
+            options.weather = Weather(trip_ms * MS // 2, trip_ms * MS // 2 + MS)
         self.world = World(seed, options.events_max, None)
         self.cluster = SimCluster(self.world, options)
         self.cluster.start()
@@ -43,6 +43,12 @@ class Writers:
 
     def run(self, seconds, until=lambda: False):
         self.world.run_until(self.world.now_us + seconds * SECOND, until)
+
+    def limit(self, node, speed, spared=None):
+        """Give the links from a store to the other stores this speed."""
+        for other in self.cluster.stores:
+            if other is not spared:
+                self.cluster.network.speeds[node.name, other.name] = speed
 
     def terms(self):
         return [replica.term for replica in self.first.store.peers.values()]
@@ -59,8 +65,7 @@ class Writers:
         replica, began_us = store.peers[region_id], self.world.now_us
 
         def done(answer):
-            assert answer is None or isinstance(answer, RegionError)
-            assert not isinstance(answer, UndeterminedResult)
+            assert answer is None or answer.cause is not Cause.UNDETERMINED_RESULT
             results.append((answer, (self.world.now_us - began_us) / SECOND))
             self.world.at(self.world.now_us + 300 * MS, lambda: self.is_on and self._write(region_id, value, results))
 
@@ -75,7 +80,7 @@ def test_links_that_are_all_slow_stay_full_and_keep_their_leaders(regions):
     terms, large, small = writers.terms(), writers.start(24, 512 * KIB), writers.start(1, 10)
     writers.run(8)
     assert sum(answer is None for answer, _ in large) * 512 * KIB > 0.8 * 8 * SLOW.bytes_per_s
-    assert any(isinstance(answer, ServerIsBusy) and answer.estimated_wait_ms for answer, _ in large)
+    assert any(answer and answer.cause is Cause.SERVER_IS_BUSY and answer.estimated_wait_ms for answer, _ in large)
     writers.is_on = False
     writers.run(5)
     assert not writers.first.store.waiting_requests
@@ -102,7 +107,8 @@ def test_a_burst_on_fast_links_is_not_refused_and_fills_them():
 
 def test_a_leader_with_crippled_links_does_not_wait_for_its_log():
     writers = Writers(FAST)
-    writers.first.links.speed, writers.is_on = CRIPPLED, False
+    writers.limit(writers.first, CRIPPLED)
+    writers.is_on = False
     large = writers.start(8, 512 * KIB)
     writers.run(3)
     assert not writers.first.store.led_count
@@ -113,7 +119,7 @@ def test_a_leader_with_crippled_links_does_not_wait_for_its_log():
 def test_followers_that_ignore_probes_get_no_leaders(monkeypatch):
     monkeypatch.setattr(incoming, "take_probe", lambda *_: False)  # as before 0.7
     writers = Writers(FAST)
-    writers.first.links.speed = CRIPPLED
+    writers.limit(writers.first, CRIPPLED)
     writers.start(8, 512 * KIB)
     writers.run(4)
     assert writers.first.store.led_count
@@ -123,13 +129,13 @@ def test_followers_that_ignore_probes_get_no_leaders(monkeypatch):
 def test_leaders_return_only_when_the_links_are_repaired(repaired):
     writers = Writers(FAST, 12, balances=True)
     store = writers.first.store
-    writers.first.links.speed = CRIPPLED
+    writers.limit(writers.first, CRIPPLED)
     writers.start(2, 512 * KIB)
     writers.run(3)
     writers.is_on = False
     writers.run(45, lambda: store.led_count)
     assert not store.led_count
-    writers.first.links.speed = repaired
+    writers.limit(writers.first, repaired)
     writers.run(40, lambda: store.led_count)
     assert store.led_count
     assert not store.speed.own.is_slow
@@ -150,22 +156,13 @@ def test_uploads_leave_another_region_half_of_the_link(count, kib):
 @pytest.mark.parametrize(("mbit", "trip_ms", "kib"), [(25, 2, 512), (4.7, 2, 512), (1.4, 100, 128), (0.45, 300, 32)])
 def test_a_store_with_supported_links_keeps_its_leaders(mbit, trip_ms, kib):
     """Two links may share 10 Mbit/s. The lower rates are what a loss of 1% leaves to TCP."""
-    writers = Writers(FAST)
-    writers.cluster.network.weather = Weather(trip_ms * MS // 2, trip_ms * MS // 2 + MS)
-    writers.run(1)
-    writers.first.links.speed, terms = LinkSpeed(int(mbit * 125_000)), writers.terms()
+    writers = Writers(FAST, trip_ms=trip_ms)
+    writers.limit(writers.first, LinkSpeed(int(mbit * 125_000)))
+    terms = writers.terms()
     writers.start(8, kib * KIB)
     writers.run(10, lambda: writers.first.store.speed.has_slow_links)
     assert not writers.first.store.speed.has_slow_links
     assert writers.terms() == terms
-
-
-def cripple_links_but_one(node, neighbour):
-    links, send = node.links, node.links.send
-    links.speed = CRIPPLED
-    links.send = lambda to, batch: (
-        links._carry(to, encode_envelopes(batch)) if to == neighbour.store_id else send(to, batch)
-    )
 
 
 @pytest.mark.parametrize("number", range(4))
@@ -173,8 +170,8 @@ def test_leaders_of_five_replicas_leave_a_crippled_zone_at_once(number):
     writers = Writers(FAST, replicas=5, seed=number)
     others = [node for node in writers.cluster.stores if node is not writers.first]
     neighbour = others.pop(number)
-    cripple_links_but_one(writers.first, neighbour)
-    cripple_links_but_one(neighbour, writers.first)
+    writers.limit(writers.first, CRIPPLED, neighbour)
+    writers.limit(neighbour, CRIPPLED, writers.first)
     writers.start(4, 256 * KIB)
     writers.run(3, lambda: neighbour.store.led_count)
     assert any(node.store.led_count for node in others)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import replace
 
 import pytest
@@ -11,6 +12,7 @@ from flaredb.model.region import PeerRole
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.schedule_messages import AddOperator, TransferPeerOp
 from flaredb.pd.cluster.settings import ScheduleConfig
+from flaredb.server.peers.snapshot_sender import SnapshotSender
 from flaredb.sim.checks.convergence import Convergence
 from flaredb.sim.machines import snapshots
 from flaredb.sim.machines.cluster import SimCluster
@@ -24,7 +26,7 @@ TRANSFER_US = 4 * SECOND
 class Move:
     """One region moves to a fourth store, which receives slowly, and only one snapshot unless its sender dies."""
 
-    def __init__(self, seed: int, pd_members: int) -> None:
+    def __init__(self, seed: int, pd_members: int, monkeypatch) -> None:
         schedule = ScheduleConfig(max_merge_region_size=0, leader_schedule_limit=0, region_schedule_limit=0)
         options = SimOptions(seed, regions=1, pd=PdConfig(initial_stores=3, schedule=schedule), pd_members=pd_members)
         store = options.store.changed(raft_log_gc_tick_interval_ms=300, raft_log_gc_threshold=5)
@@ -33,7 +35,8 @@ class Move:
         self.rng = self.world.rng("test")
         self.cluster = cluster = SimCluster(self.world, options)
         self.sender = None
-        self._send, cluster.snapshots.send = cluster.snapshots.send, self._send_slowly
+        self._send = SnapshotSender.send
+        monkeypatch.setattr(SnapshotSender, "send", lambda sender, effect: self._send_slowly(sender, effect))
         cluster.start()
         self.wait(cluster.is_formed)
         cluster.add_clients()
@@ -48,13 +51,14 @@ class Move:
         self.wait(lambda: self.sender)
         self.learner = self.leader()[1].region.peer_on(self.target)
 
-    def _send_slowly(self, node, effect) -> None:
+    def _send_slowly(self, sender, effect) -> None:
+        node = asyncio.get_running_loop().process
         if self.sender is not None and self.sender.incarnation == self._incarnation:
             effect.source.close()
             node.submit(SnapshotSent(effect.envelope.region_id, effect.envelope.to_peer, False))
             return
         self.sender, self._incarnation = node, node.incarnation
-        node.later(TRANSFER_US, lambda: self._send(node, effect))
+        node.loop.call_later(TRANSFER_US / SECOND, self._send, sender, effect)
 
     def wait(self, condition) -> None:
         self.world.run_until(self.world.now_us + 60 * SECOND, lambda: bool(condition()))
@@ -99,14 +103,14 @@ def split(move: Move) -> None:
 @pytest.mark.parametrize("interrupt", [restart_pd, change_pd_leader, change_leader, crash_leader, split])
 def test_a_move_goes_on(interrupt, seed: int, monkeypatch) -> None:
     monkeypatch.setattr(snapshots, "BREAK_CHANCE", 0)  # a transfer that breaks before its first chunk starts anew
-    move = Move(seed, 3 if interrupt is change_pd_leader else 1)
+    move = Move(seed, 3 if interrupt is change_pd_leader else 1, monkeypatch)
     cluster, world = move.cluster, move.world
     world.run_until(world.now_us + move.rng.randrange(100, 3_000) * MS)
     interrupt(move)
     move.wait(move.has_ended)
     assert move.region().region.peer_on(move.target).id == move.learner.id
     assert len(cluster.pd.core.regions) == 1 + (interrupt is split)
-    assert cluster.snapshots.carried == 1
+    assert cluster.stores[3].server.counters.snapshots.received == 1
     cluster.heal()
     Convergence(cluster).run()
     cluster.history.check()

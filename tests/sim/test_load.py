@@ -12,11 +12,13 @@ from flaredb.model.commands import Request, Scan
 from flaredb.model.cpu_load import CpuLoad
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.settings import ScheduleConfig
+from flaredb.pd_member.config import GroupConfig
 from flaredb.sim.machines.cluster import SimCluster
 from flaredb.sim.options import SimOptions
 from flaredb.sim.workloads.workload import ClientKind, SimClient
 from flaredb.sim.world import MS, SECOND, World
 from flaredb.store.config import StoreConfig
+from flaredb.store.messages import RequestsReceived
 from flaredb.store.placement.load import PERIOD_MS
 
 ROUND_MS = 100
@@ -32,7 +34,7 @@ class Loaded:
         pd = PdConfig(initial_stores=4, schedule=ScheduleConfig(split_merge_interval_ms=20_000))
         store = StoreConfig().changed(raft_base_tick_interval_ms=200)
         options = SimOptions(seed, 4, 3, 1, store=store, pd=pd, pd_members=pd_members, store_heartbeat_ms=10_000)
-        options = replace(options, step_delay_us=5_000)
+        options = replace(options, step_delay_us=5_000, pd_group=GroupConfig(tick_ms=500, election_ms=2_000))
         self.world = World(seed, options.events_max, None)
         self.cluster = SimCluster(self.world, options)
         self.cluster.start()
@@ -73,15 +75,17 @@ class Loaded:
             if node is None:
                 break
             region, scan = peer.region, Scan(0, key, b"", 256)
-            request = Request(None, scan, region.id, region.epoch.version, peer.meta.id, node.store_id)
+            request = Request((self, 0), scan, region.id, region.epoch.version, peer.meta.id, node.store_id)
             batches.setdefault(node, []).append(request)
         for node, batch in batches.items():
-            for request in batch:
-                self.cluster.call_store("o1", request, self.count, 1_000)
+            node.submit(RequestsReceived(batch))  # behind gRPC, which would take most of the test's time
             self.scans[node] += len(batch)
 
-    def count(self, result):
+    def answer(self, _slot, result):
         self.answered += isinstance(result, list)
+
+    def flush(self):
+        pass
 
     def measure(self):
         for node in self.cluster.stores:
@@ -96,6 +100,7 @@ class Loaded:
 @pytest.fixture(autouse=True)
 def short_days(monkeypatch):
     monkeypatch.setattr("flaredb.pd.cluster.region_loads.KEPT_MS", 60_000)
+    monkeypatch.setattr("flaredb.server.store.cpu_meter.CpuMeter.start", lambda *_: None)
 
 
 @pytest.mark.thorough

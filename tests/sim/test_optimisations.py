@@ -52,7 +52,7 @@ def succeeded(result: Any, *_: Any) -> bool:
 
 
 def sent_with(flag: str) -> Callable[..., bool]:
-    return lambda _, _driver, step: getattr(step.command, flag, False)
+    return lambda _, _driver, step, _run: getattr(step.command, flag, False)
 
 
 USES: dict[str, tuple[Any, str, Callable[..., Any]]] = {
@@ -88,13 +88,13 @@ USES: dict[str, tuple[Any, str, Callable[..., Any]]] = {
     "single_gets": (SingleGets, "note", called),
     "conditional_writes": (conditional, "_send", called),
     "read_cache": (ReadCache, "get", succeeded),
-    "prefetched_keys": (TxnDriver, "_encode", sent_with("extra_key")),
-    "store_checks": (TxnDriver, "_encode", sent_with("checks")),
+    "prefetched_keys": (TxnDriver, "_ask_store", sent_with("extra_key")),
+    "store_checks": (TxnDriver, "_ask_store", sent_with("checks")),
     "read_leases": (read_leases, "_take", called),
     "local_latches": (LocalLatches, "join", called),
     "outcome_cache": (TxnCore, "outcome_of", succeeded),
-    "one_phase_commit": (TxnDriver, "_encode", sent_with("try_one_pc")),
-    "async_commit": (TxnDriver, "_encode", sent_with("use_async_commit")),
+    "one_phase_commit": (TxnDriver, "_ask_store", sent_with("try_one_pc")),
+    "async_commit": (TxnDriver, "_ask_store", sent_with("use_async_commit")),
 }
 """For each optimisation a function that no switch replaces, and whether its result and arguments show a use."""
 
@@ -138,11 +138,7 @@ def test_each_is_used_by_some_seeds_and_never_if_it_is_off(used: set[str], rare:
         off = {name for name, is_on in options.optimisations.items() if not is_on}
         if options.workload.transactional and (never_used - off or never_off & off):
             used.clear()
-            report = run(
-                replace(
-                    options, sickness=0, full_disks=False, zone_outage=False, uneven_disks=False, damaged_disks=False
-                )
-            )
+            report = run(replace(options.without_scenarios(), splits_min=0, moves_min=0))
             assert not report.failure, report.summary()
             assert not used & off, report.summary()
             never_used -= used

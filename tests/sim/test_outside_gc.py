@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
 from typing import Any
 
@@ -9,13 +10,13 @@ import pytest
 
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.retry import Core
-from flaredb.client.core.steps import AskStore, Plan
+from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn import single_calls
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.gc import GcSafePoints
 from flaredb.pd.cluster.messages import UpdateGcSafePoint
-from flaredb.sim.machines.client import Finish
+from flaredb.rpc.kv import KvLinks
 from flaredb.sim.machines.cluster import SimCluster
 from flaredb.sim.machines.txn_driver import TxnDriver
 from flaredb.sim.options import SimOptions
@@ -71,27 +72,28 @@ class Abandoned:
 
     def change_regions_before_requests(self, monkeypatch: pytest.MonkeyPatch) -> None:
         """For PD's worker too. The range splits before it is resolved; other requests meet merges, moves or crashes."""
-        cluster, send, cuts = self.cluster, TxnDriver._ask_store, KEYS[3::3]
+        cluster, send, cuts = self.cluster, KvLinks.send, KEYS[3::3]
 
         def crash() -> None:
             if all(node.is_up for node in cluster.stores):
                 self.rng.choice(cluster.stores).die("all", "killed")
 
-        def ask_store(driver: TxnDriver, step: AskStore, done: Finish) -> None:
-            if cuts and isinstance(step.command, ResolveLock):
+        def send_late(links: KvLinks, store_id: int, call: Any, is_limited: bool = False) -> None:
+            if cuts and isinstance(call.step.command, ResolveLock):
                 cluster.admin.split_at([encode_key(cuts.pop(0))])
             elif cuts:
-                self.rng.choice((cluster.mover.merge, cluster.mover.merge, cluster.mover.act, crash))()
-            self.world.after(200 * MS, lambda: send(driver, step, done))
+                self.world.after(
+                    0, self.rng.choice((cluster.mover.merge, cluster.mover.merge, cluster.mover.act, crash))
+                )
+            asyncio.get_running_loop().call_later(0.2, send, links, store_id, call, is_limited)
 
-        monkeypatch.setattr(TxnDriver, "_ask_store", ask_store)
+        monkeypatch.setattr(KvLinks, "send", send_late)
 
     def rows_after_collecting(self, limit: int, by_keys: bool) -> int:
         cluster, core = self.cluster, self.core
         self.driver.follows_rule = False
         self.run(resolve_old_locks(core, self.safe_point, limit, by_keys, core.now_ms() + CALL_MS))
         cluster.pd.call("c", UpdateGcSafePoint(self.safe_point), lambda _: None, CALL_MS)
-        cluster.gc.start()
         self.wait(lambda: not any(self._has_history(node) for node in cluster.stores))
         return len(self.run(single_calls.once(core, lambda txn: txn.get_dict(KEYS), None)))
 

@@ -7,8 +7,8 @@ from dataclasses import replace
 import pytest
 
 from flaredb.sim.machines.cluster import SimCluster
-from flaredb.sim.machines.network import Weather
 from flaredb.sim.options import Faults, draw
+from flaredb.sim.system.network import Weather
 from flaredb.sim.world import SECOND, World
 
 

@@ -71,7 +71,7 @@ def test_all_that_can_happen_to_a_range_does(monkeypatch):
         "collections of tombstones",
     }
     for seed in range(10):
-        report = run(EVERYTHING(draw(seed, 4)))
+        report = run(EVERYTHING(draw(seed, 4).without_scenarios()))
         assert not report.failure, f"{report.summary()}\n{report.where}"
         missing -= report.ranges.keys()
         if not missing:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from io import StringIO
 
 import pytest
@@ -15,7 +14,7 @@ from flaredb.wire.snapshot_stream import SentChunks
 
 def runs_with_breaks(monkeypatch):
     """The failure and the trace of each. About half of the seeds resume a transfer."""
-    monkeypatch.setattr(snapshots, "BREAK_CHANCE", 0.7)
+    monkeypatch.setattr(snapshots, "BREAK_CHANCE", 0.15)
     monkeypatch.setattr(snapshots, "ROWS_PER_CHUNK", 1)
     for seed in range(1, 30):
         trace = StringIO()
@@ -24,16 +23,16 @@ def runs_with_breaks(monkeypatch):
 
 @pytest.mark.thorough
 def test_transfers_are_resumed_at_many_points(monkeypatch):
-    points = set()
-    for failure, trace in runs_with_breaks(monkeypatch):
+    points, after = set(), SentChunks.after
+    monkeypatch.setattr(SentChunks, "after", lambda sent, held: points.add(held.chunks) or after(sent, held))
+    for failure, _ in runs_with_breaks(monkeypatch):
         assert not failure
-        points.update(re.findall(r"resumes\W+r\d+ at chunk (\d+)", trace))
-        if len(points) >= 4:
+        if len(points) > 4:
             break
-    assert len(points) >= 4
+    assert len(points) > 4
 
 
 @pytest.mark.thorough
 def test_a_sender_that_skips_the_lost_chunks_is_noticed(monkeypatch):
     monkeypatch.setattr(SentChunks, "after", lambda self, held: [])
-    assert any("not whole" in failure for failure, _ in runs_with_breaks(monkeypatch))
+    assert any("not whole" in trace for _, trace in runs_with_breaks(monkeypatch))

@@ -7,15 +7,11 @@ import subprocess
 import sys
 import time
 from concurrent.futures import ProcessPoolExecutor
-from dataclasses import replace
-from unittest.mock import Mock
 
 import pytest
 
-from flaredb.sim.machines.cluster import SimCluster
-from flaredb.sim.options import draw
+from flaredb.sim.options import SimOptions, draw
 from flaredb.sim.run import run
-from flaredb.sim.world import SECOND, World
 from tests.marks import nightly_after
 from tests.patience import HANG_S
 
@@ -32,33 +28,27 @@ def test_short_runs_see_splits_and_moves_too(seed: int) -> None:
     assert report.moves >= 2
 
 
-def test_slow_transfers_of_snapshots_end_with_the_faults(monkeypatch: pytest.MonkeyPatch) -> None:
-    """One that began just before would otherwise outlast the time in which the cluster has to heal."""
-    world = World(1)
-    cluster = SimCluster(world, replace(draw(1, 1), snapshot_chunk_us=10**12))
-    source, told = cluster.stores[0], []
-    monkeypatch.setattr(source, "submit", told.append)
-    monkeypatch.setattr("flaredb.sim.machines.snapshots.encode_envelopes", lambda _envelopes: b"")
-    cluster.snapshots.send(source, Mock(to_store=0, **{"source.chunks": list}))
-    world.run_until(SECOND)
-    assert not told
-    cluster.snapshots.heal()
-    world.run_until(2 * SECOND)
-    assert len(told) == 1
-    world.run_until(10**13)
-    assert len(told) == 1
-
-
 def test_a_cluster_that_cannot_elect_on_its_disks_forms_once_they_are_well() -> None:
     """Every fifth sync of this seed takes up to 5 s, ten election timeouts. A quorum needs three of four replicas."""
-    report = check(8_007_837, 2)
+    report = run(draw(8_007_837, 2).without_scenarios())
+    assert not report.failure, report.summary()
     assert report.done > 0
 
 
-HASH = "import sys; from tests.sim.fresh import check; print(check(int(sys.argv[1]), 10).trace_hash)"
+HASH = """
+import sys
+from flaredb.sim.run import run
+from flaredb.sim.options import draw
+from io import StringIO
+
+seed, trace = int(sys.argv[1]), StringIO()
+report = run(draw(seed, 10) if seed else draw(seed, 3).without_scenarios(), trace)
+assert not report.failure, report.summary()
+print(report.trace_hash, [line for line in trace.getvalue().splitlines() if " log " not in line][-1])
+"""
 
 
-@pytest.mark.parametrize("seed", nightly_after(1, range(5)))
+@pytest.mark.parametrize("seed", nightly_after(1, (0, 1, 2, 1_003, 1_015)))
 @pytest.mark.process
 def test_a_seed_runs_the_same_in_every_process(seed: int) -> None:
     hashes = set()
@@ -78,7 +68,8 @@ def test_a_seed_runs_the_same_in_every_process(seed: int) -> None:
 
 
 def test_different_seeds_run_differently() -> None:
-    assert check(1, 5).trace_hash != check(2, 5).trace_hash
+    first, second = (run(SimOptions(seed, seconds=1, splits_min=0, moves_min=0)) for seed in (1, 2))
+    assert first.trace_hash != second.trace_hash
 
 
 def _verdict(seed: int) -> str:

@@ -10,12 +10,15 @@ from click.testing import CliRunner
 from flaredb.cli import sim_command
 from flaredb.cli.sim_command import sim
 from flaredb.model.errors import ConfigError
-from flaredb.sim.options import Faults, SimOptions
+from flaredb.sim.options import SCENARIOS, Faults, SimOptions
 from flaredb.sim.run import Report, run
 from flaredb.sim.settings import drawn, with_setting
 from flaredb.sim.shrink import FAULTS, kind_of, shrink
 
 from .mutants import MUTANTS
+
+SHORT = ("splits_min=0", "moves_min=0", "sickness=0", *(f"{name}=false" for name in SCENARIOS if name != "sickness"))
+"""Settings with which a run ends soon after its faults."""
 
 KINDS = (
     ("keys and moments", "key b'k000.0' is not linearizable: c1: a read", "key b'k1' is not linearizable: c2: a swap"),
@@ -78,7 +81,7 @@ def test_tries_are_bounded_and_other_failures_do_not_count() -> None:
 @pytest.mark.thorough
 def test_a_planted_bug_fails_in_a_smaller_run_by_the_printed_command() -> None:
     mutant = next(mutant for mutant in MUTANTS if mutant.name == "an answer before the sync")
-    settings = ("stores=3", "replicas=3", "faults.crash_ms=800", "faults.aimed_crash_ms=800")
+    settings = ("stores=3", "replicas=3", "faults.crash_ms=800", "faults.aimed_crash_ms=800", *SHORT)
     with mutant.installed():
         found = next(report for seed in range(20) if (report := run(drawn(seed, 6, settings))).failure)
         small = shrink(found, 6, settings, tries_max=12)
@@ -117,7 +120,7 @@ def test_runs_in_several_processes_are_those_of_one(monkeypatch) -> None:
 
     monkeypatch.setattr(sim_command, "_reports", noting_traces)
     monkeypatch.setattr(sim_command, "PROGRESS_S", math.inf)  # lines of progress depend on the machine's speed
-    short = ["--seed", "3", "--runs", "2", "--seconds", "1", "--set", "splits_min=0", "--set", "moves_min=0"]
+    short = ["--seed", "3", "--runs", "2", "--seconds", "1", *(f"--set={setting}" for setting in SHORT)]
     for jobs in ("1", "2"):
         done = CliRunner().invoke(sim, [*short, "--jobs", jobs], standalone_mode=False)
         assert done.return_value == 0, done.output

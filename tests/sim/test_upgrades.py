@@ -19,10 +19,10 @@ def test_ordinary_seeds_have_upgrades():
 @pytest.mark.thorough
 def test_every_feature_comes_on_after_the_upgrade():
     """A run may miss a feature by chance, and any change of the code changes what a seed does."""
-    unused = {"ROUNDED_IDS", "COUNTS", "POLICIES"}  # only gRPC servers round ids and keep policies
+    unused = {"ROUNDED_IDS", "COUNTS", "POLICIES"}  # faults/upgrades.py does not recognise these
     missing = set(Feature.__members__)
     for seed in range(1, 9):
-        options = UPGRADES(draw(seed, 8))
+        options = UPGRADES(draw(seed, 8).without_scenarios())
         options.workload.continuous_backup = True
         report = run(replace(options, faults=replace(options.faults, upgrade_ms=500)))
         assert not report.failure, report.where

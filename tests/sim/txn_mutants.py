@@ -9,6 +9,7 @@ from typing import Any
 from msgspec.structs import replace as with_fields
 
 from flaredb.sim.options import SimOptions, Workload
+from flaredb.sim.system.network import Weather
 from flaredb.sim.workloads import meetings
 from flaredb.txn.commands import BatchRollback, CheckTxnStatus, Cleanup, ResolveLock
 
@@ -33,6 +34,11 @@ ELECTIONS = _few_accounts(with_faults(order_ms=200, admin_ms=300, partition_ms=1
 FAST_CLOCKS = _few_accounts(with_faults(), transactional=4, fast_clocks=2)
 MEETINGS = _few_accounts(with_faults(), transactional=0, think_ms=200, meetings=6)
 MOVING_MEETINGS = _few_accounts(with_faults(order_ms=100, crash_ms=3_000), transactional=0, think_ms=200, meetings=6)
+
+
+def LOST_ANSWERS(options: SimOptions) -> SimOptions:
+    """Connections break often, so clients repeat requests that have had their effect."""
+    return replace(DEATHS(options), weather=Weather(loss=0.3))
 
 
 def _no_conflicts() -> Patches:
@@ -277,11 +283,10 @@ TXN_MUTANTS = (
         _own_commit_not_recognised,
         20,
         "",
-        DEATHS,
+        LOST_ANSWERS,
         seconds=10,
-        first_seed=29,
     ),
-    Mutant("a lost answer taken for a failure", _lost_answers_are_failures, 10, "", DEATHS, seconds=10, first_seed=16),
+    Mutant("a lost answer taken for a failure", _lost_answers_are_failures, 10, "", LOST_ANSWERS, seconds=10),
     Mutant(
         "an asynchronous commit decided by its primary",
         _primary_alone_decides,

@@ -21,7 +21,6 @@ from flaredb.model.orders import (
 )
 from flaredb.model.region import INITIAL_EPOCH, Peer, Region
 from flaredb.model.signed_timestamps import sign
-from flaredb.sim.machines.snapshots import KeptSnapshots
 from flaredb.store.config import StoreConfig
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.invariants import check_store
@@ -56,6 +55,7 @@ from flaredb.store.store import Store
 from flaredb.store.writes.full_disks import refusal_of_snapshot
 from flaredb.wire.envelopes import RaftEnvelope
 from flaredb.wire.snapshots import decode_chunk, encode_chunk
+from tests.store.kept_snapshots import KeptSnapshots
 
 TICK_MS = 50
 SIGNING_KEY = b"the key of PD's leader"

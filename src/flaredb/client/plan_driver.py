@@ -1,6 +1,6 @@
 """Runs plans: one step after the other, in parallel, and in the background.
 
-It does no I/O itself. driver.py supplies requests and timers on asyncio, and sim/machines/client.py in virtual time.
+It does no I/O itself. driver.py supplies requests and timers.
 """
 
 from __future__ import annotations

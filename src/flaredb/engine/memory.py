@@ -261,7 +261,7 @@ class MemoryEngine(_TableReader):
     """An `Engine` in memory for simulation and tests.
 
     `sync` covers everything written so far. A simulated disk with latency instead takes `last_sequence` when
-    the sync starts and calls `sync_through` with it when the virtual time has passed.
+    the sync starts and calls `mark_durable` with it when the virtual time has passed.
     """
 
     __slots__ = ("_failing", "_gone", "_path", "_synced_sequence", "_undo_log", "backlog", "disk")
@@ -319,6 +319,10 @@ class MemoryEngine(_TableReader):
         assert sequence <= self.last_sequence, "cannot sync what was not written"
         if self._failing == "next sync":
             self._fail("sync failed (injected)")
+        self.mark_durable(sequence)
+
+    def mark_durable(self, sequence: int) -> None:
+        """End a sync of the batches up to `sequence` that has begun earlier, even if the engine has failed since."""
         while self._synced_sequence < sequence:
             self._undo_log.popleft()
             self._synced_sequence += 1

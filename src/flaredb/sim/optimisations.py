@@ -17,6 +17,7 @@ from flaredb.client.core.txn import cached_reads, read_ahead, read_leases, store
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.model.features import Feature, Features
 from flaredb.raft.steady import SteadyNode
+from flaredb.sim.world import Patch
 from flaredb.store.config import StoreConfig
 from flaredb.store.reads import serving, skipping, survey
 from flaredb.store.reads.empty_ranges import EmptyRanges
@@ -28,9 +29,6 @@ from flaredb.store.replication.early_messages import EarlyMessages
 from flaredb.store.store import Store
 from flaredb.store.txn import deciding, hot_keys
 from flaredb.store.writes import batching
-
-Patch = tuple[object, str, object]
-"""A module or class, one of its attributes, and the value that it has during a run."""
 
 
 class Switch(NamedTuple):
@@ -72,7 +70,7 @@ OPTIMISATIONS = {
     "fewer_heartbeats": Switch(store={"beatless_regions_min": sys.maxsize}),
     "batched_apply": Switch(store={"applied_together_max": 0}),
     "unsynced_apply": Switch(store={"apply_unsynced_max": 0}),
-    "early_acks": Switch((Store, "take_synced_messages", lambda *_: [])),  # see store_node.py
+    "early_acks": Switch((Store, "take_synced_messages", lambda *_: [])),
     "early_messages": Switch((EarlyMessages, "keep", _decline)),
     "log_cache": Switch(store={"log_cache_bytes_max": 0}),
     "bulk_loads": Switch(store={"bulk_load_bytes_min": sys.maxsize}),

@@ -9,6 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from enum import IntEnum
 from random import Random
+from typing import Any
 
 from msgspec import structs
 
@@ -16,19 +17,33 @@ from flaredb.model.limits import CLOCK_RATE_PERCENT
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.settings import ReplicationConfig, ScheduleConfig
 from flaredb.pd_member.config import GroupConfig
-from flaredb.sim.machines.disk import DiskSpeed
-from flaredb.sim.machines.links import LinkSpeed, draw_links
-from flaredb.sim.machines.network import Weather, draw_weather
 from flaredb.sim.optimisations import OPTIMISATIONS, draw_optimisations
 from flaredb.sim.sizes import SIZES, draw_sizes
+from flaredb.sim.system.disk import DiskSpeed
+from flaredb.sim.system.network import LinkSpeed, Weather, draw_links, draw_weather
+from flaredb.sim.system.process import SERVER_COSTS, Costs
 from flaredb.sim.world import MS
 from flaredb.store.config import StoreConfig
+from flaredb.txn.rows import encode_key
 
 MOVES_ONLY = 3
 """Number of fault kinds in a seed without faults, which still has splits, orders and admin calls."""
 
 CLOCK_DRIFT_MAX = CLOCK_RATE_PERCENT / 100
 """Largest deviation of a clock's rate for which leases are safe."""
+
+SCENARIOS = (
+    "sickness",
+    "full_disks",
+    "damaged_disks",
+    "uneven_disks",
+    "zone_outage",
+    "machine_outage",
+    "slow_links",
+    "recovery",
+    "ordinary_load",
+)
+"""The options that add a phase on a cluster of its own."""
 
 
 class Sickness(IntEnum):
@@ -248,7 +263,7 @@ class SimOptions:
     """With this many stores, no more are added."""
 
     snapshot_chunk_us: int = 5 * MS
-    """Longest time to transfer one chunk of a snapshot."""
+    """Longest time to read or to write one batch of a snapshot's chunks."""
 
     clock_drift_max: float = CLOCK_DRIFT_MAX
     """Largest deviation of clock rates from the true one. If it is more than leases allow, reads by lease may be stale
@@ -287,7 +302,7 @@ class SimOptions:
 
     events_max: int = 20_000_000
     step_delay_us: int = 50
-    """Delay between the arrival of an input and the step that handles it."""
+    """The time that one step of a core takes, beside ``costs``."""
 
     zones: int = 0
     """Number of zones that the stores and PD's members are in; 0: they have no labels."""
@@ -304,13 +319,26 @@ class SimOptions:
     slow_links: bool = False
     """After the run, check large writes on slow links (slow_links.py)."""
 
+    recovery: bool = False
+    """After the run, check that a loaded service recovers from a fault (recovery.py)."""
+
+    ordinary_load: bool = False
+    """After the run, check that ordinary loads raise no false alarm (ordinary_load.py)."""
+
     links: LinkSpeed = field(default_factory=LinkSpeed)
     weather: Weather = field(default_factory=Weather)
     disk: DiskSpeed = field(default_factory=DiskSpeed)
     faults: Faults = field(default_factory=Faults)
     workload: Workload = field(default_factory=Workload)
     timestamp_proxies: int = 0
-    """Number of stores from which FlareDB's clients get their timestamps, as they do while PD is crowded."""
+    """Above 0, PD always counts as crowded, so clients get timestamps from stores; from more, the higher it is."""
+
+    costs: Costs = SERVER_COSTS
+
+    def without_scenarios(self) -> SimOptions:
+        """These options for a run that ends once its first cluster has healed and is checked."""
+        off: dict[str, Any] = dict.fromkeys(SCENARIOS, False)
+        return replace(self, **off | {"sickness": 0})
 
     def describe(self) -> str:
         """One line for people."""
@@ -329,6 +357,11 @@ class SimOptions:
 def split_keys(count: int) -> tuple[bytes, ...]:
     """Split keys that distribute the keys of a workload (workload.key) over ``count`` regions."""
     return tuple(b"k%03d" % (1_000 * number // count) for number in range(1, count))
+
+
+def txn_split_keys(count: int) -> tuple[bytes, ...]:
+    """The same keys as the database encodes them."""
+    return tuple(map(encode_key, split_keys(count)))
 
 
 def draw(seed: int, seconds: int = 60, optimisations: dict[str, bool] | None = None) -> SimOptions:
@@ -395,6 +428,8 @@ def draw(seed: int, seconds: int = 60, optimisations: dict[str, bool] | None = N
     if seed >= 1_000 and Random(f"{seed}/has slow links").random() < 1 / 4:
         options.links, options.slow_links = draw_links(Random(f"{seed}/links")), True
     if seed >= 1_000:
+        options.recovery = Random(f"{seed}/has recovery").random() < 1 / 2
+        options.ordinary_load = Random(f"{seed}/has ordinary load").random() < 1 / 4
         options.sizes, options.workload.long_ttls = draw_sizes(seed), options.workload.transactional > 0
         options.timestamp_proxies = Random(f"{seed}/timestamp proxies").choice((0, 0, 1, 2, 3))
     return options

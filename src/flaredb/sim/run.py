@@ -12,12 +12,15 @@ from flaredb.model.region import PeerRole
 from flaredb.sim.checks.convergence import Convergence
 from flaredb.sim.checks.history import Outcome
 from flaredb.sim.faults.nemesis import Nemesis
+from flaredb.sim.machines import admission
 from flaredb.sim.machines.cluster import SimCluster
 from flaredb.sim.optimisations import patched
 from flaredb.sim.options import Sickness, SimOptions
 from flaredb.sim.scenarios.damaged_disks import DamagedRun
 from flaredb.sim.scenarios.full_disks import FullRun
 from flaredb.sim.scenarios.machine_outage import MachineOutage
+from flaredb.sim.scenarios.ordinary_load import OrdinaryLoad
+from flaredb.sim.scenarios.recovery import RecoveryRun
 from flaredb.sim.scenarios.sickness import SickRun
 from flaredb.sim.scenarios.slow_links import SlowLinksRun
 from flaredb.sim.scenarios.uneven_disks import UnevenRun
@@ -116,6 +119,10 @@ def run(options: SimOptions, sink: Sink | None = None) -> Report:
                 DamagedRun(options.seed, sink).run()
             if options.uneven_disks:
                 UnevenRun(options.seed, sink).run()
+            if options.recovery:
+                RecoveryRun(options.seed, sink).run()
+            if options.ordinary_load:
+                OrdinaryLoad(options.seed, sink).run()
     except Violation as violation:
         report.failure = str(violation)
     except Exception as error:
@@ -143,6 +150,7 @@ def run(options: SimOptions, sink: Sink | None = None) -> Report:
     report.features = tuple(feature.name for feature in sorted(cluster.upgrades.used))
     report.ranges = dict(sorted((cluster.range_clients.counts + cluster.spans.counts).items()))
     report.strikes = dict(sorted(nemesis.strikes.items()))
+    world.close()
     return report
 
 
@@ -160,6 +168,8 @@ def _seldom_collected() -> Iterator[None]:
 def _run_phases(cluster: SimCluster, nemesis: Nemesis) -> None:
     world, options = cluster.world, cluster.options
     _form(cluster)
+    if options.admission:
+        admission.enforce(cluster)
     world.trace("all", "phase", "faults")
     cluster.invariants.begin_count()
     cluster.add_clients()

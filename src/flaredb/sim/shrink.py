@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
 from flaredb.model.errors import ConfigError
-from flaredb.sim.options import SimOptions
+from flaredb.sim.options import SCENARIOS, SimOptions
 from flaredb.sim.run import Report, run
 from flaredb.sim.settings import command, drawn
 
@@ -152,17 +152,7 @@ def _candidates(best: Shrunk) -> Iterator[tuple[int, tuple[str, ...]]]:
     for name in FAULTS:
         if getattr(options.faults, name):
             yield seconds, (f"faults.{name}=0",)
-    for name in (
-        "splits_min",
-        "moves_min",
-        "sickness",
-        "full_disks",
-        "damaged_disks",
-        "zone_outage",
-        "machine_outage",
-        "slow_links",
-        "zones",
-    ):
+    for name in ("splits_min", "moves_min", *SCENARIOS, "zones"):
         if getattr(options, name):
             yield seconds, (f"{name}=0",)
     for stores in (1, 2, 3, 4):

@@ -10,9 +10,12 @@ import hashlib
 from collections.abc import Callable
 from heapq import heappop, heappush
 from random import Random
-from typing import Protocol
+from typing import Protocol, Self
 
 Action = Callable[[], None]
+
+Patch = tuple[object, str, object]
+"""A module, class or function, one of its attributes, and the value that it has during a run."""
 
 EVENTS_AT_ONCE_MAX = 20_000
 
@@ -45,22 +48,48 @@ class Sink(Protocol):
     def write(self, text: str, /) -> object: ...
 
 
+class Patched:
+    """A context in which patches apply. It may be entered again from within."""
+
+    def __init__(self) -> None:
+        self.patches: list[Patch] = []
+        self._before: list[Patch] = []
+        self._depth = 0
+
+    def __enter__(self) -> None:
+        if not self._depth:
+            self._before = [(owner, name, getattr(owner, name)) for owner, name, _ in self.patches]
+            for owner, name, value in self.patches:
+                setattr(owner, name, value)
+        self._depth += 1
+
+    def __exit__(self, *_: object) -> None:
+        self._depth -= 1
+        if not self._depth:
+            for owner, name, value in self._before:
+                setattr(owner, name, value)
+
+
 class World:
     """Runs actions in the order of their time, and those of the same time in the order in which they were scheduled.
 
-    ``run_until`` raises Violation after ``events_max`` actions, because something must be looping.
+    ``run_until`` raises Violation after ``events_max`` actions, because something must be looping. A world with
+    processes must be closed.
     """
 
     __slots__ = (
         "_events",
         "_events_max",
+        "_failure",
         "_hash",
         "_heap",
         "_lines",
         "_moments",
         "_planned",
         "_sink",
+        "closers",
         "now_us",
+        "patched",
         "seed",
     )
 
@@ -75,6 +104,38 @@ class World:
         self._hash = hashlib.blake2b(digest_size=16)
         self._lines: list[str] = []
         self._sink = sink
+        self._failure: BaseException | None = None
+        self.patched = Patched()
+        """Entered whenever code of a process runs."""
+        self.closers: list[Action] = []
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """End all processes, and delete their files."""
+        with self.patched:
+            while self.closers:
+                self.closers.pop()()
+        self._heap.clear()
+
+    def fail(self, error: BaseException) -> None:
+        """Let ``run_until`` raise the error after this action. The code of a process may catch what is raised in it."""
+        self._failure = self._failure or error
+
+    def guarded(self, function: Callable[..., object]) -> Callable[..., None]:
+        """The function for the code of a process to call: its errors go to ``fail``."""
+
+        def call(*arguments: object) -> None:
+            try:
+                function(*arguments)
+            except Exception as error:
+                self.fail(error)
+
+        return call
 
     @property
     def events(self) -> int:
@@ -107,6 +168,10 @@ class World:
 
     def run_until(self, end_us: int, is_done: Callable[[], bool] | None = None) -> None:
         """Run all actions up to ``end_us``, or until ``is_done`` returns true after one."""
+        with self.patched:
+            self._run_until(end_us, is_done)
+
+    def _run_until(self, end_us: int, is_done: Callable[[], bool] | None) -> None:
         heap = self._heap
         looked_us = -1
         while heap and heap[0][0] <= end_us:
@@ -120,6 +185,8 @@ class World:
                 looked_us = self.now_us
             if owner is None or (owner.incarnation == incarnation and not owner.hold(action, incarnation)):
                 action()
+            if self._failure is not None:
+                raise self._failure
             if is_done is not None and is_done():
                 return
         self.now_us = max(self.now_us, end_us)
@@ -149,22 +216,22 @@ class World:
 
 
 class Clock:
-    """A process's monotonic clock in milliseconds. Its start and rate differ from others', and it may jump ahead.
+    """A process's monotonic clock. Its start and rate differ from others', and it may jump ahead.
 
     Invariant: it never goes back.
     """
 
     __slots__ = ("_base_ms", "_base_us", "_rate", "_world")
 
-    def __init__(self, world: World, base_ms: int) -> None:
+    def __init__(self, world: World, base_ms: float) -> None:
         self._world = world
         self._base_us = world.now_us
         self._base_ms = float(base_ms)
         self._rate = 1.0
 
-    def now_ms(self) -> int:
-        """The time that the process reads."""
-        return int(self._base_ms + (self._world.now_us - self._base_us) * self._rate / MS)
+    def seconds_at(self, when_us: int) -> float:
+        """What the process reads at this virtual time."""
+        return (self._base_ms + (when_us - self._base_us) * self._rate / MS) / 1_000
 
     @property
     def rate(self) -> float:
@@ -181,9 +248,9 @@ class Clock:
         self._rebase()
         self._base_ms += ahead_ms
 
-    def when_us(self, at_ms: int) -> int:
+    def when_us(self, at_ms: float) -> int:
         """Virtual time at which this clock will show ``at_ms``, if its rate stays the same."""
-        return self._base_us + int((at_ms - self._base_ms) * MS / self._rate) + 1
+        return self._base_us + round((at_ms - self._base_ms) * MS / self._rate) + 1
 
     def _rebase(self) -> None:
         now_us = self._world.now_us

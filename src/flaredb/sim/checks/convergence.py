@@ -169,8 +169,8 @@ class Convergence:
             for region_id in node.store.peers:
                 if (region_id, node.store_id) not in known:
                     return f"{node.name} has a replica of region {region_id} that PD does not know"
-            if len(node.files):
-                return f"{node.name} keeps {len(node.files)} received snapshots"
+            if files := node.disk.snapshot_files("*.snap"):
+                return f"{node.name} keeps {len(files)} received snapshots"
         return ""
 
     def _compare_rows(self) -> None:

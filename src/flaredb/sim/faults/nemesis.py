@@ -14,9 +14,9 @@ from flaredb.engine.base import Pressure
 from flaredb.engine.memory import Keep
 from flaredb.model.commands import Split
 from flaredb.model.region import Region
-from flaredb.sim.machines.disk import Rows
 from flaredb.sim.machines.pd_node import PdNode
 from flaredb.sim.machines.store_node import AIMS, Aim, StoreNode
+from flaredb.sim.system.disk import Rows
 from flaredb.sim.world import MS, SECOND
 from flaredb.store.messages import SplitRequested
 
@@ -226,7 +226,8 @@ class Nemesis:
     def _stall(self) -> None:
         rng = self._stalls
         node = rng.choice(self.cluster.pd.nodes) if rng.random() < 0.2 else rng.choice(self.cluster.stores)
-        duration_us = int(rng.choice((2, 6, 20)) * rng.random() * SECOND)
+        left_us = (self.began_us or 0) + self.cluster.options.seconds * SECOND - self.world.now_us
+        duration_us = min(int(rng.choice((2, 6, 20)) * rng.random() * SECOND), max(left_us, 0))
         self.world.trace(node.name, "stall", f"{duration_us}")
         node.disk.hang(duration_us)
 
@@ -281,6 +282,7 @@ class Nemesis:
             node.clock.jump(int(rng.random() * 20_000))
         else:
             node.clock.set_rate(1 + (2 * rng.random() - 1) * self.cluster.options.clock_drift_max)
+        node.loop.wake()  # its timers may be due earlier
 
     # ------------------------------------------------ regions
 

@@ -21,11 +21,6 @@ AHEAD_MS_MAX = 300_000
 """Bound for timestamps, which may follow an unconfirmed clock, and for stores with wrong monotonic clocks too."""
 
 
-def machine_of(name: str) -> int:
-    """Every process has a machine of its own."""
-    return int.from_bytes(name.encode())
-
-
 class WallClocks:
     """Knows the true time, which no process does."""
 
@@ -41,9 +36,9 @@ class WallClocks:
         if cluster.options.faults.wrong_clock_ms and self._rng.random() < 0.3:
             self._set("s1")
 
-    def read_ms(self, name: str) -> int:
-        """Unix time as the clock of a process shows it."""
-        return self._true_ms() + (self._error_ms if name == self._wrong else 0)
+    def error_ms(self, name: str) -> int:
+        """How far the clock of a process is set wrong."""
+        return self._error_ms if name == self._wrong else 0
 
     def strike(self) -> None:
         """Set a clock wrong, or the wrong one right. One that is wrong when the faults end stays so."""

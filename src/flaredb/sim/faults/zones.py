@@ -76,7 +76,7 @@ class Zones:
             if store in nodes and not store.is_up:
                 store.start()
         for member in cluster.pd.nodes:
-            if member in nodes and member.member is None:
+            if member in nodes and not member.is_up:
                 member.start()
 
     def is_powerless(self, name: str) -> bool:

@@ -1,1 +1,1 @@
-"""The simulated cluster: processes that run the real cores, their disks, and the network between them."""
+"""The simulated cluster: the real servers and clients in processes of the simulated system, and what watches them."""

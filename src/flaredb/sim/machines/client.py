@@ -1,7 +1,7 @@
 """Clients of the simulator: the real client core, and two kinds of simple clients.
 
-The plans of the real core (flaredb.client.core) run on the real driver (client/plan_driver.py), in virtual time.
-Their requests and responses pass through the real encoders. Simple clients find bugs that the core's retries hide:
+The plans of the real core (flaredb.client.core) run on the real driver (client/driver.py), in a process whose work
+takes no time. Simple clients find bugs that the core's retries hide:
 pinned readers ask only one store, because a retry at the leader hides stale reads, and once-only clients never retry.
 No client repeats a write with an unknown outcome.
 """
@@ -9,23 +9,26 @@ No client repeats a write with an unknown outcome.
 from __future__ import annotations
 
 from collections.abc import Callable, Generator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
+from flaredb.client import driver
+from flaredb.client.clock import now_ms
 from flaredb.client.core.retry import Core
-from flaredb.client.core.steps import AskPd, AskStore, Plan
-from flaredb.client.plan_driver import Answer, PlanDriver, PlanRun
+from flaredb.client.core.steps import Plan
+from flaredb.client.plan_driver import Answer
+from flaredb.client.rescue import RoutedCall
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.commands import Command, Request, Write
-from flaredb.model.errors import FlareDBError, RegionError, UndeterminedResult
+from flaredb.model.errors import FlareDBError
 from flaredb.model.ids import StoreId
-from flaredb.model.outcomes import Cause, NotSent, ResponseLost
-from flaredb.model.region import Peer
-from flaredb.pd.cluster.messages import Call, GetPrevRegion, GetRegion, KeyRange, ScanRegions
+from flaredb.model.outcomes import Cause, NotSent, Refusal, ResponseLost
+from flaredb.model.region import Peer, Region, RegionEpoch
+from flaredb.pd.cluster.messages import GetRegion
+from flaredb.rpc.kv import KvLinks
+from flaredb.sim.system.process import Process
 from flaredb.sim.world import MS
-from flaredb.wire.raw_calls import RAW_CALLS, RawCall
-from flaredb.wire.raw_client import RawMethod, context_of, encode_request
-from flaredb.wire.requests import Immediate, RequestRules, RouteReader, WriteParts
+from flaredb.wire.raw_client import encode_context, encode_request, extend_context
 
 if TYPE_CHECKING:
     from flaredb.sim.machines.cluster import SimCluster
@@ -33,6 +36,9 @@ if TYPE_CHECKING:
 PD_TIMEOUT_MS = 1_500
 TRY_TIMEOUT_MS = 2_000
 BACKOFF_MS = 50
+STORE_PORT = 20160
+_REPLICA_READ = b"\x60\x01"
+"""The encoded field ``replica_read`` of a request's context."""
 
 Finish = Callable[[Any], None]
 """Takes an operation's result, or the error that ended it."""
@@ -51,6 +57,9 @@ class NoAnswer:
 class NotTaken:
     """The store refused the connection, so the request had no effect."""
 
+
+TIMED_OUT = "timed out"
+"""The answer of PD that has not come."""
 
 NO_ANSWER = NoAnswer()
 NOT_TAKEN = NotTaken()
@@ -87,87 +96,84 @@ class _Told:
         self._finish(error)
 
 
-class Driver(PlanDriver):
-    """The client's own driver, with I/O in virtual time."""
+class Relay(RoutedCall):
+    """Takes the outcome of a step in place of its plan, so that a workload can look at it, change it or delay it."""
 
-    def __init__(self, cluster: SimCluster, name: str, core: Core) -> None:
-        super().__init__(core)
+    def __init__(self, run: Any, take: Finish) -> None:
+        self._run, self._take = run, take
+
+    def answered(self, outcome: Any) -> None:
+        """See KvCall."""
+        self._take(outcome)
+
+    @property
+    def is_extended(self) -> bool:
+        """See KvCall."""
+        return self._run is not None and super().is_extended
+
+    def is_given_up(self) -> bool:
+        """See KvCall."""
+        return self._run is not None and bool(self._run.is_given_up())
+
+    def end(self, error: Exception | None) -> None:
+        """See PlanRun."""
+        self._run.end(error)
+
+
+class Driver(driver.Driver):
+    """The client's own driver, in a new process unless one is given. Its clock is the world's."""
+
+    def __init__(self, cluster: SimCluster, name: str, core: Core, process: Process | None = None) -> None:
         self._cluster = cluster
-        self._name = name
-        self._routes = RouteReader(1)
-        self._rules = RequestRules(rows_at_once=cluster.options.store.apply_operations_max)
+        self.process = process or Process(cluster.network, name)
+        if process is None:
+            self.process.boot()
+        core.options = replace(core.options, endpoints=cluster.pd.addresses)
+        with self.process.loop.entered():
+            super().__init__(core, self.process.loop)
 
     def start(self, plan: Plan[object], answer: Answer | Finish) -> None:
         """Run ``plan``. ``answer`` may be a function, which gets its result or the error that it raised."""
-        super().start(plan, _Told(answer) if callable(answer) else answer)
-
-    def perform(self, step: Any, run: PlanRun) -> None:
-        """See PlanDriver."""
-        if isinstance(step, AskStore):
-            self._ask_store(step, run.answered)
-        else:
-            assert isinstance(step, AskPd), f"unknown step {step!r}"
-            self._ask_pd(step, run.answered)
-
-    def call_later(self, delay_ms: int, callback: Callable[[None], None]) -> None:
-        """See PlanDriver."""
-        self._cluster.world.after(delay_ms * MS, lambda: callback(None))
+        with self.process.loop.entered():
+            super().start(plan, _Told(self._cluster.world.guarded(answer)) if callable(answer) else answer)
 
     def must_raise(self, error: Exception, answer: Answer | None) -> bool:
         """Whatever is no documented outcome of a call ends the run, also in the background."""
-        return answer is None or not isinstance(error, FlareDBError)
+        if answer is None or not isinstance(error, FlareDBError):
+            self.process.loop.fail(error)
+        return False
 
-    def _encode(self, step: AskStore) -> tuple[RawMethod, bytes, RawCall]:
-        """The request of a step, and the call on both sides."""
-        method, data = encode_request(step.command, context_of(step.route))
-        return method, data, RAW_CALLS[method.name]
 
-    def _ask_store(self, step: AskStore, done: Finish) -> None:
-        """Encode and decode request and response, as rpc/kv.py and server/kv/unary.py do, but without a connection."""
-        method, data, call = self._encode(step)
-        message: Any = call.request.FromString(data)
-        command: Any = call.read(message, self._rules)
-        if isinstance(command, Immediate):
-            done(command.result)
-            return
-        if isinstance(command, WriteParts):
-            parts = command
-            while (command := parts.read()) is None:
-                pass
+class StoreCalls:
+    """A process that sends single requests to the stores that they name, on the real client's connections."""
 
-        def answered(result: Any) -> None:
-            if result is NO_ANSWER:
-                done(ResponseLost("no answer came"))
-            elif result is NOT_TAKEN:
-                done(NotSent("nobody takes the connection"))
-            else:
-                done(method.decode(call.answer(result)))
+    def __init__(self, cluster: SimCluster, name: str) -> None:
+        self._cluster = cluster
+        self._process = Process(cluster.network, name)
+        self._process.boot()
+        self._links = KvLinks(self._address_of, now_ms)
 
-        request = Request(None, command, *self._routes.read(message.context))
-        left_ms = max(step.due_ms - self.core.now_ms(), 0)
-        self._cluster.call_store(self._name, request, answered, min(left_ms, step.try_ms or left_ms))
+    def send(self, request: Request, done: Finish, timeout_ms: int) -> None:
+        """``done`` gets the result, a Refusal, NO_ANSWER or NOT_TAKEN."""
 
-    def _ask_pd(self, step: AskPd, done: Finish) -> None:
-        """Look regions up, as client/lookups.py and rpc/pd.py do."""
+        def finish(outcome: Any) -> None:
+            done({NotSent: NOT_TAKEN, ResponseLost: NO_ANSWER}.get(type(outcome), outcome))
 
-        def ask(call: Call) -> None:
-            timeout_ms = min(PD_TIMEOUT_MS, max(step.due_ms - self.core.now_ms(), 0))
-            self._cluster.pd.call(self._name, call, answered, timeout_ms)
+        region = Region(request.region_id, b"", b"", RegionEpoch(request.version), ())
+        context = encode_context(region, Peer(request.peer_id, request.store_id), 0)
+        if request.replica_read:
+            context = extend_context(context, _REPLICA_READ)
+        call = Relay(None, self._cluster.world.guarded(finish))
+        call.method, call.request = encode_request(request.command, context)
+        with self._process.loop.entered():
+            call.due_ms = now_ms() + timeout_ms
+            self._links.send(request.store_id, call)
 
-        def answered(found: Any) -> None:
-            if isinstance(found, RegionRoute):
-                if step.below and found.region.start_key == step.key:
-                    ask(GetPrevRegion(step.key))
-                    return
-                self.core.learn([found])
-            elif isinstance(found, tuple):
-                self.core.learn(list(found))
-            elif found is not None:
-                done(NotSent(f"PD: {found}", Cause.PD_UNREACHABLE))
-                return
-            done(None)
-
-        ask(GetRegion(step.key) if step.below else ScanRegions((KeyRange(step.key, b""),), limit=step.count))
+    async def _address_of(self, store_id: int) -> str:
+        node = self._cluster.find(StoreId(store_id))
+        if node is None:
+            raise ConnectionError(f"there is no store {store_id}")
+        return f"{node.name}:{STORE_PORT}"
 
 
 # ---------------------------------------------------------------- simple clients
@@ -218,9 +224,10 @@ class PlainClient:
                     peer.store_id,
                     replica_read=self._replica_read,
                 )
-            if isinstance(command, Write) and (outcome is NO_ANSWER or isinstance(outcome, UndeterminedResult)):
+            is_undetermined = isinstance(outcome, Refusal) and outcome.cause is Cause.UNDETERMINED_RESULT
+            if isinstance(command, Write) and (outcome is NO_ANSWER or is_undetermined):
                 return Unknown()
-            if not isinstance(outcome, NoAnswer | NotTaken | RegionError):
+            if not isinstance(outcome, NoAnswer | NotTaken | Refusal):
                 return outcome
             why = type(outcome).__name__
             if self._only_store is None:

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import os
+import shutil
+import tempfile
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
+from pathlib import Path
 from typing import Any
-from zlib import crc32
 
 from flaredb.model.commands import Request
-from flaredb.model.exits import EXIT_ENGINE_FAILED
 from flaredb.model.ids import StoreId
+from flaredb.server.peers import connection, link
 from flaredb.sim.checks.drift import Drift
 from flaredb.sim.checks.history import History
 from flaredb.sim.checks.indexes import IndexChecks, LongTtlClient
@@ -18,20 +22,17 @@ from flaredb.sim.checks.snapshot_isolation import Transaction
 from flaredb.sim.checks.spans import SpanChecks
 from flaredb.sim.faults.mover import Mover
 from flaredb.sim.faults.upgrades import Upgrades
-from flaredb.sim.faults.wall_clocks import WallClocks, machine_of
+from flaredb.sim.faults.wall_clocks import WallClocks
 from flaredb.sim.faults.zones import Zones
-from flaredb.sim.machines.admission import Admission
-from flaredb.sim.machines.client import NO_ANSWER, NOT_TAKEN
-from flaredb.sim.machines.gc_worker import SimGcWorker
-from flaredb.sim.machines.network import Network
+from flaredb.sim.machines import admission, logs, pd_node, snapshots, store_node
+from flaredb.sim.machines.client import StoreCalls
 from flaredb.sim.machines.pd_group import PdGroup
-from flaredb.sim.machines.pd_node import PdNode
-from flaredb.sim.machines.referees import Referees
-from flaredb.sim.machines.snapshots import SnapshotCarrier
-from flaredb.sim.machines.store_node import StoreNode, summary
-from flaredb.sim.machines.timestamp_proxies import SimProxies
+from flaredb.sim.machines.server import ServerProcess
+from flaredb.sim.machines.store_node import StoreNode
 from flaredb.sim.optimisations import switch_store
 from flaredb.sim.options import SimOptions
+from flaredb.sim.system import stand_ins
+from flaredb.sim.system.network import Network
 from flaredb.sim.workloads.admin import Admin
 from flaredb.sim.workloads.auditor import AUDITOR, Auditor
 from flaredb.sim.workloads.database_clients import DatabaseClients
@@ -39,29 +40,39 @@ from flaredb.sim.workloads.database_watchers import DatabaseWatchers
 from flaredb.sim.workloads.expiring import ExpiringClient, ExpiryHistory
 from flaredb.sim.workloads.fast_clocks import FastClock
 from flaredb.sim.workloads.meetings import Meetings
+from flaredb.sim.workloads.old_readers import OldReader
 from flaredb.sim.workloads.pd_clients import PdClients
 from flaredb.sim.workloads.range_clients import RangeClients
-from flaredb.sim.workloads.transactions import TxnClient, decide_again
+from flaredb.sim.workloads.transactions import TxnClient
 from flaredb.sim.workloads.watcher import SimWatcher
 from flaredb.sim.workloads.workload import ClientKind, SimClient, cold_key, key
-from flaredb.sim.world import MS, Violation, World
-from flaredb.store.messages import Fatal, RaftReceived, RequestsReceived, StoreReached, StoreUnreached
-from flaredb.store.store import Store
-from flaredb.store.txn.latches import Pending
-from flaredb.txn.doubts import InDoubt
-from flaredb.wire.frames import decode_envelopes
+from flaredb.sim.world import MS, World
 
-UNREACHED_INTERVAL_US = 100 * MS
+MEMORY = "/dev/shm"
 
 
 class SimCluster:
-    """Owns every part of a run. Invariant: everything sent over the network is bytes, or never changed afterwards."""
+    """Owns every part of a run. It lasts until its world is closed."""
 
     def __init__(self, world: World, options: SimOptions) -> None:
         self.world = world
         self.options = replace(options, store=switch_store(options.store, options.optimisations))
         self._rng = world.rng("cluster")
-        self.network = Network(world, options.weather)
+        self.directory = Path(
+            tempfile.mkdtemp(prefix="flaredb-sim-", dir=MEMORY if os.access(MEMORY, os.W_OK) else None)
+        )
+        world.closers.append(partial(shutil.rmtree, self.directory))
+        world.patched.patches += [
+            *stand_ins.patches(),
+            *store_node.patches(options),
+            *pd_node.patches(options),
+            *snapshots.patches(self),
+            *logs.patches(),
+            *(admission.PATCHES if options.admission else ()),
+            (link, "PIECE_BYTES", options.links.piece_bytes),
+            (connection, "PIECE_BYTES", options.links.piece_bytes),
+        ]
+        self.network = Network(world, options.weather, options.links)
         self.invariants = Invariants(world, options.check_every)
         self.history = History(world)
         self.expiry = ExpiryHistory(self)
@@ -69,11 +80,7 @@ class SimCluster:
         self.wall_clocks = WallClocks(self)
         self.zones = Zones(self)
         self.pd = PdGroup(self)
-        self.proxies = SimProxies(self)
         self.pd_clients = PdClients(self)
-        self.gc = SimGcWorker(self)
-        self.referees = Referees(self)
-        self.snapshots = SnapshotCarrier(self)
         self.mover = Mover(self)
         self.admin = Admin(self)
         self.stores = [StoreNode(self, number) for number in range(1, options.stores + 1)]
@@ -95,9 +102,7 @@ class SimCluster:
         """Every key that clients write during the faults, ascending."""
         self._stores_ever = options.stores
         self._by_store_id: dict[StoreId, StoreNode] = {}
-        self._open_calls: dict[StoreNode, dict[Any, Request]] = {}
-        self._admissions: dict[StoreNode, Admission] = {}
-        self._unreached_us: dict[tuple[str, str], int] = {}
+        self._store_calls: dict[str, StoreCalls] = {}
         self.is_healing = False
         """True once faults are over: processes that end are restarted soon."""
 
@@ -106,13 +111,17 @@ class SimCluster:
     def start(self) -> None:
         """Start every process."""
         self.pd.start()
-        self.pd_clients.start()
         for node in self.stores:
             node.start()
 
     def find(self, store_id: StoreId) -> StoreNode | None:
         """The node of a store that has been opened once."""
         return self._by_store_id.get(store_id)
+
+    def forget_id(self, node: StoreNode) -> None:
+        """Called when a process goes on as a new store, because the data of the old one is gone."""
+        self._by_store_id.pop(node.store_id, None)
+        node.store_id = StoreId(0)
 
     def add_store(self) -> None:
         """Start one more store, without regions."""
@@ -138,6 +147,7 @@ class SimCluster:
     def add_clients(self) -> None:
         """Start all clients. Every second pinned reader accepts only answers of leaders."""
         workload = self.options.workload
+        self.pd_clients.start()
         self.clients += [SimClient(self, f"c{number}") for number in range(workload.writers)]
         self.clients += [SimClient(self, f"o{number}", ClientKind.ONCE) for number in range(workload.once)]
         for node in self.stores:
@@ -161,24 +171,10 @@ class SimCluster:
         if workload.long_ttls:
             LongTtlClient(self).start()
         if workload.collects_garbage:
-            self.gc.start()
+            OldReader(self).take_turn()
         self.watchers += [SimWatcher(self, f"w{number}") for number in range(workload.watchers)]
         for watcher in self.watchers:
             watcher.start()
-
-    def make_store(self, node: StoreNode) -> Store:
-        """Create the core of a store that starts."""
-        rng = self.world.rng(f"{node.name}/core/{node.incarnation}")
-        store = Store(self.options.store, node.store_id, node.engine(), rng, node.clock.now_ms(), node.files)
-
-        def check_txns(txns: list[Pending]) -> None:
-            decide_again(node.disk.engine, txns)
-            self.indexes.before_apply(store, txns)
-
-        store.parts.check_txns = check_txns
-        store.time.clock.machine = machine_of(node.name)
-        node.files.sweep(store.snapshot_names)
-        return store
 
     def heal(self) -> None:
         """Stop the clients and unfinished admin calls, and repair the disks. From now on processes restart soon."""
@@ -186,7 +182,6 @@ class SimCluster:
         for node in self.stores:
             node.disk.mend()  # again, because stores may have joined since faults ended
         self.admin.settle()
-        self.snapshots.heal()
         for client in self.clients:
             client.stop()
 
@@ -195,134 +190,25 @@ class SimCluster:
     def on_store_opened(self, node: StoreNode) -> None:
         """Called when a store has loaded its core."""
         self._by_store_id[node.store_id] = node
-        if self.options.admission:
-            self._admissions[node] = Admission(node)
         assert node.store is not None
         self.invariants.after_start(node, node.store)
         self.indexes.check(node)
 
-    def on_fatal(self, node: StoreNode, effect: Fatal) -> None:
-        """Called when a store stops itself. That is correct after a disk failure, and a violation otherwise."""
-        if effect.exit_status != EXIT_ENGINE_FAILED:
-            raise Violation(f"{node.name} stops: {effect.reason}")
-        node.die("prefix", effect.reason)
-
-    def on_death(self, node: StoreNode) -> None:
-        """Break the connections of a store that has ended, and restart it later."""
-        self.invariants.after_death(node)
-        self.referees.after_death(node)
-        for answer in self._open_calls.pop(node, {}):
-            answer(NO_ANSWER)
+    def restart_later(self, node: ServerProcess) -> None:
+        """Called when a process has ended."""
 
         def restart() -> None:
-            if not node.is_up and node in self.stores and not self.zones.is_powerless(node.name):
+            is_member = node in self.stores or node in self.pd.nodes
+            if not node.is_up and is_member and not self.zones.is_powerless(node.name):
                 node.start()
 
-        self.world.after(self._downtime_us(), restart)
-
-    def on_pd_death(self, node: PdNode, why: str) -> None:
-        """Restart a member of PD later."""
-        del why
-        self.invariants.after_pd_death()
-
-        def restart() -> None:
-            if node.member is None and not self.zones.is_powerless(node.name):
-                node.start()
-
-        self.world.after(self._downtime_us(), restart)
-
-    def _downtime_us(self) -> int:
-        return 100 * MS if self.is_healing else self._rng.randrange(1, self.options.faults.restart_ms_max) * MS
-
-    # ------------------------------------------------ between stores
-
-    def send_raft(self, source: StoreNode, to_store: StoreId, frame: bytes) -> None:
-        """Send one batch of envelopes. It is decoded at the target."""
-        target = self._by_store_id.get(to_store)
-        if target is None:
-            return
-        world = self.world
-        world.trace(source.name, "send", f"{target.name} {len(frame)} {crc32(frame):08x}")
-        if world.is_traced:
-            world.explain(source.name, "raft", f"-> {target.name}: {summary(decode_envelopes(frame))}")
-
-        def arrive() -> None:
-            if target.store is None:
-                self._unreached(source, target)
-                return
-            self._reached(source, target)
-            target.submit(RaftReceived(decode_envelopes(frame)))
-
-        if not self.network.send_raft(source.name, target.name, arrive):
-            self._unreached(source, target)
-
-    def _unreached(self, source: StoreNode, target: StoreNode) -> None:
-        """Report a broken connection to the sender, at most once per interval."""
-        link = (source.name, target.name)
-        if self.world.now_us - self._unreached_us.get(link, -UNREACHED_INTERVAL_US) >= UNREACHED_INTERVAL_US:
-            self._unreached_us[link] = self.world.now_us
-            source.submit(StoreUnreached(target.store_id))
-
-    def _reached(self, source: StoreNode, target: StoreNode) -> None:
-        if self._unreached_us.pop((source.name, target.name), None) is not None:
-            source.submit(StoreReached(target.store_id))
+        downtime_ms = 100 if self.is_healing else self._rng.randrange(1, self.options.faults.restart_ms_max)
+        self.world.after(downtime_ms * MS, restart)
 
     # ------------------------------------------------ clients
 
     def call_store(self, client: str, request: Request, done: Callable[[Any], None], timeout_ms: int) -> None:
-        """Send a request to the store it names; ``done`` gets the result, a RegionError, NO_ANSWER or NOT_TAKEN."""
-        node = self._by_store_id.get(request.store_id)
-        is_done, due_us = False, self.world.now_us + timeout_ms * MS
-
-        def finish(result: Any) -> None:
-            nonlocal is_done
-            if not is_done:
-                is_done = True
-                if node is not None:
-                    self._open_calls.get(node, {}).pop(answer, None)
-                done(result)
-
-        def answer(result: Any) -> None:
-            assert node is not None
-            self.network.send_call(node.name, client, lambda: finish(result))
-
-        def arrive() -> None:
-            assert node is not None
-            if node.store is None:
-                answer(NOT_TAKEN)
-                return
-            self._open_calls.setdefault(node, {})[answer] = request
-            request.token = answer
-            if node in self._admissions:
-                self._admissions[node].submit(client, request, due_us)
-            else:
-                node.submit(RequestsReceived([request]))
-
-        self.world.after(timeout_ms * MS, lambda: finish(NO_ANSWER))
-        if node is None:
-            self.world.after(0, lambda: finish(NOT_TAKEN))
-        else:
-            self.network.send_call(client, node.name, arrive)
-
-    def deliver_answers(self, node: StoreNode, answers: list[tuple[Any, Any]]) -> None:
-        """Return the answers of one step to their clients."""
-        calls = self._open_calls.get(node, {})
-        for token, result in answers:
-            is_admitted = node in self._admissions
-            request = next((r for r in calls.values() if r.token is token), None) if is_admitted else calls.get(token)
-            if request is not None and not isinstance(result, InDoubt):
-                self.invariants.after_answer(node, request, result)
-                self.upgrades.after_answer(node, request, result)
-            if is_admitted:
-                sink, slot = token
-                sink.answer(slot, result)
-                sink.flush()
-            elif isinstance(result, InDoubt):
-                self.referees.take(node, result)
-            else:
-                self.respond(node, token, result)
-
-    def respond(self, node: StoreNode, answer: Callable[[Any], None], result: Any) -> None:
-        """End a call, unless its client has given it up."""
-        if self._open_calls.get(node, {}).pop(answer, None) is not None:
-            answer(result)
+        """Send a request to the store it names; ``done`` gets the result, a Refusal, NO_ANSWER or NOT_TAKEN."""
+        if client not in self._store_calls:
+            self._store_calls[client] = StoreCalls(self, client)
+        self._store_calls[client].send(request, done, timeout_ms)

@@ -1,4 +1,4 @@
-"""The simulated members of PD, the messages between them, and calls to them over the simulated network."""
+"""The members of PD, and the calls that the simulator itself makes to them."""
 
 from __future__ import annotations
 
@@ -6,27 +6,15 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from flaredb.engine.memory import Keep
-from flaredb.model.ids import StoreId
-from flaredb.pd.cluster.messages import Call, Called
+from flaredb.pd.cluster.messages import Call
 from flaredb.pd.core import PdCore
 from flaredb.pd.handlers import BOOTSTRAPPED
 from flaredb.pd_member.member import PdMember
 from flaredb.pd_member.messages import NOT_LEADING, TransferLeadership
-from flaredb.pd_member.start import InitialMember
 from flaredb.sim.checks.invariants import Invariants
-from flaredb.sim.machines.pd_calls import TIMED_OUT
-from flaredb.sim.machines.pd_node import PdNode
-from flaredb.sim.machines.pd_wire import call_over_wire
-from flaredb.sim.machines.snapshots import cut_chunks
+from flaredb.sim.machines.client import TIMED_OUT
+from flaredb.sim.machines.pd_node import PORT, PdNode
 from flaredb.sim.world import MS, Violation
-from flaredb.store.messages import (
-    RaftReceived,
-    SendSnapshot,
-    SnapshotReceived,
-    SnapshotSent,
-    StoreUnreached,
-)
-from flaredb.wire.frames import decode_envelopes, encode_envelopes
 
 if TYPE_CHECKING:
     from flaredb.sim.machines.cluster import SimCluster
@@ -43,16 +31,16 @@ class PdGroup:
     def __init__(self, cluster: SimCluster) -> None:
         self.cluster = cluster
         self.world = cluster.world
-        self._rng = self.world.rng("pd group")
         names = ["pd", *(f"pd{number}" for number in range(2, cluster.options.pd_members + 1))]
-        self.initial = [InitialMember(name, f"http://{name}:2380") for name in names]
+        self.addresses = tuple(f"{name}:{PORT}" for name in names)
         self.forget_promises()
 
         self.nodes = [PdNode(self, name) for name in names]
         self._asked: dict[str, int] = {}
         """Member that a caller asks first."""
 
-        self.failovers = 0
+        self.collected_ts = 0
+        """Up to here versions may be gone: the highest GC safe point that PD was asked to set."""
         self.bootstraps = 0
         """How often the cluster got its first regions."""
 
@@ -69,7 +57,7 @@ class PdGroup:
     def start(self) -> None:
         """Start every member that is down."""
         for node in self.nodes:
-            if node.member is None:
+            if not node.is_up:
                 node.start()
 
     @property
@@ -82,31 +70,22 @@ class PdGroup:
         leading = (node.member for node in self.nodes if node.member is not None and node.member.term == term)
         return next((member.core for member in leading), None)
 
-    @property
-    def signing_key(self) -> bytes:
-        """The key that signs timestamps. Each leader has another."""
-        return b"%d" % self.failovers
+    def leader_address(self) -> str:
+        """Where clients reach the member that leads, or else the first one."""
+        leads = [node.member is not None and node.member.is_leader for node in self.nodes]
+        return self.addresses[leads.index(max(leads))]
 
     def die(self, keep: Callable[[], Keep], why: str) -> None:
         """End all processes."""
         for node in self.nodes:
             node.die(keep(), why)
 
-    def on_death(self, node: PdNode, why: str) -> None:
-        """Called when a member has ended."""
-        self.invariants.after_death(node)  # type: ignore[arg-type]
-        self.cluster.on_pd_death(node, why)
-
     def on_new_core(self, node: PdNode, member: PdMember) -> None:
-        """Called when a member begins to serve. Stores then connect to it and report their regions."""
+        """Called when a member begins to serve."""
         known = self._leaders.setdefault(member.term, node.name)
         if known != node.name:
             raise Violation(f"PD: {known} and {node.name} both serve in term {member.term}")
-        self.failovers += 1
         self.cluster.invariants.after_pd_death()
-        if len(self.nodes) > 1:
-            for store in self.cluster.stores:
-                self.cluster.network.send_call(node.name, store.name, store.link.pd.reconnect)
 
     def on_note(self, note: Any) -> None:
         """Check that the cluster gets its first regions once."""
@@ -118,43 +97,7 @@ class PdGroup:
         """Ask the leader to let another member lead."""
         for node in self.nodes:
             if node.member is not None and node.member.core is not None:
-                call: Any = TransferLeadership(0)
-                node.submit(Called(("admin", lambda _answer: None), call))
-
-    # ------------------------------------------------ between members
-
-    def send_raft(self, source: PdNode, to_member: StoreId, frame: bytes) -> None:
-        """Send one batch of envelopes. It is decoded at the target."""
-        target = next((node for node in self.nodes if node.member and node.member.me.id == to_member), None)
-        if target is None:
-            source.submit(StoreUnreached(to_member))
-            return
-        self.world.trace(source.name, "send", f"{target.name} {len(frame)}")
-        if not self.cluster.network.send_raft(
-            source.name, target.name, lambda: target.submit(RaftReceived(decode_envelopes(frame)))
-        ):
-            source.submit(StoreUnreached(to_member))
-
-    def send_snapshot(self, source: PdNode, effect: SendSnapshot) -> None:
-        """Deliver a snapshot whole, or report that it could not be."""
-        chunks = list(cut_chunks(effect.source.chunks()))
-        effect.source.close()
-        frame = encode_envelopes([effect.envelope])
-        target = next((node for node in self.nodes if node.member and node.member.me.id == effect.to_store), None)
-
-        def arrive() -> None:
-            envelope = decode_envelopes(frame)[0]
-            arrives = (
-                target is not None
-                and target.member is not None
-                and not self.cluster.network.is_cut(source.name, target.name)
-                and target.member.store.snapshot_refusal(envelope) is None
-            )
-            if arrives and target is not None:
-                target.submit(SnapshotReceived(envelope, target.files.save(chunks)))
-            source.submit(SnapshotSent(envelope.region_id, envelope.to_peer, arrives))
-
-        source.later(int(self._rng.random() * 100 * MS), arrive)
+                self._ask(node, TransferLeadership(0), lambda _answer: None)
 
     # ------------------------------------------------ calls
 
@@ -165,10 +108,12 @@ class PdGroup:
     def call(self, source: str, call: Call, done: DONE, timeout_ms: int) -> None:
         """Call PD from the process ``source``; ``done`` gets the answer, a PdError, or TIMED_OUT, once.
 
-        A call may have its effect more than once, as with real clients that retry.
+        The call enters behind PD's gRPC and HTTP services, so that it can be any call to any member.
+        It may have its effect more than once, as with real clients that retry.
         """
         is_done = False
         attempts = asked = 0
+        send = self.cluster.network.send_call
 
         def finish(answer: Any) -> None:
             nonlocal is_done
@@ -193,11 +138,11 @@ class PdGroup:
 
             def arrive() -> None:
                 if node.member is not None:
-                    node.submit(Called((source, answered), call_over_wire(call)))
+                    self._ask(node, call, lambda answer: send(node.name, source, lambda: answered(answer)))
                 elif len(self.nodes) > 1:
-                    self.cluster.network.send_call(node.name, source, lambda: go_on(number))
+                    send(node.name, source, lambda: go_on(number))
 
-            self.cluster.network.send_call(source, node.name, arrive)
+            send(source, node.name, arrive)
             if len(self.nodes) > 1:
                 self.world.after(SILENCE_MS * MS, lambda: go_on(number))
 
@@ -208,3 +153,9 @@ class PdGroup:
 
         self.world.after(timeout_ms * MS, lambda: finish(TIMED_OUT))
         attempt()
+
+    def _ask(self, node: PdNode, call: Any, done: DONE) -> None:
+        def begin() -> None:
+            node.server.loop.begin(call).add_done_callback(lambda future: done(future.result()))
+
+        node.loop.call_soon(begin)

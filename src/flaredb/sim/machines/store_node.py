@@ -1,55 +1,45 @@
-"""A simulated store process: the store core with its disk, clock and queue of inputs.
-
-It does in virtual time what server/store/loop.py does: inputs that arrive close together share a step, and effects are
-performed in order. The process may be killed between any two effects.
-"""
+"""A simulated store process. It runs the real server, checks each step of its core, and can die between two effects."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
-from flaredb.engine.base import Engine, EngineError
 from flaredb.engine.memory import Keep
+from flaredb.model.cluster import StoreMeta
+from flaredb.model.commands import Request
 from flaredb.model.ids import StoreId
 from flaredb.raft import MessageType
-from flaredb.sim.machines.disk import Disk
-from flaredb.sim.machines.links import SimLinks
-from flaredb.sim.machines.pd_link import SimLink
-from flaredb.sim.machines.process import Process
-from flaredb.sim.machines.snapshots import KeptSnapshots
-from flaredb.sim.world import SECOND, Clock
-from flaredb.store.messages import (
-    HEALTH_EVENTS,
-    Effect,
-    Fatal,
-    Input,
-    Note,
-    PurgeRange,
-    RangePurged,
-    Reply,
-    SendRaft,
-    SendSnapshot,
-    Sync,
-    SyncDone,
-)
-from flaredb.store.pd_link.link import PdEffect
+from flaredb.server.peers.link import PeerLinkLimits
+from flaredb.server.settings.settings import load_store_settings
+from flaredb.server.store import node as real
+from flaredb.server.store.loop import StoreLoop
+from flaredb.sim.machines.client import STORE_PORT
+from flaredb.sim.machines.server import ServerProcess
+from flaredb.sim.machines.snapshots import SmallChunks
+from flaredb.sim.options import SimOptions
+from flaredb.sim.system.threads import running_loop
+from flaredb.sim.workloads.transactions import decide_again
+from flaredb.sim.world import SECOND, Patch
+from flaredb.store.config import StoreConfig
+from flaredb.store.messages import Effect, Fatal, Input, Note, Reply, RequestsReceived, SendRaft, SendSnapshot, Sync
+from flaredb.store.pd_link.link import LinkSettings
 from flaredb.store.ranges.merging import MERGED
 from flaredb.store.replication.incoming import CONTRADICTION
 from flaredb.store.store import Store
+from flaredb.store.txn.latches import Pending
+from flaredb.txn.doubts import InDoubt
 from flaredb.wire.envelopes import RaftEnvelope
 
 if TYPE_CHECKING:
     from flaredb.sim.machines.cluster import SimCluster
 
-INPUTS_PER_STEP_MAX = 256
-LATE_NEWS_US = 10_000
-"""As in server/store/loop.py."""
-
-INBOX_MAX = 20_000
 WALL_CLOCK_SET_US = 5 * SECOND
 """How often a machine's Unix time is corrected."""
+
+REGIONS_PER_PAGE = 4
+"""So few that the regions of a run fill several pages."""
 
 
 @dataclass(slots=True)
@@ -79,247 +69,183 @@ _WHAT = {
 }
 
 
-class StoreNode(Process):
-    """A store process that may be down.
-
-    Invariants: ``store`` is None while the process is down, or up without a store id yet. No event from before a
-    restart is delivered after it.
-    """
+class StoreNode(ServerProcess):
+    """A store process. ``store`` is its core, and None while it is down, or up without a store id yet."""
 
     def __init__(self, cluster: SimCluster, number: int) -> None:
-        super().__init__(cluster.world, f"s{number}")
-        self.cluster = cluster
-        self._rng = self.world.rng(self.name)
-        self.disk = Disk(self.world, self.world.rng(f"{self.name}/disk"), cluster.options.disk, self.name)
+        super().__init__(cluster, f"s{number}")
+        self.number = number
         options = cluster.options
         factor = self.world.rng(f"{self.name}/disk size").randint(1, options.disk_spread)
         self.disk.set_size(options.disk_bytes * factor, options.reserve_bytes)
-        self.files = KeptSnapshots()
-        self.clock = Clock(self.world, self._rng.randrange(1_000, 1_000_000))
-        self._wall_rng = self.world.rng(f"{self.name}/wall clock")
         self._wall_offset_ms = 0
         self._wall_set_us = -WALL_CLOCK_SET_US
         self.store: Store | None = None
         self.store_id = StoreId(0)
         """0 until PD has allocated one."""
-        self.link = SimLink(self)
         self.aim: Aim | None = None
-        self.is_up = False
         self.is_draining = False
         """True if PD was asked to drain this store."""
-
-        self.deaths = 0
-        self.died_us = 0
-        """Time of the last crash."""
-
-        self.fatal_reason = ""
         self._earlier_refusals = 0
-        self._inbox: list[Input] = []
-        self._late_news: list[Input] = []
-        """Inputs that wait for the next step, but need not cause one soon."""
-        self._is_scheduled = False
-        self._wake_us = 0
-        """When the newest timer wakes the process; older timers are ignored."""
 
-    # ------------------------------------------------ starts and crashes
+    def _make_server(self) -> real.StoreNode:
+        cluster, options = self.cluster, self.cluster.options
+        ports = {"addr": STORE_PORT, "peer-addr": STORE_PORT + 10, "status-addr": STORE_PORT + 20}
+        server = {name: f"{self.name}:{port}" for name, port in ports.items()}
+        tables = {
+            "server": {**server, "idle-poll": "0ms", "labels": dict(cluster.zones.labels_of(self.name))},
+            "storage": {"data-dir": str(self.disk.directory)},
+            "pd": {"endpoints": list(cluster.pd.addresses)},
+            "security": {"insecure": True},
+            "raftstore": {"pd-store-heartbeat-tick-interval": f"{options.store_heartbeat_ms}ms"},
+        }
+        return _Server(load_store_settings(None, tables), lambda _status: None)
 
-    def start(self) -> None:
-        """Start a new process with the data on disk. The core is created once the store's id is known."""
-        assert not self.is_up, f"{self.name} runs already"
-        self.next_incarnation()
-        self.is_up = True
-        self.fatal_reason = ""
-        self._wake_us = 0
-        self._inbox.clear()
-        self._late_news.clear()
-        self._is_scheduled = False
-        self.world.trace(self.name, "start")
-        cluster = self.cluster
-        self.links = SimLinks(self, cluster.network, cluster.options.links, partial(cluster.send_raft, self))
-        self.link = SimLink(self)
-        self.link.start(self.disk.open())
-
-    def engine(self) -> Engine:
-        """The engine as the core sees it."""
-        return self.disk.engine
-
-    def open_store(self, store_id: StoreId) -> None:
-        """Load the core. Called once the store's id is known."""
-        self.store_id = store_id
-        try:
-            self.store = self.cluster.make_store(self)
-        except EngineError as error:
-            self.die("synced", str(error))
-            return
-        self.cluster.on_store_opened(self)
-        self._schedule(0)
-
-    def die(self, keep: Keep, why: str) -> None:
-        """End the process between two effects. ``keep`` says which unsynced batches survive."""
-        if not self.is_up:
-            return
-        self.is_up = False
-        self.deaths += 1
-        self.died_us = self.world.now_us
-        self.next_incarnation()
+    def _forget_server(self) -> None:
         self.aim = None
-        self.fatal_reason = why
         if self.store is not None:
             self._earlier_refusals = self.engine_refusals
+            self.server.loop.stop()
             self.store.close()
             self.store = None
-        kept, lost = self.disk.crash(keep)
-        self.world.trace(self.name, "dies", f"{why}; of the unsynced batches {kept} kept, {lost} lost")
-        self.cluster.on_death(self)
+        self.cluster.invariants.after_death(self)
+
+    def wall_error_ms(self) -> int:
+        """The clock may go back when it is corrected."""
+        if self.world.now_us >= self._wall_set_us + WALL_CLOCK_SET_US:
+            skew_ms = self.cluster.options.wall_skew_ms
+            self._wall_set_us, self._wall_offset_ms = self.world.now_us, self._rng.randint(-skew_ms, skew_ms)
+        return self.cluster.wall_clocks.error_ms(self.name) + self._wall_offset_ms
 
     @property
     def engine_refusals(self) -> int:
         """Writes refused with ServerIsBusy because of the engine's backlog, over all restarts."""
         return self._earlier_refusals + (self.store.busy_counts.get("engine", 0) if self.store is not None else 0)
 
-    # ------------------------------------------------ the loop
-
     def submit(self, item: Input) -> None:
-        """Queue an input for the next step. It is dropped if the store is down or the queue is full."""
-        if self.store is None or len(self._inbox) >= INBOX_MAX:
-            return
-        self._inbox.append(item)
-        self._schedule(self.cluster.options.step_delay_us)
+        """Give the core an input, as the server would. It is dropped if the store is down."""
+        if self.store is not None:
+            self.server.loop.submit(item)
 
-    def _schedule(self, delay_us: int) -> None:
-        if not self._is_scheduled:
-            self._is_scheduled = True
-            self.later(delay_us, self._run)
 
-    def _run(self) -> None:
-        self._is_scheduled = False
-        store = self.store
-        if store is None:
-            return
-        inputs, self._inbox = self._inbox[:INPUTS_PER_STEP_MAX], self._inbox[INPUTS_PER_STEP_MAX:]
-        if self._late_news:
-            inputs, self._late_news = self._late_news + inputs, []
-        self.cluster.drift.look(self, store)
-        effects = store.step(self.clock.now_ms(), inputs, self._wall_ms())
-        self.cluster.drift.look(self, store)
-        self.world.trace(self.name, "step", f"{len(inputs)} {len(effects)}")
+def _node() -> StoreNode:
+    return cast(StoreNode, running_loop().process)
+
+
+class _Core(Store):
+    """The real core, with the run's configuration and checks."""
+
+    def __init__(self, _config: StoreConfig, store_id: StoreId, *more: Any) -> None:
+        node = self._node = _node()
+        super().__init__(node.cluster.options.store, store_id, *more)
+        self._requests: dict[int, Request] = {}
+        """By the id of their tokens: the requests that have no answer yet."""
+        self.parts.check_txns = partial(node.check, self._check_txns)
+        node.store, node.store_id = self, store_id
+        node.check(node.cluster.on_store_opened, node)
+
+    def step(self, now_ms: int, inputs: Any, *more: Any) -> list[Effect]:
+        node = self._node
+        for item in inputs:
+            if type(item) is RequestsReceived:
+                self._requests.update((id(request.token), request) for request in item.requests)
+        node.cluster.drift.look(node, self)
+        effects = super().step(now_ms, inputs, *more)
+        node.cluster.drift.look(node, self)
         if not (effects and isinstance(effects[0], Fatal)):
-            self.cluster.invariants.after_step(self, store, effects)
-            self.cluster.upgrades.after_step(self, store)
-            self.cluster.spans.after_step(self, store)
-            self.cluster.indexes.after_step(self, store)
-            self.cluster.wall_clocks.check_store(self.name, store)
-        if self._perform_all(store, effects):
-            self._plan_next(store)
+            node.check(self._check_step, effects)
+        node.charge_step(inputs, effects)
+        return effects
 
-    def _wall_ms(self) -> int:
-        """Unix time as this machine has it. It may go back when it is corrected."""
-        now_us = self.world.now_us
-        if now_us >= self._wall_set_us + WALL_CLOCK_SET_US:
-            skew_ms = self.cluster.options.wall_skew_ms
-            self._wall_set_us, self._wall_offset_ms = now_us, self._wall_rng.randint(-skew_ms, skew_ms)
-        return self.cluster.wall_clocks.read_ms(self.name) + self._wall_offset_ms
+    def take_synced_messages(self, sequence: int) -> list[Effect]:
+        effects = super().take_synced_messages(sequence)
+        self._node.check(self._node.cluster.invariants.check_promises, self._node, effects)
+        return effects
 
-    def _perform_all(self, store: Store, effects: list[Effect]) -> bool:
-        """Perform all effects. False if the process has ended meanwhile."""
+    def _check_txns(self, txns: list[Pending]) -> None:
+        decide_again(self._node.disk.engine, txns)
+        self._node.cluster.indexes.before_apply(self, txns)
+
+    def _check_step(self, effects: list[Effect]) -> None:
+        node, cluster = self._node, self._node.cluster
+        cluster.invariants.after_step(node, self, effects)
+        cluster.upgrades.after_step(node, self)
+        cluster.spans.after_step(node, self)
+        cluster.indexes.after_step(node, self)
+        cluster.wall_clocks.check_store(node.name, self)
         for effect in effects:
-            if self.aim is not None and self.aim.hits(effect):
-                self._die_at(effect)
-                return False
-            self._perform(effect)
-            if self.store is not store:
-                return False
-        return True
+            for token, result in effect.answers if type(effect) is Reply else ():
+                if (request := self._requests.pop(id(token), None)) is not None and not isinstance(result, InDoubt):
+                    cluster.invariants.after_answer(node, request, result)
+                    cluster.upgrades.after_answer(node, request, result)
 
-    def _plan_next(self, store: Store) -> None:
-        deadline_ms = store.next_deadline_ms()
-        if self._inbox or deadline_ms <= store.now_ms:
-            self._schedule(self.cluster.options.step_delay_us)
-            return
-        now_us = self.world.now_us
-        when_us = max(self.clock.when_us(deadline_ms), now_us)
-        if when_us == self._wake_us > now_us:
-            return
-        self._wake_us = when_us
 
-        def wake() -> None:
-            if when_us == self._wake_us:
-                self._wake_us = 0
-                self._schedule(0)
-
-        self.later(when_us - now_us, wake)
-
-    def _die_at(self, effect: Effect) -> None:
-        assert self.aim is not None
-        aim = self.aim
-        if isinstance(effect, SendRaft) and len(effect.envelopes) > 1:
-            some = self._rng.randrange(1, len(effect.envelopes) + 1)
-            self._perform(SendRaft(effect.to_store, effect.envelopes[:some]))
-        else:
-            self._perform(effect)
-        self.die(aim.keep, f"aimed: {aim.what}")
+class _Loop(StoreLoop):
+    """The real loop, whose process dies after the effect at which a fault aims."""
 
     def _perform(self, effect: Effect) -> None:
+        node = _node()
+        aim = node.aim
+        if self._is_stopped:
+            return
+        if aim is None or not aim.hits(effect):
+            super()._perform(effect)
+            return
         if isinstance(effect, SendRaft):
-            self.links.send(effect.to_store, effect.envelopes)
-        elif isinstance(effect, Sync):
-            self.disk.sync(effect.sequence, self._on_synced, self._on_sync_failed)
-        elif isinstance(effect, Reply):
-            self.cluster.deliver_answers(self, effect.answers)
-        elif isinstance(effect, PdEffect):
-            self.link.perform(effect)
-        elif isinstance(effect, PurgeRange):
-            self.submit(RangePurged(effect.region_id, effect.cf))  # the engine in memory keeps no deleted rows
-        elif isinstance(effect, Note):
-            assert effect.event != CONTRADICTION, _fields(effect)
-            if effect.event in HEALTH_EVENTS:
-                self.link.beat_soon()
-            if effect.event == MERGED:
-                self.cluster.invariants.merged.add(dict(effect.fields)["source_id"])
-            self.world.trace(self.name, "note", f"{effect.event} {_fields(effect)}")
-        elif isinstance(effect, SendSnapshot):
-            self.cluster.snapshots.send(self, effect)
-        else:
-            assert isinstance(effect, Fatal), f"unknown effect {effect!r}"
-            self.cluster.on_fatal(self, effect)
-
-    def _on_synced(self, sequence: int) -> None:
-        self.link.syncs += 1
-        if self.cluster.options.optimisations["early_acks"]:
-            self.later(0, lambda: self._send_synced_messages(sequence))
-        else:
-            self.submit(SyncDone(sequence))
-
-    def _send_synced_messages(self, sequence: int) -> None:
-        """Send what waited for the sync at once, as an idle process does. The store's own SyncDone may come later."""
-        store = self.store
-        if store is None:
-            return
-        effects = [] if self._inbox else store.take_synced_messages(sequence)
-        # Not after_step, because the core's time is still that of its last step, perhaps before a pause.
-        self.cluster.invariants.check_promises(self, effects)
-        if not self._perform_all(store, effects):
-            return
-        if not effects or store.waiting_requests:
-            self.submit(SyncDone(sequence))
-            return
-        self._late_news.append(SyncDone(sequence))
-        self.later(LATE_NEWS_US, lambda: self._schedule(0))
-
-    def _on_sync_failed(self, error: EngineError) -> None:
-        self.cluster.on_fatal(self, Fatal(f"the storage engine failed to sync: {error}", error.exit_status))
+            effect = SendRaft(effect.to_store, effect.envelopes[: node._rng.randint(1, len(effect.envelopes))])
+        node.aim = None
+        super()._perform(effect)
+        if isinstance(effect, Reply):
+            self._server.answers_given()
+        node.die(aim.keep, f"aimed: {aim.what}")
 
 
-def _fields(note: Note) -> str:
-    return " ".join(f"{name}={value}" for name, value in note.fields)
+class _Server(real.StoreNode):
+    """The real server, which may report an older version. It tells the trace what it does."""
+
+    def _meta(self) -> StoreMeta:
+        return replace(super()._meta(), version=_node().cluster.upgrades.version_of(_node()))
+
+    def _on_envelopes(self, _from_store: StoreId, envelopes: list[RaftEnvelope]) -> None:
+        _node().expose_to_weather(self.loop.submit, real.RaftReceived(envelopes))  # type: ignore[attr-defined]
+
+    def send_raft(self, to_store: StoreId, envelopes: list[RaftEnvelope]) -> None:
+        node = _node()
+        if node.world.is_traced and (target := node.cluster.find(to_store)) is not None:
+            node.world.explain(node.name, "raft", f"-> {target.name}: {', '.join(map(_summary, envelopes))}")
+        super().send_raft(to_store, envelopes)
+
+    def send_snapshot(self, order: SendSnapshot) -> None:
+        node = _node()
+        node.world.trace(node.name, "snapshot", f"r{order.envelope.region_id} to store {order.to_store}")
+        super().send_snapshot(replace(order, source=SmallChunks(order.source)))
+
+    def note(self, note: Note) -> None:
+        node, fields = _node(), " ".join(f"{name}={value}" for name, value in note.fields)
+        assert note.event != CONTRADICTION, fields
+        if note.event == MERGED:
+            node.cluster.invariants.merged.add(dict(note.fields)["source_id"])
+        node.world.trace(node.name, "note", f"{note.event} {node.plain(fields)}")
+        super().note(note)
+
+    def fatal(self, reason: str, exit_status: int) -> None:
+        if running_loop().is_alive:
+            super().fatal(reason, exit_status)
+            _node().exit(reason, exit_status)
 
 
-def summary(envelopes: list[RaftEnvelope]) -> str:
-    """Short description of messages, for the trace."""
-    return ", ".join(_one(envelope) for envelope in envelopes)
+def patches(options: SimOptions) -> list[Patch]:
+    """What a store's server gets in a run. Pages and pieces are as small as the run's data."""
+    limits = PeerLinkLimits(write_buffer_bytes_max=options.links.unsent_bytes_max)
+    return [
+        (real, "Store", _Core),
+        (real, "StoreLoop", _Loop),
+        (real, "LinkSettings", lambda every_ms: LinkSettings(every_ms, every_ms, regions_per_page=REGIONS_PER_PAGE)),
+        (real, "PeerLinks", partial(real.PeerLinks, limits=limits)),  # type: ignore[attr-defined]
+    ]
 
 
-def _one(envelope: RaftEnvelope) -> str:
+def _summary(envelope: RaftEnvelope) -> str:
     message: Any = envelope.message
     name = message.msg_type.name[3:]
     extra = f"+{len(message.entries)}" if message.entries else ""

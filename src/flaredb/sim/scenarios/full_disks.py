@@ -27,6 +27,7 @@ from flaredb.sim.machines.cluster import SimCluster
 from flaredb.sim.machines.store_node import StoreNode
 from flaredb.sim.machines.txn_driver import TxnDriver
 from flaredb.sim.options import SimOptions, split_keys
+from flaredb.sim.scenarios.scenario import Scenario
 from flaredb.sim.workloads.workload import key
 from flaredb.sim.world import MS, SECOND, Sink, Violation, World
 from flaredb.txn.commands import Commit, Mutation, Op, Prewrite
@@ -40,7 +41,7 @@ RETURN_SECONDS_MAX = 60
 _WRITES_MAX = 2_000
 
 
-class FullRun:
+class FullRun(Scenario):
     """The seed chooses the sizes, the store that is filled, and whether the data is raw or transactional."""
 
     def __init__(self, seed: int, sink: Sink | None = None) -> None:
@@ -57,13 +58,11 @@ class FullRun:
         self._is_raw = self._rng.random() < 0.5
         self._keys: list[bytes] = []
 
-    def run(self) -> None:
-        """Errors: Violation."""
+    def _run(self) -> None:
         world, cluster = self._world, self._cluster
         world.trace("all", "phase", "full disks")
         cluster.start()
         world.run_until(60 * SECOND, cluster.is_formed)
-        cluster.gc.start()
         self._fill_one(self._rng.choice(cluster.stores))
         ends_commit = self._begin_commit()
         refused = self._write_until_refused()

@@ -15,6 +15,7 @@ from flaredb.pd.cluster.settings import ReplicationConfig, ScheduleConfig
 from flaredb.sim.checks.history import Outcome
 from flaredb.sim.machines.cluster import SimCluster
 from flaredb.sim.options import SimOptions, split_keys
+from flaredb.sim.scenarios.scenario import Scenario
 from flaredb.sim.workloads.workload import ClientKind, SimClient, key
 from flaredb.sim.world import MS, SECOND, Sink, Violation, World
 from flaredb.store.config import StoreConfig
@@ -25,7 +26,7 @@ DOWN_MS = 4_000
 WRITE_SECONDS = 20
 
 
-class MachineOutage:
+class MachineOutage(Scenario):
     """The seed chooses the layout, the moves, and which machines fail when, how, and for how long."""
 
     def __init__(self, seed: int, sink: Sink | None = None) -> None:
@@ -48,8 +49,7 @@ class MachineOutage:
         self._losses: list[tuple[str, ...]] = []
         self._seen: set[Region] = set()
 
-    def run(self) -> None:
-        """Errors: Violation."""
+    def _run(self) -> None:
         world, cluster, rng = self._world, self._cluster, self._rng
         world.trace("all", "phase", "machine outage")
         cluster.start()

@@ -10,17 +10,19 @@ from random import Random
 from typing import Any
 
 from flaredb.model.commands import PUT, Get, Request, Write
-from flaredb.model.errors import ServerIsBusy
 from flaredb.model.ids import RegionId
 from flaredb.model.limits import KIB, MIB
+from flaredb.model.outcomes import Cause, Refusal
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.settings import ScheduleConfig
+from flaredb.raft import MessageType
 from flaredb.sim.machines.cluster import SimCluster
-from flaredb.sim.machines.links import LinkSpeed
-from flaredb.sim.machines.network import Weather
 from flaredb.sim.machines.store_node import StoreNode
 from flaredb.sim.options import SimOptions, split_keys
+from flaredb.sim.scenarios.scenario import Scenario
+from flaredb.sim.system.network import LinkSpeed, Weather
 from flaredb.sim.world import MS, SECOND, Sink, Violation, World
+from flaredb.wire.envelopes import RaftEnvelope
 
 REGIONS = 4
 """So one of the three stores leads at least two."""
@@ -30,7 +32,7 @@ SLOWDOWN_MAX = 1.5
 CALL_MS_MAX = 120_000
 
 
-class SlowLinksRun:
+class SlowLinksRun(Scenario):
     """The seed chooses the links and the sizes of the writes."""
 
     def __init__(self, seed: int, sink: Sink | None = None) -> None:
@@ -41,8 +43,9 @@ class SlowLinksRun:
             queue_us=rng.choice((20 * MS, max(trip_us, 50 * MS))),
             unsent_bytes_max=rng.choice((2, 32)) * MIB,
         )
-        # A straggler holds up the messages behind it, as a lost packet does in TCP.
-        self._weather = Weather(trip_us // 2, trip_us // 2 + MS, stragglers=0.01, straggler_us_max=3 * trip_us)
+        self._weather = Weather(
+            trip_us // 2, trip_us // 2 + MS, retransmissions=0.002, retransmission_us_max=3 * trip_us
+        )
         self._small_us_max = 12 * trip_us + SECOND // 2
         pd = PdConfig(split_keys=split_keys(REGIONS), initial_stores=3, schedule=ScheduleConfig(halt_scheduling=True))
         options = SimOptions(seed, regions=REGIONS, pd_members=3, pd=pd, links=self._speed)
@@ -50,8 +53,7 @@ class SlowLinksRun:
         self._cluster = SimCluster(self._world, options)
         self._open_calls = 0
 
-    def run(self) -> None:
-        """Errors: Violation."""
+    def _run(self) -> None:
         world, cluster = self._world, self._cluster
         world.trace("all", "phase", "slow links")
         cluster.start()
@@ -70,15 +72,17 @@ class SlowLinksRun:
         write()
         self._watch("a large write", size_bytes * count, 2, busy)
         behind = next(node for node in cluster.stores if node is not self._leader)
-        self._leader.links.without_data = behind.store_id
+        links = self._leader.server.links
+        send = links.send
+        links.send = lambda to, batch: send(to, [*filter(_is_no_append, batch)] if to == behind.store_id else batch)
         write()
         world.run_until(world.now_us + CALL_MS_MAX * MS, lambda: not self._open_calls)
-        self._leader.links.without_data = None
+        links.send = send
         self._watch("catching up", size_bytes * count, 1, busy)
 
     def _watch(self, what: str, size_bytes: int, followers: int, busy: list[RegionId]) -> None:
         """Make small calls until ``size_bytes`` have reached so many followers."""
-        world, sent_bytes = self._world, self._leader.links.sent_bytes
+        world, sent_bytes = self._world, self._leader.server.counters.peers.bytes_sent
         limit_us = world.now_us + SLOWDOWN_MAX * size_bytes * SECOND / self._speed.bytes_per_s + 2 * self._small_us_max
         while not self._has_spread(busy):
             if world.now_us > limit_us:
@@ -89,7 +93,7 @@ class SlowLinksRun:
                 raise Violation(f"{what} causes an election")
             if any(node.store and node.store.stuck.region_ids for node in self._cluster.stores):
                 raise Violation(f"a replica is reported as stuck during {what}")
-        copies = (self._leader.links.sent_bytes - sent_bytes) / size_bytes / followers
+        copies = (self._leader.server.counters.peers.bytes_sent - sent_bytes) / size_bytes / followers
         if copies > COPIES_MAX:
             raise Violation(f"{what} sends the data {copies:.1f} times")
 
@@ -101,7 +105,7 @@ class SlowLinksRun:
         command = Get(0, row + b"?") if value is None else Write([(PUT, 0, row, value)], len(row) + len(value))
 
         def done(answer: Any) -> None:
-            if is_large and isinstance(answer, ServerIsBusy):
+            if is_large and isinstance(answer, Refusal) and answer.cause is Cause.SERVER_IS_BUSY:
                 self._world.at(self._world.now_us + answer.backoff_ms * MS, send)
                 return
             self._open_calls -= is_large
@@ -124,6 +128,10 @@ class SlowLinksRun:
         cores = [node.store for node in self._cluster.stores if node.store]
         cores += [node.member.store for node in self._cluster.pd.nodes if node.member]
         return [replica.term for core in cores for _, replica in sorted(core.peers.items())]
+
+
+def _is_no_append(envelope: RaftEnvelope) -> bool:
+    return envelope.message.msg_type is not MessageType.MsgAppend
 
 
 def _led(node: StoreNode) -> list[RegionId]:

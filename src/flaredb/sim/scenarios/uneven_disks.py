@@ -18,6 +18,7 @@ from flaredb.pd.core import PdCore
 from flaredb.sim.machines.cluster import SimCluster
 from flaredb.sim.machines.store_node import StoreNode
 from flaredb.sim.options import SimOptions, split_keys
+from flaredb.sim.scenarios.scenario import Scenario
 from flaredb.sim.workloads.workload import ClientKind, SimClient, key
 from flaredb.sim.world import MS, SECOND, Sink, Violation, World
 
@@ -33,7 +34,7 @@ SETTLE_SECONDS_MAX = 90
 FILL_SHARE_PER_SECOND = 0.02
 
 
-class UnevenRun:
+class UnevenRun(Scenario):
     """The seed chooses the sizes, whether there are zones, the disk that fills, and how far."""
 
     def __init__(self, seed: int, sink: Sink | None = None) -> None:
@@ -49,8 +50,7 @@ class UnevenRun:
         options = replace(options, stores=stores, zones=zones, pd=pd, store=store, store_heartbeat_ms=500)
         self._cluster = SimCluster(self._world, options)
 
-    def run(self) -> None:
-        """Errors: Violation."""
+    def _run(self) -> None:
         world, cluster = self._world, self._cluster
         world.trace("all", "phase", "uneven disks")
         cluster.start()

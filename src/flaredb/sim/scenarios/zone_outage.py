@@ -15,6 +15,7 @@ from flaredb.pd.cluster.settings import ReplicationConfig, ScheduleConfig
 from flaredb.sim.checks.history import Outcome
 from flaredb.sim.machines.cluster import SimCluster
 from flaredb.sim.options import SimOptions, split_keys
+from flaredb.sim.scenarios.scenario import Scenario
 from flaredb.sim.scenarios.sickness import GAP_MS_MAX
 from flaredb.sim.workloads.workload import ClientKind, SimClient, key
 from flaredb.sim.world import MS, SECOND, Sink, Violation, World
@@ -29,7 +30,7 @@ PLACED_SECONDS = 40
 REST_MS = 6_000
 
 
-class ZoneOutage:
+class ZoneOutage(Scenario):
     """The seed chooses the stores and replicas, the zone, how it fails, and whether for longer than DOWN_MS."""
 
     def __init__(self, seed: int, sink: Sink | None = None) -> None:
@@ -50,8 +51,7 @@ class ZoneOutage:
         self._served_us: dict[str, int] = {}
         """When each kind of call last succeeded."""
 
-    def run(self) -> None:
-        """Errors: Violation."""
+    def _run(self) -> None:
         world, cluster, rng = self._world, self._cluster, self._rng
         world.trace("all", "phase", "zone outage")
         cluster.start()

@@ -34,7 +34,7 @@ from flaredb.pd.cluster.schedule_messages import (
     TransferLeaderOp,
     TransferPeerOp,
 )
-from flaredb.sim.machines.pd_calls import TIMED_OUT
+from flaredb.sim.machines.client import TIMED_OUT
 from flaredb.sim.world import MS, SECOND
 
 if TYPE_CHECKING:

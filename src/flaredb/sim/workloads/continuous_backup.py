@@ -225,7 +225,7 @@ class ContinuousBackup:
         """The steps of backup/create.py. Its rows stay in memory."""
         since = end_of_log(self._files, log)
         until = yield from core.timestamp(core.now_ms() + CALL_MS)
-        sections, collected_ts = self._copy_rows(), self._cluster.gc.collected_ts
+        sections, collected_ts = self._copy_rows(), self._cluster.pd.collected_ts
         timestamp = yield from core.timestamp(core.now_ms() + CALL_MS)
         if sections and since >= max(collected_ts, 1):
             name = f"{len(self._bases):06d}"

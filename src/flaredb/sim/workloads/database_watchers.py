@@ -126,7 +126,7 @@ class _Watcher:
                     yield from self._turn()
             except WatchLostError as error:
                 self._cluster.world.trace(self._name, "lost", str(error))
-                if self._bounds != RANGES[0] and needed_from(self._position) >= self._cluster.gc.collected_ts:
+                if self._bounds != RANGES[0] and needed_from(self._position) >= self._cluster.pd.collected_ts:
                     self.fail(f"is lost without a cause: {error}")
             except NotSupportedError:
                 if not self._cluster.upgrades.is_planned:

@@ -52,7 +52,7 @@ class FastClock:
                 ts = yield from self._now()
                 # PD's counter never gets so high here, so no other transaction has this timestamp.
                 ahead = ts + (self._rng.choice(AHEAD_MS) << LOGICAL_BITS) + (1 << LOGICAL_BITS - 1)
-                self._driver.signed_ts = self._rng.choice((self._driver.signed_ts, sign(ahead, b"guess"), b""))
+                self._driver.forged_ts = self._rng.choice((None, sign(ahead, b"guess"), b""))
                 yield from self._rng.choice((self.read, self.write))(ts, ahead)
             yield Wait(self._rng.randrange(1, 400))
 

@@ -21,7 +21,7 @@ from flaredb.client.core.txn.regions import TxnCore
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.outcomes import NotSent, ResponseLost
 from flaredb.sim.checks.history import Outcome
-from flaredb.sim.machines.client import Finish
+from flaredb.sim.machines.client import Finish, Relay
 from flaredb.sim.machines.txn_driver import NEVER, TxnDriver
 from flaredb.sim.workloads.official_clients import ask, by_cleanup, by_rollback, by_status
 from flaredb.sim.world import MS, Violation
@@ -66,23 +66,24 @@ class _FailingDriver(TxnDriver):
     is_cut_off = False
     """It lives on, but the response to its last request is lost, and it hears of a split at ``split_key``."""
     split_key = b""
-    _held: tuple[tuple[AskStore, Finish], ...] = ()
+    _held: tuple[tuple[AskStore, Any], ...] = ()
 
     def resume(self) -> None:
         """Send the requests at which the client has stopped, and all later ones."""
         self.requests_left = NEVER
-        for step, done in self._held:
-            self._ask_store(step, done)
+        with self.process.loop.entered():
+            for step, run in self._held:
+                self._ask_store(step, run)
 
-    def _ask_store(self, step: AskStore, done: Finish) -> None:
+    def _ask_store(self, step: AskStore, run: Any) -> None:
         command: Any = step.command
         if isinstance(command, Prewrite | PessimisticLock):
             command.lock_ttl = TTL_MS
         if not self.requests_left:
             if self.is_cut_off:
-                self._cluster.world.after(MS, lambda: done(NotSent("cut off")))
+                self.loop.call_later(0.001, run.answered, NotSent("cut off"))
             else:
-                self._held += ((step, done),)
+                self._held += ((step, run),)
             return
         is_range_delete = isinstance(command, LockRange) and command.mode is RangeMode.DELETE
         self.requests_left -= is_range_delete or isinstance(command, Prewrite | Commit)
@@ -92,9 +93,9 @@ class _FailingDriver(TxnDriver):
             if region.contains(key):
                 epoch = replace(region.epoch, version=region.epoch.version + 1)
                 self.core.cache.learn(RegionRoute(replace(region, end_key=key, epoch=epoch), None), self.core.now_ms())
-            done(ResponseLost("cut off"))
+            run.answered(ResponseLost("cut off"))
 
-        super()._ask_store(step, lose if self.is_cut_off and not self.requests_left else done)
+        super()._ask_store(step, Relay(run, lose) if self.is_cut_off and not self.requests_left else run)
 
 
 class _Round:
@@ -137,6 +138,10 @@ class _Round:
     def start(self, then: Finish) -> None:
         """Run the round. If a step of the meeting fails under the faults, the check follows all the same."""
 
+        def end(result: Any) -> None:
+            self._writer.steps_left = self._driver.steps_left = 0
+            then(result)
+
         def told(error: Any) -> None:
             self._told = Outcome.DONE if error is None else Outcome.UNKNOWN if error.undetermined else Outcome.REFUSED
 
@@ -150,11 +155,11 @@ class _Round:
         def check() -> None:
             self._writer.steps_left = 0
             self._driver.follows_rule = True
-            self._driver.start(self._check(), then)
+            self._driver.start(self._check(), end)
 
         def begin(error: Any) -> None:
             if error is not None:
-                then(error)
+                end(error)
                 return
             self._writer.start(self._write(), told)
             self._driver.start(self._meet(), met)

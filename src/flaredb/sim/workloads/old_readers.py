@@ -7,8 +7,10 @@ from typing import TYPE_CHECKING, Any
 
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.retry import Core
+from flaredb.client.core.steps import AskStore
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.regions import TxnCore
+from flaredb.model.outcomes import NotSent, Rejected
 from flaredb.pd.cluster.gc import GC_WORKER
 from flaredb.pd.cluster.messages import (
     AdvancedSafePoint,
@@ -20,7 +22,7 @@ from flaredb.pd.cluster.messages import (
     PdError,
     UpdateGcSafePoint,
 )
-from flaredb.sim.machines.client import Finish
+from flaredb.sim.machines.client import Finish, Relay
 from flaredb.sim.machines.txn_driver import TxnDriver
 from flaredb.sim.workloads.official_clients import resolve_old_locks
 from flaredb.sim.world import MS, Violation
@@ -101,14 +103,19 @@ class OldReader(TxnDriver):
 
         self._cluster.world.after((2 * self._life_ms + 1_000) * MS, lambda: self._ask(GetGcState(), check))
 
-    def _ask(self, call: Call, answered: Finish) -> None:
-        self._call_pd(call, self.core.now_ms() + CALL_TIMEOUT_MS, answered)
+    def perform(self, step: Any, run: Any) -> None:
+        """See PlanDriver."""
+        super().perform(step, run if isinstance(step, AskStore) else Relay(run, self._timed(run.answered)))
 
-    def _call_pd(self, call: Call, due_ms: int, answered: Finish) -> None:
+    def _ask(self, call: Call, answered: Finish) -> None:
+        self._cluster.pd.call(self.process.name, call, self._timed(answered), CALL_TIMEOUT_MS)
+
+    def _timed(self, answered: Finish) -> Finish:
         began_ms = self.core.now_ms()
 
         def finish(answer: Any) -> None:
-            self._was_hindered |= isinstance(answer, str | PdError) or self.core.now_ms() - began_ms > QUICK_MS
+            has_failed = isinstance(answer, str | PdError | NotSent | Rejected)
+            self._was_hindered |= has_failed or self.core.now_ms() - began_ms > QUICK_MS
             answered(answer)
 
-        super()._call_pd(call, due_ms, finish)
+        return finish

@@ -5,6 +5,7 @@ They check that nothing is given twice, and that timestamps are in real-time ord
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from flaredb.pd.cluster.messages import AllocIds, PdError, TakeTimestamps, Timestamps
@@ -30,6 +31,9 @@ class PdClients:
 
         self._ids: set[int] = set()
         self.answers = 0
+        self._received: set[int] = set()
+        self._newest_ts = 0
+        """Of the timestamps that clients with transactions have received, from PD or from a proxy."""
 
     def start(self) -> None:
         """Begin to call."""
@@ -39,6 +43,21 @@ class PdClients:
     def forget_ids(self) -> None:
         """Forget allocated ids: a PD restored from a backup does not know those that no store has reported."""
         self._ids.clear()
+
+    def checking(self, name: str, done: Callable[[Any], None]) -> Callable[[Any], None]:
+        """What checks the timestamp for which a client asks now, and passes it on."""
+        before = self._newest_ts
+
+        def check(ts: Any) -> None:
+            if isinstance(ts, int):
+                if ts <= before or ts in self._received:
+                    why = "which is given twice" if ts in self._received else f"but {before} was received before"
+                    self._cluster.world.fail(Violation(f"{name} gets timestamp {ts}, {why}"))
+                self._received.add(ts)
+                self._newest_ts = max(self._newest_ts, ts)
+            done(ts)
+
+        return check
 
     def _call(self, name: str) -> None:
         before, count = self._newest, self._rng.choice((1, 1, 1_000))

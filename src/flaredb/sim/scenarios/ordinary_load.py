@@ -1,0 +1,147 @@
+"""Checks that ordinary loads raise no false alarm, on a cluster of its own with default settings and no fault.
+
+Its machines are sound but uneven, and its links within the limits of docs/sizing.md. Imports, large values, bursts and
+idle periods follow each other. No small call may fail or wait for the large ones, no store may count as slow or stuck
+and so lose its leaders, none may stop, and ``flaredb status`` must find the cluster healthy.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Coroutine
+from functools import partial
+from itertools import permutations
+from typing import Any
+
+from flaredb.model.limits import KIB, MIB
+from flaredb.pd.cluster.config import PdConfig
+from flaredb.pd.cluster.settings import ScheduleConfig
+from flaredb.sim.machines.cluster import SimCluster
+from flaredb.sim.options import SimOptions, txn_split_keys
+from flaredb.sim.scenarios.scenario import Scenario
+from flaredb.sim.system.disk import DiskSpeed
+from flaredb.sim.system.network import LinkSpeed, Weather
+from flaredb.sim.system.process import SERVER_COSTS, Process
+from flaredb.sim.workloads.service import Service, Worker
+from flaredb.sim.world import MS, SECOND, Sink, Violation, World
+from flaredb.status.gather import gather
+from flaredb.status.pd_http import Pd
+from flaredb.status.verdict import judge
+
+REGIONS = 4
+"""The large writes go to the first region, and the small calls to the others."""
+
+SMALL_CALLS_PER_SECOND = 4
+ROW_BYTES = 20 * KIB
+"""The largest small call. It has to share the links with the large writes."""
+
+LOAD_SECONDS = 5
+IDLE_SECONDS = 15
+BURST_CALLS = 150
+MBIT = 125_000
+
+
+class OrdinaryLoad(Scenario):
+    """The seed chooses the machines, the links, and the loads with their order."""
+
+    def __init__(self, seed: int, sink: Sink | None = None) -> None:
+        self._world = World(seed, sink=sink)
+        rng = self._rng = self._world.rng("ordinary load")
+        trip_us, mbit = rng.choice((1, 2, 40, 100, 300)) * MS, rng.choice((10, 10, 50, 100))
+        self._bytes_per_s, self._small_us_max = mbit * MBIT, 8 * trip_us + SECOND
+        zones = rng.choice((0, 3))
+        schedule = ScheduleConfig(leader_zones=("a",) if zones else (), max_merge_region_size=0)
+        pd = PdConfig(split_keys=txn_split_keys(REGIONS), initial_stores=3, schedule=schedule)
+        options = SimOptions(
+            seed, regions=REGIONS, pd=pd, pd_members=rng.choice((1, 3)), zones=zones, check_every=10_000
+        )
+        options.disk_bytes, options.weather = 100 << 30, Weather(trip_us // 2, trip_us // 2 + MS // 2)
+        cluster = self._cluster = SimCluster(self._world, options)
+        for node in (*cluster.stores, *cluster.pd.nodes):
+            sync_us = rng.choice((100, 1_000, 10_000))
+            node.costs, node.disk.speed = SERVER_COSTS.times(rng.choice((2, 2, 8))), DiskSpeed(sync_us, 2 * sync_us)
+        for link in permutations(sorted(cluster.network.servers), 2):
+            cluster.network.speeds[link] = LinkSpeed(self._bytes_per_s * rng.choice((1, 1, 1, 10)))
+        self._service = Service(cluster, 2, SERVER_COSTS.times(2))
+        self._loads = rng.sample((self._import, self._upload, self._upload, self._burst, None), 3)
+        self.summary = f"links of {mbit} Mbit/s and {trip_us // MS} ms"
+        self._operator = Process(cluster.network, "status")
+
+    def _run(self) -> None:
+        world, cluster, service = self._world, self._cluster, self._service
+        world.trace("all", "phase", "ordinary load")
+        cluster.start()
+        world.run_until(60 * SECOND, cluster.is_formed)
+        cluster.zones.await_placement()
+        service.start(("get", "put"))
+        self._operator.boot()
+        small, large = service.workers
+        for load in self._loads:
+            name = "an idle period" if load is None else f"the {load.__name__.strip('_')}"
+            world.trace("all", "load", name)
+            when = f"during or after {name} ({self.summary})"
+            if load is None:
+                self._watch(IDLE_SECONDS * SECOND, when)
+            tasks = [large.spawn(each) for each in (load(large) if load else ())]
+            first = len(service.calls)
+            calls: list[asyncio.Task[None]] = []
+            while not (calls and all(task.done() for task in tasks)):
+                calls.append(small.spawn(self._call_small(small)))
+                self._watch(SECOND // SMALL_CALLS_PER_SECOND, when)
+                if len(calls) == 2 * SMALL_CALLS_PER_SECOND:
+                    self._check_status(when)
+            service.finish(calls, "small calls")
+            for call in service.calls[first:]:
+                took_us = call.ended_us - call.began_us
+                if call.error or (
+                    call.kind.startswith("small") and load != self._burst and took_us > self._small_us_max
+                ):
+                    raise Violation(f"a {call.kind} {when} ends after {took_us // MS} ms {call.error}")
+            self._check_status(when)
+
+    # ------------------------------------------------ the loads
+
+    async def _call_small(self, worker: Worker) -> None:
+        key = b"k%03d/small/%d" % (self._rng.randrange(1_000 // REGIONS, 1_000), self._world.moment())
+        if size_bytes := self._rng.choice((0, 100, ROW_BYTES)):
+            await worker.call("small put", None, partial(worker.db.put, key, bytes(size_bytes)))
+        else:
+            await worker.call("small get", None, partial(worker.db.get, key))
+
+    def _import(self, worker: Worker) -> list[Coroutine[Any, Any, None]]:
+        return [self._write_large(worker, 20, self._bytes_per_s // 100) for _ in range(self._rng.choice((1, 4)))]
+
+    def _upload(self, worker: Worker) -> list[Coroutine[Any, Any, None]]:
+        size_bytes = min(self._rng.choice((1, 3)) * self._bytes_per_s, 7 * MIB)
+        return [self._write_large(worker, 1, size_bytes) for _ in range(self._rng.choice((1, 2)))]
+
+    def _burst(self, worker: Worker) -> list[Coroutine[Any, Any, Any]]:
+        return [worker.call(self._rng.choice(("get", "put", "increment"))) for _ in range(BURST_CALLS)]
+
+    async def _write_large(self, worker: Worker, rows: int, size_bytes: int) -> None:
+        """Large writes have a time limit to match, and the faster the links are, the sooner they end."""
+        end_us = self._world.now_us + LOAD_SECONDS * SECOND * 10 * MBIT // self._bytes_per_s
+        prefix = b"k000/large/%d" % self._world.moment()
+        while self._world.now_us < end_us:
+            pairs = {b"%b/%d" % (prefix, number): bytes(size_bytes) for number in range(rows)}
+            await worker.call("large write", None, partial(worker.db.put_many, pairs, timeout=120))
+            await asyncio.sleep(0)
+
+    # ------------------------------------------------ the alarms
+
+    def _watch(self, duration_us: int, when: str) -> None:
+        end_us = self._world.now_us + duration_us
+        while self._world.now_us < end_us:
+            self._world.run_until(min(self._world.now_us + 250 * MS, end_us))
+            for node in self._cluster.stores:
+                if node.store is None or node.deaths:
+                    raise Violation(f"{node.name} stops {when}")
+                if node.store.speed.own.is_slow or node.store.stuck.region_ids:
+                    raise Violation(f"{node.name} counts as slow or stuck, and loses its leaders, {when}")
+
+    def _check_status(self, when: str) -> None:
+        with self._operator.loop.entered():
+            verdict = judge(gather(Pd(self._cluster.pd.leader_address())))
+        self._world.trace("all", "status", verdict.sentence)
+        if verdict.level:
+            raise Violation(f"flaredb status fails {when}: {verdict.sentence}")

@@ -1,0 +1,19 @@
+"""What all scenarios have in common."""
+
+from __future__ import annotations
+
+from flaredb.sim.world import World
+
+
+class Scenario:
+    """Has a world and a cluster of its own, which end with its run."""
+
+    _world: World
+
+    def run(self) -> None:
+        """Errors: Violation."""
+        with self._world:
+            self._run()
+
+    def _run(self) -> None:
+        raise NotImplementedError

@@ -1,0 +1,159 @@
+"""What FlareDB's modules get in place of the operating system's clocks, sockets, threads and randomness.
+
+Only names inside FlareDB's own modules and aiohttp's date are replaced, and only while a world runs. The
+standard library stays as it is.
+"""
+
+from __future__ import annotations
+
+import gc
+import importlib
+import os
+import pkgutil
+import random
+import secrets
+import socket
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from email.utils import formatdate
+from functools import cache, partial
+from queue import SimpleQueue
+from types import FunctionType, ModuleType, SimpleNamespace
+from typing import Any
+from zlib import crc32
+
+from aiohttp import web_response
+
+from flaredb.engine import ballast, rocks
+from flaredb.rpc import descriptors, tcp, this_process
+from flaredb.security import dialling
+from flaredb.server import descriptors as shares
+from flaredb.server import machine
+from flaredb.server.store import cpu_meter, disk_waits
+from flaredb.sim.system import blocking
+from flaredb.sim.system.loop import resolve
+from flaredb.sim.system.tcp import Socket
+from flaredb.sim.system.threads import Pool, Queue, Thread, running_loop
+from flaredb.sim.world import SECOND, Patch
+
+PACKAGES = ("server", "rpc", "client", "recipes", "status")
+"""The code that calls the operating system, and may run in a simulated process."""
+
+_NOT_RUN = ("flaredb.server.pd.console.", "flaredb.client.directory.")
+
+
+def _like(module: ModuleType, **changes: Any) -> SimpleNamespace:
+    return SimpleNamespace(**vars(module) | changes)
+
+
+def _clock_ns(clock: int) -> int:
+    loop = running_loop()
+    is_wall = clock in (time.CLOCK_REALTIME, getattr(time, "CLOCK_TAI", None))
+    return loop.process.wall_ns() if is_wall else int(loop.time() * 1e9)
+
+
+def _now_s() -> float:
+    return running_loop().time()
+
+
+def _cpu_s() -> float:
+    return running_loop().used_us / SECOND
+
+
+def _random(seed: Any = None) -> random.Random:
+    return random.Random(running_loop().rng.random() if seed is None else seed)
+
+
+def _random_bytes(size: int) -> bytes:
+    return running_loop().rng.randbytes(size)
+
+
+def _socket(*kind: int, fileno: int | None = None) -> Socket:
+    return Socket(*kind) if fileno is None else running_loop().sockets[fileno]
+
+
+def _host() -> str:
+    return running_loop().process.name
+
+
+def _job_us(pool: str) -> int:
+    disk = getattr(running_loop().process, "disk", None)
+    return 0 if disk is None else int(disk.job_us(pool))
+
+
+def _nothing(*_arguments: object) -> None:
+    pass
+
+
+_TIME: dict[str, Callable[..., float]] = {
+    "monotonic": _now_s,
+    "perf_counter": _now_s,
+    "monotonic_ns": lambda: int(_now_s() * 1e9),
+    "time": lambda: running_loop().process.wall_ns() / 1e9,
+    "time_ns": lambda: running_loop().process.wall_ns(),
+    "clock_gettime": lambda clock: _clock_ns(clock) / 1e9,
+    "clock_gettime_ns": _clock_ns,
+    "thread_time": _cpu_s,
+    "process_time": _cpu_s,
+}
+
+_OS = {"urandom": _random_bytes, "getcwd": lambda: "/", "dup": int, "fsync": _nothing, "fdatasync": _nothing}
+
+STAND_INS: list[tuple[Any, Any]] = [
+    (time, _like(time, **_TIME)),
+    *((getattr(time, name), function) for name, function in _TIME.items()),
+    (os, _like(os, **_OS)),
+    (gc, _like(gc, collect=_nothing)),
+    (random, _like(random, Random=_random, SystemRandom=_random)),
+    (random.SystemRandom, _random),
+    (secrets, _like(secrets, token_bytes=_random_bytes, token_hex=lambda size: _random_bytes(size).hex())),
+    (socket, _like(socket, socket=_socket, getaddrinfo=resolve, gethostname=_host)),
+    (descriptors.own, lambda sock: sock),
+    (descriptors.close_own, Socket.close),
+    (tcp.unacknowledged_bytes, lambda sock: sock.unacknowledged_bytes),
+    (dialling.http_connection, blocking.http_connection),
+    (threading.Thread, Thread),
+    (SimpleQueue, Queue),
+    (ThreadPoolExecutor, partial(Pool, job_us=_job_us)),
+    (rocks.open_rocks, lambda *_: running_loop().process.disk.open()),  # type: ignore[attr-defined]
+    (ballast.make_room_to_start, _nothing),
+    (machine.machine_id, lambda: crc32(_host().encode()) + 1),
+    (machine.disk_id, lambda _directory: crc32(_host().encode()) + 1),
+    (this_process.this_process, _host),
+    (shares.share_descriptors, partial(shares.share_descriptors, limit=1 << 30)),
+    (cpu_meter.cores_quota, lambda: 1),
+    (disk_waits.pages_read, lambda: 0),
+]
+"""What the modules have imported, and what they get instead."""
+
+
+@cache
+def patches() -> list[Patch]:
+    """Every place in ``PACKAGES`` that has something with a stand-in: as a global, or as the default of an argument."""
+    for package in PACKAGES:
+        for found in pkgutil.walk_packages(
+            importlib.import_module(f"flaredb.{package}").__path__, f"flaredb.{package}."
+        ):
+            if not found.name.startswith(_NOT_RUN):
+                importlib.import_module(found.name)
+    by_id = {id(real): stand_in for real, stand_in in STAND_INS}
+    prefixes = tuple(f"flaredb.{package}." for package in PACKAGES)
+    own_core: Patch = (cpu_meter.CpuMeter, "_pools", lambda _meter: {"cpu": cpu_meter._Pool(1, _cpu_s())})
+    result = [own_core, (web_response, "rfc822_formatted_time", lambda: formatdate(_TIME["time"](), usegmt=True))]
+    for module in [module for name, module in sys.modules.items() if name.startswith(prefixes)]:
+        result += [(module, name, by_id[id(value)]) for name, value in vars(module).items() if id(value) in by_id]
+        for function in _functions(module):
+            if any(id(value) in by_id for value in function.__defaults__ or ()):
+                defaults = tuple(by_id.get(id(value), value) for value in function.__defaults__ or ())
+                result.append((function, "__defaults__", defaults))
+    return result
+
+
+def _functions(module: ModuleType) -> Iterator[FunctionType]:
+    for value in vars(module).values():
+        if isinstance(value, type | FunctionType) and value.__module__ == module.__name__:
+            members = vars(value).values() if isinstance(value, type) else (value,)
+            yield from (member for member in members if isinstance(member, FunctionType))

@@ -1,0 +1,92 @@
+"""A loaded service recovers from a fault, ordinary loads raise no alarm, and drawn seeds find the bugs against both."""
+
+import pytest
+
+from flaredb.client.core.txn import abandoned
+from flaredb.model.outcomes import NotSent
+from flaredb.rpc.timestamp_proxy import ProxyLink
+from flaredb.server.kv import timestamp_proxy
+from flaredb.sim.options import draw
+from flaredb.sim.scenarios.ordinary_load import OrdinaryLoad
+from flaredb.sim.scenarios.recovery import RecoveryRun
+from flaredb.sim.world import Violation
+from flaredb.status import verdict
+from flaredb.store.writes import windows
+from flaredb.wire.http2 import Status
+from tests.marks import nightly_after
+
+pytestmark = pytest.mark.thorough
+
+respond, handle = timestamp_proxy._Client._respond, ProxyLink.handle
+
+
+def send_away(client, outcome):
+    if isinstance(outcome, NotSent):
+        client.fail(Status.UNAVAILABLE, outcome.reason)
+    else:
+        respond(client, outcome)
+
+
+def avoid_all(link, event, *more):
+    link._failures += event == "error"
+    handle(link, event, *more)
+
+
+BUGS = {
+    "cancelled writes form a backlog": (
+        [(abandoned, "BACKLOG_MAX", 1 << 30)],
+        RecoveryRun,
+        "calls succeed|backlog",
+        1015,
+    ),
+    "clients leave all proxies at once": (
+        [(timestamp_proxy._Client, "_respond", send_away), (ProxyLink, "handle", avoid_all)],
+        RecoveryRun,
+        "calls succeed",
+        1041,
+    ),
+    "large writes share one window": (
+        [(windows._Window, "has_share", lambda *_: False)],
+        OrdinaryLoad,
+        "small put",
+        1003,
+    ),
+}
+"""The patches, the scenario, a part of the violation, and the seed at which the search begins."""
+
+
+@pytest.mark.parametrize("seed", nightly_after(1, (1015, 1041, *range(1000, 1014))))
+def test_a_service_recovers(seed):
+    RecoveryRun(seed).run()
+
+
+@pytest.mark.parametrize("seed", nightly_after(1, (1003, *range(1004, 1016))))
+def test_ordinary_loads_raise_no_alarm(seed):
+    OrdinaryLoad(seed).run()
+
+
+def run_from(scenario, first):
+    for seed in range(first, first + 40):
+        print(f"seed {seed}")
+        scenario(seed).run()
+
+
+@pytest.mark.parametrize("bug", BUGS)
+def test_drawn_scenarios_find_a_known_bug(bug, monkeypatch):
+    patches, scenario, told, first = BUGS[bug]
+    for patch in patches:
+        monkeypatch.setattr(*patch)
+    with pytest.raises(Violation, match=told):
+        run_from(scenario, first)
+
+
+def test_the_real_status_is_asked(monkeypatch):
+    monkeypatch.setattr(verdict, "is_alive", lambda store: store.id != 1)
+    with pytest.raises(Violation, match="flaredb status fails"):
+        OrdinaryLoad(1003).run()
+
+
+def test_ordinary_seeds_have_both():
+    seeds = [draw(seed) for seed in range(5_000, 5_100)]
+    assert sum(options.recovery for options in seeds) > 30
+    assert sum(options.ordinary_load for options in seeds) > 15
