@@ -10,7 +10,8 @@ import flaredb
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.txn.performer import TxnPerformer
 from flaredb.server.store import node
-from flaredb.sim.optimisations import OPTIMISATIONS, Patch, switch_client, switch_store
+from flaredb.sim.optimisations import OPTIMISATIONS, switch_client, switch_store
+from flaredb.sim.world import Patch
 from flaredb.store.store import Store
 
 _HOOK = """\

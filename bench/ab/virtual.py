@@ -118,6 +118,7 @@ class VirtualCluster(SimCluster):
 
     def on_store_opened(self, node: StoreNode) -> None:
         super().on_store_opened(node)
+        assert node.store is not None
         node.store.parts.check_txns = None  # its calls would count as the store's
 
     def open(self) -> flaredb.Database:

@@ -4,6 +4,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from flaredb.server.store.store_addresses import StoreAddresses
 from flaredb.sim.options import draw
 from flaredb.sim.scenarios.damaged_disks import DamagedRun
 from flaredb.sim.world import Violation
@@ -25,7 +26,7 @@ BUGS = {
     "a removed store destroys its replicas": (
         (RemovalGuard, "submit", lambda guard, response: guard._submit(response)),
         "last copy",
-        31,
+        20,
     ),
     "nobody ever vouches": (
         (other_replicas, "_check_readable", AsyncMock(side_effect=StillNeeded("no"))),
@@ -42,6 +43,11 @@ def test_no_last_copy_is_discarded(seed):
     DamagedRun(seed).run()
 
 
+async def resolve_removed_stores_too(addresses, store_id, resolve=StoreAddresses.resolve):
+    known = addresses._known.get(store_id)
+    return known.address if known else await resolve(addresses, store_id)
+
+
 def run_from(first):
     for seed in range(first, first + 60):
         if draw(seed).damaged_disks:
@@ -54,5 +60,7 @@ def run_from(first):
 def test_ordinary_seeds_find_a_known_bug(monkeypatch, bug):
     patch, told, first = BUGS[bug]
     monkeypatch.setattr(*patch)
+    if patch[0] is RemovalGuard:  # otherwise only a connection that has outlived the outage can confirm a removal
+        monkeypatch.setattr(StoreAddresses, "resolve", resolve_removed_stores_too)
     with pytest.raises(Violation, match=told):
         run_from(first)

@@ -15,7 +15,7 @@ from .conditional_mutants import CONDITIONAL_MUTANTS
 from .database_mutants import DATABASE_MUTANTS
 from .expiry_mutants import EXPIRY_MUTANTS
 from .feature_mutants import FEATURE_MUTANTS
-from .frequent_bugs import FREQUENT, short_run
+from .frequent_bugs import FREQUENT, SHORT_RUNS, short_run
 from .index_mutants import INDEX_MUTANTS
 from .link_mutants import LINK_MUTANTS
 from .merge_mutants import MERGE_MUTANTS
@@ -45,8 +45,9 @@ def test_a_known_bug_is_found(mutant: Mutant) -> None:
         return bool(failure) and any(part in failure for part in mutant.told.split("|"))
 
     with mutant.installed():
-        if mutant.name in FREQUENT and is_expected(run(short_run(mutant)).failure):
-            return
+        for later in range(SHORT_RUNS if mutant.name in FREQUENT else 0):
+            if is_expected(run(short_run(mutant, later)).failure):
+                return
         for seed in range(mutant.first_seed, mutant.first_seed + mutant.seeds):
             failure = run(mutant.options(seed)).failure
             if failure:
@@ -74,7 +75,8 @@ def test_without_the_bug_the_same_options_pass(mutant: Mutant) -> None:
 
 @pytest.mark.nightly
 @pytest.mark.parametrize(
-    "mutant", list({(each.shape, each.first_seed): _parameter(each) for each in ALL if each.name in FREQUENT}.values())
+    "mutant",
+    list({(each.shape, FREQUENT[each.name]): _parameter(each) for each in ALL if each.name in FREQUENT}.values()),
 )
 def test_without_the_bug_the_short_run_passes(mutant: Mutant) -> None:
     report = run(short_run(mutant))
@@ -90,4 +92,4 @@ def test_every_known_bug_can_be_inserted() -> None:
 
 def test_there_are_at_least_twenty() -> None:
     assert len({mutant.name for mutant in ALL}) == len(ALL) >= 32
-    assert not FREQUENT - {mutant.name for mutant in ALL}
+    assert not FREQUENT.keys() - {mutant.name for mutant in ALL}

@@ -22,7 +22,7 @@ BUGS = {
         "election|small call",
     ),
     "entries are sent whole": (
-        (SendQueue, "take", lambda queue, _: take(queue, in_pieces=False)),
+        (SendQueue, "take", lambda queue, size_bytes, **_: take(queue, size_bytes, in_pieces=False)),
         "election|small call",
     ),
     "each heartbeat repeats the probe": ((leader, "_ask_position", send_again), "catching up"),

@@ -46,7 +46,7 @@ def run_some():
         ZoneOutage(seed).run()
 
 
-@pytest.mark.thorough
+@pytest.mark.nightly
 def test_other_zones_fail_in_other_ways():
     run_some()
 
