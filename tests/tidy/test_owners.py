@@ -192,7 +192,7 @@ def test_the_core_is_not_written_from_outside():
         if written.attr in _fields()[0]
         and {"store", "_store", "peer", "replica"} & {*ast.unparse(written.value).split(".")}
     }
-    assert {field for _, field in found} == {"clients", "check_txns"}, f"only these are set, at the start: {found}"
+    assert {field for _, field in found} == {"clients"}, f"only this is set, at the start: {found}"
 
 
 def test_raft_is_used_through_raw_node():
