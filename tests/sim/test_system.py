@@ -4,10 +4,12 @@ import asyncio
 import socket
 import subprocess
 import sys
+import threading
 import time
 
 import pytest
 
+from flaredb.client import poll_loop
 from flaredb.model.limits import MIB
 from flaredb.server.store import loop as store_loop
 from flaredb.sim.machines.cluster import SimCluster
@@ -179,3 +181,18 @@ assert all(vars(module)[name] is value for module, names in zip(modules, before)
 @pytest.mark.process
 def test_importing_the_simulator_patches_nothing():
     subprocess.run([sys.executable, "-c", IMPORT], check=True, timeout=HANG_S)
+
+
+def test_real_clients_beside_a_run_keep_the_real_system():
+    world, seen = World(1), []
+    SimCluster(world, SimOptions(1))
+    waker = poll_loop._Waker()
+    reader = waker.reader
+    thread = threading.Thread(target=lambda: seen.append(store_loop.time.monotonic()))
+    before = time.monotonic()
+    with world.patched:
+        del waker  # as when the collector finds an earlier client
+        thread.start()
+        thread.join(HANG_S)
+    assert reader.fileno() == -1
+    assert before <= seen[0] <= time.monotonic()

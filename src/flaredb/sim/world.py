@@ -10,6 +10,7 @@ import hashlib
 from collections.abc import Callable
 from heapq import heappop, heappush
 from random import Random
+from threading import get_ident
 from typing import Protocol, Self
 
 Action = Callable[[], None]
@@ -51,6 +52,9 @@ class Sink(Protocol):
 class Patched:
     """A context in which patches apply. It may be entered again from within."""
 
+    thread_id = 0
+    """The thread that has entered one last."""
+
     def __init__(self) -> None:
         self.patches: list[Patch] = []
         self._before: list[Patch] = []
@@ -58,6 +62,7 @@ class Patched:
 
     def __enter__(self) -> None:
         if not self._depth:
+            Patched.thread_id = get_ident()
             self._before = [(owner, name, getattr(owner, name)) for owner, name, _ in self.patches]
             for owner, name, value in self.patches:
                 setattr(owner, name, value)

@@ -29,6 +29,7 @@ from aiohttp import web_response
 
 from flaredb.engine import ballast, rocks
 from flaredb.rpc import descriptors, tcp, this_process
+from flaredb.rpc.descriptors import close_own
 from flaredb.security import dialling
 from flaredb.server import descriptors as shares
 from flaredb.server import machine
@@ -37,7 +38,7 @@ from flaredb.sim.system import blocking
 from flaredb.sim.system.loop import resolve
 from flaredb.sim.system.tcp import Socket
 from flaredb.sim.system.threads import Pool, Queue, Thread, running_loop
-from flaredb.sim.world import SECOND, Patch
+from flaredb.sim.world import SECOND, Patch, Patched
 
 PACKAGES = ("server", "rpc", "client", "recipes", "status")
 """The code that calls the operating system, and may run in a simulated process."""
@@ -45,8 +46,16 @@ PACKAGES = ("server", "rpc", "client", "recipes", "status")
 _NOT_RUN = ("flaredb.server.pd.console.", "flaredb.client.directory.")
 
 
+def _in_the_run(real: Any, stand_in: Any) -> Any:
+    """A function that other threads, such as that of a real client, do not notice. Anything else stays as it is."""
+    if isinstance(stand_in, type) or not callable(stand_in):
+        return stand_in
+    return lambda *args, **kwargs: (stand_in if threading.get_ident() == Patched.thread_id else real)(*args, **kwargs)
+
+
 def _like(module: ModuleType, **changes: Any) -> SimpleNamespace:
-    return SimpleNamespace(**vars(module) | changes)
+    own = {name: _in_the_run(getattr(module, name, None), each) for name, each in changes.items()}
+    return SimpleNamespace(**vars(module) | own)
 
 
 def _clock_ns(clock: int) -> int:
@@ -73,6 +82,14 @@ def _random_bytes(size: int) -> bytes:
 
 def _socket(*kind: int, fileno: int | None = None) -> Socket:
     return Socket(*kind) if fileno is None else running_loop().sockets[fileno]
+
+
+def _close(sock: Socket | socket.socket) -> None:
+    """The collector may finalize a real client during a run."""
+    if isinstance(sock, Socket):
+        sock.close()
+    else:
+        close_own(sock)
 
 
 def _host() -> str:
@@ -112,7 +129,7 @@ STAND_INS: list[tuple[Any, Any]] = [
     (secrets, _like(secrets, token_bytes=_random_bytes, token_hex=lambda size: _random_bytes(size).hex())),
     (socket, _like(socket, socket=_socket, getaddrinfo=resolve, gethostname=_host)),
     (descriptors.own, lambda sock: sock),
-    (descriptors.close_own, Socket.close),
+    (close_own, _close),
     (tcp.unacknowledged_bytes, lambda sock: sock.unacknowledged_bytes),
     (dialling.http_connection, blocking.http_connection),
     (threading.Thread, Thread),
@@ -139,7 +156,7 @@ def patches() -> list[Patch]:
         ):
             if not found.name.startswith(_NOT_RUN):
                 importlib.import_module(found.name)
-    by_id = {id(real): stand_in for real, stand_in in STAND_INS}
+    by_id = {id(real): _in_the_run(real, stand_in) for real, stand_in in STAND_INS}
     prefixes = tuple(f"flaredb.{package}." for package in PACKAGES)
     own_core: Patch = (cpu_meter.CpuMeter, "_pools", lambda _meter: {"cpu": cpu_meter._Pool(1, _cpu_s())})
     result = [own_core, (web_response, "rfc822_formatted_time", lambda: formatdate(_TIME["time"](), usegmt=True))]
