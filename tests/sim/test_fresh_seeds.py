@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from tests.marks import nightly_after
+
 from .conftest import SEEDS, first_fresh_seed
 from .fresh import check
 
@@ -13,9 +15,9 @@ OPERATIONS_PER_SECOND_MIN = 8
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("first", "count"), [(2_081_300, 1), pytest.param(2_081_301, 19, marks=pytest.mark.nightly)])
-def test_fixed_seeds_hold_every_promise(first: int, count: int) -> None:
-    check_lot(first, count)
+@pytest.mark.parametrize("lot", nightly_after(1, [(2_081_300, 1), (2_081_301, 9), (2_081_310, 10)]), ids=str)
+def test_fixed_seeds_hold_every_promise(lot: tuple[int, int]) -> None:
+    check_lot(*lot)
 
 
 @pytest.mark.nightly
