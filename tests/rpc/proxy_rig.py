@@ -42,6 +42,8 @@ class Rig:
         self.pd_busy_until_s = self.issued = self.direct_requests = self.searches = 0
         self.cut_off = set()
         """The names of those who find no leader of PD."""
+        self.in_touch = set()
+        """The names of those among them to whom the other members respond."""
         self.connections, self.received, self._to_pd, self._made = [], set(), [], []
         self.proxies = {name: TimestampProxy(self._pd_client(name), Counters()) for name in "ab"}
         monkeypatch.setattr(timestamp_proxy, "open_channel", self._open_proxy)
@@ -95,6 +97,8 @@ class Rig:
         async def leader():
             self.searches += name == "client"
             if name in self.cut_off:
+                for follower in ("pd2", "pd3") if name in self.in_touch else ():
+                    pd.note_response(follower, self.loop.time())
                 raise PdUnavailable("no leader")
             return "pd"
 
@@ -106,6 +110,7 @@ class Rig:
 
         pd = PdClient([], PD_TIMES, cluster_id=1)
         pd.leader, pd.channel = leader, lambda _address: SimpleNamespace(begin=begin)
+        pd.tracker.members = ("pd", "pd2", "pd3")
         return pd
 
     def _serve(self, stream, data, is_client):
@@ -125,7 +130,8 @@ class Rig:
         handler = _Client(self.proxies[name], served)
         self.connections.append(name)
 
-        def begin(_path, on_message, on_end):
+        def begin(_path, on_message, on_end, metadata):
+            served.head = SimpleNamespace(metadata=metadata)
             stream.on_message, stream.on_end, stream.send = on_message, on_end, handler.on_message
             return stream
 

@@ -57,12 +57,54 @@ async def test_clients_of_a_slow_pd_leave_the_search_for_its_leader_to_their_pro
     clients = await rig.clients(8)
     calls = asyncio.create_task(rig.work(clients, 1))
     rig.loop.call_later(0.85, rig.cut, "client")
+    rig.in_touch.add("a")
     rig.cut("a")
     await asyncio.sleep(1.2)
     assert all(client._pd.tracker.spared_until_s > rig.loop.time() for client in clients)
     rig.cut_off.clear()
     await calls
     assert rig.searches == 0
+
+
+@pytest.mark.parametrize("is_old", [False, True])
+@in_virtual_time
+async def test_clients_leave_a_long_search_to_a_proxy_that_says_that_it_is_in_touch_with_pd(rig, monkeypatch, is_old):
+    if is_old:  # clients of 0.7 would take a keepalive for a bad response
+        monkeypatch.setattr(timestamp_proxy, "TAKES_KEEPALIVES", ("flaredb-other", "1"))
+    rig.pd_delay_s = lambda: 0.2
+    clients = await rig.clients(8)
+    rig.in_touch.add("a")
+    rig.cut("client", "a")
+    rig.loop.call_later(8, rig.cut_off.clear)
+    assert max(await rig.work(clients, 1)) < 8.5
+    assert bool(rig.searches) == is_old
+
+
+@in_virtual_time
+async def test_a_late_response_after_an_election_sets_off_no_search(rig):
+    rig.pd_delay_s = lambda: 0.2
+    clients = await rig.clients(8)
+    rig.cut("client")
+    await asyncio.sleep(2)
+    rig.pd_delay_s = lambda: 0.45
+    await rig.work(clients, 5)
+    assert rig.searches == 0
+
+
+@pytest.mark.parametrize("stops_s", [0, 4])
+@pytest.mark.parametrize("fault", ["frozen", "cut off"])
+@in_virtual_time
+async def test_clients_search_for_the_leader_soon_after_the_keepalives_stop(rig, fault, stops_s):
+    rig.pd_delay_s = lambda: 0.3
+    clients = await rig.clients(8)
+    rig.in_touch.add("a")
+    rig.cut("client", "a")
+    rig.cut_off.remove("client")
+    if fault == "frozen":
+        rig.loop.call_later(stops_s, rig.proxy_delay_s.update, {"a": lambda: 500})
+    else:
+        rig.loop.call_later(stops_s, rig.in_touch.clear)
+    assert max(await rig.work(clients, 1)) < stops_s + (1.9 if fault == "frozen" else 3.4)
 
 
 @pytest.mark.parametrize("timeout_s", [0.5, 30])

@@ -86,6 +86,9 @@ _BOUNDS = (BOUNDS_KEY, PLAIN)
 SLOWDOWN = 4
 """An attempt may take this many times as long as the last one took."""
 
+IN_TOUCH_S = 1.5
+"""How long a member's response counts. A store asks the leader every second, and then the others if that is silent."""
+
 
 @dataclass(frozen=True, slots=True)
 class PdClientTimes:
@@ -223,6 +226,12 @@ class PdClient:
             self.tracker.spared_until_s = now_s + min(SLOWDOWN * (now_s - began_s), self.timeout_s)
         elif self.tracker.spared_until_s > now_s:  # PD also holds calls during an election
             self.tracker.spared_until_s = min(self.tracker.spared_until_s, now_s + SLOWDOWN * self._took_s)
+
+    def is_in_touch(self) -> bool:
+        """True if the leader or most members have responded lately, so that this caller will find any new leader."""
+        since_s = asyncio.get_running_loop().time() - IN_TOUCH_S
+        heard = [address for address, heard_s in self._heard_s.items() if heard_s > since_s]
+        return self.tracker.known in heard or 2 * len(heard) > len(self.tracker.members)
 
     def note_timeout(self, address: str, began_s: float, is_connecting: bool = False) -> None:
         """Note that a call got no answer in time. If no other call has got one since it began, connect again."""

@@ -92,6 +92,11 @@ class PdLeader:
             raise found
         return found
 
+    @property
+    def known(self) -> str:
+        """The address of the leader or the forwarder; empty from a failed call until the next search has ended."""
+        return self._address
+
     def forget(self, address: str) -> None:
         """Note that a call to ``address`` failed."""
         if address and self._address == address:

@@ -16,6 +16,9 @@ from flaredb.security.tls import Tls
 TAKE_TIMESTAMPS = "/flaredb.Timestamps/Take"
 """A store's stream with the messages of pdpb.PD/Tso, one request at a time. The store begins with an empty message."""
 
+TAKES_KEEPALIVES = ("flaredb-takes-keepalives", "1")
+"""Metadata of that stream: the client accepts further empty messages, which say that the proxy is in touch with PD."""
+
 TAKES_PROXY = ("flaredb-takes-proxy", "1")
 """Metadata of a Tso stream whose client can use a proxy."""
 
@@ -55,9 +58,9 @@ class ProxyLink:
         self._address = ""
         self._avoided_until_s = self._allowance_s = self._measured_s = 0.0
         self._losses = self._failures = 0
+        self._is_greeted = False
         self._jitter = SystemRandom().uniform(0.5, 1.5)
-        self.backoff_s = 0.0
-        """How long to leave the search for PD's leader to the proxy. All clients' searches would swamp a slow PD."""
+        self._head_start_s = self._heard_s = 0.0
 
     def offer(self, address: str) -> None:
         """Connect to the proxy that PD has named. A failed one is avoided; after two all are, in case of overload."""
@@ -65,15 +68,23 @@ class ProxyLink:
         if self.state == "none" and not is_avoided:
             with suppress(ConfigError):  # the certificates are being replaced
                 self._channel, self._address, self._losses = open_channel(address, self._tls), address, 0
-                self.stream = self._channel.begin(TAKE_TIMESTAMPS, self._on_message, lambda _: self.handle("error"))
+                self.stream = self._channel.begin(
+                    TAKE_TIMESTAMPS, self._on_message, lambda _: self.handle("error"), metadata=(TAKES_KEEPALIVES,)
+                )
+                self._is_greeted = False
                 self._rotate()
                 self.handle("offer")
 
     def send(self, request: bytes, left_s: float) -> None:
         """Send a request whose callers have ``left_s``, of which PD gets at least half. Pre: the proxy is idle."""
-        self.backoff_s = min(HEDGE_TRIPS * (HEDGE_S + self._allowance_s), ALLOWANCE_S_MAX, left_s / 3) * self._jitter
+        self._head_start_s = min(HEDGE_TRIPS * (HEDGE_S + self._allowance_s), ALLOWANCE_S_MAX, left_s / 3)
+        self._heard_s = self._loop.time()
         self.handle("request", HEDGE_S + min(self._faded_allowance_s(), max(left_s / 2 - HEDGE_S, 0)))
         self.stream.send(request)
+
+    def is_searching(self) -> bool:
+        """True while the search for PD's leader is left to the proxy. All clients' searches would swamp a slow PD."""
+        return self.state == "hedged" and self._loop.time() < self._heard_s + self._head_start_s * self._jitter
 
     def note_pd_time(self, took_s: float) -> None:
         """Note how long a response of PD took."""
@@ -103,7 +114,10 @@ class ProxyLink:
         return self._allowance_s * math.exp2((self._measured_s - self._loop.time()) / HALF_LIFE_S)
 
     def _on_message(self, data: bytes) -> None:
-        is_wanted = self.state in ("asked", "hedged")
+        if self._is_greeted and not data:
+            self._heard_s = self._loop.time()
+            return
+        self._is_greeted, is_wanted = True, self.state in ("asked", "hedged")
         self.handle("response")
         if is_wanted:
             self._losses = 0

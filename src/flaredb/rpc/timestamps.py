@@ -52,7 +52,7 @@ class Timestamps:
         self._at_pd = 0
         """The number of the request that PD has not answered; 0: none. The proxy may have answered it already."""
 
-        self._asked_s = self._reopen_s = 0.0
+        self._asked_s = 0.0
         self._expected = 0
         """Average number of callers of the last requests."""
 
@@ -133,7 +133,7 @@ class Timestamps:
             if self._stream is not None:
                 self._at_pd, self._asked_s = self._batches.number, self._loop.time()
                 self._stream.send(self._encode_request())
-            elif self._proxy.state != "hedged" or self._loop.time() >= self._reopen_s:
+            elif self._pd.tracker.known or not self._proxy.is_searching():
                 self._opening = self._opening or self._loop.create_task(self._open())
 
     def _take_from_pd(self, data: bytes) -> None:
@@ -191,7 +191,6 @@ class Timestamps:
             self._pd.note_timeout(self._address, self._asked_s)
             if self._at_pd:
                 self._fail(NotSent(_LATE, Cause.PD_UNREACHABLE))
-            self._reopen_s = now_s  # the proxy has had its head start
         for callback in late:
             callback(NotSent(_LATE, Cause.PD_UNREACHABLE))
 
@@ -201,6 +200,5 @@ class Timestamps:
         if stream is not None:
             stream.cancel()
         self._pd.forget_leader(self._address)
-        self._reopen_s = self._loop.time() + self._proxy.backoff_s
         if self._proxy.state not in ("asked", "hedged"):
             self._batches.fail(failure)
