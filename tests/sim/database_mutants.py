@@ -7,7 +7,11 @@ from msgspec import structs
 from flaredb.client.core.txn import commit, keeping, operations, protocol, validation
 from flaredb.client.core.txn.read_set import ReadRange, ReadSet
 from flaredb.sim.options import Workload
+from flaredb.sim.system.network import Weather
+from flaredb.store.txn.region_txns import RegionTxns
+from flaredb.store.txn.single_gets import SingleGets
 from flaredb.txn import checking, reads
+from flaredb.txn.commands import KvBatchGet, KvScan
 from flaredb.txn.terms import Verdict
 
 from .mutant import Mutant
@@ -17,6 +21,12 @@ from .shapes import with_faults
 def DATABASE(options):
     load = Workload(writers=1, once=0, pinned=0, think_ms=20, serializable=8)
     return replace(with_faults()(options), workload=load)
+
+
+def FEW_CLIENTS(options):
+    """Few reads with a timestamp raise a store's ``max_ts``."""
+    shaped = DATABASE(options)
+    return replace(shaped, workload=replace(shaped.workload, serializable=3, think_ms=5), weather=Weather())
 
 
 def LONG_LIVED(options):
@@ -79,6 +89,15 @@ def _extra_key_read_too_early():
     return [(reads, "_extra_value", lambda scan, *more: true(replace(scan, version=scan.version - (200 << 18)), *more))]
 
 
+def _forgotten(kind):
+    true = SingleGets.note_read
+
+    def note_read(self, read, answer, txns):
+        return true(SingleGets(self._pd_time) if isinstance(read, kind) else self, read, answer, txns)
+
+    return [(SingleGets, "note_read", note_read)]
+
+
 DATABASE_MUTANTS = tuple(
     Mutant(name, patches, 20, "not serializable|was reported as done, and its keys", DATABASE, seconds=8)
     for name, patches in {
@@ -106,4 +125,13 @@ DATABASE_MUTANTS += (
         DATABASE,
         seconds=8,
     ),
+)
+DATABASE_MUTANTS += tuple(
+    Mutant(name, patches, 20, "not serializable", FEW_CLIENTS, seconds=8)
+    for name, patches in {
+        "a get that is not remembered": lambda: [(SingleGets, "note", lambda *_: None)],
+        "a page that is not remembered": lambda: _forgotten(KvScan),
+        "a batch that is not remembered": lambda: _forgotten(KvBatchGet),
+        "a page beside a commit under way": lambda: [(RegionTxns, "has_latch_between", lambda *_: False)],
+    }.items()
 )

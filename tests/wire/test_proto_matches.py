@@ -84,6 +84,8 @@ OWN = {
     "kvrpcpb.ScanRequest 1011 checks bytes",
     "kvrpcpb.ScanRequest 1012 parts repeated:bytes",
     "kvrpcpb.ScanResponse 1012 part_rows repeated:uint32",
+    "kvrpcpb.ScanResponse 1013 is_remembered bool",
+    "kvrpcpb.BatchGetResponse 1013 is_remembered bool",
     "kvrpcpb.ScanResponse 1010 extra_value repeated:bytes",
     "kvrpcpb.ScanResponse 1011 verdicts bytes",
     "kvrpcpb.ScanResponse 1001 is_tally bool",

@@ -58,6 +58,12 @@ class PageQuery:
         """The page of the first rows. A row beyond the limit shows that another page follows."""
         return Page(rows[: self._limit], self._cursor(rows[self._limit - 1][0]) if len(rows) > self._limit else None)
 
+    def rest(self, last: bytes | None, reverse: bool) -> tuple[bytes, bytes]:
+        """The range that is left behind the key ``last``. An empty end is no bound."""
+        if last is None:
+            return self.low, self.high
+        return (self.low, last) if reverse else (last + b"\x00", self.high)
+
     def last_key(self, cursor: str | None) -> bytes | None:
         """The key after which the page of a cursor begins. Errors: TypeError, ValueError."""
         if cursor is None:

@@ -50,5 +50,8 @@ def read_page(
 
     query = PageQuery(start, end, prefix, reverse, limit, client_of(calls).options)
     last = query.last_key(after)
+    if hasattr(calls, "_first_rows") and last != b"":
+        if (newest := calls._first_rows(*query.rest(last, reverse), limit + 1, reverse, b"", timeout)) is not None:
+            return query.page(newest.pairs)
     rows = calls.scan(query.low, query.high, start_after=last, reverse=reverse, limit=limit + 1, timeout=timeout)
     return query.page(list(rows))

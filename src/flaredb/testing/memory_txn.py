@@ -9,9 +9,11 @@ from itertools import count
 from typing import Any
 
 from flaredb.model.features import STORE_VERSION
+from flaredb.model.pages import has_only_values
 from flaredb.model.timestamps import first_timestamp
+from flaredb.store.txn.single_gets import is_single_read
 from flaredb.store.watches.feeds import RegionFeeds
-from flaredb.txn.answers import Deadlock, Locked, PessimisticLockAnswer, PrewriteAnswer, WaitForEntry
+from flaredb.txn.answers import Deadlock, Locked, PairsAnswer, PessimisticLockAnswer, PrewriteAnswer, WaitForEntry
 from flaredb.txn.change_index import rows_of_writes
 from flaredb.txn.commands import (
     MAX_TS,
@@ -71,7 +73,10 @@ class MemoryTransactions:
             if isinstance(command, ReadCommits):
                 return self._read_commits(command)
             if isinstance(command, KvGet | KvBatchGet | KvScan | ScanLock):
-                return read(command, for_readers(self._rows, self._spans, command))
+                found = read(command, for_readers(self._rows, self._spans, command))
+                if isinstance(found, PairsAnswer) and is_single_read(command):
+                    found.is_remembered = has_only_values(found.pairs)
+                return found
             if isinstance(command, ResolveLock | PessimisticRollback | CollectGarbage) and not command.keys:
                 return self._answer_range(command)
             answer = self._decide(command)

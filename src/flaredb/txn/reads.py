@@ -426,7 +426,7 @@ def _add_pairs(
     answer: PairsAnswer,
 ) -> Generator[int, None, None]:
     """Append what the read sees of the keys, whose rows of txn-latest are given. Yields the bytes that were read."""
-    is_plain = not locked and command.isolation is not _RC_CHECK_TS and not command.need_commit_ts
+    is_plain = not locked and not command.need_commit_ts
     pairs, version = answer.pairs, command.version.to_bytes(8, "big")
     key_only = isinstance(command, KvScan) and command.key_only
     now_ms = physical_ms(judged_at(command))

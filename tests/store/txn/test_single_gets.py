@@ -1,10 +1,12 @@
-"""A get without a timestamp is ordered before the later commits of its key, and after all that had ended."""
+"""A read without a timestamp is ordered before the later commits of its keys, and after all that had ended."""
+
+from dataclasses import replace
 
 import pytest
 
 from flaredb.model.commands import TxnRead
 from flaredb.store.txn import single_gets
-from flaredb.txn.commands import MAX_TS, Isolation, KvGet
+from flaredb.txn.commands import MAX_TS, Isolation, KvBatchGet, KvGet, KvScan
 
 from .rig import KEY, OTHER, Rig, prewrite
 
@@ -53,3 +55,82 @@ def test_the_keys_are_bounded(rig, monkeypatch):
     assert [get(rig, b"a%d" % n) for n in range(10)] == [None] * 10
     rig.grants_timestamps = False
     assert [get(rig, b"b%d" % n) for n in range(10)][-1].error is not None
+
+
+def batch(*keys):
+    return TxnRead(KvBatchGet(list(keys), MAX_TS, isolation=Isolation.RC_CHECK_TS, page_bytes=1 << 17))
+
+
+def page(low=b"a", high=b"z", limit=10, reverse=False):
+    return TxnRead(KvScan(low, high, limit, MAX_TS, reverse, isolation=Isolation.RC_CHECK_TS, page_bytes=1 << 17))
+
+
+def is_refused(answer):
+    return answer.error is not None and not answer.is_remembered and not answer.pairs
+
+
+MANY = [b"other %d" % n for n in range(126)]
+READS = {
+    "a few keys": lambda: batch(KEY, OTHER),
+    "many keys": lambda: batch(KEY, OTHER, *MANY),
+    "a page": page,
+    "an open range": lambda: page(b"", b""),
+    "in reverse": lambda: page(reverse=True),
+}
+each_read = pytest.mark.parametrize("read", READS.values(), ids=READS)
+
+
+@each_read
+@pytest.mark.parametrize("key", [KEY, OTHER], ids=["present", "absent"])
+@pytest.mark.parametrize("kind", ["try_one_pc", "use_async_commit"])
+def test_a_delayed_commit_comes_after_what_had_ended_before_a_batch_or_page(rig, read, key, kind):
+    delayed = prewrite(rig.take_ts(), key, value=b"new", **{kind: True})
+    ended_elsewhere = [rig.take_ts() for _ in range(5)][-1]
+    found = rig.do(read())
+    assert (found.pairs, found.is_remembered) == ([(KEY, b"v")], True)
+    answer = rig.do(delayed)
+    assert max(answer.one_pc_commit_ts, answer.min_commit_ts) > ended_elsewhere
+
+
+@each_read
+def test_a_batch_or_page_passes_no_lock_and_no_commit_under_way(rig, read):
+    assert rig.do(read()).is_remembered
+    rig.grants_timestamps = False
+    waiting = rig.ask(prewrite(rig.take_ts(), OTHER, try_one_pc=True))
+    assert is_refused(rig.do(read()))
+    rig.grants_timestamps = True
+    assert rig.answered(waiting).one_pc_commit_ts
+    assert len(rig.do(read()).pairs) == 2
+    assert not rig.do(prewrite(rig.take_ts(), KEY, value=b"new")).errors
+    assert is_refused(rig.do(read()))
+
+
+@pytest.mark.parametrize(("reverse", "inside", "outside"), [(False, b"b", OTHER), (True, OTHER, b"b")])
+def test_a_full_page_concerns_only_the_range_up_to_its_last_row(rig, reverse, inside, outside):
+    assert not rig.do(prewrite(rig.take_ts(), outside + b" locked")).errors
+    assert rig.do(page(limit=1, reverse=reverse)).is_remembered
+    rig.grants_timestamps = False
+    assert rig.do(prewrite(rig.take_ts(), outside, try_one_pc=True)).one_pc_commit_ts
+    waiting = rig.ask(prewrite(rig.take_ts(), b"0", inside, try_one_pc=True))
+    assert is_refused(rig.do(page(limit=1, reverse=reverse)))
+    assert waiting not in rig.leader.answers
+
+
+def test_a_read_that_needs_several_steps_is_refused(rig):
+    rig.put(*MANY[:10], value=bytes(100_000))
+    assert is_refused(rig.do(TxnRead(replace(page().command, page_bytes=1 << 30))))
+    assert rig.do(page(limit=1)).is_remembered
+
+
+def test_other_clients_reads_at_the_same_level_are_served_as_ever(rig):
+    rig.put(*MANY[:10], value=bytes(100_000))
+    answer = rig.do(TxnRead(replace(page().command, page_bytes=0)))
+    assert (len(answer.pairs), answer.is_remembered) == (10, False)
+
+
+def test_the_ranges_are_bounded(rig, monkeypatch):
+    monkeypatch.setattr(single_gets, "RANGES_BEFORE_ASKING", 2)
+    monkeypatch.setattr(single_gets, "RANGES_MAX", 4)
+    assert all(rig.do(page(b"a%d" % n)).is_remembered for n in range(10))
+    rig.grants_timestamps = False
+    assert is_refused([rig.do(page(b"b%d" % n)) for n in range(10)][-1])

@@ -23,6 +23,7 @@ from flaredb.client.sync_scan import Pending
 from flaredb.client.txn.cores import txn_core
 from flaredb.client.txn.sync_transaction import Snapshot, Transaction, run
 from flaredb.client.views.sync_viewing import Viewing
+from flaredb.txn.answers import PairsAnswer
 
 if TYPE_CHECKING:
     from flaredb.client.tables.declaration import Indexes
@@ -107,6 +108,12 @@ class Database(DictCalls, DictReads, DictWrites, Paging, Viewing):
 
     def _begin(self, plan: Plan[T], timeout: Timeout = None) -> Pending[T]:
         return self._client._begin(plan, timeout)
+
+    def _first_rows(
+        self, low: bytes, high: bytes, limit: int, reverse: bool, extra_key: bytes, timeout: Timeout
+    ) -> PairsAnswer | None:
+        """Read the rows of a page, if that needs no timestamp."""
+        return self._run(self._operations.first_rows(low, high, limit, reverse, extra_key, timeout), timeout)
 
     def _repeated(self, call: single_calls.Call[T], timeout: Timeout, cf: str | None = None) -> T:
         """Run a call that the class lacks, as a view needs some."""

@@ -9,6 +9,7 @@ from flaredb.client.core.limits import Timeout
 from flaredb.client.database.aio_watch import DatabaseWatch
 from flaredb.client.database.isolation import Isolation
 from flaredb.client.txn.aio_transaction import Snapshot, Transaction
+from flaredb.txn.answers import PairsAnswer
 
 T = TypeVar("T")
 
@@ -21,6 +22,11 @@ class Source(Protocol):
 
     async def get_many(self, keys: Iterable[bytes], *, timeout: Timeout = ...) -> list[bytes | None]:
         """As Database.get_many."""
+
+    async def _first_rows(
+        self, low: bytes, high: bytes, limit: int, reverse: bool, extra_key: bytes, timeout: Timeout
+    ) -> PairsAnswer | None:
+        """As Database._first_rows."""
 
     async def ttl(self, key: bytes, *, timeout: Timeout = ...) -> float | None:
         """As Database.ttl."""

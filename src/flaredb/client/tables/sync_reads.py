@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
-from typing import Any, Generic, Literal, Never, TypeVar, overload
+from typing import Any, Generic, Literal, Never, TypeVar, cast, overload
 
 from flaredb.client.core.errors import CodecError
 from flaredb.client.core.limits import Timeout
@@ -181,16 +181,39 @@ class Query(Generic[R]):
             rows = matches.found(rows_at_once, query.last_key(after), offset, limit, keys_only, spare=1)
             return query.page(list(rows))
 
-        page = None
-        with self._moment(timeout) as reader:
-            if assumed := self._assumed_index(reader, wanted):
-                with suppress(IndexReplacedError, ValueError):  # the cursor may belong to a newer index
-                    page = read(assumed, is_assumed=True)
-            first_rows = limit + 1 if after is None and type(limit) is int and not (offset or keys_only) else 0
-            page = page or read(self._open(reader, wanted, timeout, reverse, first_rows), is_assumed=False)
+        page = None if offset or keys_only else self._newest_page(wanted, limit, reverse, after, timeout)
+        if page is None:
+            with self._moment(timeout) as reader:
+                if assumed := self._assumed_index(reader, wanted):
+                    with suppress(IndexReplacedError, ValueError):  # the cursor may belong to a newer index
+                        page = read(assumed, is_assumed=True)
+                ahead = limit + 1 if after is None and type(limit) is int and not (offset or keys_only) else 0
+                page = page or read(self._open(reader, wanted, timeout, reverse, ahead), is_assumed=False)
         if keys_only:
             return Page([self._declared.unpacked_key(key) for _, key, _ in page.records], page.cursor)
         return Page([each for _, key, data in page.records for each in self._valid(key, data, on_invalid)], page.cursor)
+
+    def _newest_page(
+        self, wanted: Selection, limit: int, reverse: bool, after: str | None, timeout: Timeout
+    ) -> Page[Found] | None:
+        """A page by key without a timestamp. A definition in another region is checked as seldom as for gets."""
+        source, declared, layout = self._source, self._declared, self._declared.layout
+        if isinstance(source, Reader) or self._index or declared.confirmed is None:
+            return None
+        if wanted.is_merged or wanted.incomparable:
+            return None
+        query = PageQuery(*wanted.pages(layout.rows)[:2], None, reverse, limit, client_of(source).options)
+        low, high = query.rest(query.last_key(after), reverse)
+        if (answer := source._first_rows(low, high, limit + 1, reverse, layout.definition, timeout)) is None:
+            return None
+        rows, stored = cast("list[tuple[bytes, bytes]]", answer.pairs), answer.extra_value
+        if stored is not None:
+            declared.definition(stored)
+        elif (version := declared.unconfirmed_version(data for _, data in rows)) or declared.may_confirm_again():
+            declared.definition(stored := source.get(layout.definition, timeout=timeout))
+            if version:
+                declared.confirm_version(version, stored)
+        return query.page([(name, name[len(layout.rows) :], data) for name, data in rows])
 
     def count(
         self,

@@ -5,8 +5,9 @@ They use a few keys in the first and the last region at a time, and go on to new
 
 from __future__ import annotations
 
+from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from flaredb.client.core.errors import ClientError
 from flaredb.client.core.limits import ClientOptions, prefix_end
@@ -94,8 +95,7 @@ class DatabaseClients:
         if self._cluster.is_healing:
             return
         core, driver = client
-        record = Observed(len(self.observed), self._world.moment())
-        self.observed.append(record)
+        record = self._observe()
         self._running += 1
 
         def ended(result: Any) -> None:
@@ -132,8 +132,10 @@ class DatabaseClients:
         elif rng.random() < COUNTING:
             txn = TxnOperations(core, rng.random() < 0.25, None, is_serializable=True)
             yield from counters.count(txn, record, rng, lambda: self._beside_adds(txn, record, stems, keys))
+        elif dice < 0.1:
+            yield from self._overtake(core, record, rng.choice(stems), keys)
         elif dice < 0.2:
-            record.reads.append((key, _writers((yield from single_calls.get(core, key, None)))))
+            yield from self._read_newest(single_calls.SingleCalls(core), record, rng.choice(stems), keys)
         elif dice < 0.3:
             yield from self._change_one(core, record, key)
         elif dice < 0.35:
@@ -161,6 +163,53 @@ class DatabaseClients:
             except ClientError:
                 yield from txn.roll_back()
                 raise
+
+    def _overtake(self, core: TxnCore, record: Observed, stem: bytes, keys: list[bytes]) -> Plan[None]:
+        """A read without a timestamp overtakes a write that has its own. An earlier snapshot must see no more."""
+        rng, calls, earlier = self._rng, single_calls.SingleCalls(core), self._observe()
+        keys = rng.sample([key for key in keys if key.startswith(stem)], rng.randint(2, KEYS_OF_A_PREFIX))
+        snapshots: list[TxnOperations] = []
+
+        def timestamp_and_read(deadline_ms: int) -> Plan[int]:
+            del vars(core)["timestamp"]
+            of_write, later = (yield from core.timestamp(deadline_ms)), (yield from core.timestamp(deadline_ms))
+            earlier.returned, reader = self._world.moment(), self._observe()
+            yield from self._read_newest(calls, reader, stem, keys)
+            reader.returned, reader.outcome = self._world.moment(), Outcome.DONE
+            snapshots.append(TxnOperations(core, False, None, past_ts=later))
+            return of_write
+
+        record.appends, vars(core)["timestamp"] = keys[:1], timestamp_and_read
+        try:
+            yield from calls.append(keys[0], b"%d," % record.number, None, None, None)
+        finally:
+            vars(core).pop("timestamp", None)
+        for snapshot in snapshots:
+            with suppress(ClientError):
+                earlier.scans = [(stem, prefix_end(stem), (yield from _scan(snapshot, stem)))]
+                earlier.outcome = Outcome.DONE
+            snapshot.abandon()
+
+    def _observe(self) -> Observed:
+        self.observed.append(record := Observed(len(self.observed), self._world.moment()))
+        return record
+
+    def _read_newest(
+        self, calls: single_calls.SingleCalls, record: Observed, stem: bytes, keys: list[bytes]
+    ) -> Plan[None]:
+        """A get, a batch or a page without a timestamp."""
+        rng, dice = self._rng, self._rng.random()
+        if dice < 0.3:
+            record.reads.append((keys[0], _writers((yield from calls.get(keys[0], None, None)))))
+        elif dice < 0.6:
+            record.reads += zip(keys, map(_writers, (yield from calls.get_many(keys, None, None))), strict=True)
+        else:
+            low, high, limit, reverse = stem, prefix_end(stem), rng.choice((2, 100, 100)), rng.random() < 0.3
+            if (page := (yield from calls.first_rows(low, high, limit, reverse, b"", None))) is not None:
+                rows = {key: _writers(cast(bytes, value)) for key, value in page.pairs}
+                if len(rows) == limit:
+                    low, high = (min(rows), high) if reverse else (low, max(rows) + b"\x00")
+                record.scans.append((low, high, rows))
 
     def _change_one(self, core: TxnCore, record: Observed, key: bytes) -> Plan[None]:
         """Append by a single call. What a compare-and-swap returns is a read, also if its request was repeated."""
@@ -201,8 +250,7 @@ class DatabaseClients:
 
     def _read_unchecked(self, txn: TxnOperations, stems: list[bytes], keys: list[bytes]) -> Plan[None]:
         """A transaction's first reads, exempt from its check. They count as a transaction of their own."""
-        record = Observed(len(self.observed), self._world.moment())
-        self.observed.append(record)
+        record = self._observe()
         for _ in range(2):
             yield from self._read(txn.unchecked(), record, stems, keys, may_lock=False)
         record.returned, record.outcome = self._world.moment(), Outcome.DONE

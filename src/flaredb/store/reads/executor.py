@@ -24,6 +24,7 @@ from flaredb.store.reads.empty_ranges import EmptyRanges
 from flaredb.store.reads.lease_offers import LeaseOffers
 from flaredb.store.reads.slices import DELETED_MAX, GET_BYTES, ROOM_LOOK_MS, SLICE_BYTES, STEP_BYTES, ReadJob, clip
 from flaredb.store.replicas.peer import Peer
+from flaredb.store.txn.single_gets import is_single_read, refuse_read
 from flaredb.txn.answers import GetAnswer, Locked, PairsAnswer
 from flaredb.txn.commands import MAX_TS, KvBatchGet, KvGet
 from flaredb.txn.reads import FEW_KEYS, get, get_few
@@ -40,8 +41,8 @@ JOBS_MAX = 8
 
 
 class ReadExecutor:
-    """Invariants: every read given to ``run`` is answered once, or waits here, or is in ``may_have_expired`` or
-    ``met_errors``; ``held_bytes`` is the size of all rows that jobs have found so far.
+    """Invariants: every read given to ``run`` is answered once, or waits here, or is in ``may_have_expired``,
+    ``met_errors`` or ``single_reads``; ``held_bytes`` is the size of all rows that jobs have found so far.
     """
 
     __slots__ = (
@@ -70,6 +71,7 @@ class ReadExecutor:
         "held_bytes",
         "may_have_expired",
         "met_errors",
+        "single_reads",
     )
 
     def __init__(
@@ -108,6 +110,8 @@ class ReadExecutor:
         """The last step left the long reads to this one."""
         self._shared_until_ms = 0
         self._large_bytes = config.client_answers_bytes_max // JOBS_MAX
+        self.single_reads: list[tuple[Peer, Request, PairsAnswer]] = []
+        """Reads without a timestamp that have run in this step, which must remember or refuse them."""
         self._purged: dict[tuple[RegionId, int], list[Request]] = {}
         """Scans that wait until deleted rows are purged, by region and column family."""
         self._empty_ranges = empty_ranges
@@ -203,12 +207,17 @@ class ReadExecutor:
         peer.stats.traffic.keys_read += len(answer.pairs)
         peer.stats.traffic.bytes_read += size_bytes
         self._left_bytes -= size_bytes + FEW_KEYS * GET_BYTES
-        self._answer(request, answer)
+        if is_single_read(command):
+            self.single_reads.append((peer, request, answer))
+        else:
+            self._answer(request, answer)
         return True
 
     def _answer_job(self, job: ReadJob, result: Any) -> None:
         command: Any = job.request.command
-        if isinstance(result, PairsAnswer) and result.expiries and command.command.version == MAX_TS:
+        if type(result) is PairsAnswer and is_single_read(command.command):
+            self.single_reads.append((job.peer, job.request, result))
+        elif isinstance(result, PairsAnswer) and result.expiries and command.command.version == MAX_TS:
             self.may_have_expired.append((job.request, result, min(result.expiries.values())))
         elif type(result) is PairsAnswer and job.is_new and any(type(pair[1]) is Locked for pair in result.pairs):
             self.met_errors.append((job.request, result))
@@ -292,7 +301,14 @@ class ReadExecutor:
 
     def _begin(self, peer: Peer, request: Request, deleted_max: int) -> None:
         job = ReadJob(self._engine, self._config, self._empty_ranges, peer, request, deleted_max, self._wall_ms)
-        if self._go_on(job):
+        if not self._go_on(job):
+            return
+        if type(request.command) is TxnRead and is_single_read(request.command.command):
+            if self._go_on(job):  # it gets a second slice, but no second step
+                self.held_bytes -= job.size_bytes
+                job.close()
+                self._answer(request, refuse_read())
+        else:
             job.is_new = self._jobs_wait = False
             self._jobs_begun += 1
             job.number = self._jobs_begun

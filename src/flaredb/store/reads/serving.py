@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Any
 
 from flaredb.engine.base import BadBlock
 from flaredb.model.commands import Request, TxnRead
 from flaredb.model.errors import RegionError
 from flaredb.model.features import Feature
 from flaredb.model.ids import RegionId
+from flaredb.model.pages import has_only_values
 from flaredb.model.watch import Watch
 from flaredb.store.admission import admit, await_clock, await_timestamp
 from flaredb.store.checks import check_epoch
@@ -18,7 +20,7 @@ from flaredb.store.reads import rounds
 from flaredb.store.reads.executor import ReadExecutor
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
-from flaredb.store.txn.single_gets import refuse_get
+from flaredb.store.txn.single_gets import is_single_read, refuse_get, refuse_read
 from flaredb.store.txn.waiting import end_read_wait, read_waits
 from flaredb.store.watches.commits import meet_gaps, run_commits, tend_feeds
 from flaredb.store.watches.watching import run_watch
@@ -58,6 +60,8 @@ def run_reads(store: StoreState, executor: ReadExecutor, handled: Sequence[Regio
         for request in executor.take_late():
             _run_late(store, executor, request)
         executor.run_slices(others_wait=store.has_effects())
+    if executor.single_reads:
+        _answer_single_reads(store, executor)
     if executor.may_have_expired:
         _answer_or_ask(store, executor)
     if executor.met_errors:
@@ -70,6 +74,21 @@ def run_reads(store: StoreState, executor: ReadExecutor, handled: Sequence[Regio
                     store.answer(request, answer)
             except BadBlock as error:
                 store.answer(request, refusal_for(store, error, request.region_id))
+
+
+def _answer_single_reads(store: StoreState, executor: ReadExecutor) -> None:
+    """Remember or refuse the batches and pages without a timestamp (txn/single_gets.py)."""
+    found, executor.single_reads = executor.single_reads, []
+    for peer, request, answer in found:
+        read: Any = request.command
+        expires_ms = min(answer.expiries.values(), default=0)
+        answer.is_remembered = (
+            answer.error is None
+            and has_only_values(answer.pairs)
+            and not (expires_ms and store.expiring.is_in_doubt(read, expires_ms, store.now_ms, store.wall_ms))
+            and store.single_gets.note_read(read.command, answer, peer.txns)
+        )
+        store.answer(request, answer if answer.is_remembered else refuse_read())
 
 
 def _answer_or_ask(store: StoreState, executor: ReadExecutor) -> None:
@@ -121,7 +140,7 @@ def _run(store: StoreState, executor: ReadExecutor, peer: Peer, request: Request
             elif type(command.command) is KvGet and command.command.lease:
                 if store.space.is_full or not store.features.has(Feature.CONDITIONAL_WRITES):
                     command.command.lease = ASKS_LEASE  # reads must not use up the reserve, and 0.4 ends leases early
-            if peer.txns is not None and peer.txns.bars(request):
+            if peer.txns is not None and not is_single_read(command.command) and peer.txns.bars(request):
                 return
             if isinstance(command.command, _OF_WATCHES):
                 run_commits(store, peer, request, command.command)

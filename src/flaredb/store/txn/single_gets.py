@@ -1,17 +1,21 @@
-"""A database's single gets, which save the round trip to PD: they read the newest value, without a timestamp (ADR 53).
+"""A database's reads that save the round trip to PD: single gets, and small batches and pages (ADR 53).
 
-So they cannot raise ``max_ts``, and a commit that chooses its own timestamp could choose one before such a get, even
-below commits that had ended before the get began. The store therefore remembers their keys. A commit of one of these
-waits for a timestamp that PD has given since. A get whose key is locked or latched is refused, and takes a timestamp.
+They read the newest values without a timestamp, so they cannot raise ``max_ts``. A commit that chooses its own
+timestamp could choose one before such a read, even below commits that had ended before the read began. The store
+therefore remembers their keys and ranges. A commit there waits for a timestamp that PD has given since. A read that
+meets a lock or a latch is refused, and takes a timestamp.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from bisect import bisect_left
+from collections.abc import Collection
+from typing import Any
 
 from flaredb.store.txn.pd_time import TimestampRequests
-from flaredb.txn.answers import ConflictReason, GetAnswer, WriteConflict
-from flaredb.txn.commands import MAX_TS
+from flaredb.store.txn.region_txns import RegionTxns
+from flaredb.txn.answers import ConflictReason, GetAnswer, PairsAnswer, WriteConflict
+from flaredb.txn.commands import MAX_TS, Isolation, KvBatchGet, KvScan
 
 KEYS_BEFORE_ASKING = 1_024
 """With so many keys PD is asked anyway, so that they can be forgotten."""
@@ -19,15 +23,26 @@ KEYS_BEFORE_ASKING = 1_024
 KEYS_MAX = 16_384
 """While PD does not answer, further gets are refused."""
 
+RANGES_BEFORE_ASKING, RANGES_MAX = 32, 256
+"""The same for the ranges of pages, which each commit looks through."""
+
+
+def is_single_read(command: Any) -> bool:
+    """True for a batch or a page without a timestamp. Only FlareDB's client sends ``page_bytes``."""
+    if type(command) is not KvScan and type(command) is not KvBatchGet:
+        return False
+    return command.version == MAX_TS and command.isolation is Isolation.RC_CHECK_TS and command.page_bytes > 0
+
 
 class SingleGets:
-    """The keys that were read without a timestamp, each with the number of the request to PD that makes up for it."""
+    """The keys and ranges that were read, each with the number of the request to PD that makes up for it."""
 
-    __slots__ = ("_keys", "_pd_time")
+    __slots__ = ("_keys", "_pd_time", "_ranges")
 
     def __init__(self, pd_time: TimestampRequests) -> None:
         self._pd_time = pd_time
         self._keys: dict[bytes, int] = {}
+        self._ranges: dict[tuple[bytes, bytes], int] = {}
 
     def note(self, key: bytes) -> None:
         """Remember a get."""
@@ -35,20 +50,48 @@ class SingleGets:
         if len(self._keys) >= KEYS_BEFORE_ASKING:
             self._pd_time.request()
 
+    def note_read(self, read: KvScan | KvBatchGet, answer: PairsAnswer, txns: RegionTxns | None) -> bool:
+        """Remember what a batch or a page has covered. False: it must be refused. Pre: it ran wholly in this step."""
+        if isinstance(read, KvBatchGet):
+            if self.is_full or (txns is not None and any(map(txns.is_latched, read.keys))):
+                return False
+            for key in read.keys:
+                self.note(key)
+            return True
+        low, high = read.start_key, read.end_key
+        if len(answer.pairs) == read.limit:
+            low, high = (answer.pairs[-1][0], high) if read.reverse else (low, answer.pairs[-1][0] + b"\x00")
+        if len(self._ranges) >= RANGES_BEFORE_ASKING:
+            self._pd_time.request()
+        if len(self._ranges) >= RANGES_MAX or (txns is not None and txns.has_latch_between(low, high)):
+            return False
+        self._ranges[low, high] = self._pd_time.next_number
+        return True
+
     @property
     def is_full(self) -> bool:
         """True if no more gets can be remembered."""
         return len(self._keys) >= KEYS_MAX
 
-    def has_any(self, keys: Iterable[bytes]) -> bool:
-        """True if ``max_ts`` may be below a get of one of these keys."""
+    def has_any(self, keys: Collection[bytes]) -> bool:
+        """True if ``max_ts`` may be below a read of one of these keys."""
+        ordered = sorted(keys) if self._ranges else []
+        for low, high in self._ranges:
+            if (at := bisect_left(ordered, low)) < len(ordered) and (not high or ordered[at] < high):
+                return True
         return not self._keys.keys().isdisjoint(keys)
 
     def drop_answered(self) -> None:
-        """Forget the gets that ``max_ts`` now covers."""
+        """Forget the reads that ``max_ts`` now covers."""
+        self._ranges = {each: number for each, number in self._ranges.items() if not self._pd_time.answered(number)}
         self._keys = {key: number for key, number in self._keys.items() if not self._pd_time.answered(number)}
 
 
 def refuse_get(key: bytes) -> GetAnswer:
     """The answer that makes the client read with a timestamp."""
     return GetAnswer(error=WriteConflict(MAX_TS, 0, 0, key, b"", ConflictReason.RC_CHECK_TS))
+
+
+def refuse_read() -> PairsAnswer:
+    """The same for a batch or a page."""
+    return PairsAnswer([], error=refuse_get(b"").error)

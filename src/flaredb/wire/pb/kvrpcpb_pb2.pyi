@@ -850,7 +850,7 @@ class ScanRequest(_message.Message):
     def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., start_key: _Optional[bytes] = ..., limit: _Optional[int] = ..., version: _Optional[int] = ..., key_only: bool = ..., reverse: bool = ..., end_key: _Optional[bytes] = ..., sample_step: _Optional[int] = ..., tally: _Optional[int] = ..., left_out: _Optional[_Iterable[bytes]] = ..., may_stop: bool = ..., page_bytes: _Optional[int] = ..., extra_key: _Optional[bytes] = ..., checks: _Optional[bytes] = ..., parts: _Optional[_Iterable[bytes]] = ..., signed_ts: _Optional[bytes] = ...) -> None: ...
 
 class ScanResponse(_message.Message):
-    __slots__ = ("region_error", "pairs", "error", "is_tally", "keys", "size", "rest", "extra_value", "verdicts", "part_rows")
+    __slots__ = ("region_error", "pairs", "error", "is_tally", "keys", "size", "rest", "extra_value", "verdicts", "part_rows", "is_remembered")
     REGION_ERROR_FIELD_NUMBER: _ClassVar[int]
     PAIRS_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
@@ -861,6 +861,7 @@ class ScanResponse(_message.Message):
     EXTRA_VALUE_FIELD_NUMBER: _ClassVar[int]
     VERDICTS_FIELD_NUMBER: _ClassVar[int]
     PART_ROWS_FIELD_NUMBER: _ClassVar[int]
+    IS_REMEMBERED_FIELD_NUMBER: _ClassVar[int]
     region_error: _errorpb_pb2.Error
     pairs: _containers.RepeatedCompositeFieldContainer[KvPair]
     error: KeyError
@@ -871,7 +872,8 @@ class ScanResponse(_message.Message):
     extra_value: _containers.RepeatedScalarFieldContainer[bytes]
     verdicts: bytes
     part_rows: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., pairs: _Optional[_Iterable[_Union[KvPair, _Mapping]]] = ..., error: _Optional[_Union[KeyError, _Mapping]] = ..., is_tally: bool = ..., keys: _Optional[int] = ..., size: _Optional[int] = ..., rest: _Optional[_Iterable[bytes]] = ..., extra_value: _Optional[_Iterable[bytes]] = ..., verdicts: _Optional[bytes] = ..., part_rows: _Optional[_Iterable[int]] = ...) -> None: ...
+    is_remembered: bool
+    def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., pairs: _Optional[_Iterable[_Union[KvPair, _Mapping]]] = ..., error: _Optional[_Union[KeyError, _Mapping]] = ..., is_tally: bool = ..., keys: _Optional[int] = ..., size: _Optional[int] = ..., rest: _Optional[_Iterable[bytes]] = ..., extra_value: _Optional[_Iterable[bytes]] = ..., verdicts: _Optional[bytes] = ..., part_rows: _Optional[_Iterable[int]] = ..., is_remembered: bool = ...) -> None: ...
 
 class BatchGetRequest(_message.Message):
     __slots__ = ("context", "keys", "version", "need_commit_ts", "page_bytes", "signed_ts")
@@ -890,14 +892,16 @@ class BatchGetRequest(_message.Message):
     def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., keys: _Optional[_Iterable[bytes]] = ..., version: _Optional[int] = ..., need_commit_ts: bool = ..., page_bytes: _Optional[int] = ..., signed_ts: _Optional[bytes] = ...) -> None: ...
 
 class BatchGetResponse(_message.Message):
-    __slots__ = ("region_error", "pairs", "error")
+    __slots__ = ("region_error", "pairs", "error", "is_remembered")
     REGION_ERROR_FIELD_NUMBER: _ClassVar[int]
     PAIRS_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
+    IS_REMEMBERED_FIELD_NUMBER: _ClassVar[int]
     region_error: _errorpb_pb2.Error
     pairs: _containers.RepeatedCompositeFieldContainer[KvPair]
     error: KeyError
-    def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., pairs: _Optional[_Iterable[_Union[KvPair, _Mapping]]] = ..., error: _Optional[_Union[KeyError, _Mapping]] = ...) -> None: ...
+    is_remembered: bool
+    def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., pairs: _Optional[_Iterable[_Union[KvPair, _Mapping]]] = ..., error: _Optional[_Union[KeyError, _Mapping]] = ..., is_remembered: bool = ...) -> None: ...
 
 class Mutation(_message.Message):
     __slots__ = ("op", "key", "value", "assertion", "expires_ms")

@@ -74,6 +74,9 @@ class TxnCore(Core):
         self.checks_refused_until_ms = 0
         """The same after a store has not understood a check of reads."""
 
+        self.single_read_credit = 0
+        """See single_reads.py."""
+
         self.latches: LocalLatches | None = None
         """Set by a driver that runs all plans on one thread. Clients in memory have none."""
         self.contention: ContentionReports | None = None

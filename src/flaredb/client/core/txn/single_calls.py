@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Generic
 
+from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClientError, ConflictError
 from flaredb.client.core.limits import (
     Timeout,
     check_deleted_range,
     check_family,
     check_key,
+    check_keys,
     check_number,
     check_pair,
     check_range,
@@ -20,7 +22,7 @@ from flaredb.client.core.modifying import as_number
 from flaredb.client.core.results import RangeSize, Row, SwapResult
 from flaredb.client.core.scans import Cursor
 from flaredb.client.core.steps import Plan, T
-from flaredb.client.core.txn import commit, reads, tallies
+from flaredb.client.core.txn import commit, reads, single_reads, tallies
 from flaredb.client.core.txn.adds import Summing, decimal_sum
 from flaredb.client.core.txn.attempt import TTL_MS_MIN
 from flaredb.client.core.txn.features import probe_features
@@ -33,7 +35,7 @@ from flaredb.client.core.txn.view import Expiry, ReadView
 from flaredb.client.core.txn.write_buffer import PAIR_OVERHEAD_BYTES, WriteBuffer
 from flaredb.model.features import Feature
 from flaredb.model.modify import Action
-from flaredb.txn.answers import GetAnswer
+from flaredb.txn.answers import GetAnswer, PairsAnswer
 from flaredb.txn.commands import MAX_TS, Isolation, KvGet, Mutation, Op
 from flaredb.txn.terms import Change
 
@@ -70,11 +72,19 @@ class SingleCalls:
 
     def get_many(self, keys: Iterable[Any], cf: str | None, timeout: Timeout) -> Plan[list[bytes | None]]:
         """Read values, in the order of ``keys``."""
-        return once(self.core(cf), lambda txn: txn.get_many(keys), timeout)
+        core, keys = self.core(cf), check_keys(keys, self._core.options)
+        return _in_order(keys, _find(core, keys, timeout, core.deadline(timeout)))
 
     def get_dict(self, keys: Iterable[Any], cf: str | None, timeout: Timeout) -> Plan[dict[bytes, bytes]]:
         """Read the pairs that exist."""
-        return once(self.core(cf), lambda txn: txn.get_dict(keys), timeout)
+        core, keys = self.core(cf), check_keys(keys, self._core.options)
+        return _find(core, keys, timeout, core.deadline(timeout))
+
+    def first_rows(
+        self, low: bytes, high: bytes, limit: int, reverse: bool, extra_key: bytes, timeout: Timeout
+    ) -> Plan[PairsAnswer | None]:
+        """Read the first rows of a range, if that needs no timestamp."""
+        return single_reads.first_rows(self._core, low, high, limit, reverse, extra_key, self._core.deadline(timeout))
 
     def count(self, start: Any, end: Any, prefix: Any, cf: str | None, timeout: Timeout) -> Plan[int]:
         """Count the keys of a range."""
@@ -208,6 +218,17 @@ def _get(core: TxnCore, key: bytes, deadline_ms: int) -> Plan[bytes | None]:
         yield from probe_features(core, key, deadline_ms)
     view = ReadView((yield from core.timestamp(deadline_ms)))
     return (yield from reads.get(core, view, key, deadline_ms))
+
+
+def _find(core: TxnCore, keys: list[bytes], timeout: Timeout, deadline: Deadline) -> Plan[dict[bytes, bytes]]:
+    if (found := (yield from single_reads.get_many(core, keys, deadline))) is not None:
+        return {key: found[key] for key in keys if key in found}
+    operations = TxnOperations(core, False, timeout, deadline, has_cache=False)
+    return (yield from _run(operations, operations._get_dict(keys)))
+
+
+def _in_order(keys: list[bytes], find: Plan[dict[bytes, bytes]]) -> Plan[list[bytes | None]]:
+    return list(map((yield from find).get, keys))
 
 
 def put(core: TxnCore, key: Any, value: Any, timeout: Timeout, ttl: Any = None) -> Plan[None]:

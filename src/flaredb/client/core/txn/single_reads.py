@@ -1,0 +1,93 @@
+"""Small reads of several keys in one region that take no timestamp: a get_many, or a page (ADR 53).
+
+A result counts only if the store says that it has remembered the read, which stores before 0.8 do not. Otherwise the
+plans result in None, and their caller reads with a timestamp.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from flaredb.client.core.deadlines import Deadline
+from flaredb.client.core.errors import RequestRefusedError
+from flaredb.client.core.read_window import BYTES_MIN
+from flaredb.client.core.retry import AnswerTooLarge, Moved
+from flaredb.client.core.scans import BEYOND_ALL_KEYS
+from flaredb.client.core.steps import Plan
+from flaredb.client.core.txn.features import probe_features
+from flaredb.client.core.txn.regions import TxnCore, ask_region
+from flaredb.model.features import Feature
+from flaredb.model.pages import size_of_rows
+from flaredb.model.region import Region
+from flaredb.txn.answers import PairsAnswer
+from flaredb.txn.commands import MAX_TS, Isolation, KvBatchGet, KvScan
+
+ROWS_MAX = 128
+PAGE_BYTES = 4 * BYTES_MIN
+
+SUCCESS, FAILURE, CREDIT_MAX = 4, -8, 32
+"""What an attempt adds to the client's credit. Without credit, reads take a timestamp and earn 1. So at most one read
+in nine is made in vain, whether the cause is an older store, contention or the size of the values."""
+
+
+def get_many(core: TxnCore, keys: list[bytes], deadline: Deadline) -> Plan[dict[bytes, Any] | None]:
+    """Read the pairs that exist."""
+    if not 0 < len(keys) <= ROWS_MAX or not (yield from _may_try(core, keys[0], deadline)):
+        return None
+    keys = sorted(set(keys))
+    read = KvBatchGet(keys, MAX_TS, isolation=Isolation.RC_CHECK_TS, page_bytes=PAGE_BYTES)
+    ends = [(keys[0],), (keys[-1],)]
+    try:
+        answer = yield from _answer(ask_region(core, ends, lambda: read, deadline.ms, None, deadline.follows_progress))
+    except Moved:
+        return None
+    return dict(answer.pairs) if _counts(core, answer, True, deadline) else None
+
+
+def first_rows(
+    core: TxnCore, low: bytes, high: bytes, limit: int, reverse: bool, extra_key: bytes, deadline: Deadline
+) -> Plan[PairsAnswer | None]:
+    """Read up to ``limit`` rows of [low, high). ``extra_key``: see KvScan."""
+    high = high or BEYOND_ALL_KEYS
+    if limit > ROWS_MAX or low >= high or not (yield from _may_try(core, low, deadline)):
+        return None
+    is_whole = False
+
+    def make(region: Region) -> KvScan:
+        nonlocal is_whole
+        start, end = max(low, region.start_key), min(high, region.end_key or high)
+        is_whole, end = (start, end) == (low, high), b"" if end == BEYOND_ALL_KEYS else end
+        isolation = Isolation.RC_CHECK_TS
+        return KvScan(
+            start, end, limit, MAX_TS, reverse, isolation=isolation, page_bytes=PAGE_BYTES, extra_key=extra_key
+        )
+
+    at, extended = high if reverse else low, deadline.follows_progress
+    answer = yield from _answer(core.call_with_retry(at, make, deadline.ms, below=reverse, extended=extended))
+    return answer if _counts(core, answer, is_whole or len(answer.pairs) == limit, deadline) else None
+
+
+def _may_try(core: TxnCore, key: bytes, deadline: Deadline) -> Plan[bool]:
+    if not core.features.has(Feature.SINGLE_GETS):
+        yield from probe_features(core, key, deadline.ms)
+        return False
+    if core.single_read_credit < 0:
+        core.single_read_credit += 1
+        return False
+    return True
+
+
+def _answer(read: Plan[PairsAnswer]) -> Plan[PairsAnswer]:
+    """The read with a timestamp knows how to ask for less, or reports the refusal."""
+    try:
+        return (yield from read)
+    except (AnswerTooLarge, RequestRefusedError):
+        return PairsAnswer([])
+
+
+def _counts(core: TxnCore, answer: PairsAnswer, covers_all: bool, deadline: Deadline) -> bool:
+    if is_cut := answer.is_remembered and size_of_rows(answer.pairs) >= PAGE_BYTES:
+        deadline.note_progress()
+    counts = answer.is_remembered and covers_all and not is_cut
+    core.single_read_credit = max(FAILURE, min(core.single_read_credit + (SUCCESS if counts else FAILURE), CREDIT_MAX))
+    return counts
