@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from flaredb.model.commands import TxnDelete, TxnRead
+from flaredb.model.cpu_load import CpuLoad
 from flaredb.model.ids import RegionId
 from flaredb.store.txn.latches import WaitReason
 from flaredb.store.txn.waiting import PREWRITE_WAIT_MS, READ_WAIT_MS
@@ -177,6 +178,16 @@ def test_commands_of_a_busy_store_share_the_entry_after_the_one_under_way() -> N
         rig.round(0)
     assert not any(rig.answered(token).errors for token in tokens)
     assert last_index(rig) == before + 1
+
+
+@pytest.mark.parametrize(("load", "waits"), [(0.9, True), (0.3, False)])
+def test_two_commands_are_enough_to_wait_only_if_the_store_is_short_of_cpu_time(load: float, waits: bool) -> None:
+    rig, _ = busy_with_an_entry(1)
+    rig.leader.store.load.end_period(CpuLoad(load, 1 - load, load, 1))
+    before = last_index(rig)
+    rig.ask(prewrite(rig.take_ts(), KEY))
+    step_leader(rig, 1)
+    assert (last_index(rig) == before) == waits
 
 
 @pytest.mark.parametrize("cause", ["time", "idle store", "many keys", "many bytes"])

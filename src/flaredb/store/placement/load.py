@@ -63,6 +63,8 @@ class LoadWindow:
         self._written: dict[RegionId, int] = {}
         """Leaders' counts of bytes read and followers' of rows written, when the period began."""
         self._was_saturated = False
+        self.is_busy = False
+        """The loop was short of CPU time in the last period."""
 
     def count_steps(self, count: int = 1) -> None:
         """The store has taken a step."""
@@ -70,6 +72,7 @@ class LoadWindow:
 
     def end_period(self, cpu: CpuLoad, seconds: float = PERIOD_MS / 1000) -> bool:
         """Take what was measured in a period, which a busy loop ends late. True if it has just become saturated."""
+        self.is_busy = cpu.is_busy
         is_on = cpu.load >= REPORTED_LOAD_MIN * cpu.core
         peers = self._awake.items() if is_on else ()
         read = {at: peer.stats.traffic.bytes_read for at, peer in peers if peer.is_leader}

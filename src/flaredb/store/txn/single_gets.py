@@ -17,13 +17,13 @@ from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.txn.answers import ConflictReason, GetAnswer, PairsAnswer, WriteConflict
 from flaredb.txn.commands import MAX_TS, Isolation, KvBatchGet, KvScan
 
-KEYS_BEFORE_ASKING = 1_024
-"""With so many keys PD is asked anyway, so that they can be forgotten."""
+KEYS_BEFORE_ASKING = 8_192
+"""With so many keys PD is asked anyway, so that they can be forgotten. A lower number would let busy stores fill PD."""
 
 KEYS_MAX = 16_384
 """While PD does not answer, further gets are refused."""
 
-RANGES_BEFORE_ASKING, RANGES_MAX = 32, 256
+RANGES_BEFORE_ASKING, RANGES_MAX = 256, 1_024
 """The same for the ranges of pages, which each commit looks through."""
 
 

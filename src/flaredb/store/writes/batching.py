@@ -17,6 +17,10 @@ from flaredb.txn.commands import Commit
 from flaredb.txn.rows import encode_key
 from flaredb.txn.versions import lock_on
 
+BUSY_DIVISOR = 4
+"""A store that is short of CPU time delays writes with so many times fewer requests. Elsewhere that would only add the
+wait for a disk or a link to each write."""
+
 CLEAN_UP_MS = 10
 """How long a commit waits for another command. Watches hear of the transaction that much later."""
 
@@ -33,7 +37,8 @@ def must_wait(store: StoreState, peer: Peer) -> bool:
         return True
     if not peer.is_leader or (peer.txns is not None and (peer.txns.walks or peer.txns.deletions)):
         return False
-    if store.waiting_requests >= store.config.coalesce_requests_min and _are_few_behind_entry(store, peer):
+    crowd = store.config.coalesce_requests_min // (BUSY_DIVISOR if store.load.is_busy else 1)
+    if store.waiting_requests >= crowd and _are_few_behind_entry(store, peer):
         return now_ms < delays.delay(region_id, now_ms + store.config.coalesce_ms)
     return _only_clean_up(store, peer) and now_ms < delays.delay(region_id, now_ms + CLEAN_UP_MS)
 
