@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 import shutil
 from collections.abc import Callable, Sequence
+from itertools import chain
 from typing import Any
 
 LOADING_DIRECTORY = "loading"
@@ -53,14 +54,12 @@ class RocksLoad:
             self._begin_table(cf)
         writer = self._writer
         assert writer is not None, "a table was begun"
-        size_bytes = 0
         try:
             for key, value in rows:
                 writer[key] = value
-                size_bytes += len(key) + len(value)
         except Exception as error:
             self._take({}, error)
-        self._left_bytes -= size_bytes
+        self._left_bytes -= sum(map(len, chain.from_iterable(rows)))
 
     def finish(self) -> None:
         self._end_table()

@@ -19,6 +19,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterator
 from contextlib import suppress
+from itertools import chain
 
 from flaredb.engine.base import CF_META, CF_RAFT, BadBlock, BulkLoad, Engine, TooManyDeleted, WriteBatch
 from flaredb.lazy_dataclasses import dataclass
@@ -272,7 +273,7 @@ class SnapshotInstaller:
             # The receiver has checked their order, so the first and the last stand for all.
             if not all(is_row_of(region, cf, key) for key, _ in (*rows[:1], *rows[-1:])):
                 raise StateCorrupted(f"the snapshot of region {region.id} holds rows outside of its range")
-            size_bytes = sum(len(key) + len(value) for key, value in rows)
+            size_bytes = sum(map(len, chain.from_iterable(rows)))
             left_bytes -= size_bytes
             self._first_uses.check_rows(cf, rows)
             if cf in RECORD_ROWS:

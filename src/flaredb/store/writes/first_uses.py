@@ -51,7 +51,8 @@ class FirstUses:
             self._note_spans(cf == FRAGMENT_ROWS)
         elif self._awaits_expiry and cf in TXN_CFS:
             for key, value in rows:
-                self._check_row(cf, key, value)
+                if value >= _EXPIRING or cf == TXN_LOCK:
+                    self._check_row(cf, key, value)
 
     def _check_row(self, cf: int, key: bytes, value: bytes) -> None:
         if self._awaits_expiry and is_expiring_row(cf, key, value):
