@@ -20,9 +20,9 @@ FOLDERS = {
         "cold_start": "what a cold command of the command line costs",
     },
     "scaling": {
+        "scaling": "throughput against stores, simulated with a core for each process",
         "spread": "a loaded database grows from three stores to six or more, beside one that does not",
-        "timestamps": "what many clients lose if PD has only a small share of a core",
-        "scaling_plot": "draw throughput against stores, from what spread and placement have saved",
+        "scaling_plot": "draw throughput against stores, from what scaling has saved",
         "store_costs": "the CPU time of a read, a write, a log entry and a sync, at a leader and a follower",
         "partners": "the CPU time of an idle store among 18 stores, against that among three",
         "growth": "20 GiB in a store with 1 GiB of memory: a restart, more machines, and the replacement of one",

@@ -19,7 +19,7 @@ MONITORED_MAX = 5
 """Further partners cost an idle store nothing."""
 
 PD_REQUEST, PD_IDLE = 180e-6, 0.015
-"""For any number of timestamps, from ``python -m bench timestamps``. A heartbeat counts as two requests."""
+"""For any number of timestamps, as ``python -m bench scaling`` shows it. A heartbeat counts as two requests."""
 
 PROXIED, PROXY_REQUEST = 50e-6, 100e-6
 """Estimates for a store as a proxy: a client's request for a timestamp, and its own request to PD."""

@@ -15,7 +15,6 @@ from bench.harness.reporting import Table
 from bench.placement.model import Model
 from bench.placement.scenarios import SCENARIOS, Setup, drawn, layout
 from bench.placement.workloads import WORKS
-from bench.scaling.scaling_plot import Point, add_save_option, save_point
 
 SMALL, LARGE, HUGE = (3, 4), (3, 16), (10, 20)
 ALL_RUNS = [
@@ -82,10 +81,7 @@ def main(argv: list[str] | None = None) -> None:
     parser.add_argument("--mib", type=int, default=800, help="the size of the database")
     parser.add_argument("--plots", type=Path, default=Path("build/placement"), help="the directory for the plots")
     parser.add_argument("--tikv-clients", action="store_true", help="they ask PD for every timestamp")
-    add_save_option(parser)
     given = parser.parse_args(argv)
-    if given.save and (given.scenarios != ["growth"] or given.draw):
-        parser.error("--save needs the scenario growth alone, without --draw")
     if unknown := set(given.scenarios) - SCENARIOS.keys():
         parser.error(f"there is no scenario {min(unknown)}; there are {', '.join(SCENARIOS)}")
     if not 0.04 <= given.share <= 1 or given.callers < 0 or given.mib < 1:
@@ -100,8 +96,5 @@ def main(argv: list[str] | None = None) -> None:
         )
         pd = model.pd_s * 1000 / model.now_ms, model.longest_step_s * 1000
         table.print_row(title, figure, model.rate, len(model.regions), model.copied_mib, *pd)
-        if given.save:
-            work = setup.work + " of TiKV's clients" * given.tikv_clients
-            save_point(given.save, Point(work, False, setup.stores, model.rate, model.rate / figure))
         plot(model, title, given.plots / (re.sub(r"\W+", "-", title) + ".png"))
     print(f"The plots are in {given.plots}.")

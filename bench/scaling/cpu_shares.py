@@ -22,11 +22,13 @@ class NoControlGroups(Exception):
 class CpuShares:
     """Makes its groups below the nearest group of this process that can have them."""
 
-    def __init__(self, share: float) -> None:
-        """Errors: NoControlGroups."""
+    def __init__(self, share: float | None) -> None:
+        """Without a ``share`` it does nothing. Errors: NoControlGroups."""
         self.share = share
-        self._quota_us = round(share * PERIOD_US)
         self._made: list[Path] = []
+        if share is None:
+            return
+        self._quota_us = round(share * PERIOD_US)
         able = (
             group
             for group in cgroup_directories("cpu")
@@ -41,6 +43,8 @@ class CpuShares:
 
     def limit(self, pid: int) -> None:
         """Put a process, with all its threads, into a new group. Errors: NoControlGroups."""
+        if self.share is None:
+            return
         groups = [parent / f"flaredb-bench-{pid}" for parent in self._parents]
         try:
             for group in groups:

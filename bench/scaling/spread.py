@@ -1,6 +1,6 @@
 """A loaded database grows from three stores to more, beside a control cluster that keeps its three.
 
-    python -m bench spread [--work WORK ...] [--stores 12 --hosts 3] [--save]
+    python -m bench spread [--work WORK ...] [--stores 12 --hosts 3]
 
 gets, puts      one of 20,000 keys, with a value of 128 bytes
 transfers       two of these keys are read and written
@@ -11,9 +11,10 @@ orders-tenants  the application of ``python -m bench orders``, with a view for e
 orders-tables   the same with tables that all warehouses share
 
 Each store and each PD gets the same share of a core, by a control group of its own, so that two cores carry them all
-and the clients. That needs Linux and root. Each client has one call at a time. Both clusters have the same load at the
-same time, so a change in the machine's speed affects them alike. They start with one region and PD's default settings,
-and PD is given no order. A run ends when neither PD has split or copied a region for four periods.
+and the clients. That needs Linux and root; on a large machine, use --unlimited. Each client has one call at a time.
+Both clusters run at the same time, so a change in the machine's speed affects them alike. They start with one region
+and PD's default settings, and PD is given no order. A run ends when neither PD has split or copied a region for four
+periods.
 """
 
 from __future__ import annotations
@@ -34,9 +35,8 @@ from bench.calls.transactions import KEYS, key_of
 from bench.harness.demo import pause
 from bench.harness.move_rig import MoveRig
 from bench.scaling.cpu_shares import SHARE_MIN, CpuShares, NoControlGroups
-from bench.scaling.scaling_plot import Point, add_save_option, save_point
 from bench.scaling.spread_calls import Callers
-from bench.scaling.spread_periods import Period, has_settled, measured_rates, observe, print_phase, print_scheduling
+from bench.scaling.spread_periods import Period, has_settled, observe, print_phase, print_scheduling
 
 from flaredb.model.keys import encode_memcomparable
 from flaredb.server.settings.toml_file import merge
@@ -65,6 +65,7 @@ LATE_ELECTIONS = {
 """With hundreds of calls in one region, a step of a throttled store takes seconds."""
 
 SCHEDULE = {"max-store-down-time": "30m", "split-merge-interval": "2m"}
+STILL = {f"{kind}-schedule-limit": 0 for kind in ("leader", "region", "merge")}
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +76,7 @@ class Work:
     cores: float
     period_s: int = 10
     clients: int = 0
-    """Both clusters get so many for each store of the grown one. A table gets few, because each client reads its
+    """For each store. A table gets few, because each client reads its
     definition about once a second, which weighs twenty times as much on a twentieth of a core."""
 
     warehouses: int = 0
@@ -96,8 +97,7 @@ WORKS = {
 def even_cluster(stores: int, regions: int, data_dir: str | None, hosts: int = 0) -> MoveRig:
     """A cluster whose regions have equal parts of the keys, and go to the stores in turn. PD changes none of them."""
     bounds = [f"hex:{encode_memcomparable(key_of(KEYS * at // regions)).hex()}" for at in range(1, regions)]
-    limits = {f"{kind}-schedule-limit": 0 for kind in ("leader", "region", "merge")}
-    return MoveRig(stores, bounds, data_dir, CONFIG, schedule=SCHEDULE | limits, hosts=hosts)
+    return MoveRig(stores, bounds, data_dir, CONFIG, schedule=SCHEDULE | STILL, hosts=hosts)
 
 
 @patch("flaredb.local.cluster.QUICK_PD", {})  # the short ticks of a demo would take much of PD's share
@@ -122,22 +122,25 @@ def _grow(rig: MoveRig, stores: int, shares: CpuShares) -> None:
             start.result()
 
 
-def _clients(stack: ExitStack, name: str, url: str, work: str, arguments: argparse.Namespace) -> Side | Callers:
+def _clients(
+    stack: ExitStack, name: str, url: str, work: str, stores: int, arguments: argparse.Namespace
+) -> Side | Callers:
     if WORKS[work].clients:
-        return Callers(stack, name, url, work, arguments.clients or WORKS[work].clients * arguments.stores)
+        return Callers(stack, name, url, work, arguments.clients or WORKS[work].clients * stores)
     layout, warehouses = work.removeprefix("orders-"), arguments.warehouses or WORKS[work].warehouses
     return Side(stack, name, SOURCE, WORKERS_PER_WAREHOUSE * warehouses, url=url, layout=layout, warehouses=warehouses)
 
 
 def _measure(work: str, arguments: argparse.Namespace) -> dict[str, Any]:
     """Print the figures of one workload, and return its periods."""
-    share = arguments.share or max(WORKS[work].cores / (FIRST_STORES + arguments.stores), SHARE_MIN)
+    usual = 1.0 if arguments.unlimited else max(WORKS[work].cores / (FIRST_STORES + arguments.stores), SHARE_MIN)
+    share = arguments.share or usual
     counts, period_s = arguments.periods, WORKS[work].period_s * arguments.patience
-    with closing(CpuShares(share)) as shares, ExitStack() as stack:
+    with closing(CpuShares(None if arguments.unlimited else share)) as shares, ExitStack() as stack:
         clusters = []
         for name, stores in ("growing", arguments.stores), ("control", FIRST_STORES):
             rig = stack.enter_context(_cluster(work, stores, arguments))
-            clusters.append((rig, _clients(stack, name, rig.url, work, arguments)))
+            clusters.append((rig, _clients(stack, name, rig.url, work, stores, arguments)))
         shops = [side for _, side in clusters if isinstance(side, Side)]
         load(shops)
         began_s = time.time()
@@ -161,8 +164,6 @@ def _measure(work: str, arguments: argparse.Namespace) -> dict[str, Any]:
             print_phase(work, phase)
         if not has_settled(after):
             print("  PD had not settled; more --periods may give another result")
-        if arguments.save:
-            save_point(arguments.save, Point(work, True, arguments.stores, *measured_rates(after)))
         for rig, side in clusters:
             side.print_calls()
             print_scheduling(side.name, rig, began_s)
@@ -177,7 +178,7 @@ def _parse(argv: list[str] | None) -> argparse.Namespace:
     parser.add_argument("--work", nargs="+", choices=list(WORKS), default=list(WORKS))
     parser.add_argument("--stores", type=int, default=6, help="the cluster grows to so many")
     parser.add_argument("--hosts", type=int, default=0, help="the stores get so many host labels in turn")
-    parser.add_argument("--clients", "--in-flight", type=int, help="of each cluster, except for the application")
+    parser.add_argument("--clients", "--in-flight", type=int, help="equal totals, not an equal number for each store")
     parser.add_argument("--warehouses", type=int, help="each has two worker processes; 12, or 8 for orders-tenants")
     parser.add_argument(
         "--periods",
@@ -187,7 +188,9 @@ def _parse(argv: list[str] | None) -> argparse.Namespace:
         default=(1, 14),
         help="so many of 10 s (15 s for the application) pass before the stores are added, and at most so many after",
     )
-    parser.add_argument("--share", type=float, help="of a core for a store or PD; by default, what two cores carry")
+    limits = parser.add_mutually_exclusive_group()
+    limits.add_argument("--share", type=float, help="of a core for a store or PD; by default, what two cores carry")
+    limits.add_argument("--unlimited", action="store_true", help="set no limits, where each process can have a core")
     parser.add_argument("--patience", type=float, default=1.0, help="multiplies the length of a period")
     parser.add_argument(
         "--even",
@@ -196,7 +199,6 @@ def _parse(argv: list[str] | None) -> argparse.Namespace:
         help="measure an even spread instead of PD's: all stores run from the start, and each leads so many regions",
     )
     parser.add_argument("--json", type=Path, metavar="FILE", help="save the figures of every period")
-    add_save_option(parser)
     parser.add_argument("--data-dir", default=None, help="on the disk to measure")
     arguments = parser.parse_args(argv)
     if not (arguments.share is None or SHARE_MIN <= arguments.share <= 1) or not arguments.patience > 0:
@@ -208,8 +210,6 @@ def _parse(argv: list[str] | None) -> argparse.Namespace:
         parser.error(f"--stores must be at least {FIRST_STORES}, and --hosts at least 0")
     if arguments.even and not set(arguments.work) <= {"gets", "puts", "transfers"}:
         parser.error("--even needs --work with gets, puts or transfers")
-    if arguments.even and arguments.save:
-        parser.error("--save keeps only what PD has spread, so it cannot go with --even")
     if arguments.json and not arguments.json.parent.is_dir():
         parser.error(f"--json: there is no directory {arguments.json.parent}")
     return arguments

@@ -103,20 +103,12 @@ async def _fill_at(url: str, work: str) -> None:
         await fill(db, work)
 
 
-async def _get_and_put_two(txn: aio.Transaction) -> None:
-    keys = [key_of(number) for number in random.sample(range(KEYS), 2)]
-    await txn.get(keys[0])
-    for key in keys:
-        await txn.put(key, VALUE)
-
-
-def _operation(db: aio.Database, work: str, numbers: Iterator[int]) -> Operation:
+def operation(db: aio.Database, work: str, numbers: Iterator[int]) -> Operation:
+    """A function that makes one call."""
     if work in ("gets", "puts"):
         return single_call(db, work.removesuffix("s"))
     if work == "transfers":
         return transfer(db, "transfer", "serializable")
-    if work == "transactions":
-        return lambda: db.run_transaction(_get_and_put_two)
     issues = _issues(db, has_indexes=work != "pages")
     if work == "pages":
         return lambda: issues.page("web", start=random.randrange(PAGED_ROWS - PAGE), limit=PAGE)
@@ -128,10 +120,10 @@ async def _serve(url: str, work: str, clients: int, process: int) -> None:
     done: Counter[float] = Counter()
     failures: Counter[str] = Counter()
 
-    async def call(operation: Operation) -> None:
+    async def call(make: Operation) -> None:
         while True:
             try:
-                await operation()
+                await make()
             except flaredb.FlareDBError as error:
                 failures[type(error).__name__] += 1
             else:
@@ -141,13 +133,13 @@ async def _serve(url: str, work: str, clients: int, process: int) -> None:
     async with AsyncExitStack() as stack, asyncio.TaskGroup() as tasks:
         numbers = count(process, PROCESSES)
         dbs = [await stack.enter_async_context(aio.open(url, timeout=60)) for _ in range(process, clients, PROCESSES)]
-        operations = [_operation(db, work, numbers) for db in dbs]
+        operations = [operation(db, work, numbers) for db in dbs]
         for first in range(0, len(operations), CONNECTING_MAX):
-            await asyncio.gather(*(operation() for operation in operations[first : first + CONNECTING_MAX]))
+            await asyncio.gather(*(make() for make in operations[first : first + CONNECTING_MAX]))
         gc.freeze()  # otherwise each full collection stops hundreds of clients
         print(json.dumps(None), flush=True)
         await asyncio.to_thread(sys.stdin.readline)
-        callers = [tasks.create_task(call(operation)) for operation in operations]
+        callers = [tasks.create_task(call(make)) for make in operations]
         await asyncio.to_thread(sys.stdin.readline)
         for caller in callers:
             caller.cancel()

@@ -5,9 +5,8 @@ from __future__ import annotations
 import json
 
 import pytest
-from bench.scaling import spread, store_costs, timestamps
+from bench.scaling import spread, store_costs
 from bench.scaling.cpu_shares import CpuShares, NoControlGroups
-from bench.scaling.scaling_plot import read_points
 
 pytestmark = [pytest.mark.process, pytest.mark.nightly]
 
@@ -22,9 +21,8 @@ def tiny(tmp_path):
 
 
 @pytest.mark.parametrize("work", ["transfers", "pages", "inserts", "appends", "orders-tenants", "orders-tables"])
-def test_it_compares_three_stores_with_six(capsys, tiny, tmp_path, work):
-    spread.main(["--work", work, "--save", str(tmp_path / "points.json"), *tiny])
-    assert [point[:3] for point in read_points(tmp_path / "points.json")] == [(work, True, 6)]
+def test_it_compares_three_stores_with_six(capsys, tiny, work):
+    spread.main(["--work", work, *tiny])
     out = capsys.readouterr().out
     assert f"{work}, 6 stores" in out
     assert "times as many" in out
@@ -40,10 +38,10 @@ def test_it_saves_the_periods_of_an_even_spread(tmp_path, tiny):
         assert any(period["states"][name]["rate"] for period in periods)
 
 
-@pytest.mark.usefixtures("tiny")
-def test_it_compares_a_limited_pd_with_a_free_one(capsys, tmp_path):
-    timestamps.main(["--work", "transactions", "--clients", "4", "--seconds", "0.5", "--data-dir", str(tmp_path)])
-    assert "transactions: with 0.05 of a core for PD" in capsys.readouterr().out
+def test_it_needs_no_control_group_without_limits(capsys, tmp_path):
+    options = ["--unlimited", "--patience", "0.05", "--stores", "4", "--periods", "1", "3", "--data-dir", str(tmp_path)]
+    spread.main(["--work", "pages", *options])
+    assert "pages, 4 stores" in capsys.readouterr().out
 
 
 def test_first_and_added_stores_get_host_labels_in_turn(tmp_path):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import astuple, dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from flaredb.sim.system.loop import Loop
 from flaredb.sim.world import MS, SECOND, WALL_START_MS, Action, Clock
@@ -48,6 +48,8 @@ class Process:
     Invariant: an action that was scheduled before a restart never runs after it, and none runs during a pause.
     """
 
+    loop_class: Any = Loop
+
     def __init__(self, network: Network, name: str, costs: Costs = Costs()) -> None:
         self.network = network
         self.world = network.world
@@ -55,7 +57,7 @@ class Process:
         self.costs = costs
         self.clock = Clock(self.world, self.world.now_us / MS)
         self.incarnation = 0
-        self.loop = Loop(self)  # type: ignore[abstract]
+        self.loop: Loop = self.loop_class(self)
         """The event loop of the current process, or of the last one."""
         self.is_up = False
         self.blocked_until_us = 0
@@ -76,7 +78,7 @@ class Process:
         """Begin a new process, which has nothing to do yet."""
         assert not self.is_up, f"{self.name} runs already"
         self._next_incarnation()
-        self.is_up, self.loop = True, Loop(self)  # type: ignore[abstract]
+        self.is_up, self.loop = True, self.loop_class(self)
         self.loop.open()
         self.network.powerless.discard(self.name)
 
