@@ -1,10 +1,13 @@
 """A small get_many or page within one region takes no timestamp, and one with a timestamp takes over where it must."""
 
+from dataclasses import replace
+
 import pytest
 
 import flaredb
 from flaredb.client.core.steps import AskTimestamp
 from flaredb.client.core.txn import single_reads
+from flaredb.client.core.txn.state import KnownValue, ReadLease
 from flaredb.testing import MemoryDatabase
 from flaredb.txn.answers import PairsAnswer
 from flaredb.txn.commands import Mutation, Op, Prewrite
@@ -96,17 +99,35 @@ def test_a_read_across_regions_or_at_a_lock_takes_a_timestamp():
 
 
 @pytest.mark.parametrize("is_elsewhere", [False, True])
-def test_a_page_of_a_table_takes_one_request_and_notices_another_key(db, monkeypatch, is_elsewhere):
+def test_a_page_of_a_table_notices_another_key_at_once(db, is_elsewhere):
     db.store.has_definition_elsewhere = is_elsewhere
-    monkeypatch.setattr("flaredb.client.tables.declaration.CONFIRM_AGAIN_S", 1e6)
     issues = declare(db)
     issues.put_many(map(issue, range(30)))
     cursor = issues.page("web", limit=10).cursor
     db.store.requests.clear()
     assert numbers(issues.page("web", limit=10, after=cursor).records) == list(range(10, 20))
-    assert len(db.store.requests) == 1
+    assert len(db.store.requests) == (3 if is_elsewhere else 1)
     declare(db).drop()
     db.table("issues", Issue, key="slug").put(issue(1))
-    monkeypatch.setattr("flaredb.client.tables.declaration.CONFIRM_AGAIN_S", 0 if is_elsewhere else 1e6)
-    with pytest.raises(flaredb.TableError, match="key"):
-        issues.page("web")
+    for _ in range(10):
+        with pytest.raises(flaredb.TableError, match="key"):
+            issues.page("web")
+
+
+def test_a_definition_in_another_region_comes_from_a_lease_only_while_that_lasts():
+    client, definition = Stepped(), b"definition"
+    client.write({definition: b"1", b"x": b"row"})
+
+    def page(took_ms=0):
+        def apply(step):
+            client.script.now_ms += took_ms
+            return replace(client.apply(step), extra_value=None)
+
+        answer = client.result(client.run(client.calls.first_rows(b"x", b"z", 5, False, definition, None)), apply)
+        return answer and (answer.pairs, answer.extra_value)
+
+    assert (page(), client.txns.single_read_credit) == (None, 0)
+    now_ms = client.txns.now_ms()
+    client.txns.read_leases[definition] = ReadLease(now_ms, known=KnownValue(b"1", 1, 2, now_ms + 500))
+    assert page() == ([(b"x", b"row")], b"1")
+    assert page(took_ms=500) is None

@@ -230,8 +230,8 @@ class PdClient:
     def is_in_touch(self) -> bool:
         """True if the leader or most members have responded lately, so that this caller will find any new leader."""
         since_s = asyncio.get_running_loop().time() - IN_TOUCH_S
-        heard = [address for address, heard_s in self._heard_s.items() if heard_s > since_s]
-        return self.tracker.known in heard or 2 * len(heard) > len(self.tracker.members)
+        heard, members = {address for address, at_s in self._heard_s.items() if at_s > since_s}, self.tracker.members
+        return self.tracker.known in heard or 2 * len(heard.intersection(members)) > len(members)
 
     def note_timeout(self, address: str, began_s: float, is_connecting: bool = False) -> None:
         """Note that a call got no answer in time. If no other call has got one since it began, connect again."""

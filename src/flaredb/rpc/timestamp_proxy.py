@@ -76,7 +76,7 @@ class ProxyLink:
                 self.handle("offer")
 
     def send(self, request: bytes, left_s: float) -> None:
-        """Send a request whose callers have ``left_s``, of which PD gets at least half. Pre: the proxy is idle."""
+        """Send a request whose callers have ``left_s``, of which a known PD gets half. Pre: the proxy is idle."""
         self._head_start_s = min(HEDGE_TRIPS * (HEDGE_S + self._allowance_s), ALLOWANCE_S_MAX, left_s / 3)
         self._heard_s = self._loop.time()
         self.handle("request", HEDGE_S + min(self._faded_allowance_s(), max(left_s / 2 - HEDGE_S, 0)))

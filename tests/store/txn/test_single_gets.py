@@ -4,9 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from flaredb.model.commands import TxnRead
+from flaredb.model.commands import Get, TxnRead
+from flaredb.model.orders import TransferLeader
 from flaredb.store.txn import single_gets
 from flaredb.txn.commands import MAX_TS, Isolation, KvBatchGet, KvGet, KvScan
+from tests.store.harness import put
 
 from .rig import KEY, OTHER, Rig, prewrite
 
@@ -134,3 +136,25 @@ def test_the_ranges_are_bounded(rig, monkeypatch):
     assert all(rig.do(page(b"a%d" % n)).is_remembered for n in range(10))
     rig.grants_timestamps = False
     assert is_refused([rig.do(page(b"b%d" % n)) for n in range(10)][-1])
+
+
+def test_commits_elsewhere_do_not_look_through_the_ranges_for_ever(rig, monkeypatch):
+    monkeypatch.setattr(single_gets, "LOOKS_BEFORE_ASKING", 10)
+    assert all(rig.do(page(b"a%d" % n, b"b")).is_remembered for n in range(5))
+    for _ in range(3):
+        assert rig.do(prewrite(rig.take_ts(), KEY, try_one_pc=True)).one_pc_commit_ts
+    assert not rig.leader.store.single_gets.has_any([b"a5"])
+
+
+def test_a_batch_that_has_waited_for_its_turn_is_refused_by_a_former_leader(rig):
+    old = rig.leader
+    rig.call(old, rig.region, put(b"large", bytes(600_000)))
+    for large_reads in 20, 40:  # the first batch has the follower ask PD, so the second one need not
+        for _ in range(large_reads):
+            rig.ask(Get(0, b"large"))
+        waiting = rig.ask(batch(KEY, OTHER))
+    rig.round()
+    rig.round()
+    rig.order(1, TransferLeader((next(peer for peer in rig.region.peers if peer.store_id != old.id),)))
+    rig.run_until(lambda: rig.leader_of(1) not in (None, old))
+    assert is_refused(rig.answered(waiting, old))

@@ -196,7 +196,7 @@ class Query(Generic[R]):
     def _newest_page(
         self, wanted: Selection, limit: int, reverse: bool, after: str | None, timeout: Timeout
     ) -> Page[Found] | None:
-        """A page by key without a timestamp. A definition in another region is checked as seldom as for gets."""
+        """A page by key without a timestamp, if the definition comes with the rows or is leased."""
         source, declared, layout = self._source, self._declared, self._declared.layout
         if isinstance(source, Reader) or self._index or declared.confirmed is None:
             return None
@@ -206,13 +206,8 @@ class Query(Generic[R]):
         low, high = query.rest(query.last_key(after), reverse)
         if (answer := source._first_rows(low, high, limit + 1, reverse, layout.definition, timeout)) is None:
             return None
-        rows, stored = cast("list[tuple[bytes, bytes]]", answer.pairs), answer.extra_value
-        if stored is not None:
-            declared.definition(stored)
-        elif (version := declared.unconfirmed_version(data for _, data in rows)) or declared.may_confirm_again():
-            declared.definition(stored := source.get(layout.definition, timeout=timeout))
-            if version:
-                declared.confirm_version(version, stored)
+        declared.definition(answer.extra_value)
+        rows = cast("list[tuple[bytes, bytes]]", answer.pairs)
         return query.page([(name, name[len(layout.rows) :], data) for name, data in rows])
 
     def count(

@@ -20,6 +20,7 @@ from flaredb.store.reads import rounds
 from flaredb.store.reads.executor import ReadExecutor
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
+from flaredb.store.txn.deciding import can_decide
 from flaredb.store.txn.single_gets import is_single_read, refuse_get, refuse_read
 from flaredb.store.txn.waiting import end_read_wait, read_waits
 from flaredb.store.watches.commits import meet_gaps, run_commits, tend_feeds
@@ -83,7 +84,8 @@ def _answer_single_reads(store: StoreState, executor: ReadExecutor) -> None:
         read: Any = request.command
         expires_ms = min(answer.expiries.values(), default=0)
         answer.is_remembered = (
-            answer.error is None
+            can_decide(peer)  # a read that has waited for its turn may run on a former leader
+            and answer.error is None
             and has_only_values(answer.pairs)
             and not (expires_ms and store.expiring.is_in_doubt(read, expires_ms, store.now_ms, store.wall_ms))
             and store.single_gets.note_read(read.command, answer, peer.txns)

@@ -26,6 +26,9 @@ KEYS_MAX = 16_384
 RANGES_BEFORE_ASKING, RANGES_MAX = 256, 1_024
 """The same for the ranges of pages, which each commit looks through."""
 
+LOOKS_BEFORE_ASKING = 4_096
+"""PD is also asked once commits have looked at so many ranges in vain."""
+
 
 def is_single_read(command: Any) -> bool:
     """True for a batch or a page without a timestamp. Only FlareDB's client sends ``page_bytes``."""
@@ -37,12 +40,13 @@ def is_single_read(command: Any) -> bool:
 class SingleGets:
     """The keys and ranges that were read, each with the number of the request to PD that makes up for it."""
 
-    __slots__ = ("_keys", "_pd_time", "_ranges")
+    __slots__ = ("_keys", "_looks", "_pd_time", "_ranges")
 
     def __init__(self, pd_time: TimestampRequests) -> None:
         self._pd_time = pd_time
         self._keys: dict[bytes, int] = {}
         self._ranges: dict[tuple[bytes, bytes], int] = {}
+        self._looks = 0
 
     def note(self, key: bytes) -> None:
         """Remember a get."""
@@ -75,6 +79,10 @@ class SingleGets:
 
     def has_any(self, keys: Collection[bytes]) -> bool:
         """True if ``max_ts`` may be below a read of one of these keys."""
+        self._looks += len(self._ranges)
+        if self._looks >= LOOKS_BEFORE_ASKING:
+            self._looks = 0
+            self._pd_time.request()
         ordered = sorted(keys) if self._ranges else []
         for low, high in self._ranges:
             if (at := bisect_left(ordered, low)) < len(ordered) and (not high or ordered[at] < high):

@@ -16,6 +16,7 @@ from flaredb.client.core.scans import BEYOND_ALL_KEYS
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.features import probe_features
 from flaredb.client.core.txn.regions import TxnCore, ask_region
+from flaredb.client.core.txn.state import KnownValue
 from flaredb.model.features import Feature
 from flaredb.model.pages import size_of_rows
 from flaredb.model.region import Region
@@ -47,8 +48,11 @@ def get_many(core: TxnCore, keys: list[bytes], deadline: Deadline) -> Plan[dict[
 def first_rows(
     core: TxnCore, low: bytes, high: bytes, limit: int, reverse: bool, extra_key: bytes, deadline: Deadline
 ) -> Plan[PairsAnswer | None]:
-    """Read up to ``limit`` rows of [low, high). ``extra_key``: see KvScan."""
+    """Read up to ``limit`` rows of [low, high), and the value of a table's definition if that is the ``extra_key``."""
     high = high or BEYOND_ALL_KEYS
+    at, route = high if reverse else low, core.cache.find(extra_key, core.now_ms())
+    if extra_key and route is not None and not route.region.contains(at) and _leased(core, extra_key) is None:
+        return None
     if limit > ROWS_MAX or low >= high or not (yield from _may_try(core, low, deadline)):
         return None
     is_whole = False
@@ -62,9 +66,21 @@ def first_rows(
             start, end, limit, MAX_TS, reverse, isolation=isolation, page_bytes=PAGE_BYTES, extra_key=extra_key
         )
 
-    at, extended = high if reverse else low, deadline.follows_progress
+    extended = deadline.follows_progress
     answer = yield from _answer(core.call_with_retry(at, make, deadline.ms, below=reverse, extended=extended))
-    return answer if _counts(core, answer, is_whole or len(answer.pairs) == limit, deadline) else None
+    if extra_key and answer.extra_value is None and (known := _leased(core, extra_key)) is not None:
+        from flaredb.client.core.txn import read_leases  # here, because only tables need it
+
+        answer.extra_value = known.value
+        yield from read_leases.note_read(core, extra_key, known.first_ts)
+    has_all = (is_whole or len(answer.pairs) == limit) and not (extra_key and answer.extra_value is None)
+    return answer if _counts(core, answer, has_all, deadline) else None
+
+
+def _leased(core: TxnCore, key: bytes) -> KnownValue | None:
+    """The value that a read lease promises until after now, by this machine's clock."""
+    lease = core.read_leases.get(key)
+    return lease.known if lease and lease.known and core.now_ms() < lease.known.until_ms else None
 
 
 def _may_try(core: TxnCore, key: bytes, deadline: Deadline) -> Plan[bool]:
@@ -85,9 +101,9 @@ def _answer(read: Plan[PairsAnswer]) -> Plan[PairsAnswer]:
         return PairsAnswer([])
 
 
-def _counts(core: TxnCore, answer: PairsAnswer, covers_all: bool, deadline: Deadline) -> bool:
+def _counts(core: TxnCore, answer: PairsAnswer, has_all: bool, deadline: Deadline) -> bool:
     if is_cut := answer.is_remembered and size_of_rows(answer.pairs) >= PAGE_BYTES:
         deadline.note_progress()
-    counts = answer.is_remembered and covers_all and not is_cut
+    counts = answer.is_remembered and has_all and not is_cut
     core.single_read_credit = max(FAILURE, min(core.single_read_credit + (SUCCESS if counts else FAILURE), CREDIT_MAX))
     return counts
