@@ -1,13 +1,30 @@
-"""The least that a Python client of etcd must do: grpc.aio with requests and answers as bytes, made and read here.
+"""The least that a Python client of etcd must do: gRPC calls with requests that are made here as bytes.
 
-Not a client to use; a bound. A real one makes message objects, keeps leases, retries and checks, and is slower.
+Not a client to use; a bound. A real one builds requests as objects, keeps leases, retries and checks, and is slower.
 """
 
 from __future__ import annotations
 
-import grpc
+from collections.abc import Iterable, Sequence
+from typing import Any
 
+import grpc
+from google.protobuf import descriptor_pb2, message_factory, text_format
+
+WRITES_MAX = 128
 _OPTIONS = (("grpc.max_receive_message_length", -1),)
+_RESPONSES = """
+name: "etcd.proto"
+message_type { name: "Pair"
+  field { name: "key" number: 1 type: TYPE_BYTES } field { name: "value" number: 5 type: TYPE_BYTES } }
+message_type { name: "Range" field { name: "kvs" number: 2 type_name: ".Pair" label: LABEL_REPEATED } }
+message_type { name: "Operation" field { name: "range" number: 1 type_name: ".Range" } }
+message_type { name: "Txn" field { name: "succeeded" number: 2 type: TYPE_BOOL }
+  field { name: "responses" number: 3 type_name: ".Operation" label: LABEL_REPEATED } }
+"""
+"""The fields that are read, by protobuf's compiled parser as in a real client. Python would slow down scans."""
+
+_MESSAGES = message_factory.GetMessages([text_format.Parse(_RESPONSES, descriptor_pb2.FileDescriptorProto())])
 
 
 def _varint(number: int) -> bytes:
@@ -23,28 +40,40 @@ def _field(number: int, data: bytes) -> bytes:
     return bytes((number << 3 | 2,)) + _varint(len(data)) + data
 
 
-def _fields(data: bytes) -> list[tuple[int, bytes]]:
-    """The length-delimited fields of a message; numbers are skipped."""
-    found, at = [], 0
+def pair(key: bytes, other: bytes = b"") -> bytes:
+    """The request of a put, if ``other`` is a value; of a range, if it is the end; or of a get."""
+    return _field(1, key) + (_field(2, other) if other else b"")  # an empty end would mean all later keys
 
-    def varint() -> int:
-        nonlocal at
-        value = shift = 0
-        while True:
-            byte = data[at]
-            at += 1
-            value |= (byte & 127) << shift
-            if byte < 128:
-                return value
-            shift += 7
 
-    while at < len(data):
-        tag = varint()
-        size = varint()
-        if tag & 7 == 2:
-            found.append((tag >> 3, data[at : at + size]))
-            at += size
-    return found
+def limit(rows: int) -> bytes:
+    """A field to append to the request of a range."""
+    return b"\x18" + _varint(rows)
+
+
+def gets(keys: Iterable[bytes]) -> bytes:
+    """The request of a transaction that reads the keys."""
+    return b"".join(_field(2, _field(1, pair(key))) for key in keys)
+
+
+def puts(pairs: Iterable[tuple[bytes, bytes]]) -> bytes:
+    """The request of a transaction that writes up to WRITES_MAX pairs."""
+    return b"".join(_field(2, _field(2, pair(key, value))) for key, value in pairs)
+
+
+def swaps(changes: Sequence[tuple[bytes, bytes | None, bytes]]) -> bytes:
+    """The request of ``swap_all``."""
+    # Compare: target VALUE, or CREATE with the revision 0 for a key that does not exist.
+    compares = (
+        b"\x10\x01" + _field(3, key) + b"\x28\x00" if old is None else b"\x10\x03" + _field(3, key) + _field(7, old)
+        for key, old, _ in changes
+    )
+    return b"".join(_field(1, each) for each in compares) + puts((key, wanted) for key, _, wanted in changes)
+
+
+def methods(channel: Any) -> list[Any]:
+    """Put, Range and Txn on a blocking or an asyncio channel."""
+    parsers = {"Put": None, "Range": _MESSAGES["Range"].FromString, "Txn": _MESSAGES["Txn"].FromString}
+    return [channel.unary_unary(f"/etcdserverpb.KV/{name}", None, parse) for name, parse in parsers.items()]
 
 
 class EtcdByBytes:
@@ -57,44 +86,27 @@ class EtcdByBytes:
         else:
             ca, cert, key = pem
             self._channel = grpc.aio.secure_channel(address, grpc.ssl_channel_credentials(ca, key, cert), _OPTIONS)
-        self._put = self._channel.unary_unary("/etcdserverpb.KV/Put")
-        self._range = self._channel.unary_unary("/etcdserverpb.KV/Range")
-        self._txn = self._channel.unary_unary("/etcdserverpb.KV/Txn")
+        self._put, self._range, self._txn = methods(self._channel)
 
     async def put(self, key: bytes, value: bytes) -> None:
         """Write a pair."""
-        await self._put(_field(1, key) + _field(2, value))
+        await self._put(pair(key, value))
 
     async def put_many(self, rows: dict[bytes, bytes]) -> None:
         """Write up to 128 pairs in one transaction."""
-        await self._txn(b"".join(_field(2, _field(2, _field(1, key) + _field(2, rows[key]))) for key in rows))
+        await self._txn(puts(rows.items()))
 
     async def get(self, key: bytes) -> bytes | None:
         """Read a value; None if there is none."""
-        for number, row in _fields(await self._range(_field(1, key))):
-            if number == 2:
-                return next((data for field, data in _fields(row) if field == 5), b"")
-        return None
+        return next((row.value for row in (await self._range(pair(key))).kvs), None)
 
     async def scan(self, start: bytes, end: bytes) -> list[bytes]:
         """The values of a range, in one response."""
-        fields = _fields(await self._range(_field(1, start) + _field(2, end)))
-        return [dict(_fields(row)).get(5, b"") for number, row in fields if number == 2]
+        return [row.value for row in (await self._range(pair(start, end))).kvs]
 
     async def swap_all(self, changes: list[tuple[bytes, bytes | None, bytes]]) -> bool:
         """Write all (key, expected, wanted) if every value is the expected one; None: the key does not exist."""
-        parts = []
-        for key, expected, _ in changes:
-            # Compare: target VALUE, or CREATE with the revision 0 for a key that does not exist.
-            parts.append(
-                _field(1, b"\x10\x03" + _field(3, key) + _field(7, expected))
-                if expected is not None
-                else _field(1, b"\x10\x01" + _field(3, key) + b"\x28\x00")
-            )
-        parts += [_field(2, _field(2, _field(1, key) + _field(2, wanted))) for key, _, wanted in changes]
-        answer: bytes = await self._txn(b"".join(parts))
-        header_bytes = answer[1] + 2
-        return answer[header_bytes : header_bytes + 2] == b"\x10\x01"
+        return bool((await self._txn(swaps(changes))).succeeded)
 
     async def close(self) -> None:
         """Let go of the connection."""

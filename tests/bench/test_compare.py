@@ -192,7 +192,11 @@ async def test_etcd_is_read_and_written_by_bytes(tmp_path: Path, etcd: str) -> N
         db = EtcdByBytes(cluster.leader_address)
         await db.put(b"key", b"v" * 300)
         assert await db.get(b"key") == b"v" * 300
-        assert await db.get(b"other") is None
+        assert [await db.get(b"before"), await db.get(b"other")] == [None, None]
+        assert await db.swap_all([(b"key", b"v" * 300, b""), (b"new", None, b"1")])
+        assert not await db.swap_all([(b"new", None, b"2")])
+        assert not await db.swap_all([(b"new", b"0", b"2")])
+        assert await db.scan(b"a", b"z") == [b"", b"1"]
         await db.close()
 
 
