@@ -11,7 +11,7 @@ FOLDERS = {
         "report": "rewrite the table and chart of the last comparison",
     },
     "applications": {
-        "workers": "worker processes with a synchronous client each, against PostgreSQL with two standbys",
+        "workers": "worker processes with a synchronous client each, against PostgreSQL, MongoDB and etcd",
         "orders": "an application in the manner of TPC-C, in three layouts of regions, against PostgreSQL",
     },
     "calls": {
@@ -33,7 +33,7 @@ FOLDERS = {
         "pd_scale": "PD's own CPU time with 100 stores and 100,000 regions",
     },
     "regions": {
-        "moves": "moves between stores",
+        "moves": "moves between stores, and a move and a failover beside a sharded MongoDB",
         "idle": "the CPU time and memory of 10,000 idle regions",
         "many": "puts over many regions, against puts over three",
     },

@@ -3,9 +3,12 @@
 Worker processes run five kinds of serializable transaction without pauses, and both databases get the same calls.
 FlareDB has three stores with the demo's settings. PostgreSQL has two standbys, one of which syncs each commit.
 The sides take turns, each layout starts with new data, and at its end the books must balance.
+A rate counts the transactions that succeed within the round. A call's time includes its retries, which end after 30 s.
+Requests to stores and PD include those in the background, and are the median of seven transactions that run alone.
 
 one      all tables are in one region
-tenants  each warehouse has a view with its tables, and a region; the price list has another region
+tenants  each warehouse has a view with its tables, and a region; the price list has another region, and
+         new orders read it with a normal, checked read
 tables   each table has a region, as in a large database
 """
 

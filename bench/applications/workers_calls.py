@@ -1,4 +1,4 @@
-"""The calls that ``python -m bench workers`` measures, as a program would write them for each database."""
+"""The calls that ``python -m bench workers`` measures, as a program would write them for FlareDB and for PostgreSQL."""
 
 from __future__ import annotations
 
@@ -106,7 +106,7 @@ class FlareCalls(Calls):
 
     def _move(self, payer: bytes, payee: bytes) -> None:
         def work(txn: flaredb.Transaction) -> None:
-            txn.put_many(_moved(txn.get_dict([payer, payee]), payer, payee))
+            txn.put_many(moved(txn.get_dict([payer, payee]), payer, payee))
 
         self._db.run_transaction(work)
 
@@ -197,7 +197,7 @@ class PostgresCalls(Calls):
             try:
                 with self._db.transaction():
                     rows = self._db.execute("SELECT * FROM pairs WHERE key IN (%s, %s)", [payer, payee]).fetchall()
-                    for key, value in _moved(dict(rows), payer, payee):
+                    for key, value in moved(dict(rows), payer, payee):
                         self._db.execute("UPDATE pairs SET value = %s WHERE key = %s", [value, key])
             except self._conflict:
                 continue
@@ -238,6 +238,6 @@ class PostgresCalls(Calls):
             self._db.execute("COMMIT")
 
 
-def _moved(balances: dict[bytes, bytes], payer: bytes, payee: bytes) -> list[tuple[bytes, bytes]]:
+def moved(balances: dict[bytes, bytes], payer: bytes, payee: bytes) -> list[tuple[bytes, bytes]]:
     """The new balances in key order, in which PostgreSQL's updates cannot deadlock."""
     return sorted([(payer, b"%d" % (int(balances[payer]) - 1)), (payee, b"%d" % (int(balances[payee]) + 1))])

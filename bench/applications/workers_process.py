@@ -17,7 +17,12 @@ from bench.applications.workers_calls import FlareCalls, PostgresCalls
 
 def work(worker: int, url: str) -> None:
     """Make the calls that the input asks for."""
-    with closing(PostgresCalls(worker, url) if url.startswith("postgresql:") else FlareCalls(worker, url)) as calls:
+    kinds: dict[str, Any] = {"flaredb": FlareCalls, "postgresql": PostgresCalls}
+    if (scheme := url.partition(":")[0]) not in kinds:  # the other sides' workers do not load gRPC
+        from bench.applications.workers_peers import EtcdCalls, MongoCalls
+
+        kinds = {"mongodb": MongoCalls, "etcd": EtcdCalls}
+    with closing(kinds[scheme](worker, url)) as calls:
         _respond(None)
         for name, seconds in map(json.loads, sys.stdin):
             _respond(repeat(getattr(calls, name), seconds))

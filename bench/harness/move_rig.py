@@ -65,11 +65,18 @@ class MoveRig(FlareCluster):
         stores_config: Any = STORES,
         schedule: Any = None,
         hosts: int = 0,
+        has_defaults: bool = False,
     ) -> None:
         """``config``: tables of every store's file, over ``stores_config``. ``schedule``: None for QUICK_SCHEDULE."""
         config, schedule = merge(stores_config, config or {}), schedule or QUICK_SCHEDULE
         super().__init__(
-            config=config, stores=stores, split_keys=split_keys, schedule=schedule, data_dir=data_dir, hosts=hosts
+            config=config,
+            stores=stores,
+            split_keys=split_keys,
+            schedule=schedule,
+            data_dir=data_dir,
+            hosts=hosts,
+            has_defaults=has_defaults,
         )
 
     # ------------------------------------------------ orders
