@@ -24,11 +24,13 @@ from flaredb.txn.answers import PairsAnswer
 from flaredb.txn.commands import MAX_TS, Isolation, KvBatchGet, KvScan
 
 ROWS_MAX = 128
+"""A page asks for one more, to learn whether another page follows."""
+
 PAGE_BYTES = 4 * BYTES_MIN
 
-SUCCESS, FAILURE, CREDIT_MAX = 4, -8, 32
-"""What an attempt adds to the client's credit. Without credit, reads take a timestamp and earn 1. So at most one read
-in nine is made in vain, whether the cause is an older store, contention or the size of the values."""
+SUCCESS, FAILURE, CREDIT_MAX = 2, -8, 32
+"""What an attempt adds to the client's credit. Without credit, reads take a timestamp and earn 1. So if more than a
+fifth of the attempts fail, for an older store, contention or large values, as few as one read in nine makes one."""
 
 
 def get_many(core: TxnCore, keys: list[bytes], deadline: Deadline) -> Plan[dict[bytes, Any] | None]:
@@ -53,7 +55,7 @@ def first_rows(
     at, route = high if reverse else low, core.cache.find(extra_key, core.now_ms())
     if extra_key and route is not None and not route.region.contains(at) and _leased(core, extra_key) is None:
         return None
-    if limit > ROWS_MAX or low >= high or not (yield from _may_try(core, low, deadline)):
+    if limit > ROWS_MAX + 1 or low >= high or not (yield from _may_try(core, low, deadline)):
         return None
     is_whole = False
 
