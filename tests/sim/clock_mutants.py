@@ -42,8 +42,9 @@ def _proxy_fetches_early():
     begin, finish = TimestampBatches.begin, TimestampBatches.finish
 
     def begin_with_one_more(self):
-        begin(self)
+        callers = begin(self)
         self.count += 1
+        return callers
 
     def finish_for_one_more(self, last_ts):
         self._asked, self.waiting = self._asked + self.waiting[:1], self.waiting[1:]
