@@ -8,7 +8,7 @@ import pytest
 
 from flaredb.model.cluster import NO_SPLITS, StoreStats
 from flaredb.model.cpu_load import CpuLoad, Cut, Obstacle, RegionLoad
-from flaredb.pd.cluster.region_loads import KEPT_MS, KEPT_PER_STORE
+from flaredb.pd.cluster.region_loads import BURST_MS, KEPT_MS, KEPT_PER_STORE
 from flaredb.pd.schedule.load.changes import Changes
 from flaredb.pd.schedule.load.plan import LoadPlan
 from flaredb.pd.schedule.schedulers.balance_hot_region import ALL_HEARD_MS, BalanceHotRegion
@@ -122,7 +122,7 @@ def test_writes_that_keep_their_followers_busy_are_split_only_for_further_stores
         ("too few idle cores", replace(WRITES, load=0.6), {2: 0.25, 3: 0.25}, (0.1, 1.9)),
         ("too few idle cores", replace(WRITES, load=0.85), {2: 0.3, 3: 0.3}, (0.4, 1.6)),
         ("too few idle cores", replace(READS, load=0.3), {}, (0.0, 2.0)),
-        ("keys in both parts could add 603% to the work", replace(READS, cuts=(Cut(KEY, 0.95, 0.95),)), {}, None),
+        ("keys in both parts could add 270% to the work", replace(READS, cuts=(Cut(KEY, 0.95, 0.95),)), {}, None),
         ("one key", replace(READS, cuts=(), obstacle=Obstacle.ONE_KEY), {}, None),
         ("appends", replace(WRITES, cuts=(), obstacle=Obstacle.APPENDS), {}, None),
         ("one after the other", replace(READS, cuts=(), obstacle=Obstacle.SERIAL), {}, None),
@@ -188,7 +188,10 @@ def test_balance_too_leaves_out_the_cost_of_steps_only_beside_a_long_queue(step_
 @pytest.mark.parametrize(
     ("stores", "added", "following", "step_share", "splits"),
     [
-        (12, 1.5, 0.25, 0.18, False),  # inserts into an indexed table
+        (12, 1.5, 0.25, 0.2, True),  # inserts into an indexed table, from 48 callers
+        (12, 1.5, 0.25, 0.4, False),
+        (48, 0.7, 0.25, 0.7, False),  # transfers from four
+        (6, 1.5, 0.25, 0.04, False),
         (3, 0.0, 0.47, 0.0, False),  # a store of 0.6
         (3, 0.0, 0.47, 0.1, True),
         (3, 0.0, 0.47, 0.4, False),
@@ -208,10 +211,10 @@ def test_balance_moves_regions_that_were_placed_by_load_only_if_that_evens_it_ou
     rig = cluster(6)
     for region_id in range(1, 9):
         test_merges.report(rig, region_id)
-        rig.view.loads.keep(region_id, LoadRecord(0.1, 0.05))
+        keep(rig, {region_id: LoadRecord(0.1, 0.05)})
     for at in range(2, 7):
         test_merges.report(rig, 10 + at, (at,))
-        rig.view.loads.keep(10 + at, LoadRecord(elsewhere / (2 if at <= 3 else 1), 0))
+        keep(rig, {10 + at: LoadRecord(elsewhere / (2 if at <= 3 else 1), 0)})
     beat(rig, after_ms=600 * MINUTE_MS)
     for scheduler in BalanceLeader(), BalanceRegion():
         assert bool(scheduler.schedule(rig.view).operators) == is_balanced
@@ -298,11 +301,21 @@ def test_a_store_of_0_3_is_not_split_by_load():
     assert "store 1 does not report its CPU time" in why(rig)
 
 
+def keep(rig, loads):
+    """Keep loads by region, as if they had lasted."""
+    beat(rig)
+    for region_id, load in loads.items():
+        rig.view.loads.keep(region_id, load)
+    rig.view.loads.report(None, len(rig.stores.up_ids()), rig.view.now_ms + BURST_MS)
+    for region_id, load in loads.items():
+        rig.view.loads.keep(region_id, load)
+    beat(rig, after_ms=BURST_MS)
+
+
 def placed_by_load():
     rig = cluster()
     test_merges.report(rig, 2)
-    beat(rig)
-    rig.view.loads.keep(1, LoadRecord(0.8, 0))
+    keep(rig, {1: LoadRecord(0.8, 0)})
     return rig
 
 
@@ -313,7 +326,7 @@ def merges(rig):
 def test_regions_merge_only_when_their_load_has_been_gone_for_days():
     rig = placed_by_load()
     for load, is_merged in (0.8, False), (0.1, False), (0.1, True):
-        assert "not merged until that load has been gone for 4 days" in why(rig)
+        assert "not merged during a pause of up to 4 days" in why(rig)
         beat(rig, [replace(READS, load=load)], after_ms=KEPT_MS - MINUTE_MS)
         assert merges(rig) == is_merged
     beat(rig, [replace(READS, load=0.2)])
@@ -331,8 +344,7 @@ def test_the_oldest_of_too_many_loads_is_forgotten():
     rig = placed_by_load()
     for region_id in range(10, 10 + 3 * KEPT_PER_STORE):
         assert not merges(rig)
-        rig.view.loads.keep(region_id, LoadRecord(0.8, 0))
-        beat(rig, after_ms=MINUTE_MS)
+        keep(rig, {region_id: LoadRecord(0.8, 0)})
     assert merges(rig)
 
 
@@ -353,7 +365,7 @@ def test_why_gives_size_and_load_beside_the_thresholds():
 def test_the_load_crosses_the_wire_and_may_be_absent():
     stats = StoreStats(
         1,
-        cpu=CpuLoad(0.9, 1.5, 2.5, 1 << 55, (READS, RegionLoad(2, 3, 0.1, 1, (), Obstacle.APPENDS, 7.5)), 0.25),
+        cpu=CpuLoad(0.9, 1.5, 2.5, 1 << 55, (READS, RegionLoad(2, 3, 0.1, 1, (), Obstacle.APPENDS, 7.5, 0.5)), 0.25),
         max_size_bytes=5,
         max_keys=6,
     )

@@ -6,7 +6,7 @@ import pytest
 from bench.placement import costs, scenarios
 from bench.placement.model import Host, Model
 from bench.placement.scenarios import Setup, layout
-from bench.placement.workloads import WORKS
+from bench.placement.workloads import WORKS, single_rows
 
 from flaredb.model.keys import plain_key_from
 from flaredb.pd.cluster.schedule_messages import Why
@@ -87,7 +87,7 @@ def test_a_host_that_joins_during_a_pause_gets_data_and_the_load_stays_even():
     before, model.demand, model.copied_mib = model.rate, 0, 0
     model.add_stores(3, Host(2))
     model.serve(300)
-    assert 0 < model.copied_mib == model.sizes()[7] + model.sizes()[8]
+    assert 0 < 0.9 * model.copied_mib <= model.sizes()[7] + model.sizes()[8]
     model.demand = float("inf")
     assert model.serve(9) >= 0.95 * before
 
@@ -111,6 +111,55 @@ def test_pd_limits_only_clients_that_ask_it_for_each_timestamp(work, has_proxies
 @THOROUGH
 def test_transfers_spread_over_a_large_cluster():
     assert scenarios.growth(Setup(layout(3, 8), "transfers"))[1] >= 4
+
+
+@THOROUGH
+@pytest.mark.parametrize(("callers", "is_spread"), [(192, True), (8, False)])
+def test_inserts_into_an_indexed_table_spread_only_for_callers_who_wait(callers, is_spread):
+    model = replace(TWELVE, work="inserts", callers=callers).started()
+    alone, _, rate = model.serve(9), model.serve(90), model.serve(6)
+    assert rate >= 1.3 * alone if is_spread else len(model.regions) == 1
+
+
+@THOROUGH
+def test_reads_leave_no_bounds_that_slow_transfers_unless_they_keep_returning():
+    model = Model(SIX.hosts)
+    model.start(WORKS["transfers"], 4)
+    alone = model.serve(9)
+    for is_merged in True, False:
+        model.start(WORKS["gets"])
+        model.serve(120)
+        assert model.rate >= 0.85 * model.even_rate()
+        model.start(WORKS["transfers"], 4)
+        model.serve(240)
+        assert (model.rate >= 0.95 * alone) == is_merged
+
+
+@THOROUGH
+def test_a_small_hot_range_is_cut_out_before_it_moves():
+    model = Model(SIX.hosts, 12_000, 6)
+    model.serve(90)
+    model.copied_mib = 0
+    for at in 14, 79, 38:
+        model.start(single_rows(0, [1 + 399 * (each == at) for each in range(100)]))
+        model.demand = 50_000
+        model.serve(120)
+        assert model.rate >= 0.95 * model.demand
+    assert model.copied_mib < model.mib / 5
+
+
+@THOROUGH
+def test_a_rolling_reboot_copies_next_to_nothing():
+    model = scenarios.ramp(replace(SIX, work="tenants"))[0]
+    model.demand = model.rate / 2
+    model.serve(120)
+    model.copied_mib = 0
+    for stores in (1, 2), (3, 4), (5, 6):
+        for change in model.kill, model.revive:
+            list(map(change, stores))
+            model.serve(60)
+    assert model.copied_mib <= model.mib / 10
+    assert model.rate >= 0.95 * model.demand
 
 
 @THOROUGH

@@ -110,6 +110,7 @@ def test_a_full_core_is_relieved_within_30_s_and_the_regions_merge_long_after_th
     loaded.run(20, loaded.any_key, until=lambda: len(loaded.leading_stores()) == 4)
     assert len(loaded.leading_stores()) == 4
     assert loaded.run(5, loaded.any_key) > 2 * alone
+    loaded.run(70, loaded.any_key)  # or it would be a burst
     loaded.run(40)
     assert len(loaded.leading_stores()) == 4
     loaded.run(90, until=lambda: [peer.region.end_key for _, peer in loaded.leaders()] == [b""])

@@ -69,6 +69,9 @@ class RegionLoad:
     """The keys that clients read and write, counted so that no split changes it; 0 if the store does not say.
     Only PD of 0.5 and 0.6 reads it."""
 
+    secondary_share: float = 0.0
+    """The share of prewrites and checks for commits that another region decides. A store of 0.7 does not say."""
+
 
 @dataclass(frozen=True, slots=True)
 class CpuLoad:

@@ -109,6 +109,7 @@ def _cpu_to_pb(cpu: CpuLoad) -> pdpb_pb2.CpuLoad:
             cuts=[pdpb_pb2.LoadCut(key=cut.key, left=cut.left, right=cut.right) for cut in region.cuts],
             obstacle=region.obstacle,
             keys_per_s=region.keys_per_s,
+            secondary_share=region.secondary_share,
         )
         for region in cpu.regions
     ]
@@ -133,6 +134,7 @@ def _cpu_from_pb(cpu: pdpb_pb2.CpuLoad) -> CpuLoad:
             tuple(Cut(cut.key, _within(cut.left, 2), _within(cut.right, 2)) for cut in region.cuts),
             Obstacle(region.obstacle) if region.obstacle <= max(Obstacle) else Obstacle.NONE,
             _within(region.keys_per_s, float("inf")),
+            _within(region.secondary_share, 1),
         )
         for region in cpu.regions
     )

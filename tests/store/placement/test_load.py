@@ -6,17 +6,19 @@ from itertools import count
 from random import Random
 
 import pytest
+from bench.placement.workloads import insert
 
 from flaredb.model.cluster import KEY_SAMPLES_MAX
 from flaredb.model.commands import BatchGet, Get, Request, Scan, TxnRead, TxnWrite
 from flaredb.model.cpu_load import CpuLoad, Obstacle
-from flaredb.model.keys import decode_memcomparable
+from flaredb.model.keys import decode_memcomparable, encode_memcomparable
 from flaredb.model.limits import KEY_SIZE_BYTES_MAX
 from flaredb.model.orders import TransferLeader
 from flaredb.store.messages import RequestsReceived
+from flaredb.store.placement.cuts import find_cuts
 from flaredb.store.placement.heartbeat import make_report
 from flaredb.store.placement.load import PERIODS, REPORTED_MAX
-from flaredb.store.placement.samples import SAMPLES_MAX, Sampler
+from flaredb.store.placement.samples import SAMPLES_MAX, Sample, Sampler
 from flaredb.txn.commands import CheckReads, Commit, ConditionalWrite, KvGet, Mutation, Op, Prewrite
 from flaredb.txn.terms import Terms, ValueCondition
 from flaredb.wire.pd_convert import heartbeat_from_pb, heartbeat_to_pb
@@ -47,9 +49,12 @@ def best(found):
     return min(found.regions[0].cuts, key=lambda cut: max(cut.left, cut.right))
 
 
+def prewrite(keys, primary=None, **more):
+    return Prewrite([Mutation(Op.PUT, each) for each in keys], primary or keys[0], 1, 1, **more)
+
+
 def transfer(one, other):
-    keys = (key(one), key(other))
-    return TxnWrite(Prewrite([Mutation(Op.PUT, each) for each in keys], keys[0], 1, 1, try_one_pc=True), 30)
+    return TxnWrite(prewrite((key(one), key(other)), try_one_pc=True), 30)
 
 
 def test_the_cut_divides_the_requests_and_not_the_keys():
@@ -119,6 +124,44 @@ def test_two_keys_or_two_ranges_with_appends_are_separated():
     numbers = count()
     cut = best(report(lambda rng: put(rng.choice((b"a", b"b")) + key(next(numbers)), b"v")))
     assert b"a" + key(15_000) < cut.key < b"b" + key(1_000)
+
+
+@pytest.mark.parametrize("place", [b"%016x", b"%016d"])
+def test_no_cut_lies_between_times_that_a_queue_is_about_to_pass(place):
+    def cuts(fronts):
+        keys = [rng.choice(fronts)(1_700_000_123_456 + 15 * at) for at in range(400)]
+        return find_cuts(WHOLE, [Sample(1, each, each, each, 1.0, 1.0, True, True, False) for each in keys])
+
+    rng = Random(1)
+    due, claimed, job = (
+        lambda ms, stem=stem, delay=delay: stem + place % ((ms + delay) << 18)
+        for stem, delay in ((b"q/due/", 0), (b"q/due/", 60_000), (b"q/job/", 0))
+    )
+    assert cuts([due, claimed]) == ((), Obstacle.APPENDS)
+    assert [decode_memcomparable(cut.key) for cut in cuts([due, claimed, job])[0]] == [b"q/j"]
+
+
+@pytest.mark.thorough
+def test_reads_of_a_table_are_cut_although_its_keys_ascend():
+    numbers = count(100_000)
+    found = report(lambda rng: Get(0, key(next(numbers) if rng.random() < 0.2 else rng.randrange(100_000))))
+    assert max(best(found).left, best(found).right) < 0.6
+
+
+@pytest.mark.thorough
+def test_inserts_that_span_a_table_are_cut_at_each_eighth():
+    (load,) = report(lambda rng: TxnWrite(prewrite(insert(rng).written, try_one_pc=True), 30), batches=20).regions
+    assert [round(8 * cut.below) for cut in load.cuts] == list(range(1, 8))
+
+
+@pytest.mark.parametrize(("primary", "share"), [(b"a", 0), (b"z", 1)])
+def test_a_prewrite_is_secondary_if_its_primary_lies_in_another_region(primary, share):
+    cluster = Cluster([region(1, b"", encode_memcomparable(b"m")), region(2, encode_memcomparable(b"m"), b"")])
+    load = cluster.await_leader(1).store.load
+    for _ in range(2):
+        load.sampler.offer([Request(None, TxnWrite(prewrite([b"b"], primary), 30), 1, 1, 11, 1)] * 99, 0)
+        load.end_period(FULL)
+    assert load.report().regions[0].secondary_share == share
 
 
 def test_a_caller_that_waits_for_each_answer_gains_nothing():

@@ -1,15 +1,20 @@
 """The CPU time that each region takes, as its leader's store has reported it.
 
 The load of a region that PD has placed by load is *kept*: it is saved, and still counts while the application pauses.
-So neither merges nor balance undo a spread overnight, or under a new leader of PD.
+So neither merges nor balance undo a spread overnight, or under a new leader of PD. A load is *given up* sooner if it
+was a burst, has moved to other keys, or has left only costs. If it then returns, PD is more patient the next time.
 """
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Sequence
 
+from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.cpu_load import CpuLoad
 from flaredb.model.ids import RegionId
+from flaredb.model.region import Region
+from flaredb.pd.cluster.region_tree import RegionTree
 from flaredb.pd.cluster.state import PdState
 from flaredb.pd.cluster.store_tally import RegionSet
 from flaredb.wire.pd_states import LoadRecord
@@ -24,12 +29,37 @@ KEPT_MS = 4 * 24 * 60 * 60_000
 """A load is kept until the region has had less than half of it for this long, which outlasts a long weekend."""
 
 KEPT_PER_STORE = 32
-"""Beyond that many, the oldest are forgotten. Otherwise a hot range that wanders would leave ever more regions."""
+"""Beyond that many, the oldest are forgotten."""
+
+BURST_MS = 60_000
+"""A load that ends sooner after it was placed was a burst."""
+
+RETURN_MS = 10 * 60_000
+"""A load that has returned is spread within this time. Later ones in its range count as new."""
+
+GIVEN_UP_MAX = 256
 
 _GROWTH = 1.25
 """A kept load is saved again if it has grown by this factor."""
 
 NO_LOAD = LoadRecord(0.0, 0.0)
+
+
+@dataclass(slots=True)
+class _Kept:
+    load: LoadRecord
+    since_ms: int
+    had_ms: int
+    """When the region last had half of the load."""
+
+    patience_ms: int = 0
+
+
+@dataclass(slots=True)
+class _GivenUp:
+    region: Region
+    had_ms: int
+    returned_ms: int | None = None
 
 
 class RegionLoads:
@@ -40,15 +70,19 @@ class RegionLoads:
         self._state = state
         self._reported: dict[RegionId, tuple[LoadRecord, int, float]] = {}
         """With the time, and with the leader's load including its steps."""
-        self._kept = {region_id: (load, 0) for region_id, load in state.loads()}
+        self._kept = {region_id: _Kept(load, -KEPT_MS, 0) for region_id, load in state.loads()}
+        self._given_up: deque[_GivenUp] = deque(maxlen=GIVEN_UP_MAX)
         self._began_ms: int | None = None
         self._now_ms = 0
         """Since the first report. So a new leader of PD keeps each load for the whole time again."""
 
     def of(self, region_id: RegionId) -> LoadRecord:
         """The region's kept load, or else its present one."""
-        found = self._kept.get(region_id) or self._reported.get(region_id)
-        return found[0] if found else NO_LOAD
+        return self._kept[region_id].load if region_id in self._kept else self.present(region_id)
+
+    def present(self, region_id: RegionId) -> LoadRecord:
+        """The region's load in a recent report."""
+        return self._reported[region_id][0] if region_id in self._reported else NO_LOAD
 
     def measured(self, region_id: RegionId) -> float:
         """All that leading the region has taken lately."""
@@ -58,6 +92,10 @@ class RegionLoads:
         """True if the region was placed by its load, which it still has or may get again."""
         return region_id in self._kept
 
+    def patience_ms(self, region_id: RegionId) -> int:
+        """For how long the region's load is not given up, because it has returned before."""
+        return self._kept[region_id].patience_ms if region_id in self._kept else 0
+
     def total(self, leaders: RegionSet, followers: RegionSet) -> float:
         """The load of a store with these replicas."""
         kept, reported = self._kept.keys(), self._reported.keys()
@@ -66,7 +104,7 @@ class RegionLoads:
 
     def total_kept(self, replicas: int) -> float:
         """The sum of all kept loads, if each region has so many replicas."""
-        return sum(load.leading + (replicas - 1) * load.following for load, _ in self._kept.values())
+        return sum(each.load.leading + (replicas - 1) * each.load.following for each in self._kept.values())
 
     def report(self, cpu: CpuLoad | None, stores: int, now_ms: int) -> None:
         """Take the heartbeat of one of so many stores, and forget what is too old."""
@@ -82,8 +120,8 @@ class RegionLoads:
         while self._reported and self._now_ms - self._reported[oldest := next(iter(self._reported))][1] >= REPORTED_MS:
             del self._reported[oldest]
         while self._kept:
-            oldest, (_, at_ms) = next(iter(self._kept.items()))
-            if self._now_ms - at_ms < KEPT_MS and len(self._kept) <= KEPT_PER_STORE * stores:
+            oldest, kept = next(iter(self._kept.items()))
+            if self._now_ms - kept.had_ms < KEPT_MS and len(self._kept) <= KEPT_PER_STORE * stores:
                 return
             self.forget(oldest)
 
@@ -97,16 +135,51 @@ class RegionLoads:
 
     def keep(self, region_id: RegionId, load: LoadRecord) -> None:
         """Keep this load for the region, from now on."""
-        if self._kept.pop(region_id, (None,))[0] != load:
+        kept = self._kept.pop(region_id, None)
+        if kept is None or kept.load != load:
             self._state.cache_load(region_id, load)
-        self._kept[region_id] = load, self._now_ms
+        kept = self._kept[region_id] = kept or _Kept(load, self._now_ms, self._now_ms)
+        kept.load, kept.had_ms = load, self._now_ms
+
+    def note_placed(self, region: Region) -> None:
+        """Take a kept region that a plan splits or moves. If its load was given up, outlast twice that absence."""
+        kept = self._kept[region.id]
+        for each in self._given_up:
+            if each.region.overlaps(region):
+                each.returned_ms = each.returned_ms or self._now_ms
+                if self._now_ms - each.returned_ms < RETURN_MS and each.returned_ms - each.had_ms < KEPT_MS:
+                    kept.patience_ms = max(kept.patience_ms, 2 * (each.returned_ms - each.had_ms))
 
     def divide(self, region_id: RegionId, new_ids: Sequence[RegionId]) -> None:
-        """Share a kept load among the regions that a split is about to make."""
+        """Share a kept load among the regions that a split is about to make. It may be new to each of them."""
         if self.is_kept(region_id):
             load, count = self.of(region_id), len(new_ids) + 1
+            since_ms = max(self._kept[region_id].since_ms, self._now_ms - BURST_MS)
             for each in (*new_ids, region_id):
                 self.keep(each, LoadRecord(load.leading / count, load.following / count))
+                self._kept[each].since_ms, self._kept[each].patience_ms = since_ms, 0
+
+    def give_up_gone(self, regions: RegionTree, *, is_spreading: bool) -> bool:
+        """Give up the loads that were bursts. True if there were any.
+
+        If PD ``is_spreading`` other load, the application does not pause. Then any load has moved on that has been
+        gone for longer than it lasted.
+        """
+        count = len(self._kept)
+        for region_id, kept in list(self._kept.items()):
+            lasted_ms, gone_ms = kept.had_ms - kept.since_ms, self._now_ms - kept.had_ms
+            is_gone = gone_ms >= max(REPORTED_MS, kept.patience_ms)
+            if is_gone and (lasted_ms < BURST_MS or (is_spreading and lasted_ms < gone_ms)):
+                if record := regions.by_id(region_id):
+                    self.give_up(record.region)
+                self.forget(region_id)
+        return len(self._kept) < count
+
+    def give_up(self, region: Region, gone_ms: int = 0) -> None:
+        """Forget the region's load, but remember where it was. It has been gone for at least ``gone_ms``."""
+        if region.id in self._kept:
+            self._given_up.append(_GivenUp(region, min(self._kept[region.id].had_ms, self._now_ms - gone_ms)))
+            self.forget(region.id)
 
     def forget(self, region_id: RegionId) -> None:
         """Keep the region's load no longer. It may be unknown."""

@@ -23,6 +23,8 @@ from flaredb.pd.schedule.checkers.learner import why_replan
 from flaredb.pd.schedule.controller import OperatorController
 from flaredb.pd.schedule.filters import is_slow
 from flaredb.pd.schedule.leader_placer import LeaderPlacer
+from flaredb.pd.schedule.load.restarts import note_lost_leader, review_restarts
+from flaredb.pd.schedule.load.spanning import review_costs
 from flaredb.pd.schedule.operator import Operator
 from flaredb.pd.schedule.outcomes import Outcomes
 from flaredb.pd.schedule.patrol import Patrol
@@ -38,6 +40,7 @@ from flaredb.pd.schedule.view import EXAMINED_MAX, View
 from flaredb.pd.schedule.why import Explainer
 
 STARTUP_WAIT_INTERVAL_MS = 500
+LOAD_REVIEW_MS = 2_000
 
 
 class Scheduling:
@@ -72,7 +75,7 @@ class Scheduling:
         self.scatterer = Scatterer(self.view, self.outcomes.on_scattered)
         self.splitter = Splitter(self.view, self._scatter_new)
         self.why = Explainer(self.view, self.startup_wait, self.keeper, self.schedulers, self.leader_placer)
-        self._wall_ms = 0
+        self._wall_ms = self._load_review_ms = 0
         self._slow: set[StoreId] = set()
         self._parts = (
             self._tend_stores,
@@ -139,11 +142,19 @@ class Scheduling:
             self.view.losses.note_given(new, region_id)
         else:
             self.view.losses.note_lost(old, region_id, self.view.now_ms)
+            note_lost_leader(self.view, region_id)
 
     def on_store(self, stats: StoreStats) -> None:
         """Handle a store's heartbeat."""
-        self.view.loads.report(stats.cpu, len(self.view.stores.up_ids()), self.view.now_ms)
-        self.view.disks.report(stats.store_id, stats.used_size_bytes)
+        view = self.view
+        view.loads.report(stats.cpu, len(view.stores.up_ids()), view.now_ms)
+        view.disks.report(stats.store_id, stats.used_size_bytes)
+        if view.now_ms >= self._load_review_ms:
+            self._load_review_ms = view.now_ms + LOAD_REVIEW_MS
+            review_restarts(view)
+            review_costs(view)
+            if view.loads.give_up_gone(view.regions, is_spreading=False):
+                self.patrol.wake()
 
     def on_settings(self) -> None:
         """Handle a change of settings, stores or schedulers: run everything soon."""

@@ -33,6 +33,16 @@ EXAMINED_MAX = 100
 """A search goes on in a later step once it has examined so many stores, because timestamps wait for each step."""
 
 
+@dataclass(frozen=True, slots=True)
+class CostlyRange:
+    """Keys between which the regions' bounds have only added cost since ``since_ms`` (load/spanning.py)."""
+
+    start_key: bytes
+    end_key: bytes
+    since_ms: int
+    may_merge: bool
+
+
 @dataclass(slots=True)
 class View:
     """The cluster at ``now_ms``. Created once; each step sets the time."""
@@ -60,8 +70,12 @@ class View:
     """space.py, filters.py and load/ work these five out once in a step."""
 
     spreading_until_ms: int = 0
-    """Until then, balance leaves the regions of the last plan by load to the next one."""
+    """Until then, balance leaves the regions that were placed by load to the next plan."""
 
+    restarts: dict[StoreId, int] = field(default_factory=dict)
+    """When stores were last found disconnected, if they may have been restarting (load/restarts.py)."""
+
+    costly: CostlyRange | None = None
     examined: int = 0
     """How often a store has been examined as the place of a replica or a leader."""
 

@@ -30,12 +30,12 @@ def size_sentences(view: View, record: RegionRecord) -> str:
         text += ", and region-split-size is 0 on its store"
     elif stats.max_size_bytes:
         text += f", and splits at {_mib(stats.max_size_bytes)} or {stats.max_keys:,} keys"
-    bytes_max, keys_max = merge_limits(view)
+    bytes_max, keys_max = merge_limits(view, record)
     if not bytes_max:
         return f"{text}. Merges are off."
     if view.loads.is_kept(record.region.id):
         days = KEPT_MS // 86_400_000
-        return f"{text}. It was placed by load, so it is not merged until that load has been gone for {days} days."
+        return f"{text}. It was placed by load, so it is not merged during a pause of up to {days} days."
     return f"{text}. Regions of up to {_mib(bytes_max)} and {keys_max:,} keys may merge."
 
 

@@ -1,18 +1,21 @@
 """Finds the keys that divide a region's sampled requests.
 
 A key must divide both the earlier and the later half of the samples. So one that divided the requests only in
-retrospect, as with appends, is worth nothing.
+retrospect, as with appends, is worth nothing. Nor is one that moving requests are about to pass, as in a queue.
 """
 
 from __future__ import annotations
 
-from bisect import bisect_right
+import re
+from bisect import bisect_left, bisect_right
+from collections import defaultdict
 from collections.abc import Sequence
 from itertools import accumulate, pairwise
+from statistics import correlation, fmean
 from typing import NamedTuple
 
 from flaredb.model.cpu_load import Cut, Obstacle
-from flaredb.model.keys import split_point
+from flaredb.model.keys import shared_bytes, split_point
 from flaredb.model.region import Region
 from flaredb.store.placement.samples import Sample
 from flaredb.store.ranges.split_keys import FAR, FIELD_BYTES_MIN, bound_between, choose, depth
@@ -27,6 +30,16 @@ PART_SHARE_MAX = 0.9
 SAMPLES_MIN = 32
 SHARE_NOISE = 0.1
 """A part's share of the earlier and of the later samples may differ by so much by chance."""
+
+NEAR_KEYS, RUN_KEYS = 72, 16
+"""So many keys on each side of a gap show whether requests move along them, in runs of about so many."""
+
+MOVING_CORRELATION, ADVANCES_MIN = 0.1, 5
+"""They do if the order of the keys correlates with their times, and so many of the later keys lie beyond all earlier
+ones. By chance, one or two do."""
+
+_DIGITS = re.compile(rb"(?s)\xff?(?:[0-9a-fA-F]\xff?){1,4}\Z|.?\Z")
+"""The last digits of a number as text, with the markers of encoded keys; or else one byte of a binary number."""
 
 
 class _Gap(NamedTuple):
@@ -62,14 +75,40 @@ def find_cuts(region: Region, samples: Sequence[Sample]) -> tuple[tuple[Cut, ...
             obstacle = Obstacle.APPENDS
     if not gaps:
         return (), obstacle
-    return tuple(gap.cut() for gap in _offered(gaps)), Obstacle.NONE
+    times: dict[bytes, list[int]] = defaultdict(list)
+    for at, sample in enumerate(samples):
+        for key in {sample.low, sample.key, sample.high}:
+            times[key].append(at)
+    cuts = tuple(gap.cut() for gap in _offered(gaps) if not _is_passing(gap, keys, times))
+    return cuts, Obstacle.NONE if cuts else Obstacle.APPENDS
+
+
+def _is_passing(gap: _Gap, keys: list[bytes], times: dict[bytes, list[int]]) -> bool:
+    """True if the keys around the gap ascend or descend with time, and the gap lies in the same number as they do."""
+    at, shared = bisect_left(keys, gap.keys[1]), shared_bytes(*gap.keys)
+    stem = _DIGITS.sub(b"", gap.keys[0][:shared], count=1)
+    near = [key for key in keys[max(at - NEAR_KEYS, 0) : at + NEAR_KEYS] if key.startswith(stem)]
+    count, total = max(len(near) // RUN_KEYS, 1), 0.0
+    for run in (near[len(near) * each // count : len(near) * (each + 1) // count] for each in range(count)):
+        means = [fmean(times[key]) for key in run]
+        if len(set(means)) > 1 and _DIGITS.match(run[0][shared : shared_bytes(run[0], run[-1])]):
+            total += correlation(range(len(run)), means)
+    ranks = sorted(range(len(near)), key=lambda rank: times[near[rank]][0])
+    edges = list(accumulate(ranks, max if total > 0 else min))
+    return abs(total) / count > MOVING_CORRELATION and len(set(edges[len(edges) // 4 :])) > ADVANCES_MIN
 
 
 def _offered(gaps: list[_Gap]) -> list[_Gap]:
     """The best gap for each fraction. Close to an end of the region, that end is a better bound than a gap inside of
-    something that the middle cut keeps whole."""
-    best = {at: _best(gaps, at) for at in sorted({round(gap.below * FRACTIONS) for gap in gaps})}
-    too_deep = best[min(best, key=lambda at: abs(2 * at - FRACTIONS))].depth + FIELD_BYTES_MIN
+    something that the middle cut keeps whole. If most requests span it, prefixes keep nothing whole."""
+    near: dict[int, list[_Gap]] = defaultdict(list)
+    for gap in gaps:
+        near[round(gap.below * FRACTIONS)].append(gap)
+    best = {at: _best(gaps, at) for at in near}
+    middle = best[min(sorted(best), key=lambda at: abs(2 * at - FRACTIONS))]
+    if middle.waste > 1:
+        return sorted(_best(near[at], at) for at in near)
+    too_deep = middle.depth + FIELD_BYTES_MIN
     return sorted({gap for at, gap in best.items() if gap.depth < too_deep or FAR < 2 * at / FRACTIONS < 2 - FAR})
 
 

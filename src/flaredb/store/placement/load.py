@@ -14,10 +14,11 @@ from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.placement.cuts import find_cuts
 from flaredb.store.placement.samples import BYTES_PER_WORK, ROW_WRITE_WORK, Sample, Sampler
 from flaredb.store.replicas.peer import Peer
+from flaredb.txn.rows import encode_key
 
 PERIODS = 4
 PERIOD_MS = WINDOW_MS // PERIODS
-REPORTED_LOAD_MIN = 0.05
+REPORTED_LOAD_MIN = 0.02
 """A region with less of the store's core is reported only by a busy store. A store with less reports none."""
 
 REPORTED_MAX = 32
@@ -31,8 +32,8 @@ ALONE_SHARE_MAX = 0.9
 WORK_SECONDS_MAX = 0.0005
 """One get takes no more, on any machine. CPU time beyond that went to upkeep, which no split divides."""
 
-STEP_WORK, STEP_SECONDS_MAX = 8.0, 0.001
-"""The fixed cost of a step of the loop, in gets, and at most in time. Longer steps do work that no sample shows."""
+STEP_WORK, STEP_GETS_MAX = 8.0, 2
+"""The fixed cost of a step of the loop in gets, and at most in the slowest gets. Longer steps do unsampled work."""
 
 
 class _Period(NamedTuple):
@@ -114,13 +115,15 @@ class LoadWindow:
             if (cpu.is_busy or load >= REPORTED_LOAD_MIN * cpu.core) and peer is not None and peer.is_leader:
                 is_cut = cpu.is_busy and load >= CUT_SHARE_MIN * cpu.load
                 found = RegionLoad(region_id, peer.region.epoch.version, load, writes[region_id] / work[region_id])
-                found = replace(found, keys_per_s=keys[region_id] / seconds)
+                secondary = _secondary_share(peer.region, samples[region_id])
+                found = replace(found, keys_per_s=keys[region_id] / seconds, secondary_share=secondary)
                 if explained < cpu.load:
                     regions.append(replace(found, obstacle=Obstacle.UPKEEP))
                 else:
                     regions.append(_with_cuts(found, peer.region, samples[region_id], is_cut=is_cut))
         steps = sum(period.steps for period in self._periods)
-        fixed = min(cpu.load * steps / max(steps + total / STEP_WORK, 1), steps * STEP_SECONDS_MAX / seconds)
+        fixed_max = steps * STEP_GETS_MAX * WORK_SECONDS_MAX / seconds
+        fixed = min(cpu.load * steps / max(steps + total / STEP_WORK, 1), fixed_max)
         return replace(cpu, regions=tuple(regions), step_share=fixed / cpu.load if fixed else 0.0)
 
     def _keep_for_heat_map(self, samples: list[Sample], stride: int) -> None:
@@ -146,6 +149,12 @@ def _growth(before: dict[RegionId, int], now: dict[RegionId, int]) -> dict[Regio
     """A count that has fallen was reset by a heartbeat."""
     grown = ((at, count - before[at] if count >= before[at] else count) for at, count in now.items() if at in before)
     return {at: count for at, count in grown if count}
+
+
+def _secondary_share(region: Region, samples: list[Sample]) -> float:
+    commits = ((each.primary, each.work) for each in samples if each.primary is not None)
+    work = sum(work for primary, work in commits if not primary or not region.contains(encode_key(primary)))
+    return work and work / sum(each.work for each in samples)
 
 
 def _with_cuts(found: RegionLoad, region: Region, samples: list[Sample], *, is_cut: bool) -> RegionLoad:

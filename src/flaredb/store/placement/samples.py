@@ -58,6 +58,9 @@ class Sample(NamedTuple):
     """The keys that it reads or writes for its client. Of a transaction's commit only the prewrite counts, because
     the number of its other writes and of its checks depends on the regions' bounds."""
 
+    primary: bytes | None = None
+    """The key that decides its commit, if that has two phases. Empty for a check of reads, which does not name it."""
+
 
 class Sampler:
     """Takes one of ``stride`` requests, on average. It takes none before the first call of ``begin``."""
@@ -136,7 +139,9 @@ def _sample_of(request: Request, rng: Random, *, is_alone: bool) -> Sample | Non
             spanned = [*keys, *(start for start, _ in command.command.terms.read_ranges())]
     # Reads may name keys of any length, which must neither be kept nor become a region's bound.
     low, key, high = (each[:KEY_SIZE_BYTES_MAX] for each in (min(spanned), rng.choice(keys), max(spanned)))
-    counted = 0 if isinstance(command, TxnWrite) and not isinstance(command.command, Prewrite) else rows
-    if isinstance(command, TxnRead) and isinstance(command.command, CheckReads):
-        counted = 0
-    return Sample(request.region_id, low, key, high, work, spanning_work, is_write, is_txn, is_alone, counted)
+    counted, primary = 0 if isinstance(command, TxnWrite) else rows, None
+    if isinstance(command, TxnWrite) and isinstance(command.command, Prewrite):
+        counted, primary = rows, None if command.command.try_one_pc else command.command.primary[:KEY_SIZE_BYTES_MAX]
+    elif isinstance(command, TxnRead) and isinstance(command.command, CheckReads):
+        counted, primary = 0, b""
+    return Sample(request.region_id, low, key, high, work, spanning_work, is_write, is_txn, is_alone, counted, primary)

@@ -686,7 +686,7 @@ class CpuLoad(_message.Message):
     def __init__(self, load: _Optional[float] = ..., idle_cores: _Optional[float] = ..., used_cores: _Optional[float] = ..., cores_id: _Optional[int] = ..., regions: _Optional[_Iterable[_Union[RegionLoad, _Mapping]]] = ..., step_share: _Optional[float] = ...) -> None: ...
 
 class RegionLoad(_message.Message):
-    __slots__ = ("region_id", "version", "load", "write_share", "cuts", "obstacle", "keys_per_s")
+    __slots__ = ("region_id", "version", "load", "write_share", "cuts", "obstacle", "keys_per_s", "secondary_share")
     REGION_ID_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     LOAD_FIELD_NUMBER: _ClassVar[int]
@@ -694,6 +694,7 @@ class RegionLoad(_message.Message):
     CUTS_FIELD_NUMBER: _ClassVar[int]
     OBSTACLE_FIELD_NUMBER: _ClassVar[int]
     KEYS_PER_S_FIELD_NUMBER: _ClassVar[int]
+    SECONDARY_SHARE_FIELD_NUMBER: _ClassVar[int]
     region_id: int
     version: int
     load: float
@@ -701,7 +702,8 @@ class RegionLoad(_message.Message):
     cuts: _containers.RepeatedCompositeFieldContainer[LoadCut]
     obstacle: int
     keys_per_s: float
-    def __init__(self, region_id: _Optional[int] = ..., version: _Optional[int] = ..., load: _Optional[float] = ..., write_share: _Optional[float] = ..., cuts: _Optional[_Iterable[_Union[LoadCut, _Mapping]]] = ..., obstacle: _Optional[int] = ..., keys_per_s: _Optional[float] = ...) -> None: ...
+    secondary_share: float
+    def __init__(self, region_id: _Optional[int] = ..., version: _Optional[int] = ..., load: _Optional[float] = ..., write_share: _Optional[float] = ..., cuts: _Optional[_Iterable[_Union[LoadCut, _Mapping]]] = ..., obstacle: _Optional[int] = ..., keys_per_s: _Optional[float] = ..., secondary_share: _Optional[float] = ...) -> None: ...
 
 class LoadCut(_message.Message):
     __slots__ = ("key", "left", "right")

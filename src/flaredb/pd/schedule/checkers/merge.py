@@ -7,7 +7,7 @@ from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.cluster.settings import ScheduleConfig
 from flaredb.pd.schedule.builder import BuildError
 from flaredb.pd.schedule.checkers.finding import Finding
-from flaredb.pd.schedule.load.veto import allows_merge
+from flaredb.pd.schedule.load.veto import allows_merge, is_costly
 from flaredb.pd.schedule.merges import bound_between, merge_operator
 from flaredb.pd.schedule.operator import Kind, Priority
 from flaredb.pd.schedule.space import low_space
@@ -29,25 +29,27 @@ def check(view: View, record: RegionRecord) -> Finding | None:
     if not targets or not _is_quiet(view, record):
         return None
     for target in sorted(targets, key=lambda each: (roles(each) != roles(record), each.approximate_size_bytes)):
-        if _is_quiet(view, target) and _is_placed_as_well(view, record, target):
+        if _is_quiet(view, target) and _is_placed_as_well(view, record, target) and not _is_dear(view, record, target):
             try:
                 operator = merge_operator(view, record, target, Priority.BALANCE)
             except BuildError:
                 continue
-            return Finding(operator, f"it has {record.size_mib} MiB, and region {target.region.id} can take its range")
+            cause = "its bounds only slow transactions" if is_costly(view, record) else f"it has {record.size_mib} MiB"
+            return Finding(operator, f"{cause}, and region {target.region.id} can take its range")
     return None
 
 
-def merge_limits(view: View) -> tuple[int, int]:
-    """The most bytes and keys of a region that is merged; no bytes if none is."""
+def merge_limits(view: View, record: RegionRecord) -> tuple[int, int]:
+    """The most bytes and keys with which the region is merged; no bytes if none is."""
     config, (split_bytes, split_keys) = view.config, view.split_sizes()
     bytes_max = config.max_merge_region_size * MIB if config.merge_schedule_limit else 0
-    return min(bytes_max, split_bytes // SIZE_FACTOR), min(config.max_merge_region_keys, split_keys // SIZE_FACTOR)
+    parts = 2 if is_costly(view, record) else SIZE_FACTOR
+    return min(bytes_max, split_bytes // parts), min(config.max_merge_region_keys, split_keys // parts)
 
 
 def merge_targets(view: View, record: RegionRecord) -> list[RegionRecord]:
     """The neighbours into which the region may be merged, by their sizes, bounds and loads."""
-    bytes_max, keys_max = merge_limits(view)
+    bytes_max, keys_max = merge_limits(view, record)
     if not bytes_max or record.approximate_size_bytes > bytes_max or record.approximate_keys > keys_max:
         return []
     split_bytes, split_keys = view.split_sizes()
@@ -76,6 +78,16 @@ def _is_quiet(view: View, record: RegionRecord) -> bool:
         and not view.is_busy(record.region.id)
         and len(record.region.peers) == view.replication.max_replicas
         and view.splits.age_ms(record.region.id, view.now_ms) >= view.config.split_merge_interval_ms
+    )
+
+
+def _is_dear(view: View, record: RegionRecord, target: RegionRecord) -> bool:
+    """True if the merge would copy the region, although its much smaller neighbour can be copied instead."""
+    return (
+        roles(record) != roles(target)
+        and record.size_mib > 2 * target.size_mib
+        and record in merge_targets(view, target)
+        and _is_placed_as_well(view, target, record)
     )
 
 

@@ -27,6 +27,9 @@ from flaredb.wire.pd_states import LoadRecord
 TRANSFER_DESC = "transfer-hot-leader"
 MOVE_DESC = "move-hot-region"
 
+KEPT_LOAD_MIN = 0.02
+"""A region that stays where it is with less of a core counts as idle."""
+
 
 class Changes:
     """The cluster may change meanwhile, so each operator is checked again before it begins."""
@@ -41,8 +44,10 @@ class Changes:
         for region in plan.regions:
             if [part.place for part in region.parts] != [region.place]:
                 self.waiting += region.parts
-            else:
+            elif region.leading >= KEPT_LOAD_MIN * plan.before.cpus[region.place.leader].core:
                 self._keep_load(region.parts[0], region.record)
+        if any(len(part.whole.parts) > 1 for part in self.waiting):
+            view.loads.give_up_gone(view.regions, is_spreading=True)
 
     def next_operator(self) -> Operator | None:
         """The operator for one of the waiting parts, if one can begin now."""
@@ -61,6 +66,8 @@ class Changes:
                 return self._begin(part, split_operator(record, SplitPolicy.USEKEY, keys, Priority.BALANCE))
             elif _is_as_planned(part, record):
                 self._keep_load(part, record)
+                if len(view.stores.up_ids()) > len(part.place.stores):  # or else no return of a load copies anything
+                    view.loads.note_placed(record.region)
                 if place_of(record) != part.place:
                     if operator := self._move(part, record):
                         return self._begin(part, operator)

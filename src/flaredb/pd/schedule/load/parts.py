@@ -12,16 +12,13 @@ from flaredb.model.ids import StoreId
 from flaredb.model.region import PeerRole
 from flaredb.pd.cluster.region_loads import FOLLOWER_SHARE
 from flaredb.pd.cluster.region_tree import RegionRecord
+from flaredb.pd.schedule.load.spanning import FACTOR_MAX, PHASES, SPANNING_COST
 from flaredb.pd.schedule.load.usages import LOAD_MIN, UNEVEN, Usages, Work
 from flaredb.pd.schedule.view import View, voter_stores
 
 BATCH_COST = 0.5
 """Writes take this much more CPU time once the only region is split, because fewer share a log entry. The cost falls
 quickly with the region's share of all writes, and by up to half if its batches are large."""
-
-SPANNING_COST = 3.0
-"""A store says what one bound adds, by requests with keys on both sides. The splits that follow, and the locks of a
-second phase, make that so many times as much."""
 
 BATCHED_STEP_SHARE = 0.25
 """A leader that spends less on the fixed cost of steps has enough callers to make batches in each part as well."""
@@ -88,11 +85,21 @@ class LoadedRegion:
 
     def split_factor(self, cut: Cut) -> float:
         """The factor by which a split there multiplies its work."""
-        return self.batch_factor * (1 + SPANNING_COST * cut.added)
+        return min(self.batch_factor * (1 + SPANNING_COST * cut.added), FACTOR_MAX)
 
-    def split_factor_max(self, cut: Cut) -> float:
-        """The same with a margin, because a split is not undone. The more requests span, the rougher the estimate."""
-        return self.split_factor(cut) * (1 + cut.added)
+    def spread_time(self, cut: Cut, gain: float, step_share: float) -> float:
+        """The time for its present work after a split there, if an even spread alone would divide that by ``gain``.
+
+        More stores do not shorten the steps that a caller waits for, and a commit across regions has more of them. So
+        such a split needs callers who now wait for each other instead, which shows as a low ``step_share``.
+        """
+        waited = step_share * min(SPANNING_COST * cut.added / PHASES, 1.0)
+        return waited * PHASES + (1 - waited) * self.split_factor(cut) / gain
+
+    @property
+    def density(self) -> float:
+        """Its load for each MiB."""
+        return self.leading / max(self.record.size_mib, 1)
 
 
 def place_of(record: RegionRecord) -> Place:
@@ -164,8 +171,12 @@ def worthwhile_cuts(view: View, region: LoadedRegion, gain: float) -> tuple[list
         return [], _OBSTACLES[region.load.obstacle]
     # A cut near an end adds little, but only because little leaves with it. The middle shows what a spread costs.
     middle = min(cuts, key=lambda cut: max(cut.left, cut.right) if cut.added < 0.1 else 1 + abs(cut.below - 0.5))
-    factor = region.split_factor_max(middle)
-    if gain >= UNEVEN * factor:
-        return [cut for cut in cuts if gain >= UNEVEN * region.split_factor_max(cut)], ""
+    step_share = store.stats.cpu.step_share if store.stats.cpu else 0.0
+    cuts = [cut for cut in cuts if UNEVEN * region.spread_time(cut, gain, step_share) <= 1]
+    if middle in cuts:
+        return cuts, ""
+    if UNEVEN * region.spread_time(middle, gain, 0.0) <= 1:
+        return [], "its transactions would span regions, and too few callers wait to make up for that"
+    factor = region.split_factor(middle)
     cause = "requests with keys in both parts" if factor > region.batch_factor**2 else "smaller batches of writes"
     return [], f"{cause} could add {factor - 1:.0%} to the work, and an even spread gains only {max(gain - 1, 0):.0%}"

@@ -9,9 +9,10 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Iterator
+from enum import Enum
 from functools import cache
 
-from flaredb.model.cpu_load import BUSY_SHARE, Cut
+from flaredb.model.cpu_load import BUSY_SHARE, FULL_SHARE, Cut
 from flaredb.model.ids import StoreId
 from flaredb.pd.schedule.filters import BALANCE_TARGET, REGION_TARGET, leader_target_refusal, refusal
 from flaredb.pd.schedule.load.parts import LoadedRegion, Part, Place, loaded_regions, move_refusal, worthwhile_cuts
@@ -41,16 +42,34 @@ COPY_MIB = 256
 PART_SHARE_MIN = 0.2
 """A part with less of an evenly loaded store's work is not split."""
 
+SMALL_MIB = 64
+"""A region up to this size is copied without asking where its load lies."""
+
+COLD, UNEQUAL = 8.0, 2.5
+"""Factors between loads for each MiB: from the hottest region to a cold one, and between neighbours that differ."""
+
+
+class Copies(Enum):
+    """Which regions a plan may split and copy. It may always move leaders."""
+
+    NONE = 0
+    HOT = 1
+    ALL = 2
+
 
 class LoadPlan:
     """``search`` makes the plan, and ``regions`` then have their parts and places."""
 
-    def __init__(self, view: View, unsettled: Collection[StoreId] = (), *, may_copy: bool = True) -> None:
-        """The reports of ``unsettled`` stores are out of date. Without ``may_copy``, only leaders move."""
+    def __init__(self, view: View, unsettled: Collection[StoreId] = (), copies: Copies = Copies.ALL) -> None:
+        """The reports of ``unsettled`` stores are out of date."""
         self._view = view
-        self._may_copy = may_copy
         self.before, self.after = Usages(view), Usages(view)
         self.regions = loaded_regions(view, self.before)
+        saturated = {at for at, cpu in self.before.cpus.items() if cpu.is_saturated}
+        hottest = max((each.density for each in self.regions if not saturated.isdisjoint(each.place.stores)), default=0)
+        cold = {each for each in self.regions if each.record.size_mib > SMALL_MIB and COLD * each.density < hottest}
+        self.spared = {Copies.NONE: set(self.regions), Copies.HOT: cold, Copies.ALL: set()}[copies]
+        """The regions of which only the leader may move."""
         self._idlest = sorted(at for at in self.before.cpus if at not in unsettled)
         self._sources = {at for at in self._idlest if self.before.cpus[at].is_busy}
         self._parts: dict[StoreId, dict[Part, None]] = defaultdict(dict)
@@ -98,8 +117,39 @@ class LoadPlan:
         raised = max((after.of(at) for at in before.cpus if after.of(at) > 1.01 * before.of(at)), default=0.0)
         return any(
             before.of(at) >= raised and (before.of(at) >= GAIN_MIN * after.of(at) or at in self._prepared)
-            for at in stores
+            for at in before.cpus.keys() & stores
         )
+
+    def ends_saturation(self, stores: Collection[StoreId]) -> bool:
+        """True if one of the stores would no longer be saturated by its present work."""
+        known = self.before.cpus.keys() & stores
+        return self.relieves([at for at in known if self.after.of(at) < FULL_SHARE * self.before.of(at)])
+
+    def cut_out_first(self) -> bool:
+        """If the plan would copy from a large region whose load may lie in few of its bytes, only split that region.
+
+        Its parts then report their sizes, and the next plan copies the hot ones. False if the plan stays as it is.
+        """
+        copied = (each for each in self.regions if any(part.place.stores != each.place.stores for part in each.parts))
+        cuts = {each: self.cuts(each)[0] for each in copied if self._may_be_mostly_cold(each)}
+        if not any(cuts.values()):
+            return False
+        for region in self.regions:
+            source = next((part.source for part in region.parts if part.source), None)
+            starts = [(region.record.region.start_key, 0.0), *((cut.key, cut.below) for cut in cuts.get(region, ()))]
+            ends = zip(starts, [*(low for _, low in starts[1:]), 1.0], strict=True)
+            region.parts = [Part(region, key, low, max(low, high), region.place, source) for (key, low), high in ends]
+            region.factor = max(map(region.split_factor, cuts.get(region, ())), default=1.0)
+        return True
+
+    def _may_be_mostly_cold(self, region: LoadedRegion) -> bool:
+        """False for a small region, and for one whose neighbours have about as much load for each MiB."""
+        view, bounds = self._view, region.record.region
+        before = view.regions.before(bounds.start_key) if bounds.start_key else None
+        near = filter(None, (before, region.record, view.regions.by_key(bounds.end_key) if bounds.end_key else None))
+        densities = [view.loads.present(each.region.id).leading / max(each.size_mib, 1) for each in near]
+        is_even = len(densities) > 1 and max(densities) < UNEQUAL * min(densities)
+        return region.record.size_mib > SMALL_MIB and not is_even
 
     def cuts(self, region: LoadedRegion) -> tuple[list[Cut], str]:
         """Where the region may be split, or why nowhere."""
@@ -123,7 +173,7 @@ class LoadPlan:
         if leads and view.config.leader_schedule_limit:
             able = (at for at in place.stores if self._can_lead(part, at) and self._is_emptier(at, source))
             yield from (Place(place.stores, at) for at in able)
-        if self._may_copy and view.config.region_schedule_limit:
+        if part.whole not in self.spared and view.config.region_schedule_limit:
             for old in place.stores if leads else (source,):
                 others = [at for at in place.stores if at != old]
                 new = (
@@ -199,8 +249,7 @@ class LoadPlan:
 
     def _split(self, source: StoreId, parts: list[Part], level: float) -> bool:
         """Split the largest part that has a cut, where one side is about what the source has too much."""
-        if not self._may_copy:
-            return False
+        parts = [part for part in parts if part.whole not in self.spared]
         now = self.after.of(source)
         sizes = {part: self.after.after({source: self._work(part, part.place)[source]})[source] - now for part in parts}
         for part in sorted(sizes, key=sizes.__getitem__, reverse=True):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from flaredb.model.cpu_load import BUSY_SHARE
 from flaredb.model.ids import StoreId
+from flaredb.model.region import ranges_overlap
 from flaredb.pd.cluster.region_loads import NO_LOAD
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.schedule.load.usages import UNEVEN, counted_share
@@ -17,8 +18,18 @@ EVENING = 1.8
 afterwards; the difference allows for estimates that vary a little."""
 
 
+def is_costly(view: View, record: RegionRecord) -> bool:
+    """True if the region should be merged whatever its load, because its bounds only make transactions span regions."""
+    costly, region = view.costly, record.region
+    if costly is None or not costly.may_merge:
+        return False
+    return ranges_overlap(region.start_key, region.end_key, costly.start_key, costly.end_key)
+
+
 def allows_merge(view: View, one: RegionRecord, other: RegionRecord) -> bool:
-    """True if neither region was placed by load, and together they have little."""
+    """True if their bound only adds cost, or if neither region was placed by load and together they have little."""
+    if is_costly(view, one) and is_costly(view, other):
+        return True
     ids = one.region.id, other.region.id
     return not any(map(view.loads.is_kept, ids)) and sum(map(view.loads.measured, ids)) < MERGED_LOAD_MAX
 
@@ -30,7 +41,8 @@ def allows_leaving(view: View, record: RegionRecord, source: StoreId, average: f
     load = view.loads.of(record.region.id)
     moved = load.leading if record.region.id in view.tally(source).leaders else load.following
     fair = average * min(1.0, view.settings.weights(source)[1])
-    return view.now_ms >= view.spreading_until_ms and (not moved or _total(view, source) - moved / 2 >= fair)
+    is_settled = view.now_ms >= view.spreading_until_ms and not view.restarts
+    return is_settled and (not moved or _total(view, source) - moved / 2 >= fair)
 
 
 def allows_move(view: View, record: RegionRecord, source: StoreId, target: StoreId) -> bool:

@@ -7,7 +7,8 @@ from collections.abc import Generator, Iterator
 from flaredb.model.cpu_load import WINDOW_MS
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.pd.schedule.load.changes import Changes
-from flaredb.pd.schedule.load.plan import LoadPlan
+from flaredb.pd.schedule.load.plan import Copies, LoadPlan
+from flaredb.pd.schedule.load.restarts import standing_in
 from flaredb.pd.schedule.load.usages import Usages
 from flaredb.pd.schedule.schedulers.base import Outcome
 from flaredb.pd.schedule.view import EXAMINED_MAX, View
@@ -29,6 +30,7 @@ class BalanceHotRegion:
     def __init__(self) -> None:
         self._rounds: Iterator[Outcome] | None = None
         self._ran_ms = 0
+        self._has_cut_out = False
         self._moving: dict[RegionId, set[StoreId]] = {}
         self._changed_ms: dict[StoreId, int] = {}
         """When a move of this scheduler was last seen to concern each store."""
@@ -64,16 +66,18 @@ class BalanceHotRegion:
     def _plan(
         self, view: View, uneven: set[StoreId], saturated: set[StoreId]
     ) -> Generator[Outcome, None, LoadPlan | None]:
-        for stores, may_copy in (saturated, True), (uneven, False):
-            if stores:
-                plan, until = LoadPlan(view, self._unsettled(view), may_copy=may_copy), view.examined + EXAMINED_MAX
-                for _ in plan.search():
-                    if view.examined >= until:
-                        yield Outcome(is_unfinished=True)
-                        until = view.examined + EXAMINED_MAX
-                if plan.relieves(stores & plan.before.cpus.keys()):
-                    return plan
-        return None
+        """The plan with the fewest copies that ends a store's saturation, or else the one that helps most."""
+        has_cut_out, self._has_cut_out = self._has_cut_out, False
+        saturated = saturated - standing_in(view, ALL_HEARD_MS)
+        by_leaders = yield from _search(view, LoadPlan(view, self._unsettled(view), Copies.NONE))
+        if saturated and not by_leaders.ends_saturation(saturated):
+            plan = yield from _search(view, LoadPlan(view, self._unsettled(view), Copies.HOT))
+            if plan.spared and not plan.ends_saturation(saturated):
+                plan = yield from _search(view, LoadPlan(view, self._unsettled(view)))
+            if plan.relieves(saturated):
+                self._has_cut_out = not has_cut_out and plan.cut_out_first()
+                return plan
+        return by_leaders if by_leaders.relieves(uneven) else None
 
     def _carry_out(self, view: View, changes: Changes) -> Iterator[Outcome]:
         view.spreading_until_ms = view.now_ms + 2 * ROUND_MS_MAX
@@ -96,6 +100,17 @@ class BalanceHotRegion:
         """The stores whose last reports count work that has been moved since."""
         heard = {store.meta.id: store.heard_at_ms or 0 for store in view.stores}
         return {at for at, at_ms in self._changed_ms.items() if heard.get(at, 0) < at_ms + WINDOW_MS}
+
+
+def _search(view: View, plan: LoadPlan) -> Generator[Outcome, None, LoadPlan]:
+    until = view.examined + EXAMINED_MAX
+    for _ in plan.search():
+        if view.examined >= until:
+            yield Outcome(is_unfinished=True)
+            until = view.examined + EXAMINED_MAX
+    if view.examined > until - EXAMINED_MAX:
+        yield Outcome(is_unfinished=True)
+    return plan
 
 
 def _uneven_stores(view: View) -> tuple[set[StoreId], set[StoreId]]:

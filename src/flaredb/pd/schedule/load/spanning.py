@@ -1,0 +1,55 @@
+"""What transactions across regions cost. Plans predict it before a split (parts.py), and PD measures it afterwards."""
+
+from __future__ import annotations
+
+from flaredb.pd.cluster.region_loads import REPORTED_MS
+from flaredb.pd.cluster.region_tree import RegionRecord
+from flaredb.pd.schedule.load.usages import LOAD_MIN, UNEVEN
+from flaredb.pd.schedule.view import CostlyRange, View
+
+SPANNING_COST = 3.0
+"""A store says what one bound adds, by requests with keys on both sides. The splits that follow, and the locks of a
+second phase, make that so many times as much. Afterwards, the added work is so many times that of the secondaries."""
+
+FACTOR_MAX, PHASES = 4.0, 2.0
+"""Once all transactions span regions, they take so many times the work, and so many times the steps of a loop."""
+
+COSTLY_FACTOR = UNEVEN**2
+"""Bounds that multiply the work by less are not worth the copies of a merge."""
+
+PATIENCE_MS_MAX = 2 * 60 * 60_000
+"""A load that returns more rarely is no reason to slow the others down until then."""
+
+
+def review_costs(view: View) -> None:
+    """Follow the range whose bounds only add cost, and give up its regions' loads once that has lasted."""
+    before, regions = view.costly, _costly_regions(view)
+    if not regions or (any(view.is_busy(each.region.id) for each in regions) and not (before and before.may_merge)):
+        view.costly = None
+        return
+    since_ms = before.since_ms if before else view.now_ms
+    patiences = (view.loads.patience_ms(each.region.id) for each in regions)
+    wait_ms = max(view.config.split_merge_interval_ms, REPORTED_MS, *(ms for ms in patiences if ms <= PATIENCE_MS_MAX))
+    may_merge = view.now_ms - since_ms >= wait_ms
+    view.costly = CostlyRange(regions[0].region.start_key, regions[-1].region.end_key, since_ms, may_merge)
+    for record in regions if may_merge else ():
+        view.loads.give_up(record.region, view.now_ms - since_ms)
+
+
+def _costly_regions(view: View) -> list[RegionRecord]:
+    """The loaded regions from the first to the last one with commits, if one store would serve them faster as one."""
+    cpus = filter(None, (view.cpu(store.meta.id) for store in view.stores))
+    loads = [
+        (record, load, cpu) for cpu in cpus for load in cpu.regions if (record := view.regions.by_id(load.region_id))
+    ]
+    if not any(load.secondary_share for _, load, _ in loads):
+        return []
+    loads.sort(key=lambda each: each[0].region.start_key)
+    written = [at for at, (_, load, _) in enumerate(loads) if load.write_share or load.secondary_share]
+    loads = loads[written[0] : written[-1] + 1]
+    works = [(load.load / cpu.core * (1 - cpu.step_share), load.secondary_share) for _, load, cpu in loads]
+    work, secondary = max(sum(each for each, _ in works), LOAD_MIN), sum(each * share for each, share in works)
+    factor = 1 / max(1 - SPANNING_COST * secondary / work, 1 / FACTOR_MAX)
+    steps = sum(cpu.load / cpu.core * cpu.step_share for _, _, cpu in loads) / len(loads)
+    merged = work / factor + steps / min(factor, PHASES)
+    return [record for record, _, _ in loads] if factor >= COSTLY_FACTOR and UNEVEN * merged < 1 else []

@@ -1,0 +1,139 @@
+"""When PD gives up a split by load, and when it copies less than an even spread would take."""
+
+from dataclasses import replace
+
+import pytest
+
+from flaredb.model.cpu_load import CpuLoad, RegionLoad
+from flaredb.pd.cluster.region_loads import BURST_MS, REPORTED_MS, RegionLoads
+from flaredb.pd.schedule.load.restarts import RESTART_MS
+from flaredb.wire.pd_states import LoadRecord
+from tests.pd import test_merges
+from tests.pd.test_relief import EIGHTHS, MINUTE_MS, READS, WRITES, beat, cluster, decided, keep, merges, scheduled, why
+
+LOAD = LoadRecord(0.8, 0)
+
+
+def two_regions(**says):
+    rig = cluster(4)
+    for region_id in 1, 2:
+        test_merges.report(rig, region_id, leader=region_id, **says)
+    beat(rig, after_ms=10 * MINUTE_MS)
+    return rig
+
+
+def commit(rig, minutes, load=0.4, secondary_shares=(0.0, 0.4)):
+    """Stores 1 and 2 each lead a region with writes."""
+    for _ in range(2 * minutes + 1):
+        test_merges.hear(rig, rig.view.now_ms + MINUTE_MS // 2)
+        for at, share in enumerate(secondary_shares, 1):
+            region = RegionLoad(at, 1, load, 0.8, secondary_share=share)
+            rig.stores.get(at).stats.cpu = CpuLoad(load, 3, 1, at, (region,), 0.3)
+        for at in 1, 2:
+            rig.scheduling.on_store(rig.stores.get(at).stats)
+
+
+def test_a_burst_is_given_up_and_outlasts_its_pause_only_once_it_has_returned():
+    rig = two_regions()
+    for is_kept in False, True:
+        rig.view.loads.keep(1, LOAD)
+        rig.view.loads.note_placed(rig.regions.by_id(1).region)
+        assert not merges(rig)
+        beat(rig, after_ms=REPORTED_MS)
+        beat(rig, after_ms=10 * MINUTE_MS)
+        assert merges(rig) != is_kept
+    beat(rig, after_ms=15 * MINUTE_MS)
+    assert merges(rig)
+
+
+@pytest.mark.parametrize(("lasted_minutes", "is_given_up"), [(1, True), (60, False)])
+def test_a_load_has_moved_on_if_pd_splits_for_another_after_a_longer_time(lasted_minutes, is_given_up):
+    rig = two_regions()
+    keep(rig, {2: LOAD})
+    beat(rig, after_ms=lasted_minutes * MINUTE_MS)
+    rig.view.loads.keep(2, LOAD)
+    beat(rig, after_ms=10 * MINUTE_MS)
+    assert rig.view.loads.is_kept(2), "it may be a pause"
+    assert decided(rig, [READS]).desc == "split-region"
+    assert rig.view.loads.is_kept(2) != is_given_up
+
+
+def test_a_new_leader_of_pd_takes_no_saved_load_for_a_burst():
+    rig = two_regions()
+    state = rig.view.loads._state
+    state.loads = lambda: [(1, LOAD)]
+    loads = RegionLoads(state)
+    for now_ms in 0, 10 * BURST_MS:
+        loads.report(None, 4, now_ms)
+    assert not loads.give_up_gone(rig.regions, is_spreading=True)
+
+
+@pytest.mark.parametrize("size_mib", [10, 54])
+def test_bounds_that_only_make_transactions_span_are_merged_within_minutes(size_mib):
+    rig = two_regions(size_mib=size_mib)
+    for store in rig.stores:
+        store.stats.split_size_bytes = 128 << 20
+    keep(rig, {1: LoadRecord(0.4, 0), 2: LoadRecord(0.4, 0)})
+    commit(rig, 1)
+    assert not merges(rig)
+    commit(rig, 1)
+    assert merges(rig)
+    assert "its bounds only slow transactions" in why(rig)
+
+
+@pytest.mark.parametrize(
+    ("load", "secondary_shares"),
+    [(0.95, (0.1, 0.1)), (0.4, (0.0, 0.02)), (0.4, (0.0, 0.0))],
+    ids=["one store would be slower", "few transactions span", "stores of 0.7"],
+)
+def test_other_bounds_stay(load, secondary_shares):
+    rig = two_regions()
+    commit(rig, 5, load, secondary_shares)
+    assert not merges(rig)
+
+
+@pytest.mark.parametrize(("size_mib", "neighbours_load", "keys"), [(800, 0, 7), (800, 0.4, 3), (10, 0, 3)])
+def test_a_large_region_that_is_hotter_than_its_neighbours_is_only_split_at_first(size_mib, neighbours_load, keys):
+    rig = cluster(4)
+    for region_id in 1, 2:
+        test_merges.report(rig, region_id, leader=region_id, size_mib=size_mib)
+    rig.view.loads.report(CpuLoad(0.5, 3, 1, 2, (RegionLoad(2, 1, neighbours_load),)), 4, rig.view.now_ms)
+    assert len(decided(rig, [replace(READS, cuts=EIGHTHS)]).step.keys) == keys
+
+
+@pytest.mark.parametrize(("hot", "is_copied"), [(0.35, False), (0.04, True)])
+def test_cold_regions_are_copied_only_if_the_hot_ones_are_not_enough(hot, is_copied):
+    rig = cluster(6)
+    for region_id in 3, 5:
+        test_merges.report(rig, region_id, size_mib=2_000)
+    regions = [RegionLoad(1, 1, hot), *(RegionLoad(at, 1, (0.95 - hot) / 2) for at in (3, 5))]
+    first = decided(rig, regions, {2: 0.75, 3: 0.75})
+    moves = [each for each in (first, scheduled(rig), scheduled(rig)) if each and each.desc == "move-hot-region"]
+    assert moves
+    assert any(each.region_id != 1 for each in moves) == is_copied
+
+
+def test_nothing_is_copied_if_a_leader_can_end_the_saturation():
+    rig = cluster(6)
+    for region_id in 3, 5, 7:
+        test_merges.report(rig, region_id)
+    first = decided(rig, [RegionLoad(at, 1, 0.24) for at in (1, 3, 5, 7)])
+    assert {each.desc for each in (first, scheduled(rig), scheduled(rig)) if each} == {"transfer-hot-leader"}
+
+
+@pytest.mark.parametrize(("silent_ms", "is_split"), [(MINUTE_MS, False), (RESTART_MS, True)])
+def test_nothing_is_copied_for_stores_that_stand_in_for_a_restarting_one(silent_ms, is_split):
+    rig = cluster(6)
+    beat(rig, [replace(WRITES, cuts=EIGHTHS)], {2: 0.45})
+    assert scheduled(rig) is None
+    test_merges.hear(rig, rig.view.now_ms + 11_000)
+    rig.stores.get(3).heard_at_ms -= silent_ms
+    assert bool(scheduled(rig)) == is_split
+
+
+def test_the_smaller_of_two_regions_is_copied_for_their_merge():
+    rig = cluster(4)
+    test_merges.report(rig, 2, (2, 3, 4), size_mib=50)
+    beat(rig, after_ms=10 * MINUTE_MS)
+    assert test_merges.planned(rig, 1)
+    assert not test_merges.planned(rig, 2)
