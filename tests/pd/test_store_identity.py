@@ -185,6 +185,16 @@ def test_of_two_processes_that_go_on_the_later_is_refused() -> None:
     assert not isinstance(report(driver, 6, 11), Exception)
 
 
+@pytest.mark.parametrize("goes_on", [False, True])
+def test_a_heartbeat_from_before_a_restart_may_arrive_long_after_it_but_only_once(goes_on: bool) -> None:
+    driver = living_cluster()
+    register(driver, 4, 11)
+    assert driver.ask(PutStore(store(3, start_timestamp_s=100), process=StoreProcess(5, 22))) is None
+    for driver.now_ms in (30_000, 30_001, 40_000)[: 2 + goes_on]:
+        driver.ask(ReportStore(StoreStats(STORE_3, interval_end_s=99), process=StoreProcess(4, 11)))
+    assert isinstance(report(driver, 5, 22), Exception) == goes_on
+
+
 def test_a_registration_that_pd_forgot_is_taken_from_the_heartbeat() -> None:
     driver = living_cluster()
     register(driver, 4, 11)

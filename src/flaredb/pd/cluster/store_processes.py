@@ -29,6 +29,9 @@ class ProcessWatch:
     """The process before the latest one."""
 
     replaced_at_ms: int = 0
+    was_late: bool = False
+    """A heartbeat of the former process has been excused for its age."""
+
     copies: list[int] = field(default_factory=list)
     """Tokens of refused processes, at most COPIES_MAX."""
 
@@ -47,13 +50,17 @@ class ProcessWatch:
             return True
         if said.token in self.copies or said.generation <= latest.generation:
             return False
-        self.former, self.replaced_at_ms = latest, now_ms
+        self.former, self.replaced_at_ms, self.was_late = latest, now_ms, False
         return True
 
-    def judge_heartbeat(self, latest: StoreProcess, said: StoreProcess, now_ms: int) -> StoreProcess | None:
+    def judge_heartbeat(
+        self, latest: StoreProcess, said: StoreProcess, now_ms: int, is_old: bool = False
+    ) -> StoreProcess | None:
         """Return the store's valid process after this heartbeat; None if it comes from a copy and must be refused.
 
         If the former process still sends heartbeats after another one has registered, the other one is the copy.
+        ``is_old``: by the stores' clocks, it was sent before the latest process began. A kernel can deliver that long
+        after its process has ended, when a partition heals. It is excused only once, because clocks may be wrong.
         """
         if said == NO_PROCESS:
             return latest
@@ -61,6 +68,9 @@ class ProcessWatch:
             return said
         if said.token == self.former.token:
             if now_ms - self.replaced_at_ms <= LATE_HEARTBEAT_MS:
+                return latest
+            if is_old and not self.was_late:
+                self.replaced_at_ms, self.was_late = now_ms, True
                 return latest
             self.refuse(latest)
             self.former = NO_PROCESS

@@ -150,7 +150,7 @@ class Stores:
         record = self.get(stats.store_id)
         if record.meta.state == StoreState.TOMBSTONE:
             raise PdError(PdErrorKind.STORE_TOMBSTONE, f"store {stats.store_id} was removed from the cluster")
-        self._judge_process(record, process, now_ms)
+        self._judge_process(record, process, stats.interval_end_s, now_ms)
         self._note_uses(process)
         if process.has_default_host and record.heard_at_ms is None and machine_of(record.meta) not in self.drains:
             self._relabel_clones(record.meta, record.meta)  # it may have registered with a leader of 0.7
@@ -341,9 +341,9 @@ class Stores:
         if request.is_copy or not known.watch.admits(known.meta.process, request.process, now_ms):
             raise self._refuse_copy(known, request.store.address, now_ms, is_running=request.is_copy)
 
-    def _judge_process(self, record: StoreRecord, process: StoreProcess, now_ms: int) -> None:
+    def _judge_process(self, record: StoreRecord, process: StoreProcess, sent_s: int, now_ms: int) -> None:
         latest = record.meta.process
-        judged = record.watch.judge_heartbeat(latest, process, now_ms)
+        judged = record.watch.judge_heartbeat(latest, process, now_ms, 0 < sent_s <= record.meta.start_timestamp_s)
         if judged is None:
             raise self._refuse_copy(record, "", now_ms)
         if judged == latest:
