@@ -129,6 +129,7 @@ def test_a_region_that_nobody_confirms_gives_way_to_what_is_reported(restarts: b
     driver, (left, _) = cluster()
     driver.settle(ReportRegion(heartbeat(replace(left, epoch=RegionEpoch(1_000, 1_000)), term=1_000)))
     if restarts:
+        driver.now_ms += 10 * UNCONFIRMED_MS  # the clock counts from the start of the machine
         driver = driver.restart(CONFIG)
     assert isinstance(driver.ask(ReportRegion(heartbeat(left))), PdError)
     driver.now_ms += UNCONFIRMED_MS

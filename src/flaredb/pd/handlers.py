@@ -191,7 +191,7 @@ class Handlers:
         self._now_ms, self._wall_ms = now_ms, wall_ms
         self._advance_time()
         if self.stores.started_at_ms is None:
-            self.stores.started_at_ms = now_ms
+            self.stores.started_at_ms = self.regions.started_at_ms = now_ms
         self.regions.now_ms = now_ms
         self.scheduling.start_step(now_ms, wall_ms)
         self._schedule_calls.start_step(wall_ms)

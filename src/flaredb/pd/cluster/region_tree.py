@@ -123,8 +123,8 @@ class RegionTree:
         self._by_id: dict[RegionId, RegionRecord] = {}
         self._replaced: dict[RegionId, RegionRecord] = {}
         """Regions that others have lately replaced, in that order. A late report of one must not fill a hole."""
-        self.now_ms = 0
-        """Core time of this step."""
+        self.now_ms = self.started_at_ms = 0
+        """Core time of this step, and of the first one, from which the regions on disk count as known."""
         self.tallies = Tallies()
         """Number and size of the replicas on each store, updated with every change of the records."""
 
@@ -246,7 +246,7 @@ class RegionTree:
                 raise StaleRegion(f"{_name(region)} is out of date: it overlaps the newer {_name(other.region)}")
 
     def _is_confirmed(self, record: RegionRecord) -> bool:
-        return self.now_ms - record.known_at_ms < UNCONFIRMED_MS
+        return self.now_ms - max(record.known_at_ms, self.started_at_ms) < UNCONFIRMED_MS
 
     def _insert(self, index: int, record: RegionRecord) -> None:
         self._starts.insert(index, record.region.start_key)
