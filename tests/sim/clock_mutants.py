@@ -54,7 +54,13 @@ def _proxy_fetches_early():
 
 
 def _with_proxies(options):
-    return replace(options, timestamp_proxies=3, workload=Workload(writers=1, pinned=0, transactional=6))
+    load = Workload(writers=1, once=0, pinned=0, think_ms=5, transactional=8, accounts=20)
+    return replace(
+        with_faults()(options),
+        timestamp_proxies=3,
+        workload=load,
+        weather=Weather(retransmissions=0.1, retransmission_us_max=20_000),
+    )
 
 
 def _store_trusts_its_clock():

@@ -96,4 +96,18 @@ KEPT_SEEDS = (
         "be3163db",
         "tests/client/test_txn_late_commits.py::test_a_commit_that_waits_for_locks_is_not_earlier_than_the_start_of_its_ttls",
     ),
+    KeptSeed(
+        81025,
+        5,
+        "a new leader of PD took the regions on its disk for unconfirmed, and replaced one by an older report",
+        "542efc76",
+        "tests/pd/test_restored.py::test_a_region_that_nobody_confirms_gives_way_to_what_is_reported",
+    ),
+    KeptSeed(
+        81030,
+        5,
+        "a dead process's heartbeat arrived after a partition, and PD stopped the restarted store as a copy",
+        "4a7f9c55",
+        "tests/pd/test_store_identity.py::test_a_heartbeat_from_before_a_restart_may_arrive_long_after_it_but_only_once",
+    ),
 )

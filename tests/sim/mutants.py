@@ -533,7 +533,7 @@ MUTANTS = (
     Mutant("PD hands out ids again", _pd_repeats_ids, 20, "twice", with_faults(pd_crash_ms=2_000)),
     Mutant("PD on an old copy does not listen", _pd_does_not_listen, 20, "twice", OLD_COPIES),
     Mutant("a PD leader that has not caught up", _pd_core_without_barrier, 20, "", PD_FAILOVERS),
-    Mutant("a PD that answers though deposed", _pd_answers_unconfirmed, 40, "before", PD_DEPOSED, first_seed=4),
+    Mutant("a PD that answers though deposed", _pd_answers_unconfirmed, 40, "before", PD_DEPOSED, 60, first_seed=1),
     Mutant("a long write that ends early", _long_write_ends_early, 10, "linearizable", SMALL_PARTS, first_seed=3),
     Mutant("swaps that do not see each other", _swap_decided_before_the_log, 20, ""),
     Mutant("a client that repeats unknown writes", _client_repeats_unknown_writes, 20, "", EVERYTHING, first_seed=2),

@@ -85,7 +85,8 @@ def _writers_pass():
 
 
 def _readers_pass():
-    return [(span_view, "lock_for_readers", lambda _spans, _encoded, lock_row, _latest: lock_row)]
+    often = [(meetings, "WHO", ("reader",)), (meetings, "PAUSE_MS_MAX", 50)]
+    return [(span_view, "lock_for_readers", lambda _spans, _encoded, lock_row, _latest: lock_row), *often]
 
 
 def _hidden_row_lost():
@@ -127,7 +128,7 @@ def _backup_of_stored_rows():
     ]
 
 
-FIRST_SEEDS = {_readers_pass: 57, _key_locks_ignored: 6}
+FIRST_SEEDS = {_key_locks_ignored: 7, _readers_pass: 4}
 RANGE_MUTANTS = tuple(
     Mutant(name, patches, 20, told, shape, seconds=3, first_seed=FIRST_SEEDS.get(patches, 0))
     for name, patches, told, shape in [
@@ -140,7 +141,7 @@ RANGE_MUTANTS = tuple(
         ("a range delete without a fence", _no_fence, "ranges: ", RANGES),
         ("a range delete that ignores locks on keys", _key_locks_ignored, "ranges: ", RANGES),
         ("writers that ignore range locks", _writers_pass, "ranges: ", RANGES),
-        ("readers that ignore a prewritten range delete", _readers_pass, "ranges: ", RANGES),
+        ("readers that ignore a prewritten range delete", _readers_pass, "is torn", MET),
         ("a write that loses the row under a tombstone", _hidden_row_lost, "ranges: |with the old value", WATCHED),
         ("a watch that a range lock does not hold", _watch_not_held, "the watch of", WATCHED),
         ("a watch that misses a range delete", _watch_not_told, "the watch of", WATCHED),

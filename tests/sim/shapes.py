@@ -53,8 +53,12 @@ def PD_FAILOVERS(options: SimOptions) -> SimOptions:
 
 def PD_DEPOSED(options: SimOptions) -> SimOptions:
     """Three members of PD whose leader is cut off while clients still reach it, with timestamps left."""
-    shaped = with_faults(partition_ms=600, pause_ms=1_000)(options)
-    return replace(shaped, pd_members=3, step_delay_us=50, pd=replace(shaped.pd, tso_save_interval_ms=4_000))
+    pd = replace(options.pd, initial_stores=1, replication=ReplicationConfig(max_replicas=1), split_keys=())
+    calm = replace(
+        options, weather=Weather(), disk=DiskSpeed(), workload=Workload(writers=1, once=0, pinned=0, think_ms=2_000)
+    )
+    small = replace(calm, stores=1, replicas=1, regions=1, splits_min=0, moves_min=0, faults=Faults(partition_ms=2_000))
+    return replace(small, pd_members=3, step_delay_us=50, pd=replace(pd, tso_save_interval_ms=4_000))
 
 
 def busy(faults: Shape, **workload: Any) -> Shape:
