@@ -9,7 +9,20 @@ from flaredb.pd.cluster.region_loads import BURST_MS, REPORTED_MS, RegionLoads
 from flaredb.pd.schedule.load.restarts import RESTART_MS
 from flaredb.wire.pd_states import LoadRecord
 from tests.pd import test_merges
-from tests.pd.test_relief import EIGHTHS, MINUTE_MS, READS, WRITES, beat, cluster, decided, keep, merges, scheduled, why
+from tests.pd.test_relief import (
+    EIGHTHS,
+    MINUTE_MS,
+    READS,
+    WRITES,
+    beat,
+    cluster,
+    decided,
+    keep,
+    merges,
+    scheduled,
+    searched,
+    why,
+)
 
 LOAD = LoadRecord(0.8, 0)
 
@@ -92,13 +105,16 @@ def test_other_bounds_stay(load, secondary_shares):
     assert not merges(rig)
 
 
-@pytest.mark.parametrize(("size_mib", "neighbours_load", "keys"), [(800, 0, 7), (800, 0.4, 3), (10, 0, 3)])
-def test_a_large_region_that_is_hotter_than_its_neighbours_is_only_split_at_first(size_mib, neighbours_load, keys):
+@pytest.mark.parametrize(("size_mib", "alike", "is_cut"), [(800, 0, True), (800, 5, False), (10, 0, False)])
+def test_a_large_region_with_an_unusual_load_is_split_before_it_is_copied(size_mib, alike, is_cut):
     rig = cluster(4)
-    for region_id in 1, 2:
-        test_merges.report(rig, region_id, leader=region_id, size_mib=size_mib)
-    rig.view.loads.report(CpuLoad(0.5, 3, 1, 2, (RegionLoad(2, 1, neighbours_load),)), 4, rig.view.now_ms)
-    assert len(decided(rig, [replace(READS, cuts=EIGHTHS)]).step.keys) == keys
+    test_merges.report(rig, 1, size_mib=size_mib)
+    for region_id in range(2, 2 + alike):
+        test_merges.report(rig, region_id)
+    beat(rig, [replace(READS, cuts=EIGHTHS), *(RegionLoad(at, 1, 0.01) for at in range(2, 2 + alike))])
+    plan = searched(rig)
+    assert plan.cut_out_first() == is_cut
+    assert ([part.place.stores for part in plan.regions[0].parts] == [(1, 2, 3)] * 8) == is_cut
 
 
 @pytest.mark.parametrize(("hot", "is_copied"), [(0.35, False), (0.04, True)])

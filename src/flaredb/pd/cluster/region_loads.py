@@ -78,10 +78,8 @@ class RegionLoads:
 
     def of(self, region_id: RegionId) -> LoadRecord:
         """The region's kept load, or else its present one."""
-        return self._kept[region_id].load if region_id in self._kept else self.present(region_id)
-
-    def present(self, region_id: RegionId) -> LoadRecord:
-        """The region's load in a recent report."""
+        if region_id in self._kept:
+            return self._kept[region_id].load
         return self._reported[region_id][0] if region_id in self._reported else NO_LOAD
 
     def measured(self, region_id: RegionId) -> float:

@@ -34,7 +34,7 @@ SHARE_NOISE = 0.1
 NEAR_KEYS, RUN_KEYS = 72, 16
 """So many keys on each side of a gap show whether requests move along them, in runs of about so many."""
 
-MOVING_CORRELATION, ADVANCES_MIN = 0.1, 5
+MOVING_CORRELATION, ADVANCES_MIN = 0.1, 6
 """They do if the order of the keys correlates with their times, and so many of the later keys lie beyond all earlier
 ones. By chance, one or two do."""
 
@@ -93,9 +93,11 @@ def _is_passing(gap: _Gap, keys: list[bytes], times: dict[bytes, list[int]]) -> 
         means = [fmean(times[key]) for key in run]
         if len(set(means)) > 1 and _DIGITS.match(run[0][shared : shared_bytes(run[0], run[-1])]):
             total += correlation(range(len(run)), means)
-    ranks = sorted(range(len(near)), key=lambda rank: times[near[rank]][0])
-    edges = list(accumulate(ranks, max if total > 0 else min))
-    return abs(total) / count > MOVING_CORRELATION and len(set(edges[len(edges) // 4 :])) > ADVANCES_MIN
+    if abs(total) / count < MOVING_CORRELATION:
+        return False
+    by_time = sorted((key for key in keys if key.startswith(stem)), key=lambda key: times[key][0])
+    edges = list(accumulate(by_time, max if total > 0 else min))
+    return len(set(edges[len(edges) // 4 :])) > ADVANCES_MIN
 
 
 def _offered(gaps: list[_Gap]) -> list[_Gap]:

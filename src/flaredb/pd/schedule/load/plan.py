@@ -11,6 +11,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator
 from enum import Enum
 from functools import cache
+from itertools import islice
 
 from flaredb.model.cpu_load import BUSY_SHARE, FULL_SHARE, Cut
 from flaredb.model.ids import StoreId
@@ -45,8 +46,11 @@ PART_SHARE_MIN = 0.2
 SMALL_MIB = 64
 """A region up to this size is copied without asking where its load lies."""
 
-COLD, UNEQUAL = 8.0, 2.5
-"""Factors between loads for each MiB: from the hottest region to a cold one, and between neighbours that differ."""
+COLD, ALIKE = 8.0, 2.5
+"""Factors between loads for each MiB: from the hottest region to a cold one, and between regions that are alike."""
+
+ALIKE_REGIONS = 6
+"""If so many are alike, the load is taken to be spread over their bytes."""
 
 
 class Copies(Enum):
@@ -143,13 +147,9 @@ class LoadPlan:
         return True
 
     def _may_be_mostly_cold(self, region: LoadedRegion) -> bool:
-        """False for a small region, and for one whose neighbours have about as much load for each MiB."""
-        view, bounds = self._view, region.record.region
-        before = view.regions.before(bounds.start_key) if bounds.start_key else None
-        near = filter(None, (before, region.record, view.regions.by_key(bounds.end_key) if bounds.end_key else None))
-        densities = [view.loads.present(each.region.id).leading / max(each.size_mib, 1) for each in near]
-        is_even = len(densities) > 1 and max(densities) < UNEQUAL * min(densities)
-        return region.record.size_mib > SMALL_MIB and not is_even
+        """False for a small region, and if several others show that its load for each MiB is usual."""
+        alike = (each for each in self.regions if region.density / ALIKE < each.density < region.density * ALIKE)
+        return region.record.size_mib > SMALL_MIB and len(list(islice(alike, ALIKE_REGIONS))) < ALIKE_REGIONS
 
     def cuts(self, region: LoadedRegion) -> tuple[list[Cut], str]:
         """Where the region may be split, or why nowhere."""
