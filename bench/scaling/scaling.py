@@ -28,12 +28,13 @@ from bench.scaling.spread_calls import PAGED_ROWS, fill, operation
 from bench.scaling.virtual_cores import PATIENCE_S, PD, Core, VirtualCluster
 
 from flaredb import FlareDBError, aio
+from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.server.settings.toml_file import merge
 from flaredb.sim.world import MS, SECOND
 from flaredb.tuples import pack
 
 EVEN_WORKS, WORKS = ("gets", "pages", "puts"), ("gets", "pages", "puts", "inserts")
-TURNS = 10
+TURNS, STILL_S = 10, 50
 SLOW_SHARE, WARM_S, WARM_CALLS_MAX = 0.05, 3, 4_500
 """PD takes seconds to notice that it is crowded, and minutes to spread a load. Slow servers save calls meanwhile."""
 
@@ -86,26 +87,40 @@ class Side:
         ]
         self.cluster.set_share(min(share, SLOW_SHARE))
         if work == "inserts":
-            self._world.run_until(self._world.now_us + int(settle_s * SECOND))
-        elif work == "puts":
+            self._settle(settle_s)
+        if work in ("puts", "inserts"):
             self.advance(WARM_CALLS_MAX, WARM_S)
         self.cluster.set_share(share)
         self.advance(3 * len(self._clients))
         self.times_us, self._began_us, self._used_us = [], self._world.now_us, self._used()
+
+    def _settle(self, seconds: float) -> None:
+        """Run until PD has changed no region for a while. A slow PD would spend its time on clients' refreshes."""
+        pd, world, epochs = self.cluster.pd, self._world, []
+        share, pd.share, changed_us = pd.share, 1.0, world.now_us
+        end_us = world.now_us + int(seconds * SECOND)
+        while world.now_us < min(end_us, changed_us + STILL_S * SECOND):
+            world.run_until(world.now_us + SECOND)
+            if (now := [(each.region.epoch, each.leader) for each in self._regions()]) != epochs:
+                epochs, changed_us = now, world.now_us
+        pd.share = share
+
+    def _regions(self) -> list[RegionRecord]:
+        return list(self.cluster.pd.server.loop.member.core.regions)
 
     def advance(self, calls: int, seconds: float = PATIENCE_S) -> None:
         """Run until so many more calls have succeeded."""
         goal = len(self.times_us) + calls
         self._world.run_until(self._world.now_us + int(seconds * SECOND), lambda: len(self.times_us) >= goal)
 
-    def _used(self) -> list[int]:
-        return [core.loop.used_us for core in (self.cluster.pd, *self.cluster.stores)]
+    def _used(self) -> list[float]:
+        return [core.loop.used_us / core.share for core in (self.cluster.pd, *self.cluster.stores)]
 
     def end(self) -> None:
         """Stop the calls. Sets ``rate``, and the ``figures`` of the table's middle columns."""
         took_us, times_us = self._world.now_us - self._began_us, self.times_us
         pd, *stores = [(now - before) / took_us for now, before in zip(self._used(), self._used_us, strict=True)]
-        self.rate, regions = len(times_us) * SECOND / took_us, len(self.cluster.pd.server.loop.member.core.regions)
+        self.rate, regions = len(times_us) * SECOND / took_us, len(self._regions())
         self.figures = [len(stores), len(self._clients), regions, self.rate, median(times_us) / MS, max(times_us) / MS]
         self.figures += [pd, sum(stores) / len(stores), self.failures.total()]
         self._is_stopped = True
@@ -155,7 +170,7 @@ def parse(argv: list[str] | None) -> argparse.Namespace:
     parser.add_argument("--clients-per-store", type=int, default=8)
     parser.add_argument("--calls", type=int, default=1_500, help="are measured in each cluster, or six for each client")
     parser.add_argument("--share", type=float, default=1.0, help="of a core for each server, to compare with spread")
-    parser.add_argument("--settle", type=float, default=120, help="virtual seconds in which PD places the inserts")
+    parser.add_argument("--settle", type=float, default=300, help="virtual seconds that PD may take for the inserts")
     parser.add_argument("--delay-us", type=int, default=100, help="of a message in one direction")
     parser.add_argument("--sync-us", type=int, default=200)
     add_save_option(parser)

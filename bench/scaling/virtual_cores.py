@@ -13,12 +13,14 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from time import thread_time_ns
-from typing import Any
+from typing import Any, cast
 
 from flaredb.model.keys import encode_memcomparable
+from flaredb.server.pd import timestamp_proxies
 from flaredb.server.pd.node import PdNode
 from flaredb.server.settings.settings import load_pd_settings, load_store_settings
 from flaredb.server.settings.toml_file import merge
+from flaredb.server.store.cpu_meter import CpuMeter, _Pool
 from flaredb.server.store.node import StoreNode
 from flaredb.sim.machines import logs
 from flaredb.sim.system import stand_ins
@@ -26,7 +28,8 @@ from flaredb.sim.system.disk import Disk, DiskSpeed
 from flaredb.sim.system.loop import Loop
 from flaredb.sim.system.network import Network, Weather
 from flaredb.sim.system.process import Process
-from flaredb.sim.world import SECOND, World
+from flaredb.sim.system.threads import running_loop
+from flaredb.sim.world import SECOND, Patch, World
 
 PD = "pd:2379"
 PATIENCE_S = 300
@@ -54,7 +57,7 @@ class MeasuredLoop(Loop):
         if self._mark_ns:
             cpu_us = (thread_time_ns() - self._mark_ns) // 1_000
             self._mark_ns += cpu_us * 1_000
-            self.now_us += (cpu_us := round(cpu_us / self.process.share))
+            self.now_us += round(cpu_us / self.process.share)
             self._used_us += cpu_us
 
     def time(self) -> float:
@@ -108,6 +111,17 @@ class Core(Process):
             self.loop.fail(error)
 
 
+def _quota() -> float:
+    return cast(Core, running_loop().process).share
+
+
+_QUOTAS: list[Patch] = [
+    (timestamp_proxies, "cores_quota", _quota),
+    (CpuMeter, "_pools", lambda _meter: {"cpu": _Pool(_quota(), running_loop().used_us / SECOND)}),
+]
+"""The servers see their shares as they would see the quota of a control group."""
+
+
 class VirtualCluster:
     """One PD and some stores. Close its ``world``."""
 
@@ -116,7 +130,7 @@ class VirtualCluster:
         world = self.world = World(1, events_max=1 << 60)
         self._directory = Path(tempfile.mkdtemp(prefix="flaredb-bench-"))
         world.closers.append(partial(shutil.rmtree, self._directory))
-        world.patched.patches += [*stand_ins.patches(), *logs.patches()]
+        world.patched.patches += [*stand_ins.patches(), *logs.patches(), *_QUOTAS]
         self.network = Network(world, Weather(delay_us, delay_us))
         self._speed = DiskSpeed(sync_us, sync_us)
         self.stores: list[Core] = []
