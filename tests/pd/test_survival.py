@@ -93,12 +93,20 @@ class Watched(FakeCluster):
         self.start_regions([20] * regions)
         self.first = next(iter(self.regions.values()))
         self.needed = {kind: survived(self.first.region, labels, kind) for kind in ("host", "zone")}
+        self.zones_left = {}
         self.run(1_000)
 
     def _change(self, made, changes):
+        before = made.region
         super()._change(made, changes)
+        living = {at: each for at, each in self.labels.items() if self.stores[at].alive}
+        gone = {peer.store_id for peer in before.peers if peer.role == PeerRole.VOTER and peer not in made.region.peers}
+        if gone - living.keys() and len(made.region.peers) < len(before.peers):
+            # A lost surplus replica goes at once, and with it the zone that it only promised.
+            self.zones_left[before.id] = survived(before, living, "zone")
         for kind, needed in self.needed.items():
-            assert survived(made.region, self.labels, kind) >= needed, (kind, made.region.peers)
+            least = min(needed, self.zones_left.get(before.id, needed)) if kind == "zone" else needed
+            assert survived(made.region, self.labels, kind) >= least, (kind, made.region.peers)
 
     def settle(self, replicas, without=()):
         def is_settled():
@@ -141,6 +149,8 @@ def run_drawn_operators(seed):
             elif dice < 0.4:
                 cluster.ask(m.CancelOperator(rng.choice(ids)))
     cluster.settle(replicas, gone)
+    zones = (survived(made.region, cluster.labels, "zone") for made in cluster.regions.values())
+    assert min(zones) >= cluster.needed["zone"]
     return {dict(note.fields)["operator"] for note in cluster.notes if note.event == "operator created"}
 
 
