@@ -35,12 +35,12 @@ def two_regions(**says):
     return rig
 
 
-def commit(rig, minutes, load=0.4, secondary_shares=(0.0, 0.4)):
+def commit(rig, minutes, load=0.4, secondary_shares=(0.0, 0.4), region_ids=(1, 2)):
     """Stores 1 and 2 each lead a region with writes."""
     for _ in range(2 * minutes + 1):
         test_merges.hear(rig, rig.view.now_ms + MINUTE_MS // 2)
         for at, share in enumerate(secondary_shares, 1):
-            region = RegionLoad(at, 1, load, 0.8, secondary_share=share)
+            region = RegionLoad(region_ids[at - 1], 1, load, 0.8, secondary_share=share)
             rig.stores.get(at).stats.cpu = CpuLoad(load, 3, 1, at, (region,), 0.3)
         for at in 1, 2:
             rig.scheduling.on_store(rig.stores.get(at).stats)
@@ -103,6 +103,23 @@ def test_other_bounds_stay(load, secondary_shares):
     rig = two_regions()
     commit(rig, 5, load, secondary_shares)
     assert not merges(rig)
+
+
+@pytest.mark.parametrize(("size_mib", "is_merged"), [(10, True), (50, False)])
+def test_a_paused_spread_between_spanning_commits_goes_only_if_one_region_can_hold_all(size_mib, is_merged):
+    rig = cluster(4)
+    for region_id in range(1, 6):
+        test_merges.report(rig, region_id, size_mib=size_mib)
+    beat(rig, after_ms=10 * MINUTE_MS)
+    keep(rig, dict.fromkeys((2, 3, 4), LOAD))
+    beat(rig, after_ms=60 * MINUTE_MS)
+    for region_id in 2, 3, 4:
+        rig.view.loads.keep(region_id, LOAD)
+    for store in rig.stores:
+        store.stats.split_size_bytes = 200 << 20
+    commit(rig, 3, region_ids=(1, 5))
+    assert bool(test_merges.planned(rig, 3)) == is_merged
+    assert rig.view.loads.is_kept(3) != is_merged
 
 
 @pytest.mark.parametrize(("size_mib", "alike", "is_cut"), [(800, 0, True), (800, 5, False), (10, 0, False)])

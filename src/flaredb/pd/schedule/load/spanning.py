@@ -20,6 +20,9 @@ COSTLY_FACTOR = UNEVEN**2
 PATIENCE_MS_MAX = 2 * 60 * 60_000
 """A load that returns more rarely is no reason to slow the others down until then."""
 
+JOINED_MAX = 256
+"""A range with so many regions is not expected to become one."""
+
 
 def review_costs(view: View) -> None:
     """Follow the range whose bounds only add cost, and give up its regions' loads once that has lasted."""
@@ -27,6 +30,7 @@ def review_costs(view: View) -> None:
     if not regions or (any(view.is_busy(each.region.id) for each in regions) and not (before and before.may_merge)):
         view.costly = None
         return
+    regions = _with_idle_ones(view, regions)
     since_ms = before.since_ms if before else view.now_ms
     patiences = (view.loads.patience_ms(each.region.id) for each in regions)
     wait_ms = max(view.config.split_merge_interval_ms, REPORTED_MS, *(ms for ms in patiences if ms <= PATIENCE_MS_MAX))
@@ -34,6 +38,13 @@ def review_costs(view: View) -> None:
     view.costly = CostlyRange(regions[0].region.start_key, regions[-1].region.end_key, since_ms, may_merge)
     for record in regions if may_merge else ():
         view.loads.give_up(record.region, view.now_ms - since_ms)
+
+
+def _with_idle_ones(view: View, regions: list[RegionRecord]) -> list[RegionRecord]:
+    """The regions and all between them, if they fit into one. Otherwise a paused spread there would go for no gain."""
+    whole = list(view.regions.scan(regions[0].region.start_key, regions[-1].region.end_key, JOINED_MAX))
+    fits = 0 < len(whole) < JOINED_MAX and sum(each.approximate_size_bytes for each in whole) <= view.split_sizes()[0]
+    return whole if fits else regions
 
 
 def _costly_regions(view: View) -> list[RegionRecord]:

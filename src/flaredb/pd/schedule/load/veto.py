@@ -21,7 +21,7 @@ afterwards; the difference allows for estimates that vary a little."""
 def is_costly(view: View, record: RegionRecord) -> bool:
     """True if the region should be merged whatever its load, because its bounds only make transactions span regions."""
     costly, region = view.costly, record.region
-    if costly is None or not costly.may_merge:
+    if costly is None or not costly.may_merge or view.loads.is_kept(region.id):
         return False
     return ranges_overlap(region.start_key, region.end_key, costly.start_key, costly.end_key)
 
