@@ -7,6 +7,7 @@ import pytest
 from flaredb.model.cpu_load import CpuLoad, RegionLoad
 from flaredb.pd.cluster.region_loads import BURST_MS, REPORTED_MS, RegionLoads
 from flaredb.pd.schedule.load.restarts import RESTART_MS
+from flaredb.pd.schedule.load.spanning import PATIENCE_MS_MAX
 from flaredb.wire.pd_states import LoadRecord
 from tests.pd import test_merges
 from tests.pd.test_relief import (
@@ -103,6 +104,25 @@ def test_other_bounds_stay(load, secondary_shares):
     rig = two_regions()
     commit(rig, 5, load, secondary_shares)
     assert not merges(rig)
+
+
+@pytest.mark.parametrize(("load", "is_merged"), [(0.4, True), (0.95, False)])
+def test_a_load_that_would_fill_its_store_again_is_merged_ever_more_seldom(load, is_merged, monkeypatch):
+    rig = two_regions()
+    monkeypatch.setattr(rig.view.loads, "patience_ms", lambda _region_id: 2 * PATIENCE_MS_MAX)
+    commit(rig, 3, load, (0.0, 0.33))
+    assert rig.view.costly.may_merge == is_merged
+
+
+def test_a_range_that_has_just_become_costly_does_not_inherit_the_wait_of_another():
+    rig = cluster(4)
+    for region_id in range(1, 6):
+        test_merges.report(rig, region_id)
+    beat(rig, after_ms=10 * MINUTE_MS)
+    commit(rig, 3)
+    assert rig.view.costly.may_merge
+    commit(rig, 0, region_ids=(1, 5))
+    assert not rig.view.costly.may_merge
 
 
 @pytest.mark.parametrize(("size_mib", "is_merged"), [(10, True), (50, False)])

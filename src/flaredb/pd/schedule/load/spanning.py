@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from flaredb.model.cpu_load import FULL_SHARE
+from flaredb.model.region import ranges_overlap
 from flaredb.pd.cluster.region_loads import REPORTED_MS
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.schedule.load.usages import LOAD_MIN, UNEVEN
@@ -26,16 +28,23 @@ JOINED_MAX = 256
 
 def review_costs(view: View) -> None:
     """Follow the range whose bounds only add cost, and give up its regions' loads once that has lasted."""
-    before, regions = view.costly, _costly_regions(view)
+    before, (regions, merged) = view.costly, _costly_regions(view)
     if not regions or (any(view.is_busy(each.region.id) for each in regions) and not (before and before.may_merge)):
         view.costly = None
         return
     regions = _with_idle_ones(view, regions)
-    since_ms = before.since_ms if before else view.now_ms
+    first, last = regions[0].region, regions[-1].region
+    if before is None or not all(
+        ranges_overlap(each.start_key, each.end_key, before.start_key, before.end_key) for each in (first, last)
+    ):
+        before = CostlyRange(first.start_key, last.end_key, view.now_ms, False)
+    since_ms = before.since_ms
     patiences = (view.loads.patience_ms(each.region.id) for each in regions)
-    wait_ms = max(view.config.split_merge_interval_ms, REPORTED_MS, *(ms for ms in patiences if ms <= PATIENCE_MS_MAX))
+    if merged < FULL_SHARE:  # otherwise this load itself may be the one that has made PD split again
+        patiences = (ms for ms in patiences if ms <= PATIENCE_MS_MAX)
+    wait_ms = max(view.config.split_merge_interval_ms, REPORTED_MS, *patiences)
     may_merge = view.now_ms - since_ms >= wait_ms
-    view.costly = CostlyRange(regions[0].region.start_key, regions[-1].region.end_key, since_ms, may_merge)
+    view.costly = CostlyRange(before.start_key, before.end_key, since_ms, may_merge)
     for record in regions if may_merge else ():
         view.loads.give_up(record.region, view.now_ms - since_ms)
 
@@ -47,14 +56,17 @@ def _with_idle_ones(view: View, regions: list[RegionRecord]) -> list[RegionRecor
     return whole if fits else regions
 
 
-def _costly_regions(view: View) -> list[RegionRecord]:
-    """The loaded regions from the first to the last one with commits, if one store would serve them faster as one."""
+def _costly_regions(view: View) -> tuple[list[RegionRecord], float]:
+    """The loaded regions from the first to the last one with commits, if one store would serve them faster as one.
+
+    Also returns the share of its core that this would take.
+    """
     cpus = filter(None, (view.cpu(store.meta.id) for store in view.stores))
     loads = [
         (record, load, cpu) for cpu in cpus for load in cpu.regions if (record := view.regions.by_id(load.region_id))
     ]
     if not any(load.secondary_share for _, load, _ in loads):
-        return []
+        return [], 0.0
     loads.sort(key=lambda each: each[0].region.start_key)
     written = [at for at, (_, load, _) in enumerate(loads) if load.write_share or load.secondary_share]
     loads = loads[written[0] : written[-1] + 1]
@@ -63,4 +75,4 @@ def _costly_regions(view: View) -> list[RegionRecord]:
     factor = 1 / max(1 - SPANNING_COST * secondary / work, 1 / FACTOR_MAX)
     steps = sum(cpu.load / cpu.core * cpu.step_share for _, _, cpu in loads) / len(loads)
     merged = work / factor + steps / min(factor, PHASES)
-    return [record for record, _, _ in loads] if factor >= COSTLY_FACTOR and UNEVEN * merged < 1 else []
+    return [record for record, _, _ in loads] if factor >= COSTLY_FACTOR and UNEVEN * merged < 1 else [], merged
