@@ -28,13 +28,16 @@ from bench.scaling.spread_calls import PAGED_ROWS, fill, operation
 from bench.scaling.virtual_cores import PATIENCE_S, PD, Core, VirtualCluster
 
 from flaredb import FlareDBError, aio
+from flaredb.client.core.txn.read_leases import WINDOW_MS, WINDOW_USES
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.server.settings.toml_file import merge
 from flaredb.sim.world import MS, SECOND
 from flaredb.tuples import pack
 
-EVEN_WORKS, WORKS = ("gets", "pages", "puts"), ("gets", "pages", "puts", "inserts")
+EVEN_WORKS = ("gets", "puts", "pages")
+WORKS = (*EVEN_WORKS, "inserts")
 TURNS, STILL_S = 10, 50
+SETTLING_SHARE = 0.15
 SLOW_SHARE, WARM_S, WARM_CALLS_MAX = 0.05, 3, 4_500
 """PD takes seconds to notice that it is crowded, and minutes to spread a load. Slow servers save calls meanwhile."""
 
@@ -85,12 +88,16 @@ class Side:
         self._callers = [
             core.spawn(self._call(core, db, work)) for core, db in zip(self._clients, self._dbs, strict=True)
         ]
-        self.cluster.set_share(min(share, SLOW_SHARE))
         if work == "inserts":
+            self.cluster.set_share(min(share, SETTLING_SHARE))
             self._settle(settle_s)
         if work in ("puts", "inserts"):
+            is_small = len(self.cluster.stores) == FIRST_STORES  # a slow PD would name proxies that these do not need
+            self.cluster.set_share(share if is_small else min(share, SLOW_SHARE))
             self.advance(WARM_CALLS_MAX, WARM_S)
         self.cluster.set_share(share)
+        if work in ("pages", "inserts"):  # until the clients have a lease on the table's definition
+            self.advance((WINDOW_USES + 4) * len(self._clients), WINDOW_MS / 1000 + 0.4)
         self.advance(3 * len(self._clients))
         self.times_us, self._began_us, self._used_us = [], self._world.now_us, self._used()
 
@@ -103,6 +110,7 @@ class Side:
             world.run_until(world.now_us + SECOND)
             if (now := [(each.region.epoch, each.leader) for each in self._regions()]) != epochs:
                 epochs, changed_us = now, world.now_us
+            gc.collect(0)
         pd.share = share
 
     def _regions(self) -> list[RegionRecord]:
