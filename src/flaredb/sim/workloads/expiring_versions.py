@@ -154,7 +154,8 @@ class ExpiringVersions:
         found: dict[bytes, tuple[bytes | None, int]] = {}
         try:
             while page := (yield from snapshot.page_with_expiry(cursor)):
-                found |= {key: (value, round((at or 0) * 1000)) for key, value, at in page}
+                times = cursor.expiries or {}  # by timestamps, which may be ahead of the page's Unix times
+                found |= {key: (value, times.get(key, 0)) for key, value, _ in page}
         finally:
             snapshot.abandon()
         ts = snapshot.txn.start_ts
