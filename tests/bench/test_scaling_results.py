@@ -48,7 +48,7 @@ def test_each_virtual_core_counts_its_own_cpu_time_but_not_that_of_its_threads(m
         cores = [virtual_cores.Core(cluster.network, name) for name in "abc"]
         cores[2].share = 0.1
         assert cluster.finish([core.spawn(work(core)) for core in cores]) == [0.005, 0.005, 0.05]
-        assert [core.loop.used_us for core in cores] == [5_000, 5_000, 50_000]
+        assert [core.loop.used_us for core in cores] == [5_000] * 3
 
 
 @pytest.mark.nightly
