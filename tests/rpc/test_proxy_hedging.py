@@ -38,6 +38,20 @@ async def test_clients_keep_their_proxy_through_a_pause_of_a_pd_that_could_not_s
     assert (rig.direct_requests, len(rig.connections)) == (0, 16)
 
 
+@in_virtual_time
+async def test_hedges_of_impatient_callers_do_not_keep_pd_crowded_after_a_pause(rig):
+    async def call(client):
+        while rig.loop.time() < ends_s:
+            client.ask(lambda outcome: outcomes.append((rig.loop.time(), outcome)), 500)
+            await asyncio.sleep(rng.uniform(0.05, 0.2))
+
+    clients, rig.pd_cost_s = await rig.clients(48), 0.008
+    ends_s, outcomes, rng = rig.loop.time() + 8, [], Random(1)
+    rig.pd_busy_until_s = rig.loop.time() + 2
+    await asyncio.gather(*map(call, clients))
+    assert {type(outcome) for at_s, outcome in outcomes if at_s > ends_s - 2} == {int}
+
+
 @pytest.mark.parametrize(("client_s", "proxy_s"), [(2, 2), (1, 3), (3, 1), (25, 25)])
 @in_virtual_time
 async def test_clients_keep_their_proxy_through_an_election_whoever_finds_the_leader_first(rig, client_s, proxy_s):

@@ -58,7 +58,7 @@ class ProxyLink:
         self._address = ""
         self._avoided_until_s = self._allowance_s = self._measured_s = 0.0
         self._losses = self._failures = 0
-        self._is_greeted = False
+        self._is_greeted, self._pd_times_s = False, (0.0, 0.0)
         self._jitter = SystemRandom().uniform(0.5, 1.5)
         self._head_start_s = self._heard_s = 0.0
 
@@ -76,10 +76,12 @@ class ProxyLink:
                 self.handle("offer")
 
     def send(self, request: bytes, left_s: float) -> None:
-        """Send a request whose callers have ``left_s``, of which a known PD gets half. Pre: the proxy is idle."""
+        """Send a request whose callers have ``left_s``, of which a quick PD gets half. Pre: the proxy is idle."""
         self._head_start_s = min(HEDGE_TRIPS * (HEDGE_S + self._allowance_s), ALLOWANCE_S_MAX, left_s / 3)
         self._heard_s = self._loop.time()
-        self.handle("request", HEDGE_S + min(self._faded_allowance_s(), max(left_s / 2 - HEDGE_S, 0)))
+        is_pd_slow = HEDGE_TRIPS * min(self._pd_times_s) > left_s  # then hasty hedges would only keep it slow
+        limit_s = math.inf if is_pd_slow else max(left_s / 2 - HEDGE_S, 0)
+        self.handle("request", HEDGE_S + min(self._faded_allowance_s(), limit_s))
         self.stream.send(request)
 
     def is_searching(self) -> bool:
@@ -89,7 +91,7 @@ class ProxyLink:
     def note_pd_time(self, took_s: float) -> None:
         """Note how long a response of PD took."""
         self._allowance_s = max(self._faded_allowance_s(), min(HEDGE_TRIPS * took_s, ALLOWANCE_S_MAX))
-        self._measured_s = self._loop.time()
+        self._measured_s, self._pd_times_s = self._loop.time(), (self._pd_times_s[1], took_s)
 
     def handle(self, event: Event, timeout_s: float | None = None) -> None:
         """Make the transition for an event, if the table has one."""
