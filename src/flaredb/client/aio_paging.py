@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from flaredb.client.core.limits import Timeout
+from flaredb.client.core.limits import Timeout, in_seconds
 
 if TYPE_CHECKING:
     from flaredb.client.core.limits import Buffer
@@ -51,9 +51,11 @@ async def read_page(
     query = PageQuery(start, end, prefix, reverse, limit, client_of(calls).options)
     last = query.last_key(after)
     if hasattr(calls, "_first_rows") and last != b"":
+        began_ms = (now_ms := client_of(calls)._core.now_ms)()
         if (
             newest := await calls._first_rows(*query.rest(last, reverse), limit + 1, reverse, b"", timeout)
         ) is not None:
             return query.page(newest.pairs)
+        timeout = timeout and max(in_seconds(timeout) - (now_ms() - began_ms) / 1000, 0.001)
     rows = calls.scan(query.low, query.high, start_after=last, reverse=reverse, limit=limit + 1, timeout=timeout)
     return query.page([row async for row in rows])

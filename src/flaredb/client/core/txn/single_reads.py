@@ -63,10 +63,9 @@ def first_rows(
         nonlocal is_whole
         start, end = max(low, region.start_key), min(high, region.end_key or high)
         is_whole, end = (start, end) == (low, high), b"" if end == BEYOND_ALL_KEYS else end
-        isolation = Isolation.RC_CHECK_TS
-        return KvScan(
-            start, end, limit, MAX_TS, reverse, isolation=isolation, page_bytes=PAGE_BYTES, extra_key=extra_key
-        )
+        scan = KvScan(start, end, limit, MAX_TS, reverse, isolation=Isolation.RC_CHECK_TS, page_bytes=PAGE_BYTES)
+        scan.may_stop, scan.extra_key = True, extra_key if region.contains(extra_key) else b""
+        return scan
 
     extended = deadline.follows_progress
     answer = yield from _answer(core.call_with_retry(at, make, deadline.ms, below=reverse, extended=extended))
@@ -75,7 +74,8 @@ def first_rows(
 
         answer.extra_value = known.value
         yield from read_leases.note_read(core, extra_key, known.first_ts)
-    has_all = (is_whole or len(answer.pairs) == limit) and not (extra_key and answer.extra_value is None)
+    has_rows = len(answer.pairs) == limit or (is_whole and answer.rest is None)
+    has_all = has_rows and not (extra_key and answer.extra_value is None)
     return answer if _counts(core, answer, has_all, deadline) else None
 
 
