@@ -103,12 +103,13 @@ class Side:
 
     def _settle(self, seconds: float) -> None:
         """Run until PD has changed no region for a while. A slow PD would spend its time on clients' refreshes."""
-        pd, world, epochs = self.cluster.pd, self._world, []
+        pd, world, epochs = self.cluster.pd, self._world, list[object]()
         share, pd.share, changed_us = pd.share, 1.0, world.now_us
         end_us = world.now_us + int(seconds * SECOND)
         while world.now_us < min(end_us, changed_us + STILL_S * SECOND):
             world.run_until(world.now_us + SECOND)
-            if (now := [(each.region.epoch, each.leader) for each in self._regions()]) != epochs:
+            now: list[object] = [(each.region.epoch, each.leader) for each in self._regions()]
+            if now != epochs:
                 epochs, changed_us = now, world.now_us
             gc.collect(0)
         pd.share = share
