@@ -28,7 +28,7 @@ class TimestampProxy:
     def __init__(self, pd: PdClient, counters: Counters) -> None:
         self.cluster_id, self.counters = pd.cluster_id, counters
         self.timestamps = Timestamps(pd)
-        self.clients: set[_Client] = set()
+        self.clients: dict[_Client, None] = {}
         self._pd, self._is_timed = pd, False
 
     def routes(self) -> dict[str, Route]:
@@ -60,7 +60,7 @@ class _Client:
         self._count = 0
         """Of the request that waits for PD; 0: there is none."""
         self._is_late = False
-        proxy.clients.add(self)
+        proxy.clients[self] = None
         stream.send(b"")
 
     def on_message(self, data: bytes) -> None:
@@ -96,7 +96,7 @@ class _Client:
         self.fail(Status.CANCELLED, "the client has ended the stream")
 
     def on_cancel(self) -> None:
-        self._proxy.clients.discard(self)
+        self._proxy.clients.pop(self, None)
 
     def on_drain(self) -> None:
         pass

@@ -81,7 +81,8 @@ class StoreSurvey:
         for gone in self._channels.keys() - addresses:
             self._heard.pop(gone, None)
             await self._channels.pop(gone).close()
-        calls = [self._background.run("asking a store", self._ask(address)) for address in addresses - self._calling]
+        idle = sorted(addresses - self._calling)
+        calls = [self._background.run("asking a store", self._ask(address)) for address in idle]
         if calls:
             await asyncio.wait(calls, timeout=WAIT_SECONDS)
         self._began_s = began_s

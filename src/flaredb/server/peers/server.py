@@ -91,7 +91,7 @@ class PeerServer:
         self._setting = setting
         self._connection_limits = connections
         self._listener: Listener | None = None
-        self._connections: set[_Inbound] = set()
+        self._connections: dict[_Inbound, None] = {}
         self._streams: dict[StoreId, dict[int, _Inbound]] = {}
         """By store, and by the kind of their hello."""
         self._processes = KnownProcesses()
@@ -124,7 +124,7 @@ class PeerServer:
 
     def admit(self, connection: _Inbound) -> None:
         """Count a new connection."""
-        self._connections.add(connection)
+        self._connections[connection] = None
 
     def refusal(self, hello: Hello) -> str | None:
         """Return why this store refuses the connection; None if it accepts it."""
@@ -146,7 +146,7 @@ class PeerServer:
 
     def forget(self, connection: _Inbound) -> None:
         """Called when the connection is closed."""
-        self._connections.discard(connection)
+        self._connections.pop(connection, None)
         store_id = connection.from_store
         if store_id is not None:
             others = {kind: each for kind, each in self._streams.pop(store_id, {}).items() if each is not connection}
