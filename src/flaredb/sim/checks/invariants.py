@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from zlib import crc32
 
 from flaredb.model.cluster import SplitIds
-from flaredb.model.commands import BatchGet, Get, Request
+from flaredb.model.commands import BatchGet, Get, Request, Write
 from flaredb.model.errors import RegionError
 from flaredb.model.ids import PeerId, RegionId
 from flaredb.model.orders import ChangePeers, RegionOrder
@@ -291,12 +291,21 @@ class Invariants:
             self._last_vote[key] = (message.term, envelope.to_peer)
 
     def after_answer(self, node: StoreNode, request: Request, result: object) -> None:
-        """Check that a read was served with the region's range as the client knew it. Pre: the step has just ended."""
-        if node.store is None or isinstance(result, RegionError) or not isinstance(request.command, Get | BatchGet):
+        """Check that a request was served with the region's range as the client knew it.
+
+        Call it before ``after_step``. Reads run at the end of a step. A write may come before a split of the same step.
+        """
+        if node.store is None or isinstance(result, RegionError):
             return
         peer = node.store.peers.get(request.region_id)
         now = peer.region.epoch.version if peer is not None else None
-        if now != request.version:
+        before = self._seen_epoch.get((request.region_id, request.peer_id))
+        if isinstance(request.command, Write) and before is not None and before.version > request.version:
+            raise Violation(
+                f"{node.name} region {request.region_id}: writes for version {request.version} of the range, which was "
+                f"version {before.version} already"
+            )
+        if isinstance(request.command, Get | BatchGet) and now != request.version:
             raise Violation(
                 f"{node.name} region {request.region_id}: reads for version {request.version} of the range, which is "
                 f"version {now} now"

@@ -168,7 +168,6 @@ class _Core(Store):
 
     def _check_step(self, effects: list[Effect]) -> None:
         node, cluster = self._node, self._node.cluster
-        cluster.invariants.after_step(node, self, effects)
         cluster.upgrades.after_step(node, self)
         cluster.spans.after_step(node, self)
         cluster.indexes.after_step(node, self)
@@ -178,6 +177,7 @@ class _Core(Store):
                 if (request := self._requests.pop(id(token), None)) is not None and not isinstance(result, InDoubt):
                     cluster.invariants.after_answer(node, request, result)
                     cluster.upgrades.after_answer(node, request, result)
+        cluster.invariants.after_step(node, self, effects)
 
 
 class _Loop(StoreLoop):
