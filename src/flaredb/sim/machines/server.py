@@ -79,6 +79,19 @@ class ServerProcess(Process):
         self.world.trace(self.name, "dies", f"{why}; of the unsynced batches {kept} kept, {lost} lost")
         self.cluster.restart_later(self)
 
+    def terminate(self) -> None:
+        """Stop the server as SIGTERM does."""
+
+        async def stop() -> None:
+            try:
+                await self.server.hand_over()
+                await self.server.stop()
+                self.die("all", "terminated")
+            except Exception as error:
+                self.loop.fail(error)
+
+        self.loop.create_task(stop())
+
     def exit(self, reason: str, exit_status: int) -> None:
         """The server stops itself. That is right after a fault of its disk or a refusal by PD, and a violation else."""
         is_damaged = exit_status == EXIT_STATE_CORRUPT and self.disk.bad_keys is not None

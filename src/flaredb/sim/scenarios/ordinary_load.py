@@ -1,8 +1,8 @@
 """Checks that ordinary loads raise no false alarm, on a cluster of its own with default settings and no fault.
 
 Its machines are sound but uneven, and its links within the limits of docs/sizing.md. Imports, large values, bursts and
-idle periods follow each other. No small call may fail or wait for the large ones, no store may count as slow or stuck
-and so lose its leaders, none may stop, and ``flaredb status`` must find the cluster healthy.
+idle periods follow each other, and then a task of maintenance. No small call may fail or wait for the large ones, no
+store may count as slow or stuck and so lose its leaders, none may stop, and ``flaredb status`` must be healthy.
 """
 
 from __future__ import annotations
@@ -21,12 +21,10 @@ from flaredb.sim.options import SimOptions, txn_split_keys
 from flaredb.sim.scenarios.scenario import Scenario
 from flaredb.sim.system.disk import DiskSpeed
 from flaredb.sim.system.network import LinkSpeed, Weather
-from flaredb.sim.system.process import SERVER_COSTS, Process
+from flaredb.sim.system.process import SERVER_COSTS
+from flaredb.sim.workloads.maintenance import Maintenance
 from flaredb.sim.workloads.service import Service, Worker
 from flaredb.sim.world import MS, SECOND, Sink, Violation, World
-from flaredb.status.gather import gather
-from flaredb.status.pd_http import Pd
-from flaredb.status.verdict import judge
 
 REGIONS = 4
 """The large writes go to the first region, and the small calls to the others."""
@@ -65,7 +63,7 @@ class OrdinaryLoad(Scenario):
         self._service = Service(cluster, 2, SERVER_COSTS.times(2))
         self._loads = rng.sample((self._import, self._upload, self._upload, self._burst, None), 3)
         self.summary = f"links of {mbit} Mbit/s and {trip_us // MS} ms"
-        self._operator = Process(cluster.network, "status")
+        self._operator = Maintenance(cluster, partial(self._watch, when=f"during maintenance ({self.summary})"))
 
     def _run(self) -> None:
         world, cluster, service = self._world, self._cluster, self._service
@@ -98,6 +96,23 @@ class OrdinaryLoad(Scenario):
                 ):
                     raise Violation(f"a {call.kind} {when} ends after {took_us // MS} ms {call.error}")
             self._check_status(when)
+        self._maintain()
+
+    def _maintain(self) -> None:
+        service, name = self._service, self._operator.task.__name__.strip("_").replace("_", " ")
+        self._world.trace("all", "load", name)
+        first, when = len(service.calls), f"during or after the {name} ({self.summary})"
+        service.offer(("get", "put", "put", "transfer"), SMALL_CALLS_PER_SECOND, None)
+        with self._operator.loop.entered():
+            self._operator.task()
+        service.is_stopped = True
+        while not all(call.ended_us for call in service.calls[first:]):
+            self._watch(250 * MS, when)
+        for call in service.calls[first:]:
+            if call.error:
+                raise Violation(f"a {call.kind} fails {when}: {call.error}")
+        self._check_status(when)
+        service.check_data()
 
     # ------------------------------------------------ the loads
 
@@ -134,14 +149,12 @@ class OrdinaryLoad(Scenario):
         while self._world.now_us < end_us:
             self._world.run_until(min(self._world.now_us + 250 * MS, end_us))
             for node in self._cluster.stores:
-                if node.store is None or node.deaths:
+                if node.deaths > (node in self._operator.stopped):
                     raise Violation(f"{node.name} stops {when}")
-                if node.store.speed.own.is_slow or node.store.stuck.region_ids:
+                if node.store and (node.store.speed.own.is_slow or node.store.stuck.region_ids):
                     raise Violation(f"{node.name} counts as slow or stuck, and loses its leaders, {when}")
 
     def _check_status(self, when: str) -> None:
         with self._operator.loop.entered():
-            verdict = judge(gather(Pd(self._cluster.pd.leader_address())))
-        self._world.trace("all", "status", verdict.sentence)
-        if verdict.level:
-            raise Violation(f"flaredb status fails {when}: {verdict.sentence}")
+            if trouble := self._operator.trouble():
+                raise Violation(f"flaredb status fails {when}: {trouble}")

@@ -87,6 +87,7 @@ class Loop(asyncio.AbstractEventLoop):
         self._count = 0
         self._is_blocked = False
         self._pool = Pool()
+        self._dialled: dict[object, tuple[str, int]] = {}
         self.rng = self.world.rng(f"{process.name}/{self.world.moment()}")
 
     def open(self) -> None:
@@ -292,10 +293,15 @@ class Loop(asyncio.AbstractEventLoop):
         protocol = make_protocol()
         return Transport(sock, protocol), protocol
 
-    async def create_connection(self, make_protocol: Any, host: Any = None, port: Any = None, **_options: Any) -> Any:  # type: ignore[override]
+    async def sock_connect(self, sock: Any, address: Any) -> None:
+        """aiohttp's client brings a real socket, which ``create_connection`` then replaces."""
+        sock.close()
+        self._dialled[sock] = address
+
+    async def create_connection(self, make_protocol: Any, host: Any = None, port: Any = None, **options: Any) -> Any:  # type: ignore[override]
         sock, is_writable = Socket(), asyncio.Event()
         try:
-            sock.connect_ex((host, port))
+            sock.connect_ex(self._dialled.pop(options.get("sock"), (host, port)))
             sock.watch("writer", is_writable.set)
             await is_writable.wait()
             sock.watch("writer", None)

@@ -1,7 +1,7 @@
 """What FlareDB's modules get in place of the operating system's clocks, sockets, threads and randomness.
 
-Only names inside FlareDB's own modules and aiohttp's date are replaced, and only while a world runs. The
-standard library stays as it is.
+Only names inside FlareDB's own modules and aiohttp's date and resolver are replaced, and only while a world runs.
+The standard library stays as it is.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from types import FunctionType, ModuleType, SimpleNamespace
 from typing import Any
 from zlib import crc32
 
-from aiohttp import web_response
+from aiohttp import ThreadedResolver, connector, web_response
 
 from flaredb.engine import ballast, rocks
 from flaredb.rpc import descriptors, tcp, this_process
@@ -33,6 +33,7 @@ from flaredb.rpc.descriptors import close_own
 from flaredb.security import dialling
 from flaredb.server import descriptors as shares
 from flaredb.server import machine
+from flaredb.server.observe import prometheus
 from flaredb.server.store import cpu_meter, disk_waits
 from flaredb.sim.system import blocking
 from flaredb.sim.system.loop import resolve
@@ -142,6 +143,7 @@ STAND_INS: list[tuple[Any, Any]] = [
     (this_process.this_process, _host),
     (shares.share_descriptors, partial(shares.share_descriptors, limit=1 << 30)),
     (cpu_meter.cores_quota, lambda: 1),
+    (prometheus.process_metrics, lambda *_: []),
     (disk_waits.pages_read, lambda: 0),
 ]
 """What the modules have imported, and what they get instead."""
@@ -160,6 +162,7 @@ def patches() -> list[Patch]:
     prefixes = tuple(f"flaredb.{package}." for package in PACKAGES)
     own_core: Patch = (cpu_meter.CpuMeter, "_pools", lambda _meter: {"cpu": cpu_meter._Pool(1, _cpu_s())})
     result = [own_core, (web_response, "rfc822_formatted_time", lambda: formatdate(_TIME["time"](), usegmt=True))]
+    result.append((connector, "DefaultResolver", ThreadedResolver))
     for module in [module for name, module in sys.modules.items() if name.startswith(prefixes)]:
         result += [(module, name, by_id[id(value)]) for name, value in vars(module).items() if id(value) in by_id]
         for function in _functions(module):
