@@ -23,7 +23,18 @@ from flaredb.sim.system.threads import running_loop
 from flaredb.sim.workloads.transactions import decide_again
 from flaredb.sim.world import SECOND, Patch
 from flaredb.store.config import StoreConfig
-from flaredb.store.messages import Effect, Fatal, Input, Note, Reply, RequestsReceived, SendRaft, SendSnapshot, Sync
+from flaredb.store.messages import (
+    INSTALLING,
+    Effect,
+    Fatal,
+    Input,
+    Note,
+    Reply,
+    RequestsReceived,
+    SendRaft,
+    SendSnapshot,
+    Sync,
+)
 from flaredb.store.pd_link.link import LinkSettings
 from flaredb.store.ranges.merging import MERGED
 from flaredb.store.replication.incoming import CONTRADICTION
@@ -47,7 +58,7 @@ class Aim:
     """Kills the process right after the next effect of a kind. Of several messages in it, only some are sent."""
 
     what: str
-    """vote, ack, append, answer, sync or any."""
+    """vote, ack, append, answer, sync, install or any."""
 
     keep: Keep
 
@@ -57,10 +68,12 @@ class Aim:
             return any(_WHAT.get(envelope.message.msg_type) == self.what for envelope in effect.envelopes)
         if isinstance(effect, Reply):
             return self.what == "answer"
+        if self.what == "install":
+            return isinstance(effect, Note) and effect.event == INSTALLING
         return self.what == "any" or (self.what == "sync" and isinstance(effect, Sync))
 
 
-AIMS = ("vote", "ack", "append", "answer", "sync", "any")
+AIMS = ("vote", "ack", "append", "answer", "sync", "install", "any")
 _WHAT = {
     MessageType.MsgRequestVoteResponse: "vote",
     MessageType.MsgRequestVote: "vote",

@@ -15,7 +15,7 @@ from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.core.txn import single_calls
 from flaredb.client.core.txn.operations import TxnOperations
-from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.regions import TxnCore, run_together
 from flaredb.model.modify import Action
 from flaredb.sim.checks.history import Outcome
 from flaredb.sim.checks.serializability import Observed, Writers, violations
@@ -165,25 +165,42 @@ class DatabaseClients:
                 raise
 
     def _overtake(self, core: TxnCore, record: Observed, stem: bytes, keys: list[bytes]) -> Plan[None]:
-        """A read without a timestamp overtakes a write that has its own. An earlier snapshot must see no more."""
+        """A read without a timestamp overtakes a write that has its own, on its way or while it is replicated.
+
+        An earlier snapshot must see no more.
+        """
         rng, calls, earlier = self._rng, single_calls.SingleCalls(core), self._observe()
         keys = rng.sample([key for key in keys if key.startswith(stem)], rng.randint(2, KEYS_OF_A_PREFIX))
         snapshots: list[TxnOperations] = []
 
+        def read(pause_ms: int = 0) -> Plan[None]:
+            if pause_ms:
+                yield Wait(pause_ms)
+            with suppress(ClientError):
+                later = yield from core.timestamp(core.now_ms() + core.options.timeout_ms)
+                earlier.returned, reader = self._world.moment(), self._observe()
+                yield from self._read_newest(calls, reader, stem, keys)
+                reader.returned, reader.outcome = self._world.moment(), Outcome.DONE
+                snapshots.append(TxnOperations(core, False, None, past_ts=later))
+
         def timestamp_and_read(deadline_ms: int) -> Plan[int]:
             del vars(core)["timestamp"]
-            of_write, later = (yield from core.timestamp(deadline_ms)), (yield from core.timestamp(deadline_ms))
-            earlier.returned, reader = self._world.moment(), self._observe()
-            yield from self._read_newest(calls, reader, stem, keys)
-            reader.returned, reader.outcome = self._world.moment(), Outcome.DONE
-            snapshots.append(TxnOperations(core, False, None, past_ts=later))
+            of_write = yield from core.timestamp(deadline_ms)
+            yield from read()
             return of_write
 
-        record.appends, vars(core)["timestamp"] = keys[:1], timestamp_and_read
-        try:
-            yield from calls.append(keys[0], b"%d," % record.number, None, None, None)
-        finally:
-            vars(core).pop("timestamp", None)
+        def write() -> Plan[None]:
+            record.appends = keys[:1]
+            try:
+                yield from calls.append(keys[0], b"%d," % record.number, None, None, None)
+            finally:
+                vars(core).pop("timestamp", None)
+
+        if rng.random() < 0.5:
+            yield from run_together(core, [write(), read(rng.choice((2, 5, 20)))])
+        else:
+            vars(core)["timestamp"] = timestamp_and_read
+            yield from write()
         for snapshot in snapshots:
             with suppress(ClientError):
                 earlier.scans = [(stem, prefix_end(stem), (yield from _scan(snapshot, stem)))]
