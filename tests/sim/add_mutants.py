@@ -53,7 +53,7 @@ def _exempt_for_good():
 
 
 ADD_MUTANTS = tuple(
-    Mutant(name, patches, 20, told, DATABASE, seconds=8)
+    Mutant(name, patches, 20, told, DATABASE, seconds=4)
     for name, patches, told in [
         ("an add to a value from before the lock", _sum_of_an_older_value, "was reported as"),
         ("an add that a read doubles", _added_again_after_a_read, "was reported as"),

@@ -30,7 +30,7 @@ def TABLES(options):
 
 
 CONDITIONAL_MUTANTS = tuple(
-    Mutant(name, lambda patch=patch: [patch], 20, told, shape, seconds=8)
+    Mutant(name, lambda patch=patch: [patch], 20, told, shape, seconds=4 if shape is DATABASE else 8)
     for name, patch, told, shape in [
         (
             "conditions that always hold",

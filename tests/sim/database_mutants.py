@@ -7,7 +7,6 @@ from msgspec import structs
 from flaredb.client.core.txn import commit, keeping, operations, protocol, validation
 from flaredb.client.core.txn.read_set import ReadRange, ReadSet
 from flaredb.sim.options import Workload
-from flaredb.sim.system.network import Weather
 from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.store.txn.single_gets import SingleGets
 from flaredb.txn import checking, reads
@@ -15,24 +14,19 @@ from flaredb.txn.commands import KvBatchGet, KvScan
 from flaredb.txn.terms import Verdict
 
 from .mutant import Mutant
-from .shapes import with_faults
+from .shapes import lean, with_clients, with_faults, with_late_syncs
 
+DATABASE = lean(with_clients(with_faults(), think_ms=20, serializable=8), 2)
+FEW_CLIENTS = lean(with_clients(with_faults(), think_ms=5, serializable=3), 2)
+"""Few reads with a timestamp raise a store's ``max_ts``."""
 
-def DATABASE(options):
-    load = Workload(writers=1, once=0, pinned=0, think_ms=20, serializable=8)
-    return replace(with_faults()(options), workload=load)
-
-
-def FEW_CLIENTS(options):
-    """Few reads with a timestamp raise a store's ``max_ts``."""
-    shaped = DATABASE(options)
-    return replace(shaped, workload=replace(shaped.workload, serializable=3, think_ms=5), weather=Weather())
+SLOW_COMMITS = with_late_syncs(FEW_CLIENTS)
 
 
 def LONG_LIVED(options):
-    load = Workload(writers=1, once=0, pinned=0, database_watchers=2, long_lived=True, collects_garbage=True)
+    load = Workload(writers=0, once=0, pinned=0, database_watchers=2, long_lived=True, collects_garbage=True)
     pd = replace(options.pd, schedule=structs.replace(options.pd.schedule, gc_life_time_ms=4_000))
-    return replace(with_faults()(options), workload=load, pd=pd)
+    return replace(lean(with_faults(order_ms=0), 2)(replace(options, pd=pd)), workload=load)
 
 
 def _only_first_looked_after():
@@ -99,7 +93,7 @@ def _forgotten(kind):
 
 
 DATABASE_MUTANTS = tuple(
-    Mutant(name, patches, 20, "not serializable|was reported as done, and its keys", DATABASE, seconds=8)
+    Mutant(name, patches, 20, "not serializable|was reported as done, and its keys", DATABASE, seconds=4)
     for name, patches in {
         "write skew": lambda: [(protocol, "needs_validation", lambda *_: False)],
         "a phantom behind the last row of a scan": _ends_of_scans_forgotten,
@@ -132,6 +126,15 @@ DATABASE_MUTANTS += tuple(
         "a get that is not remembered": lambda: [(SingleGets, "note", lambda *_: None)],
         "a page that is not remembered": lambda: _forgotten(KvScan),
         "a batch that is not remembered": lambda: _forgotten(KvBatchGet),
-        "a page beside a commit under way": lambda: [(RegionTxns, "has_latch_between", lambda *_: False)],
     }.items()
+)
+DATABASE_MUTANTS += (
+    Mutant(
+        "a page beside a commit under way",
+        lambda: [(RegionTxns, "has_latch_between", lambda *_: False)],
+        20,
+        "not serializable",
+        SLOW_COMMITS,
+        seconds=15,
+    ),
 )

@@ -8,7 +8,7 @@ from flaredb.model.commands import DROP_EXPIRED
 
 from .expiring_version_mutants import EXPIRING_VERSION_MUTANTS
 from .mutant import Mutant, Patches
-from .shapes import EXPIRY
+from .shapes import EXPIRY, LOST_EXPIRY_ANSWERS
 
 
 def _judged_by_the_replica() -> Patches:
@@ -70,5 +70,5 @@ EXPIRY_MUTANTS = (
     Mutant("a sweep that deletes new values", _sweep_takes_new_values, 10, "", EXPIRY, seconds=20, first_seed=2),
     Mutant("a read of an expired value", _reads_show_expired_rows, 3, "expiring key", EXPIRY, seconds=20),
     Mutant("a restart that forgets what expires", _restart_forgets_expiry, 10, "", EXPIRY, seconds=20),
-    Mutant("a client that repeats expire", _expire_is_repeated, 20, "expiring key", EXPIRY, seconds=20, first_seed=6),
+    Mutant("a client that repeats expire", _expire_is_repeated, 20, "expiring key", LOST_EXPIRY_ANSWERS, seconds=20),
 )

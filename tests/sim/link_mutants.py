@@ -8,7 +8,7 @@ from flaredb.store.pd_link import link, registration
 from flaredb.store.pd_link.generation import Generation
 
 from .mutant import Mutant
-from .shapes import CRASHES, with_faults
+from .shapes import CRASHES, lean, quiet, with_faults
 
 
 def LONG_LAYOUT(options):
@@ -41,5 +41,12 @@ LINK_MUTANTS = (
     Mutant(
         "a first region that PD did not grant", _first_region_without_bootstrap, 2, "same keys", LONG_LAYOUT, seconds=3
     ),
-    Mutant("a generation that is not on disk", _generation_not_written, 3, "", CRASHES, seconds=6),
+    Mutant(
+        "a generation that is not on disk",
+        _generation_not_written,
+        3,
+        "is down",
+        lean(quiet(CRASHES), heal_seconds=15),
+        seconds=6,
+    ),
 )

@@ -8,7 +8,7 @@ from typing import Any
 from flaredb.sim.options import SimOptions, Workload
 
 from .mutant import Mutant, Patches
-from .shapes import with_faults
+from .shapes import FAR, busy, lean, quiet, with_faults
 
 
 def CALM(options: SimOptions) -> SimOptions:
@@ -16,6 +16,14 @@ def CALM(options: SimOptions) -> SimOptions:
     shaped = with_faults(merge_ms=100, split_ms=250, order_ms=0)(replace(options, stores=3))
     load = Workload(writers=12, pinned=4, think_ms=40, hot_keys=30, cold_keys=60, scans=0.0)
     return replace(shaped, stores_max=3, workload=load)
+
+
+CROSSING = lean(quiet(with_faults(merge_ms=10, split_ms=100, order_ms=0)), 2, regions_max=2, weather=FAR)
+"""Two regions that are often ordered to merge into each other at once."""
+
+LAGGING = lean(
+    busy(with_faults(merge_ms=100, split_ms=250, order_ms=0), hot_keys=6, reads=0.3), 2, regions_max=3, weather=FAR
+)
 
 
 def _expectation_taken_for_closing() -> Patches:
@@ -40,7 +48,7 @@ def _version_of_the_target_alone() -> Patches:
 
 
 MERGE_MUTANTS = (
-    Mutant("a source that expects its target", _expectation_taken_for_closing, 20, "", CALM, seconds=15, first_seed=22),
-    Mutant("a closed source that serves", _closed_source_serves, 10, "linearizable", CALM, seconds=15, first_seed=6),
+    Mutant("a source that expects its target", _expectation_taken_for_closing, 20, "", CROSSING, seconds=5),
+    Mutant("a closed source that serves", _closed_source_serves, 10, "linearizable", LAGGING, seconds=5),
     Mutant("a merge at the target's next version", _version_of_the_target_alone, 10, "version", CALM, seconds=15),
 )

@@ -7,26 +7,33 @@ from typing import Any
 
 from .mutant import Mutant, Patches
 from .shapes import (
+    BROKEN_CONNECTIONS,
     CRASHES,
     DELAYED_SPLITS,
     EVERYTHING,
     INSTALLS,
     LATE_ANSWERS,
+    LATE_MESSAGES,
     LATE_ORDERS,
+    LATE_REPORTS,
     LONG_DEATHS,
+    LOST_SYNCS,
     MOVES,
+    MOVES_CUT_SHORT,
     OLD_COPIES,
     PATIENT_WRITERS,
     PD_DEPOSED,
     PD_FAILOVERS,
     SLOW_CLOCKS,
     SLOW_FOLLOWERS,
+    SLOW_SPLITS,
     SMALL_PARTS,
     SNAPSHOTS,
     SPLITS,
     SPLITS_CUT_SHORT,
     STALE_LEADERS,
     STALE_LEASES,
+    SWAPS,
     TRANSFERS,
     with_faults,
 )
@@ -208,9 +215,10 @@ def _split_metadata_not_atomic() -> Patches:
 
 
 def _pd_accepts_older_epoch() -> Patches:
+    """PD takes any report. Those of one leader arrive in order, so a late one mostly has an older term, too."""
     from flaredb.pd.cluster.region_tree import RegionTree
 
-    return [(RegionTree, "_check_not_stale", lambda self, region, old, overlapped: None)]
+    return [(RegionTree, "_is_confirmed", lambda self, record: False)]
 
 
 def _pd_repeats_ids() -> Patches:
@@ -333,9 +341,10 @@ def _destroyed_range_not_wiped() -> Patches:
 
 
 def _install_not_resumed() -> Patches:
+    from flaredb.sim.faults import nemesis
     from flaredb.store import store
 
-    return [(store, "unfinished_installs", lambda engine: {})]
+    return [(store, "unfinished_installs", lambda engine: {}), (nemesis, "AIMS", ("install",))]
 
 
 def _wrong_replica_takes_messages() -> Patches:
@@ -438,11 +447,11 @@ def _lease_kept_after_transfer() -> Patches:
 
 
 def _promises_with_an_earlier_sync() -> Patches:
-    """Messages are sent after a sync that did not cover them."""
-    from flaredb.store.store import Store
+    """Messages are sent after a sync that did not cover them, because they were written while it ran."""
+    from flaredb.server.store.loop import StoreLoop
 
-    true = Store.take_synced_messages
-    return [(Store, "take_synced_messages", lambda store, sequence: true(store, sequence + 1_000))]
+    true = StoreLoop._on_synced
+    return [(StoreLoop, "_on_synced", lambda loop, _sequence: true(loop, loop._syncer._wanted))]
 
 
 def _lease_though_clocks_differ() -> Patches:
@@ -503,53 +512,48 @@ def _long_write_ends_early() -> Patches:
 MUTANTS = (
     Mutant("an answer before the sync", _answer_before_sync, 5, "its disk", CRASHES),
     Mutant("a sync that does nothing", _sync_does_nothing, 5, "its disk", CRASHES),
-    Mutant(
-        "acknowledgements with an earlier sync", _promises_with_an_earlier_sync, 20, "its disk", CRASHES, first_seed=11
-    ),
+    Mutant("acknowledgements with an earlier sync", _promises_with_an_earlier_sync, 20, "its disk", LOST_SYNCS, 10),
     Mutant("a vote that is not on disk", _vote_not_persisted, 10, "vote", CRASHES),
     Mutant("a term that is not on disk", _term_not_persisted, 10, "its disk", CRASHES),
     Mutant("an applied index behind its data", _applied_index_seldom_written, 20, "", CRASHES),
-    Mutant(
-        "a leader's read that is not confirmed", _unchecked_local_read, 20, "linearizable", STALE_LEADERS, first_seed=2
-    ),
+    Mutant("a leader's read that is not confirmed", _unchecked_local_read, 20, "linearizable", LOST_SYNCS, 10),
     Mutant("a follower's read that is not confirmed", _follower_reads_without_leader, 10, "", SLOW_FOLLOWERS),
-    Mutant("a read before the leader's own commit", _read_before_own_commit, 40, "", STALE_LEADERS, is_slow=True),
+    Mutant("a read before the leader's own commit", _read_before_own_commit, 40, "linearizable", LOST_SYNCS, 10),
     Mutant("a read before its index is applied", _read_before_apply, 20, "linearizable", SLOW_FOLLOWERS, first_seed=1),
     Mutant("a lease that is twice too long", _lease_twice_too_long, 40, "lease", STALE_LEASES, is_slow=True),
     Mutant("a lease that counts from the answer", _lease_from_the_answer, 80, "lease", LATE_ANSWERS, is_slow=True),
-    Mutant("an epoch that is not compared when applied", _epoch_not_checked_at_apply, 40, "", SPLITS, is_slow=True),
-    Mutant(
-        "a write delayed over a split",
-        _delayed_writes_pass_no_gate,
-        20,
-        "",
-        DELAYED_SPLITS,
-        is_slow=True,
-        first_seed=27,
-    ),
-    Mutant("a read of a region split meanwhile", _read_of_a_split_region, 20, "of the range", SPLITS),
+    Mutant("an epoch that is not compared when applied", _epoch_not_checked_at_apply, 40, "writes for", SPLITS, 3),
+    Mutant("a write delayed over a split", _delayed_writes_pass_no_gate, 20, "writes for", DELAYED_SPLITS, 3),
+    Mutant("a read of a region split meanwhile", _read_of_a_split_region, 20, "reads for", SLOW_SPLITS, 3),
     Mutant("a split whose states come apart", _split_metadata_not_atomic, 20, "overlaps", SPLITS_CUT_SHORT),
-    Mutant("PD takes an older epoch", _pd_accepts_older_epoch, 20, "goes back", EVERYTHING),
+    Mutant("PD takes an older epoch", _pd_accepts_older_epoch, 20, "goes back", LATE_REPORTS, 10),
     Mutant("PD hands out ids again", _pd_repeats_ids, 20, "twice", with_faults(pd_crash_ms=2_000)),
     Mutant("PD on an old copy does not listen", _pd_does_not_listen, 20, "twice", OLD_COPIES),
     Mutant("a PD leader that has not caught up", _pd_core_without_barrier, 20, "", PD_FAILOVERS),
     Mutant("a PD that answers though deposed", _pd_answers_unconfirmed, 40, "before", PD_DEPOSED, 60, first_seed=1),
     Mutant("a long write that ends early", _long_write_ends_early, 10, "linearizable", SMALL_PARTS, first_seed=3),
-    Mutant("swaps that do not see each other", _swap_decided_before_the_log, 20, ""),
-    Mutant("a client that repeats unknown writes", _client_repeats_unknown_writes, 20, "", EVERYTHING, first_seed=2),
+    Mutant("swaps that do not see each other", _swap_decided_before_the_log, 20, "linearizable", SWAPS, 2),
+    Mutant(
+        "a client that repeats unknown writes",
+        _client_repeats_unknown_writes,
+        20,
+        "linearizable",
+        BROKEN_CONNECTIONS,
+        4,
+    ),
     Mutant("a proposal confirmed by its index alone", _overtaken_proposal_is_confirmed, 40, "", PATIENT_WRITERS),
     Mutant("votes for shorter logs", _log_not_compared_in_votes, 10, "without entry", EVERYTHING),
-    Mutant("learners that count", _learner_counts, 20, "Raft has", EVERYTHING),
-    Mutant("a forgotten tombstone", _tombstone_forgotten, 40, "", EVERYTHING, first_seed=6),
+    Mutant("learners that count", _learner_counts, 20, "Raft has", MOVES_CUT_SHORT, 10),
+    Mutant("a forgotten tombstone", _tombstone_forgotten, 40, "is back", LATE_MESSAGES, 10),
     Mutant("a snapshot over a neighbour", _snapshot_over_neighbour, 20, "region", EVERYTHING),
-    Mutant("a snapshot beside old rows", _snapshot_range_not_wiped, 20, "", SNAPSHOTS),
+    Mutant("a snapshot beside old rows", _snapshot_range_not_wiped, 20, "", SNAPSHOTS, 5),
     Mutant("a destroyed replica whose rows stay", _destroyed_range_not_wiped, 10, "", EVERYTHING, first_seed=1),
-    Mutant("an install that is not resumed", _install_not_resumed, 40, "", INSTALLS, is_slow=True),
-    Mutant("messages for a replica that is gone", _wrong_replica_takes_messages, 20, "", EVERYTHING),
+    Mutant("an install that is not resumed", _install_not_resumed, 40, "", INSTALLS, 5),
+    Mutant("messages for a replica that is gone", _wrong_replica_takes_messages, 20, "", LATE_MESSAGES, 10),
     Mutant("a change of members applied twice", _conf_change_applied_twice, 20, "", MOVES),
     Mutant("an order for another epoch", _change_at_any_epoch, 20, "nobody ordered", LATE_ORDERS, first_seed=1),
     Mutant("a change of members that leaves no quorum", _quorum_not_looked_at, 40, "without a quorum", LONG_DEATHS),
     Mutant("an old route that is served", _old_route_is_served, 20, "linearizable", STALE_LEADERS),
     Mutant("a lease though clocks differ", _lease_though_clocks_differ, 40, "lease", SLOW_CLOCKS, is_slow=True),
-    Mutant("a lease kept after a transfer", _lease_kept_after_transfer, 10, "lease", TRANSFERS),
+    Mutant("a lease kept after a transfer", _lease_kept_after_transfer, 10, "lease", TRANSFERS, 10),
 )

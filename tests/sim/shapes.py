@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 from flaredb.pd.cluster.settings import ReplicationConfig
-from flaredb.sim.options import Faults, SimOptions, Workload
+from flaredb.sim.options import Faults, SimOptions, Workload, txn_split_keys
 from flaredb.sim.system.disk import DiskSpeed
 from flaredb.sim.system.network import Weather
 from flaredb.sim.world import MS
@@ -71,6 +71,16 @@ def busy(faults: Shape, **workload: Any) -> Shape:
     return shape
 
 
+def quiet(faults: Shape) -> Shape:
+    """The faults, with hardly any clients."""
+    return busy(faults, writers=1, pinned=0, think_ms=300)
+
+
+def with_clients(faults: Shape, **workload: Any) -> Shape:
+    """The faults, with only these clients."""
+    return lambda options: replace(faults(options), workload=replace(Workload(writers=0, once=0, pinned=0), **workload))
+
+
 def on_slow_disks(faults: Shape) -> Shape:
     return lambda options: replace(faults(options), disk=DiskSpeed(sync_us_max=20 * MS, slow=0.1, slow_us_max=500 * MS))
 
@@ -107,29 +117,61 @@ def with_write_delay(faults: Shape) -> Shape:
     return shape
 
 
+def lean(
+    faults: Shape, regions: int = 1, *, off: str = "", store: dict[str, Any] | None = None, **changes: Any
+) -> Shape:
+    """The faults on a small cluster whose network and disks are otherwise sound, so that a seed is cheap.
+
+    ``off`` names optimisations. ``store`` changes the stores' configuration, and ``changes`` other options.
+    """
+
+    def shape(options: SimOptions) -> SimOptions:
+        config = options.store.changed(region_split_size_bytes=1 << 20, region_max_size_bytes=2 << 20)
+        pd = replace(options.pd, split_keys=txn_split_keys(regions))
+        small = replace(options, stores=3, regions=regions, pd=pd, pd_members=1, store=config)
+        shaped = faults(replace(small, weather=Weather(), disk=DiskSpeed(), snapshot_chunk_us=100))
+        shaped.optimisations |= dict.fromkeys(off.split(), False)
+        return replace(shaped, store=shaped.store.changed(**store or {}), splits_min=0, moves_min=0, **changes)
+
+    return shape
+
+
+FAR = Weather(delay_us_min=5 * MS, delay_us_max=20 * MS)
+LOST_SYNCS = lean(busy(with_late_syncs(with_faults(power_cut_ms=2_000, aimed_crash_ms=1_000))))
+SWAPS = lean(busy(with_late_syncs(with_faults()), swaps=0.5, pinned=0))
 STALE_LEADERS = busy(with_faults(partition_ms=800, pause_ms=800))
 PATIENT_WRITERS = busy(with_faults(partition_ms=800, pause_ms=800), writers=1, once=12, pinned=1)
 """Clients that wait for a deposed leader's answer. The real one leaves as soon as it hears of another leader."""
 
 SLOW_FOLLOWERS = busy(on_slow_disks(with_faults(partition_ms=3_000)))
-SPLITS = busy(on_slow_disks(with_faults(split_ms=150, order_ms=3_000)), writers=12, think_ms=10, hot_keys=30, reads=0.4)
-SPLITS_CUT_SHORT = with_late_syncs(with_faults(split_ms=60, order_ms=5_000, power_cut_ms=600))
-DELAYED_SPLITS = with_write_delay(
-    busy(
-        on_slow_disks(with_faults(split_ms=100, order_ms=3_000, partition_ms=500)),
-        writers=24,
-        think_ms=10,
-        hot_keys=60,
-        reads=0.3,
-    )
+SPLITS = lean(
+    busy(with_faults(split_ms=150, order_ms=0), writers=12, think_ms=10, hot_keys=30, reads=0.4),
+    store={"coalesce_requests_min": 16},
+    weather=FAR,
 )
+SLOW_SPLITS = lean(busy(with_faults(split_ms=150, order_ms=0), hot_keys=30, reads=0.9), step_delay_us=10_000)
+"""Steps are so long that a read arrives together with the acknowledgement that commits a split."""
+
+SPLITS_CUT_SHORT = with_late_syncs(with_faults(split_ms=60, order_ms=5_000, power_cut_ms=600))
+DELAYED_SPLITS = with_write_delay(SPLITS)
 MOVES = with_faults(order_ms=100, admin_ms=300, crash_ms=4_000, partition_ms=4_000)
 LATE_ORDERS = with_faults(order_ms=100, admin_ms=200, slow_link_ms=300)
-LONG_DEATHS = with_faults(order_ms=200, admin_ms=500, crash_ms=5_000, new_store_ms=5_000, restart_ms_max=20_000)
-SNAPSHOTS = busy(with_snapshots(EVERYTHING), deletes=0.2, hot_keys=10)
-INSTALLS = busy(
-    with_snapshots(with_faults(crash_ms=700, aimed_crash_ms=700, order_ms=300)), cold_keys=100, hot_share=0.2
+LATE_REPORTS = lean(quiet(with_faults(order_ms=30, slow_link_ms=300)), regions_max=4)
+MOVES_CUT_SHORT = lean(quiet(with_faults(order_ms=50, crash_ms=700)))
+LATE_MESSAGES = lean(
+    quiet(with_faults(order_ms=30, admin_ms=200)),
+    weather=Weather(doubling=0.5, stragglers=0.2, straggler_us_max=3_000 * MS),
+    regions_max=2,
 )
+BROKEN_CONNECTIONS = lean(busy(with_faults(), swaps=0.3, reads=0.3, pinned=0), weather=Weather(loss=0.3))
+LONG_DEATHS = with_faults(order_ms=200, admin_ms=500, crash_ms=5_000, new_store_ms=5_000, restart_ms_max=20_000)
+SNAPSHOTS = lean(busy(with_snapshots(with_faults(crash_ms=700)), deletes=0.3, reads=0.2, hot_keys=60, pinned=1))
+INSTALLS = lean(
+    busy(with_faults(aimed_crash_ms=300, order_ms=100, restart_ms_max=200), hot_keys=30, pinned=2),
+    store={"install_slice_bytes": 1, "raft_log_gc_count_limit": 1_000, "raft_log_gc_threshold": 1_000},
+    regions_max=1,
+)
+"""Moves whose installations take several steps. Logs are long, because a second snapshot would repair a replica."""
 
 
 def with_leases(faults: Shape, weather: Weather) -> Shape:
@@ -165,8 +207,8 @@ SLOW_CLOCKS = with_slow_clocks(
     )
 )
 TRANSFERS = with_leases(
-    busy(with_faults(order_ms=100, admin_ms=200, partition_ms=600, slow_link_ms=1_000)),
-    Weather(delay_us_min=500, delay_us_max=3_000),
+    lean(busy(with_faults(order_ms=100, admin_ms=100, slow_link_ms=400), writers=1, pinned=2), regions_max=4),
+    Weather(loss=0.1),
 )
 
 
@@ -182,3 +224,4 @@ def with_expiry(faults: Shape) -> Shape:
 
 
 EXPIRY = with_expiry(with_faults(partition_ms=1_500, crash_ms=4_000, order_ms=300))
+LOST_EXPIRY_ANSWERS = lean(with_expiry(with_faults(order_ms=0)), weather=Weather(loss=0.3, retransmissions=0.02))

@@ -14,7 +14,7 @@ from flaredb.sim.workloads import meetings
 from flaredb.txn.commands import BatchRollback, CheckTxnStatus, Cleanup, ResolveLock
 
 from .mutant import Mutant, Patches
-from .shapes import Shape, with_faults
+from .shapes import Shape, lean, with_clients, with_faults, with_late_syncs
 
 
 def _few_accounts(faults: Shape, **workload: Any) -> Shape:
@@ -30,15 +30,19 @@ def _few_accounts(faults: Shape, **workload: Any) -> Shape:
 CALM = _few_accounts(with_faults())
 READERS = _few_accounts(with_faults(), transactional=24, think_ms=5)
 DEATHS = _few_accounts(with_faults(crash_ms=4_000, partition_ms=4_000), client_deaths=0.15)
-ELECTIONS = _few_accounts(with_faults(order_ms=200, admin_ms=300, partition_ms=1_500, crash_ms=2_000))
+ELECTIONS = lean(_few_accounts(with_late_syncs(with_faults(order_ms=50, power_cut_ms=4_000))), regions_max=1)
 FAST_CLOCKS = _few_accounts(with_faults(), transactional=4, fast_clocks=2)
-MEETINGS = _few_accounts(with_faults(), transactional=0, think_ms=200, meetings=6)
-MOVING_MEETINGS = _few_accounts(with_faults(order_ms=100, crash_ms=3_000), transactional=0, think_ms=200, meetings=6)
+MEETINGS = lean(with_clients(with_faults(order_ms=0), meetings=16), 2, regions_max=2)
+MOVING_MEETINGS = lean(with_clients(with_faults(order_ms=50, crash_ms=3_000), meetings=16), 2, regions_max=2)
 
 
 def LOST_ANSWERS(options: SimOptions) -> SimOptions:
     """Connections break often, so clients repeat requests that have had their effect."""
     return replace(DEATHS(options), weather=Weather(loss=0.3))
+
+
+HASTY_CALLERS = lean(_few_accounts(with_faults(order_ms=0), accounts=20, operation_ms=150), weather=Weather(loss=0.1))
+EARLY_DEATHS = lean(_few_accounts(with_faults(order_ms=0, split_ms=100), accounts=40, client_deaths=0.5))
 
 
 def _no_conflicts() -> Patches:
@@ -234,7 +238,7 @@ def _met(
     name: str, patches: Any, who: str, told: str = "met by", first_seed: int = 0, shape: Shape = MEETINGS
 ) -> Mutant:
     """A bug that shows when ``who`` meets a transaction. Nobody else does in its runs, which finds it sooner."""
-    return Mutant(name, lambda: [*patches(), (meetings, "WHO", (who,))], 8, told, shape, 15, first_seed=first_seed)
+    return Mutant(name, lambda: [*patches(), (meetings, "WHO", (who,))], 8, told, shape, 8, first_seed=first_seed)
 
 
 MEETING_MUTANTS = (
@@ -252,7 +256,6 @@ MEETING_MUTANTS = (
         _destroyed_by_leaders_only,
         "destroy",
         "as destroyed",
-        first_seed=21,
         shape=MOVING_MEETINGS,
     ),
 )
@@ -273,9 +276,7 @@ TXN_MUTANTS = (
     ),
     Mutant("a commit ahead of PD", _writes_ahead_believed, 3, "is hidden", FAST_CLOCKS, seconds=5),
     Mutant("a read of a version newer than its snapshot", _newest_version_read, 5, "", CALM, seconds=10),
-    Mutant(
-        "a decision on rows that are not there yet", _decided_too_early, 20, "", ELECTIONS, seconds=10, first_seed=7
-    ),
+    Mutant("a decision on rows that are not there yet", _decided_too_early, 20, "", ELECTIONS, seconds=10),
     Mutant("a read beside the commit that it should see", _commits_not_awaited, 5, "", CALM, seconds=10),
     Mutant("a commit below a read that pushed it", _pushes_forgotten, 20, "", READERS, seconds=10),
     Mutant(
@@ -286,15 +287,7 @@ TXN_MUTANTS = (
         LOST_ANSWERS,
         seconds=10,
     ),
-    Mutant("a lost answer taken for a failure", _lost_answers_are_failures, 10, "", LOST_ANSWERS, seconds=10),
-    Mutant(
-        "an asynchronous commit decided by its primary",
-        _primary_alone_decides,
-        10,
-        "",
-        DEATHS,
-        seconds=10,
-        first_seed=8,
-    ),
+    Mutant("a lost answer taken for a failure", _lost_answers_are_failures, 10, "", HASTY_CALLERS, seconds=4),
+    Mutant("an asynchronous commit decided by its primary", _primary_alone_decides, 10, "", EARLY_DEATHS, seconds=6),
     Mutant("a lock over a newer commit", _newer_commits_locked_over, 3, "", CALM, seconds=10),
 )

@@ -11,7 +11,7 @@ from flaredb.txn import feed
 from flaredb.txn.commits import ReadCommits, behind
 
 from .mutant import Mutant
-from .shapes import with_faults
+from .shapes import lean, with_clients, with_faults
 
 
 def WATCHED(options):
@@ -19,9 +19,9 @@ def WATCHED(options):
     return replace(with_faults(merge_ms=1_000)(options), workload=load)
 
 
-def RAW_MERGES(options):
-    load = Workload(writers=8, once=0, pinned=0, think_ms=20, hot_keys=30, watchers=2)
-    return replace(with_faults(merge_ms=300, split_ms=400)(options), workload=load)
+RAW_MERGES = lean(
+    with_clients(with_faults(merge_ms=100, split_ms=250, order_ms=0), writers=3, hot_keys=10, watchers=8), 2
+)
 
 
 def _commits_below_what_was_read():
@@ -61,5 +61,5 @@ WATCH_MUTANTS = (
             "a revision behind the whole transaction": _revision_behind_the_whole_transaction,
         }.items()
     ),
-    Mutant("a merge without the source's changes", _source_history_left_behind, 6, "saw", RAW_MERGES, seconds=15),
+    Mutant("a merge without the source's changes", _source_history_left_behind, 6, "saw", RAW_MERGES, seconds=5),
 )
