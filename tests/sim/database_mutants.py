@@ -7,6 +7,7 @@ from msgspec import structs
 from flaredb.client.core.txn import commit, keeping, operations, protocol, validation
 from flaredb.client.core.txn.read_set import ReadRange, ReadSet
 from flaredb.sim.options import Workload
+from flaredb.sim.workloads import database_clients
 from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.store.txn.single_gets import SingleGets
 from flaredb.txn import checking, reads
@@ -20,7 +21,9 @@ DATABASE = lean(with_clients(with_faults(), think_ms=20, serializable=8), 2)
 FEW_CLIENTS = lean(with_clients(with_faults(), think_ms=5, serializable=3), 2)
 """Few reads with a timestamp raise a store's ``max_ts``."""
 
-SLOW_COMMITS = with_late_syncs(FEW_CLIENTS)
+SLOW_COMMITS = with_late_syncs(DATABASE)
+OFTEN = (database_clients, "OVERTAKING", 0.7)
+"""A patch by which most calls race with a read that has no timestamp."""
 
 
 def LONG_LIVED(options):
@@ -98,7 +101,6 @@ DATABASE_MUTANTS = tuple(
         "write skew": lambda: [(protocol, "needs_validation", lambda *_: False)],
         "a phantom behind the last row of a scan": _ends_of_scans_forgotten,
         "reads validated below the commit timestamp": _validated_before_the_locks,
-        "a validation that passes over locks": _locks_passed_over,
         "a store that finds every range unchanged": lambda: [(checking, "_judge_range", lambda *_: Verdict.HOLDS)],
         "a stale read of a scan's extra key": _extra_key_read_too_early,
         "a reader that trusts its lapsed locks": lambda: [(commit, "validate_locked_reads", lambda *_: iter(()))],
@@ -121,7 +123,7 @@ DATABASE_MUTANTS += (
     ),
 )
 DATABASE_MUTANTS += tuple(
-    Mutant(name, patches, 20, "not serializable", FEW_CLIENTS, seconds=8)
+    Mutant(name, lambda bug=patches: [*bug(), OFTEN], 20, "not serializable", FEW_CLIENTS, seconds=4)
     for name, patches in {
         "a get that is not remembered": lambda: [(SingleGets, "note", lambda *_: None)],
         "a page that is not remembered": lambda: _forgotten(KvScan),
@@ -129,12 +131,13 @@ DATABASE_MUTANTS += tuple(
     }.items()
 )
 DATABASE_MUTANTS += (
+    Mutant("a validation that passes over locks", _locks_passed_over, 20, "not serializable", SLOW_COMMITS, seconds=15),
     Mutant(
         "a page beside a commit under way",
-        lambda: [(RegionTxns, "has_latch_between", lambda *_: False)],
+        lambda: [(RegionTxns, "has_latch_between", lambda *_: False), OFTEN],
         20,
         "not serializable",
         SLOW_COMMITS,
-        seconds=15,
+        seconds=5,
     ),
 )

@@ -6,9 +6,10 @@ from dataclasses import replace
 from typing import Any
 
 from flaredb.sim.options import SimOptions, Workload
+from flaredb.sim.system.network import Weather
 
 from .mutant import Mutant, Patches
-from .shapes import FAR, busy, lean, quiet, with_faults
+from .shapes import FAR, busy, lean, with_faults
 
 
 def CALM(options: SimOptions) -> SimOptions:
@@ -18,11 +19,19 @@ def CALM(options: SimOptions) -> SimOptions:
     return replace(shaped, stores_max=3, workload=load)
 
 
-CROSSING = lean(quiet(with_faults(merge_ms=10, split_ms=100, order_ms=0)), 2, regions_max=2, weather=FAR)
+CROSSING = lean(
+    busy(with_faults(merge_ms=10, split_ms=100, order_ms=0), writers=12, hot_keys=12, reads=0.2),
+    2,
+    regions_max=2,
+    weather=FAR,
+)
 """Two regions that are often ordered to merge into each other at once."""
 
 LAGGING = lean(
-    busy(with_faults(merge_ms=100, split_ms=250, order_ms=0), hot_keys=6, reads=0.3), 2, regions_max=3, weather=FAR
+    busy(with_faults(merge_ms=100, split_ms=250, order_ms=0), writers=12, hot_keys=40, reads=0.1),
+    2,
+    regions_max=4,
+    weather=Weather(loss=0.1),
 )
 
 
@@ -49,6 +58,6 @@ def _version_of_the_target_alone() -> Patches:
 
 MERGE_MUTANTS = (
     Mutant("a source that expects its target", _expectation_taken_for_closing, 20, "", CROSSING, seconds=5),
-    Mutant("a closed source that serves", _closed_source_serves, 10, "linearizable", LAGGING, seconds=5),
+    Mutant("a closed source that serves", _closed_source_serves, 10, "linearizable|differ", LAGGING, seconds=5),
     Mutant("a merge at the target's next version", _version_of_the_target_alone, 10, "version", CALM, seconds=15),
 )

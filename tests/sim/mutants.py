@@ -512,7 +512,14 @@ def _long_write_ends_early() -> Patches:
 MUTANTS = (
     Mutant("an answer before the sync", _answer_before_sync, 5, "its disk", CRASHES),
     Mutant("a sync that does nothing", _sync_does_nothing, 5, "its disk", CRASHES),
-    Mutant("acknowledgements with an earlier sync", _promises_with_an_earlier_sync, 20, "its disk", LOST_SYNCS, 10),
+    Mutant(
+        "acknowledgements with an earlier sync",
+        _promises_with_an_earlier_sync,
+        20,
+        "its disk|not healed",
+        LOST_SYNCS,
+        10,
+    ),
     Mutant("a vote that is not on disk", _vote_not_persisted, 10, "vote", CRASHES),
     Mutant("a term that is not on disk", _term_not_persisted, 10, "its disk", CRASHES),
     Mutant("an applied index behind its data", _applied_index_seldom_written, 20, "", CRASHES),

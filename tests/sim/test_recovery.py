@@ -1,11 +1,14 @@
 """A loaded service recovers from a fault, ordinary loads raise no alarm, and drawn seeds find the bugs against both."""
 
+import asyncio
+
 import pytest
 
 from flaredb.client.core.txn import abandoned
 from flaredb.model.outcomes import NotSent
 from flaredb.rpc.timestamp_proxy import ProxyLink
 from flaredb.server.kv import timestamp_proxy
+from flaredb.server.store.node import StoreNode
 from flaredb.sim.options import draw
 from flaredb.sim.scenarios.ordinary_load import OrdinaryLoad
 from flaredb.sim.scenarios.recovery import RecoveryRun
@@ -84,6 +87,34 @@ def test_the_real_status_is_asked(monkeypatch):
     monkeypatch.setattr(verdict, "is_alive", lambda store: store.id != 1)
     with pytest.raises(Violation, match="flaredb status fails"):
         OrdinaryLoad(1003).run()
+
+
+def maintenance(seed, task):
+    """The scenario with this task, after a burst only."""
+    scenario = OrdinaryLoad(seed)
+    scenario._loads, scenario._operator.task = [scenario._burst], getattr(scenario._operator, task)
+    return scenario
+
+
+@pytest.mark.parametrize("task", ["_drain", "_split_and_merge", "_monitoring"])
+def test_maintenance_through_any_member_fails_no_call(task):
+    maintenance(1010, task).run()
+
+
+def test_a_rolling_restart_repeats_exactly():
+    """Servers must not close their connections in the order of addresses in memory."""
+    first, second = (maintenance(1001, "_rolling_restart") for _ in range(2))
+    first.run()
+    second.run()
+    assert all(node.deaths == 1 for node in first._cluster.stores)
+    assert first._world.trace_hash() == second._world.trace_hash()
+
+
+def test_a_store_that_never_stops_is_found(monkeypatch):
+    monkeypatch.setattr(StoreNode, "hand_over", lambda _node: asyncio.Event().wait())
+    monkeypatch.setattr("flaredb.sim.workloads.maintenance.PATIENCE_SECONDS", 10)
+    with pytest.raises(Violation, match="the stop of s1"):
+        maintenance(1001, "_rolling_restart").run()
 
 
 def test_ordinary_seeds_have_both():

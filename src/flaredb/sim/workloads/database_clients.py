@@ -37,6 +37,7 @@ TRANSACTIONS_OF_A_GROUP = 30
 SHORT_LOCK_MS = 10
 SLOW_MS_MAX = 200
 COUNTING = 0.25
+OVERTAKING = 0.1
 
 
 class DatabaseClients:
@@ -132,7 +133,7 @@ class DatabaseClients:
         elif rng.random() < COUNTING:
             txn = TxnOperations(core, rng.random() < 0.25, None, is_serializable=True)
             yield from counters.count(txn, record, rng, lambda: self._beside_adds(txn, record, stems, keys))
-        elif dice < 0.1:
+        elif dice < OVERTAKING:
             yield from self._overtake(core, record, rng.choice(stems), keys)
         elif dice < 0.2:
             yield from self._read_newest(single_calls.SingleCalls(core), record, rng.choice(stems), keys)
