@@ -5,7 +5,6 @@ from dataclasses import replace
 from flaredb.client.core.txn.attempt import Attempt
 from flaredb.client.core.txn.state import KnownValue
 from flaredb.sim.options import Workload
-from flaredb.sim.system.disk import DiskSpeed
 from flaredb.sim.system.network import Weather
 from flaredb.store.txn import hot_keys
 from flaredb.store.txn.region_txns import RegionTxns
@@ -14,7 +13,7 @@ from flaredb.txn.versions import UNKNOWN
 
 from .database_mutants import DATABASE
 from .mutant import Mutant
-from .shapes import with_faults
+from .shapes import lean, with_clients, with_faults
 
 
 def REPEATING(options):
@@ -23,11 +22,8 @@ def REPEATING(options):
     return replace(with_faults()(options), workload=load, weather=Weather(loss=0.3))
 
 
-def TABLES(options):
-    """Only busy clients take read leases, so all is fast."""
-    load = Workload(writers=1, once=0, pinned=0, table_writers=1)
-    return replace(with_faults()(options), workload=load, weather=Weather(), disk=DiskSpeed())
-
+TABLES = lean(with_clients(with_faults(order_ms=0), table_writers=2), 2)
+"""Only busy clients take read leases, so all is fast."""
 
 CONDITIONAL_MUTANTS = tuple(
     Mutant(name, lambda patch=patch: [patch], 20, told, shape, seconds=4 if shape is DATABASE else 8)

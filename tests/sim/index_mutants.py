@@ -11,22 +11,28 @@ from flaredb.store.snapshots import install
 from flaredb.store.watches import applying
 
 from .mutant import Mutant
-from .shapes import with_faults
+from .shapes import lean, with_faults
 
 
-def _shape(collects_garbage):
-    def shape(options):
-        load = Workload(writers=0, once=0, pinned=0, transactional=1, long_ttls=True, collects_garbage=collects_garbage)
-        pd = replace(options.pd, schedule=structs.replace(options.pd.schedule, gc_life_time_ms=500))
-        calm = replace(options, weather=type(options.weather)(), disk=type(options.disk)(), pd=pd, workload=load)
-        store = options.store.changed(sweep_interval_ms=100, region_split_size_bytes=0, region_max_size_bytes=0)
-        small = replace(calm, store=store, sizes=dict.fromkeys(options.sizes, 2), pd_members=1, splits_min=0)
-        return with_faults(order_ms=200, crash_ms=3_000)(replace(small, stores=4, store_heartbeat_ms=2_000))
-
-    return shape
+def COLLECTED(options):
+    load = Workload(writers=0, once=0, pinned=0, transactional=1, long_ttls=True, collects_garbage=True)
+    pd = replace(options.pd, schedule=structs.replace(options.pd.schedule, gc_life_time_ms=500))
+    calm = replace(options, weather=type(options.weather)(), disk=type(options.disk)(), pd=pd, workload=load)
+    store = options.store.changed(sweep_interval_ms=100, region_split_size_bytes=0, region_max_size_bytes=0)
+    small = replace(calm, store=store, sizes=dict.fromkeys(options.sizes, 2), pd_members=1, splits_min=0)
+    return with_faults(order_ms=200, crash_ms=3_000)(replace(small, stores=4, store_heartbeat_ms=2_000))
 
 
-KEPT, COLLECTED = _shape(False), _shape(True)
+def MOVED(options):
+    """One region that keeps moving, so that no other tells its new store the safe point."""
+    return lean(with_faults(order_ms=50), regions_max=1)(COLLECTED(options))
+
+
+def KEPT(options):
+    """The same without garbage collection, and with a watch, which needs the index."""
+    moved = MOVED(options)
+    pd = replace(moved.pd, schedule=structs.replace(moved.pd.schedule, gc_life_time_ms=600_000))
+    return replace(moved, pd=pd, workload=replace(moved.workload, collects_garbage=False, database_watchers=1))
 
 
 def _safe_point_only_in_memory():
@@ -47,19 +53,12 @@ def _returning(owner, name, result):
     return lambda: [(owner, name, lambda *_: result)]
 
 
-_FIRST_SEEDS = {"a snapshot without its safe point": 4}
-
 INDEX_MUTANTS = tuple(
-    Mutant(name, patches, 8, told, shape, seconds=8, first_seed=_FIRST_SEEDS.get(name, 0))
+    Mutant(name, patches, 8, told, shape, seconds=8)
     for name, patches, told, shape in (
         ("a safe point that is only in memory", _safe_point_only_in_memory, "lacks|has safe point", COLLECTED),
         ("a log entry without its safe point", _returning(applying, "marked_safe_point", 0), "has safe", COLLECTED),
-        (
-            "a snapshot without its safe point",
-            _returning(install, "decode_snapshot_safe_point", 0),
-            "has safe",
-            COLLECTED,
-        ),
+        ("a snapshot without its safe point", _returning(install, "decode_snapshot_safe_point", 0), "has safe", MOVED),
         ("a backfill that skips old versions", _backfill_skips_old_versions, "lacks", KEPT),
         ("pruning that keeps deleted keys", _returning(cleanup, "_is_stale", False), "keeps an expiry", COLLECTED),
         ("pruning that removes live keys", _returning(cleanup, "_is_stale", True), "lacks", COLLECTED),

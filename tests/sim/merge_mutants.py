@@ -20,12 +20,10 @@ def CALM(options: SimOptions) -> SimOptions:
 
 
 CROSSING = lean(
-    busy(with_faults(merge_ms=10, split_ms=100, order_ms=0), writers=12, hot_keys=12, reads=0.2),
-    2,
-    regions_max=2,
-    weather=FAR,
+    busy(with_faults(merge_ms=5, split_ms=100, order_ms=0), writers=16, hot_keys=900, reads=0, pinned=0),
+    weather=replace(FAR, loss=0.1),
 )
-"""Two regions that are often ordered to merge into each other at once."""
+"""Regions that are often ordered to merge into each other at once."""
 
 LAGGING = lean(
     busy(with_faults(merge_ms=100, split_ms=250, order_ms=0), writers=12, hot_keys=40, reads=0.1),

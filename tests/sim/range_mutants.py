@@ -16,7 +16,7 @@ from flaredb.txn.span_view import SpanView
 from flaredb.txn.spans import Span, Spans
 
 from .mutant import Mutant
-from .shapes import with_faults
+from .shapes import lean, with_faults
 
 
 def _shape(faults=None, **workload):
@@ -118,7 +118,7 @@ def _never_collected():
 
 
 def _rollbacks_trusted():
-    often = [(meetings, "WHO", ("cleanup", "status")), (meetings, "PAUSE_MS_MAX", 50)]
+    often = [(meetings, "WHO", ("cleanup", "status", "rollback")), (meetings, "PAUSE_MS_MAX", 50)]
     return [(doubts, "PrewrittenView", SpanView), *often]
 
 
@@ -148,7 +148,7 @@ RANGE_MUTANTS = tuple(
         ("a tombstone that is collected too early", _collected_early, "has safe point", WATCHED),
         ("a tombstone that is collected without its rows", _hidden_rows_stay, "ranges: ", COLLECTED),
         ("a tombstone that is never collected", _never_collected, "stays for", COLLECTED),
-        ("a range delete that any client can roll back", _rollbacks_trusted, "is torn", MET),
+        ("a range delete that any client can roll back", _rollbacks_trusted, "is torn", lean(MET, 2)),
         ("a backup that overlooks spans", _backup_of_stored_rows, "a restore gives", RANGES),
     ]
 )
