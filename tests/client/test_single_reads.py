@@ -131,3 +131,16 @@ def test_a_definition_in_another_region_comes_from_a_lease_only_while_that_lasts
     client.txns.read_leases[definition] = ReadLease(now_ms, known=KnownValue(b"1", 1, 2, now_ms + 500))
     assert page() == ([(b"x", b"row")], b"1")
     assert page(took_ms=500) is None
+
+
+def test_a_lease_on_a_later_definition_does_not_vouch_for_rows_on_their_way():
+    client, definition = Stepped(), b"definition"
+    client.write({definition: b"1", b"x": b"row"})
+    now_ms = client.txns.now_ms()
+    client.txns.read_leases[definition] = ReadLease(now_ms, known=KnownValue(b"1", 1, 2, now_ms + 500))
+
+    def apply(step):
+        client.txns.read_leases[definition] = ReadLease(now_ms, known=KnownValue(b"2", 3, 4, now_ms + 900))
+        return replace(client.apply(step), extra_value=None)
+
+    assert client.result(client.run(client.calls.first_rows(b"x", b"z", 5, False, definition, None)), apply) is None

@@ -53,7 +53,8 @@ def first_rows(
     """Read up to ``limit`` rows of [low, high), and the value of a table's definition if that is the ``extra_key``."""
     high = high or BEYOND_ALL_KEYS
     at, route = high if reverse else low, core.cache.find(extra_key, core.now_ms())
-    if extra_key and route is not None and not route.region.contains(at) and _leased(core, extra_key) is None:
+    before = _leased(core, extra_key)
+    if extra_key and route is not None and not route.region.contains(at) and before is None:
         return None
     if limit > ROWS_MAX + 1 or low >= high or not (yield from _may_try(core, low, deadline)):
         return None
@@ -69,7 +70,7 @@ def first_rows(
 
     extended = deadline.follows_progress
     answer = yield from _answer(core.call_with_retry(at, make, deadline.ms, below=reverse, extended=extended))
-    if extra_key and answer.extra_value is None and (known := _leased(core, extra_key)) is not None:
+    if before and answer.extra_value is None and (known := _leased(core, extra_key)) and known.value == before.value:
         from flaredb.client.core.txn import read_leases  # here, because only tables need it
 
         answer.extra_value = known.value
