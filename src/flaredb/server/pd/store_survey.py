@@ -78,7 +78,7 @@ class StoreSurvey:
     async def _ask_all(self) -> None:
         began_s = time.monotonic()
         addresses = {store.address for store in self._members()}
-        for gone in self._channels.keys() - addresses:
+        for gone in sorted(self._channels.keys() - addresses):
             self._heard.pop(gone, None)
             await self._channels.pop(gone).close()
         idle = sorted(addresses - self._calling)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import sys
 from collections.abc import Callable
 from dataclasses import replace
@@ -79,8 +80,8 @@ class ServerProcess(Process):
         self.world.trace(self.name, "dies", f"{why}; of the unsynced batches {kept} kept, {lost} lost")
         self.cluster.restart_later(self)
 
-    def terminate(self) -> None:
-        """Stop the server as SIGTERM does."""
+    def terminate(self) -> asyncio.Task[None]:
+        """Stop the server as SIGTERM does. The task ends only if nothing else ends the process first."""
 
         async def stop() -> None:
             try:
@@ -90,7 +91,7 @@ class ServerProcess(Process):
             except Exception as error:
                 self.loop.fail(error)
 
-        self.loop.create_task(stop())
+        return self.loop.create_task(stop())
 
     def exit(self, reason: str, exit_status: int) -> None:
         """The server stops itself. That is right after a fault of its disk or a refusal by PD, and a violation else."""

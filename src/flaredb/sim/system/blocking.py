@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import Any
 
 from flaredb.sim.system.tcp import Socket
+from flaredb.sim.system.threads import running_loop
 from flaredb.sim.world import SECOND
 
 
@@ -47,6 +48,13 @@ class _BlockingSocket(io.RawIOBase):
 
     def close(self) -> None:
         """A response may still be read afterwards, so the socket ends with its process."""
+
+
+def sleep(seconds: float) -> None:
+    """As time.sleep. Pre: the world is not running."""
+    loop = running_loop()
+    loop.world.run_until(loop.world.now_us + int(seconds * SECOND))
+    loop.now_us = loop.world.now_us
 
 
 def http_connection(address: tuple[str, int], timeout_s: float, _tls: object) -> http.client.HTTPConnection:

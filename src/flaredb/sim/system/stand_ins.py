@@ -121,7 +121,7 @@ _TIME: dict[str, Callable[..., float]] = {
 _OS = {"urandom": _random_bytes, "getcwd": lambda: "/", "dup": int, "fsync": _nothing, "fdatasync": _nothing}
 
 STAND_INS: list[tuple[Any, Any]] = [
-    (time, _like(time, **_TIME)),
+    (time, _like(time, **_TIME, sleep=blocking.sleep)),
     *((getattr(time, name), function) for name, function in _TIME.items()),
     (os, _like(os, **_OS)),
     (gc, _like(gc, collect=_nothing)),

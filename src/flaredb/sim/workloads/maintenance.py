@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from flaredb.rpc.admin import StoreAdmin
@@ -58,9 +57,8 @@ class Maintenance(Process):
         members = self._cluster.pd.nodes
         for node in (*(members if len(members) > 1 else ()), *self._cluster.stores):
             self.stopped.append(node)
-            node.terminate()
-            self._until(f"the stop of {node.name}", partial(_has_restarted, node))
-            self._until(f"the return of {node.name}", lambda: not self.trouble())
+            self._until(f"the stop of {node.name}", node.terminate().done)
+            self._until(f"the return of {node.name}", lambda: self.stopped[-1].is_up and not self.trouble())
 
     def _drain(self) -> None:
         """Replace the first store by a new one, which is in the same zone."""
@@ -97,10 +95,6 @@ class Maintenance(Process):
             self._until("a comparison of replicas", comparison.done)
             if comparison.result() != "equal":
                 raise Violation(f"the sound replicas of region {region.id} count as {comparison.result()}")
-
-
-def _has_restarted(node: ServerProcess) -> bool:
-    return node.is_up and node.deaths > 0
 
 
 async def _compare(address: str, region_id: int) -> Any:
