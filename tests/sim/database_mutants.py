@@ -22,8 +22,8 @@ FEW_CLIENTS = lean(with_clients(with_faults(), think_ms=5, serializable=3), 2)
 """Few reads with a timestamp raise a store's ``max_ts``."""
 
 SLOW_COMMITS = with_late_syncs(DATABASE)
-OFTEN = (database_clients, "OVERTAKING", 0.7)
-"""A patch by which most calls race with a read that has no timestamp."""
+OFTEN = ((database_clients, "OVERTAKING", 0.7),)
+"""A setup in which most calls race with a read that has no timestamp."""
 
 
 def LONG_LIVED(options):
@@ -123,7 +123,7 @@ DATABASE_MUTANTS += (
     ),
 )
 DATABASE_MUTANTS += tuple(
-    Mutant(name, lambda bug=patches: [*bug(), OFTEN], 20, "not serializable", FEW_CLIENTS, seconds=4)
+    Mutant(name, patches, 20, "not serializable", FEW_CLIENTS, seconds=4, setup=OFTEN)
     for name, patches in {
         "a get that is not remembered": lambda: [(SingleGets, "note", lambda *_: None)],
         "a page that is not remembered": lambda: _forgotten(KvScan),
@@ -134,10 +134,11 @@ DATABASE_MUTANTS += (
     Mutant("a validation that passes over locks", _locks_passed_over, 20, "not serializable", SLOW_COMMITS, seconds=15),
     Mutant(
         "a page beside a commit under way",
-        lambda: [(RegionTxns, "has_latch_between", lambda *_: False), OFTEN],
+        lambda: [(RegionTxns, "has_latch_between", lambda *_: False)],
         20,
         "not serializable",
         SLOW_COMMITS,
         seconds=5,
+        setup=OFTEN,
     ),
 )

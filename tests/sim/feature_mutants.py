@@ -11,6 +11,7 @@ from flaredb.sim.options import Workload
 from flaredb.store.ranges import merging, split
 from flaredb.store.watches import commits
 
+from .database_mutants import OFTEN
 from .mutant import Mutant
 from .shapes import with_faults
 
@@ -42,10 +43,10 @@ FEATURE_MUTANTS = (
             ("a merge that old stores cannot apply", _not_asked_in(merging), "WATCHED_MERGES"),
             ("a watch beside stores that note no gaps", _not_asked_in(commits), "COMMIT_WATCHES"),
             ("a ttl sent to old stores", _not_asked_in(operations), "EXPIRING_VERSIONS"),
-            ("a single get sent to old stores", _not_asked_in(single_calls), "SINGLE_GETS"),
             ("a version that is learned once", _version_is_learned_once, "features stay off"),
         )
     ),
+    Mutant("a single get sent to old stores", _not_asked_in(single_calls), 4, "SINGLE_GETS", UPGRADES, 8, setup=OFTEN),
     Mutant("a split that old stores cannot apply", _not_asked_in(split), 4, "RAW_BOUNDS", UPGRADES, 8, first_seed=95),
     Mutant("PD overlooks old stores", _pd_tells_its_own_version, 10, "needs the feature", seconds=10, first_seed=27),
 )

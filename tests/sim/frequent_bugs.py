@@ -57,7 +57,7 @@ FREQUENT = {
     "first regions from one page": 0,
     "a first region that PD did not grant": 0,
     "write skew": 1,
-    "a phantom behind the last row of a scan": 5,
+    "a phantom behind the last row of a scan": 7,
     "reads validated below the commit timestamp": 1,
     "a store that finds every range unchanged": 5,
     "a stale read from the cache of an earlier transaction": 1,

@@ -39,6 +39,9 @@ class Mutant:
     first_seed: int = 0
     """Where the search begins. A seed that finds the bug now saves time; after other changes, it may be a later one."""
 
+    setup: tuple[tuple[Any, str, Any], ...] = ()
+    """Patches of the workloads or faults that reveal the bug sooner. The runs without the bug have them too."""
+
     def options(self, seed: int) -> SimOptions:
         """The options of a seed that looks for this bug. Most optimisations are on, because many bugs are in them."""
         varied = {
@@ -53,9 +56,9 @@ class Mutant:
         return self.shape(replace(options.without_scenarios(), zones=0))
 
     @contextmanager
-    def installed(self) -> Iterator[None]:
-        """Insert the bug for the duration of the context."""
-        patches = [patch.object(*where) for where in self.patches()]
+    def installed(self, with_bug: bool = True) -> Iterator[None]:
+        """Insert the bug, or only its setup, for the duration of the context."""
+        patches = [patch.object(*where) for where in (*self.setup, *(self.patches() if with_bug else ()))]
         for each in patches:
             each.start()
         try:

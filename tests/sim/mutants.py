@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
+from flaredb.sim.faults import nemesis
+
 from .mutant import Mutant, Patches
 from .shapes import (
     BROKEN_CONNECTIONS,
@@ -341,10 +343,9 @@ def _destroyed_range_not_wiped() -> Patches:
 
 
 def _install_not_resumed() -> Patches:
-    from flaredb.sim.faults import nemesis
     from flaredb.store import store
 
-    return [(store, "unfinished_installs", lambda engine: {}), (nemesis, "AIMS", ("install",))]
+    return [(store, "unfinished_installs", lambda engine: {})]
 
 
 def _wrong_replica_takes_messages() -> Patches:
@@ -516,9 +517,10 @@ MUTANTS = (
         "acknowledgements with an earlier sync",
         _promises_with_an_earlier_sync,
         20,
-        "its disk|not healed",
+        "its disk",
         LOST_SYNCS,
         10,
+        first_seed=1,
     ),
     Mutant("a vote that is not on disk", _vote_not_persisted, 10, "vote", CRASHES),
     Mutant("a term that is not on disk", _term_not_persisted, 10, "its disk", CRASHES),
@@ -555,7 +557,15 @@ MUTANTS = (
     Mutant("a snapshot over a neighbour", _snapshot_over_neighbour, 20, "region", EVERYTHING),
     Mutant("a snapshot beside old rows", _snapshot_range_not_wiped, 20, "", SNAPSHOTS, 5),
     Mutant("a destroyed replica whose rows stay", _destroyed_range_not_wiped, 10, "", EVERYTHING, first_seed=1),
-    Mutant("an install that is not resumed", _install_not_resumed, 40, "", INSTALLS, 5),
+    Mutant(
+        "an install that is not resumed",
+        _install_not_resumed,
+        40,
+        "",
+        INSTALLS,
+        5,
+        setup=((nemesis, "AIMS", ("install",)),),
+    ),
     Mutant("messages for a replica that is gone", _wrong_replica_takes_messages, 20, "", LATE_MESSAGES, 10),
     Mutant("a change of members applied twice", _conf_change_applied_twice, 20, "", MOVES),
     Mutant("an order for another epoch", _change_at_any_epoch, 20, "nobody ordered", LATE_ORDERS, first_seed=1),

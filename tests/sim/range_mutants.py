@@ -85,8 +85,7 @@ def _writers_pass():
 
 
 def _readers_pass():
-    often = [(meetings, "WHO", ("reader",)), (meetings, "PAUSE_MS_MAX", 50)]
-    return [(span_view, "lock_for_readers", lambda _spans, _encoded, lock_row, _latest: lock_row), *often]
+    return [(span_view, "lock_for_readers", lambda _spans, _encoded, lock_row, _latest: lock_row)]
 
 
 def _hidden_row_lost():
@@ -118,8 +117,7 @@ def _never_collected():
 
 
 def _rollbacks_trusted():
-    often = [(meetings, "WHO", ("cleanup", "status", "rollback")), (meetings, "PAUSE_MS_MAX", 50)]
-    return [(doubts, "PrewrittenView", SpanView), *often]
+    return [(doubts, "PrewrittenView", SpanView)]
 
 
 def _backup_of_stored_rows():
@@ -128,9 +126,15 @@ def _backup_of_stored_rows():
     ]
 
 
+SETUPS = {
+    bug: ((meetings, "WHO", who), (meetings, "PAUSE_MS_MAX", 50))
+    for bug, who in ((_readers_pass, ("reader",)), (_rollbacks_trusted, ("cleanup", "status", "rollback")))
+}
 FIRST_SEEDS = {_key_locks_ignored: 7, _readers_pass: 4}
 RANGE_MUTANTS = tuple(
-    Mutant(name, patches, 20, told, shape, seconds=3, first_seed=FIRST_SEEDS.get(patches, 0))
+    Mutant(
+        name, patches, 20, told, shape, seconds=3, first_seed=FIRST_SEEDS.get(patches, 0), setup=SETUPS.get(patches, ())
+    )
     for name, patches, told, shape in [
         ("a split that drops the spans of the left part", _split_drops_left_part, "ranges: ", RANGES),
         ("a split that does not cut spans", _split_does_not_cut, "lies outside", RANGES),

@@ -21,7 +21,6 @@ from .link_mutants import LINK_MUTANTS
 from .merge_mutants import MERGE_MUTANTS
 from .mutants import MUTANTS, Mutant
 from .range_mutants import RANGE_MUTANTS
-from .shapes import Shape
 from .txn_mutants import TXN_MUTANTS
 from .watch_mutants import WATCH_MUTANTS
 
@@ -29,7 +28,7 @@ ALL = MUTANTS + TXN_MUTANTS + BACKUP_MUTANTS + EXPIRY_MUTANTS + CLOCK_MUTANTS + 
 ALL += DATABASE_MUTANTS + WATCH_MUTANTS + FEATURE_MUTANTS + ADD_MUTANTS + RANGE_MUTANTS + CONDITIONAL_MUTANTS
 ALL += INDEX_MUTANTS
 CONTROL_SECONDS = 10
-"""Length of a run without the bug. The seeds of test_fresh_seeds.py, which are longer, also run without it."""
+"""The longest run without the bug. The seeds of test_fresh_seeds.py, which are longer, also run without it."""
 
 
 def _parameter(mutant: Mutant, *marks: pytest.MarkDecorator) -> object:
@@ -59,9 +58,9 @@ def test_a_known_bug_is_found(mutant: Mutant) -> None:
 
 def _one_of_each_shape() -> list[object]:
     """A bug for each way to change the options of a run, quick ones first: slow ones run only in `make soak`."""
-    by_shape: dict[Shape, Mutant] = {}
+    by_shape = {}
     for mutant in sorted(ALL, key=lambda mutant: mutant.is_slow):
-        by_shape.setdefault(mutant.shape, mutant)
+        by_shape.setdefault((mutant.shape, mutant.setup), mutant)
     return [_parameter(mutant) for mutant in by_shape.values()]
 
 
@@ -69,17 +68,23 @@ def _one_of_each_shape() -> list[object]:
 @pytest.mark.parametrize("mutant", _one_of_each_shape())
 def test_without_the_bug_the_same_options_pass(mutant: Mutant) -> None:
     """This shows that the violation comes from the bug, not from the options of the run."""
-    report = run(replace(mutant.options(0), seconds=CONTROL_SECONDS))
+    with mutant.installed(with_bug=False):
+        report = run(replace(mutant.options(mutant.first_seed), seconds=min(mutant.seconds, CONTROL_SECONDS)))
     assert not report.failure, report.summary()
 
 
 @pytest.mark.nightly
 @pytest.mark.parametrize(
     "mutant",
-    list({(each.shape, FREQUENT[each.name]): _parameter(each) for each in ALL if each.name in FREQUENT}.values()),
+    list(
+        {
+            (each.shape, each.setup, FREQUENT[each.name]): _parameter(each) for each in ALL if each.name in FREQUENT
+        }.values()
+    ),
 )
 def test_without_the_bug_the_short_run_passes(mutant: Mutant) -> None:
-    report = run(short_run(mutant))
+    with mutant.installed(with_bug=False):
+        report = run(short_run(mutant))
     assert not report.failure, report.summary()
 
 

@@ -238,7 +238,7 @@ def _met(
     name: str, patches: Any, who: str, told: str = "met by", first_seed: int = 0, shape: Shape = MEETINGS
 ) -> Mutant:
     """A bug that shows when ``who`` meets a transaction. Nobody else does in its runs, which finds it sooner."""
-    return Mutant(name, lambda: [*patches(), (meetings, "WHO", (who,))], 8, told, shape, 8, first_seed=first_seed)
+    return Mutant(name, patches, 8, told, shape, 8, first_seed=first_seed, setup=((meetings, "WHO", (who,)),))
 
 
 MEETING_MUTANTS = (
