@@ -48,6 +48,15 @@ def test_a_short_queue_counts_while_pd_has_no_time_left(monkeypatch, cores, usag
     assert is_crowded_after(proxies, [queue] * 1_000) == is_crowded
 
 
+@pytest.mark.parametrize(("rounds", "is_crowded"), [([3] * 16, True), ([2, 1, 1, 1] * 200, False), ([99, 1, 1], False)])
+def test_a_full_pd_needs_few_requests_to_notice_a_lasting_queue(monkeypatch, rounds, is_crowded):
+    now_ms = 0
+    monkeypatch.setattr(timestamp_proxies.time, "process_time", lambda: now_ms / 1000)
+    proxies = TimestampProxies(list, lambda: now_ms)
+    now_ms = 5_000
+    assert is_crowded_after(proxies, rounds) == is_crowded
+
+
 def test_proxies_are_healthy_near_and_not_saturated_if_most_are_not():
     assert named([{}, {"is_stopping": True}, {"health": StoreHealth(is_slow=True)}, {}]) == [1, 4]
     assert named([{}] * 4, [30_000, 900, None, 100]) == [2, 4]

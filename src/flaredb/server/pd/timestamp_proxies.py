@@ -18,7 +18,8 @@ FULL_USAGE, FULL_QUEUE_MIN, USAGE_MS = 0.85, 2, 2_000
 EXCESS_MAX = 256
 ROUNDS_MIN = 4
 """PD is crowded once crowded rounds have had EXCESS_MAX more requests than the others. It takes at least ROUNDS_MIN
-rounds, so that the burst after one pause does not count."""
+rounds, so that the burst after one pause does not count. On a full core, FULL_QUEUE_MIN requests count as QUEUE_MIN,
+because a slow PD would take seconds to see so many."""
 
 CROWDED_MS = 60_000
 """How long PD names proxies from then on. Afterwards clients return one by one, until it is crowded again."""
@@ -52,9 +53,8 @@ class TimestampProxies:
         queued, self.queued = self.queued, 0
         if self._now_ms() >= self._measured[0] + USAGE_MS:
             self._queue_min = FULL_QUEUE_MIN if self._measure_usage() >= FULL_USAGE else QUEUE_MIN
-        self._excess = max(
-            0, self._excess + (min(queued, EXCESS_MAX // ROUNDS_MIN) if queued >= self._queue_min else -queued)
-        )
+        count = queued * QUEUE_MIN // self._queue_min
+        self._excess = max(0, self._excess + (min(count, EXCESS_MAX // ROUNDS_MIN) if count >= QUEUE_MIN else -count))
         if self._excess >= EXCESS_MAX:
             self._excess, self._crowded_until_ms, self.is_crowded = 0, self._now_ms() + CROWDED_MS, True
         elif self.is_crowded and self._now_ms() >= self._crowded_until_ms:
