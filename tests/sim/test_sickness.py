@@ -7,6 +7,7 @@ import pytest
 from flaredb.raft import RaftLog
 from flaredb.sim.options import Sickness
 from flaredb.sim.scenarios.sickness import SickRun
+from flaredb.sim.system.disk import DiskSpeed
 from flaredb.sim.world import Violation
 from flaredb.store import admission
 from flaredb.store.health import slow_disks, speed
@@ -33,6 +34,16 @@ BUGS = {
 @pytest.mark.parametrize("sickness", Sickness, ids=lambda each: each.name)
 def test_service_goes_on(sickness):
     SickRun(sickness.value, sickness).run()
+
+
+@pytest.mark.thorough
+def test_a_store_whose_event_loop_hangs_in_a_sync_counts_as_frozen():
+    """It cannot notice that another store leads."""
+    scenario = SickRun(20_001, Sickness.HANGING_DISK)
+    for node in scenario._cluster.stores:
+        node.disk.speed = DiskSpeed(50, 100)
+    scenario.run()
+    assert any(node.blocked_until_us for node in scenario._cluster.stores)
 
 
 def run_some(sickness):

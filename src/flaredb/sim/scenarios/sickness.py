@@ -99,7 +99,8 @@ class SickRun(Scenario):
                 answers[:] = []  # a store whose event loop hangs closes the connection, which is an answer too
             elif NO_ANSWER in answers:
                 raise Violation(f"a write gets no answer for {GAP_MS_MAX} ms {while_sick}")
-            if is_running and sick_ms >= GAP_MS_MAX and _leads(sick):
+            is_frozen = sick.last_paused_us > self._world.now_us  # also by a sync on its event loop
+            if not is_frozen and sick_ms >= GAP_MS_MAX and _leads(sick):
                 raise Violation(f"{sick.name} still leads after {sick_ms} ms {while_sick}")
 
     def _strike(self, sick: StoreNode | PdNode, peers: list[str]) -> None:
