@@ -13,7 +13,7 @@ from flaredb.store.watches import commits
 
 from .database_mutants import OFTEN
 from .mutant import Mutant
-from .shapes import with_faults
+from .shapes import lean, with_clients, with_faults
 
 
 def UPGRADES(options):
@@ -21,6 +21,9 @@ def UPGRADES(options):
     shaped = with_faults(upgrade_ms=1_500, merge_ms=200, split_ms=500, order_ms=0)(replace(options, stores=3))
     load = Workload(writers=1, once=0, pinned=0, watchers=1, serializable=1, expiring=1, database_watchers=1)
     return replace(shaped, stores_max=3, workload=replace(load, ranges=1))
+
+
+MANY_GETS = lean(with_clients(with_faults(upgrade_ms=3_000), serializable=4))
 
 
 def _not_asked_in(module):
@@ -46,7 +49,7 @@ FEATURE_MUTANTS = (
             ("a version that is learned once", _version_is_learned_once, "features stay off"),
         )
     ),
-    Mutant("a single get sent to old stores", _not_asked_in(single_calls), 4, "SINGLE_GETS", UPGRADES, 8, setup=OFTEN),
+    Mutant("a single get sent to old stores", _not_asked_in(single_calls), 4, "SINGLE_GETS", MANY_GETS, 8, setup=OFTEN),
     Mutant("a split that old stores cannot apply", _not_asked_in(split), 4, "RAW_BOUNDS", UPGRADES, 8, first_seed=95),
     Mutant("PD overlooks old stores", _pd_tells_its_own_version, 10, "needs the feature", seconds=10, first_seed=27),
 )
