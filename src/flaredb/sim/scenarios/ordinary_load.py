@@ -34,6 +34,9 @@ ROW_BYTES = 20 * KIB
 """The largest small call. It has to share the links with the large writes."""
 
 LOAD_SECONDS = 5
+CATCH_UP_SECONDS = 2 * 3 * 10 * LOAD_SECONDS
+"""Twice what three loads take on a link that is ten times as slow."""
+
 IDLE_SECONDS = 15
 BURST_CALLS = 150
 MBIT = 125_000
@@ -96,7 +99,18 @@ class OrdinaryLoad(Scenario):
                 ):
                     raise Violation(f"a {call.kind} {when} ends after {took_us // MS} ms {call.error}")
             self._check_status(when)
+        self._catch_up()
         self._maintain()
+
+    def _catch_up(self) -> None:
+        """Wait for followers whose links are slower than the majority's. They are rightly not ready meanwhile."""
+        stores = [node.store for node in self._cluster.stores if node.store]
+        for _ in range(CATCH_UP_SECONDS):
+            applied = {(region_id, peer.applied_index) for store in stores for region_id, peer in store.peers.items()}
+            if len(applied) == len(dict(applied)) and not any(store.readiness.behind() for store in stores):
+                return
+            self._watch(SECOND, f"while a follower catches up ({self.summary})")
+        raise Violation(f"a follower does not catch up within {CATCH_UP_SECONDS} s ({self.summary})")
 
     def _maintain(self) -> None:
         service, name = self._service, self._operator.task.__name__.strip("_").replace("_", " ")
