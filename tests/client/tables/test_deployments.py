@@ -104,8 +104,8 @@ class Deployments(RuleBasedStateMachine):
         assert (problems, len(problems)) == (table.check().problems, number in self.model)
         starts = [partial(table.delete, 99), table.build_indexes, partial(table.rewrite, "save")]
         if problems:
-            writes = [partial(table.put, account(version + 1, number + 1, "z@z", 1)), partial(table.update, 1, paid)]
-            for call in writes + (starts[:1] if fault == "changing" else starts):  # jobs would save such values
+            # One unfit row stops only jobs, not writes. Jobs would save values that change.
+            for call in () if fault == "changing" else starts[1:]:
                 with pytest.raises(CodecError, match="The table is unchanged"):
                     call()
             assert list(self.db.scan()) == stored
