@@ -105,6 +105,26 @@ async def test_a_late_response_after_an_election_sets_off_no_search(rig):
     assert rig.searches == 0
 
 
+@pytest.mark.parametrize("is_frozen", [False, True])
+@in_virtual_time
+async def test_impatient_clients_of_a_slow_pd_search_only_if_their_proxy_is_silent(rig, monkeypatch, is_frozen):
+    monkeypatch.setattr(timestamp_proxy, "USE_S_MIN", 30)
+    monkeypatch.setattr(timestamp_proxy, "USE_S_MAX", 30)
+    rig.pd_delay_s = lambda: 0.2
+    clients = await rig.clients(8)
+    for client in clients:
+        client._proxy.note_pd_time(0.2)  # one slow response alone counts as a pause
+    rig.cut("client")
+    rig.cut_off.clear()
+    await asyncio.sleep(8)
+    rig.proxy_delay_s["a"] = lambda: 500 if is_frozen else 0.03
+    for _ in range(4):
+        for client in clients:
+            client.ask(lambda _outcome: None, 500)
+        await asyncio.sleep(0.5)
+    assert rig.searches == (8 if is_frozen else 0)
+
+
 @pytest.mark.parametrize("stops_s", [0, 4])
 @pytest.mark.parametrize("fault", ["frozen", "cut off"])
 @in_virtual_time
