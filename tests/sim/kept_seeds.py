@@ -110,4 +110,18 @@ KEPT_SEEDS = (
         "4a7f9c55",
         "tests/pd/test_store_identity.py::test_a_heartbeat_from_before_a_restart_may_arrive_long_after_it_but_only_once",
     ),
+    KeptSeed(
+        720092,
+        5,
+        "a slow new leader of PD took seconds to notice that it was crowded, while returning clients timed out",
+        "486b4f1f",
+        "tests/server/pd/test_timestamp_proxies.py::test_a_full_pd_needs_few_requests_to_notice_a_lasting_queue",
+    ),
+    KeptSeed(
+        720149,
+        5,
+        "seconds after an election, clients with short time limits all searched for PD's leader and swamped it",
+        "2c3fd569",
+        "tests/rpc/test_proxy_hedging.py::test_impatient_clients_of_a_slow_pd_search_only_if_their_proxy_is_silent",
+    ),
 )

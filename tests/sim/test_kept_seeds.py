@@ -26,7 +26,7 @@ def test_a_kept_seed_holds_every_promise(kept: KeptSeed) -> None:
 def test_what_it_found_has_a_test_of_its_own(kept: KeptSeed) -> None:
     path, name = kept.replayed_by.split("::")
     tree = ast.parse((REPOSITORY / path).read_text(encoding="utf-8"))
-    assert name in [node.name for node in tree.body if isinstance(node, ast.FunctionDef)]
+    assert name in [node.name for node in tree.body if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)]
 
 
 def test_no_seed_is_listed_twice() -> None:
