@@ -10,8 +10,10 @@ from concurrent.futures import ProcessPoolExecutor
 
 import pytest
 
+from flaredb.model.errors import ConfigError
 from flaredb.sim.options import SimOptions, draw
 from flaredb.sim.run import run
+from flaredb.sim.settings import drawn
 from tests.marks import nightly_after
 from tests.patience import HANG_S
 
@@ -70,6 +72,25 @@ def test_a_seed_runs_the_same_in_every_process(seed: int) -> None:
 def test_different_seeds_run_differently() -> None:
     first, second = (run(SimOptions(seed, seconds=1, splits_min=0, moves_min=0)) for seed in (1, 2))
     assert first.trace_hash != second.trace_hash
+
+
+def test_an_interrupted_run_leaves_no_files(monkeypatch, tmp_path):
+    class Interrupting:
+        def write(self, line):
+            if "faults" in line:
+                assert list(tmp_path.iterdir())
+                raise KeyboardInterrupt
+
+    monkeypatch.setattr("flaredb.sim.machines.cluster.MEMORY", str(tmp_path))
+    with pytest.raises(KeyboardInterrupt):
+        run(SimOptions(1), Interrupting())
+    assert not list(tmp_path.iterdir())
+
+
+def test_a_negative_interval_is_refused():
+    """Virtual time would run backwards for ever."""
+    with pytest.raises(ConfigError, match="must not be negative"):
+        drawn(1, 1, ["faults.crash_ms=-5"])
 
 
 def _verdict(seed: int) -> str:

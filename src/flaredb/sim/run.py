@@ -97,7 +97,11 @@ class Report:
 
 def run(options: SimOptions, sink: Sink | None = None) -> Report:
     """Run a seed to its end, or to its first violation."""
-    world = World(options.seed, options.events_max, sink)
+    with World(options.seed, options.events_max, sink) as world:
+        return _run_in(world, options, sink)
+
+
+def _run_in(world: World, options: SimOptions, sink: Sink | None) -> Report:
     report = Report(options.seed, options=options.describe())
     cluster = SimCluster(world, options)
     nemesis = Nemesis(cluster)
@@ -150,7 +154,6 @@ def run(options: SimOptions, sink: Sink | None = None) -> Report:
     report.features = tuple(feature.name for feature in sorted(cluster.upgrades.used))
     report.ranges = dict(sorted((cluster.range_clients.counts + cluster.spans.counts).items()))
     report.strikes = dict(sorted(nemesis.strikes.items()))
-    world.close()
     return report
 
 

@@ -46,7 +46,9 @@ def with_setting(options: SimOptions, setting: str) -> SimOptions:
         near = difflib.get_close_matches(name, dict(_values(options)), 1, 0.4)
         hint = f"did you mean {near[0]}?" if near else "the names are in src/flaredb/sim/options.py"
         raise ConfigError(f"--set {setting}: there is no option {name}; {hint}")
-    return _fit(_replaced(options, name.split("."), _parsed(setting, known[name], text)))
+    if (value := _parsed(setting, known[name], text)) < 0:
+        raise ConfigError(f"--set {setting}: the value must not be negative")
+    return _fit(_replaced(options, name.split("."), value))
 
 
 def _values(part: Any, prefix: str = "", towards: str = "") -> Iterator[tuple[str, Any]]:
