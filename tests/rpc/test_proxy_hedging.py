@@ -125,6 +125,23 @@ async def test_impatient_clients_of_a_slow_pd_search_only_if_their_proxy_is_sile
     assert rig.searches == (8 if is_frozen else 0)
 
 
+@pytest.mark.parametrize("proxy_s", [0.15, 0.7])
+@in_virtual_time
+async def test_impatient_clients_of_a_slow_pd_hedge_only_if_their_proxy_fails_them(rig, monkeypatch, proxy_s):
+    monkeypatch.setattr(timestamp_proxy, "USE_S_MIN", 30)
+    monkeypatch.setattr(timestamp_proxy, "USE_S_MAX", 30)
+    (client,) = await rig.clients(1)
+    for _ in range(2):
+        client._proxy.note_pd_time(0.2)
+    await asyncio.sleep(15)
+    rig.proxy_delay_s["a"], outcomes = lambda: proxy_s, []
+    for _ in range(5):
+        client.ask(outcomes.append, 500)
+        await asyncio.sleep(1)
+    assert bool(rig.direct_requests) == (proxy_s > 0.5)
+    assert {type(outcome) for outcome in outcomes[1:]} == {int}
+
+
 @pytest.mark.parametrize("stops_s", [0, 4])
 @pytest.mark.parametrize("fault", ["frozen", "cut off"])
 @in_virtual_time

@@ -77,11 +77,14 @@ class ProxyLink:
 
     def send(self, request: bytes, left_s: float) -> None:
         """Send a request whose callers have ``left_s``, of which a quick PD gets half. Pre: the proxy is idle."""
-        if HEDGE_TRIPS * min(self._pd_times_s) > left_s:
-            left_s = math.inf  # hasty hedges and searches would come too late, and only keep PD slow
-        self._head_start_s = min(HEDGE_TRIPS * (HEDGE_S + self._allowance_s), ALLOWANCE_S_MAX, left_s / 3)
-        self._heard_s = self._loop.time()
-        self.handle("request", HEDGE_S + min(self._faded_allowance_s(), max(left_s / 2 - HEDGE_S, 0)))
+        self._heard_s, allowance_s = self._loop.time(), self._faded_allowance_s()
+        self._head_start_s = min(HEDGE_TRIPS * (HEDGE_S + self._allowance_s), ALLOWANCE_S_MAX)
+        if HEDGE_TRIPS * min(self._pd_times_s) > left_s:  # hasty hedges and searches would only keep PD slow
+            allowance_s = max(allowance_s, min(left_s, ALLOWANCE_S_MAX))
+        else:
+            allowance_s = min(allowance_s, max(left_s / 2 - HEDGE_S, 0))
+            self._head_start_s = min(self._head_start_s, left_s / 3)
+        self.handle("request", HEDGE_S + allowance_s)
         self.stream.send(request)
 
     def is_searching(self) -> bool:
