@@ -124,4 +124,11 @@ KEPT_SEEDS = (
         "2c3fd569",
         "tests/rpc/test_proxy_hedging.py::test_impatient_clients_of_a_slow_pd_search_only_if_their_proxy_is_silent",
     ),
+    KeptSeed(
+        720201,
+        5,
+        "clients expected their proxies to be quicker than a slow PD, and all hedged at once",
+        "636a9d2a",
+        "tests/rpc/test_proxy_hedging.py::test_impatient_clients_of_a_slow_pd_hedge_only_if_their_proxy_fails_them",
+    ),
 )
