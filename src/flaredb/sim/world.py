@@ -164,7 +164,7 @@ class World:
     def at(self, when_us: int, action: Action) -> None:
         """Run ``action`` at ``when_us``, or now if that has passed."""
         self._planned += 1
-        heappush(self._heap, (when_us if when_us > self.now_us else self.now_us, self._planned, action, None, 0))
+        heappush(self._heap, (max(when_us, self.now_us), self._planned, action, None, 0))
 
     def after(self, delay_us: int, action: Action, owner: Owner | None = None, incarnation: int = 0) -> None:
         """Run ``action`` after ``delay_us``; with an ``owner``, only if it has not restarted by then."""

@@ -73,10 +73,10 @@ class Loop(asyncio.AbstractEventLoop):
         """CPU time so far."""
         self.is_alive = self.is_in_thread = False
         self.sockets: dict[int, Socket] = {}
-        self.polled: dict[int, Socket] = {}
+        self.polled: dict[Socket, None] = {}
         """The sockets that may be ready."""
         self.threads: list[Thread] = []
-        self._ready: deque[Handle | Socket] = deque()
+        self._ready: deque[Handle] = deque()
         self._timers: list[tuple[float, int, Handle]] = []
         self._tasks: dict[_Task, None] = {}
         self._wakes_us = NEVER_US
@@ -154,8 +154,7 @@ class Loop(asyncio.AbstractEventLoop):
     def wake(self) -> None:
         """Begin a round as soon as the core is free."""
         if self._wakes_us >= 0:
-            now_us = self.world.now_us
-            self._wake_at(self.now_us if self.now_us > now_us else now_us)
+            self._wake_at(max(self.now_us, self.world.now_us))
 
     def _wake_at(self, when_us: int) -> None:
         if when_us < self._wakes_us and self.is_alive:
@@ -181,18 +180,17 @@ class Loop(asyncio.AbstractEventLoop):
         timers, self._wakes_us = self._timers, NEVER_US
         while timers and timers[0][2].function is None:
             heappop(timers)
-        free_us = self.now_us if self.now_us > process.paused_until_us else process.paused_until_us
+        free_us = max(self.now_us, now_us, process.paused_until_us)
         if self._ready or self.polled:
             self._wake_at(free_us)
         elif timers:
-            due_us = process.clock.when_us(timers[0][0] * 1_000)
-            self._wake_at(due_us if due_us > free_us else free_us)
+            self._wake_at(max(process.clock.when_us(timers[0][0] * 1_000), free_us))
 
     def _run_round(self) -> None:
         ready, timers, cost_us = self._ready, self._timers, self.process.costs.callback
         if self.polled:
-            ready.extend(self.polled.values())
-            self.polled.clear()
+            polled, self.polled = self.polled, {}
+            ready.extend([Handle(each.serve, (), each.context) for each in polled])
         now_s = self.time()
         while timers and timers[0][0] <= now_s:
             ready.append(heappop(timers)[2])

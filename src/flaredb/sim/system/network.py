@@ -131,10 +131,10 @@ class Network:
         usual = self.links if source in self.servers and target in self.servers else UNLIMITED
         return self.speeds.get((source, target), usual) if self.speeds else usual
 
-    def cross(self, source: str, target: str, size_bytes: int, now_us: int, rate: int) -> int:
+    def cross(self, source: str, target: str, size_bytes: int, now_us: int) -> int:
         """Queue a segment. Returns when it will have left the link's queue."""
         self.sent += 1
-        if not rate:
+        if not (rate := self.speed_of(source, target).bytes_per_s):
             return now_us
         free_us = max(self._free_us.get((source, target), 0), now_us) + size_bytes * SECOND // rate
         self._free_us[source, target] = free_us

@@ -50,8 +50,7 @@ class Socket:
         self._address = self.loop.process.name, FIRST_EPHEMERAL_PORT + self._number % 28_000
         self._peer_address = "", 0
         self._peer: Socket | None = None
-        self.function, self.arguments, self.context = self.serve, (), Context()
-        """With these, the loop runs a socket that is ready like any other callback."""
+        self.context = Context()
         self.reader: Callable[[], object] | None = None
         self.writer: Callable[[], object] | None = None
         self._options: dict[tuple[int, int], Any] = {}
@@ -100,7 +99,7 @@ class Socket:
 
     def _poll(self) -> None:
         if (self.reader is not None and self.is_readable()) or (self.writer is not None and self.is_writable()):
-            self.loop.polled[self._number] = self
+            self.loop.polled[self] = None
             self.loop.wake()
 
     # ------------------------------------------------ the methods of a socket
@@ -228,7 +227,7 @@ class Socket:
             segment = bytes(unsent if len(unsent) <= size else unsent[:size])
             del unsent[:size]
             self._flying_bytes += len(segment)
-            self._crossed_us = self._network.cross(source, target, len(segment), now_us, speed.bytes_per_s)
+            self._crossed_us = self._network.cross(source, target, len(segment), now_us)
             self._launch(segment, self._crossed_us)
         if self._is_ending and not unsent:
             self._launch(_END, now_us)
