@@ -56,6 +56,6 @@ def _version_of_the_target_alone() -> Patches:
 
 MERGE_MUTANTS = (
     Mutant("a source that expects its target", _expectation_taken_for_closing, 20, "", CROSSING, seconds=5),
-    Mutant("a closed source that serves", _closed_source_serves, 10, "linearizable|differ", LAGGING, seconds=5),
+    Mutant("a closed source that serves", _closed_source_serves, 10, "linearizable", LAGGING, seconds=5),
     Mutant("a merge at the target's next version", _version_of_the_target_alone, 10, "version", CALM, seconds=15),
 )

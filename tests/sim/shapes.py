@@ -117,12 +117,10 @@ def with_write_delay(faults: Shape) -> Shape:
     return shape
 
 
-def lean(
-    faults: Shape, regions: int = 1, *, off: str = "", store: dict[str, Any] | None = None, **changes: Any
-) -> Shape:
+def lean(faults: Shape, regions: int = 1, *, store: dict[str, Any] | None = None, **changes: Any) -> Shape:
     """The faults on a small cluster whose network and disks are otherwise sound, so that a seed is cheap.
 
-    ``off`` names optimisations. ``store`` changes the stores' configuration, and ``changes`` other options.
+    ``store`` changes the stores' configuration, and ``changes`` other options.
     """
 
     def shape(options: SimOptions) -> SimOptions:
@@ -130,7 +128,6 @@ def lean(
         pd = replace(options.pd, split_keys=txn_split_keys(regions))
         small = replace(options, stores=3, regions=regions, pd=pd, pd_members=1, store=config)
         shaped = faults(replace(small, weather=Weather(), disk=DiskSpeed(), snapshot_chunk_us=100))
-        shaped.optimisations |= dict.fromkeys(off.split(), False)
         return replace(shaped, store=shaped.store.changed(**store or {}), splits_min=0, moves_min=0, **changes)
 
     return shape
