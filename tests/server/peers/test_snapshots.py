@@ -468,7 +468,7 @@ async def test_rows_that_the_region_cannot_hold_are_refused_before_the_core_hear
     envelope.message.snapshot.data = encode_region(region)
     good = [encode_chunk(0, [(b"c", b""), (b"d", b"")]), encode_chunk(0, []), encode_chunk(1, [(b"c", b"")])]
     rig.send(Source(good), envelope)
-    await eventually(lambda: rig.received)
+    await eventually(lambda: rig.outcomes)  # which the sender hears after the receiver's core
     rig.send(Source(chunks), envelope)
     await eventually(lambda: len(rig.outcomes) == 2)
     assert rig.outcomes == [True, False]
