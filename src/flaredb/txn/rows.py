@@ -121,6 +121,11 @@ def without_values(rows: Iterable[tuple[bytes, bytes]]) -> list[bytes]:
     return [key for key, _ in rows if key[-SUFFIX_BYTES] != kind]
 
 
+def records_of(rows: Iterable[tuple[bytes, bytes]]) -> list[tuple[bytes, bytes]]:
+    """Those rows of ``txn-history`` that are no long values, whose bytes could look like any record."""
+    return [row for row in rows if row[0][-SUFFIX_BYTES:-8] != _VALUE]
+
+
 class HistoryKey(NamedTuple):
     """A key of ``txn-history``, taken apart."""
 

@@ -20,7 +20,7 @@ from flaredb.model.keys import CLEANUP_KEY, EXPIRIES_PREFIX, INDEX_END, UNINDEXE
 from flaredb.store.expiry.rows import decode_expiry, encode_expiry
 from flaredb.txn.change_index import FAR_EXPIRY_MS, IndexRow, expiry_index_key, rows_of_stored, rows_of_writes
 from flaredb.txn.garbage import Rows, read_rows
-from flaredb.txn.rows import SUFFIX_BYTES, decode_version, expiry_of, is_expiring_row
+from flaredb.txn.rows import SUFFIX_BYTES, decode_version, expiry_of, is_expiring_row, records_of
 from flaredb.txn.spans import END, Interval, joined, outside
 from flaredb.txn.view import View
 from flaredb.wire.records import dump_record, load_record
@@ -200,6 +200,7 @@ class ChangeIndex:
         for cf in (TXN_LATEST, TXN_HISTORY, EXPIRY):
             found[cf], is_all = read_rows(view, DATA_CFS[cf], start, b"" if end == END else end, BACKFILL_ROWS)
             end = end if is_all else found[cf][-1][0] + b"\x00"
+        count, found[TXN_HISTORY] = sum(map(len, found.values())), records_of(found[TXN_HISTORY])
         batch = self._engine.batch()
         for cf in (TXN_LATEST, TXN_HISTORY):
             _stage(rows_of_stored(cf, [row for row in found[cf] if row[0] < end], self.collected_ts), batch)
@@ -211,7 +212,7 @@ class ChangeIndex:
             self.note_expiry(key, decode_expiry(expiry), batch)
         self._stage_missing([part for each in self.missing for part in outside(*each, [(start, end)])], batch)
         self._engine.write(batch)
-        return sum(map(len, found.values()))
+        return count
 
     def _stage_missing(self, missing: list[Interval], batch: WriteBatch) -> None:
         self.missing = missing

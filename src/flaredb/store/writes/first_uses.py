@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
-from flaredb.model.commands import PUT, TXN_CFS, TXN_LOCK, Operation
+from flaredb.model.commands import PUT, TXN_CFS, TXN_HISTORY, TXN_LOCK, Operation
 from flaredb.model.features import Feature
 from flaredb.raft import Entry, EntryType
-from flaredb.txn.rows import PUT_EXPIRING, is_expiring_row
+from flaredb.txn.rows import PUT_EXPIRING, is_expiring_row, records_of
 from flaredb.txn.span_changes import FRAGMENT
 from flaredb.wire.long_writes import begins_with_spans
 from flaredb.wire.snapshots import FRAGMENT_ROWS, SPANS_ROWS
@@ -50,7 +50,7 @@ class FirstUses:
         if cf in (SPANS_ROWS, FRAGMENT_ROWS):
             self._note_spans(cf == FRAGMENT_ROWS)
         elif self._awaits_expiry and cf in TXN_CFS:
-            for key, value in rows:
+            for key, value in records_of(rows) if cf == TXN_HISTORY else rows:
                 if value >= _EXPIRING or cf == TXN_LOCK:
                     self._check_row(cf, key, value)
 
