@@ -83,9 +83,9 @@ async def _receive(pipe: Connection, directory: Path, size_bytes: int) -> None:
     inputs: list[Input] = []
 
     def submit(item: Input) -> None:
-        inputs.append(item)
-        assert isinstance(item, SnapshotReceived)
-        files.discard(item.file.name)
+        if isinstance(item, SnapshotReceived):
+            inputs.append(item)
+            files.discard(item.file.name)
 
     counters = SnapshotCounters()
     receiver = SnapshotReceiver(

@@ -401,6 +401,31 @@ class EngineContract:
         load.abandon()
         assert keys(engine) == [b"a", b"b"]
 
+    def test_two_bulk_loads_are_apart_and_win_over_what_is_deleted_while_they_wait(self, engine):
+        put_all(engine, {b"a": b"old", b"c": b"old"})
+        first, second, dropped = engine.bulk_load(), engine.bulk_load(), engine.bulk_load()
+        for load, key in ((first, b"a"), (second, b"b"), (dropped, b"d")):
+            load.add(CF_DEFAULT, [(key, b"new")])
+        dropped.abandon()
+        batch = engine.batch()
+        batch.delete_range(CF_DEFAULT, b"a", b"z")
+        engine.write(batch)
+        first.prepare()
+        assert second.finish()
+        assert keys(engine) == [b"b"]
+        assert first.finish()
+        assert list(engine.scan(CF_DEFAULT, b"", None)) == [(b"a", b"new"), (b"b", b"new")]
+
+    def test_a_bulk_load_is_finished_in_portions(self, engine):
+        load = engine.bulk_load()
+        load.add(CF_DEFAULT, [(b"a", b"1")])
+        load.add(CF_WRITE, [(b"b", b"2")])
+        assert not load.finish(1)
+        assert (engine.get(CF_DEFAULT, b"a"), engine.get(CF_WRITE, b"b")) == (b"1", None)
+        load.add(CF_WRITE, [(b"c", b"3")])
+        assert load.finish(100)
+        assert list(engine.scan(CF_WRITE, b"", None)) == [(b"b", b"2"), (b"c", b"3")]
+
     def test_an_abandoned_bulk_load_leaves_nothing(self, engine, make):
         for _ in range(2):
             load = engine.bulk_load()

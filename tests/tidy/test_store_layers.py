@@ -18,7 +18,7 @@ STATE = {
     "reads": "clock_watch empty_ranges moment queue skipping slices sparse_ranges value_cursor",
     "replicas": "bootstrap notices peer region_map region_views stats table",
     "replication": "contacts dropped early_messages outbox proposals raft_storage roles syncs",
-    "snapshots": "install outgoing",
+    "snapshots": "head_start install outgoing rows",
     "txn": (
         "contention expiring heartbeats latches pd_time pushes read_times region_txns single_gets spans "
         "safe_point value_budget wait_graph"

@@ -20,6 +20,7 @@ Contract, held by every implementation and checked by `tests/engine/contract.py`
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from math import inf
 from types import TracebackType
 from typing import ClassVar, Final, Protocol, Self
 
@@ -151,16 +152,21 @@ class BulkLoad(Protocol):
         """
         ...
 
-    def finish(self) -> None:
-        """Make the rows so far visible; more may follow. Blocks until they, and every earlier batch, are durable.
+    def prepare(self) -> None:
+        """Begin the flushes that `finish` would wait for, because the range was deleted after rows were added."""
+        ...
 
+    def finish(self, size_bytes: float = inf) -> bool:
+        """Make the rows so far visible, or the first ``size_bytes`` of them and a few more. False if some are left.
+
+        More rows may follow. It blocks until these, and every earlier batch, are durable.
         A crash during the call leaves any part of the rows. Pre: in each column family, the engine has no row between
         the first and the last key added. Errors: EngineFailed, after which every call of the engine raises it.
         """
         ...
 
     def abandon(self) -> None:
-        """Drop the rows. Has no effect after `finish`, or when called again."""
+        """Drop the rows that are not visible yet. It may be called twice."""
         ...
 
 

@@ -2,31 +2,43 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Sequence
 from itertools import islice
+from math import inf
 
 from flaredb.engine.base import ALL_CFS, CF_DEFAULT, Engine, Snapshot
 
 
 class MemoryLoad:
-    """A `BulkLoad` that is one batch, written and synced at the end."""
+    """A `BulkLoad` that writes and syncs one batch in each `finish`."""
 
-    __slots__ = ("_batch", "_engine")
+    __slots__ = ("_engine", "_rows")
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
-        self._batch = engine.batch()
+        self._rows: deque[tuple[str, bytes, bytes]] = deque()
 
     def add(self, cf: str, rows: Sequence[tuple[bytes, bytes]]) -> None:
-        for key, value in rows:
-            self._batch.put(cf, key, value)
+        if cf not in ALL_CFS:
+            raise ValueError(f"unknown column family {cf!r}; there are {', '.join(ALL_CFS)}")
+        self._rows.extend((cf, key, value) for key, value in rows)
 
-    def finish(self) -> None:
-        self._engine.write(self._batch)
+    def prepare(self) -> None:
+        """There is nothing to flush."""
+
+    def finish(self, size_bytes: float = inf) -> bool:
+        batch = self._engine.batch()
+        while self._rows and size_bytes > 0:
+            cf, key, value = self._rows.popleft()
+            batch.put(cf, key, value)
+            size_bytes -= len(key) + len(value)
+        self._engine.write(batch)
         self._engine.sync()
+        return not self._rows
 
     def abandon(self) -> None:
-        self._batch.clear()
+        self._rows.clear()
 
 
 class MemoryRangeReader:

@@ -33,6 +33,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
+from itertools import count
 from pathlib import Path
 from types import TracebackType
 from typing import Any, NoReturn, Self
@@ -293,6 +294,7 @@ class RocksEngine(Reader):
         "_family_options",
         "_handles",
         "_level0",
+        "_loading_paths",
         "_mark",
         "_memtables",
         "_purge_lock",
@@ -316,6 +318,7 @@ class RocksEngine(Reader):
         """The id of a thread that calls ``mark_synced`` itself after each of its syncs."""
         self._family_options = ByName(family_options)
         self._table_size_bytes = options.sst_file_size_bytes
+        self._loading_paths = (os.path.join(path, LOADING_DIRECTORY, f"load-{number}.sst") for number in count())
         self._memtables = Memtables(options)
         self._level0 = Level0()
         self.room = RocksSpace(path, options, self._sources)
@@ -392,24 +395,25 @@ class RocksEngine(Reader):
     def bulk_load(self) -> RocksLoad:
         self._check_usable()
         return RocksLoad(
-            os.path.join(self.path, LOADING_DIRECTORY), self._table_size_bytes, self._table_writer, self._take_tables
+            self._loading_paths, self._table_size_bytes, self._table_writer, self._begin_flush, self._take_tables
         )
 
-    def _table_writer(self, cf: str, path: str, is_first: bool) -> Any:
-        """Open a writer for one table file.
-
-        If a memtable holds older deletions of the range, the library flushes it before it takes in the tables. To save
-        that wait, the flush begins with the first table of a column family.
-        """
+    def _table_writer(self, cf: str, path: str) -> Any:
+        """Open a writer for one table file."""
         self._check_usable()
         writer = rd.SstFileWriter(self._family_options[cf])
         try:
-            if is_first:
-                self._sources[cf].flush(False)
             writer.open(path)
         except Exception as error:
             self._fail("bulk load", error)
         return writer
+
+    def _begin_flush(self, cf: str) -> None:
+        self._check_usable()
+        try:
+            self._sources[cf].flush(False)
+        except Exception as error:
+            self._fail("bulk load", error)
 
     def _take_tables(self, tables: dict[str, list[str]], error: Exception | None) -> None:
         """Add table files to the database. With ``error``, which occurred while they were written, fail the engine."""

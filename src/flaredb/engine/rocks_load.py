@@ -7,9 +7,15 @@ from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import Callable, Sequence
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from itertools import chain
+from math import inf
+from threading import Thread
 from typing import Any
+
+from flaredb.lazy_dataclasses import dataclass
 
 LOADING_DIRECTORY = "loading"
 
@@ -21,35 +27,54 @@ def clear_loading(directory: str) -> None:
     os.makedirs(loading, exist_ok=True)
 
 
+def _close_all(descriptors: list[int]) -> None:
+    for descriptor in descriptors:
+        with suppress(OSError):
+            os.close(descriptor)
+
+
+@dataclass(slots=True)
+class _Table:
+    cf: str
+    path: str
+    size_bytes: int = 0
+    """Of its rows."""
+
+
 class RocksLoad:
     """A `BulkLoad`. A table file ends once its rows reach ``table_size_bytes``, so that its sync stays short."""
 
-    __slots__ = ("_cf", "_directory", "_left_bytes", "_open_table", "_table_size_bytes", "_tables", "_take", "_writer")
+    __slots__ = ("_cf", "_flush", "_open_table", "_paths", "_table_size_bytes", "_tables", "_take", "_writer")
 
     def __init__(
         self,
-        directory: str,
+        paths: Iterator[str],
         table_size_bytes: int,
-        open_table: Callable[[str, str, bool], Any],
+        open_table: Callable[[str, str], Any],
+        flush: Callable[[str], None],
         take: Callable[[dict[str, list[str]], Exception | None], None],
     ) -> None:
-        """``open_table(cf, path, is_first)`` opens the library's writer for a file; ``is_first``: of its column family.
+        """``open_table(cf, path)`` opens the library's writer for one of the unused ``paths``.
+
+        ``flush(cf)`` begins a flush. If a memtable holds older deletions of the range, the library flushes it before it
+        takes in the tables. To save that wait, the flush begins with the first table of a column family.
 
         ``take(tables, error)`` adds the files to the database, or fails the engine.
         """
-        self._directory = directory
+        self._paths = paths
         self._table_size_bytes = table_size_bytes
         self._open_table = open_table
+        self._flush = flush
         self._take = take
-        self._tables: dict[str, list[str]] = {}
+        self._tables: deque[_Table] = deque()
         self._cf = ""
         self._writer: Any | None = None
-        self._left_bytes = 0
+        """Of the last table, until that ends."""
 
     def add(self, cf: str, rows: Sequence[tuple[bytes, bytes]]) -> None:
         if not rows:
             return
-        if cf != self._cf or self._writer is None or self._left_bytes <= 0:
+        if cf != self._cf or self._writer is None or self._tables[-1].size_bytes >= self._table_size_bytes:
             self._end_table()
             self._begin_table(cf)
         writer = self._writer
@@ -59,30 +84,44 @@ class RocksLoad:
                 writer[key] = value
         except Exception as error:
             self._take({}, error)
-        self._left_bytes -= sum(map(len, chain.from_iterable(rows)))
+        self._tables[-1].size_bytes += sum(map(len, chain.from_iterable(rows)))
 
-    def finish(self) -> None:
-        self._end_table()
-        tables, self._tables = self._tables, {}
-        self._take(tables, None)
+    def prepare(self) -> None:
+        for cf in dict.fromkeys(table.cf for table in self._tables):
+            self._flush(cf)
+
+    def finish(self, size_bytes: float = inf) -> bool:
+        paths: dict[str, list[str]] = {}
+        while self._tables and size_bytes > 0:
+            table = self._tables.popleft()
+            paths.setdefault(table.cf, []).append(table.path)
+            size_bytes -= table.size_bytes
+        if not self._tables:
+            self._end_table()
+        self._take(paths, None)
+        return not self._tables
 
     def abandon(self) -> None:
         self._writer = None
         self._cf = ""
-        tables, self._tables = self._tables, {}
-        for path in (path for paths in tables.values() for path in paths):
-            try:
+        # To free a file's blocks takes milliseconds. That happens when it is closed, if it is open while it is deleted.
+        descriptors = []
+        while self._tables:
+            path = self._tables.pop().path
+            with suppress(OSError):
+                descriptors.append(os.open(path, os.O_RDONLY))
+            with suppress(OSError):  # the next start deletes it
                 os.unlink(path)
-            except OSError:
-                continue  # the next open deletes it
+        if descriptors:
+            Thread(target=_close_all, args=(descriptors,), name="flaredb-load-delete", daemon=True).start()
 
     def _begin_table(self, cf: str) -> None:
-        number = len(self._tables.get(cf, ()))
-        path = os.path.join(self._directory, f"{cf}-{number}.sst")
-        self._writer = self._open_table(cf, path, cf != self._cf)
-        self._tables.setdefault(cf, []).append(path)
+        table = _Table(cf, next(self._paths))
+        self._writer = self._open_table(cf, table.path)
+        self._tables.append(table)
+        if cf != self._cf:
+            self._flush(cf)
         self._cf = cf
-        self._left_bytes = self._table_size_bytes
 
     def _end_table(self) -> None:
         """Post: the file is whole and synced."""

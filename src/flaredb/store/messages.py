@@ -171,6 +171,20 @@ class SnapshotReceived:
 
 
 @dataclass(frozen=True, slots=True)
+class SnapshotArriving:
+    """The first chunks of a snapshot are checked and can be read. The store is free to ignore this."""
+
+    envelope: RaftEnvelope
+    file: ReceivedSnapshot
+    """The object that SnapshotReceived will have if the transfer succeeds. Only its ``chunks`` may be used."""
+
+    chunks: int = 0
+    """0: the transfer has failed, or its SnapshotReceived was sent. Every transfer that was told of ends so."""
+
+    size_bytes: int = 0
+
+
+@dataclass(frozen=True, slots=True)
 class SnapshotSent:
     """The result of a SendSnapshot. It fails if the receiver refuses it, or it stalls or is no longer needed."""
 
@@ -301,6 +315,7 @@ Input = (
     | RoutesLearned
     | SplitRequested
     | SplitIdsGranted
+    | SnapshotArriving
     | SnapshotReceived
     | SnapshotSent
     | ReadFailed

@@ -66,6 +66,7 @@ from flaredb.store.messages import (
     RowsChecked,
     SafePointRaised,
     ShutdownStarted,
+    SnapshotArriving,
     SnapshotFiles,
     SnapshotReceived,
     SnapshotSent,
@@ -220,6 +221,10 @@ class Store(StoreState):
             if self.installer.fillings:
                 tell_leaders(self)
             self._handle_readys()
+            if self.installer.head_start.file is not None:
+                self.installer.head_start.drop_if_over()
+                if not self.installer:
+                    self.installer.head_start.run_slice()
             run_reads(self, self._executor, self._handled)
             self.upkeep.run(self)
             if self.followed.regions:
@@ -371,6 +376,8 @@ class Store(StoreState):
             take_request(self, split_request(self, item))
         elif isinstance(item, SplitIdsGranted):
             on_split_ids(self, item)
+        elif isinstance(item, SnapshotArriving):
+            self.installer.head_start.note(item, self.space.is_full)
         elif isinstance(item, SnapshotReceived):
             on_snapshot_received(self, item)
         elif isinstance(item, SnapshotSent):

@@ -23,7 +23,7 @@ from flaredb.model.region import INITIAL_EPOCH, Peer, Region
 from flaredb.server.peers.frame_stream import FrameStream
 from flaredb.server.peers.snapshot_limits import Pace, SnapshotLimits
 from flaredb.server.peers.snapshot_receiver import check_rows
-from flaredb.store.messages import ReadFailed, SnapshotSent
+from flaredb.store.messages import ReadFailed, SnapshotArriving, SnapshotReceived, SnapshotSent
 from flaredb.wire.frames import FrameError
 from flaredb.wire.peer_stream import FrameKind, Hello, encode_frame
 from flaredb.wire.records import StateCorrupted
@@ -79,6 +79,32 @@ def test_the_same_under_uvloop(tmp_path: Path) -> None:
 
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         runner.run(run())
+
+
+@pytest.mark.parametrize("breaks", [False, True])
+async def test_the_core_can_read_what_has_arrived_and_is_told_of_the_end(rig: SnapshotRig, breaks: bool) -> None:
+    gate, chunks = threading.Event(), [NOISE, NOISE[::-1], *CHUNKS]
+    rig.send(Source(chunks, {2: gate.wait}))
+    try:
+        await eventually(lambda: rig.told_two and rig.told_two[-1].chunks == 2)
+        file = rig.told_two[-1].file
+        assert rig.told_two[-1] == SnapshotArriving(snapshot_envelope(), file, 2, 2 * MIB)
+        reader = file.chunks()
+        assert [next(reader), next(reader)] == chunks[:2]
+        if breaks:
+            rig.receiver._receiving[10].stream.abort()
+            await eventually(lambda: rig.got.receive_failed)
+    finally:
+        gate.set()
+    await eventually(lambda: rig.outcomes and not rig.receiver.count)
+    end = SnapshotArriving(snapshot_envelope(), file)
+    if breaks:  # a transfer that is resumed is not told of again
+        assert rig.told_two[-2:] == [end, *rig.received]
+        assert rig.received[0].file is not file
+        reader.close()
+    else:
+        assert rig.told_two[-2:] == [SnapshotReceived(snapshot_envelope(), file), end]
+        assert list(reader) == CHUNKS
 
 
 async def test_an_empty_region_is_a_snapshot_too(rig: SnapshotRig) -> None:

@@ -129,6 +129,8 @@ class SnapshotWriter:
     def __init__(self, path: Path, is_packed: bool, writing: set[Path]) -> None:
         """The path is in ``writing`` until ``close``."""
         self._path = path
+        self.file = SnapshotFile(path)
+        """The chunks that ``write`` has taken can be read from it."""
         self._is_packed = is_packed
         self._file = open(os.open(path, os.O_RDWR | os.O_CREAT, 0o666), "r+b")  # noqa: SIM115
         self._synced_bytes = 0
@@ -156,9 +158,9 @@ class SnapshotWriter:
             return None
         os.fsync(self._file.fileno())
         path = self._path.with_name(f"{self._path.name.rpartition('-')[0]}-{secrets.token_hex(4)}{WHOLE}")
-        os.rename(self._path, path)
+        self.file.rename(path)
         _sync_directory(path.parent)
-        return SnapshotFile(path)
+        return self.file
 
     def close(self, keep: bool = False) -> None:
         """Close the file. If it is partial, it is deleted unless ``keep``. Errors: OSError."""
@@ -172,7 +174,7 @@ class SnapshotWriter:
 
 
 class SnapshotFile:
-    """A complete snapshot file; implements store.messages.ReceivedSnapshot."""
+    """A snapshot file that is complete or still grows; implements store.messages.ReceivedSnapshot."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -187,6 +189,11 @@ class SnapshotFile:
         """Size of the chunks when unpacked. Errors: StateCorrupted if the file cannot be read."""
         with self._opened() as file:
             return read_size(file)
+
+    def rename(self, path: Path) -> None:
+        """Give the file another name. Readers go on. Errors: OSError."""
+        os.rename(self._path, path)
+        self._path = path
 
     def chunks(self) -> Iterator[bytes]:
         """Read the chunks in order.

@@ -2,7 +2,8 @@
 
 Snapshots wait for their turn, in order, while others are received or installed. One that is of no use is refused as
 early as possible, with the reason. Checks, writes and syncs run in a thread, one per snapshot. After a broken
-connection or a restart, the partial file waits for its sender to resume the transfer.
+connection or a restart, the partial file waits for its sender to resume the transfer. The core hears how far a file
+has come, so that it can prepare the rows meanwhile.
 
 Megabytes lie in buffers between the two ends, so only the receiver can tell a slow transfer from a stalled one. It
 reports to the sender while bytes arrive, pass its rate limit or are checked.
@@ -23,9 +24,9 @@ from flaredb.rpc.background import Background
 from flaredb.server.observe.logs import log_event, once_per
 from flaredb.server.observe.peer_counters import SnapshotCounters
 from flaredb.server.peers.frame_stream import Broken, Frame, FrameStream
-from flaredb.server.peers.snapshot_files import DiskSnapshotFiles
+from flaredb.server.peers.snapshot_files import DiskSnapshotFiles, SnapshotFile
 from flaredb.server.peers.snapshot_limits import Pace, SnapshotLimits
-from flaredb.store.messages import Input, SnapshotReceived
+from flaredb.store.messages import Input, SnapshotArriving, SnapshotReceived
 from flaredb.wire.envelopes import RaftEnvelope
 from flaredb.wire.frames import FrameError
 from flaredb.wire.peer_stream import GREETING_SIZE_BYTES_MAX, FrameKind, encode_frame
@@ -54,6 +55,9 @@ class _Receiving:
     ended: asyncio.Event
     waits_since_s: float | None = None
     """Since when the receiver waits for the sender; None while it is busy itself."""
+
+    told_of: SnapshotFile | None = None
+    """Its file, once the core has heard of it."""
 
     steps: int = 0
     """Counts the slices that have passed the rate limit, and the chunks that were checked."""
@@ -145,6 +149,8 @@ class SnapshotReceiver:
             try:
                 await self._receive(from_store, mine)
             finally:
+                if mine.told_of is not None:
+                    self._submit(SnapshotArriving(head.envelope, mine.told_of))
                 self._coming_bytes -= head.size_bytes
                 if self._receiving.get(region_id) is mine:
                     del self._receiving[region_id]
@@ -242,7 +248,7 @@ class SnapshotReceiver:
         totals, is_interrupted = None, False
         try:
             totals = await loop.run_in_executor(thread, writer.begin, check)
-            if totals.chunks:
+            if is_resumed := totals.chunks > 0:
                 log_event(
                     log,
                     logging.INFO,
@@ -270,6 +276,9 @@ class SnapshotReceiver:
                     if refusal := self._lack_of_room(head, expected_bytes, self._coming_bytes - head.size_bytes):
                         raise FrameError(refusal)
                 file = await loop.run_in_executor(thread, writer.write, frames)
+                if file is None and not is_resumed:  # or the core would begin again after each break
+                    mine.told_of = writer.file
+                    self._submit(SnapshotArriving(head.envelope, writer.file, totals.chunks, totals.size_bytes))
         except (Broken, asyncio.CancelledError):
             is_interrupted = bool(head.transfer_id)
             raise

@@ -4,6 +4,7 @@
        the deletion of the old and the new range, and a mark with the name of the received file.
     2  Write the file's rows, a slice per step. The replica follows its log meanwhile but applies and serves nothing.
        Small snapshots are written in batches; large ones become table files, which the engine loads a few at a time.
+       Most of those files are usually there already (head_start.py).
     3  Write one batch that removes the mark. Delete the file once that is synced.
     4  Apply what was committed meanwhile. Only then may the replica be promoted, or lead (filling.py).
 
@@ -17,13 +18,11 @@ for another snapshot. A bad file delays one replica and never stops the process.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator
 from contextlib import suppress
-from itertools import chain
 
-from flaredb.engine.base import CF_META, CF_RAFT, BadBlock, BulkLoad, Engine, TooManyDeleted, WriteBatch
+from flaredb.engine.base import CF_META, BadBlock, BulkLoad, Engine, TooManyDeleted, WriteBatch
 from flaredb.lazy_dataclasses import dataclass
-from flaredb.model.commands import DATA_CFS, EXPIRY
+from flaredb.model.commands import DATA_CFS
 from flaredb.model.ids import RegionId
 from flaredb.model.keys import INSTALLS_END, INSTALLS_START, install_key
 from flaredb.model.region import Region
@@ -34,17 +33,14 @@ from flaredb.store.reads.slices import DELETED_MAX
 from flaredb.store.replicas.bootstrap import write_region
 from flaredb.store.replicas.peer import Install, Peer
 from flaredb.store.rows import wipe_range
+from flaredb.store.snapshots.head_start import BUFFERED_BYTES_MAX, HeadStart
+from flaredb.store.snapshots.rows import SnapshotRows
 from flaredb.store.txn.safe_point import stage_safe_point
 from flaredb.store.writes.first_uses import FirstUses
-from flaredb.wire.records import StateCorrupted
-from flaredb.wire.snapshots import RECORD_ROWS, decode_chunk, is_row_of
 from flaredb.wire.states import decode_install, decode_region, decode_snapshot_safe_point, encode_install
 
-_BUFFERED_BYTES_MAX = 16 << 20
-"""What the engine may write of a snapshot at once."""
-
 INGEST_BYTES = 64 << 20
-"""Table files are taken in after so many bytes of rows. The engine blocks for some milliseconds for each file."""
+"""Table files are taken in so many bytes of rows at a time. The engine blocks for some milliseconds for each file."""
 
 FLUSH_WAIT_MS_MAX = 10_000
 """How long the last table files wait for a flush that is under way. To take them in sooner would block."""
@@ -147,17 +143,17 @@ class SnapshotInstaller:
     """
 
     __slots__ = (
-        "_chunks",
         "_config",
         "_engine",
         "_first_uses",
         "_ingested_bytes",
-        "_lacks_room",
-        "_load",
+        "_is_blocked",
         "_queue",
         "_read_at_ms",
+        "_rows",
         "fillings",
         "finished",
+        "head_start",
     )
 
     def __init__(self, config: StoreConfig, engine: Engine, first_uses: FirstUses) -> None:
@@ -165,14 +161,14 @@ class SnapshotInstaller:
         self._first_uses = first_uses
         self._engine = engine
         self._queue: deque[Peer] = deque()
-        self._chunks: Iterator[bytes] | None = None
-        """The rest of the file of the first replica in the queue."""
-        self._load: BulkLoad | None = None
-        """Where the rows of that file go if it is large."""
+        self._rows: dict[Peer, SnapshotRows] = {}
+        """Of the first replica in the queue, and of those that had a head start."""
         self._ingested_bytes = 0
         self._read_at_ms: int | None = None
-        """When all its rows were in table files, while these wait."""
-        self._lacks_room = False
+        """When all rows of the first were in table files."""
+        self._is_blocked = False
+        """It waits for room on the disk, or for a flush."""
+        self.head_start = HeadStart(config, engine, first_uses)
         self.finished: list[str] = []
         self.fillings: dict[RegionId, Filling] = {}
 
@@ -181,12 +177,21 @@ class SnapshotInstaller:
 
     def has_work(self) -> bool:
         """True if the next step could go on."""
-        return bool(self._queue) and self._read_at_ms is None and not self._lacks_room
+        if self._queue:
+            return not self._is_blocked
+        return self.head_start.file is not None and self.head_start.has_work()
 
     def start(self, peer: Peer, file: ReceivedSnapshot) -> None:
-        """Queue a replica whose rows are in ``file``. An earlier file of the same replica is dropped."""
+        """Queue a replica whose rows are in ``file``. An earlier file of the same replica is dropped.
+
+        Pre: the deletion of its range is written.
+        """
         self.drop(peer)
-        peer.install = Install(file)
+        rows = self.head_start.take(file)
+        peer.install = Install(file) if rows is None else rows.install
+        if rows is not None and rows.load is not None:
+            rows.load.prepare()
+            self._rows[peer] = rows
         self._queue.append(peer)
         self.fillings[peer.region.id] = Filling()
 
@@ -198,7 +203,9 @@ class SnapshotInstaller:
             peer.install = None
             return
         if self._queue[0] is peer:
-            self._let_go()
+            self._ingested_bytes, self._read_at_ms, self._is_blocked = 0, None, False
+        if peer in self._rows:
+            self._rows.pop(peer).abandon()
         self._queue.remove(peer)
         self.finished.append(peer.install.file.name)
         peer.install = None
@@ -229,27 +236,16 @@ class SnapshotInstaller:
         install = peer.install
         assert install is not None, "a replica in the queue installs a snapshot"
         assert install.file is not None, "a replica without its file is not in the queue"
-        self._lacks_room = not self._engine.make_room(min(install.file.size_bytes, _BUFFERED_BYTES_MAX))
-        if self._lacks_room:
+        self._is_blocked = not self._engine.make_room(min(install.file.size_bytes, BUFFERED_BYTES_MAX))
+        if self._is_blocked:
             return None  # a write that fails would stop the store, and again after each start
-        if self._chunks is None:
-            self._chunks = install.file.chunks()
-            if install.file.size_bytes >= self._config.bulk_load_bytes_min:
-                self._load, self._ingested_bytes = self._engine.bulk_load(), 0
-        batch = self._engine.batch()
-        done = self._write_slice(peer.region, install, self._chunks, batch)
-        if done and self._load is not None:
-            self._read_at_ms = now_ms if self._read_at_ms is None else self._read_at_ms
-            done = not self._engine.pressure().unflushed_memtables or now_ms >= self._read_at_ms + FLUSH_WAIT_MS_MAX
-            if done:
-                self._load.finish()
-        elif (
-            self._load is not None
-            and install.size_bytes >= self._ingested_bytes + INGEST_BYTES
-            and not self._engine.pressure().unflushed_memtables
-        ):
-            self._load.finish()
-            self._ingested_bytes = install.size_bytes
+        if peer not in self._rows:
+            load = self._engine.bulk_load() if install.file.size_bytes >= self._config.bulk_load_bytes_min else None
+            self._rows[peer] = SnapshotRows(peer.region, install, load, self._first_uses)
+        rows, batch = self._rows[peer], self._engine.batch()
+        done = rows.write_slice(self._config.install_slice_bytes, batch)
+        if rows.load is not None:
+            done = self._ingest(rows.load, install.size_bytes, done, now_ms)
         if done:
             batch.delete(CF_META, install_key(peer.region.id))
         if len(batch):
@@ -262,45 +258,26 @@ class SnapshotInstaller:
         self.drop(peer)
         return peer
 
-    def _write_slice(self, region: Region, install: Install, chunks: Iterator[bytes], batch: WriteBatch) -> bool:
-        """Write up to ``install_slice_bytes`` of rows. True at the end of the file."""
-        left_bytes = self._config.install_slice_bytes
-        while left_bytes > 0:
-            chunk = next(chunks, None)
-            if chunk is None:
-                return True
-            cf, rows = decode_chunk(chunk)
-            # The receiver has checked their order, so the first and the last stand for all.
-            if not all(is_row_of(region, cf, key) for key, _ in (*rows[:1], *rows[-1:])):
-                raise StateCorrupted(f"the snapshot of region {region.id} holds rows outside of its range")
-            size_bytes = sum(map(len, chain.from_iterable(rows)))
-            left_bytes -= size_bytes
-            self._first_uses.check_rows(cf, rows)
-            if cf in RECORD_ROWS:
-                for key, value in rows:
-                    batch.put(CF_RAFT, key, value)
-                continue
-            install.has_expiring |= cf == EXPIRY
-            if self._load is not None:
-                self._load.add(DATA_CFS[cf], rows)
-            else:
-                for key, value in rows:
-                    batch.put(DATA_CFS[cf], key, value)
-            install.size_bytes += size_bytes
-            if cf != EXPIRY:
-                install.keys += len(rows)
-        return False
+    def _ingest(self, load: BulkLoad, size_bytes: int, is_whole: bool, now_ms: int) -> bool:
+        """Let the engine take in some table files if that is due. True once it has all rows of the snapshot."""
+        if is_whole and self._read_at_ms is None:
+            self._read_at_ms = now_ms
+        if not is_whole and size_bytes < self._ingested_bytes + INGEST_BYTES:
+            return False
+        is_late = self._read_at_ms is not None and now_ms >= self._read_at_ms + FLUSH_WAIT_MS_MAX
+        if not is_late and self._engine.pressure().unflushed_memtables:
+            self._is_blocked = is_whole
+            return False
+        has_all = load.finish(INGEST_BYTES)
+        self._ingested_bytes = size_bytes if has_all else self._ingested_bytes + INGEST_BYTES
+        return is_whole and has_all
 
     def close(self) -> None:
         """Drop all installations. The marks on disk remain, so the next start continues them."""
         self._queue.clear()
-        self._let_go()
-
-    def _let_go(self) -> None:
-        self._chunks = self._read_at_ms = None
-        if self._load is not None:
-            self._load.abandon()
-            self._load = None
+        self.head_start.drop()
+        while self._rows:
+            self._rows.popitem()[1].abandon()
 
 
 def unfinished_installs(engine: Engine) -> dict[RegionId, str]:
