@@ -224,7 +224,7 @@ class Store(StoreState):
             if self.installer.head_start.file is not None:
                 self.installer.head_start.drop_if_over()
                 if not self.installer:
-                    self.installer.head_start.run_slice()
+                    self.installer.head_start.run_slice(self.space.is_full)
             run_reads(self, self._executor, self._handled)
             self.upkeep.run(self)
             if self.followed.regions:
@@ -377,7 +377,7 @@ class Store(StoreState):
         elif isinstance(item, SplitIdsGranted):
             on_split_ids(self, item)
         elif isinstance(item, SnapshotArriving):
-            self.installer.head_start.note(item, self.space.is_full)
+            self.installer.head_start.note(item)
         elif isinstance(item, SnapshotReceived):
             on_snapshot_received(self, item)
         elif isinstance(item, SnapshotSent):

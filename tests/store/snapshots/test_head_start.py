@@ -3,6 +3,7 @@
 import pytest
 
 from flaredb.engine.base import Pressure
+from flaredb.engine.memory_bulk import MemoryLoad
 from flaredb.model.commands import DELETE, Write
 from flaredb.model.orders import ChangePeers, PeerChange
 from flaredb.model.region import Peer
@@ -112,6 +113,32 @@ def test_a_snapshot_that_outgrows_its_estimate_needs_no_room_for_the_tables_that
     monkeypatch.setattr(type(transfer.node.engine), "make_room", lambda _engine, size_bytes: size_bytes <= room_bytes)
     assert server._make_room(R1, 5_000, 0) is None
     assert server._make_room(R1, 5_001, 0) is not None
+    assert server._make_room(R1 + 1, 5_000, 0) is not None, "another snapshot does"
+
+
+def test_rows_that_have_arrived_are_not_written_once_the_disk_is_full():
+    transfer = new_replica()
+    news = SnapshotArriving(transfer.envelope, transfer.file, len(transfer.chunks), 10_000)
+    transfer.made.step_node(transfer.node, [news])
+    transfer.node.store.space.is_full, read = True, transfer.read
+    transfer.made.run_for(100)
+    assert transfer.read == read < len(transfer.chunks)
+    assert not transfer.node.store.has_work()
+
+
+def test_the_flush_before_the_tables_waits_for_room(monkeypatch):
+    transfer, flushes = new_replica(), []
+    transfer.arrive()
+    monkeypatch.setattr(MemoryLoad, "prepare", lambda load: flushes.append(load))
+    with monkeypatch.context() as patch:
+        patch.setattr(
+            type(transfer.node.engine), "make_room", lambda _, size_bytes=0: size_bytes != transfer.file.size_bytes
+        )
+        transfer.end()
+        transfer.made.run_for(100)
+        assert (transfer.node.store.applying_snapshots, flushes) == (1, [])
+    transfer.check_caught_up()
+    assert len(flushes) == 1
 
 
 @pytest.mark.parametrize("then", ["breaks", "is not told to have ended", "crash"])
@@ -124,7 +151,7 @@ def test_the_next_snapshot_gets_no_row_of_a_transfer_that_failed(then):
     if then == "is not told to have ended":
         ended = transfer.node.inbox.pop()
         made.await_caught_up(1, NEW)
-        assert transfer.head_start.size_bytes == 40 * ROW_BYTES
+        assert transfer.head_start.written_bytes(R1) == 40 * ROW_BYTES
         transfer.node.inbox.append(ended)
         made.round()
     elif then == "crash":
@@ -195,7 +222,7 @@ def test_a_file_that_could_not_be_read_early_is_read_again_from_its_start():
     sound, transfer.chunks[2] = transfer.chunks[2], encode_chunk(0, [(b"a", b"")])[:-1]
     transfer.arrive()
     transfer.arrive()
-    assert (transfer.read, transfer.head_start.size_bytes) == (3, 0)
+    assert (transfer.read, transfer.head_start.written_bytes(R1)) == (3, 0)
     transfer.chunks[2] = sound
     transfer.end()
     transfer.check_caught_up()
@@ -211,7 +238,7 @@ def test_the_records_of_range_deletes_wait_for_the_installation():
     new = Peer(900, node.id)
     transfer = Transfer(rig, lambda: rig.order(1, ChangePeers((PeerChange(LEARNER, new),))))
     transfer.arrive()
-    assert transfer.head_start.size_bytes
+    assert transfer.head_start.written_bytes(R1)
     assert (load_spans(node.engine, 1), node.store.has_work()) == (None, False)
     transfer.end()
     transfer.check_caught_up(new)

@@ -86,7 +86,7 @@ class StoreSnapshots:
     def _make_room(self, region_id: RegionId, size_bytes: int, coming_bytes: int) -> str | None:
         store = self._store
         # A snapshot needs room for two copies. A head start has written a part of one.
-        written_bytes = store.installer.head_start.size_bytes
+        written_bytes = store.installer.head_start.written_bytes(region_id)
         coming_bytes = max(coming_bytes + store.installing_bytes - written_bytes // 2, -size_bytes)
         refusal = refusal_of_snapshot(store, region_id, size_bytes, coming_bytes)
         if refusal is None and not store.engine.make_room(2 * (size_bytes + coming_bytes)):

@@ -7,6 +7,7 @@ first batch, and it reads the file to its end. So a head start can be dropped at
 from __future__ import annotations
 
 from flaredb.engine.base import Engine
+from flaredb.model.ids import RegionId
 from flaredb.store.config import StoreConfig
 from flaredb.store.messages import ReceivedSnapshot, SnapshotArriving
 from flaredb.store.replicas.peer import Install
@@ -35,17 +36,16 @@ class HeadStart:
         """How many chunks of the file may be read."""
         self._is_over = False
 
-    @property
-    def size_bytes(self) -> int:
-        """The rows that are in table files."""
-        return 0 if self._rows is None else self._rows.install.size_bytes
+    def written_bytes(self, region_id: RegionId) -> int:
+        """How much of this region's snapshot is in table files."""
+        return self._rows.install.size_bytes if self._rows is not None and self._rows.region.id == region_id else 0
 
-    def note(self, news: SnapshotArriving, is_disk_full: bool) -> None:
-        """Take the progress of a transfer. On a full disk, the rows wait for their installation."""
+    def note(self, news: SnapshotArriving) -> None:
+        """Take the progress of a transfer."""
         if not news.chunks:
             self._is_over |= news.file is self.file
             return
-        if is_disk_full or news.size_bytes < self._config.bulk_load_bytes_min:
+        if news.size_bytes < self._config.bulk_load_bytes_min:
             return
         if self.file is None:
             assert news.envelope.message.snapshot is not None, "a message without one is refused"
@@ -59,11 +59,11 @@ class HeadStart:
         """True if ``run_slice`` could go on."""
         return self._rows is not None and self._rows.can_load(self._chunks)
 
-    def run_slice(self) -> None:
+    def run_slice(self, is_disk_full: bool) -> None:
         """Write one slice, if there is one and the disk has room."""
         if self._rows is None or not self.has_work():
             return
-        if not self._engine.make_room(BUFFERED_BYTES_MAX):
+        if is_disk_full or not self._engine.make_room(BUFFERED_BYTES_MAX):
             self._chunks = 0  # until more arrives
             return
         try:

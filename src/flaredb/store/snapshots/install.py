@@ -143,6 +143,7 @@ class SnapshotInstaller:
     """
 
     __slots__ = (
+        "_ahead",
         "_config",
         "_engine",
         "_first_uses",
@@ -161,8 +162,10 @@ class SnapshotInstaller:
         self._first_uses = first_uses
         self._engine = engine
         self._queue: deque[Peer] = deque()
-        self._rows: dict[Peer, SnapshotRows] = {}
-        """Of the first replica in the queue, and of those that had a head start."""
+        self._rows: SnapshotRows | None = None
+        """Of the first replica in the queue, once it has begun."""
+        self._ahead: dict[Peer, SnapshotRows] = {}
+        """Of those that had a head start, and wait."""
         self._ingested_bytes = 0
         self._read_at_ms: int | None = None
         """When all rows of the first were in table files."""
@@ -182,16 +185,12 @@ class SnapshotInstaller:
         return self.head_start.file is not None and self.head_start.has_work()
 
     def start(self, peer: Peer, file: ReceivedSnapshot) -> None:
-        """Queue a replica whose rows are in ``file``. An earlier file of the same replica is dropped.
-
-        Pre: the deletion of its range is written.
-        """
+        """Queue a replica whose rows are in ``file``. An earlier file of the same replica is dropped."""
         self.drop(peer)
         rows = self.head_start.take(file)
         peer.install = Install(file) if rows is None else rows.install
-        if rows is not None and rows.load is not None:
-            rows.load.prepare()
-            self._rows[peer] = rows
+        if rows is not None:
+            self._ahead[peer] = rows
         self._queue.append(peer)
         self.fillings[peer.region.id] = Filling()
 
@@ -203,9 +202,9 @@ class SnapshotInstaller:
             peer.install = None
             return
         if self._queue[0] is peer:
-            self._ingested_bytes, self._read_at_ms, self._is_blocked = 0, None, False
-        if peer in self._rows:
-            self._rows.pop(peer).abandon()
+            self._let_go()
+        if peer in self._ahead:
+            self._ahead.pop(peer).abandon()
         self._queue.remove(peer)
         self.finished.append(peer.install.file.name)
         peer.install = None
@@ -239,10 +238,15 @@ class SnapshotInstaller:
         self._is_blocked = not self._engine.make_room(min(install.file.size_bytes, BUFFERED_BYTES_MAX))
         if self._is_blocked:
             return None  # a write that fails would stop the store, and again after each start
-        if peer not in self._rows:
-            load = self._engine.bulk_load() if install.file.size_bytes >= self._config.bulk_load_bytes_min else None
-            self._rows[peer] = SnapshotRows(peer.region, install, load, self._first_uses)
-        rows, batch = self._rows[peer], self._engine.batch()
+        if self._rows is None:
+            self._rows = self._ahead.pop(peer, None)
+            if self._rows is None:
+                is_large = install.file.size_bytes >= self._config.bulk_load_bytes_min
+                load = self._engine.bulk_load() if is_large else None
+                self._rows = SnapshotRows(peer.region, install, load, self._first_uses)
+            elif self._rows.load is not None:
+                self._rows.load.prepare()
+        rows, batch = self._rows, self._engine.batch()
         done = rows.write_slice(self._config.install_slice_bytes, batch)
         if rows.load is not None:
             done = self._ingest(rows.load, install.size_bytes, done, now_ms)
@@ -276,8 +280,15 @@ class SnapshotInstaller:
         """Drop all installations. The marks on disk remain, so the next start continues them."""
         self._queue.clear()
         self.head_start.drop()
-        while self._rows:
-            self._rows.popitem()[1].abandon()
+        self._let_go()
+        while self._ahead:
+            self._ahead.popitem()[1].abandon()
+
+    def _let_go(self) -> None:
+        if self._rows is not None:
+            self._rows.abandon()
+        self._rows = self._read_at_ms = None
+        self._ingested_bytes, self._is_blocked = 0, False
 
 
 def unfinished_installs(engine: Engine) -> dict[RegionId, str]:

@@ -17,14 +17,14 @@ from flaredb.wire.snapshots import RECORD_ROWS, Rows, decode_chunk, is_row_of
 class SnapshotRows:
     """The rows of one file on their way into the engine. They are counted in ``install``."""
 
-    __slots__ = ("_chunks", "_first_uses", "_read_chunks", "_records", "_region", "install", "load")
+    __slots__ = ("_chunks", "_first_uses", "_read_chunks", "_records", "install", "load", "region")
 
     def __init__(self, region: Region, install: Install, load: BulkLoad | None, first_uses: FirstUses) -> None:
         """``load`` takes the rows of a large snapshot. Without it they go into batches."""
         assert install.file is not None, "a replica without its file has no rows to write"
         self.install = install
         self.load = load
-        self._region = region
+        self.region = region
         self._first_uses = first_uses
         self._chunks: Iterator[bytes] = install.file.chunks()
         self._read_chunks = 0
@@ -67,8 +67,8 @@ class SnapshotRows:
         self._read_chunks += 1
         cf, rows = decode_chunk(chunk)
         # The receiver has checked their order, so the first and the last stand for all.
-        if not all(is_row_of(self._region, cf, key) for key, _ in (*rows[:1], *rows[-1:])):
-            raise StateCorrupted(f"the snapshot of region {self._region.id} holds rows outside of its range")
+        if not all(is_row_of(self.region, cf, key) for key, _ in (*rows[:1], *rows[-1:])):
+            raise StateCorrupted(f"the snapshot of region {self.region.id} holds rows outside of its range")
         size_bytes = sum(map(len, chain.from_iterable(rows)))
         self._first_uses.check_rows(cf, rows)
         if cf in RECORD_ROWS:
