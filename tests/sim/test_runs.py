@@ -93,6 +93,11 @@ def test_a_negative_interval_is_refused():
         drawn(1, 1, ["faults.crash_ms=-5"])
 
 
+def test_checks_at_an_interval_of_no_steps_are_refused():
+    with pytest.raises(ConfigError, match="at least 1"):
+        drawn(1, 1, ["check_every=0"])
+
+
 def _verdict(seed: int) -> str:
     report = run(draw(seed, SECONDS))
     return f"{report.summary()}\n{report.options}\n{report.where}" if report.failure else ""

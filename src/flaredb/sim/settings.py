@@ -48,6 +48,8 @@ def with_setting(options: SimOptions, setting: str) -> SimOptions:
         raise ConfigError(f"--set {setting}: there is no option {name}; {hint}")
     if (value := _parsed(setting, known[name], text)) < 0:
         raise ConfigError(f"--set {setting}: the value must not be negative")
+    if name == "check_every" and not value:
+        raise ConfigError(f"--set {setting}: the value must be at least 1")
     return _fit(_replaced(options, name.split("."), value))
 
 
