@@ -204,6 +204,15 @@ def test_a_left_over_learner_does_not_become_the_fourth_voter():
     assert check_region(rig.view, rig.region(1, {11: V, 21: V, 31: V, 12: L})).operator.desc == "remove-extra-learner"
 
 
+@pytest.mark.parametrize(("role", "desc"), [(L, "remove-extra-down-replica"), (V, None)])
+def test_a_lost_learner_that_cannot_be_replaced_makes_way_for_two_voters_but_a_lost_voter_waits(role, desc):
+    labels = layout("---", (2, 2, 2) if role == L else (1, 2, 1))
+    rig = rig_of(labels, max_replicas=5, max_store_down_time_ms=60_000)
+    rig.store(22, labels=labels[22], heard_ms_ago=900_000)
+    operator = check_region(rig.view, rig.region(1, {11: V, 21: V, 31: V, 22: role}, down=(22,))).operator
+    assert (operator and operator.desc) == desc
+
+
 def test_only_living_voters_count_while_a_store_is_silent():
     labels = layout("abcd", (2, 2, 2, 2))
     rig = rig_of(labels, max_replicas=5)

@@ -92,6 +92,8 @@ def _fix(view: View, record: RegionRecord, peer: Peer, word: str, reason: str) -
         if fewer := _without_surplus(view, record, [peer.store_id]):
             return _found(view, record, f"remove-extra-{word}-replica", fewer, reason)
     target, why_not = store_to_add(view, record, peer.store_id)
+    if target is None and peer.role == PeerRole.LEARNER:  # while it counts, two voters cannot be added together
+        return _found(view, record, f"remove-extra-{word}-replica", wanted, reason)
     if target is None:
         return Finding(None, f"{reason}, but no store can take its place: {why_not}")
     wanted[target] = PeerRole.VOTER
