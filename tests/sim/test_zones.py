@@ -31,7 +31,7 @@ BUGS = {
     "PD's leader does not return": ((ZoneReturn, "choose", lambda *_: None), "PD is led from outside"),
     "leaders are balanced away": (
         (BalanceLeader, "schedule", _balance_across_zones),
-        "leads outside",
+        "leads outside|leaders still move",  # they go back and forth, so it depends on the moment of the last look
     ),
 }
 
