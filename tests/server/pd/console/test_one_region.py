@@ -69,5 +69,5 @@ async def test_a_hot_key_has_a_row_of_its_own(cluster, tmp_path):
         await page.run("document.querySelector('#asked').value = 'users/500'")
         await page.click("#asked")
         await page.press("Enter")
-        await page.until("document.querySelector('#chosen dd')?.textContent == 'users/500'")
+        await page.until("document.querySelector('#chosen').textContent.includes('Selected partusers/500 ')")
         assert page.errors == []
