@@ -341,6 +341,7 @@ def move_under_a_kill(cluster: Cluster, orders: Orders, region_id: int, rng: Ran
     if victim == 2:
         cluster.kill_pd()
         cluster.restart_pd()
+        orders.wait_placed(region_id, here - {moved} | {to})  # at first it shows the region as it last saved it
     else:
         hurt = (leader, to)[victim]
         cluster.kill(hurt)
@@ -349,10 +350,7 @@ def move_under_a_kill(cluster: Cluster, orders: Orders, region_id: int, rng: Ran
 
 
 def finish_move(cluster: Cluster, orders: Orders, region_id: int, moved: int, to: int) -> None:
-    """PD forgets its operators when it is killed: whatever it left half done is finished by order.
-
-    A PD that has just started shows what it last saved, until the leader reports: only what the stores say too counts.
-    """
+    """Wait until no operator runs, and PD and the stores agree on three voters. A fourth is removed by order."""
 
     def is_settled() -> bool:
         roles = insist(lambda: orders.stores_of(region_id))
