@@ -211,6 +211,7 @@ class Store(StoreState):
                 wake_affected(self)
             if self.now_ms >= self._next_tick_ms:
                 self._tick_all()
+                self.flow.tick(self.now_ms)
             if self.waiting_requests and self.now_ms >= self._next_expiry_ms:
                 self._expire()
             self.wall_ms = self.time.settle(self.now_ms, self.liveness, self.emit)

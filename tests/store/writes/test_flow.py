@@ -14,7 +14,7 @@ from flaredb.model.ids import RegionId, StoreId
 from flaredb.raft import MessageType
 from flaredb.store.messages import SyncDone
 from flaredb.store.settings import FlowControlConfig
-from flaredb.store.writes.flow import LOOK_INTERVAL_MS, FlowControl, admitted_share
+from flaredb.store.writes.flow import IDLE_LOOK_MS, LOOK_INTERVAL_MS, FlowControl, admitted_share
 from tests.store.harness import CONFIG, Cluster, Node, put, region
 
 REGION = region(1)
@@ -235,3 +235,15 @@ def test_cached_log_entries_of_all_regions_share_a_bound() -> None:
     for node in cluster.nodes.values():
         assert sum(peer.storage.cached_bytes for peer in node.store.peers.values()) <= 8_000
     assert cluster.call(cluster.await_leader(1), left, Get(0, b"a1")) == VALUE
+
+
+def test_a_store_without_writes_is_busy_only_while_its_engine_is_behind() -> None:
+    made = Cluster([REGION])
+    leader = made.await_leader(1)
+    leader.engine.backlog = Pressure(level0_files=1_000)
+    made.run_for(LOOK_INTERVAL_MS)
+    assert isinstance(made.put(REGION, b"k", b"v"), ServerIsBusy)
+    made.run_for(2 * IDLE_LOOK_MS)
+    assert leader.store.is_busy
+    leader.engine.backlog = Pressure()
+    made.run_until(lambda: not leader.store.is_busy, 2 * IDLE_LOOK_MS)

@@ -17,6 +17,9 @@ from flaredb.store.settings import FlowControlConfig
 LOOK_INTERVAL_MS = 100
 """How often the engine is asked for its state, at most. It is only asked when there are writes."""
 
+IDLE_LOOK_MS = 5_000
+"""Without writes it is asked after this time, if it was behind: PD gives a busy store no replicas, so none may come."""
+
 SMALL_BYTES = 16 * KIB
 WRITE_BYTES = 256
 SPARED_BYTES_MAX = MIB
@@ -93,6 +96,11 @@ class FlowControl:
         if size_bytes >= SMALL_BYTES:
             self._spared_bytes = min(self._spared_bytes + size_bytes // SPARED_DIVISOR, SPARED_BYTES_MAX)
         return False
+
+    def tick(self, now_ms: int) -> None:
+        """Notice that the engine has caught up, although no client writes. Errors: EngineFailed."""
+        if self.share < 1.0 and now_ms >= self._look_ms + IDLE_LOOK_MS:
+            self.share, self.reason = admitted_share(self._limits, self._engine.pressure())
 
     @property
     def backoff_ms(self) -> int:
