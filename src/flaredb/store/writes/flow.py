@@ -15,7 +15,7 @@ from flaredb.store.config import BUSY_BACKOFF_MS
 from flaredb.store.settings import FlowControlConfig
 
 LOOK_INTERVAL_MS = 100
-"""How often the engine is asked for its state, at most. It is only asked when there are writes."""
+"""How often writes have the engine asked for its state, at most."""
 
 IDLE_LOOK_MS = 5_000
 """Without writes it is asked after this time, if it was behind: PD gives a busy store no replicas, so none may come."""
