@@ -9,7 +9,7 @@ from flaredb.sim.workloads.admin import Admin, RemoveScheduler
 def test_an_eviction_ends_although_the_first_call_to_end_it_was_lost():
     cluster, calls = Mock(stores=[Mock(store_id=1, is_draining=False)]), []
     cluster.world.rng.return_value = Random(1)
-    cluster.pd.call = lambda _caller, call, *_: calls.append(call)
+    cluster.pd.call = lambda _caller, call, *_, **__: calls.append(call)
     admin, removal = Admin(cluster), RemoveScheduler("evict-leader-scheduler-1")
     while removal not in calls:
         admin._change_store()

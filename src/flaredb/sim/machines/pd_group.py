@@ -97,7 +97,7 @@ class PdGroup:
         """Ask the leader to let another member lead."""
         for node in self.nodes:
             if node.member is not None and node.member.core is not None:
-                self._ask(node, TransferLeadership(0), lambda _answer: None)
+                node.loop.call_soon(self._begin, node, TransferLeadership(0), lambda _answer: None)
 
     # ------------------------------------------------ calls
 
@@ -105,11 +105,12 @@ class PdGroup:
         """Let the next call of ``source`` go to this member first."""
         self._asked[source] = number
 
-    def call(self, source: str, call: Call, done: DONE, timeout_ms: int) -> None:
+    def call(self, source: str, call: Call, done: DONE, timeout_ms: int, may_act_late: bool = True) -> None:
         """Call PD from the process ``source``; ``done`` gets the answer, a PdError, or TIMED_OUT, once.
 
         The call enters behind PD's gRPC and HTTP services, so that it can be any call to any member.
-        It may have its effect more than once, as with real clients that retry.
+        It may have its effect more than once, as with real clients that retry, and even after ``done``, unless
+        ``may_act_late`` is false.
         """
         is_done = False
         attempts = asked = 0
@@ -136,9 +137,13 @@ class PdGroup:
                 else:
                     finish(answer)
 
+            def begin() -> None:
+                if may_act_late or not is_done:
+                    self._begin(node, call, lambda answer: send(node.name, source, lambda: answered(answer)))
+
             def arrive() -> None:
                 if node.member is not None:
-                    self._ask(node, call, lambda answer: send(node.name, source, lambda: answered(answer)))
+                    node.loop.call_soon(begin)
                 elif len(self.nodes) > 1:
                     send(node.name, source, lambda: go_on(number))
 
@@ -154,8 +159,5 @@ class PdGroup:
         self.world.after(timeout_ms * MS, lambda: finish(TIMED_OUT))
         attempt()
 
-    def _ask(self, node: PdNode, call: Any, done: DONE) -> None:
-        def begin() -> None:
-            node.server.loop.begin(call).add_done_callback(lambda future: done(future.result()))
-
-        node.loop.call_soon(begin)
+    def _begin(self, node: PdNode, call: Any, done: DONE) -> None:
+        node.server.loop.begin(call).add_done_callback(lambda future: done(future.result()))

@@ -228,4 +228,5 @@ class Admin:
 
     def _call(self, call: Call, done: Callable[[Any], None] = lambda _answer: None) -> None:
         self._cluster.world.trace("pd", "admin", type(call).__name__)
-        self._cluster.pd.call("admin", call, done, CALL_TIMEOUT_MS)
+        # A late copy could begin a drain or an eviction after its refusal or its cancellation, and nobody would end it.
+        self._cluster.pd.call("admin", call, done, CALL_TIMEOUT_MS, may_act_late=False)
