@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.marks import nightly_after
+from tests.patience import HANG_S
 
 from .conftest import SEEDS, first_fresh_seed
 from .fresh import check
@@ -12,6 +13,8 @@ from .fresh import check
 SEEDS_PER_LOT = 10
 OPERATIONS_PER_SECOND_MIN = 8
 """Average over all virtual time of a lot, including outages and healing. Measured: 18 to 30."""
+
+pytestmark = pytest.mark.timeout(SEEDS_PER_LOT * HANG_S)  # a seed takes about a minute
 
 
 @pytest.mark.thorough

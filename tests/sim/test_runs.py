@@ -24,7 +24,7 @@ SOAK_FROM = 1_000
 
 @pytest.mark.parametrize("seed", nightly_after(1, range(300, 306)))
 def test_short_runs_see_splits_and_moves_too(seed: int) -> None:
-    """`make seeds` runs 20 s of faults, because many short seeds find more than few long ones."""
+    """`make seeds` makes short runs, because many short seeds find more than few long ones."""
     report = check(seed, 20)
     assert report.splits >= 2
     assert report.moves >= 2
