@@ -14,7 +14,7 @@ SEEDS_PER_LOT = 10
 OPERATIONS_PER_SECOND_MIN = 8
 """Average over all virtual time of a lot, including outages and healing. Measured: 18 to 30."""
 
-pytestmark = pytest.mark.timeout(SEEDS_PER_LOT * HANG_S)  # a seed takes about a minute
+pytestmark = pytest.mark.timeout(SEEDS_PER_LOT * HANG_S)  # a seed takes about half a minute
 
 
 @pytest.mark.thorough
