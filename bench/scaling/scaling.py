@@ -136,6 +136,10 @@ class Side:
         self.cluster.finish(self._callers)
         self.failures.clear()
 
+    def close(self) -> None:
+        """Close the clients."""
+        self.cluster.finish(core.spawn(db.close()) for core, db in zip(self._clients, self._dbs, strict=True))
+
 
 def _bounds(stores: int) -> list[bytes]:
     """Of a region of the table and one of the keys for each store."""
@@ -169,6 +173,8 @@ def measure(works: list[str], given: argparse.Namespace) -> None:
                 if given.save and stores > FIRST_STORES:
                     save_point(given.save, Point(work, stores, side.rate, base.rate))
             gc.collect()
+        for side in sides.values():
+            side.close()
 
 
 def parse(argv: list[str] | None) -> argparse.Namespace:
