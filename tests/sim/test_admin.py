@@ -3,7 +3,7 @@
 from random import Random
 from unittest.mock import Mock
 
-from flaredb.sim.workloads.admin import Admin, RemoveScheduler
+from flaredb.sim.workloads.admin import Admin, RemoveScheduler, RemoveStore
 
 
 def test_an_eviction_ends_although_the_first_call_to_end_it_was_lost():
@@ -16,3 +16,11 @@ def test_an_eviction_ends_although_the_first_call_to_end_it_was_lost():
     calls.clear()
     admin.settle()
     assert calls == [removal]
+
+
+def test_a_drain_cannot_begin_after_its_call_has_ended():
+    cluster = Mock(stores=[Mock(store_id=1, is_draining=False)])
+    cluster.world.rng.return_value = Random(1)
+    Admin(cluster).drain()
+    first = cluster.pd.call.call_args_list[0]
+    assert (first.args[1], first.kwargs) == (RemoveStore(1), {"may_act_late": False})
