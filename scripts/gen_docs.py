@@ -318,6 +318,7 @@ that a row gets a changing default, or that a range delete takes rows with `None
 positional bound, or `open` with a host name that it takes as a directory.
 `flaredb.errors.ConversionWarning` says that a value was written, but
 [its class converts a part of it](client.md#what-a-codec-refuses).
+A transaction with writes that is neither committed nor rolled back gives a `ResourceWarning` when Python frees it.
 
 ## What stores answer
 
