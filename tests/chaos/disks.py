@@ -14,6 +14,8 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
+from flaredb.engine.ballast import log_bytes
+from flaredb.local import waiting
 from tests.patience import HANG_S
 
 NEEDS = ("linux", "root", "mount", "mkfs.ext4")
@@ -98,13 +100,26 @@ class LoopDisk:
 
 
 def fill(stack, disks, pause, resume, left_bytes=32 << 10):
-    """A process ends if the last byte goes between its look at the disk and its write, so it stands still meanwhile."""
+    """A process ends if the last byte goes between its look at the disk and its write, so it stands still meanwhile.
+
+    It must be idle first, or it could be paused between the two: a follower may sync after the client returns.
+    """
+    assert waiting.wait_until(lambda: _are_idle(disks), HANG_S), "the servers do not stop writing"
     pause()
     try:
         for disk in disks:
             stack.enter_context(disk.full(left_bytes))
     finally:
         resume()
+
+
+def _are_idle(disks) -> bool:
+    def logged_bytes():
+        return [sum(log_bytes(folder) for folder, _, _ in os.walk(disk.mount_point)) for disk in disks]
+
+    before = logged_bytes()
+    waiting.pause(1)
+    return all(abs(new - old) < 16 << 10 for old, new in zip(before, logged_bytes(), strict=True))
 
 
 def _grow(file: int, step_bytes: int) -> None:

@@ -7,9 +7,7 @@ from contextlib import ExitStack
 import pytest
 
 import flaredb
-from flaredb.engine.ballast import log_bytes
-from flaredb.local.waiting import pause
-from flaredb.model.limits import KIB, MIB
+from flaredb.model.limits import MIB
 from flaredb.status.gather import gather
 from flaredb.status.pd_http import Pd
 from flaredb.status.verdict import Level, judge
@@ -52,13 +50,7 @@ def test_replicas_leave_a_disk_that_another_program_fills(tmp_path, left_mib):
                 os.posix_fallocate(other.fileno(), os.fstat(other.fileno()).st_size, more)
             return not look()[0].regions
 
-        def is_idle():
-            written_bytes = log_bytes(disks[0].mount_point)
-            pause(1)
-            return abs(log_bytes(disks[0].mount_point) - written_bytes) < 16 * KIB
-
-        if not left_mib:  # a busy store could be paused between its look at the disk and its write
-            cluster.wait_for(is_idle)
+        if not left_mib:
             fill(stack, disks[:1], lambda: cluster.pause(1), lambda: cluster.resume(1), left_bytes=0)
         cluster.wait_for(have_left)
         cluster.wait_for(lambda: look()[1].level is Level.HEALTHY)
