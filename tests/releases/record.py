@@ -22,9 +22,10 @@ from flaredb.rpc.pd import PdClient
 from flaredb.status.pd_http import Pd
 from flaredb.testing import Cluster
 from flaredb.tuples import pack as pack_tuple
+from tests.cli.rig import run as run_here
 from tests.integration.busy_stores import busy_cluster, read_until_spread
 from tests.patience import HANG_S
-from tests.releases import database, modelled, versioned
+from tests.releases import database, machines, modelled, versioned
 
 FLAREDB = [sys.executable, "-m", "flaredb"]
 GROWN_HOSTS = ["127.0.0.1:11900", "127.0.0.1:11905", "127.0.0.1:11910"]
@@ -240,6 +241,26 @@ def record_placement(directory):
     pack(directory / "cluster", "-placement")
 
 
+def record_machines(directory):
+    """The files PD_MEMBERS and REMOVED, and the host label of a cloned machine."""
+
+    def order(*words):
+        assert wait_until(lambda: run_here("ctl", *words, "--pd", machines.SECOND_PD).code == 0, HANG_S), words
+
+    with machines.first_member(directory) as first, machines.second_member(directory):
+        with machines.machine(directory, 1, 1), flaredb.open(machines.SECOND_PD, timeout=HANG_S) as db:
+            db.put_many(COMMITTED)
+            with machines.machine(directory, 2, 2):
+                removed = machines.wait_for_stores(machines.SECOND_PD, 3)["127.0.0.2:11931"]
+                order("store", "delete", str(removed["id"]), "--wait", "--yes")
+            assert wait_until(lambda: len(list(directory.glob("machine-?/store-1/PD_MEMBERS"))) == 2, HANG_S)
+            order("member", "delete", "name", "pd-1", "--yes")
+            first.wait(HANG_S)
+            with machines.first_member(directory), machines.machine(directory, 2, 2):
+                assert wait_until(lambda: len(list(directory.rglob("REMOVED"))) == 2, HANG_S)
+    pack(directory, "-machines")
+
+
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as temporary, contextlib.chdir("/"):  # PD stores the working directory
         record_cluster(Path(temporary))
@@ -248,3 +269,4 @@ if __name__ == "__main__":
         record_leftovers(Path(temporary, "leftovers"))
         record_continuous_backup(Path(temporary, "continuous"))
         record_placement(Path(temporary, "placement"))
+        record_machines(Path(temporary, "machines"))

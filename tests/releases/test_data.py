@@ -15,10 +15,12 @@ from flaredb.errors import RequestRefusedError
 from flaredb.local.certificates import CLIENT_NAME
 from flaredb.local.growing import NODES
 from flaredb.local.ports import HOST, PortPicker
+from flaredb.local.supervisor import is_removed
 from flaredb.local.waiting import wait_until
 from flaredb.recipes import Queue
 from flaredb.security import certificates
 from flaredb.server.data_format import check_format
+from flaredb.server.store.pd_members import members_in
 from flaredb.status.pd_http import Pd
 from flaredb.store.offline import read_replicas
 from flaredb.testing import Cluster
@@ -28,7 +30,7 @@ from tests.integration.busy_stores import KEYS
 from tests.integration.test_demo import demo
 from tests.marks import nightly_after
 from tests.patience import HANG_S
-from tests.releases import database, modelled, versioned
+from tests.releases import database, machines, modelled, versioned
 from tests.releases.record import BEFORE_ROWS, COMMITTED, RAW_ROWS, UNFINISHED_RESTORE, run, serving, sets_barrier
 from tests.releases.test_surface import HERE, RECORDED
 
@@ -43,6 +45,8 @@ WITH_CONTRACTS = [release for release in RECORDED if "python flaredb.Table.roll_
 """From 0.6 on, whose definitions of tables record what each upgrade changes."""
 WITH_PLACEMENT = [release for release in RECORDED if "command flaredb ctl machine drain" in RECORDED[release]]
 """From 0.7 on, whose PD stores loads, orders, ended operators and drains."""
+WITH_MACHINES = WITH_PLACEMENT[1:]
+"""From 0.8 on, which has the files PD_MEMBERS and REMOVED, and host labels with an address."""
 NEWEST_IN_CI = nightly_after(1, reversed(WITH_DATABASE))
 
 
@@ -240,6 +244,28 @@ def test_the_loads_orders_and_drains_of_a_release_are_kept(tmp_path, release):
         pd.post("/config", {"halt-scheduling": "false"})
         assert wait_until(lambda: pd.get(f"/orders/{facts['running']}")["status"] == "SUCCESS", HANG_S)
         assert dict(db.scan()) == {key: key for key in KEYS}
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("release", WITH_MACHINES)
+def test_the_members_removals_and_host_labels_of_a_release_are_kept(tmp_path, release):
+    clone = unpack(f"{release}-machines", tmp_path) / "machine-2"
+    assert machines.SECOND_PD in members_in(clone, [machines.FIRST_PD])
+    assert [is_removed(tmp_path / name) for name in ("pd-1", "pd-2")] == [True, False]
+    marked_ns = (clone / "store-2" / "REMOVED").stat().st_mtime_ns
+
+    def host_labels(count):
+        stores = machines.wait_for_stores(machines.SECOND_PD, count)
+        return {address: store["labels"][0]["value"] for address, store in stores.items()}
+
+    with machines.second_member(tmp_path):
+        recorded = {"127.0.0.1:11930": "clone", "127.0.0.2:11930": "clone@127.0.0.2"}
+        assert host_labels(2) == recorded
+        with machines.machine(tmp_path, 1, 1), machines.machine(tmp_path, 2, 3):
+            assert host_labels(3) == {**recorded, "127.0.0.2:11932": "clone@127.0.0.2"}, "an added store finds PD"
+            with flaredb.open(machines.SECOND_PD, timeout=HANG_S) as db:
+                assert dict(db.scan()) == COMMITTED
+    assert (clone / "store-2" / "REMOVED").stat().st_mtime_ns == marked_ns, "the removed store was not started"
 
 
 def test_a_store_of_format_3_goes_on(tmp_path):
