@@ -247,17 +247,21 @@ def record_machines(directory):
     def order(*words):
         assert wait_until(lambda: run_here("ctl", *words, "--pd", machines.SECOND_PD).code == 0, HANG_S), words
 
-    with machines.first_member(directory) as first, machines.second_member(directory):
-        with machines.machine(directory, 1, 1), flaredb.open(machines.SECOND_PD, timeout=HANG_S) as db:
-            db.put_many(COMMITTED)
-            with machines.machine(directory, 2, 2):
-                removed = machines.wait_for_stores(machines.SECOND_PD, 3)["127.0.0.2:11931"]
-                order("store", "delete", str(removed["id"]), "--wait", "--yes")
-            assert wait_until(lambda: len(list(directory.glob("machine-?/store-1/PD_MEMBERS"))) == 2, HANG_S)
-            order("member", "delete", "name", "pd-1", "--yes")
-            first.wait(HANG_S)
-            with machines.first_member(directory), machines.machine(directory, 2, 2):
-                assert wait_until(lambda: len(list(directory.rglob("REMOVED"))) == 2, HANG_S)
+    with (
+        machines.first_member(directory) as first,
+        machines.second_member(directory),
+        machines.machine(directory, 1, 1),
+        flaredb.open(machines.SECOND_PD, timeout=HANG_S) as db,
+    ):
+        db.put_many(COMMITTED)
+        with machines.machine(directory, 2, 2):
+            removed = machines.wait_for_stores(machines.SECOND_PD, 3)["127.0.0.2:11931"]
+            order("store", "delete", str(removed["id"]), "--wait", "--yes")
+        assert wait_until(lambda: len(list(directory.glob("machine-?/store-1/PD_MEMBERS"))) == 2, HANG_S)
+        order("member", "delete", "name", "pd-1", "--yes")
+        first.wait(HANG_S)
+        with machines.first_member(directory), machines.machine(directory, 2, 2):
+            assert wait_until(lambda: len(list(directory.rglob("REMOVED"))) == 2, HANG_S)
     pack(directory, "-machines")
 
 
