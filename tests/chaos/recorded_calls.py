@@ -1,0 +1,125 @@
+"""Clients that share a few keys, and record their calls as porcupine/model.go reads them."""
+
+import itertools
+import random
+import time
+from functools import partial
+
+import flaredb
+from tests.chaos.history import Outcome
+from tests.chaos.workload import Workload
+from tests.patience import HANG_S
+
+KEYS = [b"key/%d" % number for number in range(8)]
+BOUNDS = [*KEYS, b"key0"]
+CLIENTS = 5
+READS = ("get", "get_many", "scan", "page")
+WRITES = ("put", "put_many", "delete", "delete_range", "increment", "compare_and_swap")
+VALUE_STEP = 1000
+"""Each write has a value of its own, with room for the increments that follow it."""
+IMPATIENT_S, PATIENT_S = 0.4, 20.0
+LOCK_WAIT_S = 1.0
+"""Pessimistic transactions lock in any order, and a fault can keep their deadlocks from being detected."""
+UNKNOWN_WANTED = 4
+"""Two clients give up early until so many outcomes are unknown. Each of those can double Porcupine's search."""
+
+
+def now_us():
+    return time.monotonic_ns() // 1000
+
+
+def _rows(pairs):
+    return [[KEYS.index(key), int(value)] for key, value in pairs if value is not None]
+
+
+class RecordedCalls(Workload):
+    """Each client has its own connections and caches. A refused call is left out, so its writes must never be seen."""
+
+    KINDS = (*READS, *WRITES, "snapshot", "optimistic", "pessimistic")
+
+    def __init__(self, setting):
+        super().__init__(setting, [(f"client-{n}", partial(self._run_client, n)) for n in range(CLIENTS)])
+        self.calls = []
+        self._values = itertools.count(VALUE_STEP, VALUE_STEP)
+        self._last_put = {}
+        self._unknown = 0
+
+    def finish(self):
+        """The last call reads all keys, so that the loss of a late write shows too."""
+        self.stop()
+        began = now_us()
+        steps = [{"op": "scan", "key": 0, "end": len(KEYS), "result": _rows(self.db.scan(timeout=HANG_S))}]
+        self.calls.append({"client": 0, "kind": "scan", "began": began, "ended": now_us(), "steps": steps})
+
+    def _run_client(self, number, _name, chance):
+        kinds = itertools.chain.from_iterable(chance.sample(self.KINDS, len(self.KINDS)) for _ in itertools.count())
+        with flaredb.open(self.setting.address, timeout=PATIENT_S) as db:
+            while self._goes_on():
+                kind, steps, began = next(kinds), [], now_us()
+                is_impatient = number < 2 and self._unknown < UNKNOWN_WANTED
+                timeout = IMPATIENT_S if is_impatient else PATIENT_S
+                outcome, _ = self._attempt(kind, self._call, db, kind, chance, steps, timeout)
+                call = {"client": number, "kind": kind, "began": began, "ended": now_us(), "steps": steps}
+                if outcome is not Outcome.REFUSED:
+                    self._unknown += outcome is Outcome.UNKNOWN
+                    self.calls.append(call | {"unknown": outcome is Outcome.UNKNOWN})
+
+    def _call(self, db, kind, chance, steps, timeout):
+        seed = chance.getrandbits(64)
+
+        def work(target, choices=(READS, WRITES, READS + WRITES), **options):
+            steps.clear()  # of an attempt that has failed
+            same = random.Random(seed)
+            for kinds in choices:
+                self._step(target, same.choice(kinds), same, steps, **options)
+
+        if kind == "snapshot":
+            with db.snapshot(timeout=timeout) as snapshot:
+                work(snapshot, (READS, READS))
+        elif kind == "optimistic":
+            db.run_transaction(work, timeout=timeout)
+        elif kind == "pessimistic":
+            with db.transaction(pessimistic=True, timeout=timeout) as txn:
+                work(txn, timeout=LOCK_WAIT_S)
+        else:
+            self._step(db, kind, chance, steps, timeout=timeout)
+
+    def _step(self, target, kind, chance, steps, **options):
+        """A write is recorded before it is sent, because it may take effect although it raises."""
+        call = partial(getattr(target, kind), **options)
+        key, other = chance.sample(range(len(KEYS)), 2)
+        start, end = sorted(chance.sample(range(len(BOUNDS)), 2))
+        value = next(self._values)
+        text = b"%d" % value
+        match kind:
+            case "get" | "get_many":
+                values = [call(KEYS[key])] if kind == "get" else call([KEYS[key], KEYS[other]])
+                for each, found in zip([key] if kind == "get" else [key, other], values, strict=True):
+                    steps.append({"op": "get", "key": each, "result": _rows([(KEYS[each], found)])})
+            case "scan" | "page":
+                shape = {"reverse": chance.random() < 0.5, "limit": chance.choice([1, 2, 100])}
+                found = call(start=BOUNDS[start], end=BOUNDS[end], **shape)
+                result = _rows(found.records if kind == "page" else found)
+                steps.append({"op": "scan", "key": start, "end": end, "result": result, **shape})
+            case "put":
+                steps.append({"op": "put", "key": key, "value": value})
+                call(KEYS[key], text)
+                self._last_put[key] = value
+            case "put_many":
+                steps += [{"op": "put", "key": each, "value": value} for each in (key, other)]
+                call({KEYS[key]: text, KEYS[other]: text})
+            case "delete":
+                steps.append({"op": "delete", "key": key, "end": key + 1})
+                call(KEYS[key])
+            case "delete_range":
+                steps.append({"op": "delete", "key": start, "end": end})
+                call(BOUNDS[start], BOUNDS[end])
+            case "increment":
+                steps.append({"op": "increment", "key": key})
+                steps[-1]["result"] = [[key, call(KEYS[key])]]
+            case "compare_and_swap":
+                expected = self._last_put.pop(key, 0)
+                steps.append({"op": "swap", "key": key, "expected": expected, "value": value})
+                swap = call(KEYS[key], b"%d" % expected if expected else None, text)
+                assert bool(swap) == (int(swap.previous or 0) == expected)
+                steps[-1]["result"] = _rows([(KEYS[key], swap.previous)])
