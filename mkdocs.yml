@@ -64,3 +64,4 @@ nav:
       - Glossary: docs/internals/glossary.md
       - Decisions: docs/adr/README.md
       - Specification: specs/004-multi-raft/spec.md
+      - Tasks and their tests: specs/004-multi-raft/tasks.md

@@ -1,40 +1,55 @@
 #!/usr/bin/env bash
-# Runs what proves many Raft groups on one store: the cores' tests, the multi-region, split and move tests on real
-# processes, one region that becomes dozens under load, and a real cluster that loads data, loses a leader, grows by a
-# store and loses another. Creates the virtual environment if there is none.
+# Runs the tests that specs/004-multi-raft/tasks.md names, story by story, and then Porcupine if Go is installed.
+# Creates the virtual environment if there is none.
 # Prints one line per part; exits with 1 if any part failed. Logs of failed parts are shown and kept.
 set -u -o pipefail
 cd "$(dirname "$0")/.."
+unset PYTHONDONTWRITEBYTECODE # otherwise each server compiles all modules again
 
 logs=$(mktemp -d "${TMPDIR:-/tmp}/verify-multiraft.XXXXXX")
 failures=0
+trap 'exit 130' INT # pytest handles Ctrl-C, so the next part would begin
+
+report() { printf '%-22s %-7s %4d s   %s\n' "$@"; }
 
 part() { # part NAME COMMAND...: one line, and the end of the log if the command failed
     local name=$1 log="$logs/${1// /-}.log" begun=$SECONDS result=ok
     shift
     "$@" >"$log" 2>&1 || result=FAILED
-    printf '%-28s %-6s %4d s   %s\n' "$name" "$result" "$((SECONDS - begun))" "$(summary "$log")"
+    report "$name" "$result" "$((SECONDS - begun))" "$(summary "$log")"
     if [ "$result" = FAILED ]; then
         failures=$((failures + 1))
         tail -n 40 "$log" | sed 's/^/    /'
     fi
 }
 
-summary() { # what the log says of the tests that passed, of the pause after a SIGKILL, of moves, and of the scan after splits
-    grep -aE 'writes resumed|PD moved|was moved|were moved|[0-9]+ (passed|failed)|a full scan gives' "$1" | sed -E 's/^[ =]+|[ =]+$//g' | paste -sd';' || true
+summary() { # pytest's counts, and the length of the history that Porcupine has checked
+    local counts history
+    counts=$(tail -n 1 "$1" | sed -nE 's/, [0-9]+ deselected//; s/ in [0-9.]+s.*//p')
+    history=$(grep -aoE 'Porcupine accepts [0-9,]+ calls' "$1")
+    echo "$counts${history:+; $history}"
+}
+
+run_tests() { .venv/bin/python -m pytest -q --tb=short "$@"; }
+
+story() {
+    local tests
+    tests=$(.venv/bin/python -m tests.tidy.tasks "$1") && run_tests $tests
 }
 
 # The stamp file is what make holds to be the installation.
 part "environment" make .venv/.installed-dev
 if [ "$failures" -eq 0 ]; then
-    part "store core" .venv/bin/python -m pytest -q tests/store
-    part "placement core" .venv/bin/python -m pytest -q tests/pd
-    part "snapshots between stores" .venv/bin/python -m pytest -q tests/server/peers/test_snapshots.py tests/server/store/test_move.py
-    part "regions on real processes" .venv/bin/python -m pytest -q tests/integration/test_multi_region.py
-    part "splits on real processes" .venv/bin/python -m pytest -q tests/integration/test_split.py
-    part "moves on real processes" .venv/bin/python -m pytest -q tests/integration/test_confchange.py
-    part "load and split" .venv/bin/python scripts/load_and_split.py
-    part "demo: kill, grow, drain" .venv/bin/flaredb demo --tour
+    part "US1 start" story start
+    part "US2 split" story split
+    part "US3 move" story move
+    part "merges" story merge
+    part "documents and lint" story all
+    if command -v go >/dev/null; then
+        part "outside checker" run_tests tests/chaos/test_porcupine.py
+    else
+        report "outside checker" skipped 0 "Porcupine needs Go"
+    fi
 fi
 
 if [ "$failures" -gt 0 ]; then
@@ -42,4 +57,4 @@ if [ "$failures" -gt 0 ]; then
     exit 1
 fi
 rm -rf "$logs"
-echo "all parts passed"
+echo "all parts that ran have passed"
