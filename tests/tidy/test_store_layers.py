@@ -21,7 +21,7 @@ STATE = {
     "snapshots": "head_start install outgoing rows",
     "txn": (
         "contention expiring heartbeats latches pd_time pushes read_times region_txns single_gets spans "
-        "safe_point value_budget wait_graph"
+        "lock_queues safe_point value_budget wait_graph"
     ),
     "watches": "feeds followed gaps history queue range_index spans",
     "writes": "delays first_uses flow long_write queue windows written_keys",

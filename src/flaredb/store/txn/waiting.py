@@ -63,6 +63,9 @@ def await_lock(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending
     command, limit_ms = pending.command, PREWRITE_WAIT_MS
     if isinstance(command, PessimisticLock):
         limit_ms = min(command.wait_timeout or LOCK_WAIT_MS_MAX, LOCK_WAIT_MS_MAX)
+        is_first_wait = txns.lock_queues.join(command.start_ts, encode_key(lock.key), store.now_ms)
+        if is_first_wait and is_expired(lock.start_ts, lock.ttl, max(store.read_times.max_ts, command.for_update_ts)):
+            limit_ms = min(limit_ms, READ_WAIT_MS)  # its client asks the primary whether the holder is alive
     pending.awaited_until_ms = pending.awaited_until_ms or store.now_ms + limit_ms
     pending.awaited_since_ms, pending.holder_ts = store.now_ms, lock.start_ts
     pending.under_decision = None
@@ -78,7 +81,8 @@ def expire_waits(store: StoreState, peer: Peer, txns: RegionTxns) -> None:
     """End the waits of a region whose time is up, for locks and for every other reason."""
     txns.expire_searches(store.now_ms)
     for pending in txns.expired(store.now_ms):
-        _expire(store, peer, txns, pending)
+        if pending in txns.waiting and pending.until_ms <= store.now_ms:  # an earlier one may have woken it
+            _expire(store, peer, txns, pending)
         store.touched.add(peer.region.id)
     waits_ended(store, txns)
 
@@ -90,13 +94,13 @@ def _expire(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -
         txns.drop(pending)
         text = f"the request has waited too long in region {peer.region.id} for {reason}"
         store.answer(request, ServerIsBusy(text, BUSY_BACKOFF_MS))
-    elif type(request.command) is TxnWrite:
+    elif type(request.command) is TxnWrite and not pending.is_passed_over:
         txns.drop(pending)
         txns.expect_return(pending, store.now_ms)
         store.contention.note_waited(pending.command.start_ts, store.now_ms)
         answer_as_read(peer, request, store.now_ms + store.config.read_timeout_ms)
     else:
-        txns.resume(pending)  # the read meets the lock again, and has no time left to wait
+        txns.resume(pending)  # it meets the lock again, and has no time left to wait
 
 
 def add_waited_time(store: StoreState, pending: Pending) -> None:

@@ -1,0 +1,36 @@
+"""How long the callers in a queue wait before they give up, as learned from those who have."""
+
+from __future__ import annotations
+
+PERIOD_MS = 2_000
+"""A caller who has given up is remembered for one to two periods."""
+
+LIMIT_MS_MIN = 50
+"""A caller who leaves sooner had another reason than a time limit."""
+
+
+class Patience:
+    """The time limits that have run out in one queue lately. While there are any, the queue is overloaded.
+
+    An overloaded queue that served its oldest waiter would serve everybody just too late. So it passes over the waiters
+    who are close to such a limit. Those who outlast all these limits are patient, and get their turn back.
+    """
+
+    __slots__ = ("_periods",)
+
+    def __init__(self) -> None:
+        self._periods: dict[int, tuple[int, int]] = {}
+        """The shortest and the longest limit, by the number of each period in which they count."""
+
+    def note_limit(self, limit_ms: int, now_ms: int) -> None:
+        """Note that a caller has given up after so long."""
+        if limit_ms >= LIMIT_MS_MIN:
+            earlier, self._periods = self._periods, {}
+            for period in (now_ms // PERIOD_MS, now_ms // PERIOD_MS + 1):
+                shortest_ms, longest_ms = earlier.get(period, (limit_ms, limit_ms))
+                self._periods[period] = min(shortest_ms, limit_ms), max(longest_ms, limit_ms)
+
+    def limits_ms(self, now_ms: int) -> tuple[int, int]:
+        """The shortest limit, and the age from which a waiter counts as patient. Both are 0 without an overload."""
+        shortest_ms, longest_ms = self._periods.get(now_ms // PERIOD_MS, (0, 0))
+        return shortest_ms, longest_ms + longest_ms // 4
