@@ -115,6 +115,12 @@ FAILURES = frozenset((Refusal, Rejected, ResponseLost, NotSent))
 OUT_OF_MEMORY = "the client is out of memory"
 """Part of the reason of NotSent and ResponseLost if a MemoryError has ended their connection."""
 
+OVERLOADED = "the store is overloaded"
+"""How the reason of a ServerIsBusy begins if new work has waited in vain. Clients go by it, so it is frozen."""
+
+BEHIND_MS = 16
+"""A store that reports such a delay is a sign of overload."""
+
 LIMITED = "an operator has limited client "
 """How the reason of a ServerIsBusy begins if a limit is its cause. Released clients go by it, so it is frozen."""
 

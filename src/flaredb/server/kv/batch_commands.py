@@ -7,6 +7,7 @@ needs neither a task nor a future.
 from __future__ import annotations
 
 import asyncio
+import struct
 from collections import Counter, deque
 from collections.abc import Callable
 from functools import partial
@@ -16,6 +17,7 @@ from google.protobuf.message import DecodeError, Message
 
 from flaredb.model.commands import Command, LongWrite, Request
 from flaredb.model.errors import InvalidRequest, RegionError
+from flaredb.model.outcomes import BEHIND_MS
 from flaredb.server.grpc.call import Status
 from flaredb.server.grpc.stream import Stream
 from flaredb.server.kv.context import ServiceContext
@@ -25,6 +27,7 @@ from flaredb.store.messages import RequestsReceived
 from flaredb.txn.doubts import InDoubt
 from flaredb.wire import lazy_context
 from flaredb.wire.encoded_bounds import ROUNDED_IDS
+from flaredb.wire.load_notes import ACCEPTS_LOAD_NOTES, NOTE_MARK, split_client_note, store_note
 from flaredb.wire.pb import tikvpb_pb2 as pb
 from flaredb.wire.process_metadata import holder_in
 from flaredb.wire.raw_calls import EMPTY_ENTRY, RawCall, frame, frame_entry
@@ -49,6 +52,8 @@ class Kind:
 
 Slot = tuple[int, Kind, int, Command | None]
 """A request given to the store: its id on the stream, its method, its region, and its command."""
+
+PACED_FRAMES = 256
 
 _MEMBERS = pb.BatchCommandsResponse.Response.DESCRIPTOR.fields_by_name
 _CALLS = {call.member: call for call in DATA_CALLS.values() if call.member}
@@ -106,6 +111,12 @@ class BatchStream:
         self._request_ids: list[int] = []
         self._closed = False
         self._has_chunks = ACCEPTS_CHUNKS in stream.head.metadata
+        self._has_notes = ACCEPTS_LOAD_NOTES in stream.head.metadata
+        if self._has_notes:
+            context.new_work.listeners[self] = None
+        self._told_delay_ms = -1
+        self._paced_frames = 0
+        """For so many more frames without a note, the client still counts as one that lets its new work wait."""
         if said := holder_in(stream.head.metadata):
             stream.connection.description = stream.connection.caller.described(said)
 
@@ -227,10 +238,19 @@ class BatchStream:
             pieces = frame(self._entries, self._request_ids)
             self._entries = []
             self._request_ids = []
+            if self._has_notes and self._told_delay_ms != self._context.new_work.delay_ms:
+                self._told_delay_ms = self._context.new_work.delay_ms
+                pieces = [store_note(self._told_delay_ms), *pieces]
             if not self._closed:
                 self._stream.send(pieces)
         if self._waiting or self._has_ended or self._stream.is_paused or self._stream.unsent_bytes:
             self._take_waiting()
+
+    def announce_delay(self) -> None:
+        """Tell the client that the store is behind, unless that was the last thing it heard."""
+        if self._told_delay_ms < BEHIND_MS and not self._closed:
+            self._told_delay_ms = self._context.new_work.delay_ms
+            self._stream.send(store_note(self._told_delay_ms))
 
     def _count_one(self, slot: Slot) -> int:
         """Count a request as answered. Returns its id."""
@@ -269,21 +289,33 @@ class BatchStream:
 
         Errors: InvalidFrame, WrongCluster. Then no request was given, and the stream must end with INVALID_ARGUMENT.
         """
+        self._paced_frames -= 1
+        waits_ms: dict[int, int] | None = {} if self._paced_frames > 0 else None
         try:
+            if self._has_notes and data[:1] == NOTE_MARK:
+                refused, waits_ms, data = split_client_note(data)
+                self._context.new_work.withdraw(self, [number for number, ms in waits_ms.items() if not ms])
+                self._paced_frames = PACED_FRAMES
+                self._context.counts.not_admitted(refused)
             batch = _parse(data)
             share_bytes = len(data) // max(1, len(batch.requests))
             requests = self._read(batch, share_bytes)
         except (InvalidFrame, WrongCluster):
             self._context.counts.failed("BatchCommands")
             raise
-        except DecodeError as error:
+        except (DecodeError, struct.error) as error:
             self._context.counts.failed("BatchCommands")
             raise InvalidFrame(f"the frame is not a valid tikvpb.BatchCommandsRequest: {error}") from error
         if requests:
             self._unanswered += len(requests)
             self._unanswered_bytes += share_bytes * len(requests)
             self._submit_unary()
-            self._context.submit(RequestsReceived(requests))
+            if self._has_notes:
+                requests = self._context.new_work.take(self, requests, waits_ms)
+            else:
+                self._context.new_work.count_passing(len(requests), is_paced=False)
+            if requests:
+                self._context.submit(RequestsReceived(requests))
         if self._entries or self._answered:
             self.flush()
 

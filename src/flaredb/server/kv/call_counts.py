@@ -60,3 +60,7 @@ class CallCounts:
     def queue_full(self, queue: str) -> None:
         """Count a request refused because ``queue`` was full."""
         add(self._counters.channel_full, queue)
+
+    def not_admitted(self, calls: int) -> None:
+        """Count calls that a client has refused because of an overload."""
+        self._counters.overload_refusals += calls

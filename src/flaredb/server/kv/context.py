@@ -9,6 +9,7 @@ from flaredb.model.ids import ClusterId, StoreId
 from flaredb.server.kv.call_counts import CallCounts
 from flaredb.server.kv.limits import KvServiceSettings
 from flaredb.server.kv.long_requests import LongRequests, RefuseWrite, refuse_none
+from flaredb.server.kv.new_work import NewWork
 from flaredb.server.kv.referrals import Referrals
 from flaredb.server.kv.rounded_routes import RegionsIn, RoundedRoutes, no_regions
 from flaredb.server.observe.counters import Counters
@@ -40,6 +41,7 @@ class ServiceContext:
         self.submit = submit
         self.guard: Guard | None = None
         """While rights by prefix are on. Then ``submit`` is the guard's."""
+        self.new_work = NewWork(lambda item: self.submit(item))
         self.referrals = referrals
         self.settings = settings
         self.counts = CallCounts(counters or Counters())

@@ -97,6 +97,9 @@ class Counters:
     replica_checks: dict[str, int] = field(default_factory=dict)
     """Regions led here whose replicas were compared, by result (server/store/replica_checks.py)."""
 
+    overload_refusals: int = 0
+    """Calls that were not admitted, as their clients report."""
+
     timestamps_proxied: int = 0
     keys_prefetched: int = 0
     """Keys that threads have looked up before the store needed them (server/store/prefetch.py)."""

@@ -134,6 +134,12 @@ def store_metrics(
                 "applying": stats.applying_snap_count,
             },
         ),
+        plain(
+            "flaredb_overload_refusals_total",
+            "counter",
+            "Calls refused because of an overload, as FlareDB's clients report them",
+            counters.overload_refusals,
+        ),
         counter(
             "tikv_channel_full_total",
             "Requests refused by a full queue",
