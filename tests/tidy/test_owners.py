@@ -50,7 +50,7 @@ WRITERS = {
 
 TXN_WRITERS = {
     "keeping.py": "keeps_versions kept_ms past_ts",
-    "locking.py": "asked primary",
+    "locking.py": "asked has_queued primary",
     "operations.py": "reads relies_on",
     "protocol.py": "async_keys commit_ts is_refused is_unanswered",
     "range_deletes.py": "read_ranges",

@@ -8,14 +8,19 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 from flaredb.client.core.errors import BusyError, ClientError, ClosedError
 from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import AnyOf, Background, GivenUp, Group, Plan, Shield, Together, Wait
 from flaredb.client.rescue import RoutedCall
 
+if TYPE_CHECKING:
+    from flaredb.client.core.txn.lanes import Ticket
+
 log = logging.getLogger(__name__)
+
+CROWD = 128
 
 _WITHOUT_REQUEST = frozenset((Wait, AnyOf, Together, Background))
 
@@ -36,12 +41,14 @@ class Answer(Protocol):
 class PlanRun(RoutedCall):
     """One plan that is running. It takes the outcome of each step by ``answered``."""
 
-    __slots__ = ("_driver", "_group", "_plan", "answer")
+    __slots__ = ("_driver", "_group", "_plan", "answer", "ticket")
 
-    def __init__(self, driver: PlanDriver, plan: Plan[object], answer: Answer) -> None:
+    def __init__(self, driver: PlanDriver, plan: Plan[object], answer: Answer, ticket: Ticket | None = None) -> None:
         self._driver = driver
         self._plan = plan
         self.answer = answer
+        self.ticket = ticket
+        """That of the call to which the plan belongs, if it has needed admission."""
 
     def answered(self, outcome: Any) -> None:
         """Send the step's outcome to the plan, and carry out the step that it yields next."""
@@ -82,7 +89,7 @@ class PlanRun(RoutedCall):
                     step.group.is_given_up = self.answer.done
                     if self.answer.done():  # in another thread, while the plan ran
                         driver.core.last_given_up = object()
-                driver.await_any(step, self.answered)
+                driver.await_any(step, self.answered, self.ticket)
             elif type(step) is Together:
                 _ParallelPlans(driver, step, self).go_on()
             else:
@@ -158,7 +165,7 @@ class _ParallelPlans:
         self._is_beginning = True
         while self._begun < min(len(plans), self._ended + self._step.at_once):
             self._begun += 1
-            self._driver.begin(plans[self._begun - 1], _Part(self, self._begun - 1))
+            self._driver.begin(plans[self._begun - 1], _Part(self, self._begun - 1), self.run.ticket)
         self._is_beginning = False
         if self._ended == len(plans):
             self.run.answered(self._outcomes)
@@ -243,6 +250,10 @@ class PlanDriver:
         self._under_way = 0
         self.members = 0
         """Those of the plans under way that run in a group. They are no calls: a watch has one for each region."""
+        self.queued = 0
+        """Those that wait for admission. They must not keep the calls of open transactions out."""
+        self.on_crowd: Callable[[], None] = lambda: None
+        """Called for each call that starts beside CROWD or more plans."""
 
     def perform(self, step: Any, run: PlanRun) -> None:
         """Send a step's request to a store or to PD, and call ``run.answered`` once with the outcome."""
@@ -269,19 +280,23 @@ class PlanDriver:
             answer.set_exception(closed_error())
         elif not self.admits(0):
             plan.close()
-            answer.set_exception(
-                BusyError(
-                    f"this client has {self._under_way - self.members} calls in progress, which is its limit "
-                    "(client option calls_max); await some before you start more"
-                )
-            )
+            answer.set_exception(self.busy_error())
         else:
+            if self._under_way - self.members >= CROWD:
+                self.on_crowd()
             self.begin(plan, answer)
 
-    def begin(self, plan: Plan[object], answer: Answer) -> None:
+    def busy_error(self) -> BusyError:
+        """The error for a call beyond ``calls_max``."""
+        return BusyError(
+            f"this client has {self.core.options.calls_max} calls in progress, which is its limit "
+            "(client option calls_max); await some before you start more"
+        )
+
+    def begin(self, plan: Plan[object], answer: Answer, ticket: Ticket | None = None) -> None:
         """Like start, for a part of a running plan: ``calls_max`` does not apply."""
         self._under_way += 1
-        self.run_type(self, plan, answer).answered(None)
+        self.run_type(self, plan, answer, ticket).answered(None)
 
     def begin_background(self, step: Background) -> None:
         """Begin a plan for which nobody waits."""
@@ -289,14 +304,14 @@ class PlanDriver:
 
     def admits(self, more: int) -> bool:
         """Whether ``start`` would run a plan, after ``more`` others."""
-        return not self.closed and self._under_way - self.members + more < self.core.options.calls_max
+        return not self.closed and self._under_way - self.members - self.queued + more < self.core.options.calls_max
 
-    def await_any(self, step: AnyOf, answered: Callable[[None], None]) -> None:
+    def await_any(self, step: AnyOf, answered: Callable[[None], None], ticket: Ticket | None = None) -> None:
         """Carry out an AnyOf. A plan that waited for the group before has been given up, and ends."""
         group = step.group
         group.wake()
         for plan in step.plans:
-            self.begin(plan, _Member(self, group))
+            self.begin(plan, _Member(self, group), ticket)
         if group.ended:
             answered(None)
             return

@@ -9,6 +9,7 @@ import secrets
 
 from flaredb.client.core.limits import check_exact_ttl
 from flaredb.client.core.txn.single_calls import repeated
+from flaredb.client.core.txn.tickets import BegunWork
 from flaredb.client.database.sync_database import Database
 from flaredb.client.txn.sync_transaction import Transaction
 from flaredb.client.views.joining import client_of
@@ -121,8 +122,9 @@ class Lease:
     def renew(self, timeout: float | None = None) -> bool:
         """Prolong the lease. False if it has ended. Errors: ClientError."""
         validity = self._new_validity()
-        if not self._db.compare_and_swap(self._key, self._value, self._value, ttl=self._ttl, timeout=timeout):
-            return False
+        with BegunWork():
+            if not self._db.compare_and_swap(self._key, self._value, self._value, ttl=self._ttl, timeout=timeout):
+                return False
         self._validity = validity
         return True
 
@@ -175,7 +177,7 @@ class Lease:
 
     def _vacate(self) -> None:
         if self._may_be_ours:
-            with contextlib.suppress(ClientError):
+            with contextlib.suppress(ClientError), BegunWork():
                 try:
                     vacate(self._db, self._key, self._value)
                 except UndeterminedError:  # safe to repeat: no other holder has this value

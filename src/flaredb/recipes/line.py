@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from flaredb.client.clock import now_s
+from flaredb.client.core.txn.tickets import BegunWork
 from flaredb.client.database.sync_database import Database
 from flaredb.errors import ClientError, ConnectionError, DiskFullError
 from flaredb.recipes.acquisition import LineKeys, count_wait
@@ -100,7 +101,8 @@ class Line:
             found = whole(attempt, self._keys) if may_try else None
             if found is not None or seconds_until(due_s, 1) <= 0:
                 return found
-        ahead = whole(self._stand)
+        with BegunWork():
+            ahead = whole(self._stand)
         awaited = [ahead] if ahead else self._places
         bounds = min(awaited), max(awaited) + b"\x00"
         if self._alarm is None or self._alarm.range != bounds:
@@ -154,7 +156,7 @@ class Line:
     def _leave(self, since_s: float | None = None) -> None:
         ticket, self._ticket = self._ticket, 0
         if ticket:
-            with contextlib.suppress(ClientError):  # then it expires
+            with contextlib.suppress(ClientError), BegunWork():  # then it expires
                 self._db.delete(self._key(ticket), idempotent=True)
             if since_s is not None:
                 self.note_wait(since_s)

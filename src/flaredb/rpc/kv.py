@@ -32,6 +32,7 @@ from flaredb.security.tls import NO_TLS, Tls
 from flaredb.wire.client_frames import SHORT_IDS, entry, frame, frame_of_one, read_frame
 from flaredb.wire.http2 import Status
 from flaredb.wire.link_metadata import link_metadata
+from flaredb.wire.load_notes import ACCEPTS_LOAD_NOTES, NOTE_MARK, client_note, split_store_note
 from flaredb.wire.process_metadata import holder_metadata
 from flaredb.wire.raw_client import RawMethod
 from flaredb.wire.response_chunks import ACCEPTS_CHUNKS, CHUNK_MARK, Downloads, cancellation
@@ -43,6 +44,9 @@ STALL_MS = 5_000
 
 BYPASS_MS = 500
 """An urgent call that may have to wait so long behind other requests is also sent on a second connection."""
+
+DELAY_KNOWN_MS = 1_500
+"""A store that has not responded for so long may have failed, so its last delay no longer counts."""
 
 _SWEEPS_COUNTED_MAX = 4
 """A late sweep counts for at most this many: while the event loop is blocked, no response can be heard."""
@@ -58,6 +62,8 @@ class KvCall:
     """Encoded by wire/raw_client.py."""
 
     due_ms: int
+    wait_ms = 0
+    """Other than 0: it begins new work, which a store that is behind may hold for so long, and then refuse."""
 
     @property
     def is_extended(self) -> bool:
@@ -70,6 +76,10 @@ class KvCall:
 
     def is_given_up(self) -> bool:
         """True if the caller no longer waits for the answer, so that the request need not be sent any more."""
+        return False
+
+    def is_unwanted(self) -> bool:
+        """True if a store that holds the request for ``wait_ms`` should refuse it now."""
         return False
 
 
@@ -100,6 +110,22 @@ class KvLinks:
 
         self.on_sweep: Callable[[int], None] = lambda _elapsed_ms: None
         """Called regularly while calls wait."""
+        self.on_delay: Callable[[int], None] = lambda _delay_ms: None
+        """Called for each frame of a store that is behind."""
+
+    def delay_ms(self, store_id: int) -> int:
+        """How far a store says it is behind; 0 if it is not, or if that is unknown."""
+        link = self._links.get(store_id)
+        return link.delay_ms if link and link.delay_ms and self.now_ms() < link.delayed_ms + DELAY_KNOWN_MS else 0
+
+    def longest_delay_ms(self) -> int:
+        """The same for the store that is furthest behind."""
+        return max(map(self.delay_ms, self._links), default=0)
+
+    def count_refusal(self, store_id: int) -> None:
+        """Report a call that was not admitted to the store, with the next frame."""
+        if (link := self._links.get(store_id)) is not None and link.delay_ms is not None:
+            link.refused += 1
 
     def all(self) -> list[KvLink]:
         """The links that have not ended."""
@@ -159,7 +185,7 @@ class KvLink:
         self, links: KvLinks, store_id: int, metadata: tuple[tuple[str, str], ...], *, is_silent: bool
     ) -> None:
         self.store_id = store_id
-        self._metadata = (*metadata, ACCEPTS_CHUNKS, *holder_metadata(this_process()))
+        self._metadata = (*metadata, ACCEPTS_CHUNKS, ACCEPTS_LOAD_NOTES, *holder_metadata(this_process()))
         self._links = links
         self._settings = links.settings
         self._connect_s = self._settings.connect_timeout_ms / 1000 * (3 if is_silent else 1)
@@ -172,6 +198,11 @@ class KvLink:
         self._downloads = Downloads()
         self._sent: dict[int, KvCall | None] = {}
         """By request id; None if the caller has given up."""
+
+        self.delay_ms: int | None = None
+        """From the store's last note about its load; None: it sends none, and takes none."""
+        self.delayed_ms = self.refused = 0
+        """When a frame last came with a delay, and how many refused calls are yet to be reported."""
 
         self._next_id = 0
         self._coalesce_timer: asyncio.TimerHandle | None = None
@@ -270,6 +301,7 @@ class KvLink:
             arriving = filter(None, map(self._sent.get, self._downloads if self.pulse.quiet_ms < STALL_MS else ()))
             self.abandon(due - {call for call in arriving if call.is_extended})
         self._cancel_unwanted()
+        self._withdraw_unwanted()
         self.pulse.advance(elapsed_ms, only_watches=not self._sent and 0 < len(self._watches) == len(self._unary))
         if self.pulse.bypassed_ms and self.pulse.bypassed_ms >= self._settings.bypassed_ms + self.upload_ms():
             self._links.forget(self)
@@ -308,6 +340,13 @@ class KvLink:
             if self._sent.get(number) is None and self._stream is not None and not download.is_cancelled:
                 download.is_cancelled = True
                 self._stream.send(cancellation(number))
+
+    def _withdraw_unwanted(self) -> None:
+        if self.delay_ms is not None and self._stream is not None:
+            if gone := {at: call for at, call in self._sent.items() if call and call.wait_ms and call.is_unwanted()}:
+                for call in gone.values():
+                    call.wait_ms = 0
+                self._stream.send(client_note(0, dict.fromkeys(gone, 0)))
 
     def _cancel_unwanted_upload(self) -> None:
         call = self._unary.get(self._upload) if self._upload is not None and self._upload.unsent else None
@@ -442,7 +481,8 @@ class KvLink:
                 number = self._next_id % SHORT_IDS  # ids need only differ from those without an answer
                 self._next_id = number + 1
                 call = sent[number] = pending.popleft()
-                stream.send(frame_of_one(call.method.entry_head, call.request, number))
+                data = frame_of_one(call.method.entry_head, call.request, number)
+                stream.send(self._note([number]) + data if call.wait_ms or self.refused else data)
                 return
             while pending and not stream.unsent and len(sent) < self._settings.unanswered_max:
                 if self._should_wait():
@@ -485,7 +525,7 @@ class KvLink:
         count = min(len(pending), self._settings.frame_requests_max)
         bytes_left = self._settings.frame_bytes_max
         entries = []
-        first = self._next_id
+        first, has_note = self._next_id, self.refused
         while count and bytes_left > 0:
             call = pending.popleft()
             count -= 1
@@ -495,13 +535,29 @@ class KvLink:
             sent[self._next_id] = call
             entries.append(entry(call.method.entry_head, call.request))
             self._next_id += 1
+            has_note |= call.wait_ms
             bytes_left -= len(call.request)
-        return frame(entries, range(first, self._next_id)) if entries else b""
+        if not entries:
+            return b""
+        numbers = range(first, self._next_id)
+        return self._note(numbers) + frame(entries, numbers) if has_note else frame(entries, numbers)
+
+    def _note(self, numbers: Iterable[int]) -> bytes:
+        """The note about load for the frame with these requests."""
+        if self.delay_ms is None:
+            return b""
+        refused, self.refused = self.refused, 0
+        return client_note(refused, {at: call.wait_ms for at in numbers if (call := self._sent[at]) and call.wait_ms})
 
     def _take(self, data: bytes) -> None:
         self.pulse.heard()
+        if (mark := data[:1]) == NOTE_MARK:
+            self.delay_ms, data = split_store_note(data)
+        if self.delay_ms:
+            self.delayed_ms = self._links.now_ms()
+            self._links.on_delay(self.delay_ms)
         try:
-            answers = self._take_chunk(data) if data[:1] == CHUNK_MARK else read_frame(data)
+            answers = self._take_chunk(data) if mark == CHUNK_MARK else read_frame(data)
         except (DecodeError, ValueError) as error:
             self.end(f"{self._name()}: {error}")
             return

@@ -42,6 +42,7 @@ from flaredb.model.outcomes import (
     FAILURES,
     LIMITED,
     OUT_OF_MEMORY,
+    OVERLOADED,
     Cause,
     Failure,
     NotSent,
@@ -254,6 +255,8 @@ class Core:
             raise self._given_up(key, region_id, history) if history.of_write else MemoryError(text)
         if rule.ends and isinstance(outcome, Refusal):
             raise _fatal(cause, outcome, key, region_id)
+        if cause is Cause.SERVER_IS_BUSY and text.startswith(OVERLOADED):
+            raise overloaded(key)
         if cause is Cause.SERVER_IS_BUSY and text.startswith(LIMITED):
             if limits_bytes(text):
                 self.small_pages_until_ms = now_ms + SMALL_PAGES_MS
@@ -437,6 +440,12 @@ def out_of_time(key: bytes | None, region_id: int, history: History) -> ClientEr
         region_id=region_id,
         history=str(history),
     )
+
+
+def overloaded(key: bytes | None) -> TimeoutError:
+    """The error for a call that was not admitted."""
+    why = "more calls arrive than it and this client can finish in time, so this one was refused before it began"
+    return TimeoutError(f"{OVERLOADED}: {why}, and nothing was applied. Retry later{TIMEOUT_CLAUSE}", key=key)
 
 
 def refused(message: str, key: bytes, region_id: int, has_ttl: bool = False) -> RequestRefusedError:

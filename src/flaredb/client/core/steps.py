@@ -13,6 +13,7 @@ Only transactions yield these:
     AskTxnPd        as AskPd
     AskTimestamp    a timestamp; NotSent: PD could not be asked
     KeepVersions    the timestamp from which on PD keeps versions; NotSent: PD could not be asked; Rejected
+    Admit           a function that makes the error of a refusal; or else whether this driver counts its plan
     Background      None, at once
 
 A plan ends with its result, or by raising a ClientError.
@@ -23,10 +24,13 @@ from __future__ import annotations
 from collections.abc import Callable, Generator, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, NoReturn, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, NoReturn, Protocol, TypeVar
 
 from flaredb.client.core.region_cache import Route
 from flaredb.model.commands import Command
+
+if TYPE_CHECKING:
+    from flaredb.client.core.txn.lanes import Ticket
 
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
@@ -158,6 +162,14 @@ class KeepVersions:
 
 
 @dataclass(slots=True)
+class Admit:
+    """Wait until a call or transaction may begin, at most until ``due_ms`` (txn/tickets.py)."""
+
+    ticket: Ticket
+    due_ms: int
+
+
+@dataclass(slots=True)
 class Background:
     """Start a plan without waiting for it. Its result is ignored, and so is a ClientError; others are logged."""
 
@@ -170,7 +182,7 @@ class GivenUp(BaseException):
     """Raised in a plan in place of an outcome, if its caller has left meanwhile. It may then yield only Background."""
 
 
-Step = AskStore | AskPd | Wait | Together | AnyOf | AskTimestamp | KeepVersions | Background
+Step = AskStore | AskPd | Wait | Together | AnyOf | AskTimestamp | KeepVersions | Admit | Background
 Plan = Generator[Step, Any, T]
 """``Plan[X]`` ends with a result of type X."""
 

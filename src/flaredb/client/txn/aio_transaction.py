@@ -20,6 +20,14 @@ from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.outside_writes import OutsideWrites, outside_call
 from flaredb.client.core.txn.retries import RetryPolicy
+from flaredb.client.core.txn.tickets import (
+    SNAPSHOT,
+    BegunWork,
+    await_admission,
+    new_ticket,
+    runs_again,
+    ticket_for_runs,
+)
 from flaredb.client.dict_syntax import AsyncDictReads, AsyncDictWrites
 from flaredb.client.txn.aio_runner import AsyncRunner
 from flaredb.client.txn.call_order import AsyncCallOrder
@@ -44,10 +52,10 @@ class _Reads(AsyncReads, Paging, AsyncDictReads):
         self._operations = operations
 
     def _run(self, plan: Plan[T], timeout: Timeout = None) -> Awaitable[T]:
-        return self._client._run(plan, self._operations.seconds_for(timeout))
+        return self._client._run(self._operations.admitted(plan, timeout), self._operations.seconds_for(timeout))
 
     def _begin(self, plan: Plan[T], timeout: Timeout = None) -> Pending[T]:
-        return self._client._begin(plan, self._operations.seconds_for(timeout))
+        return self._client._begin(self._operations.admitted(plan, timeout), self._operations.seconds_for(timeout))
 
     async def _end_after_error(self) -> None:
         """Roll back without replacing the exception that is being raised, even if the client was closed meanwhile."""
@@ -69,6 +77,7 @@ class Snapshot(_Reads):
         core = txn_core(client._core)
         super().__init__(client, TxnOperations(core, False, timeout, past_ts=timestamp_at(at), has_cache=False))
         self._operations.txn.is_snapshot = True
+        self._operations.ticket = new_ticket(core, SNAPSHOT)
         self._definitions: dict[bytes, bytes | None] = {}
         """The definitions of tables that its queries have read, by their keys."""
 
@@ -100,7 +109,7 @@ class Snapshot(_Reads):
         self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None
     ) -> None:
         if kind is None:
-            await self._run(self._operations.roll_back())
+            await self._client._run(self._operations.roll_back(), self._operations.seconds_for(None))
         else:
             await self._end_after_error()
 
@@ -148,6 +157,9 @@ class Transaction(_Reads, DictCalls, AsyncDictWrites):
         if until_ms is not None:
             limit = Deadline(core.now_ms, until_ms - core.now_ms(), is_fixed=True)
         super().__init__(client, TxnOperations(core, pessimistic, timeout, limit, None, serializable, _retries))
+        if _retries is None:
+            self._operations.ticket = new_ticket(core, ("transaction", pessimistic))
+        self._block = BegunWork()
         self._order = AsyncCallOrder(client, self._operations)
         self._participation = Participation(core, self._operations.txn, self._order)
 
@@ -241,9 +253,13 @@ class Transaction(_Reads, DictCalls, AsyncDictWrites):
         try:
             async with self._order.alone():  # no recipe can join after the others are prepared
                 for participant in self._participation.close():
-                    await participant.prepare(self)
+                    with BegunWork():
+                        await participant.prepare(self)
                 await self._order.change(self._operations.commit())
         except BaseException:
+            if self._operations.txn.commit_awaits_lock:
+                with suppress(ClientError):
+                    await self._client._run(self._operations.withdraw())
             await self._end_after_error()
             raise
 
@@ -252,6 +268,7 @@ class Transaction(_Reads, DictCalls, AsyncDictWrites):
         await self._client._run(self._operations.roll_back(), self._operations.seconds_for(None))
 
     async def __aenter__(self) -> Transaction:
+        self._block.__enter__()
         return self
 
     async def __aexit__(
@@ -264,6 +281,7 @@ class Transaction(_Reads, DictCalls, AsyncDictWrites):
                 await self.commit()
         finally:
             self._operations.leave()
+            self._block.__exit__()
 
 
 async def run(
@@ -277,19 +295,26 @@ async def run(
     core, retries = txn_core(client._core), RetryPolicy(outside_call())
     deadline = Deadline(core.now_ms, RUN_MS, is_fixed=False) if timeout is None else core.deadline(timeout)
     retries.start(core, deadline)
+    if (ticket := ticket_for_runs(core, work)) is not None and core.has_queued_calls:
+        if refusal := await client._run(await_admission(ticket, deadline.ms), (deadline.ms - core.now_ms()) / 1000):
+            raise refusal()
     outside = OutsideWrites(core)
     try:
         while True:
             txn = Transaction(client, pessimistic, None, None, serializable, retries)
             state = txn._operations.txn
+            txn._operations.ticket = ticket
             retries.keep_place(True)
             try:
                 async with txn:
                     if retries.needs_turn:  # with all of its time: a waiter that gave up earlier would lose its place
-                        await client._run(retries.take_turn(core, state), (deadline.ms - core.now_ms()) / 1000)
+                        turn = txn._operations.admitted(retries.take_turn(core, state))
+                        await client._run(turn, (deadline.ms - core.now_ms()) / 1000)
                     with outside:
                         return _finished(await work(txn))
             except (ClientError, ExceptionGroup) as error:
+                if runs_again(ticket, state, error):
+                    continue
                 failure = retries.check_rerun(state, error)
                 outside.warn_if_cause(state, failure)
             finally:

@@ -26,10 +26,11 @@ LOOK_S = 1.0
 class AsyncCallOrder:
     """Calls take effect in the order in which they began. Reads that follow each other run together."""
 
-    __slots__ = ("_client", "_current_task", "_lock", "_owner", "_reads", "_reads_ended")
+    __slots__ = ("_client", "_current_task", "_lock", "_operations", "_owner", "_reads", "_reads_ended")
 
-    def __init__(self, client: AsyncRunner, _operations: TxnOperations) -> None:
+    def __init__(self, client: AsyncRunner, operations: TxnOperations) -> None:
         self._client = client
+        self._operations = operations
         self._current_task = getattr(client, "_current_task", asyncio.current_task)  # the simulator has no event loop
         self._lock = asyncio.Lock()
         self._owner: asyncio.Task[Any] | None = None
@@ -37,8 +38,9 @@ class AsyncCallOrder:
         self._reads = 0
         self._reads_ended: asyncio.Event | None = None
 
-    async def read(self, plan: Plan[T], _timeout: Timeout = None) -> T:
+    async def read(self, plan: Plan[T], timeout: Timeout = None) -> T:
         """Run a plan that only reads."""
+        plan = self._operations.admitted(plan, timeout)
         if self._owner is not None and self._owner is self._current_task():
             return await self._client._run(plan)
         await self._lock.acquire()  # "async with" would run two more coroutines for every call
@@ -51,8 +53,9 @@ class AsyncCallOrder:
             if not self._reads and self._reads_ended is not None:
                 self._reads_ended.set()
 
-    async def change(self, plan: Plan[T], _timeout: Timeout = None) -> T:
+    async def change(self, plan: Plan[T], timeout: Timeout = None) -> T:
         """Run a plan alone."""
+        plan = self._operations.admitted(plan, timeout)
         if self._owner is not None and self._owner is self._current_task():
             return await self._client._run(plan)
         await self._lock.acquire()
@@ -99,6 +102,7 @@ class SyncCallOrder:
 
     def change(self, plan: Plan[T], timeout: Timeout = None) -> T:
         """Run a plan alone. Errors: WrongLoopError inside another call of the transaction; ForkError."""
+        plan = self._operations.admitted(plan, timeout)
         timeout = self._acquire(timeout)
         was_running = self._is_running
         try:

@@ -5,14 +5,15 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
-from flaredb.client.core.steps import AskPd, AskTimestamp, AskTxnPd, AskTxnStore, Background, KeepVersions
+from flaredb.client.core.steps import Admit, AskPd, AskTimestamp, AskTxnPd, AskTxnStore, Background, KeepVersions
 from flaredb.client.core.txn.contention import ContentionReports
 from flaredb.client.core.txn.keeping import keep_all, stop_keeping
 from flaredb.client.core.txn.local_latches import LocalLatches
-from flaredb.client.core.txn.releasing import release_all
+from flaredb.client.core.txn.releasing import release_all, withdraw
 from flaredb.client.core.txn.state import Phase
 from flaredb.client.lookups import Lookups
 from flaredb.client.plan_driver import PlanDriver, PlanRun
+from flaredb.client.txn.admission import Admission
 from flaredb.client.txn.cores import txn_core
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.errors import FlareDBError
@@ -29,6 +30,9 @@ from flaredb.wire.txn_client import encode_txn_request
 
 CLOSE_WAIT_S = 1.0
 """How long closing waits for commits. What is left then is finished by the next client that meets it."""
+
+RELEASE_S = 0.25
+"""In this last part of that time, commits that still wait for a lock give up, and release those that they hold."""
 
 
 class TxnPerformer:
@@ -47,6 +51,8 @@ class TxnPerformer:
         self._core.latches = LocalLatches(self._core.now_ms)
         self._core.contention = self._contention = ContentionReports(self._core, driver.begin_background)
         self._lookups = _TxnLookups(pd, self._core, self._core.now_ms)
+        self._admission = Admission(driver, self._core, links)
+        driver.on_crowd = self._core.start_admitting
         self._tasks: set[asyncio.Task[None]] = set()
 
     def take(self, step: Any, run: PlanRun) -> None:
@@ -57,9 +63,14 @@ class TxnPerformer:
             signed_ts = self._timestamps.response.signed_ts
             run.method, run.request = encode_txn_request(step.command, context, signed_ts=signed_ts)
             run.step, run.due_ms = step, step.due_ms
-            self._links.send(route.store_id, run, step.is_limited)
+            if run.ticket is None:
+                self._links.send(route.store_id, run, step.is_limited)
+            else:
+                self._admission.send(run.ticket, run)
         elif type(step) is AskTimestamp:
             self._timestamps.ask(run.answered, step.due_ms - self._core.now_ms())
+        elif type(step) is Admit:
+            self._admission.admit(step, run)
         elif type(step) is AskTxnPd:
             self._lookups.ask(step, run.answered)
         else:
@@ -79,11 +90,14 @@ class TxnPerformer:
         """Wait a moment for commits, then end everything."""
         loop = asyncio.get_running_loop()
         deadline_s = loop.time() + CLOSE_WAIT_S
+        self._admission.close()
         self._contention.flush()
         if self._driver.core.is_closing:
             self._give_up_open_ones()
         try:
-            while (self._driver.unfinished or self._core.commits) and loop.time() < deadline_s:
+            while (self._driver.unfinished or self._core.commits or self._core.locking) and loop.time() < deadline_s:
+                if self._driver.core.is_closing and loop.time() >= deadline_s - RELEASE_S:
+                    self._withdraw_waiters(Phase.COMMITTING)
                 await asyncio.sleep(0.002)
         finally:
             for task in list(self._tasks):
@@ -97,7 +111,13 @@ class TxnPerformer:
         for txn in list(core.kept.values()):
             for step in release_all(core, txn.attempt) if txn.phase is Phase.OPEN else ():
                 begin(step)
+        self._withdraw_waiters(Phase.OPEN)
         begin(Background(stop_keeping(core, core.now_ms() + int(CLOSE_WAIT_S * 1000))))
+
+    def _withdraw_waiters(self, phase: Phase) -> None:
+        for txn in [txn for txn, _ in self._core.locking if txn.phase is phase]:
+            for step in withdraw(self._core, txn):
+                self._driver.begin_background(step)
 
     async def _keep_versions(self, step: KeepVersions, run: PlanRun) -> None:
         outcome: int | NotSent | Rejected

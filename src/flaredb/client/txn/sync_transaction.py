@@ -16,6 +16,14 @@ from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.outside_writes import OutsideWrites, outside_call
 from flaredb.client.core.txn.retries import RetryPolicy
+from flaredb.client.core.txn.tickets import (
+    SNAPSHOT,
+    BegunWork,
+    await_admission,
+    new_ticket,
+    runs_again,
+    ticket_for_runs,
+)
 from flaredb.client.dict_syntax import DictReads, DictWrites
 from flaredb.client.sync_data import SyncReads
 from flaredb.client.sync_dict_calls import DictCalls
@@ -44,10 +52,10 @@ class _Reads(SyncReads, Paging, DictReads):
         self._operations = operations
 
     def _run(self, plan: Plan[T], timeout: Timeout = None) -> T:
-        return self._client._run(plan, self._operations.seconds_for(timeout))
+        return self._client._run(self._operations.admitted(plan, timeout), self._operations.seconds_for(timeout))
 
     def _begin(self, plan: Plan[T], timeout: Timeout = None) -> Pending[T]:
-        return self._client._begin(plan, self._operations.seconds_for(timeout))
+        return self._client._begin(self._operations.admitted(plan, timeout), self._operations.seconds_for(timeout))
 
     def _end_after_error(self) -> None:
         """Roll back without replacing the exception that is being raised, even if the client was closed meanwhile."""
@@ -69,6 +77,7 @@ class Snapshot(_Reads):
         core = txn_core(client._core)
         super().__init__(client, TxnOperations(core, False, timeout, past_ts=timestamp_at(at), has_cache=False))
         self._operations.txn.is_snapshot = True
+        self._operations.ticket = new_ticket(core, SNAPSHOT)
         self._definitions: dict[bytes, bytes | None] = {}
         """The definitions of tables that its queries have read, by their keys."""
 
@@ -98,7 +107,7 @@ class Snapshot(_Reads):
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
         if kind is None:
-            self._run(self._operations.roll_back())
+            self._client._run(self._operations.roll_back(), self._operations.seconds_for(None))
         else:
             self._end_after_error()
 
@@ -146,6 +155,9 @@ class Transaction(_Reads, DictCalls, DictWrites):
         if until_ms is not None:
             limit = Deadline(core.now_ms, until_ms - core.now_ms(), is_fixed=True)
         super().__init__(client, TxnOperations(core, pessimistic, timeout, limit, None, serializable, _retries))
+        if _retries is None:
+            self._operations.ticket = new_ticket(core, ("transaction", pessimistic))
+        self._block = BegunWork()
         self._order = SyncCallOrder(client, self._operations)
         self._participation = Participation(core, self._operations.txn, self._order)
 
@@ -239,9 +251,13 @@ class Transaction(_Reads, DictCalls, DictWrites):
         try:
             with self._order.alone():  # no recipe can join after the others are prepared
                 for participant in self._participation.close():
-                    participant.prepare(self)
+                    with BegunWork():
+                        participant.prepare(self)
                 self._order.change(self._operations.commit())
         except BaseException:
+            if self._operations.txn.commit_awaits_lock:
+                with suppress(ClientError):
+                    self._client._run(self._operations.withdraw())
             self._end_after_error()
             raise
 
@@ -250,6 +266,7 @@ class Transaction(_Reads, DictCalls, DictWrites):
         self._client._run(self._operations.roll_back(), self._operations.seconds_for(None))
 
     def __enter__(self) -> Transaction:
+        self._block.__enter__()
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
@@ -260,6 +277,7 @@ class Transaction(_Reads, DictCalls, DictWrites):
                 self.commit()
         finally:
             self._operations.leave()
+            self._block.__exit__()
 
 
 def run(
@@ -273,19 +291,26 @@ def run(
     core, retries = txn_core(client._core), RetryPolicy(outside_call())
     deadline = Deadline(core.now_ms, RUN_MS, is_fixed=False) if timeout is None else core.deadline(timeout)
     retries.start(core, deadline)
+    if (ticket := ticket_for_runs(core, work)) is not None and core.has_queued_calls:
+        if refusal := client._run(await_admission(ticket, deadline.ms), (deadline.ms - core.now_ms()) / 1000):
+            raise refusal()
     outside = OutsideWrites(core)
     try:
         while True:
             txn = Transaction(client, pessimistic, None, None, serializable, retries)
             state = txn._operations.txn
+            txn._operations.ticket = ticket
             retries.keep_place(True)
             try:
                 with txn:
                     if retries.needs_turn:  # with all of its time: a waiter that gave up earlier would lose its place
-                        client._run(retries.take_turn(core, state), (deadline.ms - core.now_ms()) / 1000)
+                        turn = txn._operations.admitted(retries.take_turn(core, state))
+                        client._run(turn, (deadline.ms - core.now_ms()) / 1000)
                     with outside:
                         return _finished(work(txn))
             except (ClientError, ExceptionGroup) as error:
+                if runs_again(ticket, state, error):
+                    continue
                 failure = retries.check_rerun(state, error)
                 outside.warn_if_cause(state, failure)
             finally:

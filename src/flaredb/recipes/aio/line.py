@@ -12,6 +12,7 @@ from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
 
 from flaredb.client.clock import now_s
+from flaredb.client.core.txn.tickets import BegunWork
 from flaredb.client.database.aio_database import Database
 from flaredb.errors import ClientError, ConnectionError, DiskFullError
 from flaredb.recipes.acquisition import LineKeys, count_wait
@@ -106,7 +107,8 @@ class Line:
             found = await whole(attempt(self._keys)) if may_try else None
             if found is not None or seconds_until(due_s, 1) <= 0:
                 return found
-        ahead = await whole(self._stand())
+        with BegunWork():
+            ahead = await whole(self._stand())
         awaited = [ahead] if ahead else self._places
         bounds = min(awaited), max(awaited) + b"\x00"
         if self._alarm is None or self._alarm.range != bounds:
@@ -160,7 +162,7 @@ class Line:
     async def _leave(self, since_s: float | None = None) -> None:
         ticket, self._ticket = self._ticket, 0
         if ticket:
-            with contextlib.suppress(ClientError):  # then it expires
+            with contextlib.suppress(ClientError), BegunWork():  # then it expires
                 await self._db.delete(self._key(ticket), idempotent=True)
             if since_s is not None:
                 await self.note_wait(since_s)

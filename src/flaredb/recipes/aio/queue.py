@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, cast, overload
 
 from flaredb.client.clock import now_s
 from flaredb.client.core.limits import as_bytes
+from flaredb.client.core.txn.tickets import BegunWork
 from flaredb.client.database.aio_database import Database
 from flaredb.client.views.aio_view import View
 from flaredb.client.views.coding import Coding
@@ -67,7 +68,8 @@ class Job(Generic[V]):
         With ``txn`` it is removed by that transaction's commit, and of all transactions that do so only one commits.
         Errors then: LeaseLostError if the job has gone to another worker, was given back, or is done.
         """
-        await self._queue.finish(self.id, self._owner, txn=txn)
+        with BegunWork():
+            await self._queue.finish(self.id, self._owner, txn=txn)
 
     async def retry(
         self, after: float | timedelta = 0, *, reason: str | BaseException | None = None, txn: Txn | None = None
@@ -77,11 +79,13 @@ class Job(Generic[V]):
         ``reason``: why it has failed; up to 4,000 characters are kept. With ``txn`` it is given back by that
         transaction's commit, with the errors of ``done``. Both need a database: TypeError on raw data.
         """
-        await self._queue.give_back(self.id, self._owner, after, reason=reason, txn=txn)
+        with BegunWork():
+            await self._queue.give_back(self.id, self._owner, after, reason=reason, txn=txn)
 
     async def extend(self, deadline: float | timedelta) -> bool:
         """Keep the job for ``deadline`` seconds from now. False if the claim has expired: another may work on it."""
-        return await self._queue.extend(self.id, self._owner, deadline)
+        with BegunWork():
+            return await self._queue.extend(self.id, self._owner, deadline)
 
 
 class Queue(Counted, Generic[V]):

@@ -14,6 +14,7 @@ from collections import deque
 from collections.abc import Callable, Collection, Iterable, Set
 
 from flaredb.client.core.steps import AnyOf, Group, Plan
+from flaredb.model.patience import Patience
 
 KEYS_MAX = 16
 """Transactions that write more keys take no latches, and are not remembered."""
@@ -44,8 +45,7 @@ class LocalLatches:
 
     def __init__(self, now_ms: Callable[[], int]) -> None:
         self.now_ms = now_ms
-        self.patience_ms = sys.maxsize
-        """How long the last transaction had run that was interrupted in a queue: probably the callers' time limit."""
+        self.patience = Patience()
         self._queues: dict[bytes, list[Place]] = {}
         self._woken: deque[Group] = deque()
         self._is_waking = False
@@ -79,7 +79,8 @@ class LocalLatches:
         growing, each would become the first just too late.
         """
         if is_far_back:
-            yield from self._wait(place, began_ms + min(self.patience_ms, deadline_ms - began_ms) * 2 // 3)
+            limit_ms = self.patience.limits_ms(self.now_ms())[0] or sys.maxsize
+            yield from self._wait(place, began_ms + min(limit_ms, deadline_ms - began_ms) * 2 // 3)
             if keys := place.blocked_at and place.keys:
                 self.leave(place)
                 self._append(place, keys)

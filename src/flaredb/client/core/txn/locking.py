@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from flaredb.client.core.errors import ClientError, TransactionError
-from flaredb.client.core.steps import Background, GivenUp, Plan
+from flaredb.client.core.errors import ClientError, ClosedError, TransactionError
+from flaredb.client.core.steps import Background, GivenUp, Plan, T
 from flaredb.client.core.txn import abandoned, reads
 from flaredb.client.core.txn.attempt import HeldLock
 from flaredb.client.core.txn.keeping import keep_alive
 from flaredb.client.core.txn.key_errors import counted, error_of
 from flaredb.client.core.txn.locks import LockWait, clear_way
 from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region
-from flaredb.client.core.txn.releasing import release
+from flaredb.client.core.txn.releasing import release, withdraw
 from flaredb.client.core.txn.state import Phase, TxnState, changed_since_read
 from flaredb.txn.answers import Locked, PessimisticLockAnswer, WriteConflict
 from flaredb.txn.commands import Assertion, Mutation, Op, PessimisticLock
@@ -20,6 +20,8 @@ from flaredb.txn.commands import Assertion, Mutation, Op, PessimisticLock
 SERVER_WAIT_MS = 1_000
 """How long the server holds a request that waits for a lock; the client repeats it until the deadline."""
 
+LONG_QUEUE_MS = 100
+"""Such a wait for a lock that changes hands is a sign of overload."""
 
 Check = Callable[[bytes], bool]
 """Says of a key whether it must be unchanged since the transaction's snapshot, if that has one."""
@@ -52,7 +54,8 @@ def lock_keys(
     attempt.asked.update(wanted)
 
     def lock(items: Items) -> Plan[None]:
-        return _lock_part(core, txn, [key for (key,) in items], check, must_not_exist, waits, deadline_ms)
+        part = [key for (key,) in items]
+        return as_waiter(core, txn, _lock_part(core, txn, part, check, must_not_exist, waits, deadline_ms))
 
     try:
         if not attempt.locks:
@@ -66,7 +69,8 @@ def lock_keys(
         _forget(txn, wanted)
         if isinstance(error, TransactionError):  # else a lock may have a later for_update_ts than is known here
             attempt.asked.difference_update(wanted)
-        yield Background(release(core, attempt, wanted))
+        is_final = attempt.is_withdrawn or txn.phase is Phase.ROLLED_BACK
+        yield Background(release(core, attempt, wanted, is_final))
         waits.blame(error)
         raise
     except GivenUp:
@@ -80,6 +84,36 @@ def lock_keys(
     if txn.phase is not phase:
         # Another task has rolled the transaction back, or the caller was interrupted and has ended it.
         yield Background(release(core, attempt, wanted, is_final=True))
+        txn.check_open()
+
+
+def as_waiter(core: TxnCore, txn: TxnState, locking: Plan[T]) -> Plan[T]:
+    """Run a plan that takes locks, so that it can be withdrawn meanwhile. Errors: also ClosedError then."""
+    waiters, waiter = core.locking, (txn, txn.phase)
+    waiters[waiter] = waiters.get(waiter, 0) + 1
+    try:
+        result = yield from locking
+    finally:
+        if others := waiters.pop(waiter) - 1:
+            waiters[waiter] = others
+    check_wanted(core, txn)
+    return result
+
+
+def leave_long_queue(core: TxnCore, txn: TxnState) -> Plan[None]:
+    """Drop a commit whose caller has left, if it waits for an overloaded key. Elsewhere it goes on."""
+    for key in sorted(core.long_queues.keys() & txn.attempt.asked):
+        if core.now_ms() < core.long_queues[key]:
+            core.note_long_queue(key)
+            yield from withdraw(core, txn)
+            return
+
+
+def check_wanted(core: TxnCore, txn: TxnState) -> None:
+    """Errors: ClosedError if nobody would use a lock of the transaction."""
+    if core.is_client_closing() and (txn.phase is Phase.OPEN or txn.attempt.is_withdrawn):
+        raise ClosedError("this client was closed while the call waited for a lock; nothing was applied")
+    if txn.attempt.is_withdrawn or txn.phase is not Phase.COMMITTING:
         txn.check_open()
 
 
@@ -124,9 +158,11 @@ def _lock_part(
         read = []
     if read:
         for_update_ts = read_ts
+    long_ms, holders = core.now_ms() + LONG_QUEUE_MS, set()
     while True:
 
         def make(keys: list[bytes] = keys, for_update_ts: int = for_update_ts) -> PessimisticLock:
+            check_wanted(core, txn)
             return PessimisticLock(
                 [
                     Mutation(Op.PESSIMISTIC_LOCK, key, b"", Assertion.NOT_EXIST if must_not_exist else Assertion.NONE)
@@ -144,11 +180,17 @@ def _lock_part(
             )
 
         answer = yield from ask_region(core, [(key,) for key in keys], make, deadline_ms)
+        holders.update(each.lock.start_ts for each in answer.errors[:1] if isinstance(each, Locked))
+        if core.now_ms() >= long_ms and (len(holders) > 1 or any(it.locked_with_conflict_ts for it in answer.results)):
+            core.note_long_queue(keys[0])
         if not answer.errors:
             yield from _note_locks(core, txn, keys, answer, for_update_ts, deadline_ms)
             if not read and txn.read_ranges:
                 yield from _check_scanned(core, txn, keys, check, deadline_ms)
             return
+        if txn.is_abandoned:
+            yield from leave_long_queue(core, txn)
+        check_wanted(core, txn)
         error = answer.errors[0]
         if isinstance(error, Locked):
             yield from clear_way(
@@ -187,6 +229,7 @@ def _note_locks(
     attempt.advance(conflict_ts)
     yield from keep_alive(core, txn)  # before any request, at which the caller may give up
     if conflict_ts:
+        attempt.has_queued = True
         newest_ts = yield from core.timestamp(deadline_ms)  # a snapshot needs one of PD's
         attempt.advance(newest_ts)
 

@@ -6,15 +6,25 @@ The rule is that of txn/fate.py. Here its evidence is gathered by requests, whic
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 
 from flaredb.client.core.deadlines import LARGE_ANSWER_MS, explained
-from flaredb.client.core.errors import ClientError, ConflictError, LockTimeoutError, TimeoutError, shown
+from flaredb.client.core.errors import (
+    ClientError,
+    ConflictError,
+    LockTimeoutError,
+    RequestRefusedError,
+    TimeoutError,
+    shown,
+)
+from flaredb.client.core.retry import AnswerTooLarge
 from flaredb.client.core.steps import Background, Plan, Query, T, Wait
-from flaredb.client.core.txn.key_errors import AGAIN, caused_by, error_of
+from flaredb.client.core.txn.key_errors import AGAIN, caused_by, error_of, protects_range
 from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region
 from flaredb.client.core.txn.view import SeenTxns
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.errors import TIMEOUT_SENTENCE
+from flaredb.model.region import Region
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.txn.answers import (
     Action,
@@ -30,12 +40,15 @@ from flaredb.txn.commands import (
     Op,
     PessimisticRollback,
     ResolveLock,
+    ScanLock,
 )
 from flaredb.txn.fate import Evidence, State, ended, judge
 from flaredb.txn.times import upload_ms
 
 LARGE_TXN_KEYS = 16
 """A finished transaction with this many keys in a region is large: one request resolves all of its locks there."""
+
+SIBLINGS_MAX = 4_096
 
 WAIT_MS_MIN = 2
 WAIT_MS_MAX = 100
@@ -65,6 +78,12 @@ class Status:
 
     is_certain: bool = True
     """False: it only counts as alive. Its primary has no lock and no record, so its other locks may be gone too."""
+
+    is_resolved: bool = False
+    """It was an async commit, and all of its keys have just been finished."""
+
+    has_expired: bool = False
+    """A pessimistic lock has outlived its ttl and its primary, so its client is probably dead."""
 
 
 class LockWait:
@@ -198,6 +217,8 @@ def _clear_or_wait(core: TxnCore, locks: Sequence[LockInfo], waits: LockWait, de
             status = yield from status_of(core, lock, 0, deadline_ms)
             if not status.ttl_ms:
                 yield from finish(core, alike, status.commit_ts, deadline_ms)
+            if status.has_expired:
+                yield from _finish_siblings(core, lock, deadline_ms)
         except TimeoutError as error:
             raise lock_timeout(lock) from error
         if status.ttl_ms and (held is None or status.ttl_ms > held[1]):
@@ -259,6 +280,8 @@ def status_of(core: TxnCore, lock: LockInfo, caller_start_ts: int, deadline_ms: 
             # A pessimistic lock may name a primary that the transaction gave up before it committed with another.
             if answer.commit_version or not is_pessimistic:
                 core.note_outcome(lock.start_ts, answer.commit_version)
+            elif not protects_range(lock):
+                return Status(has_expired=_ttl_left_ms(lock, lock.ttl, current_ts) <= 0)
             return Status(commit_ts=answer.commit_version)
         left_ms = _ttl_left_ms(lock, answer.lock_ttl, current_ts)
         primary = answer.lock
@@ -268,7 +291,7 @@ def status_of(core: TxnCore, lock: LockInfo, caller_start_ts: int, deadline_ms: 
             return Status(max(left_ms, 1), is_pushed=answer.action == Action.MIN_COMMIT_TS_PUSHED)
         decided = yield from _decide_async(core, primary, deadline_ms)
         if decided is not None:
-            return Status(commit_ts=decided)
+            return Status(commit_ts=decided, is_resolved=True)
         force_sync = True
 
 
@@ -335,6 +358,27 @@ def finish(core: TxnCore, locks: Sequence[LockInfo], commit_ts: int, deadline_ms
 
     items = [(key,) for key in sorted({lock.key for lock in locks})]
     yield from _about_others(run_by_region(core, items, ask, deadline_ms))
+
+
+def _finish_siblings(core: TxnCore, lock: LockInfo, deadline_ms: int) -> Plan[None]:
+    """Remove the region's other pessimistic locks that depend on the same lost primary: each would cost another wait.
+
+    Those that name another primary stay, because their transaction may be alive.
+    """
+
+    def make(region: Region) -> ScanLock:
+        return ScanLock(lock.start_ts, region.start_key, region.end_key, SIBLINGS_MAX)
+
+    def release(items: Items) -> Plan[object]:
+        rollback = PessimisticRollback(lock.start_ts, last_ts, [key for (key,) in items])
+        return ask_region(core, items, lambda: rollback, deadline_ms)
+
+    with suppress(RequestRefusedError, AnswerTooLarge):  # it may lack the right; they are then removed one by one
+        found = (yield from core.call_with_retry(lock.key, make, deadline_ms)).locks
+        alike = (lock.start_ts, lock.primary, lock.op, False)
+        if siblings := [it for it in found if (it.start_ts, it.primary, it.op, protects_range(it)) == alike]:
+            last_ts = max(each.for_update_ts for each in siblings)
+            yield from run_by_region(core, sorted((each.key,) for each in siblings), release, deadline_ms)
 
 
 def resolve(core: TxnCore, keys: Iterable[bytes], start_ts: int, commit_ts: int, deadline_ms: int) -> Plan[None]:

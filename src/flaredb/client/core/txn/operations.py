@@ -24,14 +24,15 @@ from flaredb.client.core.limits import (
 from flaredb.client.core.modifying import as_number
 from flaredb.client.core.results import Row, SwapResult
 from flaredb.client.core.retry import refused
-from flaredb.client.core.steps import Immediate, Plan
+from flaredb.client.core.steps import Immediate, Plan, T
 from flaredb.client.core.txn import abandoned, cached_reads, commit, range_deletes, reads, tallies
 from flaredb.client.core.txn.adds import ScannedAdds, Summing, decimal_sum
 from flaredb.client.core.txn.expiry import expiry_of, expiry_read, require_expiry, seconds_left
 from flaredb.client.core.txn.keeping import keep_alive, keep_versions
 from flaredb.client.core.txn.key_errors import key_exists
 from flaredb.client.core.txn.key_ranges import Range
-from flaredb.client.core.txn.locking import lock_keys
+from flaredb.client.core.txn.lanes import Ticket
+from flaredb.client.core.txn.locking import leave_long_queue, lock_keys
 from flaredb.client.core.txn.outside_writes import outside_call
 from flaredb.client.core.txn.past import Moment, past_timestamp
 from flaredb.client.core.txn.range_locks import protect_reading, protect_scan
@@ -41,6 +42,7 @@ from flaredb.client.core.txn.reads import TxnCursor, open_cursor
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.retries import RetryPolicy
 from flaredb.client.core.txn.state import Phase, TxnState
+from flaredb.client.core.txn.tickets import admit_part
 from flaredb.client.core.txn.unchecked import UncheckedState
 from flaredb.client.core.txn.view import Expiry, ReadView
 from flaredb.client.core.txn.write_buffer import WriteBuffer
@@ -56,6 +58,9 @@ class TxnOperations:
 
     _timeout_ms: int | None = None
     """Of one call that has its own."""
+
+    ticket: Ticket | None = None
+    """Set if the transaction needs admission."""
 
     def __init__(
         self,
@@ -105,13 +110,25 @@ class TxnOperations:
         timeout = in_seconds(timeout) if timeout else txn.timeout_ms / 1000
         return timeout if txn.limit is None else min(timeout, (txn.limit.ms - self.core.now_ms()) / 1000)
 
+    def admitted(self, plan: Plan[T], timeout: Timeout = None) -> Plan[T]:
+        """One of its plans, behind the transaction's admission if it needs that."""
+        ticket, txn = self.ticket, self.txn
+        if ticket is None or ticket.is_over or type(plan) is Immediate or not self.is_open:
+            return plan
+        due_ms = txn.limit.ms if txn.limit and timeout is None else self.for_call(None, timeout)._deadline_ms()
+        return admit_part(self.core, ticket, plan, due_ms, txn)
+
     def _deadline_ms(self) -> int:
-        return self.txn.deadline_ms(self.core.now_ms(), self._timeout_ms)
+        waited_ms = 0 if self.ticket is None else self.ticket.take_wait_ms()
+        return self.txn.deadline_ms(self.core.now_ms() - waited_ms, self._timeout_ms)
 
     def _deadline(self) -> Deadline:
         """The same for a call that reads ranges."""
         txn, own_ms = self.txn, self._timeout_ms
-        return Deadline(self.core.now_ms, own_ms or txn.timeout_ms, own_ms is not None, txn.limit)
+        deadline = Deadline(self.core.now_ms, own_ms or txn.timeout_ms, own_ms is not None, txn.limit)
+        if self.ticket is not None:
+            deadline.spend(self.ticket.take_wait_ms())
+        return deadline
 
     # ------------------------------------------------------------ reads
 
@@ -588,7 +605,13 @@ class TxnOperations:
     def roll_back(self) -> Plan[None]:
         """Give all writes and locks up."""
         self.leave()  # in case the caller is interrupted before the plan runs
-        return commit.roll_back(self.core, self.txn, self._retries)
+        plan = commit.roll_back(self.core, self.txn, self._retries)
+        return self.admitted(plan) if self.ticket is not None and self.ticket.is_admitted else plan
+
+    def withdraw(self) -> Plan[None]:
+        """Let a commit whose caller has left stop waiting for an overloaded key."""
+        self.abandon()
+        return leave_long_queue(self.core, self.txn)
 
     def leave(self) -> None:
         """Abandon it if it is still open. A commit under way keeps its heartbeats."""

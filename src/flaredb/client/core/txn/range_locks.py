@@ -17,7 +17,7 @@ from flaredb.client.core.txn.features import PROBE_AGAIN_MS, has_feature
 from flaredb.client.core.txn.keeping import keep_alive
 from flaredb.client.core.txn.key_errors import AGAIN, error_of
 from flaredb.client.core.txn.key_ranges import Range, holds
-from flaredb.client.core.txn.locking import wait_timeout
+from flaredb.client.core.txn.locking import as_waiter, check_wanted, wait_timeout
 from flaredb.client.core.txn.locks import CLEANUP_MS, LockWait, clear_way
 from flaredb.client.core.txn.regions import TxnCore, ask_first_region, run_by_range
 from flaredb.client.core.txn.releasing import release_ranges
@@ -125,6 +125,7 @@ def _protect_part(
     attempt = txn.attempt
 
     def make(low: bytes, high: bytes) -> LockRange:
+        check_wanted(core, txn)
         attempt.asked_ranges = attempt.asked_ranges.plus([(low, high)])
         if attempt.range_primary is None or attempt.range_primary not in attempt.shared:
             # Hardly a key in use: the transaction's own lock on that would name another primary.
@@ -144,7 +145,7 @@ def _protect_part(
 
     if txn.phase is not phase:
         return part[1]
-    end = yield from _lock_part(core, part, make, None, deadline_ms)
+    end = yield from as_waiter(core, txn, _lock_part(core, part, make, None, deadline_ms))
     attempt.shared = attempt.shared.plus([(part[0], end)])
     if mode is RangeMode.EXCLUSIVE:
         attempt.exclusive = attempt.exclusive.plus([(part[0], end)])
@@ -153,7 +154,7 @@ def _protect_part(
 
 def _release_if_late(core: TxnCore, txn: TxnState) -> Plan[None]:
     """A request that waited in the store may have got its lock after the transaction has released the others."""
-    if txn.phase not in (Phase.OPEN, Phase.COMMITTING):
+    if txn.attempt.is_withdrawn or txn.phase not in (Phase.OPEN, Phase.COMMITTING):
         yield Background(release_ranges(core, txn.attempt))
 
 

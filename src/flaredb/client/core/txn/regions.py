@@ -15,7 +15,7 @@ from flaredb.client.core.txn.contention import ContentionReports
 from flaredb.client.core.txn.key_ranges import Range
 from flaredb.client.core.txn.local_latches import LocalLatches
 from flaredb.client.core.txn.running_commits import RunningCommits
-from flaredb.client.core.txn.state import Barrier, ReadLease, TxnState
+from flaredb.client.core.txn.state import Barrier, Phase, ReadLease, TxnState
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.errors import TIMEOUT_CLAUSE
 from flaredb.model.features import Features
@@ -28,6 +28,10 @@ FINISHED_MAX = 2_048
 """Most transactions whose outcome the client remembers."""
 
 STABLE_KEYS_MAX = 1_024
+LONG_QUEUES_MAX = 1_024
+
+ADMITTING_MS = 10_000
+"""For so long after a sign of overload, new work needs admission."""
 
 Items = Sequence[tuple[bytes, ...]]
 """Tuples whose first element is the key, in ascending order."""
@@ -77,6 +81,18 @@ class TxnCore(Core):
         self.single_read_credit = 0
         """See single_reads.py."""
 
+        self.admits_until_ms = 0
+        """Until when new work needs a ticket (tickets.py); 0: it needs none."""
+        self.has_queued_calls = False
+        self.store_delay_ms: Callable[[], int] = lambda: 0
+        """Returns how far the slowest store says it is behind."""
+        self.long_queues: dict[bytes, int] = {}
+        """Keys whose locks have had a long queue, and until when they count as overloaded."""
+        self.settling = 0
+        """How many failed commits are being cleaned up."""
+        self.locking: dict[tuple[TxnState, Phase], int] = {}
+        """How many plans wait for a pessimistic lock, by their transaction and the phase in which they began."""
+
         self.latches: LocalLatches | None = None
         """Set by a driver that runs all plans on one thread. Clients in memory have none."""
         self.contention: ContentionReports | None = None
@@ -85,6 +101,7 @@ class TxnCore(Core):
         self.driver: Callable[[], object] = lambda: core.on_drop_store
         """Identifies the driver that runs this plan, by its callback. A fallback or a fork has another."""
 
+        self.is_client_closing: Callable[[], bool] = lambda: core.is_closing
         self.is_keeping = False
         self.last_beat = 0, 0
         """How long the last heartbeat of a lock took, and when it ended."""
@@ -104,6 +121,18 @@ class TxnCore(Core):
     def learn(self, found: list[RegionRoute]) -> None:
         """Put regions into the cache. Leave out those that hold no key of a transaction."""
         super().learn([plain for route in found if (plain := _in_plain_keys(route)) is not None])
+
+    def start_admitting(self) -> None:
+        """Note a sign of overload. A client in memory ignores it."""
+        if self.contention is not None:
+            self.admits_until_ms = self.now_ms() + ADMITTING_MS
+
+    def note_long_queue(self, key: bytes) -> None:
+        """Note that a key's lock is overloaded."""
+        if len(self.long_queues) >= LONG_QUEUES_MAX:
+            self.long_queues.clear()
+        self.long_queues[key] = self.now_ms() + ADMITTING_MS
+        self.start_admitting()
 
     def note_stable(self, key: bytes, last: bytes) -> None:
         """Say that a key rarely changes, and is read whenever the keys up to ``last`` are. Safe in any thread.

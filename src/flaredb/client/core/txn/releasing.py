@@ -7,6 +7,7 @@ from flaredb.client.core.txn.attempt import Attempt
 from flaredb.client.core.txn.key_ranges import NO_RANGES, KeyRanges, Range
 from flaredb.client.core.txn.locks import CLEANUP_MS
 from flaredb.client.core.txn.regions import Items, TxnCore, ask_first_region, ask_region, run_by_range, run_by_region
+from flaredb.client.core.txn.state import TxnState
 from flaredb.txn.answers import PessimisticRollbackAnswer
 from flaredb.txn.commands import MAX_TS, PessimisticRollback
 
@@ -54,3 +55,15 @@ def release_all(core: TxnCore, attempt: Attempt) -> list[Background]:
     keys = [*attempt.locks, *attempt.asked]
     plans = [release(core, attempt, keys, is_final=True)] if keys else []
     return [Background(plan) for plan in plans + ([release_ranges(core, attempt)] if attempt.asked_ranges else [])]
+
+
+def withdraw(core: TxnCore, txn: TxnState) -> list[Background]:
+    """The steps that take a transaction out of the queue for a lock, if it is in one. It then fails.
+
+    A commit counts only if it waits itself. One that goes on beside the request of an earlier call can still succeed.
+    """
+    attempt = txn.attempt
+    if attempt.is_withdrawn or attempt.commit_key is not None or (txn, txn.phase) not in core.locking:
+        return []
+    attempt.withdraw()
+    return release_all(core, attempt)

@@ -27,7 +27,7 @@ from flaredb.client.core.txn.conditional import Declined
 from flaredb.client.core.txn.forms import LARGE_BYTES
 from flaredb.client.core.txn.keeping import SHORT_MS
 from flaredb.client.core.txn.key_errors import AGAIN, changed_since_start, is_passed_by_gc
-from flaredb.client.core.txn.local_latches import KEYS_MAX, Place
+from flaredb.client.core.txn.local_latches import HOLD_MS, KEYS_MAX, Place
 from flaredb.client.core.txn.locks import LockWait, clear_way
 from flaredb.client.core.txn.outside_writes import OutsideCall
 from flaredb.client.core.txn.regions import TxnCore, cut_range
@@ -262,7 +262,8 @@ class RetryPolicy:
                 running.is_queued = has_read and length > 2  # one of those ahead will almost certainly win
                 yield from latches.wait(place, self._first_ms, self.deadline.ms, running.is_queued)
                 core.count_wait(busiest, since_ms)
-                self._began_ms = core.now_ms()  # it has not lost for being slow, so its rerun needs no turn
+                own_ms = since_ms - self._began_ms  # its place protects a quick rerun, so only a slow one needs a turn
+                self._began_ms = core.now_ms() - (own_ms if own_ms >= HOLD_MS // 2 else 0)
                 running.set_queued(False)
             if has_read and (key := latches.changed_since(buffer.writes, attempt.start_ts)) is not None:
                 raise changed_since_start(key)
@@ -281,7 +282,8 @@ class RetryPolicy:
         """Say whether the place at the local latches will be used again after a conflict. Safe in any thread."""
         self._keeps_place = is_wanted
         if is_interrupted and (place := self._place) is not None and place.keys:
-            place.latches.patience_ms = place.latches.now_ms() - self._first_ms
+            now_ms = place.latches.now_ms()
+            place.latches.patience.note_limit(now_ms - self._first_ms, now_ms)
 
     def unlatch(self, core: TxnCore) -> None:
         """Give the place at the local latches up, if there is one."""

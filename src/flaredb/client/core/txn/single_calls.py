@@ -31,6 +31,7 @@ from flaredb.client.core.txn.outside_writes import outside_call
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.retries import RetryPolicy
 from flaredb.client.core.txn.state import TxnState
+from flaredb.client.core.txn.tickets import SCAN, admit_call, kind_of, new_ticket
 from flaredb.client.core.txn.view import Expiry, ReadView
 from flaredb.client.core.txn.write_buffer import PAIR_OVERHEAD_BYTES, WriteBuffer
 from flaredb.model.features import Feature
@@ -73,18 +74,20 @@ class SingleCalls:
     def get_many(self, keys: Iterable[Any], cf: str | None, timeout: Timeout) -> Plan[list[bytes | None]]:
         """Read values, in the order of ``keys``."""
         core, keys = self.core(cf), check_keys(keys, self._core.options)
-        return _in_order(keys, _find(core, keys, timeout, core.deadline(timeout)))
+        return _in_order(keys, _get_dict(core, keys, timeout))
 
     def get_dict(self, keys: Iterable[Any], cf: str | None, timeout: Timeout) -> Plan[dict[bytes, bytes]]:
         """Read the pairs that exist."""
         core, keys = self.core(cf), check_keys(keys, self._core.options)
-        return _find(core, keys, timeout, core.deadline(timeout))
+        return _get_dict(core, keys, timeout)
 
     def first_rows(
         self, low: bytes, high: bytes, limit: int, reverse: bool, extra_key: bytes, timeout: Timeout
     ) -> Plan[PairsAnswer | None]:
         """Read the first rows of a range, if that needs no timestamp."""
-        return single_reads.first_rows(self._core, low, high, limit, reverse, extra_key, self._core.deadline(timeout))
+        deadline = self._core.deadline(timeout)
+        plan = single_reads.first_rows(self._core, low, high, limit, reverse, extra_key, deadline)
+        return admit_call(self._core, "page", plan, deadline.ms, low)
 
     def count(self, start: Any, end: Any, prefix: Any, cf: str | None, timeout: Timeout) -> Plan[int]:
         """Count the keys of a range."""
@@ -100,6 +103,7 @@ class SingleCalls:
         """A cursor, and what makes the plan of its next page."""
         *wanted, cf, timeout = arguments
         scanning = _Scanning(self.core(cf), timeout, wanted)
+        scanning.require_admission()
         return scanning.cursor, scanning.page
 
     def put(self, key: Any, value: Any, ttl: Any, _idempotent: object, cf: str | None, timeout: Timeout) -> Plan[None]:
@@ -203,7 +207,8 @@ class SingleCalls:
 
 def get(core: TxnCore, key: Any, timeout: Timeout) -> Plan[bytes | None]:
     """Read a value."""
-    return _get(core, check_key(key, core.options), core.now_ms() + check_timeout(timeout, core.options))
+    key, deadline_ms = check_key(key, core.options), core.now_ms() + check_timeout(timeout, core.options)
+    return admit_call(core, "get", _get(core, key, deadline_ms), deadline_ms, key)
 
 
 def _get(core: TxnCore, key: bytes, deadline_ms: int) -> Plan[bytes | None]:
@@ -218,6 +223,11 @@ def _get(core: TxnCore, key: bytes, deadline_ms: int) -> Plan[bytes | None]:
         yield from probe_features(core, key, deadline_ms)
     view = ReadView((yield from core.timestamp(deadline_ms)))
     return (yield from reads.get(core, view, key, deadline_ms))
+
+
+def _get_dict(core: TxnCore, keys: list[bytes], timeout: Timeout) -> Plan[dict[bytes, bytes]]:
+    deadline = core.deadline(timeout)
+    return admit_call(core, "get_many", _find(core, keys, timeout, deadline), deadline.ms, keys[0] if keys else None)
 
 
 def _find(core: TxnCore, keys: list[bytes], timeout: Timeout, deadline: Deadline) -> Plan[dict[bytes, bytes]]:
@@ -246,9 +256,14 @@ def delete(core: TxnCore, key: Any, timeout: Timeout) -> Plan[None]:
 
 
 def once(core: TxnCore, call: Call[T], timeout: Timeout, retries: RetryPolicy | None = None) -> Plan[T]:
-    """Run a call that only reads or only writes. Its commit repeats what conflicts."""
-    operations = TxnOperations(core, False, timeout, core.deadline(timeout), retries=retries, has_cache=False)
-    return _run(operations, call(operations))
+    """Run a call that only reads or only writes. Its commit repeats what conflicts.
+
+    ``retries``: it is a part of a longer call, which has been admitted already.
+    """
+    deadline = core.deadline(timeout)
+    operations = TxnOperations(core, False, timeout, deadline, retries=retries, has_cache=False)
+    plan = _run(operations, call(operations))
+    return plan if retries else admit_call(core, kind_of(call), plan, deadline.ms)
 
 
 def repeated(core: TxnCore, call: Call[T], timeout: Timeout, then_locks: bool = True) -> Plan[T]:
@@ -273,12 +288,19 @@ class _Call(Generic[T]):
 
     def run(self) -> Plan[T]:
         """Begin with the work."""
-        return self._work_and_commit(*self._begin())
+        plan = self._work_and_commit(*self._begin())
+        return admit_call(self._core, kind_of(self._work), plan, self._retries.deadline.ms)
 
     def change_key(
         self, mutation: Mutation, change: Change, expiry: Expiry | None, result_of: Callable[[bytes | None], T]
     ) -> Plan[T]:
         """Begin with the commit of a change that has the same effect. The work is done only if that is declined."""
+        plan = self._commit_change(mutation, change, expiry, result_of)
+        return admit_call(self._core, "write", plan, self._retries.deadline.ms, mutation.key)
+
+    def _commit_change(
+        self, mutation: Mutation, change: Change, expiry: Expiry | None, result_of: Callable[[bytes | None], T]
+    ) -> Plan[T]:
         core, expected = self._core, (change.expected and change.expected[0]) or b""
         size_bytes = len(mutation.key) + len(mutation.value) + len(expected) + PAIR_OVERHEAD_BYTES
         txn = TxnState(WriteBuffer(core.options, change=(mutation, change, expiry), size_bytes=size_bytes), False, 0)
@@ -335,13 +357,17 @@ class _Scanning:
         if hasattr(self, "_operations"):
             self.close()
 
+    def require_admission(self) -> None:
+        """Let the first page wait under overload."""
+        self._operations.ticket = new_ticket(self._operations.core, SCAN)
+
     def close(self) -> None:
         """Give the snapshot up."""
         self._operations.abandon()
 
     def page(self) -> Plan[list[Row]]:
         """Result: [] at the end. The plan does not refer to this, or the traceback of its error would keep it."""
-        return _own_page(self._operations, self.cursor)
+        return self._operations.admitted(_own_page(self._operations, self.cursor))
 
 
 def _own_page(operations: TxnOperations, cursor: reads.TxnCursor) -> Plan[list[Row]]:

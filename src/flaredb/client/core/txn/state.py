@@ -208,6 +208,11 @@ class TxnState(Struct, eq=False):
         """Whether it locks the ranges that it reads. With snapshot isolation a change there is no conflict."""
         return self.is_pessimistic and self.reads is not None
 
+    @property
+    def commit_awaits_lock(self) -> bool:
+        """Whether its commit may be waiting for a pessimistic lock."""
+        return self.phase is Phase.COMMITTING and bool(self.attempt.asked or self.attempt.asked_ranges)
+
     def check_open(self) -> None:
         """Errors: ClosedError if the transaction has ended."""
         if self.phase is not Phase.OPEN:

@@ -1,0 +1,257 @@
+"""The adaptive limit and the queue of one kind of call in one client (ADR 109).
+
+While something that the calls use is saturated, as many may run as end within TIME_SHARE of their time limit. Otherwise
+the limit grows whenever calls wait. So slow links, slow functions and failed stores alone hold nothing back.
+"""
+
+from __future__ import annotations
+
+from bisect import insort
+from collections import deque
+from collections.abc import Callable, Hashable
+from operator import attrgetter
+
+from flaredb.model.patience import Patience
+
+FIRST_LIMIT = 128
+GROWTH = 1.5
+"""By this factor the limit grows in each tick without saturation."""
+
+TIME_SHARE = 0.4
+TARGET_MS_MIN, TARGET_MS_MAX = 25, 1_250
+"""Bounds of the time that a call should take. The upper one is for every four calls of a transaction."""
+
+DELAYS_PER_CALL = 32
+"""A process counts as saturated if so many of its delays make up that time."""
+
+QUEUED_MIN = 4
+QUEUED_MS = 2_000
+"""Locks count as saturated for so long after so many commits in a row have had to queue for one."""
+
+_DUE = attrgetter("due_ms")
+
+
+class Ticket:
+    """One call or transaction, from its arrival to its end."""
+
+    lane: Lane | None = None
+    key: bytes | None = None
+    arrived_ms = due_ms = admitted_ms = waited_ms = 0
+    is_admitted = is_over = False
+    requests = 0
+    """How many it has sent, without first ones that had no effect."""
+
+    has_queued: bool | None = None
+    """Once it has committed: whether another transaction committed while it waited for a lock."""
+
+    is_given_up: Callable[[], bool] = bool
+    """Whether the caller of its running plan has left."""
+
+    has_reruns = may_rerun = False
+    """Whether it belongs to run_transaction; and whether its attempt has lost a conflict, so that another follows."""
+
+    is_deferred = False
+    """A store has refused the first call of its attempt, whose own timeout is shorter than that of all attempts."""
+
+    has_left = is_refused = False
+    peers = plans = running_plans = busy_ms = 0
+    """How many ran once it was admitted; how many plans it has begun; how many run; and for how long any has run."""
+
+    def __init__(self, kind: Hashable) -> None:
+        self.kind = kind
+        self.waiters: list[Callable[[bool], None]] = []
+        """Each is told whether it is admitted."""
+
+    def take_wait_ms(self) -> int:
+        """How long the plan that begins now has waited. That counts towards its timeout, and no other plan's."""
+        waited_ms, self.waited_ms = self.waited_ms, 0
+        return waited_ms
+
+    def begin_plan(self, now_ms: int) -> None:
+        """Note that a plan begins. Pre: it is admitted."""
+        self.busy_ms -= 0 if self.running_plans else now_ms
+        self.running_plans += 1
+        self.plans += 1
+        self.has_left = False
+
+    def end_plan(self, is_last: bool) -> None:
+        """Note that a plan has ended."""
+        if (lane := self.lane) is None or not self.running_plans:
+            return
+        lane.notice_departure(self)
+        self.running_plans -= 1
+        self.is_given_up = bool
+        if not self.running_plans:
+            self.busy_ms += lane.now_ms()
+        if is_last and not self.is_over:
+            self.is_over = True
+            lane.release(self)
+
+
+class Lane:
+    """The calls of one kind that have similar time limits. Use it on one thread."""
+
+    def __init__(
+        self, owner: object, limit_ms: int, call_ms: int, now_ms: Callable[[], int], on_room: Callable[[], None]
+    ) -> None:
+        """``limit_ms``: of its calls. ``call_ms``: of each call in a transaction. ``on_room`` asks for ``advance``."""
+        self._target_ms_max = min(max(2 * call_ms * TIME_SHARE, TARGET_MS_MIN), TARGET_MS_MAX)
+        self.now_ms, self._limit_ms, self._on_room = now_ms, limit_ms, on_room
+        self.owner = owner
+        self.limit = float(FIRST_LIMIT)
+        self.patience = Patience()
+        self.running: dict[Ticket, None] = {}
+        self._waiting: deque[Ticket] = deque()
+        self._passed: deque[Ticket] = deque()
+        """Those whose callers are probably about to cancel them. Both queues are in the order of the deadlines."""
+
+        self.on_close: dict[object, Callable[[], None]] = {}
+        self.stores: set[int] = set()
+        self.slowest_store = 0
+        self.used_ms = now_ms()
+        self._is_saturated = self.is_closed = False
+        self._floor = 1
+        self._queued = self._queued_ms = self._samples = 0
+        self._peers = self._lateness = self._duration_ms = 0.0
+        """Moving averages of the calls that have ended. The lateness is 1 if they take as long as they should."""
+
+    @property
+    def waiting(self) -> int:
+        """How many calls wait."""
+        return len(self._waiting) + len(self._passed)
+
+    @property
+    def is_strained(self) -> bool:
+        """True if calls come close to taking too long."""
+        return self._lateness > 0.5 or self.patience.limits_ms(self.now_ms())[0] > 0
+
+    def _target_ms(self, now_ms: int, plans: int = 1) -> float:
+        limit_ms = min(self._limit_ms, self.patience.limits_ms(now_ms)[0] or self._limit_ms)
+        return min(max(limit_ms * TIME_SHARE, TARGET_MS_MIN), self._target_ms_max * max(plans / 4, 1))
+
+    # ------------------------------------------------------------ the queue
+
+    def join(self, ticket: Ticket, due_ms: int) -> None:
+        """Admit a call, or queue it."""
+        self.used_ms = now_ms = self.now_ms()
+        ticket.lane, ticket.arrived_ms, ticket.due_ms, ticket.has_left = self, now_ms, due_ms, False
+        if len(self.running) + 1 <= self.limit and not self.waiting:
+            self._admit(ticket, now_ms)
+        else:
+            _insert(self._waiting, ticket)
+
+    def advance(self) -> None:
+        """Refuse the calls that cannot finish any more, and admit others while there is room."""
+        now_ms, waiting, passed = self.now_ms(), self._waiting, self._passed
+        shortest_ms, patient_ms = self.patience.limits_ms(now_ms)
+        if shortest_ms:
+            needed_ms = min(2 * self._duration_ms, shortest_ms * 0.8)
+        else:  # it may be a burst that just fits
+            needed_ms = min(self._duration_ms, self._target_ms(now_ms)) / 2
+        for queue in waiting, passed:
+            while queue and queue[0].due_ms - now_ms <= needed_ms:
+                ticket = queue.popleft()
+                self.note_refusal(ticket)
+                _tell(ticket, False)
+        while (waiting or passed) and len(self.running) + 1 <= self.limit:
+            if passed and now_ms - passed[0].arrived_ms >= patient_ms:
+                self._admit(passed.popleft(), now_ms)
+            elif not waiting:
+                self._admit(passed.pop(), now_ms)
+            elif shortest_ms - needed_ms < now_ms - waiting[0].arrived_ms < patient_ms:
+                _insert(passed, waiting.popleft())
+            else:
+                self._admit(waiting.popleft(), now_ms)
+
+    def _admit(self, ticket: Ticket, now_ms: int) -> None:
+        if not self.notice_departure(ticket):
+            self.running[ticket] = None
+            ticket.is_admitted, ticket.admitted_ms, ticket.peers = True, now_ms, len(self.running)
+        _tell(ticket, ticket.is_admitted)
+
+    def note_refusal(self, ticket: Ticket) -> None:
+        """Learn from a call whose time is too short."""
+        if not self.notice_departure(ticket):
+            self.patience.note_limit(ticket.due_ms - ticket.arrived_ms, self.now_ms())
+
+    def notice_departure(self, ticket: Ticket) -> bool:
+        """True if a call's caller has left. The first time, its age counts as a time limit."""
+        if not ticket.has_left and ticket.is_given_up():
+            ticket.has_left, now_ms = True, self.now_ms()
+            self.patience.note_limit(now_ms - ticket.arrived_ms, now_ms)
+        return ticket.has_left
+
+    def drop_departed(self) -> None:
+        """Look for callers that have left."""
+        for ticket in list(self.running):
+            self.notice_departure(ticket)
+        for queue in self._waiting, self._passed:
+            if gone := [each for each in queue if each.is_given_up() and self.notice_departure(each)]:
+                kept = [each for each in queue if not each.has_left]
+                queue.clear()
+                queue.extend(kept)
+                for ticket in gone:
+                    _tell(ticket, False)
+
+    def close(self) -> None:
+        """Refuse all calls that wait."""
+        self.is_closed = True
+        while self.on_close:
+            self.on_close.popitem()[1]()
+        while queue := self._waiting or self._passed:
+            _tell(queue.popleft(), False)
+
+    # ------------------------------------------------------------ the limit
+
+    def tick(self, store_delay_ms: float, own_delay_ms: float) -> None:
+        """Take the present delays of the slowest of its stores, and of the client's event loop."""
+        now_ms = self.now_ms()
+        target_ms = self._target_ms(now_ms)
+        is_queued = self._queued >= QUEUED_MIN and now_ms - self._queued_ms < QUEUED_MS
+        is_store_full = store_delay_ms * DELAYS_PER_CALL >= min(target_ms, 1_000)
+        self._is_saturated = is_queued or is_store_full or own_delay_ms * DELAYS_PER_CALL >= target_ms
+        self._floor = (
+            2 if is_queued else 1 if is_store_full else FIRST_LIMIT // 4
+        )  # the program's own code may cause its delay
+        if self.waiting and not self._is_saturated:
+            self.limit = max(self.limit, GROWTH * len(self.running))
+        while self.running and now_ms - (oldest := next(iter(self.running))).admitted_ms > 8 * target_ms:
+            del self.running[oldest]  # it may be waiting for one of those behind it, or may never be ended
+
+    def release(self, ticket: Ticket) -> None:
+        """Learn from a call that has ended, and free its place."""
+        self.used_ms = now_ms = self.now_ms()
+        self.running.pop(ticket, None)
+        if ticket.has_queued is not None:
+            self._queued, self._queued_ms = self._queued + 1 if ticket.has_queued else 0, now_ms
+        busy_ms = max(ticket.busy_ms + (now_ms if ticket.running_plans else 0), 1)
+        if self._is_saturated and busy_ms >= ticket.due_ms - ticket.admitted_ms and ticket.has_queued is None:
+            self.note_refusal(ticket)
+        lateness = busy_ms / self._target_ms(now_ms, ticket.plans)
+        self._samples += 1
+        weight = 1 / min(self._samples, max(self._peers, 4))
+        self._lateness += (max(lateness, 2 * ticket.is_refused) - self._lateness) * weight
+        self._duration_ms += (now_ms - ticket.admitted_ms - self._duration_ms) * weight
+        self._peers += (ticket.peers - self._peers) * weight
+        fitting = max(self._peers / self._lateness + 1, self._floor)
+        if self._is_saturated:
+            self.limit = min(fitting, max(2 * self._peers, FIRST_LIMIT))
+        else:
+            self.limit = max(self.limit, min(fitting, FIRST_LIMIT))
+        if self.waiting:
+            self._on_room()
+
+
+def _insert(queue: deque[Ticket], ticket: Ticket) -> None:
+    if queue and queue[-1].due_ms > ticket.due_ms:
+        insort(queue, ticket, key=_DUE)
+    else:
+        queue.append(ticket)
+
+
+def _tell(ticket: Ticket, is_admitted: bool) -> None:
+    waiters, ticket.waiters = ticket.waiters, []
+    if not is_admitted:  # the next call of its transaction may ask again
+        ticket.lane, ticket.is_given_up = None, bool
+    for waiter in waiters:
+        waiter(is_admitted)

@@ -1,0 +1,151 @@
+"""A client's side of admission: runs the lanes of one driver, and tells them how loaded the stores are (ADR 109)."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Hashable
+from functools import partial
+
+from flaredb.client.core.retry import overloaded
+from flaredb.client.core.steps import Admit
+from flaredb.client.core.txn.lanes import Lane, Ticket
+from flaredb.client.core.txn.regions import ADMITTING_MS, TxnCore
+from flaredb.client.plan_driver import PlanDriver, PlanRun, closed_error
+from flaredb.client.txn.first_requests import FirstRequest
+from flaredb.model.outcomes import BEHIND_MS
+from flaredb.rpc.kv import KvLinks
+
+TICK_MS = 20
+SEARCHED_PER_MS = 200
+"""The search for cancelled calls looks at no more waiting calls than this, on average."""
+
+
+class Admission:
+    """Decides when the calls with tickets begin. Use it on the driver's event loop."""
+
+    def __init__(self, driver: PlanDriver, core: TxnCore, links: KvLinks) -> None:
+        self._driver, self._core, self._links = driver, core, links
+        self._loop = asyncio.get_running_loop()
+        self._lanes: dict[Hashable, Lane] = {}
+        self._first_requests: dict[Ticket, FirstRequest] = {}
+        self._is_ticking = self._is_woken = self._is_closed = False
+        self._delay_ms = 0.0
+        """How late the ticks are."""
+
+        self._last_given_up = driver.core.last_given_up
+        self._next_search_ms = self._behind_until_ms = 0
+        core.store_delay_ms = links.longest_delay_ms
+        links.on_delay = self._note_delay
+
+    def _note_delay(self, delay_ms: int) -> None:
+        if delay_ms >= BEHIND_MS:
+            self._core.start_admitting()
+            self._behind_until_ms = self._core.admits_until_ms
+
+    def admit(self, step: Admit, run: PlanRun) -> None:
+        """Answer the step, at once if its ticket is admitted already or there is room."""
+        ticket: Ticket = step.ticket
+        lane, driver = ticket.lane, self._driver
+        if lane is not None and lane.owner is not self:  # a fallback must not touch the lanes of the blocked thread
+            run.answered(False)
+        elif lane is not None and ticket.is_admitted:
+            lane.notice_departure(ticket)
+            self._begin(ticket, run)
+        elif self._is_closed or not driver.admits(driver.queued - 1):
+            run.answered(closed_error if self._is_closed else driver.busy_error)
+        else:
+            driver.queued += 1
+            self._core.has_queued_calls = True
+            joined = lane or self._lane_for(ticket, step.due_ms)
+            ticket.waiters.append(partial(self._end_wait, step, run, joined))
+            if lane is None:
+                ticket.is_given_up = run.answer.done
+                joined.join(ticket, step.due_ms)
+
+    def _lane_for(self, ticket: Ticket, due_ms: int) -> Lane:
+        now_ms = self._core.now_ms()
+        route = None if ticket.key is None else self._core.cache.find(ticket.key, now_ms)
+        name = ticket.kind, route and route.store_id, (due_ms - now_ms).bit_length()
+        if (lane := self._lanes.get(name)) is None:
+            call_ms = self._core.options.timeout_ms if ticket.has_reruns else due_ms - now_ms
+            lane = self._lanes[name] = Lane(self, due_ms - now_ms, call_ms, self._core.now_ms, self._wake)
+        if not self._is_ticking:
+            self._is_ticking = True
+            self._loop.call_later(TICK_MS / 1000, self._tick, now_ms + TICK_MS)
+        return lane
+
+    def _begin(self, ticket: Ticket, run: PlanRun) -> None:
+        ticket.begin_plan(self._core.now_ms())
+        ticket.is_given_up, run.ticket = run.answer.done, ticket
+        run.answered(True)
+
+    def _end_wait(self, step: Admit, run: PlanRun, lane: Lane, is_admitted: bool) -> None:
+        self._driver.queued -= 1
+        self._core.has_queued_calls = self._driver.queued > 0
+        if is_admitted:
+            self._begin(step.ticket, run)
+        elif self._is_closed:
+            run.answered(closed_error)
+        elif (step.ticket.has_left or step.due_ms > step.ticket.due_ms) and not run.is_given_up():
+            self._loop.call_soon(self.admit, step, run)  # it was about another call of its transaction
+        else:
+            self._links.count_refusal(lane.slowest_store)
+            run.answered(partial(overloaded, step.ticket.key))
+
+    def send(self, ticket: Ticket, run: PlanRun) -> None:
+        """Send a request of an admitted call. Under overload, the store may let its first one wait."""
+        store_id, lane = run.step.route.store_id, ticket.lane
+        assert lane is not None
+        lane.stores.add(store_id)
+        is_new, ticket.requests = not ticket.requests, ticket.requests + 1
+        if is_new and (lane.is_strained or self._core.now_ms() < self._behind_until_ms) and not run.step.is_limited:
+            on_end = partial(self._first_requests.pop, ticket, None)
+            first = FirstRequest(ticket, lane, run, self._links, on_end)
+            if self._links.delay_ms(store_id) >= BEHIND_MS:
+                self._first_requests[ticket] = first
+            first.send()
+        elif run.method.name == "KvPrewrite" and ticket in self._first_requests:
+            self._first_requests[ticket].followers.append(run)
+        else:
+            self._links.send(store_id, run, run.step.is_limited)
+
+    def _wake(self) -> None:
+        if not self._is_woken:
+            self._is_woken = True
+            self._loop.call_soon(self._advance)
+
+    def _advance(self) -> None:
+        self._is_woken = False
+        for lane in [lane for lane in self._lanes.values() if lane.waiting]:
+            lane.advance()
+
+    def _tick(self, due_ms: int) -> None:
+        if self._driver.closed:
+            self.close()
+            return
+        now_ms, driver, delay_of = self._core.now_ms(), self._driver, self._links.delay_ms
+        busy = [lane for lane in self._lanes.values() if lane.running or lane.waiting]
+        self._lanes = {
+            name: lane for name, lane in self._lanes.items() if now_ms - lane.used_ms < ADMITTING_MS or lane in busy
+        }
+        self._is_ticking = bool(busy)
+        if busy:
+            self._loop.call_later(TICK_MS / 1000, self._tick, now_ms + TICK_MS)
+        self._delay_ms += (now_ms - due_ms - self._delay_ms) / 4
+        if driver.queued:
+            self._core.start_admitting()
+        if self._last_given_up is not driver.core.last_given_up and now_ms >= self._next_search_ms:
+            self._last_given_up = driver.core.last_given_up
+            self._next_search_ms = now_ms + driver.queued // SEARCHED_PER_MS
+            for lane in busy:
+                lane.drop_departed()
+        for lane in busy:
+            lane.slowest_store = max(lane.stores, key=delay_of, default=0)
+            lane.tick(delay_of(lane.slowest_store), self._delay_ms)
+        self._advance()
+
+    def close(self) -> None:
+        """End the calls that wait, with ClosedError."""
+        self._is_closed = True
+        for lane in list(self._lanes.values()):
+            lane.close()

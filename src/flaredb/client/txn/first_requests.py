@@ -1,0 +1,94 @@
+"""The first request of a call, which an overloaded store may let wait behind the work that has begun (ADR 109)."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from flaredb.client.core.txn.lanes import Lane, Ticket
+from flaredb.client.core.txn.protocol import MAYBE_DONE
+from flaredb.client.plan_driver import PlanRun
+from flaredb.client.rescue import RoutedCall
+from flaredb.model.outcomes import FAILURES, OVERLOADED, Cause, NotSent, Refusal
+from flaredb.rpc.kv import KvLinks
+from flaredb.wire.load_notes import MS_MAX
+
+RESERVE_MS = 500
+"""Until calls run out of time, a request may wait for all of its time but this much, or a quarter."""
+
+
+class FirstRequest(RoutedCall):
+    """Stands in for a plan's request until a store accepts it, or the call has no time left."""
+
+    def __init__(self, ticket: Ticket, lane: Lane, run: PlanRun, links: KvLinks, on_end: Callable[[], object]) -> None:
+        self._ticket, self._lane, self._run, self._links, self._on_end = ticket, lane, run, links, on_end
+        self.step, self.method, self.request, self.due_ms = run.step, run.method, run.request, run.due_ms
+        self.followers: list[PlanRun] = []
+        """The other prewrites of its commit. They wait for it, or a refusal would leave their locks to clean up."""
+
+        self._retry_ms: int | None = None
+        """When to send it again after a refusal; None: never."""
+
+    def send(self) -> None:
+        """Send the request, with the time that it may wait."""
+        now_ms, arrived_ms = self._lane.now_ms(), self._ticket.arrived_ms
+        shortest_ms, patient_ms = self._lane.patience.limits_ms(now_ms)
+        if now_ms < arrived_ms + patient_ms < self.due_ms:  # its caller will probably cancel it
+            spare_ms, self._retry_ms = (arrived_ms + shortest_ms - now_ms) // 3, arrived_ms + patient_ms
+        else:
+            left_ms, self._retry_ms = self.due_ms - now_ms, None
+            spare_ms = left_ms // 3 if shortest_ms else left_ms - min(left_ms // 4, RESERVE_MS)
+        self.wait_ms = max(min(spare_ms, MS_MAX), 1)
+        if self.wait_ms < spare_ms:
+            self._retry_ms = now_ms
+        self._links.send(self.step.route.store_id, self)
+
+    def is_given_up(self) -> bool:
+        """See KvCall."""
+        return self._run.is_given_up()
+
+    def is_unwanted(self) -> bool:
+        """See KvCall. Unlike its plan, a commit's ticket knows that the caller has left."""
+        return self._lane.notice_departure(self._ticket)
+
+    def answered(self, outcome: Any) -> None:
+        """See KvCall."""
+        if type(outcome) is not Refusal or not outcome.message.startswith(OVERLOADED):
+            self._end(outcome, NotSent("an earlier request has failed", Cause.STORE_SLOW))
+        elif self._retry_ms is None or self.is_unwanted() or self._lane.is_closed:
+            self._refuse(outcome)
+        else:
+            pause_s = max(self._retry_ms - self._lane.now_ms(), 0) / 1000
+            asyncio.get_running_loop().call_later(pause_s, self._retry, outcome)
+            self._lane.on_close[self] = partial(self._refuse, outcome)
+
+    def _retry(self, refusal: Refusal) -> None:
+        if self._lane.on_close.pop(self, None) is None:
+            return
+        if self.is_unwanted() or self._lane.now_ms() >= self.due_ms:
+            self._refuse(refusal)
+        else:
+            self.send()
+
+    def _refuse(self, refusal: Refusal) -> None:
+        ticket = self._ticket
+        ticket.is_refused = True
+        ticket.is_deferred = ticket.has_reruns and self.due_ms < ticket.due_ms and not ticket.has_left
+        if not ticket.is_deferred:
+            self._lane.note_refusal(ticket)
+            self._links.count_refusal(self.step.route.store_id)
+        self._end(refusal, refusal)
+
+    def _end(self, outcome: Any, unsent: Refusal | NotSent) -> None:
+        """``unsent``: what the followers are told if the outcome is a failure."""
+        self._on_end()
+        if type(outcome) in (NotSent, Refusal) and outcome.cause not in MAYBE_DONE:
+            self._ticket.requests -= 1 + len(self.followers)
+        self._run.answered(outcome)
+        for run in self.followers:
+            if type(outcome) in FAILURES:
+                run.answered(unsent)
+            else:
+                self._links.send(run.step.route.store_id, run, run.step.is_limited)

@@ -1,0 +1,97 @@
+"""Real clients, each in a process of its own, and a store whose core is so slow that few calls fill it."""
+
+import asyncio
+import random
+from typing import NamedTuple
+
+from flaredb.errors import ClientError
+from flaredb.pd.cluster.config import PdConfig
+from flaredb.pd.cluster.settings import ReplicationConfig
+from flaredb.sim.machines.cluster import SimCluster
+from flaredb.sim.options import SimOptions
+from flaredb.sim.system.process import Costs
+from flaredb.sim.workloads.service import Service
+from flaredb.sim.world import SECOND, World
+from flaredb.txn.rows import encode_key
+
+SLOW = Costs(callback=20, socket=50, step=300, item=5_000)
+"""About 200 requests a second."""
+
+
+class Ended(NamedTuple):
+    at_s: float
+    took_s: float
+    error: Exception | None
+
+
+class Overload:
+    def __init__(self, clients=2, costs=SLOW):
+        self.world, self.rng = World(1), random.Random(1)
+        pd = PdConfig(split_keys=(encode_key(b"m"),), initial_stores=1, replication=ReplicationConfig(max_replicas=1))
+        self.cluster = SimCluster(self.world, SimOptions(1, 1, 1, check_every=1 << 30, pd=pd))
+        self.service, self._costs = Service(self.cluster, clients, Costs()), costs
+        self.clients, self.store = self.service.workers, self.cluster.stores[0]
+
+    def __enter__(self):
+        self.world.__enter__()
+        self.cluster.start()
+        self.world.run_until(60 * SECOND, self.cluster.is_formed)
+        self.service.start(["put"])
+        self.store.costs = self._costs
+        return self
+
+    def __exit__(self, *error):
+        return self.world.__exit__(*error)
+
+    @property
+    def now_s(self):
+        return self.world.now_us / SECOND
+
+    def wait(self, seconds):
+        self.world.run_until(self.world.now_us + int(seconds * SECOND))
+
+    def run(self, client, call):
+        return self.service.finish([client.spawn(call)], "the calls")[0]
+
+    def locks(self):
+        return list(self.store.disk.engine.scan("txn-lock", b"", None))
+
+    async def timed(self, call, cancel_s=None):
+        began_s, failure = self.now_s, None
+        try:
+            async with asyncio.timeout(cancel_s):
+                await call
+        except (ClientError, TimeoutError) as error:
+            failure = error
+        return Ended(self.now_s, self.now_s - began_s, failure)
+
+    def offer(self, work, per_s, seconds, limit_s=1, cancels=False, clients=None):
+        """Returns the list to which the calls are added when they end."""
+        ended = []
+
+        async def call(db):
+            ended.append(await self.timed(work(db, None if cancels else limit_s), limit_s if cancels else None))
+
+        def arrive():
+            client = self.rng.choice(clients or self.clients)
+            client.spawn(call(client.db))
+
+        for number in range(int(per_s * seconds)):
+            self.world.after(int(number * SECOND / per_s), arrive)
+        return ended
+
+    def goodput(self, ended, seconds):
+        return sum(not each.error and each.at_s > self.now_s - seconds for each in ended) / seconds
+
+    def get(self, db, timeout):
+        return db.get(b"a", timeout=timeout)
+
+    def transfer(self, db, timeout):
+        """Six requests, so the capacity is about 30 a second."""
+        name = b"/%d" % self.rng.getrandbits(60)
+
+        async def move(txn):
+            for key in b"a" + name, b"z" + name:
+                await txn.put(key, await txn.get(key, b"1"))
+
+        return db.run_transaction(move, timeout=timeout)

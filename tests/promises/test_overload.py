@@ -1,0 +1,173 @@
+"""An overloaded store keeps its goodput, the excess fails before it begins, and nothing else has to wait."""
+
+import asyncio
+
+import pytest
+
+from flaredb import errors
+from flaredb.client.core.txn import protocol
+from flaredb.recipes.aio import Lock
+from flaredb.sim.system.process import Costs
+from flaredb.sim.world import MS, SECOND
+from flaredb.status.store_rows import CPU_FULL
+from tests.promises.overload_rig import Overload
+
+pytestmark = [pytest.mark.thorough, pytest.mark.simulated]
+limits = pytest.mark.parametrize("cancels", [False, True], ids=["timeout=", "asyncio.timeout"])
+CAPACITY = 30
+
+
+def failures(ended):
+    assert ended
+    return [each.error for each in ended if each.error]
+
+
+@limits
+@pytest.mark.parametrize("clients", [2, 60])
+def test_goodput_holds_at_five_times_the_capacity_and_all_calls_succeed_afterwards(clients, cancels):
+    with Overload(clients) as rig:
+        ended = rig.offer(rig.transfer, 5 * CAPACITY, 8, cancels=cancels)
+        rig.wait(5)
+        used_us = rig.store.loop.used_us
+        rig.wait(3)
+        assert rig.goodput(ended, 3) >= 0.8 * CAPACITY
+        assert rig.store.loop.used_us - used_us >= CPU_FULL * 3 * SECOND, "PD would take the store for idle"
+        later = rig.offer(rig.transfer, 0.8 * CAPACITY, 7, cancels=cancels)
+        rig.wait(9)
+        assert not failures(later[4 * CAPACITY :])
+        assert not rig.locks()
+
+
+def test_a_refused_call_says_why_has_no_effect_and_is_counted():
+    with Overload() as rig:
+        ended = rig.offer(rig.transfer, 5 * CAPACITY, 4)
+        rig.wait(7)
+        refused = [each for each in ended if "the store is overloaded" in str(each.error)]
+        assert len(refused) > 0.8 * len(failures(ended))
+        assert {type(each.error) for each in refused} == {errors.TimeoutError}
+        assert all("nothing was applied" in str(each.error) for each in refused)
+        assert sorted(each.took_s for each in refused)[len(refused) // 2] < 0.5
+        rows = max(rig.run(each, each.db.count(prefix=b"a/")) for each in rig.clients)
+        assert rows <= sum(not each.error or each.error.undetermined for each in ended)
+        assert rig.store.server.counters.overload_refusals == len(refused)
+
+
+@limits
+@pytest.mark.parametrize(("clients", "seconds"), [(1, 0.01), (1, 4), (30, 2)])
+def test_a_burst_that_fits_is_served_whole(clients, seconds, cancels):
+    """It is work for about 7 s."""
+    with Overload(clients) as rig:
+        ended = rig.offer(rig.transfer, 210 / seconds, seconds, 9 - seconds, cancels)
+        rig.wait(10)
+        assert (len(ended), failures(ended)) == (210, [])
+
+
+@pytest.mark.parametrize("cause", ["a slow link", "a slow function", "a lock that is never released"])
+def test_slow_calls_alone_hold_nothing_back(cause):
+    async def work(txn):
+        await txn.get(b"a")
+        await asyncio.sleep(0.7 if "function" in cause else 0)
+
+    with Overload(costs=Costs()) as rig:
+        client, other = rig.clients
+        with client.loop.entered():
+            client.db._client._core.txn.start_admitting()
+        if "link" in cause:
+            rig.cluster.network.slow_down(client.name, "s1", 600 * MS)
+        if "lock" in cause:
+            rig.run(other, (holder := other.db.transaction(pessimistic=True)).lock(b"stuck"))
+            rig.offer(lambda db, timeout: db.put(b"stuck", b"", timeout=timeout), 150, 2, clients=[client])
+            ended = rig.offer(lambda db, timeout: db.put(b"t", b"", timeout=timeout), 20, 2, clients=[client])
+        else:
+            ended = rig.offer(lambda db, timeout: db.run_transaction(work, timeout=timeout), 300, 2, clients=[client])
+        rig.wait(3.5)
+        assert not failures(ended)
+        assert max(each.took_s for each in ended) < min(each.took_s for each in ended) + 0.1
+        if "lock" in cause:
+            rig.run(other, holder.rollback())
+
+
+@limits
+def test_patient_callers_quiet_clients_and_long_transactions_do_not_starve(cancels):
+    async def long(txn):
+        for number in range(15):
+            await txn.put(b"long/%d" % rig.rng.getrandbits(60), await txn.get(b"%d" % number, b""))
+
+    with Overload() as rig:
+        busy, quiet = rig.clients
+        rig.offer(rig.transfer, 5 * CAPACITY, 9, cancels=cancels, clients=[busy])
+        rig.wait(3)
+        others = [
+            rig.offer(rig.transfer, 2, 2, 4, cancels, [busy]),
+            rig.offer(rig.transfer, 2, 2, 1, cancels, [quiet]),
+            rig.offer(lambda db, timeout: db.run_transaction(long, timeout=timeout), 1, 2, 4, cancels, [busy]),
+        ]
+        rig.wait(8)
+        assert list(map(failures, others)) == [[], [], []]
+
+
+def test_impatient_callers_are_served_beside_a_flood_of_patient_ones():
+    with Overload() as rig:
+        rig.offer(rig.get, 400, 4, limit_s=20)
+        rig.wait(2)
+        ended = rig.offer(rig.get, 5, 2, limit_s=0.5)
+        rig.wait(8)
+        assert not failures(ended)
+
+
+def test_calls_inside_a_transaction_and_renewals_never_queue():
+    async def inside(db):
+        async with Lock(db, b"lock", ttl=2) as _, db.transaction() as txn:
+            await txn.get(b"b")
+            await asyncio.sleep(5)
+            assert await db.get(b"lock")
+            return [await rig.timed(it.put(b"c%d" % at, b"", timeout=1.5)) for at, it in enumerate([db, txn] * 3)]
+
+    with Overload(1) as rig:
+        task = rig.clients[0].spawn(inside(rig.clients[0].db))
+        rig.wait(0.3)
+        flood = rig.offer(
+            lambda db, timeout: db.put(b"f%d" % rig.rng.getrandbits(60), b"", timeout=timeout), 500, 6, 1.5
+        )
+        rig.wait(9)
+        assert len(failures(flood)) > len(flood) / 2
+        assert not failures(task.result())
+        assert max(each.took_s for each in task.result()) < 0.3
+
+
+def test_the_wait_counts_towards_the_timeout_of_a_block_and_close_ends_it():
+    async def block(db, timeout):
+        async with db.transaction(timeout=timeout) as txn:
+            await txn.get(b"a")
+
+    with Overload(1) as rig:
+        ended = rig.offer(block, 600, 3)
+        rig.wait(3)
+        rig.run(rig.clients[0], rig.clients[0].db.close())
+        rig.wait(0.1)
+        assert len(ended) == 1_800
+        assert max(each.took_s for each in ended) < 1.1
+        assert isinstance(ended[-1].error, errors.ClosedError)
+
+
+def test_commits_in_doubt_are_settled_one_at_a_time_until_there_is_room(monkeypatch):
+    def counted(core, *arguments, settle=protocol._settle):
+        at_once.append(core.settling)
+        return settle(core, *arguments)
+
+    def write(db, timeout):
+        return db.put_many({b"%b/%d" % (side, rig.rng.getrandbits(60)): b"" for side in (b"a", b"z")}, timeout=timeout)
+
+    at_once = []
+    monkeypatch.setattr(protocol, "_settle", counted)
+    with Overload(1, Costs()) as rig:
+        core = rig.clients[0].db._client._core.txn
+        core.store_delay_ms = lambda: 32
+        rig.store.pause(SECOND)
+        ended = rig.offer(write, 100, 0.2, 0.3)
+        rig.wait(1)
+        assert [error.undetermined for error in failures(ended)] == [True] * 20
+        assert at_once == [1]
+        core.store_delay_ms = lambda: 0
+        rig.wait(1.2)
+        assert (len(at_once), rig.locks()) == (20, [])
