@@ -86,8 +86,11 @@ ROWS: dict[str, list[Panel]] = {
         (
             "Refused",
             "reqps",
-            "By the queue that is full. Clients retry later.",
-            {"{{full}} {{machine}}{{instance}}": rate("flaredb_busy_total", "full, $by")},
+            "By the queue that is full. Clients retry later, but calls that an overload has kept out have failed.",
+            {
+                "{{full}} {{machine}}{{instance}}": rate("flaredb_busy_total", "full, $by"),
+                "overload {{machine}}{{instance}}": rate("flaredb_overload_refusals_total", "$by"),
+            },
         ),
         (
             "Keys",

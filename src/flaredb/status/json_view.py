@@ -135,6 +135,7 @@ def rates_json(known: Rates) -> dict[str, Any]:
         "sync_ms": _rounded(known.sync_s, 1_000),
         "cpu_share": _rounded(known.cpu_share),
         "memory_bytes": round(known.memory_bytes),
+        "refusals_per_s": round(known.refusals_per_s, 1),
     }
 
 

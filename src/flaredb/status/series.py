@@ -38,6 +38,9 @@ class Sample:
     round_trips_s: dict[int, float] = field(default_factory=dict)
     """To other stores, by id."""
 
+    refusals: float = 0.0
+    """Number of calls that were refused because of an overload."""
+
 
 def parse_sample(text: str, at_s: float) -> Sample:
     """Parse the text of a store's /metrics page; unknown lines are ignored."""
@@ -69,6 +72,8 @@ def _take(sample: Sample, name: str, labels: dict[str, str], value: float) -> No
             sample.buckets[bound] = sample.buckets.get(bound, 0.0) + value
     elif name in ("tikv_grpc_msg_fail_total", "flaredb_region_errors_total"):
         sample.failures += value
+    elif name == "flaredb_overload_refusals_total":
+        sample.refusals = value
     elif name == "flaredb_region_bytes_total":
         if labels.get("direction") == "read":
             sample.bytes_read = value
@@ -109,6 +114,7 @@ class Rates:
     """Mean time of a synced append to the log."""
 
     memory_bytes: float
+    refusals_per_s: float = 0.0
 
 
 def rates(before: Sample, now: Sample) -> Rates | None:
@@ -128,6 +134,7 @@ def rates(before: Sample, now: Sample) -> Rates | None:
         _per_s(before.cpu_s, now.cpu_s, passed_s),
         (now.sync_s - before.sync_s) / syncs if syncs > 0 else None,
         now.memory_bytes,
+        max(now.refusals - before.refusals, 0) / passed_s,
     )
 
 

@@ -145,4 +145,5 @@ def total_rates(known: Sequence[Rates]) -> Rates:
         of(max, (each.cpu_share for each in known)),
         of(max, (each.sync_s for each in known)),
         sum(each.memory_bytes for each in known),
+        sum(each.refusals_per_s for each in known),
     )

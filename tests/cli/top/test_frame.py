@@ -16,7 +16,7 @@ from flaredb.status.pd_answers import (
     decode_region,
 )
 from flaredb.status.poller import View
-from flaredb.status.series import Rates
+from flaredb.status.series import Rates, parse_sample, rates
 from flaredb.status.verdict import judge, unreachable
 from tests.status.cluster_facts import MOVE, cluster, region, store
 
@@ -155,3 +155,11 @@ def test_rows_for_programs_have_plain_numbers() -> None:
     assert (first["id"], first["serves"], first["reads_per_s"], first["p99_ms"]) == ("1", "True", "1234", "12.3")
     last = dict(zip((column.heading for column in table.columns), table.rows[2], strict=True))
     assert last["reads_per_s"] == ""
+
+
+def test_an_overload_is_shown() -> None:
+    before, now = (parse_sample(f"flaredb_overload_refusals_total {500 * at_s}", at_s) for at_s in (1, 3))
+    shown = view(rates={1: QUIET, 2: rates(before, now)})
+    assert "Overloaded: 500.0 calls/s are refused, for store 2." in lines(shown)
+    assert store_rows(shown).rows[1][-1] == "500.0"
+    assert not any("Overloaded" in line for line in lines(view()))

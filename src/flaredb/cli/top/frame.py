@@ -22,7 +22,7 @@ from flaredb.status.pd_answers import (
 from flaredb.status.poller import View
 from flaredb.status.series import Rates
 from flaredb.status.store_rows import Row, fitted, machine_rows, plain_rows, total_rates
-from flaredb.status.words import ago, count
+from flaredb.status.words import ago, count, named
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -111,6 +111,9 @@ def _head(view: View) -> list[Text]:
         text += f"; 99 % of calls within {millis(total.p99_s)} ms" if total.p99_s is not None else ""
         failures = total.failures_per_s
         shown.append(Text(text + (f"; {failures:,.1f} failures/s" if failures else "")))
+        if overloaded := sorted(store_id for store_id, known in view.rates.items() if known.refusals_per_s):
+            text = f"Overloaded: {total.refusals_per_s:,.1f} calls/s are refused, for {named('store', overloaded)}."
+            shown.append(Text(text, style="yellow"))
     else:
         shown.append(Text("rates appear after the next refresh", style="dim"))
     return shown
@@ -325,11 +328,12 @@ def store_rows(view: View) -> Rows:
     """The stores as rows for programs: numbers have no units or commas, unknown values are empty."""
     stores = frame_json(view)["stores"]
     facts = ("id", "address", "state", "serves", "leaders", "regions", "lagging", "size_mib")
-    names = tuple(rates_json(_NO_RATES))
-    table = Rows([Column(name) for name in (*facts, *names, "machine")])
+    *names, refusals = rates_json(_NO_RATES)
+    table = Rows([Column(name) for name in (*facts, *names, "machine", refusals)])
     for store in stores:
         known = store["rates"] or {}
         values = [*(store[name] for name in facts), *(known.get(name) for name in names), store["machine"]]
+        values.append(known.get(refusals))
         table.rows.append(["" if value is None else str(value) for value in values])
     return table
 
