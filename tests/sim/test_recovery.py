@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from flaredb.client.core.txn import abandoned
+from flaredb.client.core.txn.regions import TxnCore
 from flaredb.model.outcomes import NotSent
 from flaredb.rpc.timestamp_proxy import ProxyLink
 from flaredb.server.kv import timestamp_proxy
@@ -36,6 +37,12 @@ def avoid_all(link, event, *more):
 
 
 BUGS = {
+    "nothing holds new work back": (
+        [(TxnCore, "start_admitting", lambda _core: None)],
+        RecoveryRun,
+        "goodput",
+        1003,
+    ),
     "cancelled writes form a backlog": (
         [(abandoned, "BACKLOG_MAX", 1 << 30)],
         RecoveryRun,

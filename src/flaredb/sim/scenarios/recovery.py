@@ -3,6 +3,9 @@
 Calls arrive at a fixed rate, half of what the cluster can do, and their callers give up at a time limit. A process or a
 machine stalls, dies or is cut off. RECOVERY_SECONDS after that has ended, SHARE_MIN of the calls must succeed again,
 and no more of them may be under way than the callers wait for. The cores are slow, so that few calls fill them.
+
+Before the fault, the rate is between half and five times the capacity for a while, and GOODPUT_MIN of the calls that
+the cluster can serve must succeed. A peak above the capacity is over when the fault begins.
 """
 
 from __future__ import annotations
@@ -24,6 +27,9 @@ from flaredb.txn.rows import encode_key
 RECOVERY_SECONDS = 5
 SHARE_MIN = 0.95
 MEASURED_SECONDS = 2
+LOADS = (0.5, 0.5, 0.8, 2, 3, 5)
+PEAK_SECONDS = 6
+GOODPUT_MIN = 0.6
 SLOWNESS = 35
 CROWDED_SLOWNESS = 90
 """How many times slower than usual the cores are; and that of PD, if many clients ask for timestamps."""
@@ -50,6 +56,7 @@ class RecoveryRun(Scenario):
         self._fault_ms = rng.choice((1_500, 3_000, 6_000))
         self._limit_s, self._is_cancelled = rng.choice((0.5, 1.0)), rng.random() < 0.6
         regions, members = rng.choice((1, 3)), rng.choice((1, 3))
+        self._load = 0.5 if self._mix == "crowd" else self._world.rng("peak").choice(LOADS)
         pd = PdConfig(split_keys=txn_split_keys(regions), initial_stores=3)
         options = SimOptions(seed, regions=regions, pd=pd, pd_members=members, machines=3, check_every=10_000)
         options.disk, options.faults = DiskSpeed(2 * MS, 6 * MS), Faults(restart_ms_max=self._fault_ms)
@@ -71,8 +78,10 @@ class RecoveryRun(Scenario):
         per_s = service.capacity(kinds, *((1, 4) if self._mix == "crowd" else (12, 1.2))) / 2
         service.offer(kinds, per_s, self._limit_s if self._is_cancelled else None)
         world.run_until(world.now_us + self._rng.randrange(500, 1_500) * MS)
-        victims = self._victims()
         limit = f"{'asyncio.timeout' if self._is_cancelled else 'timeout'} {self._limit_s} s"
+        if self._load > 0.5:
+            self._peak(2 * per_s, limit)
+        victims = self._victims()
         self.summary = about = (
             f"{self._fault} of {' and '.join(each.name for each in victims)} for {self._fault_ms} ms "
             f"({self._mix}, {per_s:.0f} calls a second, {limit})"
@@ -91,6 +100,18 @@ class RecoveryRun(Scenario):
         if backlog > per_s * self._limit_s:
             raise Violation(f"a backlog of {backlog} calls is left {RECOVERY_SECONDS} s after a {about}")
         service.check_data()
+
+    def _peak(self, capacity: float, limit: str) -> None:
+        """Errors: Violation if too few calls succeed in its second half."""
+        world, service = self._world, self._service
+        about = f"{self._load} times the capacity of {capacity:.0f} calls a second ({self._mix}, {limit})"
+        world.trace("all", "phase", about)
+        service.speed = 2 * self._load
+        world.run_until(world.now_us + PEAK_SECONDS * SECOND)
+        service.speed, since_us = 1, world.now_us - PEAK_SECONDS * SECOND // 2
+        goodput = sum(call.has_succeeded and call.ended_us > since_us for call in service.calls) * 2 / PEAK_SECONDS
+        if goodput < GOODPUT_MIN * min(self._load, 1) * capacity:
+            raise Violation(f"the goodput is only {goodput:.0f} at {about}")
 
     def _victims(self) -> list[Process]:
         cluster = self._cluster

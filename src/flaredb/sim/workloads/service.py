@@ -134,11 +134,13 @@ class Worker(Process):
             for key, amount in ((source, -1), (target, 1)):
                 await txn.put(key, b"%d" % (int(await txn.get(key) or 0) + amount))
 
-        await self.db.run_transaction(move)
+        await self.db.run_transaction(move, timeout=self._service.timeout_s)
 
     async def post(self) -> None:
         """Write a row with an index."""
-        await self._posts.put(Post(self._rng.randrange(10 * KEYS), self._rng.randrange(KEYS), "text"))
+        await self._posts.put(
+            Post(self._rng.randrange(10 * KEYS), self._rng.randrange(KEYS), "text"), timeout=self._service.timeout_s
+        )
 
     async def page(self) -> None:
         """Read some rows."""
@@ -173,6 +175,8 @@ class Service:
         self.calls: list[Call] = []
         self.workers = [Worker(self, f"app{number}", costs) for number in range(workers)]
         self.is_stopped = False
+        self.speed = 1.0
+        """A factor on the rate at which calls arrive."""
         self._world.patched.patches.append((WriteSet, "shared_key", _charged(WriteSet.shared_key)))
 
     def start(self, kinds: Sequence[str]) -> None:
@@ -220,7 +224,8 @@ class Service:
             worker = self._rng.choice([worker for worker in self.workers if worker.is_up])
             worker.spawn(worker.call(self._rng.choice(kinds), limit_s))
             self._world.after(
-                int(self._rng.uniform(0.5, 1.5) * SECOND / per_s), lambda: self.offer(kinds, per_s, limit_s)
+                int(self._rng.uniform(0.5, 1.5) * SECOND / (per_s * self.speed)),
+                lambda: self.offer(kinds, per_s, limit_s),
             )
 
     def check_data(self) -> None:
