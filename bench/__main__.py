@@ -28,6 +28,9 @@ FOLDERS = {
         "growth": "20 GiB in a store with 1 GiB of memory: a restart, more machines, and the replacement of one",
         "steady": "a large database under a constant load for half an hour: latency, lag, memory and disk",
     },
+    "overload": {
+        "overload": "goodput against offered load, up to five times the capacity",
+    },
     "placement": {
         "placement": "how PD spreads load over 12 to 200 stores, and keeps it there",
         "pd_scale": "PD's own CPU time with 100 stores and 100,000 regions",

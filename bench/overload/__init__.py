@@ -1,0 +1,1 @@
+"""More calls than the cluster can serve."""
