@@ -83,6 +83,10 @@ class RegionRecord:
         """True if the leader reports that it cannot reach the replica."""
         return any(down.peer.id == peer_id for down in self.down_peers)
 
+    def down_ms(self, store_id: StoreId) -> int:
+        """For how long the leader has not heard the replica on the store; 0 unless it reports it as down."""
+        return max((1000 * down.down_seconds for down in self.down_peers if down.peer.store_id == store_id), default=0)
+
     def route(self) -> RegionRoute:
         """The route as known; without a leader if none has reported."""
         return RegionRoute(self.region, self.leader, self.down_peers, self.pending_peers)

@@ -56,6 +56,11 @@ def is_disconnected(view: View, store: StoreRecord) -> str:
     return f"it is disconnected: no heartbeat for {(view.now_ms - store.heard_at_ms) // 1000} s"
 
 
+def is_cut_off(view: View, store: StoreRecord) -> str:
+    """The store reaches PD, but not its peers (partitions.py)."""
+    return "it reaches PD, but was found cut off from other stores" if store.meta.id in view.partitions.cut_off else ""
+
+
 def is_busy(_view: View, store: StoreRecord) -> str:
     """The store reports that it is busy."""
     return "it reports that it is busy" if store.stats is not None and store.stats.is_busy else ""
@@ -140,7 +145,7 @@ def is_special(_view: View, store: StoreRecord) -> str:
     return "its label engine says that it holds no ordinary replicas" if special else ""
 
 
-LASTING: tuple[Filter, ...] = (is_tombstone, is_offline, is_down, is_special, low_space)
+LASTING: tuple[Filter, ...] = (is_tombstone, is_offline, is_down, is_cut_off, is_special, low_space)
 """Reasons against a new replica that will not go away soon."""
 
 PASSING: tuple[Filter, ...] = (is_disconnected, is_busy, is_stopping, is_slow, too_many_snapshots, too_many_pending)
@@ -160,7 +165,7 @@ LEADER_TARGET: tuple[Filter, ...] = (
     is_special,
     rejects_leaders,
 )
-STEADY_TARGET: tuple[Filter, ...] = (*LEADER_TARGET, keeps_losing_leaders)
+STEADY_TARGET: tuple[Filter, ...] = (*LEADER_TARGET, is_cut_off, keeps_losing_leaders)
 """Reasons against a leader that has another place to go."""
 
 BALANCE_TARGET: tuple[Filter, ...] = (*STEADY_TARGET, says_slow, is_catching_up)

@@ -25,8 +25,9 @@ from flaredb.pd.schedule.filters import is_slow
 from flaredb.pd.schedule.leader_placer import LeaderPlacer
 from flaredb.pd.schedule.load.restarts import note_lost_leader, review_restarts
 from flaredb.pd.schedule.load.spanning import review_costs
-from flaredb.pd.schedule.operator import Operator
+from flaredb.pd.schedule.operator import Kind, Operator
 from flaredb.pd.schedule.outcomes import Outcomes
+from flaredb.pd.schedule.partitions import Partitions
 from flaredb.pd.schedule.patrol import Patrol
 from flaredb.pd.schedule.scatter import Scatterer
 from flaredb.pd.schedule.schedulers.registry import Schedulers
@@ -65,7 +66,9 @@ class Scheduling:
             limits,
             lambda store_id: self.view.is_live(store_id),
         )
-        self.view = View(stores, regions, settings, self.controller, limits, rng, take_id, self._evicted)
+        self.view = View(
+            stores, regions, settings, self.controller, limits, rng, take_id, self._evicted, Partitions(regions)
+        )
         self.schedulers = Schedulers(self.view)
         self.patrol = Patrol(self.view)
         self.leader_placer = LeaderPlacer(self.view)
@@ -188,6 +191,8 @@ class Scheduling:
             if self.startup_wait.is_over() and review_disks(view):
                 self.patrol.wake()
             has_changed = self.keeper.run(knows_regions=self.startup_wait.is_over())
+            live = [store for store in view.stores if view.is_live(store.meta.id)]
+            has_changed |= view.partitions.review(live, view.now_ms, view.config.max_store_down_time_ms)
             were_slow, self._slow = self._slow, {store.meta.id for store in view.stores if is_slow(view, store)}
             if has_changed or self._slow - were_slow:
                 self._cancel_outdated()
@@ -235,7 +240,7 @@ class Scheduling:
             self.schedulers.wake()
 
     def _cancel_outdated(self) -> None:
-        """Cancel operators that move replicas to stores that are down or leave, or leaders to silent or slow ones."""
+        """Cancel operators that move replicas to stores that are lost or leave, or leaders to silent or slow ones."""
         view, stores = self.view, self.view.stores
         down = {store.meta.id for store in stores if stores.is_down(store, view.now_ms)}
         lost = down | {store.meta.id for store in stores if store.meta.state != StoreState.UP}
@@ -247,6 +252,9 @@ class Scheduling:
             for step in operator.steps[operator.current :]:
                 if isinstance(step, AddLearner | PromoteLearner) and step.at.store_id in lost:
                     return state(step.at.store_id)
+                if isinstance(step, AddLearner) and step.at.store_id in view.partitions.given_up:
+                    if Kind.ADMIN not in operator.kind:
+                        return f"store {step.at.store_id} is cut off from other stores"
             if isinstance(step := operator.step, TransferLeader):
                 if not view.is_live(step.at.store_id):
                     return state(step.at.store_id)

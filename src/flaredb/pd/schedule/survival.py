@@ -31,9 +31,12 @@ def weakening(
     now, locations = voter_stores(record), view.locations()
     if set(goal) == set(now):
         return ""
-    unheard = {down.peer.store_id for down in record.down_peers}
+    cut_off = {at for at in now if view.partitions.has_lost(record, at)}
+    unheard = cut_off | {down.peer.store_id for down in record.down_peers}
     silent = set() if only_lasting else {at for at in now if at in unheard or not view.is_live(at)}
-    is_repair = any(view.is_down(at) or (at in unheard and _is_slow(view, at)) for at in now if at not in goal)
+    is_repair = any(
+        view.is_down(at) or at in cut_off or (at in unheard and _is_slow(view, at)) for at in now if at not in goal
+    )
     for kind in _guarded_kinds(view, now):
         domains, best = locations.domains[kind], locations.survives_at_best(kind, view.replication.max_replicas)
         for absent in (set(), silent) if silent else (silent,):

@@ -24,6 +24,7 @@ from flaredb.pd.schedule.disks import Disks
 from flaredb.pd.schedule.labels import Locations
 from flaredb.pd.schedule.leader_losses import LeaderLosses
 from flaredb.pd.schedule.operator import Influence, Kind
+from flaredb.pd.schedule.partitions import Partitions
 from flaredb.pd.schedule.recent_splits import RecentSplits
 from flaredb.pd.schedule.store_limits import StoreLimits
 
@@ -57,6 +58,7 @@ class View:
     evicted: Callable[[], frozenset[StoreId]]
     """Returns the stores from which leaders are evicted."""
 
+    partitions: Partitions
     is_damaged: Callable[[StoreId], bool] = field(default=lambda _store_id: False)
     losses: LeaderLosses = field(default_factory=LeaderLosses)
     splits: RecentSplits = field(default_factory=RecentSplits)
@@ -153,6 +155,10 @@ class View:
             and record.meta.state != StoreState.TOMBSTONE
             and not self.stores.is_disconnected(record, self.now_ms)
         )
+
+    def is_reachable(self, store_id: StoreId) -> bool:
+        """True if the store is live, and not cut off from its peers."""
+        return self.is_live(store_id) and store_id not in self.partitions.cut_off
 
     def living(self) -> set[StoreId]:
         """The stores that may be alive: heard recently, or PD has not run long enough to expect it."""

@@ -132,12 +132,13 @@ class Explainer:
                 f"{name} waits: store {untold[0]} is down, and its replica there is replaced as soon as the region's "
                 f"leader on store {record.leader.store_id} reports it as down, which takes max-peer-down-duration."
             )
-        unheard = {peer.store_id for peer in record.region.peers} - self._view.living()
+        reached = self._view.living() - self._view.partitions.cut_off.keys()
+        unheard = {peer.store_id for peer in record.region.peers} - reached
         weak = sorted({peer.store_id for peer in record.pending_peers} | told | unheard)
         if not weak:
             misplaced = self._placer.why(record)
             return f"{name} has replicas on stores {stores}, {lead}. {misplaced}" if misplaced else text
-        silent = [store_id for store_id in weak if not self._view.is_live(store_id)]
+        silent = [store_id for store_id in weak if not self._view.is_reachable(store_id)]
         which = ", ".join(str(store_id) for store_id in weak)
         patience_s = self._view.config.max_store_down_time_ms // 1000
         if silent:

@@ -49,6 +49,7 @@ def check(view: View, record: RegionRecord, *, only_known: bool = False) -> Find
         wanted = roles(record)
         try:
             is_surplus = voters >= view.replication.max_replicas
+            is_futile |= peer.store_id in view.partitions.given_up
             if is_futile or is_surplus or _weakens(view, record, {**wanted, peer.store_id: PeerRole.VOTER}):
                 del wanted[peer.store_id]
                 operator = _operator(view, record, REMOVE_DESC, wanted)
@@ -76,7 +77,7 @@ def _was_given_up(view: View, record: RegionRecord, peer_id: int) -> bool:
 
 
 def unfinished_move(view: View, record: RegionRecord) -> MoveRecord | None:
-    """The region's move, unless it is over or unsafe, or a store that is to get a replica is down or being removed."""
+    """The region's move, unless it is over or unsafe, or a store that is to get a replica is lost or being removed."""
     move = view.settings.moves.of(record.region.id)
     if move is None:
         return None
@@ -87,6 +88,8 @@ def unfinished_move(view: View, record: RegionRecord) -> MoveRecord | None:
     if move.desc == REMOVE_DESC and voters.intersection(move.removed):
         return None  # it was cancelled too late, and the source may be gone already
     if (not move.is_manual or move.desc == SCATTER_DESC) and _weakens(view, record, _goal(view, record, move)):
+        return None
+    if not move.is_manual and not view.partitions.given_up.isdisjoint(move.added):
         return None
     targets = map(StoreId, move.added)
     is_lost = any(view.is_down(each) or view.stores.get(each).meta.state != StoreState.UP for each in targets)
@@ -159,6 +162,7 @@ def _resume_move(view: View, record: RegionRecord) -> Finding | None:
         return Finding(planned(view, record, move.desc, wanted, Priority(move.priority), kind, leader), reason)
     except BuildError as error:
         has_lost = any(view.is_down(down.peer.store_id) for down in record.down_peers)
+        has_lost |= any(view.partitions.has_lost(record, peer.store_id) for peer in record.region.peers)
         repair = (replica.check if has_lost else oversized.check)(view, record) if view.may_repair() else None
         return repair or Finding(None, f"{reason}, and cannot go on yet: {error}")
 

@@ -59,7 +59,7 @@ def _only_target(view: View, record: RegionRecord) -> StoreRecord | None:
 
 
 def _stays(view: View, store: StoreRecord | None) -> bool:
-    if store is None or store.meta.state != StoreState.UP:
+    if store is None or store.meta.state != StoreState.UP or store.meta.id in view.partitions.given_up:
         return False
     return not view.is_down(store.meta.id) and not must_leave(view, store.meta.id)
 

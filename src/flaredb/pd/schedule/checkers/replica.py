@@ -43,7 +43,7 @@ def check(view: View, record: RegionRecord) -> Finding | None:
 def _repairs(view: View, record: RegionRecord) -> Iterator[Finding]:
     for peer in record.region.peers if view.config.enable_remove_down_replica else ():
         if _is_lost(view, record, peer):
-            yield _fix(view, record, peer, "down", _why_lost(view, peer))
+            yield _fix(view, record, peer, "down", _why_lost(view, record, peer))
     for peer in record.region.peers if view.config.enable_replace_offline_replica else ():
         store = view.store(peer.store_id)
         if store is not None and store.meta.state != StoreState.UP:
@@ -60,22 +60,24 @@ def _is_kept(view: View, peer: Peer) -> bool:
 def _is_lost(view: View, record: RegionRecord, peer: Peer) -> bool:
     """True if the replica's store was replaced, or if neither PD nor the region's leader can reach it.
 
-    A store that only PD cannot reach keeps its replicas. One whose disk hangs still reaches PD, so there the leader's
-    word decides, after the same time.
+    A store that only PD cannot reach keeps its replicas. One whose disk hangs, or that is cut off from its peers, still
+    reaches PD, so there the leader's word decides, after the same time.
     """
     store = view.store(peer.store_id)
     if store is not None and is_slow(view, store):
-        down_s = max((down.down_seconds for down in record.down_peers if down.peer.id == peer.id), default=0)
-        if down_s * 1000 >= view.config.max_store_down_time_ms:
+        if record.down_ms(peer.store_id) >= view.config.max_store_down_time_ms:
             return True
+    if view.partitions.has_lost(record, peer.store_id):
+        return True
     return (store is not None and store.is_replaced) or (view.is_down(peer.store_id) and record.is_down(peer.id))
 
 
-def _why_lost(view: View, peer: Peer) -> str:
+def _why_lost(view: View, record: RegionRecord, peer: Peer) -> str:
     store = view.store(peer.store_id)
     if store is not None and store.is_replaced:
         return f"store {peer.store_id}, which holds a replica, was replaced by store {store.meta.replaced_by}"
-    return f"store {peer.store_id}, which holds a replica, is down"
+    state = "cut off from the leader" if view.partitions.has_lost(record, peer.store_id) else "down"
+    return f"store {peer.store_id}, which holds a replica, is {state}"
 
 
 def _fix(view: View, record: RegionRecord, peer: Peer, word: str, reason: str) -> Finding:

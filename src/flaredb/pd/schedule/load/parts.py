@@ -143,13 +143,13 @@ def loaded_regions(view: View, usages: Usages) -> list[LoadedRegion]:
 
 
 def is_ready(view: View, record: RegionRecord) -> bool:
-    """True if nothing changes the region, and all its replicas vote and keep up, apart from those on silent stores."""
+    """True if nothing changes the region, and all its replicas vote and keep up, apart from unreachable ones."""
     weak = (*record.pending_peers, *(down.peer for down in record.down_peers))
     return (
         record.is_reported
         and not view.is_busy(record.region.id)
         and all(peer.role == PeerRole.VOTER for peer in record.region.peers)
-        and not any(view.is_live(peer.store_id) for peer in weak)
+        and not any(view.is_reachable(peer.store_id) for peer in weak)
     )
 
 

@@ -178,7 +178,7 @@ class LoadPlan:
                 others = [at for at in place.stores if at != old]
                 new = (
                     self._idlest_for(source, part, old, others)
-                    if view.is_live(old) and self._has_tokens(old, Direction.REMOVE)
+                    if view.is_reachable(old) and self._has_tokens(old, Direction.REMOVE)
                     else None
                 )
                 if new is not None:
