@@ -62,6 +62,9 @@ class Locations:
         near = {store.id for store in stores if label(store, ZONE_LABEL) in zones}
         self._remote = self._places.keys() - near if near else set()
         self._widest = 2 * _BASE ** (len(telling) - 1) if telling else 0
+        lacks_labels = HOST_LABEL in map(str.lower, labels) and not all(map(all, self._places.values()))
+        self._other_machine = _BASE * self._widest if lacks_labels else 0
+        """While a label is missing, machines come first. Or a second replica on a labelled one would seem better."""
         self._best_totals: dict[int, int] = {}
         self._distance = cache(self._find_distance)
 
@@ -97,7 +100,7 @@ class Locations:
         taking the farthest store each time gives the best sum.
         """
         if not self._widest or not all(map(all, self._places.values())):
-            return self._widest * count * (count - 1) // 2
+            return (self._other_machine + self._widest) * count * (count - 1) // 2
         gains, total = dict.fromkeys(self._places, 0), 0
         for _ in range(min(count, len(gains))):
             farthest = max(gains, key=gains.__getitem__)
@@ -122,7 +125,9 @@ class Locations:
 
     def _find_distance(self, left: StoreId, right: StoreId) -> int:
         """Even, and by the widest label in which two stores differ. A missing label counts as equal."""
+        machines = self.domains[HOST_LABEL]
+        apart = self._other_machine if machines.get(left) != machines.get(right) else 0
         for index, values in enumerate(zip(self._places.get(left, ()), self._places.get(right, ()), strict=False)):
             if all(values) and values[0] != values[1]:
-                return int(self._widest // _BASE**index)
+                return apart + int(self._widest // _BASE**index)
         return 0
