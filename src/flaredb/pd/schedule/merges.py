@@ -61,6 +61,9 @@ def _refusal(view: View, source: RegionRecord, target: RegionRecord) -> str:
             return f"region {record.region.id} has replicas that are down, lag or do not vote, or no leader"
         if silent := _silent_stores(view, record):
             return f"region {record.region.id} has a replica on store {silent[0]}, which does not answer"
+    for store_id in sorted(roles(target).keys() - roles(source).keys()):
+        if view.stores.get(store_id).meta.state != StoreState.UP:
+            return f"it would be copied to store {store_id}, which is being removed"
     for store in view.stores:
         if store.meta.state != StoreState.TOMBSTONE and not _knows_merges(store.meta.process.release):
             return f"store {store.meta.id} does not say that it runs FlareDB {MERGES_SINCE} or later"

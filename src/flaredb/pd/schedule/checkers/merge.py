@@ -7,10 +7,10 @@ from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.cluster.settings import ScheduleConfig
 from flaredb.pd.schedule.builder import BuildError
 from flaredb.pd.schedule.checkers.finding import Finding
+from flaredb.pd.schedule.filters import lasting_refusal
 from flaredb.pd.schedule.load.veto import allows_merge, is_costly
 from flaredb.pd.schedule.merges import bound_between, merge_operator
 from flaredb.pd.schedule.operator import Kind, Priority
-from flaredb.pd.schedule.space import low_space
 from flaredb.pd.schedule.view import View, roles, voter_stores
 
 SIZE_FACTOR = 4
@@ -96,7 +96,7 @@ def _is_placed_as_well(view: View, record: RegionRecord, target: RegionRecord) -
     assert record.leader is not None, "it is healthy"
     assert target.leader is not None, "it is healthy"
     new = (view.store(store_id) for store_id in roles(target).keys() - roles(record).keys())
-    if any(store is not None and low_space(view, store, record.approximate_size_bytes) for store in new):
+    if any(store is not None and lasting_refusal(view, record, store) for store in new):
         return False
     locations = view.locations()
     leaves_zone = locations.is_remote(target.leader.store_id) and not locations.is_remote(record.leader.store_id)
