@@ -1,26 +1,25 @@
 """Checkers find what is wrong with one region and return an operator that repairs it, or why there is none.
 
-They run in the order of ``CHECKERS``. The first one that finds a problem decides, even if it cannot repair it now.
+They run in the order of ``CHECKERS``. A change that has begun must end first. Any other repair that has to wait
+leaves the region to the next checker.
 """
 
 from __future__ import annotations
 
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.schedule.checkers import joint_state, learner, merge, oversized, replica, room
-from flaredb.pd.schedule.checkers.finding import Checker, Finding
+from flaredb.pd.schedule.checkers.finding import Checker, Finding, first_actionable
 from flaredb.pd.schedule.view import View
 
 FINISHERS: tuple[Checker, ...] = (joint_state.check, learner.finish)
 """These finish or undo what an operator has begun. So they also run while scheduling is halted or at its limit."""
 
-CHECKERS: tuple[Checker, ...] = (
-    joint_state.check,
-    learner.check,
-    oversized.check,
-    replica.check,
-    room.check,
-    merge.check,
-)
+
+def _check_for_new_work(view: View, record: RegionRecord) -> Finding | None:
+    return first_actionable(each.check(view, record) for each in (oversized, replica, room, merge))
+
+
+CHECKERS: tuple[Checker, ...] = (joint_state.check, learner.check, _check_for_new_work)
 
 
 def check_region(view: View, record: RegionRecord, checkers: tuple[Checker, ...] = CHECKERS) -> Finding | None:

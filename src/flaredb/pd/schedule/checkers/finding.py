@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.pd.cluster.region_tree import RegionRecord
@@ -19,3 +19,13 @@ class Finding:
 
 
 Checker = Callable[[View, RegionRecord], Finding | None]
+
+
+def first_actionable(findings: Iterable[Finding | None]) -> Finding | None:
+    """The first finding with an operator, or else the first that waits. Later ones are not asked for."""
+    waiting = None
+    for finding in filter(None, findings):
+        if finding.operator is not None:
+            return finding
+        waiting = waiting or finding
+    return waiting

@@ -9,7 +9,7 @@ from flaredb.model.ids import StoreId
 from flaredb.model.region import Peer, PeerRole
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.schedule.builder import BuildError, voters_in
-from flaredb.pd.schedule.checkers.finding import Finding
+from flaredb.pd.schedule.checkers.finding import Finding, first_actionable
 from flaredb.pd.schedule.filters import is_slow, limit_refusal
 from flaredb.pd.schedule.operator import Kind, Priority
 from flaredb.pd.schedule.placement import better_place, removal_order, store_to_add
@@ -25,19 +25,15 @@ def check(view: View, record: RegionRecord) -> Finding | None:
     The order is: a lost replica, one on a store that is being removed, a missing one, a surplus one, a bad location.
     """
     config = view.config
-    waiting = None
-    for finding in _repairs(view, record):  # one that waits for a machine must not hold up the others
-        if finding.operator is not None:
-            return finding
-        waiting = waiting or finding
-    if waiting is not None:
-        return waiting
+    repair = first_actionable(_repairs(view, record))
+    if repair is not None and repair.operator is not None:
+        return repair
     voters = [peer for peer in record.region.peers if peer.role == PeerRole.VOTER]
     if config.enable_remove_extra_replica and len(voters) > view.replication.max_replicas:
-        return _remove_extra(view, record, voters)
+        return repair or _remove_extra(view, record, voters)  # the replica that awaits its repair is the surplus one
     if config.enable_location_replacement and not record.pending_peers:
-        return _improve(view, record)
-    return None
+        return first_actionable((repair, _improve(view, record)))
+    return repair
 
 
 def _repairs(view: View, record: RegionRecord) -> Iterator[Finding]:

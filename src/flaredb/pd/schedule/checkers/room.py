@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from itertools import chain, islice
 
 from flaredb.model.cluster import SpaceState, StoreState
@@ -9,7 +10,7 @@ from flaredb.model.ids import StoreId
 from flaredb.model.region import PeerRole
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.cluster.stores import StoreRecord
-from flaredb.pd.schedule.checkers.finding import Finding
+from flaredb.pd.schedule.checkers.finding import Finding, first_actionable
 from flaredb.pd.schedule.checkers.replica import moved
 from flaredb.pd.schedule.filters import lasting_refusal, passing_refusal
 from flaredb.pd.schedule.placement import region_score
@@ -22,8 +23,10 @@ SAMPLED_REGIONS = 32
 
 def check(view: View, record: RegionRecord) -> Finding | None:
     """None also if no store could ever take the replica: the region may still be merged."""
-    if not view.disks.reliefs:
-        return None
+    return first_actionable(_reliefs(view, record)) if view.disks.reliefs else None
+
+
+def _reliefs(view: View, record: RegionRecord) -> Iterator[Finding]:
     for peer in record.region.peers:
         source = peer.store_id
         if peer.role != PeerRole.VOTER or not must_leave(view, source):
@@ -35,11 +38,11 @@ def check(view: View, record: RegionRecord) -> Finding | None:
         ready = [store.meta.id for store in targets if not passing_refusal(view, record, store)]
         if not ready:
             waits = passing_refusal(view, record, targets[0])
-            return Finding(None, f"{reason}, but store {targets[0].meta.id} has to wait: {waits}")
+            yield Finding(None, f"{reason}, but store {targets[0].meta.id} has to wait: {waits}")
+            continue
         coming = view.controller.influences()
         target = min(ready, key=lambda each: (region_score(view, each, coming.get(each, NO_INFLUENCE)), each))
-        return moved(view, record, DESC, (source, target), reason)
-    return None
+        yield moved(view, record, DESC, (source, target), reason)
 
 
 def _targets(view: View, record: RegionRecord, source: StoreId) -> list[StoreRecord]:
