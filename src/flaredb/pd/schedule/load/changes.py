@@ -1,4 +1,4 @@
-"""Carries out a plan: splits its regions, and moves each part as soon as it exists and the limits allow."""
+"""Carries out a plan: splits its regions, gives the parts other leaders, and then copies them as the limits allow."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from flaredb.pd.schedule.filters import (
     leader_target_refusal,
     passing_refusal,
 )
-from flaredb.pd.schedule.load.parts import Part, is_ready, place_of
+from flaredb.pd.schedule.load.parts import Part, Place, is_ready, place_of
 from flaredb.pd.schedule.load.plan import BEGIN_MS, LoadPlan
 from flaredb.pd.schedule.operator import Kind, Operator, Priority
 from flaredb.pd.schedule.planning import planned
@@ -26,6 +26,9 @@ from flaredb.wire.pd_states import LoadRecord
 
 TRANSFER_DESC = "transfer-hot-leader"
 MOVE_DESC = "move-hot-region"
+
+LEADERS_FIRST_MS = BEGIN_MS // 2
+"""The copies of a split region wait no longer for its parts' leaders to move."""
 
 KEPT_LOAD_MIN = 0.02
 """A region that stays where it is with less of a core counts as idle."""
@@ -69,10 +72,30 @@ class Changes:
                 if len(view.stores.up_ids()) > len(part.place.stores):  # or else no return of a load copies anything
                     view.loads.note_placed(record.region)
                 if place_of(record) != part.place:
-                    if operator := self._move(part, record):
+                    place = self._next_place(part, record)
+                    operator = self._move(record, place) if place else None
+                    if operator is None or place != part.place:
+                        self.waiting.append(part)
+                    if operator is not None:
                         return self._begin(part, operator)
-                    self.waiting.append(part)
         return None
+
+    def _next_place(self, part: Part, record: RegionRecord) -> Place | None:
+        """Where the part goes now; None while its copy waits for the leaders of the other parts."""
+        view, stores = self._view, part.whole.place.stores
+        if part.first_leader is None or part.place.stores == stores or view.now_ms - self.began_ms >= LEADERS_FIRST_MS:
+            return part.place
+        if self._awaits_leader(part, record):
+            return Place(stores, part.first_leader)
+        is_early = any(self._awaits_leader(each, view.regions.by_key(each.start_key)) for each in part.whole.parts)
+        return None if is_early else part.place
+
+    def _awaits_leader(self, part: Part, record: RegionRecord | None) -> bool:
+        """True if the part is still where the split has left it, and another store is to lead it first."""
+        old = part.whole.place
+        if (part.first_leader or part.place.leader) == old.leader:
+            return False
+        return record is None or record.leader is None or place_of(record) == old
 
     def _keep_load(self, part: Part, record: RegionRecord) -> None:
         whole = part.whole
@@ -87,8 +110,8 @@ class Changes:
         cause = f"store {source} was {busy:.0%} busy, with {times:.1f} times the average load"
         return replace(operator, cause=cause)
 
-    def _move(self, part: Part, record: RegionRecord) -> Operator | None:
-        view, now, place = self._view, place_of(record), part.place
+    def _move(self, record: RegionRecord, place: Place) -> Operator | None:
+        view, now = self._view, place_of(record)
         new = [view.store(at) for at in place.stores if at not in now.stores]
         kind, limit = (
             (Kind.REGION, view.config.region_schedule_limit)

@@ -60,6 +60,9 @@ class Part:
     source: StoreId | None = None
     """The first store that the plan has relieved of it."""
 
+    first_leader: StoreId | None = None
+    """The store of the split region that leads it until it has been copied."""
+
     @property
     def share(self) -> float:
         """Its work, relative to that of the region before the plan."""
@@ -95,6 +98,11 @@ class LoadedRegion:
         """
         waited = step_share * min(SPANNING_COST * cut.added / PHASES, 1.0)
         return waited * PHASES + (1 - waited) * self.split_factor(cut) / gain
+
+    @property
+    def only_leading(self) -> float:
+        """The cores that a transfer of the leader moves."""
+        return self.leading - self.following
 
     @property
     def density(self) -> float:

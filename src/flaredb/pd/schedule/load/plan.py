@@ -9,8 +9,9 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Iterator
+from dataclasses import replace
 from enum import Enum
-from functools import cache
+from functools import cache, partial
 from itertools import islice
 
 from flaredb.model.cpu_load import BUSY_SHARE, FULL_SHARE, Cut
@@ -145,6 +146,36 @@ class LoadPlan:
             region.parts = [Part(region, key, low, max(low, high), region.place, source) for (key, low), high in ends]
             region.factor = max(map(region.split_factor, cuts.get(region, ())), default=1.0)
         return True
+
+    def share_leaders(self, *, has_cut_out: bool) -> None:
+        """Divide the parts of split regions among the stores that have them already, the largest part first.
+
+        A split adds work at once, but copies take time. Meanwhile the old leader must not do all that work alone.
+        """
+        added: Work = defaultdict(float)
+
+        def fullness(part: Part, leader: StoreId) -> float:
+            usage = self.before.after({leader: added[leader] + part.share * part.whole.only_leading})[leader]
+            return usage / self._offered(replace(part, place=part.whole.place), part.whole.place.leader, leader)
+
+        unled = []
+        for region in self.regions if self._view.config.leader_schedule_limit else ():
+            for at in region.place.stores:
+                added[at] += (region.factor - 1) * region.following
+            added[region.place.leader] -= region.only_leading
+            for part in region.parts:
+                is_copied = part.place.stores != region.place.stores
+                if len(region.parts) > 1 and (is_copied or has_cut_out):
+                    unled.append(part)
+                else:
+                    added[(region if is_copied else part).place.leader] += part.share * region.only_leading
+        for part in sorted(unled, key=lambda each: -each.share * each.whole.leading):
+            now = part.whole.place
+            able = [now.leader, *(at for at in now.followers if self._can_lead(part, at))]
+            part.first_leader = min(able, key=partial(fullness, part))
+            added[part.first_leader] += part.share * part.whole.only_leading
+            if has_cut_out:
+                part.place = Place(now.stores, part.first_leader)
 
     def _may_be_mostly_cold(self, region: LoadedRegion) -> bool:
         """False for a small region, and if several others show that its load for each MiB is usual."""

@@ -76,6 +76,7 @@ class BalanceHotRegion:
                 plan = yield from _search(view, LoadPlan(view, self._unsettled(view)))
             if plan.relieves(saturated):
                 self._has_cut_out = not has_cut_out and plan.cut_out_first()
+                plan.share_leaders(has_cut_out=self._has_cut_out)
                 return plan
         return by_leaders if by_leaders.relieves(uneven) else None
 
