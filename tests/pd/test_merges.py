@@ -9,7 +9,7 @@ import pytest
 
 from flaredb.engine.memory import MemoryEngine
 from flaredb.model.bounds import bound_hash
-from flaredb.model.cluster import StoreHealth, StoreProcess
+from flaredb.model.cluster import StoreHealth, StoreProcess, StoreState
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.orders import MergeInto, SplitPolicy, TransferLeader
 from flaredb.model.region import PeerRole
@@ -278,3 +278,23 @@ def test_a_merge_lets_go_of_a_target_that_is_left_in_a_joint_state():
     first, *others = target.region.peers
     target.region = replace(target.region, peers=(replace(first, role=PeerRole.INCOMING_VOTER), *others))
     assert "changing its members" in step.problem(source)
+
+
+def test_no_merge_copies_onto_a_leaving_store():
+    made = rig(enable_replace_offline_replica=False)
+    source, target = report(made, 1), report(made, 2, (1, 2, 4))
+    made.stores.set_state(made.stores.get(4), StoreState.OFFLINE)
+    hear(made, NOW_MS + HOUR_MS)
+    assert planned(made, 1) is None
+    assert planned(made, 2).merges_into == 1
+    with pytest.raises(BuildError, match="store 4, which is being removed"):
+        merge_operator(made.view, source, target, Priority.ADMIN)
+
+
+def test_regions_merge_while_their_replicas_cannot_leave_a_store():
+    made = rig(stores=(1, 2, 3))
+    for region_id in 1, 2:
+        report(made, region_id)
+    made.stores.set_state(made.stores.get(3), StoreState.OFFLINE)
+    hear(made, NOW_MS + HOUR_MS)
+    assert planned(made, 1).merges_into == 2

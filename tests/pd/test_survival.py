@@ -265,3 +265,31 @@ def test_a_lost_replica_does_not_make_a_sound_one_surplus():
         if finding.operator:
             rig.controller.add(finding.operator)
     assert {each.operator and each.operator.desc for each in findings} == {"remove-extra-down-replica", None}
+
+
+def test_a_full_disk_is_relieved_while_a_lost_machine_is_awaited():
+    cluster = Watched(layout("---", (2, 2, 1)), regions=1)
+    cluster.kill(31)
+    cluster.run(10_000)
+    cluster.stores[21].fields |= {"available_bytes": 0, "used_size_bytes": 1024**4, "is_full": True}
+    cluster.settle(3, [21])
+
+
+def test_replicas_move_apart_while_another_waits_for_its_store_limit(monkeypatch):
+    rig = rig_of(layout("---", (2, 2, 1)))
+    rig.store(21, labels={"host": "h2"}, state=StoreState.OFFLINE)
+    monkeypatch.setattr(rig.view.limits, "allows", lambda store_id, *_: store_id != 21)
+    assert check_region(rig.view, rig.region(1, (11, 12, 21))).operator.desc == "move-to-better-location"
+
+
+@pytest.mark.parametrize(("zones", "replicas"), [("ab-", 3), ("a-b-", 3), ("abc--", 5)])
+def test_a_missing_zone_puts_no_two_replicas_on_one_machine(zones, replicas):
+    cluster = Watched(layout(zones, [2] * len(zones)), replicas)
+    for made in cluster.regions.values():
+        assert len({peer.store_id // 10 for peer in made.region.peers}) == replicas
+
+
+@pytest.mark.parametrize(("stores", "is_moved"), [((11, 12, 21), True), ((11, 21, 31), False)])
+def test_a_replica_that_shares_its_machine_moves_to_one_without_a_zone(stores, is_moved):
+    rig = rig_of(layout("ab-", (2, 1, 1)))
+    assert bool(check_region(rig.view, rig.region(1, stores))) == is_moved

@@ -40,7 +40,7 @@ class Partitions:
 
     def review(self, live: Collection[StoreRecord], now_ms: int, down_ms: int) -> bool:
         """Take the last reports of the live stores, and max-store-down-time. True if a store is judged differently."""
-        before, self._down_ms = (set(self.cut_off), self.given_up), down_ms
+        were_cut_off, were_given_up, self._down_ms = set(self.cut_off), self.given_up, down_ms
         self._find_broken_links(live, now_ms)
         live_ids = {store.meta.id for store in live}
         leading = {at for at, others in self._broken_ms.items() if self._leads_majority(at, live_ids - others.keys())}
@@ -50,12 +50,14 @@ class Partitions:
         self.given_up = set()
         for store in live:
             at = store.meta.id
-            ages = [ms for other, ms in self._broken_ms.get(at, {}).items() if other in leading or self._is_empty(at)]
+            # Once its replicas are replaced, it still misses their former peers, which may lead nothing.
+            is_emptied = at in were_cut_off and self._is_empty(at)
+            ages = [ms for other, ms in self._broken_ms.get(at, {}).items() if other in leading or is_emptied]
             if ages and at not in leading:
                 self.cut_off[at] = now_ms
                 if max(ages) >= down_ms or not (store.stats and store.stats.region_count):
                     self.given_up.add(at)
-        return before != (set(self.cut_off), self.given_up)
+        return (were_cut_off, were_given_up) != (set(self.cut_off), self.given_up)
 
     def has_lost(self, record: RegionRecord, store_id: StoreId) -> bool:
         """True if the region's replica on the store has been cut off from its leader for max-store-down-time.
