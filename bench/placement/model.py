@@ -117,6 +117,8 @@ class Model(FakeCluster):
         self.pd_s = self.longest_step_s = 0.0
         """Real CPU time of PD's core."""
         self._workload: Workload | None = None
+        self._drawn: dict[Draw, Workload] = {}
+        """A workload that returns has the same transactions. Another sample would be another load on each store."""
         self._traffic: dict[tuple[int, int], _Traffic] = {}
         self._copying_until_ms: Counter[int] = Counter()
         self._solved_for: object = None
@@ -133,7 +135,9 @@ class Model(FakeCluster):
 
     def start(self, draw: Draw, callers: int = 0, *, has_proxies: bool = True) -> None:
         """Let so many callers run a workload; by default enough to fill all stores."""
-        self._workload = Workload(draw, TRANSACTIONS_PER_STORE * max(len(self.stores), 8), self.rng)
+        if draw not in self._drawn:
+            self._drawn[draw] = Workload(draw, TRANSACTIONS_PER_STORE * max(len(self.stores), 8), self.rng)
+        self._workload = self._drawn[draw]
         self.callers, self._traffic = callers or CALLERS_PER_STORE * len(self.stores), {}
         self._has_proxies = has_proxies
 

@@ -21,6 +21,8 @@ ALL_RUNS = [
     *product(["ramp"], [SMALL, LARGE, HUGE], ["gets", "puts", "tenants"]),
     *product(["pause", "steady"], [SMALL, LARGE], ["tenants"]),
     ("night", SMALL, "tenants"),
+    *product(["daily"], [SMALL], ["tenants", "transfers"]),
+    ("dip", SMALL, "inserts"),
     *product(["warm", "slow_host", "host_down"], [SMALL, LARGE], ["mixed"]),
     ("growth", LARGE, "transfers"),
 ]

@@ -81,6 +81,28 @@ def night(setup: Setup) -> Result:
     return pause(setup, 10 * HOUR_S)
 
 
+def daily(setup: Setup, hour_s: int = 60) -> Result:
+    """Three days of 24 minutes, each a peak, a tenth of it and a few transfers: copies from day 2 ÷ the database."""
+    model = Model(setup.hosts, setup.mib, seed=setup.seed)
+    for day in range(3):
+        model.start(WORKS[setup.work], setup.callers, has_proxies=setup.has_proxies)
+        model.demand = model.serve(8 * hour_s) / 10
+        model.serve(8 * hour_s)
+        model.demand = float("inf")
+        model.start(WORKS["transfers"], 4, has_proxies=setup.has_proxies)
+        model.serve(8 * hour_s)
+        if not day:
+            model.copied_mib = 0
+    return model, model.copied_mib / model.mib
+
+
+def dip(setup: Setup) -> Result:
+    """From one region: the lowest rate of the first two minutes ÷ the rate before the first split."""
+    model = setup.started()
+    alone = model.serve(6)
+    return model, min(model.serve(3) for _ in range(38)) / alone
+
+
 def warm(setup: Setup) -> Result:
     """Each store leads 40 regions of 600 MiB, and only those of one get requests: the rate ÷ the best possible."""
     count = 40 * setup.stores
@@ -127,5 +149,5 @@ def steady(setup: Setup, seconds: int = HOUR_S) -> Result:
 
 
 SCENARIOS: dict[str, Callable[[Setup], Result]] = {
-    each.__name__: each for each in (ramp, pause, night, warm, slow_host, host_down, growth, steady)
+    each.__name__: each for each in (ramp, pause, night, daily, dip, warm, slow_host, host_down, growth, steady)
 }

@@ -5,9 +5,8 @@ from dataclasses import replace
 import pytest
 
 from flaredb.model.cpu_load import CpuLoad, RegionLoad
-from flaredb.pd.cluster.region_loads import BURST_MS, REPORTED_MS, RegionLoads
+from flaredb.pd.cluster.region_loads import BURST_MS, KEPT_MS, LASTING_MS, REPORTED_MS, RegionLoads
 from flaredb.pd.schedule.load.restarts import RESTART_MS
-from flaredb.pd.schedule.load.spanning import PATIENCE_MS_MAX
 from flaredb.wire.pd_states import LoadRecord
 from tests.pd import test_merges
 from tests.pd.test_relief import (
@@ -60,8 +59,8 @@ def test_a_burst_is_given_up_and_outlasts_its_pause_only_once_it_has_returned():
     assert merges(rig)
 
 
-@pytest.mark.parametrize(("lasted_minutes", "is_given_up"), [(1, True), (60, False)])
-def test_a_load_has_moved_on_if_pd_splits_for_another_after_a_longer_time(lasted_minutes, is_given_up):
+@pytest.mark.parametrize(("lasted_minutes", "is_given_up"), [(1, True), (5, False), (60, False)])
+def test_a_short_load_has_moved_on_if_pd_splits_for_another_after_a_longer_time(lasted_minutes, is_given_up):
     rig = two_regions()
     keep(rig, {2: LOAD})
     beat(rig, after_ms=lasted_minutes * MINUTE_MS)
@@ -106,12 +105,62 @@ def test_other_bounds_stay(load, secondary_shares):
     assert not merges(rig)
 
 
-@pytest.mark.parametrize(("load", "is_merged"), [(0.4, True), (0.95, False)])
-def test_a_load_that_would_fill_its_store_again_is_merged_ever_more_seldom(load, is_merged, monkeypatch):
+def lasting(rig, load):
+    """Regions 1 and 2 have had the load for long."""
+    keep(rig, {1: load, 2: load})
+    beat(rig, after_ms=LASTING_MS)
+    for region_id in 1, 2:
+        rig.view.loads.keep(region_id, load)
+
+
+def test_costly_bounds_of_a_lasting_load_go_only_when_that_has_been_gone_for_days():
     rig = two_regions()
-    monkeypatch.setattr(rig.view.loads, "patience_ms", lambda _region_id: 2 * PATIENCE_MS_MAX)
-    commit(rig, 3, load, (0.0, 0.33))
-    assert rig.view.costly.may_merge == is_merged
+    lasting(rig, LoadRecord(0.4, 0))
+    for is_merged in False, False, True:
+        commit(rig, 3)
+        assert bool(merges(rig)) == is_merged
+        test_merges.hear(rig, rig.view.now_ms + KEPT_MS // 2)
+
+
+@pytest.mark.parametrize(("peak_minutes", "is_merged"), [(0, True), (1, False)])
+def test_bounds_that_transactions_have_needed_outlast_a_lull(peak_minutes, is_merged):
+    rig = two_regions()
+    keep(rig, {1: LOAD, 2: LOAD})
+    commit(rig, peak_minutes, 0.95, (0.1, 0.1))
+    commit(rig, 10)
+    assert bool(merges(rig)) == is_merged
+
+
+def test_a_short_load_that_has_returned_after_a_day_keeps_its_costly_bounds():
+    rig = two_regions()
+    for is_merged in True, False:
+        keep(rig, {1: LOAD, 2: LOAD})
+        rig.view.loads.note_placed(rig.regions.by_id(1).region)
+        commit(rig, 10)
+        assert bool(merges(rig)) == is_merged
+        beat(rig, after_ms=24 * 60 * MINUTE_MS)
+
+
+@pytest.mark.parametrize(("paused_ms", "patience_ms"), [(0, 0), (REPORTED_MS, KEPT_MS)])
+def test_the_parts_of_a_region_that_splits_in_a_pause_await_its_load(paused_ms, patience_ms):
+    rig = two_regions()
+    lasting(rig, LOAD)
+    beat(rig, after_ms=paused_ms)
+    rig.view.loads.divide(1, [9])
+    assert rig.view.loads.patience_ms(1) == rig.view.loads.patience_ms(9) == patience_ms
+
+
+@pytest.mark.parametrize(("peak", "step_share", "is_split"), [(3.5, 0.7, False), (3.5, 0.2, True), (1.0, 0.7, True)])
+def test_a_lull_changes_a_spread_only_for_a_store_without_reserves(peak, step_share, is_split):
+    rig = two_regions()
+    lasting(rig, LOAD)
+    rig.view.loads.note_work(peak)
+    beat(rig, [READS], after_ms=REPORTED_MS)
+    rig.view.loads.note_work(0.8)
+    stats = rig.stores.get(1).stats
+    stats.cpu = replace(stats.cpu, step_share=step_share)
+    assert (len(searched(rig).regions[0].parts) > 1) == is_split
+    assert ("it was placed for a higher load" in why(rig)) != is_split
 
 
 def test_a_range_that_has_just_become_costly_does_not_inherit_the_wait_of_another():
@@ -132,9 +181,6 @@ def test_a_paused_spread_between_spanning_commits_goes_only_if_one_region_can_ho
         test_merges.report(rig, region_id, size_mib=size_mib)
     beat(rig, after_ms=10 * MINUTE_MS)
     keep(rig, dict.fromkeys((2, 3, 4), LOAD))
-    beat(rig, after_ms=60 * MINUTE_MS)
-    for region_id in 2, 3, 4:
-        rig.view.loads.keep(region_id, LOAD)
     for store in rig.stores:
         store.stats.split_size_bytes = 200 << 20
     commit(rig, 3, region_ids=(1, 5))

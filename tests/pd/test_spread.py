@@ -136,6 +136,37 @@ def test_reads_leave_no_bounds_that_slow_transfers_unless_they_keep_returning():
 
 
 @THOROUGH
+def test_a_daily_cycle_copies_nothing_from_its_second_day():
+    model, copied = scenarios.daily(replace(SIX, work="gets"), hour_s=45)
+    assert not copied
+    assert ("merge-region", "create") not in model.core.scheduling.controller.events
+
+
+@THOROUGH
+@pytest.mark.parametrize("mib", [60, 800], ids=["copied at once", "measured first"])
+def test_the_parts_of_a_split_get_other_leaders_before_anything_is_copied(mib):
+    model = replace(TWELVE, work="transfers", mib=mib).started()
+    model.copy_ms = 20_000
+    alone = model.serve(6)
+    while len(model.regions) == 1:
+        model.serve(3)
+        assert model.now_ms < 120_000
+    assert min(model.serve(3) for _ in range(4)) >= 0.7 * alone
+    kinds = [type(order.step).__name__ for order in model.order_log]
+    assert kinds[:4] == ["SplitOrder", *["TransferLeader"] * 3]
+
+
+@THOROUGH
+def test_copies_begin_although_a_follower_takes_no_leader():
+    model = replace(TWELVE, work="puts", mib=60).started()
+    (made,) = model.regions.values()
+    model.stores[made.region.peers[-1].store_id].declines_to_lead = True
+    alone, _ = model.serve(6), model.serve(27)
+    assert model.copied_mib
+    assert model.rate > alone
+
+
+@THOROUGH
 def test_a_small_hot_range_is_cut_out_before_it_moves():
     model = Model(SIX.hosts, 12_000, 6)
     model.serve(90)

@@ -1,14 +1,15 @@
 """The CPU time that each region takes, as its leader's store has reported it.
 
 The load of a region that PD has placed by load is *kept*: it is saved, and still counts while the application pauses.
-So neither merges nor balance undo a spread overnight, or under a new leader of PD. A load is *given up* sooner if it
-was a burst, has moved to other keys, or has left only costs. If it then returns, PD is more patient the next time.
+So neither merges nor balance undo a spread overnight, or under a new leader of PD. Only a load that has not lasted is
+*given up* sooner: if it was a burst, has moved to other keys, or has left only costs. If it then returns, PD is more
+patient the next time.
 """
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Container, Iterable, Sequence
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.cpu_load import CpuLoad
@@ -34,6 +35,9 @@ KEPT_PER_STORE = 32
 BURST_MS = 60_000
 """A load that ends sooner after it was placed was a burst."""
 
+LASTING_MS = 5 * 60_000
+"""A load that has lasted so long is expected to return, whatever other load there is meanwhile."""
+
 RETURN_MS = 10 * 60_000
 """A load that has returned is spread within this time. Later ones in its range count as new."""
 
@@ -53,6 +57,10 @@ class _Kept:
     """When the region last had half of the load."""
 
     patience_ms: int = 0
+    """Twice the absence after which it has returned."""
+
+    needs_bounds: bool = False
+    """Its transactions have spanned regions, and were too many for one store."""
 
 
 @dataclass(slots=True)
@@ -75,6 +83,9 @@ class RegionLoads:
         self._began_ms: int | None = None
         self._now_ms = 0
         """Since the first report. So a new leader of PD keeps each load for the whole time again."""
+        self.costly: Container[RegionId] = ()
+        """The regions whose bounds only slow their present load. That load must not keep them for ever."""
+        self._peak, self._peak_ms, self._is_lull = 0.0, 0, False
 
     def of(self, region_id: RegionId) -> LoadRecord:
         """The region's kept load, or else its present one."""
@@ -91,8 +102,31 @@ class RegionLoads:
         return region_id in self._kept
 
     def patience_ms(self, region_id: RegionId) -> int:
-        """For how long the region's load is not given up, because it has returned before."""
-        return self._kept[region_id].patience_ms if region_id in self._kept else 0
+        """For how long the region's load may be gone without being given up, because it has lasted or returned."""
+        if (kept := self._kept.get(region_id)) is None:
+            return 0
+        return KEPT_MS if kept.had_ms - kept.since_ms >= LASTING_MS else kept.patience_ms
+
+    def note_work(self, cores: float) -> None:
+        """Take the present load of all stores. The cluster has a *lull* while that is less than half of its peak."""
+        if not self._kept or self._now_ms - self._peak_ms >= KEPT_MS or cores > self._peak:
+            self._peak = cores
+        self._is_lull = 2 * cores < self._peak
+        if _GROWTH * cores >= self._peak:
+            self._peak_ms = self._now_ms
+
+    def awaits_peak(self, region_id: RegionId) -> bool:
+        """True in a lull, if the region was placed for a load that is expected to return."""
+        return self._is_lull and (self.patience_ms(region_id) > 0 or self.needs_bounds(region_id))
+
+    def needs_bounds(self, region_id: RegionId) -> bool:
+        """True if the region's kept load has been worth the cost of transactions across regions."""
+        return region_id in self._kept and self._kept[region_id].needs_bounds
+
+    def note_needed(self, region_ids: Iterable[RegionId]) -> None:
+        """Take regions with more transactions across their bounds than one store could serve."""
+        for region_id in filter(self.is_kept, region_ids):
+            self._kept[region_id].needs_bounds = True
 
     def total(self, leaders: RegionSet, followers: RegionSet) -> float:
         """The load of a store with these replicas."""
@@ -124,8 +158,11 @@ class RegionLoads:
             self.forget(oldest)
 
     def _renew(self, region_id: RegionId, load: LoadRecord) -> None:
-        kept = self.of(region_id)
-        if self.is_kept(region_id) and 2 * self.measured(region_id) >= kept.leading:
+        had = self._kept.get(region_id)
+        if had is None or (region_id in self.costly and had.had_ms - had.since_ms >= BURST_MS):
+            return
+        kept = had.load
+        if 2 * self.measured(region_id) >= kept.leading:
             if load.leading > _GROWTH * kept.leading:  # the plan has measured the followers' share
                 share = kept.following / kept.leading if kept.leading else FOLLOWER_SHARE
                 kept = LoadRecord(load.leading, min(load.following, share * load.leading))
@@ -149,24 +186,31 @@ class RegionLoads:
                     kept.patience_ms = max(kept.patience_ms, 2 * (each.returned_ms - each.had_ms))
 
     def divide(self, region_id: RegionId, new_ids: Sequence[RegionId]) -> None:
-        """Share a kept load among the regions that a split is about to make. It may be new to each of them."""
+        """Share a kept load among the regions that a split is about to make.
+
+        A present load may be new to each of them. One that pauses could not show that it lasts, so they inherit that.
+        """
         if self.is_kept(region_id):
-            load, count = self.of(region_id), len(new_ids) + 1
-            since_ms = max(self._kept[region_id].since_ms, self._now_ms - BURST_MS)
+            old, count = self._kept[region_id], len(new_ids) + 1
+            load = LoadRecord(old.load.leading / count, old.load.following / count)
+            is_paused = self._now_ms - old.had_ms >= REPORTED_MS
+            patience_ms = self.patience_ms(region_id) if is_paused else 0
             for each in (*new_ids, region_id):
-                self.keep(each, LoadRecord(load.leading / count, load.following / count))
-                self._kept[each].since_ms, self._kept[each].patience_ms = since_ms, 0
+                self.keep(each, load)
+                new = self._kept[each]
+                new.since_ms = max(old.since_ms, self._now_ms - BURST_MS)
+                new.patience_ms, new.needs_bounds = patience_ms, old.needs_bounds
 
     def give_up_gone(self, regions: RegionTree, *, is_spreading: bool) -> bool:
         """Give up the loads that were bursts. True if there were any.
 
-        If PD ``is_spreading`` other load, the application does not pause. Then any load has moved on that has been
-        gone for longer than it lasted.
+        If PD ``is_spreading`` other load, the application does not pause. Then a short load has moved on that has
+        been gone for longer than it lasted.
         """
         count = len(self._kept)
         for region_id, kept in list(self._kept.items()):
             lasted_ms, gone_ms = kept.had_ms - kept.since_ms, self._now_ms - kept.had_ms
-            is_gone = gone_ms >= max(REPORTED_MS, kept.patience_ms)
+            is_gone = gone_ms >= max(REPORTED_MS, self.patience_ms(region_id))
             if is_gone and (lasted_ms < BURST_MS or (is_spreading and lasted_ms < gone_ms)):
                 if record := regions.by_id(region_id):
                     self.give_up(record.region)

@@ -156,6 +156,8 @@ class Scheduling:
             self._load_review_ms = view.now_ms + LOAD_REVIEW_MS
             review_restarts(view)
             review_costs(view)
+            cpus = filter(None, (view.cpu(store.meta.id) for store in view.stores))
+            view.loads.note_work(sum(cpu.load * (1 - cpu.step_share) for cpu in cpus))
             if view.loads.give_up_gone(view.regions, is_spreading=False):
                 self.patrol.wake()
 

@@ -78,6 +78,9 @@ class View:
     """When stores were last found disconnected, if they may have been restarting (load/restarts.py)."""
 
     costly: CostlyRange | None = None
+    needed_since_ms: int | None = None
+    """Since when transactions across regions have been too many for one store (load/spanning.py)."""
+
     examined: int = 0
     """How often a store has been examined as the place of a replica or a leader."""
 

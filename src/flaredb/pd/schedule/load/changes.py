@@ -16,7 +16,7 @@ from flaredb.pd.schedule.filters import (
     leader_target_refusal,
     passing_refusal,
 )
-from flaredb.pd.schedule.load.parts import Part, Place, is_ready, place_of
+from flaredb.pd.schedule.load.parts import Part, Place, is_ready, place_of, rests
 from flaredb.pd.schedule.load.plan import BEGIN_MS, LoadPlan
 from flaredb.pd.schedule.operator import Kind, Operator, Priority
 from flaredb.pd.schedule.planning import planned
@@ -47,7 +47,9 @@ class Changes:
         for region in plan.regions:
             if [part.place for part in region.parts] != [region.place]:
                 self.waiting += region.parts
-            elif region.leading >= KEPT_LOAD_MIN * plan.before.cpus[region.place.leader].core:
+            elif region.leading >= KEPT_LOAD_MIN * plan.before.cpus[region.place.leader].core and not rests(
+                view, region
+            ):
                 self._keep_load(region.parts[0], region.record)
         if any(len(part.whole.parts) > 1 for part in self.waiting):
             view.loads.give_up_gone(view.regions, is_spreading=True)

@@ -7,7 +7,7 @@ from dataclasses import field
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.cluster import NO_SPLITS
-from flaredb.model.cpu_load import Cut, Obstacle, RegionLoad
+from flaredb.model.cpu_load import BUSY_SHARE, Cut, Obstacle, RegionLoad
 from flaredb.model.ids import StoreId
 from flaredb.model.region import PeerRole
 from flaredb.pd.cluster.region_loads import FOLLOWER_SHARE
@@ -161,10 +161,19 @@ def is_ready(view: View, record: RegionRecord) -> bool:
     )
 
 
+def rests(view: View, region: LoadedRegion) -> bool:
+    """True if the region keeps its place for the next peak. In a lull, small batches alone can keep a store busy."""
+    cpus = filter(None, map(view.cpu, region.place.stores if region.following else (region.place.leader,)))
+    has_reserves = all(cpu.share * (1 - cpu.step_share) < BUSY_SHARE for cpu in cpus)
+    return has_reserves and view.loads.awaits_peak(region.record.region.id)
+
+
 def move_refusal(view: View, region: LoadedRegion) -> str:
     """Why a plan must leave the region as it is; "" if it need not."""
     if region.load.obstacle in (Obstacle.SERIAL, Obstacle.UPKEEP):
         return _OBSTACLES[region.load.obstacle]
+    if rests(view, region):
+        return "it was placed for a higher load, and its store could serve twice as much in larger batches"
     return "" if is_ready(view, region.record) else "its replicas are being changed, lag or are down"
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from flaredb.model.cpu_load import FULL_SHARE
 from flaredb.model.region import ranges_overlap
 from flaredb.pd.cluster.region_loads import REPORTED_MS
 from flaredb.pd.cluster.region_tree import RegionRecord
@@ -19,16 +18,16 @@ FACTOR_MAX, PHASES = 4.0, 2.0
 COSTLY_FACTOR = UNEVEN**2
 """Bounds that multiply the work by less are not worth the copies of a merge."""
 
-PATIENCE_MS_MAX = 2 * 60 * 60_000
-"""A load that returns more rarely is no reason to slow the others down until then."""
-
 JOINED_MAX = 256
 """A range with so many regions is not expected to become one."""
 
 
 def review_costs(view: View) -> None:
     """Follow the range whose bounds only add cost, and give up its regions' loads once that has lasted."""
-    before, (regions, merged) = view.costly, _costly_regions(view)
+    before, (regions, fit_one_store) = view.costly, _spanned_regions(view)
+    _review_need(view, [] if fit_one_store else regions)
+    regions = regions if fit_one_store else []
+    view.loads.costly = {each.region.id for each in regions}
     if not regions or (any(view.is_busy(each.region.id) for each in regions) and not (before and before.may_merge)):
         view.costly = None
         return
@@ -40,13 +39,23 @@ def review_costs(view: View) -> None:
         before = CostlyRange(first.start_key, last.end_key, view.now_ms, False)
     since_ms = before.since_ms
     patiences = (view.loads.patience_ms(each.region.id) for each in regions)
-    if merged < FULL_SHARE:  # otherwise this load itself may be the one that has made PD split again
-        patiences = (ms for ms in patiences if ms <= PATIENCE_MS_MAX)
     wait_ms = max(view.config.split_merge_interval_ms, REPORTED_MS, *patiences)
-    may_merge = view.now_ms - since_ms >= wait_ms
+    may_merge = view.now_ms - since_ms >= wait_ms and not any(
+        view.loads.needs_bounds(each.region.id) for each in regions
+    )
     view.costly = CostlyRange(before.start_key, before.end_key, since_ms, may_merge)
     for record in regions if may_merge else ():
         view.loads.give_up(record.region, view.now_ms - since_ms)
+
+
+def _review_need(view: View, regions: list[RegionRecord]) -> None:
+    """Note that the regions' bounds are worth their cost, once no report is left from a former load."""
+    if not regions:
+        view.needed_since_ms = None
+    elif view.needed_since_ms is None:
+        view.needed_since_ms = view.now_ms
+    elif view.now_ms - view.needed_since_ms >= REPORTED_MS:
+        view.loads.note_needed(each.region.id for each in regions)
 
 
 def _with_idle_ones(view: View, regions: list[RegionRecord]) -> list[RegionRecord]:
@@ -56,17 +65,17 @@ def _with_idle_ones(view: View, regions: list[RegionRecord]) -> list[RegionRecor
     return whole if fits else regions
 
 
-def _costly_regions(view: View) -> tuple[list[RegionRecord], float]:
-    """The loaded regions from the first to the last one with commits, if one store would serve them faster as one.
+def _spanned_regions(view: View) -> tuple[list[RegionRecord], bool]:
+    """The loaded regions from the first to the last one with commits, if their bounds add much to the work.
 
-    Also returns the share of its core that this would take.
+    Also returns whether one store would serve them faster as one.
     """
     cpus = filter(None, (view.cpu(store.meta.id) for store in view.stores))
     loads = [
         (record, load, cpu) for cpu in cpus for load in cpu.regions if (record := view.regions.by_id(load.region_id))
     ]
     if not any(load.secondary_share for _, load, _ in loads):
-        return [], 0.0
+        return [], False
     loads.sort(key=lambda each: each[0].region.start_key)
     written = [at for at, (_, load, _) in enumerate(loads) if load.write_share or load.secondary_share]
     loads = loads[written[0] : written[-1] + 1]
@@ -75,4 +84,4 @@ def _costly_regions(view: View) -> tuple[list[RegionRecord], float]:
     factor = 1 / max(1 - SPANNING_COST * secondary / work, 1 / FACTOR_MAX)
     steps = sum(cpu.load / cpu.core * cpu.step_share for _, _, cpu in loads) / len(loads)
     merged = work / factor + steps / min(factor, PHASES)
-    return [record for record, _, _ in loads] if factor >= COSTLY_FACTOR and UNEVEN * merged < 1 else [], merged
+    return [record for record, _, _ in loads] if factor >= COSTLY_FACTOR else [], UNEVEN * merged < 1

@@ -17,6 +17,10 @@ EVENING = 1.8
 """By so many times the load that moves, its old store must be ahead of the new one. At 2, both have the same load
 afterwards; the difference allows for estimates that vary a little."""
 
+COPIED_BELOW = 0.5
+"""A kept load is copied for the sake of sizes only to a store with less than this share of the source's load, such as a
+new one. Smaller differences may be errors of the estimates, and the next peak would copy it back."""
+
 
 def is_costly(view: View, record: RegionRecord) -> bool:
     """True if the region should be merged whatever its load, because its bounds only make transactions span regions."""
@@ -63,6 +67,9 @@ def allows_move(view: View, record: RegionRecord, source: StoreId, target: Store
         return False
     if not moved:
         return True
+    if is_kept and not record.region.peer_on(target):
+        if _total(view, target) >= COPIED_BELOW * weight * _total(view, source):
+            return False
     after = _total(view, target) + moved * (1 + view.controller.adding_to(target) + view.controller.leading_to(target))
     return after <= weight * (_total(view, source) - (EVENING - 1) * moved) or (after < BUSY_SHARE and not is_kept)
 
