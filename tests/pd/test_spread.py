@@ -135,7 +135,7 @@ def test_reads_leave_no_bounds_that_slow_transfers_unless_they_keep_returning():
         assert (model.rate >= 0.95 * alone) == is_merged
 
 
-@THOROUGH
+@pytest.mark.nightly
 def test_a_daily_cycle_copies_nothing_from_its_second_day():
     model, copied = scenarios.daily(replace(SIX, work="gets"), hour_s=45)
     assert not copied

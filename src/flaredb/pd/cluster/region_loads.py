@@ -177,8 +177,9 @@ class RegionLoads:
         kept.load, kept.had_ms = load, self._now_ms
 
     def note_placed(self, region: Region) -> None:
-        """Take a kept region that a plan splits or moves. If its load was given up, outlast twice that absence."""
-        kept = self._kept[region.id]
+        """Take a region that a plan splits or moves. If its load was given up, outlast twice that absence."""
+        if (kept := self._kept.get(region.id)) is None:
+            return
         for each in self._given_up:
             if each.region.overlaps(region):
                 each.returned_ms = each.returned_ms or self._now_ms

@@ -18,6 +18,7 @@ from flaredb.pd.schedule.filters import (
 )
 from flaredb.pd.schedule.load.parts import Part, Place, is_ready, place_of, rests
 from flaredb.pd.schedule.load.plan import BEGIN_MS, LoadPlan
+from flaredb.pd.schedule.load.veto import is_costly
 from flaredb.pd.schedule.operator import Kind, Operator, Priority
 from flaredb.pd.schedule.planning import planned
 from flaredb.pd.schedule.splitter import split_operator
@@ -101,6 +102,8 @@ class Changes:
 
     def _keep_load(self, part: Part, record: RegionRecord) -> None:
         whole = part.whole
+        if len(whole.parts) == 1 and is_costly(self._view, record):
+            return  # the merges have made the stores uneven, which is no return of the load that was given up
         share = part.share / self._usages.cpus[whole.place.leader].core
         self._view.loads.keep(record.region.id, LoadRecord(share * whole.leading, share * whole.following))
 
