@@ -144,8 +144,8 @@ class Explainer:
         if silent:
             return (
                 f"{name} waits: its replica on store {which} does not respond; it is replaced once the store has been "
-                f"silent for {patience_s} s, if enough stores and machines are left."
-            )
+                f"silent for {patience_s} s, if enough stores and machines are left. {self._placer.why(record)}"
+            ).rstrip()
         return f"{name} waits: its replica on store {which} lags and is catching up."
 
     def _load(self, record: RegionRecord) -> str:
