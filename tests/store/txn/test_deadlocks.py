@@ -7,6 +7,8 @@ import pytest
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.ids import StoreId
 from flaredb.model.keys import encode_memcomparable
+from flaredb.store.messages import RefreshRoutes
+from flaredb.store.state import StoreState
 from flaredb.txn.answers import Deadlock
 from flaredb.txn.commands import PessimisticRollback
 from tests.store.harness import Cluster, Node, region
@@ -59,3 +61,14 @@ def route(cluster: Cluster, region_id: int) -> RegionRoute:
     found = cluster.newest(region_id)
     assert found is not None
     return RegionRoute(found, found.peer_on(StoreId(leader.id)))
+
+
+@pytest.mark.parametrize(("first_on", "refreshes"), [(1, 0), (2, 1)])
+def test_a_wait_that_runs_out_refreshes_the_route_to_the_detector(first_on, refreshes, monkeypatch) -> None:
+    second = region(2, b"\x01", stores=(1,))
+    cluster = Cluster([region(1, end=b"\x01", stores=(first_on,)), second])
+    node, effects, emit = cluster.await_leader(2), [], StoreState.emit
+    monkeypatch.setattr(StoreState, "emit", lambda store, effect: effects.append(effect) or emit(store, effect))
+    assert not cluster.call(node, second, lock(cluster.take_ts(), b"a")).errors
+    assert cluster.call(node, second, lock(cluster.take_ts(), b"a")).errors
+    assert sum(isinstance(effect, RefreshRoutes) for effect in effects) == refreshes

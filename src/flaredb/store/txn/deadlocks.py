@@ -17,6 +17,7 @@ from flaredb.model.ids import PeerId, StoreId
 from flaredb.model.keys import encode_memcomparable
 from flaredb.raft import Message, MessageType
 from flaredb.store.hibernation.store_liveness import NO_REGION
+from flaredb.store.messages import RefreshRoutes
 from flaredb.store.state import StoreState
 from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.store.txn.wait_graph import Wait
@@ -46,6 +47,12 @@ _decode = msgspec.msgpack.Decoder(_News).decode
 def wait_begins(store: StoreState, wait: Wait) -> None:
     """Report a new wait to the detector."""
     _tell_detector(store, _News(_Kind.BEGUN, [wait]))
+
+
+def wait_ran_out(store: StoreState) -> None:
+    """Ask PD for the detector again: the wait may be part of a deadlock, and have been reported to a former one."""
+    if store.region_map.find(b"") is None:
+        store.emit(RefreshRoutes())
 
 
 def waits_ended(store: StoreState, txns: RegionTxns) -> None:

@@ -17,7 +17,7 @@ from flaredb.store.config import BUSY_BACKOFF_MS
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
 from flaredb.store.txn.admission import answer_as_read, txns_of
-from flaredb.store.txn.deadlocks import wait_begins, waits_ended
+from flaredb.store.txn.deadlocks import wait_begins, wait_ran_out, waits_ended
 from flaredb.store.txn.latches import Pending, WaitReason
 from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.store.txn.wait_graph import Wait
@@ -95,6 +95,8 @@ def _expire(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending) -
         text = f"the request has waited too long in region {peer.region.id} for {reason}"
         store.answer(request, ServerIsBusy(text, BUSY_BACKOFF_MS))
     elif type(request.command) is TxnWrite and not pending.is_passed_over:
+        if pending.wait is not None:
+            wait_ran_out(store)
         txns.drop(pending)
         txns.expect_return(pending, store.now_ms)
         store.contention.note_waited(pending.command.start_ts, store.now_ms)
