@@ -1,14 +1,18 @@
-"""Known bugs of a store's safe point and of its index of changes, inserted as mutant.py does it."""
+"""Known bugs of a store's safe point, index of changes and byte samples, inserted as mutant.py does it."""
 
 from dataclasses import replace
 
 from msgspec import structs
 
+from flaredb.model.commands import TXN_HISTORY
 from flaredb.sim.options import Workload
 from flaredb.store import admission
-from flaredb.store.index import change_index, cleanup
+from flaredb.store.index import cleanup
+from flaredb.store.replicas.byte_sample import ByteSample
 from flaredb.store.snapshots import install
 from flaredb.store.watches import applying
+from flaredb.txn.change_index import CopiedVersions, parse_row_key
+from flaredb.txn.commands import MAX_TS
 
 from .mutant import Mutant
 from .shapes import lean, with_faults
@@ -39,14 +43,13 @@ def _safe_point_only_in_memory():
     return [(admission, "stage_safe_point", lambda times, safe_point, _: times.raise_safe_point(safe_point))]
 
 
-def _backfill_skips_old_versions():
-    true = change_index.read_rows
+def _snapshot_skips(is_skipped):
+    true = CopiedVersions.rows_of
 
-    def read_rows(view, cf, *bounds):
-        rows, is_all = true(view, cf, *bounds)
-        return rows, is_all or cf == "txn-history"
+    def rows_of(self, cf, *more):
+        return [row for row in true(self, cf, *more) if cf != TXN_HISTORY or not is_skipped(parse_row_key(row[0])[2])]
 
-    return [(change_index, "read_rows", read_rows)]
+    return lambda: [(CopiedVersions, "rows_of", rows_of)]
 
 
 def _returning(owner, name, result):
@@ -59,7 +62,10 @@ INDEX_MUTANTS = tuple(
         ("a safe point that is only in memory", _safe_point_only_in_memory, "lacks|has safe point", COLLECTED),
         ("a log entry without its safe point", _returning(applying, "marked_safe_point", 0), "has safe", COLLECTED),
         ("a snapshot without its safe point", _returning(install, "decode_snapshot_safe_point", 0), "has safe", MOVED),
-        ("a backfill that skips old versions", _backfill_skips_old_versions, "lacks", KEPT),
+        ("a snapshot whose old versions are not indexed", _snapshot_skips(lambda ts: ts < MAX_TS), "lacks", KEPT),
+        ("a snapshot whose garbage is not marked", _snapshot_skips(lambda ts: ts == MAX_TS), "lead to|lacks", KEPT),
+        ("a snapshot whose sample is not stored", _returning(ByteSample, "stage", None), "the sample", MOVED),
+        ("a sample that keeps deleted rows", _returning(ByteSample, "delete", None), "the sample", COLLECTED),
         ("pruning that keeps deleted keys", _returning(cleanup, "_is_stale", False), "keeps an expiry", COLLECTED),
         ("pruning that removes live keys", _returning(cleanup, "_is_stale", True), "lacks", COLLECTED),
     )

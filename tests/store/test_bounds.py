@@ -291,7 +291,7 @@ def test_a_queue_that_is_polled_passes_over_its_deleted_rows_once(queue: Cluster
     assert queue.call(leader, ALL, poll) == [(b"q/002500", b"new")], "a row in a range that was known to be empty"
 
 
-def test_a_split_check_waits_until_deleted_rows_are_purged() -> None:
+def test_a_split_check_needs_no_purge_of_deleted_rows() -> None:
     cluster = Cluster([ALL], config=CONFIG.changed(region_split_size_bytes=MIB, region_max_size_bytes=MIB))
     leader = cluster.await_leader(1)
     haunted = haunt(leader, [b"!%06d" % number for number in range(20_000)])
@@ -299,7 +299,7 @@ def test_a_split_check_waits_until_deleted_rows_are_purged() -> None:
     for number in range(30):
         cluster.put(ALL, b"%03d" % number, bytes(100 * KIB))
     cluster.run_until(lambda: len(cluster.regions_of(leader.id)) > 1)
-    assert haunted.deleted == []
+    assert len(haunted.deleted) == 20_000
 
 
 def test_an_empty_range_is_as_of_the_moment_of_its_scan() -> None:

@@ -2,7 +2,6 @@
 
 from collections import Counter
 from contextlib import contextmanager
-from types import SimpleNamespace
 
 import pytest
 
@@ -11,7 +10,7 @@ from flaredb.engine.memory import MemoryEngine
 from flaredb.model.commands import Get
 from flaredb.store.expiry.rows import encode_expiry
 from flaredb.store.messages import PurgeRange
-from flaredb.store.replicas.stats import estimate_size
+from flaredb.store.replicas.byte_sample import ByteSample
 from flaredb.store.scan_queue import Scan, ScanQueue
 from flaredb.store.scans import PURGES_MAX, QUIET_MS
 from flaredb.store.store import Store
@@ -51,12 +50,10 @@ class Scanned(Rig):
             if job == "backfill" and node is self.leader:
                 node.store.index.add_missing([(b"", b"")], batch)
             node.engine.write(batch)
-            node.store.peers[1].stats.load(node.engine, self.region, (*estimate_size(node.engine, self.region), 0, 0))
+            sample = None if job == "sample" and node is self.leader else ByteSample()
+            node.store.peers[1].stats.load(node.engine, self.region, None, sample)
         if job == "garbage":
             raise_safe_point(self, 5)
-        elif job == "split":
-            self.leader.store.split_checks.start(self.region)
-            self.leader.store.peers[1].stats.check_begun()
 
     def has_left(self, job):
         if job == "backfill":
@@ -117,16 +114,16 @@ def counting(rig):
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("size", SIZES)
-@pytest.mark.parametrize("job", ["garbage", "expiry", "split", "backfill"])
+@pytest.mark.parametrize("job", ["garbage", "expiry", "sample", "backfill"])
 def test_beside_a_client_steps_are_small_on_all_replicas_and_most_scan_nothing(job, size):
     rig = Scanned()
     rig.give(job, size, bytes(100))
     rig.has_client = True
     with counting(rig) as (rows, read_bytes, written_bytes):
         rounds = rig.run_jobs()
-        rig.run_until(lambda: job == "split" or not rig.has_left(job))
+        rig.run_until(lambda: job == "sample" or not rig.has_left(job))
     assert rows.total() >= size
-    assert max(rows.values()) <= 1_100, "a count reads 512 rows of each family"
+    assert max(rows.values()) <= 1_100, "each slice is bounded"
     assert max(read_bytes.values()) <= 80 * 1024
     assert max(written_bytes.values(), default=0) <= 32 * 1024
     assert sum(count for (_, at), count in rows.items() if at == rig.leader.id) <= 1_100 + 60 * rounds
@@ -145,35 +142,14 @@ def test_jobs_share_the_budget():
 
 
 @pytest.mark.parametrize("why", ["no client", "PD waits"])
-def test_a_check_reads_in_every_step_if_it_disturbs_nobody_or_is_urgent(why):
+def test_resampling_reads_in_every_step_if_it_disturbs_nobody_or_is_urgent(why):
     rig = Scanned()
     rig.run_for(QUIET_MS)
-    rig.give("split", 10 * 512)
+    rig.give("sample", 10 * 512)
     if why == "PD waits":
         rig.has_client = True
         rig.leader.store.split_checks.start(rig.region, halve=True)
     assert rig.run_jobs() <= 11
-
-
-def test_a_growing_region_hurries_the_check_that_it_waits_behind():
-    rig = Scanned()
-    rig.give("split", 2_000)
-    checks, behind = rig.leader.store.split_checks, SimpleNamespace(stats=SimpleNamespace(grown_bytes=0))
-    checks.start(region(2))
-    assert not checks.is_outrun(rig.leader.store.awake | {2: behind})
-    behind.stats.grown_bytes = 1_000
-    assert checks.is_outrun(rig.leader.store.awake | {2: behind})
-
-
-def test_a_check_that_renews_its_snapshot_keeps_the_growth_since_its_start():
-    rig = Scanned()
-    rig.give("split", 2_000)
-    _, check = rig.leader.store.split_checks.checks.first()
-    done = check.read_slice(rig.leader.engine, (1, 1))
-    while done is None:
-        done = check.read_slice(rig.leader.engine, (2, 2))
-        check.release()
-    assert done.estimated == (1, 1)
 
 
 @pytest.mark.thorough
@@ -195,9 +171,9 @@ def test_a_follower_counts_the_deletions_that_it_applies_against_its_budget():
         if not collects:
             rig.leader.inbox.pop()
         follower, began_ms = next(node for node in rig.live() if node is not rig.leader), rig.now_ms
-        follower.store.split_checks.start(rig.region)
-        follower.store.peers[1].stats.check_begun()
-        while follower.store.split_checks.checks:
+        sample = follower.store.peers[1].stats.sample
+        sample.reopen()
+        while sample.cursor is not None:
             rig.send(follower, rig.region, Get(0, b"k"))
             rig.round()
         return rig.now_ms - began_ms

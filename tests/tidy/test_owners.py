@@ -22,7 +22,6 @@ WRITERS = {
     "hibernation/schedule.py": "is_report_queued",
     "hibernation/sleep.py": "accepted_by ticks wants_hibernate",
     "ranges/merging.py": "merges",
-    "ranges/piece_sizes.py": "counted_pieces",
     "ranges/split.py": "split",
     "reads/executor.py": "bytes_read keys_read",
     "reads/lease_trust.py": "lease_suspensions",
@@ -43,7 +42,6 @@ WRITERS = {
     "watches/gap_times.py": "undated",
     "watches/record.py": "history",
     "watches/watching.py": "record_proposal",
-    "writes/rows.py": "unsampled",
     "writes/write.py": "expiring_proposal",
 }
 """module -> the fields that it writes although another module declares them."""

@@ -233,6 +233,7 @@ def data_directory() -> dict[str, Sample]:
         "unindexed ranges": keys.UNINDEXED_KEY,
         "indexed change": next(rows_of_writes([(PUT, TXN_LATEST, b"k", rows.encode_version(1, 9 << 28, 8, 9))], 0))[0],
         "indexed raw expiry": change_index.expiry_row_key(9, b"k"),
+        "sampled row": keys.sample_key(5, b"k"),
         "spans": keys.spans_key(region_id),
         "one span": stored_spans._row_key(region_id, SPAN),
     }
@@ -243,7 +244,7 @@ def data_directory() -> dict[str, Sample]:
         "address": (dump_record("host:20170"), partial(load_record, kind=str)),
         "hard state": (states.encode_hard_state(full(HardState(4, 11, 8))), states.decode_hard_state),
         "apply state": (
-            dump_record(full(states.ApplyState(8, 6, 3, True, (900, 7, 2.5, -4)))),
+            dump_record(full(states.ApplyState(8, 6, 3, True, (900, 7, 2.5, -4), (134, (5, b"k"))))),
             partial(load_record, kind=states.ApplyState),
         ),
         "region": (states.encode_region(REGION), states.decode_region),

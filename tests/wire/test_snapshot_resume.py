@@ -76,7 +76,8 @@ def test_a_file_that_has_its_end_but_not_its_name_needs_only_the_end_again():
 def test_the_check_of_the_rows_continues_from_the_last_chunk_that_is_kept():
     _, frames = send(CHUNKS)
     receive(file := BytesIO(), frames[:2])
-    receive(file, frames[2:], (checked := []).append)
+    checked = []
+    receive(file, frames[2:], lambda unpack: checked.append(unpack()))
     assert checked == CHUNKS[1:]
 
 

@@ -18,7 +18,8 @@ expire (store/expiry/rows.py); ``txn-lock``, ``txn-latest`` and ``txn-history`` 
            0d                                   how far garbage collection has got; only in a database directory
            0d 01                                highest GC safe point that this store knows (store/txn/safe_point.py)
            0e                                   policies, as PD last told them (wire/policies.py)
-           0f                                   index of changes and expiries (store/index/change_index.py)
+           0f 00 to 0f 02                       index of changes and expiries (store/index/change_index.py)
+           0f 03 cf:1 key                       size of a sampled row (store/replicas/byte_sample.py)
     raft   region_id:u64be 01                   hard state
            region_id:u64be 02                   apply state
            region_id:u64be 03 index:u64be       log entry
@@ -64,6 +65,8 @@ CLEANUP_KEY = b"\x0f\x00\x01"
 CHANGES_PREFIX = b"\x0f\x01"
 EXPIRIES_PREFIX = b"\x0f\x02"
 INDEX_END = b"\x0f\x03"
+SAMPLES_PREFIX = b"\x0f\x03"
+SAMPLES_END = b"\x0f\x04"
 
 _HARD_STATE_SUFFIX = b"\x01"
 _APPLY_STATE_SUFFIX = b"\x02"
@@ -89,6 +92,11 @@ def tombstone_key(region_id: RegionId) -> bytes:
 def install_key(region_id: RegionId) -> bytes:
     """Key in ``meta`` of the snapshot that is being installed; absent once the region's rows are whole."""
     return _INSTALL_PREFIX + _pack_region(region_id)
+
+
+def sample_key(cf: int, key: bytes) -> bytes:
+    """Key in ``meta`` of a sampled row of the column family ``DATA_CFS[cf]``."""
+    return b"%b%c%b" % (SAMPLES_PREFIX, cf, key)
 
 
 def address_key(store_id: StoreId) -> bytes:

@@ -10,7 +10,7 @@ from flaredb.client.core import scans
 from flaredb.client.core.txn import old_locks, own_rows
 from flaredb.store.expiry import sweeps
 from flaredb.store.index import change_index, cleanup
-from flaredb.store.ranges import split_check
+from flaredb.store.replicas import byte_sample, resampling
 from flaredb.store.snapshots import outgoing
 from flaredb.store.txn import copied_rows, deciding
 from flaredb.store.txn import garbage as collection
@@ -39,7 +39,8 @@ SIZES: dict[str, tuple[object, str]] = {
     "feed_fill_entries": (feed, "FILL_ENTRIES"),
     "read_rows": (reads, "CHUNK_ROWS"),
     "read_keys": (reads, "CHUNK_KEYS"),
-    "split_check_rows": (split_check, "SLICE_ROWS_MAX"),
+    "split_check_rows": (resampling, "SLICE_ROWS"),
+    "sample_rows": (byte_sample, "ENOUGH_ROWS"),
     "snapshot_page_rows": (outgoing, "PAGE_ROWS_MAX"),
     "backup_page_rows": (copied_rows, "PAGE_ROWS"),
     "first_page_rows": (scans, "FIRST_PAGE_ROWS"),

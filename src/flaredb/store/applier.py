@@ -141,7 +141,9 @@ class Applier:
             self._stops = False  # the caller tries again
         if peer.is_destroyed:
             return
-        storage.set_size(peer.stats.stored())
+        sample = peer.stats.sample
+        sample.trim(peer.parts.sample_limits, self._batch)
+        sample.describe(storage.apply_state)
         storage.set_apply_state(self._batch)
         peer.node.advance_apply_to(peer.applied_index)
 

@@ -70,7 +70,7 @@ def check_peer(peer: Peer) -> None:
     assert state.truncated_index <= peer.applied_index <= peer.node.committed, f"{name}: applied {peer.applied_index}"
     assert peer.applied_index == state.applied_index, f"{name}: applied index in memory and staged differ"
     assert peer.synced_applied_index <= peer.applied_index, f"{name}: synced beyond applied"
-    assert min(peer.stats.unknowns, peer.stats.deleted) >= 0, f"{name}: a count has settled the same doubt twice"
+    assert min(peer.stats.size_bytes, peer.stats.keys) >= 0, f"{name}: a sampled row was removed twice"
     numbers = [entry.ready_number for entry in peer.unsynced]
     assert numbers == sorted(numbers), f"{name}: unsynced Readys out of order"
     if peer.proposals.by_index:

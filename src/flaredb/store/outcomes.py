@@ -11,7 +11,6 @@ from flaredb.store.ranges.split import SplitApplied, finish_split
 from flaredb.store.reads.rounds import confirm_again, take_unconfirmed
 from flaredb.store.replicas.lifecycle import finish_destruction
 from flaredb.store.replicas.peer import Peer
-from flaredb.store.replicas.recounts import save_sizes
 from flaredb.store.replication.conf_change import ChangeApplied, on_change_applied
 from flaredb.store.snapshots.filling import tell_leaders
 from flaredb.store.snapshots.install import InstallBegun, await_snapshot, take_received, wipe_unfinished
@@ -111,7 +110,6 @@ def continue_installs(store: StoreState) -> None:
         return
     peer.node.advance_apply_to(peer.applied_index)
     confirm_again(peer)
-    save_sizes(store, [peer])
     store.syncs.want()
     store.touched.add(peer.region.id)
     store.note(INSTALLED, region_id=peer.region.id, keys=peer.stats.keys)

@@ -92,6 +92,7 @@ from flaredb.store.replicas.comparison import on_rows_checked
 from flaredb.store.replicas.lifecycle import decide_creation
 from flaredb.store.replicas.recovery import on_admin
 from flaredb.store.replicas.removal import on_region_checked
+from flaredb.store.replicas.resampling import load_samples
 from flaredb.store.replication.compact_log import compact_all_logs, compact_logs, trim_log_caches
 from flaredb.store.replication.incoming import (
     on_snapshot_received,
@@ -182,10 +183,9 @@ class Store(StoreState):
             self.readiness.doubt(region.id)
             if region.id in installs:
                 resume_install(self, peer, installs.pop(region.id))
-                continue
-            peer.stats.load(self.engine, region, peer.storage.apply_state.size)
         if installs:
             raise StateCorrupted(f"regions {sorted(installs)} are being installed, but are not on disk")
+        load_samples(self)
         find_unindexed(self)
 
     # ------------------------------------------------ the step
@@ -329,7 +329,6 @@ class Store(StoreState):
     def close(self) -> None:
         """Close all engine snapshots. The caller closes the engine itself."""
         self._executor.close()
-        self.split_checks.release()
         self.installer.close()
         self.outgoing_snapshots.close()
         self.region_views.close()
@@ -378,7 +377,7 @@ class Store(StoreState):
         elif isinstance(item, SplitIdsGranted):
             on_split_ids(self, item)
         elif isinstance(item, SnapshotArriving):
-            self.installer.head_start.note(item)
+            self.installer.head_start.note(item, self.region_map)
         elif isinstance(item, SnapshotReceived):
             on_snapshot_received(self, item)
         elif isinstance(item, SnapshotSent):
@@ -405,7 +404,6 @@ class Store(StoreState):
         elif isinstance(item, RangePurged):
             self._executor.purged(item.region_id, item.cf)
             self.upkeep.purged(item.region_id, item.cf)
-            self.split_checks.release()  # if its snapshot has kept the rows, the next purge can remove them
         elif isinstance(item, LogCompactionWanted):
             compact_all_logs(self)
         elif isinstance(item, LeadersHandedOver):

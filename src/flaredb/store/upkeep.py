@@ -1,4 +1,4 @@
-"""The background jobs of a store: split checks, recounts, scans for watches, the survey of deleted keys, the
+"""The background jobs of a store: split checks, resampling, scans for watches, the survey of deleted keys, the
 backfill and cleanup of the index, and the removal of expired rows and old versions."""
 
 from __future__ import annotations
@@ -9,19 +9,17 @@ from flaredb.store.expiry.sweeps import Sweeps
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.index.backfill import Backfill
 from flaredb.store.index.cleanup import Cleanup
-from flaredb.store.ranges.piece_sizes import tell_pieces
-from flaredb.store.ranges.split import split_request, wanted_by_check
-from flaredb.store.ranges.split_check import CheckDone, SplitCheck, outgrown
+from flaredb.store.messages import SplitRequested
+from flaredb.store.ranges.split import split_request
+from flaredb.store.ranges.split_check import SplitCheck, outgrown
 from flaredb.store.reads.empty_ranges import EmptyRanges
 from flaredb.store.reads.survey import Survey
 from flaredb.store.replicas.peer import Peer
-from flaredb.store.replicas.recounts import Recounts, on_counted
+from flaredb.store.replicas.resampling import Resampling, sample_slice
 from flaredb.store.scans import RegionJob, Runner, Work
 from flaredb.store.state import StoreState
 from flaredb.store.txn.garbage import GarbageCollection
 from flaredb.store.watches.commits import FeedScans
-
-CHECK_SLICES_MAX = 8
 
 
 class Upkeep(Runner):
@@ -32,23 +30,24 @@ class Upkeep(Runner):
         self.survey = Survey(engine, known)
         self.garbage = GarbageCollection(engine)
         self.cleanup = Cleanup(engine)
-        self.recounts = Recounts(engine, next_look_ms)
+        self.resampling = Resampling(engine, next_look_ms)
         self._region_jobs = (
             _SplitCheckJob(store),
             self.garbage,
-            self.recounts,
+            self.resampling,
             Backfill(engine, next_look_ms),
         )
         super().__init__([*self._region_jobs, Sweeps(engine, next_look_ms), self.survey, FeedScans(), self.cleanup])
 
     def check_sizes(self, store: StoreState) -> None:
-        """Queue the awake regions that have outgrown their limits, or whose size is unknown."""
+        """Queue the awake regions that have outgrown their limits, or that need a better sample."""
         checks = store.split_checks
         checks.fit_limits(len(store.peers))
+        store.sample_limits.fit(len(store.peers))
         for peer in store.awake.values():
             if outgrown(checks.limits, peer) and not peer.stats.is_damaged and checks.start(peer.region):
                 peer.stats.check_begun()
-        self.recounts.add(peer for peer in store.awake.values() if peer.stats.unknowns)
+        self.resampling.add(store, store.awake.values())
 
     def purged(self, region_id: RegionId, cf: str) -> None:
         """Let the scans go on that have waited for this purge."""
@@ -61,42 +60,30 @@ class _SplitCheckJob(RegionJob[SplitCheck]):
         super().__init__(store.engine, 0)
         self.queue = store.split_checks.checks
 
-    def urgent_slices(self, store: StoreState) -> int:
-        return CHECK_SLICES_MAX if store.split_checks.is_outrun(store.awake) else super().urgent_slices(store)
-
-    def _scanned_cf(self) -> str:
-        return self.queue.first()[1].cf
+    def urgent_slices(self, _store: StoreState, /) -> int:
+        return 1
 
     def _read(self, store: StoreState, peer: Peer | Hibernated, scan: SplitCheck, _start: bytes, _end: bytes) -> Work:
-        keys, size_bytes = scan.cutter.key_count, scan.cutter.size_bytes
-        if peer.region.epoch.version != scan.region.epoch.version:
+        sample, epoch = peer.stats.sample, peer.region.epoch
+        is_good = sample.is_accurate(store.sample_limits) and (not scan.halves or sample.can_halve())
+        must_read = sample.cursor is not None or not (is_good or scan.has_read)
+        if epoch.version != scan.version or not peer.is_leader or (must_read and not store.engine.make_room()):
             scan.advance(None)
             peer.stats.allow_check(store.split_checks.limits.region_split_size_bytes)
             return Work()
-        done = scan.read_slice(store.engine, peer.stats.mark())
-        if done is not None:
-            scan.advance(None)
-            _on_checked(store, peer, done)
-        return Work(scan.cutter.key_count - keys, scan.cutter.size_bytes - size_bytes)
+        if must_read:
+            work = sample_slice(store, self._view, peer)
+            scan.has_read = True
+            return work
+        scan.advance(None)
+        if keys := store.split_checks.cuts(sample, scan.halves):
+            reason = "order" if scan.halves else "size"
+            wanted = SplitRequested(None, peer.region.id, epoch.version, epoch.conf_ver, keys, reason)
+            take_request(store, split_request(store, wanted))
+        elif scan.halves:
+            store.report(peer)  # PD ends its order when it hears that there are no two keys
+        return Work()
 
     def _finish(self, store: StoreState, region_id: RegionId, scan: SplitCheck) -> None:
-        scan.release()
         if scan.ranges and region_id in store.peers:
-            stats = store.peers[region_id].stats
-            stats.count_failed(store.now_ms)
-            stats.allow_check(store.split_checks.limits.region_split_size_bytes)
-
-
-def _on_checked(store: StoreState, peer: Peer | Hibernated, done: CheckDone) -> None:
-    peer.stats.pause_counts(store.now_ms, done.size_bytes, done.key_count)
-    if done.is_whole:
-        peer.stats.counted(done.size_bytes, done.key_count, done.estimated, done.renewed)
-        on_counted(store, peer)
-    wanted = wanted_by_check(peer, done)
-    if wanted is not None:
-        take_request(store, split_request(store, wanted))
-        woken = store.awake.get(done.region.id)  # a refused request wakes no region
-        if woken is not None and done.pieces:
-            tell_pieces(store, woken, done.keys, done.pieces)
-    elif done.reason == "order" and peer.is_leader:
-        store.report(peer)  # PD ends its order when it hears that there are no two keys
+            store.peers[region_id].stats.allow_check(store.split_checks.limits.region_split_size_bytes)

@@ -28,6 +28,7 @@ from flaredb.txn.rows import (
     is_rollback_key,
     is_version_key,
     parse_history_key,
+    records_of,
 )
 from flaredb.txn.view import INDEX_CF, View
 
@@ -144,6 +145,58 @@ def rows_of_stored(cf: int, rows: Iterable[tuple[bytes, bytes]], floor_ts: int) 
                 )
             elif is_version_key(key):
                 yield from _rows_of_version(key[:-SUFFIX_BYTES], row, floor_ts, is_listed=True)
+
+
+def rows_of_inserts(latest: Iterable[tuple[bytes, bytes]], floor_ts: int) -> list[IndexRow]:
+    """The rows for newest versions, as if their keys had no history: a commit with a value leaves no garbage."""
+    found: list[IndexRow] = []
+    floor, last_times, period = max(floor_ts, 1).to_bytes(8, "big"), b"", b""
+    for encoded, row in latest:
+        if row >= _DELETE:
+            if not has_value(row, int.from_bytes(max(row[1:9], row[17:25]), "big")):
+                found += rows_of_stored(TXN_LATEST, [(encoded, row)], floor_ts)
+                continue
+            found.append((expiry_index_key(encoded, expiry_of(row), floor_ts), HAS_GARBAGE))
+        if (times := row[1:17]) >= floor:
+            if times != last_times:
+                last_times, period = times, period_key(int.from_bytes(times[:8], "big"))
+            found.append((period + encoded + times, b""))
+    return found
+
+
+class CopiedVersions:
+    """Makes the rows for a snapshot, which has all newest versions before any history.
+
+    When an older version comes, it is no longer known which commit has replaced it. So its key gets a row at the
+    snapshot's last commit, and its expiry gets none if that is later.
+    """
+
+    __slots__ = ("_newest_ts", "has_expiries", "has_garbage")
+
+    def __init__(self) -> None:
+        self._newest_ts = 0
+        self.has_expiries = self.has_garbage = False
+
+    def rows_of(self, cf: int, rows: Sequence[tuple[bytes, bytes]], floor_ts: int) -> list[IndexRow]:
+        """The rows for the next chunk of ``txn-latest`` or ``txn-history``."""
+        if cf == TXN_LATEST:
+            values = [row for _, row in rows]
+            last_kind = max(values, default=b"")[:1]
+            self.has_garbage |= last_kind >= _DELETE
+            self.has_expiries |= last_kind >= bytes([PUT_EXPIRING])
+            newest = max([row[1:9] for row in values], default=b"")
+            self._newest_ts = max(self._newest_ts, int.from_bytes(newest, "big"))
+            return rows_of_inserts(rows, floor_ts)
+        records = records_of(rows)
+        versions = [(key[:-SUFFIX_BYTES], row) for key, row in records if is_version_key(key)]
+        self._newest_ts = max([self._newest_ts, *(int.from_bytes(row[1:9], "big") for _, row in versions)])
+        self.has_garbage |= bool(records)
+        found = dict(rows_of_stored(cf, records, floor_ts))
+        for encoded, row in versions:
+            found[_row_key(encoded, self._newest_ts, MAX_TS, floor_ts)] = HAS_GARBAGE
+            if (expires_ms := expiry_of(row or None)) << LOGICAL_BITS > self._newest_ts:
+                found.pop(expiry_index_key(encoded, expires_ms, floor_ts), None)
+        return list(found.items())
 
 
 def is_late_garbage(latest: bytes) -> bool:

@@ -30,7 +30,8 @@ PLAIN_MAGIC = b"FlareDBsnap\x01"
 
 _RECORD = struct.Struct(">II")
 
-ChunkCheck = Callable[[bytes | memoryview], None]
+ChunkCheck = Callable[[Callable[[], bytes | memoryview]], None]
+"""Gets a function that unpacks a chunk, so that a check which does not look at it costs nothing."""
 
 
 class IncomingChunks:
@@ -61,7 +62,7 @@ class IncomingChunks:
         file.seek(end)
         file.truncate()
         if last is not None:
-            check(unpack_chunk(last) if is_packed else last)
+            check(lambda: unpack_chunk(last) if is_packed else last)
 
     def take(self, kind: int, body: memoryview) -> None:
         """Append a chunk or the end. Errors: FrameError; StateCorrupted; OSError."""
@@ -77,11 +78,11 @@ class IncomingChunks:
     def _add(self, record: memoryview, crc: int) -> None:
         if zlib.crc32(record) != crc:
             raise FrameError(f"chunk {self.totals.chunks} of the snapshot was damaged on its way: its CRC differs")
-        chunk = unpack_chunk(record) if self._is_packed else record
-        self._check(chunk)
+        size_bytes = unpacked_size(record) if self._is_packed else len(record)
+        self._check(lambda: unpack_chunk(record) if self._is_packed else record)
         self._file.write(_RECORD.pack(len(record), crc))
         self._file.write(record)
-        self.totals.add(len(chunk), crc)
+        self.totals.add(size_bytes, crc)
 
     def _end(self, sent: SnapshotTotals) -> None:
         if sent != self.totals:

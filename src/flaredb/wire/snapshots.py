@@ -73,9 +73,8 @@ class RowsCheck:
         self._last: tuple[int, bytes] | None = None
         """Column family and key of the last row."""
 
-    def add(self, chunk: bytes | memoryview) -> None:
+    def add(self, cf: int, rows: Rows) -> None:
         """Check the next chunk. Errors: StateCorrupted."""
-        cf, rows = decode_chunk(chunk)
         if not rows:
             return
         keys = [key for key, _ in rows]

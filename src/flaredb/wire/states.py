@@ -10,6 +10,7 @@ from typing import Annotated
 
 import msgspec
 
+from flaredb.model.commands import DATA_CFS
 from flaredb.model.ids import ClusterId, PeerId, RegionId, StoreId
 from flaredb.model.region import Merge, MergeRole, Peer, PeerRole, Region, RegionEpoch
 from flaredb.raft import Entry, EntryType, HardState
@@ -26,7 +27,10 @@ class StoreIdent(msgspec.Struct, array_like=True, frozen=True):
 
 
 StoredSize = tuple[_Count, _Count, float, int]
-"""(bytes, keys, variance of the bytes, progress towards the next sample), as in store/replicas/stats.py."""
+"""(bytes, keys, 0.0, 0). Releases 0.5 to 0.8 keep the state of their own estimate in the last two."""
+
+SampleCursor = tuple[Annotated[int, msgspec.Meta(ge=0, lt=len(DATA_CFS))], bytes]
+"""A column family and a key."""
 
 
 class ApplyState(msgspec.Struct, array_like=True):
@@ -44,14 +48,8 @@ class ApplyState(msgspec.Struct, array_like=True):
     size: StoredSize | None = None
     """Of the region's rows at the applied index; None: unknown. Releases before 0.5 drop this field too."""
 
-
-class CountedPieces(msgspec.Struct, array_like=True, frozen=True):
-    """What a split check has counted for a split of a region of that version. It is sent to followers, not stored."""
-
-    version: _Count
-    keys: list[bytes]
-    sizes: list[tuple[_Count, _Count]]
-    """(bytes, keys) of each piece."""
+    sample: tuple[Annotated[int, msgspec.Meta(gt=0)], SampleCursor | None] | None = None
+    """The step and cursor of the byte sample; None: its stored rows are outdated. Releases before 0.9 drop it."""
 
 
 class _HardState(msgspec.Struct, array_like=True):
@@ -193,11 +191,6 @@ def decode_tombstone_commit(data: bytes) -> tuple[int, int]:
     """(index, term) of the last entry that the replica knew to be committed. Errors: StateCorrupted."""
     record = load_record(data, Tombstone)
     return record.index, record.term
-
-
-def decode_counted_pieces(data: bytes) -> CountedPieces:
-    """Errors: StateCorrupted."""
-    return load_record(data, CountedPieces)
 
 
 def encode_install(snapshot_name: str) -> bytes:

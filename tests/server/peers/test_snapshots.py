@@ -19,7 +19,7 @@ import uvloop
 from flaredb.engine.base import EngineCorrupted
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.limits import MIB
-from flaredb.model.region import INITIAL_EPOCH, Peer, Region
+from flaredb.model.region import INITIAL_EPOCH, Peer, PeerRole, Region
 from flaredb.server.peers.frame_stream import FrameStream
 from flaredb.server.peers.snapshot_limits import Pace, SnapshotLimits
 from flaredb.server.peers.snapshot_receiver import check_rows
@@ -500,6 +500,15 @@ async def test_rows_that_the_region_cannot_hold_are_refused_before_the_core_hear
     assert rig.outcomes == [True, False]
     assert len(rig.received) == 1
     await eventually(lambda: told in str([record.__dict__ for record in caplog.records]))
+
+
+def test_the_chunks_for_a_learner_are_unpacked_only_when_they_are_installed():
+    envelope, unpacked = snapshot_envelope(), []
+    for role in (PeerRole.LEARNER, PeerRole.VOTER):
+        members = (Peer(envelope.to_peer, TWO, role),)
+        envelope.message.snapshot.data = encode_region(Region(RegionId(10), b"", b"", INITIAL_EPOCH, members))
+        check_rows(envelope)(lambda role=role: unpacked.append(role) or encode_chunk(0, []))
+    assert unpacked == [PeerRole.VOTER]
 
 
 async def test_a_head_must_be_a_snapshot(rig: SnapshotRig, caplog: pytest.LogCaptureFixture) -> None:

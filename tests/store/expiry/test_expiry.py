@@ -218,8 +218,7 @@ def test_deletions_overtake_writes_that_bring_more_rows_in_a_step_than_a_slice_h
     due_ms = cluster.now_ms + 1_000
     for number in range(12):
         cluster.call(leader, WHOLE, rows(b"old%02d" % number, due_ms - cluster.now_ms))
-    peer = leader.store.peers[WHOLE.id]
-    cluster.run_until(lambda: peer.stats.deleted)
+    cluster.run_until(lambda: len(list(leader.engine.scan("default", b"", None))) < 12 * count)
     began_ms = leader.store.wall_ms
     for number in range(14):  # slices of a fixed size would need 24 steps
         leader.inbox.append(RequestsReceived([cluster.request(leader, WHOLE, rows(b"young%02d" % number, 10**6))]))

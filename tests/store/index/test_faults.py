@@ -172,6 +172,8 @@ def test_a_snapshot_that_release_0_4_finishes_is_backfilled(monkeypatch):
 
         patch.setattr(RaftStorage, "set_apply_state", drop_field)
         patch.setattr(ChangeIndex, "add_missing", lambda *_: None)
+        for name in ("write_copied", "remove_missing"):
+            patch.setattr(ChangeIndex, name, lambda *_: None)
         patch.setattr(ChangeIndex, "backfill", lambda *_: iter(()))
         rig.restart(4)
         rig.run_until(lambda: rig.rows(4, "txn-latest"))

@@ -5,7 +5,7 @@ import pytest
 
 from flaredb.model.commands import PUT, PUT_EXPIRING, Write
 from flaredb.model.features import STORE_VERSION
-from flaredb.model.keys import CHANGES_PREFIX, UNINDEXED_KEY, apply_state_key
+from flaredb.model.keys import CHANGES_PREFIX, INDEX_END, UNINDEXED_KEY, apply_state_key
 from flaredb.model.orders import ChangeKind, TransferLeader
 from flaredb.model.region import Peer
 from flaredb.store.messages import SafePointRaised
@@ -56,7 +56,7 @@ class Movable(Rig):
 
 
 def index_rows(node):
-    return len(list(node.engine.scan("meta", CHANGES_PREFIX, b"\x10")))
+    return len(list(node.engine.scan("meta", CHANGES_PREFIX, INDEX_END)))
 
 
 WAYS = [Movable.lead_from_a_snapshot, Movable.run_as_release_0_4]
@@ -73,7 +73,7 @@ def test_a_watch_completes_the_index_of_its_own_range(way):
     put(rig, [b"a"])
     way(rig)
     assert events(rig, ts, b"a", b"b") == [b"a"] * 3
-    assert index_rows(rig.leader) < 10
+    assert (index_rows(rig.leader) < 10) == (way is Movable.run_as_release_0_4)
     assert len(events(rig, ts)) == 605
     assert not rig.leader.store.index.missing_in(encode_key(b""), b"")
 

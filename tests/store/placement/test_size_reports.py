@@ -18,6 +18,6 @@ def test_only_large_changes_are_reported_at_once(sizes_mib, reported_mib):
     leader = made.await_leader(1)
     leader.reports.clear()
     for mib in sizes_mib:
-        leader.store.peers[R1].stats.size_bytes = mib * MIB
+        leader.store.peers[R1].stats.sample.put(0, b"k", mib * MIB, None)
         made.run_for(300)
     assert [report.heartbeat.approximate_size_bytes // MIB for report in leader.reports] == reported_mib

@@ -1,22 +1,18 @@
-"""Where a region is cut: by size, by keys, never at a border or inside a key, in slices, and only once it has grown."""
+"""Where a region is cut: by size, by keys, never at a border or inside a key, and only once it has grown."""
 
 from __future__ import annotations
-
-from dataclasses import replace
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from flaredb.engine.memory import MemoryEngine
-from flaredb.model.commands import DELETE, DELETE_RANGE, PUT, Operation, Write
+from flaredb.model.commands import DATA_CFS, DELETE, DELETE_RANGE, PUT, Operation, Write
 from flaredb.model.features import Features
 from flaredb.model.ids import StoreId
 from flaredb.model.orders import SplitOrder, SplitPolicy
-from flaredb.model.region import Region
-from flaredb.store.config import StoreConfig
 from flaredb.store.messages import AskSplit
-from flaredb.store.ranges.split_check import SLICE_ROWS_MAX, CheckDone, SplitChecks
+from flaredb.store.ranges.split_check import SplitChecks
+from flaredb.store.replicas.byte_sample import ByteSample
 from flaredb.store.replicas.stats import estimate_size
 from tests.store.harness import CONFIG, Cluster, put, region
 
@@ -36,23 +32,11 @@ def rows_of(count: int, size_bytes: int, cf: str = "default") -> Rows:
     return [(cf, b"%06d" % number, b"v" * (size_bytes - 6)) for number in range(count)]
 
 
-def run_check(rows: Rows, config: StoreConfig = SMALL, of: Region = WHOLE) -> tuple[CheckDone, int]:
-    """What a check of the region finds, and in how many slices."""
-    engine = MemoryEngine()
-    batch = engine.batch()
+def cuts_of(rows: Rows) -> list[bytes]:
+    sample = ByteSample()
     for cf, key, value in rows:
-        batch.put(cf, key, value)
-    engine.write(batch)
-    checks = SplitChecks(config, Features())
-    assert checks.start(of)
-    assert not checks.start(of), "queued once"
-    slices = 0
-    done = None
-    while done is None:
-        slices += 1
-        done = checks.checks[of.id].read_slice(engine, (0, 0))
-    checks.release()
-    return done, slices
+        sample.put(DATA_CFS.index(cf), key, len(key) + len(value), None)
+    return list(SplitChecks(SMALL, Features()).cuts(sample, halve=False))
 
 
 @pytest.mark.parametrize(
@@ -74,54 +58,16 @@ def run_check(rows: Rows, config: StoreConfig = SMALL, of: Region = WHOLE) -> tu
     ],
 )
 def test_cuts(why: str, rows: Rows, cuts: list[bytes]) -> None:
-    done, _ = run_check(rows)
-    assert list(done.keys) == cuts, why
-
-
-def test_sizes_are_exact_for_a_region_read_to_its_end() -> None:
-    done, _ = run_check(rows_of(26, 100))
-    assert (done.is_whole, done.size_bytes, done.key_count) == (True, 2600, 26)
-    assert done.pieces == ((1000, 10), (1000, 10), (600, 6))
-    merged, _ = run_check(rows_of(25, 100))
-    assert merged.pieces == ((1000, 10), (1500, 15))
-    cut_short, _ = run_check(rows_of(1000, 100))
-    assert not cut_short.is_whole
-    assert cut_short.pieces == ()
+    assert cuts_of(rows) == cuts, why
 
 
 def test_a_border_is_never_a_cut() -> None:
-    done, _ = run_check(rows_of(40, 100), of=replace(WHOLE, start_key=b"000010", end_key=b"000030"))
-    assert done.keys == (b"00002",)
-    assert done.size_bytes == 2000
+    assert cuts_of(rows_of(40, 100)[10:30]) == [b"00002"]
 
 
 def test_rows_of_one_key_in_several_column_families_stay_together() -> None:
     rows = [row for cf in ("default", "lock", "write") for row in rows_of(10, 200, cf)]
-    done, _ = run_check(rows)
-    assert done.key_count == 10
-    assert done.size_bytes == 6000
-    assert done.keys == (b"000002", b"000004", b"000006", b"000008")
-
-
-def test_slices_of_several_column_families_count_each_row_once() -> None:
-    """The rows of a sparse family reach further than those of a dense one in the same slice."""
-    sparse = [("write", b"%06d" % (number * 7), b"v" * 14) for number in range(40)]
-    done, _ = run_check([*rows_of(300, 20), *sparse], SMALL.changed(region_max_keys=10**6))
-    assert (done.size_bytes, done.key_count) == (340 * 20, 300)
-
-
-def test_a_check_is_cut_into_slices() -> None:
-    config = SMALL.changed(
-        region_split_size_bytes=10**6,
-        region_max_size_bytes=10**7,
-        region_split_keys=10**6,
-        region_max_keys=10**6,
-    )
-    done, slices = run_check(rows_of(5000, 20), config)
-    assert (done.keys, done.key_count) == ((), 5000)
-    assert slices >= 5000 // SLICE_ROWS_MAX
-    _, slices = run_check(rows_of(40, 100_000), config)
-    assert slices > 10, "slices are bounded in bytes too"
+    assert cuts_of(rows) == [b"000002", b"000004", b"000006", b"000008"]
 
 
 @pytest.mark.thorough
@@ -129,15 +75,11 @@ def test_a_check_is_cut_into_slices() -> None:
 @settings(max_examples=60, deadline=None)
 def test_pieces_are_near_the_split_size_whatever_the_rows(sizes: list[tuple[bytes, int]]) -> None:
     rows = {key: b"v" * size for key, size in sizes}
-    done, _ = run_check([("default", key, value) for key, value in rows.items()])
-    total = sum(len(key) + len(value) for key, value in rows.items())
-    cuts = list(done.keys)
+    cuts = cuts_of([("default", key, value) for key, value in rows.items()])
     assert cuts == sorted(set(cuts))
     assert len(cuts) <= SMALL.coprocessor.batch_split_limit
     assert all(any(key.startswith(cut) for key in rows) for cut in cuts)
     assert min(rows, default=b"") not in cuts
-    if done.is_whole:
-        assert done.size_bytes == total
     for start, end in zip([b"", *cuts], cuts, strict=False):
         piece = sum(len(key) + len(value) for key, value in rows.items() if start <= key < end)
         assert 0.5 <= piece / SMALL.coprocessor.region_split_size_bytes <= 1.25
@@ -201,7 +143,6 @@ def test_a_region_that_is_split_again_and_again_has_its_true_size() -> None:
 
 
 def test_overwriting_the_same_keys_splits_nothing() -> None:
-    """The count passes the maximum over and over; the check finds the truth each time."""
     cluster = Cluster([WHOLE], config=SMALL)
     for _ in range(6):
         fill(cluster, [b"%06d" % n for n in range(10)])
@@ -211,8 +152,7 @@ def test_overwriting_the_same_keys_splits_nothing() -> None:
     assert leader.store.peers[WHOLE.id].stats.size_bytes <= SMALL.coprocessor.max_size_bytes
 
 
-def test_overwrites_and_deletes_are_estimated_by_looking_some_of_them_up() -> None:
-    """No row is counted: the sizes stay below what would have them read."""
+def test_overwrites_and_deletes_change_the_size() -> None:
     roomy = SMALL.changed(region_split_size_bytes=10**6, region_max_size_bytes=10**6, region_max_keys=10**6)
     cluster = Cluster([WHOLE], config=roomy)
     node = cluster.await_leader(1)
@@ -232,7 +172,7 @@ def test_overwrites_and_deletes_are_estimated_by_looking_some_of_them_up() -> No
     assert 430 <= peer.stats.keys <= 600
 
 
-def test_large_values_are_looked_up_one_by_one() -> None:
+def test_a_large_value_counts_once() -> None:
     roomy = SMALL.changed(region_split_size_bytes=10**8, region_max_size_bytes=10**8)
     cluster = Cluster([WHOLE], config=roomy)
     for _ in range(5):
@@ -241,15 +181,13 @@ def test_large_values_are_looked_up_one_by_one() -> None:
     assert (peer.stats.size_bytes, peer.stats.keys) == (100_005, 1)
 
 
-def test_rows_are_counted_again_after_a_range_was_deleted() -> None:
+def test_a_deleted_range_lowers_the_size_at_once() -> None:
     cluster = Cluster([WHOLE], config=SMALL)
     fill(cluster, [b"%06d" % number for number in range(12)])
     node = cluster.await_leader(1)
     assert cluster.call(node, WHOLE, Write([(DELETE_RANGE, 0, b"000002", b"000012")], 12)) is None
     peer = node.store.peers[WHOLE.id]
-    assert peer.stats.size_bytes == 1200
-    cluster.run_until(lambda: peer.stats.size_bytes == 200)
-    assert (peer.stats.keys, peer.stats.wants_count()) == (2, False)
+    assert (peer.stats.size_bytes, peer.stats.keys) == (200, 2)
     assert cluster.regions_of(1) == [WHOLE]
 
 
@@ -324,8 +262,7 @@ def test_regions_get_larger_as_the_store_gets_more() -> None:
     cluster.run_until(lambda: len(cluster.regions_of(1)) > count)
 
 
-def test_a_check_keeps_ahead_of_the_writes_to_its_region(monkeypatch):
-    monkeypatch.setattr("flaredb.store.ranges.split_check.SLICE_ROWS_MAX", 4)
+def test_a_check_keeps_ahead_of_the_writes_to_its_region():
     cluster = Cluster([WHOLE], config=SMALL.changed(region_split_size_bytes=40_000, region_max_size_bytes=60_000))
     leader = cluster.await_leader(1)
     written = 0
@@ -337,8 +274,7 @@ def test_a_check_keeps_ahead_of_the_writes_to_its_region(monkeypatch):
     assert written < 2.5 * SMALL.coprocessor.max_keys
 
 
-def test_rows_written_during_a_check_still_count(monkeypatch):
-    monkeypatch.setattr("flaredb.store.ranges.split_check.SLICE_ROWS_MAX", 4)
+def test_rows_written_during_a_split_still_count():
     cluster = Cluster([WHOLE], config=SMALL.changed(region_split_size_bytes=40_000, region_max_size_bytes=60_000))
     leader = cluster.await_leader(1)
     store, tokens = leader.store, []

@@ -46,14 +46,16 @@ def tenants_keys():
 
 
 def cut(cutter, keys):
-    """Rows of equal size, in slices. Returns the split keys, once the pieces are found to have the stated sizes."""
+    """Rows of equal size, in slices. Returns the split keys, once each piece is found to have a row."""
     for at in range(0, len(keys), 37):
-        assert cutter.take((key, bytes(ROW_BYTES - len(key))) for key in keys[at : at + 37])
+        assert cutter.take((key, ROW_BYTES, 1) for key in keys[at : at + 37])
     cutter.finish()
-    counts = [sum(low <= key < high for key in keys) for low, high in pairwise([b"", *cutter.cuts(), b"\xff" * 99])]
-    assert all(counts)
-    assert list(cutter.pieces()) == [(count * ROW_BYTES, count) for count in counts]
+    assert all(piece_rows(cutter, keys))
     return cutter.cuts()
+
+
+def piece_rows(cutter, keys):
+    return [sum(low <= key < high for key in keys) for low, high in pairwise([b"", *cutter.cuts(), b"\xff" * 99])]
 
 
 def of_size(rows):
@@ -119,7 +121,7 @@ def test_no_small_tenant_is_divided_whatever_its_name_and_keys(seed):
     cutter = of_size(400)
     for bounds in (cut(cutter, rows), cut(HalfCutter(True), rows), by_load(sorted(keys))):
         assert not divided(tenants, bounds)
-    counts = [count for _, count in cutter.pieces()]
+    counts = piece_rows(cutter, rows)
     assert all(200 <= count <= 500 for count in counts[:-1])
     assert counts[-1] <= 600
     assert all(left + right >= 400 for left, right in pairwise(counts)), "PD merges up to the split size"
@@ -155,7 +157,7 @@ def test_ascending_and_random_keys_are_split_evenly(key_of):
     keys = sorted(encode_memcomparable(key_of(at)) for at in range(7_000))
     for cutter, wanted in ((of_size(630), 630), (of_size(1_400), 1_400), (HalfCutter(True), 3_500)):
         cut(cutter, keys)
-        assert all(abs(count - wanted) <= wanted / 8 for _, count in cutter.pieces()[:-1])
+        assert all(abs(count - wanted) <= wanted / 8 for count in piece_rows(cutter, keys)[:-1])
 
 
 def test_few_rows_have_their_prefix_measured(monkeypatch):

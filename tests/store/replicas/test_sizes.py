@@ -1,22 +1,20 @@
 """Every replica knows the size of its rows, whatever has happened to its region, and reads few of them for that."""
 
 from random import Random
-from types import SimpleNamespace
 
 import pytest
 
 from flaredb.engine.base import CF_RAFT, BadBlock
 from flaredb.engine.memory import MemoryEngine
-from flaredb.model.commands import DELETE, DELETE_RANGE, PUT, Write
-from flaredb.model.keys import apply_state_key
+from flaredb.model.commands import DELETE, DELETE_RANGE, PUT, PUT_EXPIRING, Write
+from flaredb.model.keys import SAMPLES_END, SAMPLES_PREFIX, apply_state_key, sample_key
 from flaredb.model.orders import MergeInto, SplitOrder, SplitPolicy, TransferLeader
-from flaredb.raft import MessageType
-from flaredb.store.ranges import split, split_check
-from flaredb.store.replicas.stats import RegionStats
-from flaredb.store.writes.rows import RowWriter
+from flaredb.raft import Message, MessageType
+from flaredb.sim.checks.samples import sample_errors
+from flaredb.store.replicas import byte_sample, resampling
 from flaredb.wire.records import dump_record, load_record
-from tests.store.harness import region
 from tests.store.move_rig import LEARNER, NEW, R1, cluster, follower_of
+from tests.store.writes.test_full_disks import fill as fill_disks
 
 ROWS = 900
 
@@ -27,13 +25,11 @@ def key(number):
 
 @pytest.fixture(autouse=True)
 def counts(monkeypatch):
-    """Why regions were read. The engine's estimate is useless, as it may be for compressed rows."""
-    reasons, begin = [], split_check.SplitCheck.__init__
+    """The slices that were read. The engine's estimate is useless, as it may be for compressed rows."""
+    slices, read = [], resampling.read_rows
     monkeypatch.setattr(MemoryEngine, "approximate_size_bytes", lambda *_: 1)
-    monkeypatch.setattr(
-        split_check.SplitCheck, "__init__", lambda *arguments: (begin(*arguments), reasons.append(arguments[-1]))[0]
-    )
-    return reasons
+    monkeypatch.setattr(resampling, "read_rows", lambda *given: slices.append(given[1:3]) or read(*given))
+    return slices
 
 
 def write(made, operations):
@@ -54,6 +50,13 @@ def is_true(made):
             rows = list(node.engine.scan("default", peer.region.start_key, peer.region.end_key or None))
             if (peer.stats.size_bytes, peer.stats.keys) != (sum(len(k) + len(v) for k, v in rows), len(rows)):
                 return False
+    return is_complete(made)
+
+
+def is_complete(made):
+    if any(peer.stats.sample.cursor for node in made.live() for peer in node.store.peers.values()):
+        return False
+    assert not [error for node in made.live() for error in sample_errors(node.store)]
     return True
 
 
@@ -84,45 +87,28 @@ def test_neither_a_restart_nor_a_new_leader_reads_a_region(counts):
     stays_true_through_a_restart(made, counts)
 
 
-@pytest.mark.thorough
-@pytest.mark.parametrize("keys", [[b"z"], [key(5)], [key(5), key(ROWS - 5), b"z"]])
-def test_a_split_near_the_edges_needs_no_count(keys, counts):
+@pytest.mark.parametrize("keys", [[], [b"z"], [key(600)], [key(number) for number in range(40, ROWS, 140)]])
+def test_a_split_reads_no_rows_and_pd_is_told(keys, counts):
     made = filled()
-    made.split(made.newest(1), *keys)
-    await_regions(made, len(keys) + 1)
-    stays_true_through_a_restart(made, counts)
-
-
-@pytest.mark.thorough
-@pytest.mark.parametrize("keys", [[key(600)], [key(number) for number in range(40, ROWS, 40)]], ids=["two", "many"])
-def test_other_pieces_are_counted_and_pd_is_told(keys):
-    made = filled()
-    made.split(made.newest(1), *keys)
-    await_regions(made, len(keys) + 1)
-    made.run_until(lambda: is_true(made))
+    made.split(made.newest(1), *keys) if keys else made.order(1, SplitOrder(SplitPolicy.SCAN))
+    await_regions(made, max(len(keys), 1) + 1)
+    assert is_true(made)
+    made.run_for(1_200)
+    assert not counts
     told = {each.heartbeat.region.id: each.heartbeat for each in made.await_leader(1).reports}
-    assert told[R1].approximate_size_bytes == made.nodes[1].store.peers[R1].stats.size_bytes
-
-
-@pytest.mark.thorough
-@pytest.mark.parametrize("is_lost", [False, True])
-def test_followers_take_the_sizes_of_a_split_check_or_count_themselves(is_lost, counts):
-    made = filled()
-    made.drop = lambda envelope: is_lost and envelope.message.msg_type is MessageType.MsgReadIndexResp
-    made.order(1, SplitOrder(SplitPolicy.SCAN))
-    await_regions(made, 2)
-    made.run_until(lambda: is_true(made))
-    assert counts == ["order"] + ["count"] * 4 * is_lost
+    assert told[R1].approximate_size_bytes == max(made.nodes[1].store.peers[R1].stats.size_bytes, 1)
     stays_true_through_a_restart(made, counts)
 
 
-def test_a_crash_in_the_middle_of_a_split_leaves_no_wrong_size(monkeypatch):
+def test_the_notice_of_sizes_from_a_leader_of_0_8_is_ignored():
     made = filled()
-    monkeypatch.setattr(split, "save_sizes", lambda *_: None)
-    made.split(made.newest(1), key(700))
+    store, context = made.await_leader(1).store, dump_record([1, [key(600)], [(1, 1), (2, 2)]])
+    peer = store.peers[R1]
+    to = follower_of(made, 1).id
+    store.outbox.add(peer, [Message(MessageType.MsgReadIndexResp, to, peer.meta.id, peer.term, context=context)])
+    made.split(made.newest(1), key(600))
     await_regions(made, 2)
-    restart_all(made)
-    made.run_until(lambda: is_true(made))
+    assert is_true(made)
 
 
 def test_splits_that_a_follower_applies_together():
@@ -131,6 +117,7 @@ def test_splits_that_a_follower_applies_together():
     made.crash(away)
     for at in (5, 300, 890):
         made.split(made.newest(1), key(at))
+        write(made, [(PUT, 0, key(at), b"resized")])
     made.restart(away)
     await_regions(made, 4)
     made.run_until(lambda: is_true(made))
@@ -138,13 +125,12 @@ def test_splits_that_a_follower_applies_together():
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("at", [5, 600])
-def test_a_merge_adds_sizes_and_doubts(at, counts):
+def test_a_merge_adds_sizes(at, counts):
     made = filled()
     left, right = made.split(made.newest(1), key(at))
     made.order(left.id, MergeInto(right))
     made.run_until(lambda: made.newest(1).start_key == b"")
     await_regions(made, 1)
-    made.run_until(lambda: is_true(made) and not any(node.store.peers[R1].stats.unknowns for node in made.live()))
     stays_true_through_a_restart(made, counts)
 
 
@@ -155,92 +141,137 @@ def test_a_snapshot_brings_its_size(counts):
     stays_true_through_a_restart(made, counts)
 
 
-@pytest.mark.thorough
-@pytest.mark.parametrize("hibernates", [False, True])
-def test_regions_of_an_earlier_release_are_counted_once(hibernates, counts, monkeypatch):
-    made = filled(split_region_check_tick_interval_ms=10**6, sweep_interval_ms=4_000 if hibernates else 100)
+def run_earlier_release(made, fields=5):
+    """It deletes and resizes rows, leaves their sample as it is, and drops the last fields of the apply state."""
     for node in made.live():
         batch, state = node.engine.batch(), load_record(node.engine.get(CF_RAFT, apply_state_key(R1)), list)
-        batch.put(CF_RAFT, apply_state_key(R1), dump_record(state[:3]))
+        batch.put(CF_RAFT, apply_state_key(R1), dump_record(state[:fields]))
+        batch.delete_range("default", key(800), None)
+        batch.put("default", key(799), b"")
         node.engine.write(batch)
     restart_all(made)
-    assert not is_true(made)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("hibernates", "fields"), [(False, 3), (True, 5)])
+def test_only_regions_that_an_earlier_release_has_changed_are_read_once(hibernates, fields, counts):
+    made = filled(split_region_check_tick_interval_ms=10**6, sweep_interval_ms=4_000 if hibernates else 100)
+    made.split(made.newest(1), key(100))
+    await_regions(made, 2)
+    run_earlier_release(made, fields)
+    assert fields < 5 or made.nodes[1].store.peers[R1].stats.keys == 800, "its size holds meanwhile"
     made.run_until(lambda: is_true(made))
+    assert min(start for _, start in counts) == key(100)
     assert hibernates == (not any(node.store.awake for node in made.live()))
     stays_true_through_a_restart(made, counts)
 
 
-def counting(monkeypatch):
-    """All replicas are in the middle of a count."""
-    monkeypatch.setattr(split_check, "SLICE_ROWS_MAX", 4)
-    made = filled()
-    write(made, [(DELETE_RANGE, 0, key(800), b"")])
-    made.run_until(lambda: all(node.store.split_checks.is_counting() for node in made.live()))
-    made.run_for(20)
+def test_the_sample_of_a_replica_that_an_earlier_release_has_removed_is_deleted():
+    made = filled(stores=4)
+    batch = made.nodes[4].engine.batch()
+    batch.put("meta", sample_key(0, b"gone"), bytes(4))
+    made.nodes[4].engine.write(batch)
+    restart_all(made)
+    assert not list(made.nodes[4].engine.scan("meta", SAMPLES_PREFIX, SAMPLES_END))
+
+
+def reading(monkeypatch):
+    """All replicas are in the middle of their rows."""
+    monkeypatch.setattr(resampling, "SLICE_ROWS", 2)
+    made = filled(sweep_interval_ms=3_000, split_region_check_tick_interval_ms=3_000)
+    run_earlier_release(made)
+    made.run_until(lambda: all(node.store.peers[R1].stats.sample.cursor > (0, key(20)) for node in made.live()))
     return made
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("event", ["write", "range delete", "split", "order", "restart"])
-def test_what_happens_during_a_count_is_not_lost(event, monkeypatch):
-    made = counting(monkeypatch)
+@pytest.mark.parametrize("event", ["write", "range delete", "split", "merge", "order", "restart"])
+def test_what_happens_while_a_region_is_read_is_not_lost(event, monkeypatch, counts):
+    made = reading(monkeypatch)
     if event == "write":
-        write(made, [(PUT, 0, b"z", bytes(5_000))])
+        stats = made.await_leader(1).store.peers[R1].stats
+        before = stats.size_bytes
+        write(made, [(PUT, 0, each, bytes(2_000)) for each in (b"!", key(700), b"z")])
+        assert stats.size_bytes == before + 2 * 2_001
     elif event == "range delete":
-        write(made, [(DELETE_RANGE, 0, key(700), b"")])
-    elif event == "split":
-        made.split(made.newest(1), b"z")
+        write(made, [(DELETE_RANGE, 0, key(10), key(700))])
     elif event == "order":
         made.order(1, SplitOrder(SplitPolicy.SCAN))
         await_regions(made, 2)
-    else:
+        assert key(650) < made.newest(1).start_key < key(750)
+    elif event == "restart":
         restart_all(made)
+    else:
+        left, right = made.split(made.newest(1), key(10 if event == "split" else 790))
+        if event == "merge":
+            made.order(left.id, MergeInto(right))
+            made.run_until(lambda: made.newest(1).start_key == b"")
+    made.run_until(lambda: is_complete(made))
+    assert is_true(made)
+    assert counts.count(("default", b"")) == 3, "no replica has begun again"
+
+
+def test_a_reading_that_meets_damage_stops_no_store_and_pauses(monkeypatch):
+    made, tries = filled(), []
+
+    def damaged(*given):
+        tries.append(given)
+        raise BadBlock("a block is damaged")
+
+    monkeypatch.setattr(resampling, "read_rows", damaged)
+    run_earlier_release(made)
+    made.run_for(2_500)
+    assert len(tries) == len(made.live()) == 3
+
+
+def test_a_damaged_sample_is_reported_and_made_anew(monkeypatch, counts):
+    made, scan = filled(), MemoryEngine.scan
+
+    def damaged(self, cf, start, *rest, **options):
+        if cf == "meta" and start.startswith(SAMPLES_PREFIX):
+            raise BadBlock("a block is damaged")
+        return scan(self, cf, start, *rest, **options)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(MemoryEngine, "scan", damaged)
+        patch.setattr(resampling, "report_damage", lambda _store, reason: counts.append(reason))
+        restart_all(made)
+    assert counts == ["a block is damaged"] * 3
+    restart_all(made)
     made.run_until(lambda: is_true(made))
 
 
-@pytest.mark.parametrize("place", [b"", b"z"], ids=["behind the cursor", "ahead"])
-def test_a_check_that_renews_its_snapshot_counts_new_rows_once(place, monkeypatch):
-    monkeypatch.setattr(split_check, "SLICE_ROWS_MAX", 4)
+def test_a_full_disk_gets_no_sample(counts):
     made = filled()
-    checks = made.await_leader(1).store.split_checks
-    checks.start(made.newest(1))
-    made.run_for(20)
-    write(made, [(PUT, 0, place + b"!", bytes(300_000))])
-    assert checks.checks
-    checks.release()
-    made.run_until(lambda: not checks.checks)
-    assert is_true(made)
-
-
-def test_a_count_that_meets_damage_stops_no_store(monkeypatch, counts):
-    made = counting(monkeypatch)
-
-    def damaged(*_arguments):
-        raise BadBlock("a block is damaged")
-
-    monkeypatch.setattr(split_check.SplitCheck, "read_slice", damaged)
-    made.run_for(2_500)
-    assert counts == ["count"] * 3
+    run_earlier_release(made)
+    fill_disks(made, *made.live())
+    made.run_for(1_200)
+    assert not counts
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("large_bytes", [100, 5_000, 100_000])
-def test_samples_follow_mixed_rows_or_ask_for_a_count(large_bytes):
-    """A few large values are overwritten, in a fixed pattern, among many small ones that come and go."""
-    engine, rng, recounts = MemoryEngine(), Random(large_bytes), 0
-    target, sizes = SimpleNamespace(region=region(1), stats=RegionStats()), {}
-    for turn in range(600):
-        operations = [(PUT, 0, key(rng.randrange(20_000)), bytes(200)) for _ in range(50)]
-        operations += [(DELETE, 0, key(rng.randrange(20_000))) for _ in range(10)]
-        operations.append((PUT, 0, b"large%d" % (turn % 20), bytes(large_bytes)))
-        batch = engine.batch()
-        RowWriter(engine, batch).apply(target, operations, 0)
-        engine.write(batch)
-        sizes.update((each[2], len(each[2]) + len(each[3]) if each[0] == PUT else 0) for each in operations)
-        if turn % 100 == 99:
-            size_bytes = sum(sizes.values())
-            assert abs(target.stats.size_bytes - size_bytes) <= size_bytes / 4
-            if target.stats.wants_count():
-                target.stats.counted(size_bytes, sum(map(bool, sizes.values())), target.stats.mark())
-                recounts += 1
-    assert recounts <= 3
+@pytest.mark.parametrize("left", [3, 800])
+def test_a_region_is_read_again_only_if_little_of_it_is_left(left, monkeypatch, counts):
+    monkeypatch.setattr(byte_sample, "ENOUGH_ROWS", 32)
+    made = cluster(stores=3, sweep_interval_ms=500)
+    write(made, [(PUT, 0, key(number), bytes(100)) for number in range(ROWS)])
+    write(made, [(DELETE_RANGE, 0, key(left), b"")])
+    made.run_for(1_200)
+    assert is_complete(made)
+    assert bool(counts) == is_true(made) == (left == 3)
+
+
+@pytest.mark.thorough
+def test_a_thinned_sample_follows_every_kind_of_write(monkeypatch):
+    monkeypatch.setattr(byte_sample, "ENOUGH_ROWS", 8)
+    made, rng = cluster(stores=3, sweep_interval_ms=100), Random(1)
+    for _ in range(20):
+        keys = [key(rng.randrange(300)) for _ in range(60)]
+        operations = [(PUT, 0, each, bytes(rng.choice((1, 300, 9_000)))) for each in keys[:30]]
+        operations += [(PUT_EXPIRING, 0, each, bytes(2_000), 100) for each in keys[30:50]]
+        operations += [(DELETE, 0, each) for each in keys[50:]] + [(DELETE_RANGE, 0, keys[0][:-1], keys[0])]
+        write(made, rng.sample(operations, len(operations)))
+        made.run_for(30)
+        assert is_complete(made)
+    restart_all(made)
+    assert is_complete(made)

@@ -243,3 +243,12 @@ def test_the_records_of_range_deletes_wait_for_the_installation():
     transfer.end()
     transfer.check_caught_up(new)
     assert load_spans(node.engine, 1).all() == load_spans(rig.leader.engine, 1).all() != []
+
+
+@pytest.mark.parametrize("keys", [[b"z", b"y"], [b"a"]], ids=["in a chunk", "between chunks"])
+def test_a_learner_asks_for_another_snapshot_if_rows_are_out_of_order(keys):
+    transfer = new_replica()
+    transfer.chunks.append(encode_chunk(0, [(key, b"") for key in keys]))
+    transfer.arrive()
+    transfer.end()
+    transfer.check_caught_up()

@@ -136,9 +136,10 @@ def test_the_pieces_get_snapshots_of_their_own_if_that_one_fails() -> None:
 
 @pytest.mark.thorough
 def test_a_change_of_members_does_not_end_a_split_check(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("flaredb.store.ranges.split_check.SLICE_ROWS_MAX", 1)
+    monkeypatch.setattr("flaredb.store.replicas.resampling.SLICE_ROWS", 1)
     made = cluster()
     fill(made, 100)
+    made.await_leader(1).store.peers[R1].stats.sample.reopen()
     leader = made.order(1, SplitOrder(SplitPolicy.SCAN))
     made.change(1, (LEARNER, NEW))
     assert R1 in leader.store.split_checks.checks

@@ -19,6 +19,7 @@ from contextlib import suppress
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import PeerId, RegionId, StoreId
+from flaredb.model.region import PeerRole
 from flaredb.model.space import TOO_FULL
 from flaredb.rpc.background import Background
 from flaredb.server.observe.logs import log_event, once_per
@@ -33,7 +34,7 @@ from flaredb.wire.peer_stream import GREETING_SIZE_BYTES_MAX, FrameKind, encode_
 from flaredb.wire.records import StateCorrupted
 from flaredb.wire.snapshot_file import ChunkCheck
 from flaredb.wire.snapshot_stream import PROGRESS_FRAME, SNAPSHOT_FRAME_BYTES_MAX, SnapshotHead
-from flaredb.wire.snapshots import RowsCheck
+from flaredb.wire.snapshots import RowsCheck, decode_chunk
 from flaredb.wire.states import decode_region
 
 CLOSE_FLUSH_MS = 500
@@ -239,8 +240,8 @@ class SnapshotReceiver:
         index = head.envelope.message.snapshot.metadata.index if head.envelope.message.snapshot else 0
         rows_check = self._rows_check(head.envelope)
 
-        def check(chunk: bytes | memoryview) -> None:
-            rows_check(chunk)
+        def check(unpack: Callable[[], bytes | memoryview]) -> None:
+            rows_check(unpack)
             mine.steps += 1
 
         thread = ThreadPoolExecutor(1, "flaredb-snapshot-receive")
@@ -327,9 +328,16 @@ class SnapshotReceiver:
 
 
 def check_rows(envelope: RaftEnvelope) -> ChunkCheck:
-    """Make the check that a snapshot has only rows of its region, in order. Errors: StateCorrupted."""
+    """Make the check that a snapshot has only rows of its region, in order. Errors: StateCorrupted.
+
+    The installation checks that too, but only after it has deleted the replica's rows. That is enough for a learner.
+    """
     assert envelope.message.snapshot is not None, "a message without one is refused"
-    return RowsCheck(decode_region(envelope.message.snapshot.data)).add
+    region = decode_region(envelope.message.snapshot.data)
+    if (member := region.peer(envelope.to_peer)) is not None and member.role is PeerRole.LEARNER:
+        return lambda _unpack: None
+    rows = RowsCheck(region)
+    return lambda unpack: rows.add(*decode_chunk(unpack()))
 
 
 async def _read_head(stream: FrameStream) -> tuple[SnapshotHead, bool]:

@@ -17,6 +17,7 @@ from flaredb.engine.base import CF_EXPIRY, CF_META, Reader
 from flaredb.model.ids import RegionId
 from flaredb.model.keys import CHANGES_PREFIX, EXPIRIES_PREFIX, INDEX_END
 from flaredb.model.timestamps import LOGICAL_BITS
+from flaredb.sim.checks.samples import sample_errors
 from flaredb.sim.machines.txn_driver import TxnDriver
 from flaredb.sim.world import MS, Violation
 from flaredb.store.index.change_index import raw_key_of
@@ -69,28 +70,44 @@ class IndexChecks:
             self.check(node)
 
     def check(self, node: StoreNode) -> None:
-        """Check the index of a store that runs."""
+        """Check the index and the byte samples of a store that runs."""
         for problem in disagreements(node.store) if node.store is not None else ():
             raise Violation(f"the index of {node.name} {problem}")
+        for problem in sample_errors(node.store) if node.store is not None else ():
+            raise Violation(f"{node.name}: {problem}")
 
 
 def disagreements(store: Store) -> Iterator[str]:
     """The rows that the index lacks, and those of long TTLs that it should have dropped."""
     engine, safe_point = store.engine, load_safe_point(store.engine)
     listed = {parse_row_key(key): key for key, _ in engine.scan(CF_META, CHANGES_PREFIX, EXPIRIES_PREFIX)}
+    garbage = {key: ts for (key, ts, _), row_key in sorted(listed.items()) if engine.get(CF_META, row_key)}
     raw = {raw_key_of(key) for key, _ in engine.scan(CF_META, EXPIRIES_PREFIX, INDEX_END)}
     for peer in filter(has_rows, store.peers.values()):
         for start, end in outside(peer.region.start_key, peer.region.end_key or END, store.index.missing):
             for key, ts, start_ts in _expected(engine, start, end):
                 if ts > safe_point and not listed.get((key, ts, start_ts), b"").startswith(period_key(ts)):
                     yield f"lacks {rows.decode_key(key)!r} at {ts} (start {start_ts}, safe point {safe_point})"
+            for key, ts in _replaced(engine, start, end):
+                if ts > max(safe_point, garbage.get(key, 0)):
+                    yield f"does not lead to the garbage that {rows.decode_key(key)!r} has from {ts} on"
             yield from (f"lacks the raw key {key!r}" for key, _ in engine.scan(CF_EXPIRY, start, end) if key not in raw)
-    if not store.index.cleanup.stale and not store.index.cleanup.pruning and all(map(has_rows, store.peers.values())):
+    is_clean = not (store.index.cleanup.stale or store.index.cleanup.pruning or store.index.protected)
+    if is_clean and all(map(has_rows, store.peers.values())):
         is_applying = any(peer.applied_index < peer.last_index for peer in store.peers.values())
         for key, ts, start_ts in () if is_applying else listed:
             is_long = key.startswith(LONG_TTL_PREFIX) and not start_ts
             if is_long and ts >> LOGICAL_BITS != rows.expiry_of(engine.get("txn-latest", key)):
                 yield f"keeps an expiry that {rows.decode_key(key)!r} no longer has"
+
+
+def _replaced(engine: Reader, start: bytes, end: bytes) -> Iterator[tuple[bytes, int]]:
+    """The keys that have older versions, with the commit timestamp of their newest one."""
+    history = engine.scan("txn-history", start, end)
+    aged = {key[: -rows.SUFFIX_BYTES] for key, row in history if rows.is_version_key(key) and row[0] != rows.LOCK}
+    for key, row in engine.scan("txn-latest", start, end):
+        if key in aged:
+            yield key, rows.decode_version(row).commit_ts
 
 
 def _expected(engine: Reader, start: bytes, end: bytes) -> Iterator[tuple[bytes, int, int]]:

@@ -86,9 +86,12 @@ class Sweeps(Job):
         keys = [raw_key_of(row_key) for row_key in due]
         batch, now = self._engine.batch(), encode_expiry(self._until_ms)
         expired: dict[RegionId, list[bytes]] = {}
+        arriving: list[bytes] = []
         count = 0
         for key, expiry in zip(keys, self._engine.multi_get(CF_EXPIRY, keys), strict=True):
-            if (region := store.region_map.find(key)) is not None:
+            if expiry is None and any(start <= key < end for start, end in index.protected):
+                arriving.append(key)
+            elif (region := store.region_map.find(key)) is not None:
                 if expiry is None:
                     self._emptied.add(region.id)
                 elif expiry <= now:
@@ -100,6 +103,8 @@ class Sweeps(Job):
             self._kept_until = due[count - 1] + b"\x00"
         elif count:
             index.drop_expiries(due[count - 1] + b"\x00", batch)
+            for key in arriving:
+                index.note_expiry(key, max(store.wall_ms, self._until_ms) + RETRY_MS, batch)
             for region_id, some in expired.items():
                 peer = store.peers[region_id]
                 retry_ms = RETRY_MS if peer.leader_id and peer.history is None else RETRY_MS // WATCHED_HASTE

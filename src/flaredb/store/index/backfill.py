@@ -1,4 +1,4 @@
-"""Adds rows to the index that came by a snapshot, or that an earlier release has written (ADR 81)."""
+"""Adds rows to the index that an earlier release has written, or whose snapshot could not add them (ADR 81)."""
 
 from __future__ import annotations
 

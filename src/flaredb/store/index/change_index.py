@@ -4,8 +4,8 @@
            0f 00 01                             what cleanup.py has yet to do
            0f 02 expiry_ms:u64be key            a raw row may expire then
 
-Index rows are written in the batch of the change. They are local: no log entry, snapshot or checksum has them. Rows
-that came by a snapshot, or that an earlier release has written, are added by a backfill.
+Index rows are written in the batch of the change. They are local: no log entry, snapshot or checksum has them. The
+rows of a snapshot are added while it is installed (copies.py), and those of an earlier release by a backfill.
 """
 
 from __future__ import annotations
@@ -18,7 +18,14 @@ from flaredb.engine.base import CF_META, Engine, WriteBatch
 from flaredb.model.commands import DATA_CFS, DELETE_RANGE, EXPIRY, EXPIRY_BYTES, PUT, TXN_HISTORY, TXN_LATEST, Operation
 from flaredb.model.keys import CLEANUP_KEY, EXPIRIES_PREFIX, INDEX_END, UNINDEXED_KEY
 from flaredb.store.expiry.rows import decode_expiry, encode_expiry
-from flaredb.txn.change_index import FAR_EXPIRY_MS, IndexRow, expiry_index_key, rows_of_stored, rows_of_writes
+from flaredb.txn.change_index import (
+    FAR_EXPIRY_MS,
+    IndexRow,
+    expiry_index_key,
+    rows_of_inserts,
+    rows_of_stored,
+    rows_of_writes,
+)
 from flaredb.txn.garbage import Rows, read_rows
 from flaredb.txn.rows import SUFFIX_BYTES, decode_version, expiry_of, is_expiring_row, records_of
 from flaredb.txn.spans import END, Interval, joined, outside
@@ -61,7 +68,7 @@ def raw_key_of(row_key: bytes) -> bytes:
 class ChangeIndex:
     """Invariant: outside ``missing``, every change and expiry at ``collected_ts`` or later has its row."""
 
-    __slots__ = ("_engine", "_expiries_from", "cleanup", "collected_ts", "missing")
+    __slots__ = ("_engine", "_expiries_from", "cleanup", "collected_ts", "missing", "protected")
 
     def __init__(self, engine: Engine) -> None:
         """Errors: StateCorrupted."""
@@ -76,6 +83,8 @@ class ChangeIndex:
         """No row of a raw expiry lies before this one."""
         data = engine.get(CF_META, CLEANUP_KEY)
         self.cleanup = CleanupState() if data is None else load_record(data, CleanupState)
+        self.protected: list[Interval] = []
+        """The ranges of snapshots whose expiries are in the index before their keys can be read."""
 
     def raise_floor(self, safe_point: int) -> None:
         """From now on, write no row into a period before that of the safe point."""
@@ -137,10 +146,10 @@ class ChangeIndex:
 
     def add_stale(self, start: bytes, end: bytes, batch: WriteBatch) -> None:
         """Stage that keys of a range may have rows for expiries that will not happen. An empty end is no bound."""
-        stale = joined([*self.cleanup.stale, (start[:BOUND_BYTES], (end or END)[:BOUND_BYTES])], RANGES_MAX)
+        stale = self._stale_with([(start, end or END)])
         if stale != self.cleanup.stale:
             self.cleanup.stale = stale
-            batch.put(CF_META, CLEANUP_KEY, dump_record(self.cleanup))
+            self._stage_cleanup(batch)
 
     def begin_pruning(self, has_rows: bool) -> None:
         """Give the stale ranges to a new pass, if there is anything to read. Its first slice saves that."""
@@ -168,8 +177,40 @@ class ChangeIndex:
         self._write_cleanup(batch)
 
     def _write_cleanup(self, batch: WriteBatch) -> None:
-        batch.put(CF_META, CLEANUP_KEY, dump_record(self.cleanup))
+        self._stage_cleanup(batch)
         self._engine.write(batch)
+
+    def _stage_cleanup(self, batch: WriteBatch) -> None:
+        """After a crash, the protected ranges are stale."""
+        state = msgspec.structs.replace(self.cleanup, stale=self._stale_with(self.protected))
+        batch.put(CF_META, CLEANUP_KEY, dump_record(state))
+
+    def _stale_with(self, ranges: Iterable[Interval]) -> tuple[Interval, ...]:
+        more = [(start[:BOUND_BYTES], end[:BOUND_BYTES]) for start, end in ranges]
+        return joined([*self.cleanup.stale, *more], RANGES_MAX) if more else self.cleanup.stale
+
+    # ------------------------------------------------ snapshots
+
+    def write_copied(self, changes: Iterable[IndexRow], expiries: Rows) -> None:
+        """Write the rows for a chunk of a snapshot. ``expiries`` are rows of the family ``expiry``."""
+        _stage(changes, batch := self._engine.batch())
+        for key, expiry in expiries:
+            self.note_expiry(key, decode_expiry(expiry), batch)
+        if len(batch):
+            self._engine.write(batch)
+
+    def protect(self, bounds: Interval) -> None:
+        """Keep sweeps and pruning from dropping the expiries of a range."""
+        self.protected.append(bounds)
+        self._write_cleanup(self._engine.batch())
+
+    def end_protection(self, bounds: Interval, batch: WriteBatch | None) -> None:
+        """``batch`` completes the rows of the range; None: they may never come."""
+        self.protected.remove(bounds)
+        if batch is None:
+            self.cleanup.stale = self._stale_with([bounds])
+        else:
+            self._stage_cleanup(batch)
 
     # ------------------------------------------------ the backfill
 
@@ -182,6 +223,10 @@ class ChangeIndex:
         """Stage that these ranges have rows that the index may lack. An empty end is no bound."""
         present = outside(b"", END, [*self.missing, *((start, end or END) for start, end in ranges)])
         self._stage_missing(outside(b"", END, present), batch)
+
+    def remove_missing(self, bounds: Interval, batch: WriteBatch) -> None:
+        """Stage that the index has all rows of a range."""
+        self._stage_missing([part for each in self.missing for part in outside(*each, [bounds])], batch)
 
     def keep_missing(self, ranges: Iterable[Interval]) -> None:
         """Forget the missing ranges but for these parts of them: the store has no other rows."""
@@ -202,6 +247,11 @@ class ChangeIndex:
             end = end if is_all else found[cf][-1][0] + b"\x00"
         count, found[TXN_HISTORY] = sum(map(len, found.values())), records_of(found[TXN_HISTORY])
         batch = self._engine.batch()
+        aged = {key[:-SUFFIX_BYTES] for key, _ in found[TXN_HISTORY]}
+        # The history of the slice's last key may not have been read.
+        inserts = {key: row for key, row in found[TXN_LATEST] if key not in aged and key + b"\xff" < end}
+        _stage(rows_of_inserts(inserts.items(), self.collected_ts), batch)
+        found[TXN_LATEST] = [row for row in found[TXN_LATEST] if row[0] not in inserts]
         for cf in (TXN_LATEST, TXN_HISTORY):
             _stage(rows_of_stored(cf, [row for row in found[cf] if row[0] < end], self.collected_ts), batch)
         if replaced := [
@@ -210,7 +260,7 @@ class ChangeIndex:
             self.add_stale(replaced[0], replaced[-1], batch)
         for key, expiry in found[EXPIRY]:
             self.note_expiry(key, decode_expiry(expiry), batch)
-        self._stage_missing([part for each in self.missing for part in outside(*each, [(start, end)])], batch)
+        self.remove_missing((start, end), batch)
         self._engine.write(batch)
         return count
 

@@ -48,7 +48,7 @@ class Cleanup(Job):
         state = index.cleanup
         if not (state.stale or state.pruning or state.unsearched) or store.now_ms < self._resume_ms:
             return False
-        if store.space.is_full or not store.time.is_known:
+        if store.space.is_full or not store.time.is_known or index.protected:
             return False
         if state.stale and not state.pruning:
             index.begin_pruning(self._has_far_rows(store))

@@ -1,4 +1,4 @@
-"""Counts a region's rows in key order, and decides where its pieces begin.
+"""Takes a region's sampled rows in key order, and decides where its pieces begin.
 
 The rows are divided into short runs. Of each run only one gap is kept: the first of those between the keys that share
 the shortest prefix. That takes one comparison for a row. split_keys.py chooses among these gaps.
@@ -11,11 +11,11 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterable
-from itertools import pairwise
 from typing import NamedTuple
 
 from flaredb.model.keys import shared_bytes, split_point
 from flaredb.store.ranges.split_keys import FAR, bound_between, choose, depth
+from flaredb.store.replicas.byte_sample import Weighted
 from flaredb.store.settings import CoprocessorConfig
 
 RUNS_PER_PIECE = 64
@@ -26,7 +26,7 @@ class _Gap(NamedTuple):
     """The place between two neighbouring keys, and what the region has before it."""
 
     size_bytes: int
-    key_count: int
+    key_count: float
     left: bytes = b""
     right: bytes = b""
 
@@ -36,7 +36,7 @@ class Cutter(ABC):
 
     def __init__(self, behind_encoded: bool) -> None:
         self.size_bytes = 0
-        self.key_count = 0
+        self.key_count = 0.0
         self._behind_encoded = behind_encoded
         self._starts = [_Gap(0, 0)]
         """Where the pieces begin."""
@@ -46,13 +46,13 @@ class Cutter(ABC):
         """Of the present run. Its keys share ``_prefix``."""
         self._prefix = b""
         self._last_key: bytes | None = None
-        self._run_end = 0, 0
+        self._run_end = 0, 0.0
 
-    def take(self, rows: Iterable[tuple[bytes, bytes]]) -> bool:
+    def take(self, rows: Iterable[Weighted]) -> bool:
         """Count the next rows. False: there are enough cuts."""
         last, prefix, (end_bytes, end_keys) = self._last_key, self._prefix, self._run_end
         size_bytes, key_count = self.size_bytes, self.key_count
-        for key, value in rows:
+        for key, row_bytes, row_keys in rows:
             if key != last:
                 is_over = size_bytes >= end_bytes or key_count >= end_keys
                 if (is_over or not key.startswith(prefix)) and last is not None:
@@ -63,8 +63,8 @@ class Cutter(ABC):
                         end_bytes, end_keys = self._run_end = self._next_run_end()
                     self._best, prefix = _Gap(size_bytes, key_count, last, key), key[: shared_bytes(last, key)]
                 last = key
-                key_count += 1
-            size_bytes += len(key) + len(value)
+            size_bytes += row_bytes
+            key_count += row_keys
         self._last_key, self._prefix, self.size_bytes, self.key_count = last, prefix, size_bytes, key_count
         return True
 
@@ -76,13 +76,8 @@ class Cutter(ABC):
         """The split keys, ascending."""
         return tuple(bound_between(gap.left, gap.right) for gap in self._starts[1:])
 
-    def pieces(self) -> tuple[tuple[int, int], ...]:
-        """(bytes, keys) of each piece. Pre: finished."""
-        ranges = pairwise([*self._starts, self._end()])
-        return tuple((end.size_bytes - start.size_bytes, end.key_count - start.key_count) for start, end in ranges)
-
     @abstractmethod
-    def _next_run_end(self) -> tuple[int, int]:
+    def _next_run_end(self) -> tuple[int, float]:
         """The run that begins now ends when the region's bytes or keys reach these."""
 
     def _end_run(self) -> bool:
@@ -98,7 +93,7 @@ class Cutter(ABC):
         """Cut at one of the gaps. Each comes with the size of the piece before it, relative to the wanted size."""
         _, chosen = filled[choose([(abs(fill - 1), depth(gap.left, gap.right)) for fill, gap in filled])]
         self._starts.append(chosen)
-        self._gaps = [gap for gap in self._gaps if gap.key_count > chosen.key_count]
+        self._gaps = [gap for gap in self._gaps if gap.right > chosen.right]
 
 
 class SizeCutter(Cutter):
@@ -119,7 +114,7 @@ class SizeCutter(Cutter):
         elif len(self._starts) > 1 and self._fits(self._starts[-2]):
             self._starts.pop()
 
-    def _next_run_end(self) -> tuple[int, int]:
+    def _next_run_end(self) -> tuple[int, float]:
         run_bytes, run_keys = self._split_bytes // RUNS_PER_PIECE, self._split_keys // RUNS_PER_PIECE
         return self.size_bytes + run_bytes, self.key_count + run_keys
 
@@ -148,7 +143,7 @@ class SizeCutter(Cutter):
 class HalfCutter(Cutter):
     """Leaves about half of the bytes on each side of one cut, as PD may order.
 
-    The size is not known in advance, so runs grow with what has been read: each doubling adds about 45 gaps.
+    Runs grow with what has been taken: each doubling adds about 45 gaps.
     """
 
     def finish(self) -> None:
@@ -157,5 +152,5 @@ class HalfCutter(Cutter):
         if self._gaps:
             self._cut([(2 * gap.size_bytes / self.size_bytes, gap) for gap in self._gaps])
 
-    def _next_run_end(self) -> tuple[int, int]:
+    def _next_run_end(self) -> tuple[int, float]:
         return self.size_bytes + self.size_bytes // RUNS_PER_PIECE, NEVER

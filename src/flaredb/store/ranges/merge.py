@@ -165,5 +165,5 @@ def _commit(peer: Peer, entry: MergeEntry, batch: WriteBatch, take_source: TakeS
     stage_merged(source, after, batch)
     write_region(after, batch)
     peer.set_region(after)
-    peer.stats.merge(source.stats)
+    peer.stats.merge(source.stats, batch)
     return MergeApplied(peer, before, after, source)

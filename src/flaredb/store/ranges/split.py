@@ -32,14 +32,11 @@ from flaredb.model.region import Region, RegionEpoch
 from flaredb.raft import ProposalDropped
 from flaredb.store.checks import check, check_split_keys
 from flaredb.store.config import BUSY_BACKOFF_MS, StoreConfig
-from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.messages import AskSplit, ReportSplit, SplitIdsGranted, SplitRequested
-from flaredb.store.ranges.piece_sizes import take_shares
-from flaredb.store.ranges.split_check import CheckDone
 from flaredb.store.replicas.bootstrap import write_region
+from flaredb.store.replicas.byte_sample import ByteSample
 from flaredb.store.replicas.lifecycle import Creation, is_known
 from flaredb.store.replicas.peer import Peer, SplitUnderWay
-from flaredb.store.replicas.recounts import save_sizes
 from flaredb.store.replication.proposals import Proposal
 from flaredb.store.replication.raft_storage import write_initial_state
 from flaredb.store.rows import wipe_range
@@ -61,6 +58,9 @@ class SplitApplied:
     results: tuple[Region, ...]
     """In key order; the last one is the parent's."""
 
+    samples: Sequence[ByteSample]
+    """Of each result."""
+
     not_created: Mapping[RegionId, Creation]
     """New regions whose replica here is not created by the split, and why."""
 
@@ -77,14 +77,6 @@ def split_request(store: StoreState, asked: SplitRequested) -> Request:
     peer_id = peer.meta.id if peer is not None else PeerId(0)
     command = Split(asked.keys, asked.conf_ver, asked.reason)
     return Request(asked.token, command, asked.region_id, asked.version, peer_id, store.store_id)
-
-
-def wanted_by_check(peer: Peer | Hibernated, done: CheckDone) -> SplitRequested | None:
-    """The split that a split check proposes."""
-    if not done.keys or not peer.is_leader:
-        return None
-    epoch = peer.region.epoch
-    return SplitRequested(None, peer.region.id, epoch.version, epoch.conf_ver, done.keys, done.reason)
 
 
 def ask_split(config: StoreConfig, peer: Peer, request: Request, now_ms: int) -> AskSplit:
@@ -234,18 +226,19 @@ def apply_split(
         return None
     results = split_region(before, entry)
     creations = {region.id: decide_creation(region) for region in results[:-1]}
-    for region in results[:-1]:
+    samples = peer.stats.sample.split([piece.split_key for piece in entry.pieces])
+    for region, sample in zip(results[:-1], samples, strict=False):
         if creations[region.id] is Creation.BY_SPLIT:
             write_region(region, batch)
-            write_initial_state(region, batch)
+            write_initial_state(region, batch, sample)
         elif creations[region.id] is Creation.BY_SNAPSHOT:
             wipe_range(region.start_key, region.end_key, batch)
             peer.parts.index.add_stale(region.start_key, region.end_key, batch)
     not_created = {region_id: how for region_id, how in creations.items() if how is not Creation.BY_SPLIT}
     write_region(results[-1], batch)
     peer.set_region(results[-1])
-    peer.stats.count_unknown()  # until finish_split, which a crash may prevent
-    return SplitApplied(peer, before, results, not_created, request)
+    peer.stats.inherit(peer.stats, samples[-1])
+    return SplitApplied(peer, before, results, samples, not_created, request)
 
 
 # ------------------------------------------------ applied
@@ -257,24 +250,17 @@ def finish_split(store: StoreState, applied: SplitApplied) -> None:
     Pre: the batch that apply_split staged is written.
     """
     parent, results = applied.parent, applied.results
-    # If the batch has changed the range again, the parent's size is not that of these results.
-    is_last = parent.region.epoch.version == results[-1].epoch.version and not parent.is_destroyed
-    is_last = is_last and parent.received_snapshot is None
-    if is_last:
-        parent.stats.count_unknown(-1)
-    shares = take_shares(store.engine, parent, applied.before, results)
     store.split_checks.cancel(parent.region.id)
     store.replicas.change_region(applied.before, results[-1])
     parent.split = None
-    for region, share in zip(results, shares, strict=True):
+    for region, sample in zip(results, applied.samples, strict=True):
         if region.id in applied.not_created:
             continue
-        is_parent = region.id == parent.region.id
-        peer = parent if is_parent else store.add_peer(region, first_start=True, eager=parent.is_leader)
-        peer.stats.split_from(parent.stats, share if is_last else share._replace(unknowns=share.unknowns + 1))
+        peer = parent
+        if region.id != parent.region.id:
+            peer = store.add_peer(region, first_start=True, eager=parent.is_leader)
+            peer.stats.inherit(parent.stats, sample)
         peer.stats.allow_check(store.split_checks.limits.region_split_size_bytes)
-    if is_last:
-        save_sizes(store, (store.awake[region.id] for region in results if region.id not in applied.not_created))
     # The ranges of the parent's replicas differ until all have applied the split.
     parent.node.void_lease()
     # Let the followers apply the split now, not after the next write or heartbeat: the new regions need their votes.

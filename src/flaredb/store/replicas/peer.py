@@ -25,6 +25,7 @@ from flaredb.store.index.change_index import ChangeIndex
 from flaredb.store.messages import ReceivedSnapshot
 from flaredb.store.placement.reports import Reports
 from flaredb.store.reads.queue import ReadCounts, ReadQueue, RoundNames
+from flaredb.store.replicas.byte_sample import SampleLimits
 from flaredb.store.replicas.notices import RemovalNotices
 from flaredb.store.replicas.stats import RegionStats, Traffic
 from flaredb.store.replication.contacts import Contacts
@@ -42,7 +43,6 @@ from flaredb.store.writes.first_uses import FirstUses
 from flaredb.store.writes.long_write import BegunWrite
 from flaredb.store.writes.queue import WriteQueue
 from flaredb.txn.spans import Spans
-from flaredb.wire.states import CountedPieces
 
 _LEADER: Final = StateRole.Leader
 
@@ -65,7 +65,6 @@ class Install:
     """None: the file was damaged or lost, and the replica waits for another snapshot."""
 
     size_bytes: int = 0
-    keys: int = 0
     has_expiring: bool = False
 
 
@@ -95,6 +94,7 @@ class PeerParts:
     first_uses: FirstUses
     index: ChangeIndex
     read_times: ReadTimes
+    sample_limits: SampleLimits
     check_txns: Callable[[list[Pending]], None] | None = None
     """Called for the commands of transactions in an entry that this store decided, just before they are applied. The
     simulator decides them again."""
@@ -203,7 +203,6 @@ class Peer(Replica):
         "backlog_mark",
         "blocked_until",
         "contacts",
-        "counted_pieces",
         "eager",
         "expiring_proposal",
         "idle",
@@ -267,8 +266,6 @@ class Peer(Replica):
         self.eager = eager
         """True for the intended first leader of a new region: it campaigns at once."""
         self.split: SplitUnderWay | None = None
-        self.counted_pieces: CountedPieces | None = None
-        """The sizes of the pieces of the next split, if a split check has counted them (ranges/piece_sizes.py)."""
         self.record_proposal = (0, 0, 0)
         """(index, term, what to record) of this leader's last proposal to record changes (watches/record.py)."""
         self.expiring_proposal = (0, 0)

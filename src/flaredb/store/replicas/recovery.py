@@ -115,7 +115,7 @@ def force_sole_member(store: StoreState, order: ForceSoleMember) -> Peer:
     # Its node is made anew from the disk. What it had promised and not synced was never sent.
     forget_replica(store, peer, before)
     made = store.add_peer(after, first_start=False)
-    made.stats.merge(peer.stats)  # it has the same rows
+    made.stats.inherit(peer.stats, peer.stats.sample)  # it has the same rows
     store.note(
         "replica was made the only member of its region",
         "WARNING",

@@ -1,47 +1,22 @@
-"""What a replica knows of its rows without reading them: their size, their traffic, and whether some expire.
-
-The size follows the rows through writes, splits, merges and snapshots, and is stored with the apply state. So are the
-doubts about it. If they are too large, the rows are counted again (recounts.py).
-"""
+"""What a replica knows of its rows without reading them: their size, their traffic, and whether some expire."""
 
 from __future__ import annotations
 
 from dataclasses import field, replace
-from typing import NamedTuple
 
-from flaredb.engine.base import CF_EXPIRY, BadBlock, Engine, EngineCorrupted, TooManyDeleted
+from flaredb.engine.base import CF_EXPIRY, BadBlock, Engine, WriteBatch
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.cluster import KeySample
 from flaredb.model.commands import DATA_CFS
-from flaredb.model.limits import KIB
 from flaredb.model.region import Region
 from flaredb.store.expiry.rows import has_expiring_rows
-from flaredb.store.reads.moment import DELETED_MAX
+from flaredb.store.replicas.byte_sample import ByteSample, SampleLimits
 from flaredb.wire.states import StoredSize
 
 SAMPLED_ROWS = 16
-FEW_BYTES = 256 * KIB
-KEYS_PER_PAUSE_MS = 20
-BYTES_PER_PAUSE_MS = 20_000
-"""After a count, doubts cause no other for some thirty times as long as it took."""
 
-RETRY_COUNT_MS = 60_000
-
-ERROR_SHARE = 12
-"""A size is in doubt if its standard error exceeds one part in so many. Three such errors are a quarter."""
-
-ERROR_BYTES_MIN = 256 * KIB
-"""A smaller error is not worth a count: PD reckons in MiB."""
-
-
-class Count(NamedTuple):
-    """A size and the doubts about it, as in RegionStats."""
-
-    size_bytes: int
-    keys: int
-    variance: float = 0.0
-    deleted: int = 0
-    unknowns: int = 0
+READING_PAUSE_MS = 60_000
+"""The wait after a region could not be read, and between two readings that its accuracy does not need."""
 
 
 @dataclass(slots=True)
@@ -78,22 +53,12 @@ class Traffic:
 class RegionStats:
     """Sizes are estimates. ``has_expiring`` may be True needlessly, but is never False wrongly."""
 
-    size_bytes: int = 0
-    keys: int = 0
+    sample: ByteSample = field(default_factory=ByteSample)
     grown_bytes: int = 0
     """Bytes written since the last split check."""
 
-    variance: float = 0.0
-    """Of ``size_bytes``. Samples add to it, and a count takes it away."""
-
-    deleted: int = 0
-    """Single rows deleted since the last count, except locks."""
-
-    unknowns: int = 0
-    """Changes of unknown size since the last count, such as deleted ranges."""
-
-    next_count_ms: int = 0
-    """Before this time, doubts do not cause the rows to be counted again."""
+    next_reading_ms: int = 0
+    has_failed_reading: bool = False
 
     has_expiring: bool = False
     """Whether rows may expire. If False, the family ``expiry`` has no row in the region's range."""
@@ -101,94 +66,69 @@ class RegionStats:
     is_damaged: bool = False
     """Some rows could not be read in the background."""
 
-    unsampled: int = 0
-    """How far the puts and deletes have come towards the next one that writes/rows.py looks up."""
+    is_tracked: bool = True
+    """The store's index leads to all of its garbage that is not about to be collected (txn/garbage.py)."""
 
     traffic: Traffic = field(default_factory=Traffic)
 
+    @property
+    def size_bytes(self) -> int:
+        """The bytes of all keys and values."""
+        return self.sample.size_bytes
+
+    @property
+    def keys(self) -> int:
+        """The number of rows."""
+        return self.sample.keys
+
     # ------------------------------------------------ whole ranges
 
-    def load(self, engine: Engine, region: Region, stored: StoredSize | None) -> None:
+    def load(self, engine: Engine, region: Region, size: StoredSize | None, sample: ByteSample | None) -> None:
         """Start from what is on disk."""
+        if sample is None:
+            sample = ByteSample()
+            sample.reopen()
         try:
-            self.reset(*(stored[:2] if stored else estimate_size(engine, region)), has_expiring_rows(engine, region))
-        except BadBlock:  # the count meets it again, and reports it
-            self.reset(0, 0, has_expiring=True)
-            stored = None
-        if stored:
-            self.variance, self.unsampled = stored[2:]
-        else:
-            self.count_unknown()
+            sample.assume(*(size[:2] if size else estimate_size(engine, region)))
+            self.reset(sample, has_expiring_rows(engine, region))
+        except BadBlock:
+            sample.reopen()  # the reading meets it again, and reports it
+            self.reset(sample, has_expiring=True)
 
-    def stored(self) -> StoredSize | None:
-        """What to keep on disk."""
-        return None if self.unknowns else (self.size_bytes, self.keys, self.variance, self.unsampled)
-
-    def mark(self) -> Count:
-        """The size as it is now."""
-        return Count(self.size_bytes, self.keys, self.variance, self.deleted, self.unknowns)
-
-    def _take(self, count: Count) -> None:
-        self.size_bytes, self.keys, self.variance, self.deleted, self.unknowns = count
-
-    def reset(self, size_bytes: int, keys: int, has_expiring: bool) -> None:
+    def reset(self, sample: ByteSample, has_expiring: bool) -> None:
         """Start from rows that no split check has seen, such as those of a snapshot."""
-        self._take(Count(size_bytes, keys))
-        self.grown_bytes = size_bytes
+        self.sample = sample
+        self.grown_bytes = sample.size_bytes
+        self.next_reading_ms = 0
         self.has_expiring = has_expiring
-        self.is_damaged = False
+        self.is_damaged = self.is_tracked = False
 
-    def split_from(self, parent: RegionStats, share: Count) -> None:
-        """Take a share of the parent's rows. The parent takes one itself."""
-        self._take(share)
-        self.next_count_ms = 0
-        self.has_expiring = parent.has_expiring
-        self.is_damaged = parent.is_damaged
+    def inherit(self, parent: RegionStats, sample: ByteSample) -> None:
+        """Take those of the parent's rows that the sample stands for. In a split the parent does so itself."""
+        flags = parent.is_damaged, parent.is_tracked
+        self.reset(sample, parent.has_expiring)
+        self.is_damaged, self.is_tracked = flags
 
-    def merge(self, source: RegionStats) -> None:
+    def merge(self, source: RegionStats, batch: WriteBatch) -> None:
         """Add the rows of a region that is merged into this one."""
-        self.size_bytes += source.size_bytes
+        self.sample.merge(source.sample, batch)
         self.grown_bytes += source.size_bytes
-        self.keys += source.keys
-        self.variance += source.variance
-        self.deleted += source.deleted
-        self.unknowns += source.unknowns
         self.has_expiring |= source.has_expiring
         self.is_damaged |= source.is_damaged
+        self.is_tracked &= source.is_tracked
 
     # ------------------------------------------------ writes
 
     def count_puts(self, puts: int, size_bytes: int) -> None:
-        """Count puts as if all keys were new. ``count_removed`` corrects for those that replace a value."""
+        """Count puts as traffic and as growth."""
         traffic = self.traffic
         traffic.keys_written += puts
         traffic.bytes_written += size_bytes
-        self.size_bytes += size_bytes
         self.grown_bytes += size_bytes
-        self.keys += puts
 
-    def count_removed(self, keys: int, size_bytes: int) -> None:
-        """Count rows that were deleted or replaced."""
-        self.size_bytes = max(self.size_bytes - size_bytes, 0)
-        self.keys = max(self.keys - keys, 0)
-
-    def count_sampled(self, size_bytes: int, weight: float) -> None:
-        """Count a row that was deleted or replaced, and stands for ``weight`` such rows."""
-        self.count_removed(round(weight), round(size_bytes * weight))
-        self.variance += size_bytes * size_bytes * weight * max(weight - 1, 0)
-
-    def count_expiry(self, size_bytes: int) -> None:
-        """Count a new row of the family ``expiry``."""
+    def note_expiry(self) -> None:
+        """Note a row of the family ``expiry``."""
         self.has_expiring = True
-        self.size_bytes += size_bytes
-
-    def count_unknown(self, changes: int = 1) -> None:
-        """Note a change of unknown size. With -1: it is known now."""
-        self.unknowns += changes
-
-    def count_deletion(self) -> None:
-        """Note that a row was deleted."""
-        self.deleted += 1
 
     # ------------------------------------------------ checks and sweeps
 
@@ -200,64 +140,27 @@ class RegionStats:
         """Note that a split check will see all that was written so far."""
         self.grown_bytes = 0
 
-    def wants_count(self) -> bool:
-        """True if the size may be wrong by a quarter. In a small region the samples are too few to tell, so a third of
-        its rows must be deleted."""
-        if self.unknowns or self.variance > max(self.size_bytes // ERROR_SHARE, ERROR_BYTES_MIN) ** 2:
-            return True
-        return 2 * self.deleted > self.keys and self.size_bytes < ERROR_SHARE * ERROR_BYTES_MIN
+    def wants_reading(self, limits: SampleLimits, now_ms: int) -> bool:
+        """True if the rows should be read for a better sample."""
+        if now_ms < self.next_reading_ms:
+            return not self.has_failed_reading and not self.sample.is_accurate(limits)
+        return not self.sample.is_accurate(limits) or self.sample.is_sparse()
 
-    def counted(self, size_bytes: int, keys: int, begun: Count, renewed: Count | None = None) -> None:
-        """Take a count of the rows as they were at the mark ``begun``. What has changed since then remains.
-
-        ``renewed``: the mark of its last snapshot. It has seen an unknown part of the changes between the two marks, so
-        it gives only bounds for the size.
-        """
-        marks, before_bytes = (begun, renewed or begun), self.size_bytes
-        self.size_bytes = _within(before_bytes, [size_bytes + before_bytes - mark.size_bytes for mark in marks])
-        self.keys = _within(self.keys, [keys + self.keys - mark.keys for mark in marks])
-        self.grown_bytes += max(self.size_bytes - before_bytes, 0)
-        left = ((marks[1].size_bytes - begun.size_bytes) / 2) ** 2
-        self.variance += (left if begun.unknowns else min(left, begun.variance)) - begun.variance
-        self.deleted -= begun.deleted
-        self.unknowns -= begun.unknowns
-
-    def pause_counts(self, now_ms: int, size_bytes: int, keys: int) -> None:
-        """Note that a split check has read so much."""
-        self.next_count_ms = now_ms + keys // KEYS_PER_PAUSE_MS + size_bytes // BYTES_PER_PAUSE_MS
-
-    def count_failed(self, now_ms: int) -> None:
-        """Note that the rows could not be read."""
-        self.next_count_ms = now_ms + RETRY_COUNT_MS
+    def pause_reading(self, now_ms: int, has_failed: bool) -> None:
+        """Note the end of such a reading."""
+        self.next_reading_ms, self.has_failed_reading = now_ms + READING_PAUSE_MS, has_failed
 
     def rows_checked(self, is_damaged: bool) -> None:
         """Note whether all rows can be read."""
         self.is_damaged = is_damaged
 
+    def set_tracked(self, is_tracked: bool) -> None:
+        """Note whether the index leads to all garbage."""
+        self.is_tracked = is_tracked
+
     def nothing_expires(self) -> None:
         """Note that the family ``expiry`` was found empty. Pre: the step's batch is written."""
         self.has_expiring = False
-
-
-def _within(number: int, bounds: list[int]) -> int:
-    return max(min(number, max(bounds)), min(bounds), 0)
-
-
-def count_few(engine: Engine, region: Region, rows_max: int) -> tuple[int, int] | None:
-    """The bytes and keys of a region. None if it has more than ``rows_max`` rows or FEW_BYTES, or is hard to read."""
-    rows = keys = size_bytes = 0
-    start, end = region.start_key, region.end_key or None
-    try:
-        for cf in DATA_CFS:
-            for key, value in engine.scan(cf, start, end, limit=rows_max - rows + 1, deleted_max=DELETED_MAX):
-                rows += 1
-                keys += cf != CF_EXPIRY
-                size_bytes += len(key) + len(value)
-                if rows > rows_max or size_bytes > FEW_BYTES:
-                    return None
-    except (TooManyDeleted, EngineCorrupted):
-        return None
-    return size_bytes, keys
 
 
 def estimate_size(engine: Engine, region: Region) -> tuple[int, int]:

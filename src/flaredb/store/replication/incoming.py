@@ -15,7 +15,6 @@ from flaredb.store.hibernation.sleep import accept_hibernate, is_known_to, on_ac
 from flaredb.store.hibernation.store_beats import take_store_beat
 from flaredb.store.hibernation.store_liveness import NO_REGION
 from flaredb.store.messages import SnapshotReceived, SnapshotSent
-from flaredb.store.ranges.piece_sizes import hear_pieces
 from flaredb.store.replicas.lifecycle import empty_region, empty_replica, merged_into, read_tombstone
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.replicas.removal import (
@@ -162,9 +161,7 @@ def _step(store: StoreState, peer: Peer, envelope: RaftEnvelope) -> None:
     ):
         return  # it could not serve as leader, so the transfer waits or fails
     if message.msg_type is NOTICE and not message.entries:
-        if message.context:
-            hear_pieces(peer, message)
-        else:
+        if not message.context:  # leaders of 0.5 to 0.8 send the sizes of a split's pieces in one
             on_notice(store, peer, envelope)
         return
     if message.msg_type is MessageType.MsgReadIndexResp and store.readiness.hear(peer.region.id, message):

@@ -13,12 +13,12 @@ from flaredb.model.region import Region
 from flaredb.raft import Compacted, Entry, HardState, RaftState, Snapshot, Unavailable
 from flaredb.raft.storage import limit_size
 from flaredb.raft.types import entry_size_bytes
+from flaredb.store.replicas.byte_sample import ByteSample
 from flaredb.store.replication.roles import conf_state_of
 from flaredb.store.snapshots.outgoing import OutgoingSnapshots
 from flaredb.wire.records import StateCorrupted, dump_record, load_record
 from flaredb.wire.states import (
     ApplyState,
-    StoredSize,
     decode_hard_state,
     decode_log_entry,
     encode_hard_state,
@@ -278,10 +278,6 @@ class RaftStorage:
         """Stage the current apply state."""
         batch.put(CF_RAFT, self._apply_state_key, dump_record(self.apply_state))
 
-    def set_size(self, size: StoredSize | None) -> None:
-        """Take the region's size into the apply state, which the caller stages."""
-        self.apply_state.size = size
-
     def set_indexed(self, batch: WriteBatch) -> None:
         """Stage that the index of changes knows of all that was applied."""
         self.apply_state.is_indexed = True
@@ -341,9 +337,11 @@ def _load_states(engine: Engine, region: Region) -> tuple[ApplyState, HardState]
     return apply_state, hard_state
 
 
-def write_initial_state(region: Region, batch: WriteBatch) -> None:
+def write_initial_state(region: Region, batch: WriteBatch, sample: ByteSample | None = None) -> None:
     """Stage the first Raft and apply state of a region that starts from nothing (index 5, term 5)."""
     hard_state = HardState(INITIAL_TERM, 0, INITIAL_INDEX)
     apply_state = ApplyState(INITIAL_INDEX, INITIAL_INDEX, INITIAL_TERM, is_indexed=True)
+    if sample is not None:
+        sample.describe(apply_state)
     batch.put(CF_RAFT, hard_state_key(region.id), encode_hard_state(hard_state))
     batch.put(CF_RAFT, apply_state_key(region.id), dump_record(apply_state))

@@ -1,18 +1,20 @@
 """Turns a large snapshot into table files while it still arrives, so that its installation has little left to do.
 
-Nothing here changes the engine's rows. Only the installation of this very file takes the table files in, after its
-first batch, and it reads the file to its end. So a head start can be dropped at any time, and a crash forgets it.
+Nothing here changes a region's rows; those of the index are only hints. Only the installation of this very file takes
+the table files in, after its first batch, and it reads the file to its end. So a head start can be dropped at any time,
+and a crash forgets it.
 """
 
 from __future__ import annotations
 
 from flaredb.engine.base import Engine
 from flaredb.model.ids import RegionId
+from flaredb.model.region import Region
 from flaredb.store.config import StoreConfig
 from flaredb.store.messages import ReceivedSnapshot, SnapshotArriving
 from flaredb.store.replicas.peer import Install
-from flaredb.store.snapshots.rows import SnapshotRows
-from flaredb.store.writes.first_uses import FirstUses
+from flaredb.store.replicas.region_map import RegionMap
+from flaredb.store.snapshots.rows import RowsParts, SnapshotRows
 from flaredb.wire.records import StateCorrupted
 from flaredb.wire.states import decode_region
 
@@ -23,12 +25,12 @@ BUFFERED_BYTES_MAX = 16 << 20
 class HeadStart:
     """The head start of one arriving snapshot at a time. ``file`` is None if there is none."""
 
-    __slots__ = ("_chunks", "_config", "_engine", "_first_uses", "_is_over", "_rows", "file")
+    __slots__ = ("_chunks", "_config", "_engine", "_is_over", "_parts", "_rows", "file")
 
-    def __init__(self, config: StoreConfig, engine: Engine, first_uses: FirstUses) -> None:
+    def __init__(self, config: StoreConfig, engine: Engine, parts: RowsParts) -> None:
         self._config = config
         self._engine = engine
-        self._first_uses = first_uses
+        self._parts = parts
         self.file: ReceivedSnapshot | None = None
         self._rows: SnapshotRows | None = None
         """None also if the file could not be read."""
@@ -40,7 +42,7 @@ class HeadStart:
         """How much of this region's snapshot is in table files."""
         return self._rows.install.size_bytes if self._rows is not None and self._rows.region.id == region_id else 0
 
-    def note(self, news: SnapshotArriving) -> None:
+    def note(self, news: SnapshotArriving, regions: RegionMap) -> None:
         """Take the progress of a transfer."""
         if not news.chunks:
             self._is_over |= news.file is self.file
@@ -51,9 +53,16 @@ class HeadStart:
             assert news.envelope.message.snapshot is not None, "a message without one is refused"
             region = decode_region(news.envelope.message.snapshot.data)
             self.file = news.file
-            self._rows = SnapshotRows(region, Install(news.file), self._engine.bulk_load(), self._first_uses)
+            self._rows = SnapshotRows(region, Install(news.file), self._engine.bulk_load(), self._parts)
+            for other in regions.overlapping(region.start_key, region.end_key):
+                self.yield_index(other)
         if self.file is news.file:
             self._chunks = news.chunks
+
+    def yield_index(self, region: Region) -> None:
+        """Leave the index to a replica that has some of the same keys: each could undo the other's rows."""
+        if self._rows is not None and self._rows.region.overlaps(region):
+            self._rows.copy.abandon()
 
     def has_work(self) -> bool:
         """True if ``run_slice`` could go on."""

@@ -5,7 +5,7 @@
     2  Write the file's rows, a slice per step. The replica follows its log meanwhile but applies and serves nothing.
        Small snapshots are written in batches; large ones become table files, which the engine loads a few at a time.
        Most of those files are usually there already (head_start.py).
-    3  Write one batch that removes the mark. Delete the file once that is synced.
+    3  Write one batch that removes the mark and has the byte sample. Delete the file once that is synced.
     4  Apply what was committed meanwhile. Only then may the replica be promoted, or lead (filling.py).
 
 A store that finds a mark on disk when it starts deletes the range and continues at 2: the file exists until 3 is
@@ -34,9 +34,8 @@ from flaredb.store.replicas.bootstrap import write_region
 from flaredb.store.replicas.peer import Install, Peer
 from flaredb.store.rows import wipe_range
 from flaredb.store.snapshots.head_start import BUFFERED_BYTES_MAX, HeadStart
-from flaredb.store.snapshots.rows import SnapshotRows
+from flaredb.store.snapshots.rows import RowsParts, SnapshotRows
 from flaredb.store.txn.safe_point import stage_safe_point
-from flaredb.store.writes.first_uses import FirstUses
 from flaredb.wire.states import decode_install, decode_region, decode_snapshot_safe_point, encode_install
 
 INGEST_BYTES = 64 << 20
@@ -118,7 +117,7 @@ def begin_install(peer: Peer, snapshot: Snapshot, engine: Engine, batch: WriteBa
     write_region(after, batch)
     stage_safe_point(peer.parts.read_times, decode_snapshot_safe_point(snapshot.data), batch)
     batch.put(CF_META, install_key(after.id), encode_install(file.name))
-    peer.parts.index.add_missing([(after.start_key, after.end_key)], batch)
+    peer.parts.index.add_missing([(after.start_key, after.end_key)], batch)  # an earlier release may do step 2
     peer.set_region(after)
     peer.jump_to(snapshot.metadata.index)
     return InstallBegun(peer, before, after, replaced)
@@ -146,9 +145,9 @@ class SnapshotInstaller:
         "_ahead",
         "_config",
         "_engine",
-        "_first_uses",
         "_ingested_bytes",
         "_is_blocked",
+        "_parts",
         "_queue",
         "_read_at_ms",
         "_rows",
@@ -157,9 +156,9 @@ class SnapshotInstaller:
         "head_start",
     )
 
-    def __init__(self, config: StoreConfig, engine: Engine, first_uses: FirstUses) -> None:
+    def __init__(self, config: StoreConfig, engine: Engine, parts: RowsParts) -> None:
         self._config = config
-        self._first_uses = first_uses
+        self._parts = parts
         self._engine = engine
         self._queue: deque[Peer] = deque()
         self._rows: SnapshotRows | None = None
@@ -171,7 +170,7 @@ class SnapshotInstaller:
         """When all rows of the first were in table files."""
         self._is_blocked = False
         """It waits for room on the disk, or for a flush."""
-        self.head_start = HeadStart(config, engine, first_uses)
+        self.head_start = HeadStart(config, engine, parts)
         self.finished: list[str] = []
         self.fillings: dict[RegionId, Filling] = {}
 
@@ -188,6 +187,7 @@ class SnapshotInstaller:
         """Queue a replica whose rows are in ``file``. An earlier file of the same replica is dropped."""
         self.drop(peer)
         rows = self.head_start.take(file)
+        self.head_start.yield_index(peer.region)
         peer.install = Install(file) if rows is None else rows.install
         if rows is not None:
             self._ahead[peer] = rows
@@ -243,7 +243,7 @@ class SnapshotInstaller:
             if self._rows is None:
                 is_large = install.file.size_bytes >= self._config.bulk_load_bytes_min
                 load = self._engine.bulk_load() if is_large else None
-                self._rows = SnapshotRows(peer.region, install, load, self._first_uses)
+                self._rows = SnapshotRows(peer.region, install, load, self._parts)
             elif self._rows.load is not None:
                 self._rows.load.prepare()
         rows, batch = self._rows, self._engine.batch()
@@ -252,11 +252,16 @@ class SnapshotInstaller:
             done = self._ingest(rows.load, install.size_bytes, done, now_ms)
         if done:
             batch.delete(CF_META, install_key(peer.region.id))
+            rows.copy.finish(batch)
+            rows.sample.stage(batch)
+            rows.sample.describe(peer.storage.apply_state)
+            peer.storage.set_apply_state(batch)
         if len(batch):
             self._engine.write(batch)
         if not done:
             return None
-        peer.stats.reset(install.size_bytes, install.keys, install.has_expiring)
+        peer.stats.reset(rows.sample, install.has_expiring)
+        peer.stats.set_tracked(rows.copy.lists_garbage)
         peer.load_history()
         self.fillings[peer.region.id].until_index = peer.blocked_until
         self.drop(peer)

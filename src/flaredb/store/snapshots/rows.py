@@ -4,28 +4,54 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import chain
+from typing import NamedTuple
 
 from flaredb.engine.base import CF_RAFT, BulkLoad, WriteBatch
 from flaredb.model.commands import DATA_CFS, EXPIRY
 from flaredb.model.region import Region
+from flaredb.store.index.change_index import ChangeIndex
+from flaredb.store.index.copies import IndexedCopy
+from flaredb.store.replicas.byte_sample import ByteSample, SampleLimits
 from flaredb.store.replicas.peer import Install
 from flaredb.store.writes.first_uses import FirstUses
-from flaredb.wire.records import StateCorrupted
-from flaredb.wire.snapshots import RECORD_ROWS, Rows, decode_chunk, is_row_of
+from flaredb.wire.snapshots import RECORD_ROWS, Rows, RowsCheck, decode_chunk
+
+
+class RowsParts(NamedTuple):
+    """The parts of a store that take note of a snapshot's rows."""
+
+    first_uses: FirstUses
+    changes: ChangeIndex
+    sample_limits: SampleLimits
 
 
 class SnapshotRows:
-    """The rows of one file on their way into the engine. They are counted in ``install``."""
+    """The rows of one file on their way into the engine. Each chunk is decoded once: to be checked, sampled, indexed
+    and written."""
 
-    __slots__ = ("_chunks", "_first_uses", "_read_chunks", "_records", "install", "load", "region")
+    __slots__ = (
+        "_check",
+        "_chunks",
+        "_parts",
+        "_read_chunks",
+        "_records",
+        "copy",
+        "install",
+        "load",
+        "region",
+        "sample",
+    )
 
-    def __init__(self, region: Region, install: Install, load: BulkLoad | None, first_uses: FirstUses) -> None:
+    def __init__(self, region: Region, install: Install, load: BulkLoad | None, parts: RowsParts) -> None:
         """``load`` takes the rows of a large snapshot. Without it they go into batches."""
         assert install.file is not None, "a replica without its file has no rows to write"
         self.install = install
         self.load = load
         self.region = region
-        self._first_uses = first_uses
+        self.sample = ByteSample()
+        self.copy = IndexedCopy(parts.changes, region)
+        self._check = RowsCheck(region)
+        self._parts = parts
         self._chunks: Iterator[bytes] = install.file.chunks()
         self._read_chunks = 0
         self._records: Rows = []
@@ -59,6 +85,7 @@ class SnapshotRows:
     def abandon(self) -> None:
         """Close the file, and drop the rows that the engine has not taken in."""
         self._chunks = iter(())
+        self.copy.abandon()
         if self.load is not None:
             self.load.abandon()
 
@@ -66,11 +93,9 @@ class SnapshotRows:
         """Returns the size of the chunk's rows."""
         self._read_chunks += 1
         cf, rows = decode_chunk(chunk)
-        # The receiver has checked their order, so the first and the last stand for all.
-        if not all(is_row_of(self.region, cf, key) for key, _ in (*rows[:1], *rows[-1:])):
-            raise StateCorrupted(f"the snapshot of region {self.region.id} holds rows outside of its range")
+        self._check.add(cf, rows)
         size_bytes = sum(map(len, chain.from_iterable(rows)))
-        self._first_uses.check_rows(cf, rows)
+        self._parts.first_uses.check_rows(cf, rows)
         if cf in RECORD_ROWS:
             self._records = rows
             return size_bytes
@@ -82,6 +107,7 @@ class SnapshotRows:
                 batch.put(DATA_CFS[cf], key, value)
         self.install.has_expiring |= cf == EXPIRY
         self.install.size_bytes += size_bytes
-        if cf != EXPIRY:
-            self.install.keys += len(rows)
+        self.sample.add_read(cf, rows, None)
+        self.sample.trim(self._parts.sample_limits, None)
+        self.copy.add(cf, rows)
         return size_bytes

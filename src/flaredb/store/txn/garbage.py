@@ -4,15 +4,15 @@ A store takes the keys that have changed up to the safe point from its index (AD
 it deletes what no read at the safe point or above needs. The deletions are ordinary commands, so they take turns with
 transactions on the same keys, and replicas stay equal.
 
-Followers drop their index rows without knowing what their leader has collected. So a store reads the whole history of
-a region once when it begins to lead it, and after a split, a merge or a failed deletion.
+Followers drop their index rows without knowing what their leader has collected. A replica is *tracked* until its store
+drops such a row, fails in a deletion, or restarts. A leader that is not tracked reads the region's whole history once.
 """
 
 from __future__ import annotations
 
 from typing import NamedTuple
 
-from flaredb.engine.base import CF_META, Engine, TooManyDeleted
+from flaredb.engine.base import CF_META, BadBlock, Engine, TooManyDeleted
 from flaredb.model.commands import TXN_HISTORY, TXN_LATEST, Request, TxnWrite
 from flaredb.model.ids import RegionId
 from flaredb.model.keys import CHANGES_PREFIX, EXPIRIES_PREFIX
@@ -51,12 +51,12 @@ BATCH_BYTES_MAX = 8 * 1024 * 1024
 
 ALL_REGIONS = (1 << 63) - 1
 
-_State = tuple[RegionId, int, int]
-"""A region, its version and its term."""
+_State = tuple[RegionId, int, int, bytes, bytes]
+"""A region, its version, its term and its bounds."""
 
 
 def _state_of(peer: Peer | Hibernated) -> _State:
-    return peer.region.id, peer.region.epoch.version, peer.term
+    return peer.region.id, peer.region.epoch.version, peer.term, peer.region.start_key, peer.region.end_key
 
 
 def _leader_in(store: StoreState, state: _State) -> Peer | Hibernated | None:
@@ -80,6 +80,7 @@ class _Collection(Scan):
         self.state = state
         self.is_whole = is_whole
         """False: it ends with the region's range tombstones."""
+        self.has_failed = False
         self.reads_again = False
         """The next slice begins where the last one did, so it finds the same until that deletion is applied."""
 
@@ -100,8 +101,8 @@ class GarbageCollection(RegionJob[_Collection]):
         self._safe_point = 0
         self._queued: set[_State] = set()
         """Regions that were read for this safe point or are about to be."""
-        self._tracked: set[_State] = set()
-        """Regions in which the index leads to all garbage that is not about to be collected."""
+        self._unapplied: dict[_State, int] = {}
+        """The last log entries that may have deletions. A split or an election can still void them."""
         self._deletions: list[_Deletion] = []
         """Those that may not be decided yet."""
         self._kept_from = CHANGES_PREFIX
@@ -129,11 +130,10 @@ class GarbageCollection(RegionJob[_Collection]):
     def resume(self, store: StoreState, progress: Progress) -> None:
         """Go on with the pass of an earlier process. Pre: its safe point is not above PD's; this store leads all."""
         states = {_state_of(peer) for peer in store.peers.values()} if progress.safe_point else set()
-        self._safe_point, self._queued, self._tracked = progress.safe_point, states, set()
+        self._safe_point, self._queued = progress.safe_point, states
         for state in states:  # short runs may end before every backfill
-            region = store.peers[state[0]].region
-            if not store.index.missing_in(region.start_key, region.end_key):
-                self._tracked.add(state)
+            is_read = not 0 < progress.region_id <= state[0]
+            store.peers[state[0]].stats.set_tracked(is_read and not store.index.missing_in(*state[3:]))
         self._is_resumed = True
         store.index.raise_floor(progress.safe_point)
         self._cursor = self._kept_from if progress.region_id else None
@@ -142,15 +142,33 @@ class GarbageCollection(RegionJob[_Collection]):
             if 0 < progress.region_id <= state[0]:
                 cursor = progress.cursor if state[0] == progress.region_id else None
                 self.queue[state[0]] = _Collection(state, True, cursor or b"")
+                self.queue[state[0]].has_failed = bool(store.index.missing_in(*state[3:]))
 
     def poll(self, store: StoreState) -> bool:
         """See Job."""
+        if self._unapplied:
+            self._follow_entries(store)
         if store.read_times.pd_safe_point > self._safe_point:
             self._next_look_ms = 0
         if not self._is_running():
             RegionJob.poll(self, store)
         self.grows_with = TXN_HISTORY if self.queue else TXN_LATEST
         return self._is_running()
+
+    def _follow_entries(self, store: StoreState) -> None:
+        for state, index in list(self._unapplied.items()):
+            if (peer := _leader_in(store, state)) is None:
+                self._lose_track(store, *state[3:])
+            if peer is None or peer.applied_index >= index:
+                del self._unapplied[state]
+
+    def _lose_track(self, store: StoreState, start: bytes = b"", end: bytes = b"") -> None:
+        """Note that garbage stays in a range, whichever regions have it by now."""
+        self._has_skipped = True
+        for region in store.region_map.overlapping(start, end):
+            store.peers[region.id].stats.set_tracked(False)
+            if region.id in self.queue:
+                self.queue[region.id].has_failed = True
 
     def _is_running(self) -> bool:
         return bool(self.queue or self._due or self._deletions) or self._cursor is not None
@@ -172,13 +190,13 @@ class GarbageCollection(RegionJob[_Collection]):
         state, part, command, until_ms = deletion
         peer = _leader_in(store, state)
         if peer is None or store.now_ms >= until_ms:
-            self._tracked.discard(state)
-            self._has_skipped = True
+            self._lose_track(store, *state[3:])
             return False
         # A decided command is parked if Raft has dropped its entry, as during a transfer of the leadership.
         parked = store.parked.queues.get(peer.region.id, ())
         if command.answer is None or any(each.request.command is command for each in parked):
             return True
+        self._unapplied[state] = peer.last_index
         if isinstance(command.answer, GarbageAnswer) and command.answer.has_more:
             self._add_due(state, part.keys)
         return False
@@ -195,9 +213,10 @@ class GarbageCollection(RegionJob[_Collection]):
         if self._safe_point:
             states = {_state_of(peer) for peer in store.peers.values() if peer.is_leader}
             for state in sorted(states - self._queued):
-                if state not in self._tracked or store.peers[state[0]].spans is not None:
-                    self.queue[state[0]] = _Collection(state, state not in self._tracked)
-            self._tracked = (self._tracked & states) | (states - self._queued)
+                peer = store.peers[state[0]]
+                is_whole = not peer.stats.is_tracked
+                if is_whole or peer.spans is not None:
+                    self.queue[state[0]] = _Collection(state, is_whole)
             self._queued = states
         if self._expiry_ts and self._queued:
             self._announce_expiry(store)
@@ -215,12 +234,15 @@ class GarbageCollection(RegionJob[_Collection]):
             return super().run_slice(store)
         if self._due:
             return self._collect_keys(store, *self._due.pop())
-        return Work() if self._cursor is None else self._read_index(store, self._cursor)
+        try:
+            return Work() if self._cursor is None else self._read_index(store, self._cursor)
+        except BadBlock:  # the next pass reads the regions instead
+            self._lose_track(store)
+            raise
 
     def give_up(self) -> None:
-        """The index cannot be read, so the next pass reads the regions."""
+        """See Job."""
         self._cursor, self._keys, self._has_skipped = None, {}, True
-        self._tracked.clear()
 
     def _propose(self, store: StoreState, peer: Peer | Hibernated, part: CollectGarbage) -> None:
         command, region = TxnWrite(part, sum(map(len, part.keys))), peer.region
@@ -240,9 +262,11 @@ class GarbageCollection(RegionJob[_Collection]):
         scan.advance(part.next_start if scan.is_whole or isinstance(part.command, CollectRange) else None)
         return Work(part.rows, part.size_bytes, part.old_rows)
 
-    def _finish(self, _store: StoreState, _region_id: RegionId, scan: _Collection) -> None:
+    def _finish(self, store: StoreState, _region_id: RegionId, scan: _Collection) -> None:
         if scan.ranges:
-            self._tracked.discard(scan.state)
+            self._lose_track(store, *scan.state[3:])
+        elif scan.is_whole and not scan.has_failed and (peer := _leader_in(store, scan.state)) is not None:
+            peer.stats.set_tracked(True)
 
     # ------------------------------------------------ the index
 
@@ -251,18 +275,23 @@ class GarbageCollection(RegionJob[_Collection]):
         end = period_key(self._safe_point, later=1)
         if not self._keys and not (self._is_resumed and self._has_skipped):
             self._drop_index(store, cursor)
-        rows = list(store.engine.scan(CF_META, cursor, end, limit=INDEX_ROWS)) if self._tracked else []
-        self._has_skipped |= not self._tracked
+        rows = list(store.engine.scan(CF_META, cursor, end, limit=INDEX_ROWS if self._queued else 1))
+        if rows and not self._queued:  # a store that leads nothing spares itself the reading
+            self._lose_track(store)
+            rows = []
         region = keys = None
         before = sum(map(len, self._keys.values()))
         for encoded, ts, _ in [parse_row_key(row_key) for row_key, has_garbage in rows if has_garbage]:
+            if ts > self._safe_point:
+                continue
             if region is None or not region.contains(encoded):
-                region = store.region_map.find(encoded)
-                state = None if region is None else _state_of(store.peers[region.id])
-                keys = self._keys.setdefault(state, set()) if state is not None and state in self._tracked else None
+                region, keys = store.region_map.find(encoded), None
+                if region is not None and (peer := store.peers[region.id]).stats.is_tracked:
+                    peer.stats.set_tracked(peer.is_leader)
+                    keys = self._keys.setdefault(_state_of(peer), set()) if peer.is_leader else None
             if keys is None:
                 self._has_skipped = True
-            elif ts <= self._safe_point:
+            else:
                 keys.add(encoded)
                 self._gathered_bytes += len(encoded)
         self._cursor = rows[-1][0] + b"\x00" if len(rows) == INDEX_ROWS else end
@@ -282,7 +311,7 @@ class GarbageCollection(RegionJob[_Collection]):
 
     def _collect_keys(self, store: StoreState, state: _State, keys: list[bytes]) -> Work:
         if (peer := _leader_in(store, state)) is None:
-            self._has_skipped = True
+            self._lose_track(store, *state[3:])
             return Work()
         self._propose(store, peer, CollectScattered(self._safe_point, keys))
         return Work(len(keys), 0, len(keys), len(peer.region.peers) > 1, KEY_LOOKUPS * len(keys))

@@ -26,7 +26,6 @@ from flaredb.model.commands import (
     PUT_EXPIRING,
     SWAP_EXPIRING,
     TXN_LATEST,
-    TXN_LOCK,
     CasResult,
     Operation,
 )
@@ -35,25 +34,19 @@ from flaredb.model.modify import Action, Modified, modify
 from flaredb.model.region import Region
 from flaredb.store.expiry.rows import decode_expiry, encode_expiry
 from flaredb.store.index.change_index import ChangeIndex
+from flaredb.store.replicas.byte_sample import ROW_WEIGHT, ByteSample
 from flaredb.store.replicas.stats import RegionStats
 from flaredb.store.watches.history import Recorder
 from flaredb.store.writes.pending import PendingWrites, Written
 from flaredb.txn import rows as versions
-
-SAMPLE_BYTES = 64 * 1024
-"""On average after this many bytes, a put or delete looks up what it replaces."""
-
-OPERATION_BYTES = 1024
-"""Each operation counts as so much more, so that one of about 60 small ones is looked up."""
-
-LARGE_BYTES = SAMPLE_BYTES // 2
-"""Every operation of this size is looked up."""
 
 LISTED_ROWS_MAX = 64
 """The keys of a deleted range leave the index at once if they are so few, and else in the background."""
 
 _VANISHING = bytes([versions.DELETE])
 """A version begins with its kind, and those that expire come after this one."""
+
+_UNREADABLE = encode_expiry(0)
 
 _READING_FIRST = (COMPARE_AND_SWAP, SWAP_EXPIRING, MODIFY, DROP_EXPIRED)
 """These read their rows before they write any."""
@@ -116,36 +109,30 @@ class RowWriter:
         put, noted, stats = self._batch.put, self._pending.keys, target.stats
         outcomes: list[Result] = [None] * len(operations)
         puts = size_bytes = 0
-        unsampled = stats.unsampled
+        sample = stats.sample
+        sampled = sample.row_sizes
         has_expiring = stats.has_expiring and not keeps_expiry
         for at, operation in enumerate(operations):
             if operation[0] != PUT:
-                stats.unsampled = unsampled
                 try:
                     outcomes[at] = self._apply_other(target, operation)
                 except BadBlock as error:
                     if len(target.region.peers) > 1 or operation[0] not in _READING_FIRST:
                         raise  # other replicas apply it, or a part of it is staged
-                    stats.count_unknown()  # the count meets it again, and reports it
+                    sample.advance((0, b""))  # the reading meets it again, and reports it
                     outcomes[at] = DataDamaged(target.region.id, target.region.peers[0].store_id, str(error))
                 noted = self._pending.keys
-                unsampled = stats.unsampled
                 has_expiring = stats.has_expiring
                 continue
             _, cf, key, value = operation
             taken_bytes = len(key) + len(value)
-            unsampled += taken_bytes + OPERATION_BYTES
-            if unsampled >= SAMPLE_BYTES or taken_bytes >= LARGE_BYTES:
-                stats.count_puts(puts, size_bytes)
-                puts = size_bytes = 0
-                stats.unsampled = unsampled
-                self._sample(stats, cf, key, taken_bytes)
-                unsampled = stats.unsampled
+            if crc32(key) % sample.step < taken_bytes + ROW_WEIGHT or key in sampled[cf]:
+                self._sample(sample, cf, key, taken_bytes)
             put(DATA_CFS[cf], key, value)
             noted[cf, key] = value
             if cf:
                 if cf == EXPIRY:  # a backup is being restored
-                    stats.count_expiry(0)
+                    stats.note_expiry()
                     if self._index is not None:
                         self._index.note_expiry(key, decode_expiry(value), self._batch)
                     has_expiring = True
@@ -155,7 +142,6 @@ class RowWriter:
                 self._set_expiry(target, key, 0)
             puts += 1
             size_bytes += taken_bytes
-        stats.unsampled = unsampled
         stats.count_puts(puts, size_bytes)
         return outcomes
 
@@ -207,22 +193,23 @@ class RowWriter:
         try:
             known = self._pending.get(EXPIRY, key) if target.stats.has_expiring else None
         except BadBlock:  # whatever is there gets replaced
-            known = encode_expiry(0)
+            known = _UNREADABLE
         if self._index is not None:
             if known is not None:
                 self._index.cancel_expiry(key, decode_expiry(known), self._wall_ms, self._batch)
             if expiry_ms:
                 self._index.note_expiry(key, expiry_ms, self._batch)
         if expiry_ms:
+            if known in (None, _UNREADABLE):
+                target.stats.note_expiry()
+                self._sample(target.stats.sample, EXPIRY, key, len(key) + EXPIRY_BYTES)
             value = encode_expiry(expiry_ms)
             self._batch.put(CF_EXPIRY, key, value)
             self._pending.keys[EXPIRY, key] = value
-            if known is None:
-                target.stats.count_expiry(len(key) + EXPIRY_BYTES)
         elif known is not None:
             self._batch.delete(CF_EXPIRY, key)
             self._pending.keys[EXPIRY, key] = None
-            target.stats.count_removed(0, len(key) + EXPIRY_BYTES)
+            target.stats.sample.delete(EXPIRY, key, self._batch)
 
     def _is_expired(self, target: Target, cf: int, key: bytes) -> bool:
         if cf or not target.stats.has_expiring:
@@ -231,35 +218,21 @@ class RowWriter:
         return expiry is not None and decode_expiry(expiry) <= self._wall_ms
 
     def _delete(self, target: Target, cf: int, key: bytes) -> None:
-        stats = target.stats
-        if cf != TXN_LOCK:
-            stats.count_deletion()
-        likely_bytes = stats.size_bytes // (stats.keys or 1)
-        stats.unsampled += likely_bytes + OPERATION_BYTES
-        if stats.unsampled >= SAMPLE_BYTES or likely_bytes >= LARGE_BYTES:
-            self._sample(stats, cf, key, likely_bytes)
+        target.stats.sample.delete(cf, key, self._batch)
         self._batch.delete(DATA_CFS[cf], key)
         self._pending.keys[cf, key] = None
         if target.stats.has_expiring and not cf:
             self._set_expiry(target, key, 0)
 
-    def _sample(self, stats: RegionStats, cf: int, key: bytes, size_bytes: int) -> None:
-        """Look up what this put or delete replaces. The less likely it was to be chosen, the more it stands for.
-
-        This only affects the approximate sizes, never the data.
-        """
-        own_bytes = covered_bytes = size_bytes + OPERATION_BYTES
-        if size_bytes < LARGE_BYTES:
-            # The distance varies, or the samples could fall in step with a pattern of the writes.
-            covered_bytes = SAMPLE_BYTES // 2 + crc32(key, stats.unsampled + stats.size_bytes) % SAMPLE_BYTES
-        stats.unsampled -= covered_bytes
-        try:
-            value = self._pending.get(cf, key)
-        except BadBlock:
-            stats.count_unknown()  # the count meets it again, and reports it
+    def _sample(self, sample: ByteSample, cf: int, key: bytes, size: int) -> None:
+        """Tell the sample of a put that is about to be staged. An incomplete one must learn what it replaces."""
+        if self._index is None:  # these rows belong to no store
             return
-        if value is not None:
-            stats.count_sampled(len(key) + len(value), covered_bytes / own_bytes)
+        if sample.cursor is not None and (cf, key) >= sample.cursor and sample.takes(key, size):
+            with suppress(BadBlock):  # the reading meets it again, and reports it
+                if (value := self._pending.get(cf, key)) is not None:
+                    sample.add_read(cf, [(key, value)], self._batch)
+        sample.put(cf, key, size, self._batch)
 
     def _delete_range(self, target: Target, cf: int, start: bytes, end: bytes) -> None:
         bound = end or target.region.end_key or None
@@ -268,7 +241,7 @@ class RowWriter:
                 self._unindex(self._index, family, start, bound)
             self._batch.delete_range(DATA_CFS[family], start, bound)
             self._pending.delete_range(family, start, bound)
-        target.stats.count_unknown()
+            target.stats.sample.delete_range(family, start, bound, self._batch)
 
     def _unindex(self, index: ChangeIndex, cf: int, start: bytes, end: bytes | None) -> None:
         with suppress(BadBlock):  # damaged rows can be deleted too

@@ -8,7 +8,6 @@ from flaredb.model.commands import DELETE, DELETE_RANGE, PUT, Write
 from flaredb.model.ids import StoreId
 from flaredb.store.messages import StoreReached
 from flaredb.store.placement.split_sizes import lasting_limits
-from flaredb.store.replicas import stats
 from flaredb.store.settings import CoprocessorConfig
 from tests.store.harness import CONFIG, Cluster, region
 
@@ -60,7 +59,7 @@ def test_a_replica_that_makes_up_for_an_absence_is_reported_as_lagging_until_it_
     cluster.run_until(lambda: not reports(leader)[-1].pending_peers)
 
 
-def test_a_count_that_finds_a_hibernated_region_too_large_may_end_while_the_store_refuses_requests():
+def test_a_check_that_finds_a_hibernated_region_too_large_may_end_while_the_store_refuses_requests():
     cluster = Cluster([WHOLE])
     leader = cluster.await_leader(1)
     cluster.call(leader, WHOLE, Write([(PUT, 0, key, bytes(998)) for key in KEYS], 50_000))
@@ -73,19 +72,3 @@ def test_a_count_that_finds_a_hibernated_region_too_large_may_end_while_the_stor
     assert store.peers[WHOLE.id].stats.keys == len(KEYS)
     store.waiting_requests -= CONFIG.raftstore.max_waiting_requests
     cluster.put(WHOLE, b"k", b"")
-
-
-def test_a_large_region_is_not_counted_after_each_trim_but_soon_after_it_was_emptied(monkeypatch):
-    monkeypatch.setattr(stats, "BYTES_PER_PAUSE_MS", 10)
-    cluster = Cluster([WHOLE], config=CONFIG.changed(sweep_interval_ms=200))
-    leader = cluster.await_leader(1)
-    cluster.call(leader, WHOLE, Write([(PUT, 0, key, bytes(998)) for key in KEYS], 50_000))
-
-    def keys_after_deleting(count, wait_ms=1_200):
-        cluster.call(leader, WHOLE, Write([(DELETE_RANGE, 0, KEYS[0], KEYS[count])], 100))
-        cluster.run_for(wait_ms)
-        return leader.store.peers[WHOLE.id].stats.keys
-
-    assert [keys_after_deleting(count) for count in (1, 2, 3)] == [49, 49, 49]
-    assert keys_after_deleting(4, 3_000) == 46
-    assert keys_after_deleting(48, 500) == 2

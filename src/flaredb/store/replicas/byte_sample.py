@@ -1,0 +1,274 @@
+"""The byte sample of a replica: a few of its rows, which give the size of any part of it (ADR 11).
+
+    meta   0f 03 cf:1 key       size:u32be of the row's key and value
+
+A row is in the sample if ``crc32(key) % step < size + ROW_WEIGHT``. That depends on nothing but the row, so a write
+keeps the sample current without reading what it replaces, and errors do not add up. The rows of a doubled step are a
+subset, so a sample can always be thinned. Only a finer one needs the region's rows (resampling.py).
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, insort
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from zlib import crc32
+
+from flaredb.engine.base import CF_META, WriteBatch
+from flaredb.model.commands import EXPIRY
+from flaredb.model.keys import sample_key
+from flaredb.store.settings import CoprocessorConfig
+from flaredb.wire.states import ApplyState, SampleCursor
+
+ROW_WEIGHT = 67
+"""What a row weighs beyond its bytes, so that tiny rows are counted too. It is also the first step, which takes every
+row. It is odd because a CRC is linear: its low bits alone could fall in step with a pattern of the keys."""
+
+FINE_STEP = ROW_WEIGHT << 8
+"""Up to this step, a quarter of any size, or else 1 MiB, is four standard errors."""
+
+ENOUGH_ROWS = 256
+"""With so many rows in a sample, a quarter is four standard errors at any step."""
+
+STORE_SLOTS = 1 << 18
+SLOT_BYTES = 128
+"""The regions of a store share so many slots. A sampled row takes one, and one more for so many bytes of its key."""
+
+_KEY_PARTS = 256
+"""Keys are counted in fractions, as integers, so that removing a row undoes exactly what adding it did."""
+
+_STEP_MAX = 1 << 32
+"""A larger step would drop no more rows."""
+
+Weighted = tuple[bytes, int, float]
+"""A sampled key, and the bytes and keys that it stands for."""
+
+
+class SampleLimits:
+    """How fine the samples of a store must be, and how large they may be."""
+
+    __slots__ = ("fine_slots", "fine_step", "slots")
+
+    def __init__(self, config: CoprocessorConfig) -> None:
+        piece_weight = min(config.region_split_size_bytes, config.split_keys * ROW_WEIGHT)
+        self.fine_step = FINE_STEP
+        """No sample needs a smaller step. It is lower if regions split at a small size."""
+        while piece_weight and self.fine_step > max(piece_weight // (4 * ENOUGH_ROWS), ROW_WEIGHT):
+            self.fine_step //= 2
+        self.fit(1)
+
+    def fit(self, regions: int) -> None:
+        """Share the slots among so many regions. A sample that is finer than it has to be gets few."""
+        share = STORE_SLOTS // max(regions, 1)
+        self.slots = min(max(share, 8 * ENOUGH_ROWS), 32 * ENOUGH_ROWS)
+        self.fine_slots = min(max(share, ENOUGH_ROWS // 2), 4 * ENOUGH_ROWS)
+
+
+class ByteSample:
+    """The sample of one region. Its methods stage their changes in the batch, if they get one.
+
+    Invariant: each of its rows exists with that size, and before ``cursor`` it lacks none that its step takes.
+    """
+
+    __slots__ = ("_bytes", "_churn", "_key_parts", "_slots", "_sorted", "_unread", "cursor", "row_sizes", "step")
+
+    def __init__(self, step: int = ROW_WEIGHT, cursor: SampleCursor | None = None) -> None:
+        self.step = step
+        self.cursor = cursor
+        """The column family and key from which the region has yet to be read; None: the sample is complete."""
+        self.row_sizes: defaultdict[int, dict[bytes, int]] = defaultdict(dict)
+        """By column family and key."""
+        self._sorted: defaultdict[int, list[bytes]] = defaultdict(list)
+        self._bytes = self._key_parts = self._slots = 0
+        self._churn = 0
+        """How many of its rows were deleted or resized at this step."""
+        self._unread = 0, 0
+        """A guess of the bytes and key parts that an incomplete sample lacks."""
+
+    # ------------------------------------------------ estimates
+
+    @property
+    def size_bytes(self) -> int:
+        """The estimated bytes of the region's keys and values."""
+        return self._bytes + self._unread[0]
+
+    @property
+    def keys(self) -> int:
+        """The estimated number of its rows, except those of the family ``expiry``."""
+        return (self._key_parts + self._unread[1]) // _KEY_PARTS
+
+    def weighted(self) -> list[Weighted]:
+        """The rows of all column families, in key order."""
+        rows: list[Weighted] = []
+        for cf, sizes in self.row_sizes.items():
+            for key in self._sorted[cf]:
+                size_bytes, key_parts = self._worth(cf, sizes[key])
+                rows.append((key, size_bytes, key_parts / _KEY_PARTS))
+        return sorted(rows)
+
+    def is_accurate(self, limits: SampleLimits) -> bool:
+        """False if the size may be wrong by more than is documented."""
+        return self.cursor is None and (self.step <= limits.fine_step or self._is_worth(ENOUGH_ROWS))
+
+    def is_sparse(self) -> bool:
+        """True if the region has shrunk to so few rows that the sample may miss them all."""
+        return not self._is_worth(ENOUGH_ROWS // 16)
+
+    def can_halve(self) -> bool:
+        """True if there are enough rows to find the middle, even beside one that has most of the bytes."""
+        return self.step == ROW_WEIGHT or self._count() >= max(ENOUGH_ROWS // 4, 2)
+
+    def _is_worth(self, rows: int) -> bool:
+        is_heavy = self.size_bytes + ROW_WEIGHT * self.keys >= rows * self.step
+        return is_heavy or self.step == ROW_WEIGHT or self._count() >= rows
+
+    def _count(self) -> int:
+        return sum(map(len, self.row_sizes.values()))
+
+    def _worth(self, cf: int, size: int) -> tuple[int, int]:
+        """The bytes and key parts that a sampled row stands for."""
+        weight = size + ROW_WEIGHT
+        step = self.step if self.step > weight else weight
+        return size * step // weight, 0 if cf == EXPIRY else _KEY_PARTS * step // weight
+
+    def _tally(self, cf: int, key: bytes, size: int, sign: int) -> None:
+        size_bytes, key_parts = self._worth(cf, size)
+        self._bytes += sign * size_bytes
+        self._key_parts += sign * key_parts
+        self._slots += sign * (1 + len(key) // SLOT_BYTES)
+
+    # ------------------------------------------------ writes
+
+    def takes(self, key: bytes, size: int) -> bool:
+        """True if a row belongs into the sample. The loops over many rows repeat this test."""
+        return crc32(key) % self.step < size + ROW_WEIGHT
+
+    def put(self, cf: int, key: bytes, size: int, batch: WriteBatch | None) -> None:
+        """Note that a row has this size now."""
+        sizes = self.row_sizes[cf]
+        if (before := sizes.get(key)) == size:
+            return
+        if not self.takes(key, size):
+            self.delete(cf, key, batch)
+            return
+        if before is None:
+            insort(self._sorted[cf], key)
+        else:
+            self._tally(cf, key, before, -1)
+            self._churn += 1
+        sizes[key] = size
+        self._tally(cf, key, size, 1)
+        if batch is not None:
+            batch.put(CF_META, sample_key(cf, key), size.to_bytes(4, "big"))
+
+    def delete(self, cf: int, key: bytes, batch: WriteBatch | None) -> None:
+        """Note that a row is gone."""
+        if key in self.row_sizes[cf]:
+            self.delete_range(cf, key, key + b"\x00", batch)
+
+    def delete_range(self, cf: int, start: bytes, end: bytes | None, batch: WriteBatch | None) -> None:
+        """Note that the rows of [start, end) are gone."""
+        keys, sizes = self._sorted[cf], self.row_sizes[cf]
+        part = slice(bisect_left(keys, start), None if end is None else bisect_left(keys, end))
+        for key in keys[part]:
+            self._tally(cf, key, sizes.pop(key), -1)
+            self._churn += 1
+            if batch is not None:
+                batch.delete(CF_META, sample_key(cf, key))
+        del keys[part]
+
+    def is_excessive(self, limits: SampleLimits) -> bool:
+        """True if the sample is too large, or if it is finer than it has to be and that burdens the writes."""
+        if self.step < limits.fine_step:
+            return self._slots > limits.fine_slots or self._churn > 4 * ENOUGH_ROWS
+        return self._slots > limits.slots and self._count() > 3 * ENOUGH_ROWS and self.step < _STEP_MAX
+
+    def trim(self, limits: SampleLimits, batch: WriteBatch | None) -> None:
+        """Thin the sample until it is within its limits."""
+        while self.is_excessive(limits):
+            self._set_step(2 * self.step, batch)
+
+    def describe(self, state: ApplyState) -> None:
+        """Put into an apply state what it keeps of the sample. The caller stages it with the sample's changes."""
+        size_bytes, key_parts = self._unread
+        state.size = self._bytes + size_bytes, (self._key_parts + key_parts) // _KEY_PARTS, 0.0, 0
+        state.sample = self.step, self.cursor
+
+    def _set_step(self, step: int, batch: WriteBatch | None) -> None:
+        self.step = step
+        self._bytes = self._key_parts = self._slots = self._churn = 0
+        for cf, sizes in list(self.row_sizes.items()):
+            kept = {key: size for key, size in sizes.items() if crc32(key) % step < size + ROW_WEIGHT}
+            if batch is not None:
+                for key in sorted(sizes.keys() - kept.keys()):
+                    batch.delete(CF_META, sample_key(cf, key))
+            self.row_sizes[cf], self._sorted[cf] = {}, []
+            self.extend(cf, kept)
+
+    def extend(self, cf: int, sizes: dict[bytes, int]) -> None:
+        """Add rows that the step takes, and that are stored already. Pre: the sample has none of them."""
+        self.row_sizes[cf].update(sizes)
+        self._sorted[cf] = sorted([*self._sorted[cf], *sizes])
+        for key, size in sizes.items():
+            self._tally(cf, key, size, 1)
+
+    def stage(self, batch: WriteBatch) -> None:
+        """Stage all rows of a sample that was made without a batch."""
+        for cf, sizes in self.row_sizes.items():
+            for key, size in sizes.items():
+                batch.put(CF_META, sample_key(cf, key), size.to_bytes(4, "big"))
+
+    # ------------------------------------------------ splits and merges
+
+    def split(self, keys: Sequence[bytes]) -> list[ByteSample]:
+        """The samples of the pieces between ascending split keys. The stored rows serve them as they are."""
+        pieces = [ByteSample(self.step, self.cursor) for _ in range(len(keys) + 1)]
+        for cf, sizes in self.row_sizes.items():
+            ordered = self._sorted[cf]
+            places = [bisect_left(ordered, key) for key in keys]
+            for piece, low, high in zip(pieces, [0, *places], [*places, len(ordered)], strict=True):
+                if low < high:
+                    piece.extend(cf, {key: sizes[key] for key in ordered[low:high]})
+        for piece in pieces:
+            piece._unread = self._unread[0] // len(pieces), self._unread[1] // len(pieces)
+        return pieces
+
+    def merge(self, source: ByteSample, batch: WriteBatch) -> None:
+        """Add the sample of a neighbouring range. The larger step wins."""
+        for cf, sizes in source.row_sizes.items():
+            self.extend(cf, sizes)
+        if source.step != self.step:
+            self._set_step(max(self.step, source.step), batch)
+        self.cursor = min(filter(None, (self.cursor, source.cursor)), default=None)
+        self._unread = self._unread[0] + source._unread[0], self._unread[1] + source._unread[1]
+
+    # ------------------------------------------------ reading the region
+
+    def reopen(self) -> None:
+        """Have the region read again, for the finest sample that fits. The size stays as it is meanwhile."""
+        size_bytes, keys, step = self.size_bytes, self.keys, self.step
+        while step > ROW_WEIGHT and size_bytes + ROW_WEIGHT * keys < 16 * ENOUGH_ROWS * step:
+            step //= 2
+        self._set_step(step, None)
+        self.cursor = 0, b""
+        self.assume(size_bytes, keys)
+
+    def assume(self, size_bytes: int, keys: int) -> None:
+        """Take a guess of the region's size, if the sample is incomplete."""
+        if self.cursor is not None:
+            self._unread = max(size_bytes - self._bytes, 0), max(keys * _KEY_PARTS - self._key_parts, 0)
+
+    def add_read(self, cf: int, rows: Iterable[tuple[bytes, bytes]], batch: WriteBatch | None) -> None:
+        """Add rows that were there before, so they are part of the guess."""
+        size_bytes, key_parts, step = self.size_bytes, self._key_parts + self._unread[1], self.step
+        for key, value in rows:
+            if crc32(key) % step < len(key) + len(value) + ROW_WEIGHT:
+                self.put(cf, key, len(key) + len(value), batch)
+        if self.cursor is not None:
+            self._unread = max(size_bytes - self._bytes, 0), max(key_parts - self._key_parts, 0)
+
+    def advance(self, cursor: SampleCursor | None) -> None:
+        """Note how far the region was read; None: to its end."""
+        self.cursor = cursor
+        if cursor is None:
+            self._unread = 0, 0
