@@ -106,6 +106,8 @@ def continue_installs(store: StoreState) -> None:
         store.syncs.want()
         store.note(SNAPSHOT_LOST, "ERROR", region_id=peer.region.id, error=str(error))
         return
+    if store.index.take_sync_due():
+        store.syncs.want()
     if peer is None:
         return
     peer.node.advance_apply_to(peer.applied_index)

@@ -226,6 +226,8 @@ class Store(StoreState):
                 self.installer.head_start.drop_if_over()
                 if not self.installer:
                     self.installer.head_start.run_slice(self.space.is_full)
+                    if self.index.take_sync_due():
+                        self.syncs.want()
             run_reads(self, self._executor, self._handled)
             self.upkeep.run(self)
             if self.followed.regions:

@@ -181,10 +181,12 @@ class CopiedVersions:
         """The rows for the next chunk of ``txn-latest`` or ``txn-history``."""
         if cf == TXN_LATEST:
             values = [row for _, row in rows]
-            last_kind = max(values, default=b"")[:1]
+            last = max(values, default=b"")
+            last_kind = last[:1]
             self.has_garbage |= last_kind >= _DELETE
             self.has_expiries |= last_kind >= bytes([PUT_EXPIRING])
-            newest = max([row[1:9] for row in values], default=b"")
+            is_one_kind = min(values, default=b"")[:1] == last_kind
+            newest = last[1:9] if is_one_kind else max(row[1:9] for row in values)
             self._newest_ts = max(self._newest_ts, int.from_bytes(newest, "big"))
             return rows_of_inserts(rows, floor_ts)
         records = records_of(rows)

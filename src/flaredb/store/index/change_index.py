@@ -35,6 +35,9 @@ from flaredb.wire.records import dump_record, load_record
 BACKFILL_ROWS = 256
 """Rows of each column family in a slice of the backfill."""
 
+SYNC_BYTES = 2 << 20
+"""A snapshot's index rows are synced in the background, or the loop would do it when it takes in the table files."""
+
 RANGES_MAX = 16
 BOUND_BYTES = 48
 """The cleanup joins further ranges, and shortens the bounds of stale ones, so that its record stays small."""
@@ -68,7 +71,7 @@ def raw_key_of(row_key: bytes) -> bytes:
 class ChangeIndex:
     """Invariant: outside ``missing``, every change and expiry at ``collected_ts`` or later has its row."""
 
-    __slots__ = ("_engine", "_expiries_from", "cleanup", "collected_ts", "missing", "protected")
+    __slots__ = ("_copied_bytes", "_engine", "_expiries_from", "cleanup", "collected_ts", "missing", "protected")
 
     def __init__(self, engine: Engine) -> None:
         """Errors: StateCorrupted."""
@@ -83,6 +86,7 @@ class ChangeIndex:
         """No row of a raw expiry lies before this one."""
         data = engine.get(CF_META, CLEANUP_KEY)
         self.cleanup = CleanupState() if data is None else load_record(data, CleanupState)
+        self._copied_bytes = 0
         self.protected: list[Interval] = []
         """The ranges of snapshots whose expiries are in the index before their keys can be read."""
 
@@ -197,7 +201,13 @@ class ChangeIndex:
         for key, expiry in expiries:
             self.note_expiry(key, decode_expiry(expiry), batch)
         if len(batch):
+            self._copied_bytes += batch.size_bytes
             self._engine.write(batch)
+
+    def take_sync_due(self) -> bool:
+        """True once for each SYNC_BYTES of such rows."""
+        syncs, self._copied_bytes = divmod(self._copied_bytes, SYNC_BYTES)
+        return syncs > 0
 
     def protect(self, bounds: Interval) -> None:
         """Keep sweeps and pruning from dropping the expiries of a range."""

@@ -10,7 +10,7 @@ subset, so a sample can always be thinned. Only a finer one needs the region's r
 from __future__ import annotations
 
 from bisect import bisect_left, insort
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 from zlib import crc32
 
@@ -33,6 +33,9 @@ ENOUGH_ROWS = 256
 STORE_SLOTS = 1 << 18
 SLOT_BYTES = 128
 """The regions of a store share so many slots. A sampled row takes one, and one more for so many bytes of its key."""
+
+LISTED_ROWS_MAX = 64
+"""More sampled rows are deleted as a range, which fits on a full disk."""
 
 _KEY_PARTS = 256
 """Keys are counted in fractions, as integers, so that removing a row undoes exactly what adding it did."""
@@ -81,7 +84,7 @@ class ByteSample:
         self._sorted: defaultdict[int, list[bytes]] = defaultdict(list)
         self._bytes = self._key_parts = self._slots = 0
         self._churn = 0
-        """How many of its rows were deleted or resized at this step."""
+        """How often rows of it were deleted or resized at this step."""
         self._unread = 0, 0
         """A guess of the bytes and key parts that an incomplete sample lacks."""
 
@@ -101,9 +104,8 @@ class ByteSample:
         """The rows of all column families, in key order."""
         rows: list[Weighted] = []
         for cf, sizes in self.row_sizes.items():
-            for key in self._sorted[cf]:
-                size_bytes, key_parts = self._worth(cf, sizes[key])
-                rows.append((key, size_bytes, key_parts / _KEY_PARTS))
+            worths = {size: self._worth(cf, size) for size in set(sizes.values())}
+            rows += [(key, (worth := worths[sizes[key]])[0], worth[1] / _KEY_PARTS) for key in self._sorted[cf]]
         return sorted(rows)
 
     def is_accurate(self, limits: SampleLimits) -> bool:
@@ -170,11 +172,15 @@ class ByteSample:
         """Note that the rows of [start, end) are gone."""
         keys, sizes = self._sorted[cf], self.row_sizes[cf]
         part = slice(bisect_left(keys, start), None if end is None else bisect_left(keys, end))
-        for key in keys[part]:
+        gone = keys[part]
+        if batch is not None and len(gone) > LISTED_ROWS_MAX:
+            batch.delete_range(CF_META, sample_key(cf, gone[0]), sample_key(cf, gone[-1] + b"\x00"))
+            batch = None
+        for key in gone:
             self._tally(cf, key, sizes.pop(key), -1)
-            self._churn += 1
             if batch is not None:
                 batch.delete(CF_META, sample_key(cf, key))
+        self._churn += bool(gone)
         del keys[part]
 
     def is_excessive(self, limits: SampleLimits) -> bool:
@@ -198,9 +204,11 @@ class ByteSample:
         self.step = step
         self._bytes = self._key_parts = self._slots = self._churn = 0
         for cf, sizes in list(self.row_sizes.items()):
-            kept = {key: size for key, size in sizes.items() if crc32(key) % step < size + ROW_WEIGHT}
-            if batch is not None:
-                for key in sorted(sizes.keys() - kept.keys()):
+            kept = {}
+            for key in self._sorted[cf]:
+                if crc32(key) % step < (size := sizes[key]) + ROW_WEIGHT:
+                    kept[key] = size
+                elif batch is not None:
                     batch.delete(CF_META, sample_key(cf, key))
             self.row_sizes[cf], self._sorted[cf] = {}, []
             self.extend(cf, kept)
@@ -209,8 +217,11 @@ class ByteSample:
         """Add rows that the step takes, and that are stored already. Pre: the sample has none of them."""
         self.row_sizes[cf].update(sizes)
         self._sorted[cf] = sorted([*self._sorted[cf], *sizes])
-        for key, size in sizes.items():
-            self._tally(cf, key, size, 1)
+        for size, count in Counter(sizes.values()).items():
+            size_bytes, key_parts = self._worth(cf, size)
+            self._bytes += count * size_bytes
+            self._key_parts += count * key_parts
+        self._slots += sum([1 + len(key) // SLOT_BYTES for key in sizes])
 
     def stage(self, batch: WriteBatch) -> None:
         """Stage all rows of a sample that was made without a batch."""
