@@ -27,6 +27,7 @@ WRITERS = {
     "reads/lease_trust.py": "lease_suspensions",
     "reads/rounds.py": "by_lease by_round confirmed round waiting",
     "ready.py": "blocked_until synced_applied_index unsynced",
+    "replicas/byte_sample.py": "sample",
     "replicas/lifecycle.py": "is_destroyed",
     "replicas/removal.py": "asked_pd_ms by_member_tick by_pd_tick merged_into",
     "replication/backlog.py": "backlog_mark fillings",

@@ -242,11 +242,12 @@ def test_a_damaged_sample_is_reported_and_made_anew(monkeypatch, counts):
 
 
 def test_a_full_disk_gets_no_sample(counts):
-    made = filled(split_region_check_tick_interval_ms=500)
+    made = cluster(stores=3, sweep_interval_ms=500)
+    write(made, [(PUT, 0, key(1), b"v")])
     run_earlier_release(made)
     fill_disks(made, *made.live())
-    assert all(node.store.space.is_full for node in made.live())
     made.run_for(1_200)
+    assert all(node.store.space.is_full for node in made.live())
     assert not counts
 
 

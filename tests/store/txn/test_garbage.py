@@ -78,11 +78,15 @@ def test_a_new_leader_collects_what_the_old_one_has_left() -> None:
     rig.run_until(lambda: not rig.rows(rig.leader.id, "txn-history"), 15_000)
 
 
-def test_the_history_is_read_once_in_a_term(monkeypatch) -> None:
+def test_the_history_is_read_once_after_a_restart(monkeypatch) -> None:
     slices = []
     monkeypatch.setattr(garbage, "next_slice", lambda *given: slices.append(given) or next_slice(*given))
     rig = Rig()
     rig.put(KEY, OTHER, value=bytes(1000))
+    for node in rig.live():
+        rig.crash(node.id, "all")
+        rig.restart(node.id)
+    rig.leader = rig.await_leader(1)
     raise_safe_point(rig, rig.take_ts())
     rig.run_until(lambda: slices)
     rig.put(KEY, value=bytes(2000))
