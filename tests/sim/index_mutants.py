@@ -11,8 +11,8 @@ from flaredb.store.index import cleanup
 from flaredb.store.replicas.byte_sample import ByteSample
 from flaredb.store.snapshots import install
 from flaredb.store.watches import applying
-from flaredb.txn.change_index import CopiedVersions, parse_row_key
-from flaredb.txn.commands import MAX_TS
+from flaredb.txn.change_index import CopiedVersions, rows_of_stored
+from flaredb.txn.rows import records_of
 
 from .mutant import Mutant
 from .shapes import lean, with_faults
@@ -43,11 +43,13 @@ def _safe_point_only_in_memory():
     return [(admission, "stage_safe_point", lambda times, safe_point, _: times.raise_safe_point(safe_point))]
 
 
-def _snapshot_skips(is_skipped):
+def _snapshot_indexes_history(rows_of_history):
     true = CopiedVersions.rows_of
 
-    def rows_of(self, cf, *more):
-        return [row for row in true(self, cf, *more) if cf != TXN_HISTORY or not is_skipped(parse_row_key(row[0])[2])]
+    def rows_of(self, cf, rows, floor_ts):
+        if cf == TXN_HISTORY:
+            return list(rows_of_history(cf, records_of(rows), floor_ts))
+        return true(self, cf, rows, floor_ts)
 
     return lambda: [(CopiedVersions, "rows_of", rows_of)]
 
@@ -62,8 +64,8 @@ INDEX_MUTANTS = tuple(
         ("a safe point that is only in memory", _safe_point_only_in_memory, "lacks|has safe point", COLLECTED),
         ("a log entry without its safe point", _returning(applying, "marked_safe_point", 0), "has safe", COLLECTED),
         ("a snapshot without its safe point", _returning(install, "decode_snapshot_safe_point", 0), "has safe", MOVED),
-        ("a snapshot whose old versions are not indexed", _snapshot_skips(lambda ts: ts < MAX_TS), "lacks", KEPT),
-        ("a snapshot whose garbage is not marked", _snapshot_skips(lambda ts: ts == MAX_TS), "lead to|lacks", KEPT),
+        ("a snapshot whose old versions are not indexed", _snapshot_indexes_history(lambda *_: ()), "lacks", KEPT),
+        ("a snapshot whose garbage is not marked", _snapshot_indexes_history(rows_of_stored), "lead to", KEPT),
         ("a snapshot whose sample is not stored", _returning(ByteSample, "stage", None), "the sample", MOVED),
         ("a sample that keeps deleted rows", _returning(ByteSample, "delete", None), "the sample", COLLECTED),
         ("pruning that keeps deleted keys", _returning(cleanup, "_is_stale", False), "keeps an expiry", COLLECTED),
