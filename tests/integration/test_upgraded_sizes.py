@@ -13,7 +13,7 @@ pytestmark = [pytest.mark.process, pytest.mark.thorough]
 
 def test_a_store_goes_to_and_fro_between_0_8_and_today(tmp_path):
     former = environment_of(RELEASES["0.8.0"], tmp_path)
-    cluster = Cluster(tmp_path, 3, split_keys=(), config={"coprocessor": {"region-split-keys": 100}})
+    cluster = Cluster(tmp_path, 3, split_keys=(), config={"coprocessor": {"region-split-size": "10KiB"}})
     for store in cluster.stores:
         store.child.environment = former
 

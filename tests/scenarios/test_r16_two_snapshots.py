@@ -106,7 +106,7 @@ def second_while_the_first_is_written() -> None:
     rig.cluster.round()
     install_now = rig.node.store.peers[R1].install
     assert install_now is not None
-    assert 0 < install_now.keys < ROWS, "half-way"
+    assert 0 < len(rig.cluster.rows(rig.node.id)) < ROWS, "half-way"
     rig.deliver(-1)
     rig.check()
 
