@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from flaredb.engine.base import CF_META, CF_RAFT
+from flaredb.engine.base import CF_META, CF_RAFT, BadBlock
 from flaredb.model.commands import DATA_CFS
 from flaredb.model.keys import apply_state_key, sample_key
 from flaredb.store.scans import has_rows
@@ -26,7 +26,10 @@ def sample_errors(store: Store) -> Iterator[str]:
             yield f"{name} does not add up to {sample.size_bytes} bytes"
         for cf, family in enumerate(DATA_CFS):
             kept = sample.row_sizes.get(cf, {})
-            sizes = ((key, len(key) + len(value)) for key, value in engine.scan(family, start, end or None))
+            try:
+                sizes = [(key, len(key) + len(value)) for key, value in engine.scan(family, start, end or None)]
+            except BadBlock:  # a scenario has damaged these rows
+                continue
             wanted = {key: size for key, size in sizes if sample.takes(key, size)}
             for key in sorted(wanted.keys() | kept.keys()):
                 is_unread = key not in kept and sample.cursor is not None and (cf, key) >= sample.cursor
