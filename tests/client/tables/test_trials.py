@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import warnings
 from dataclasses import field, make_dataclass, replace
 from datetime import datetime
 from itertools import count
@@ -239,14 +240,15 @@ FAVORITES, LIKES = ("favorites", int), ("likes", int, 0)
         (FAVORITES, 250, [LIKES, NOTE], lambda row: {"id": row["id"], "likes": 2 * row["favorites"]}, None),
     ],
 )
-@pytest.mark.filterwarnings("ignore:.*default_factory")
-def test_a_trial_finds_a_stored_value_that_would_read_as_a_default(db, before, value, after, upgrade, lost):
+def test_a_trial_warns_of_a_stored_value_that_would_read_as_a_default(db, before, value, after, upgrade, lost):
     old, kind = program(db, [before])
     old.put(kind(1, value))
     new, _ = program(db, after, *[upgrade] * (upgrade is not None))
-    problems = new.check_upgrade().problems
-    assert problems == new.check().problems
-    assert [f"value of {lost} in 1 of the rows" in text for text in problems] == [True] * bool(lost)
+    for check in (new.check_upgrade, new.check):
+        with warnings.catch_warnings(record=True, action="always", category=TableWarning) as caught:
+            warnings.filterwarnings("ignore", ".*default_factory")
+            assert check(), "the field may be dropped on purpose"
+        assert [f"value of {lost} in 1 of the rows" in str(each.message) for each in caught] == [True] * bool(lost)
 
 
 def test_a_value_that_an_alias_reads_is_not_lost(db):

@@ -71,12 +71,12 @@ class LostValues:
         records = self._declared.records
         return records._row(records.decode(msgspec.json.encode(self._declared.versions.row(version, row))))
 
-    def problems(self) -> list[str]:
-        """A description of each field that is lost in this way."""
+    def suspicions(self) -> list[str]:
+        """A description of each field that may be lost in this way."""
         return [
             f"nothing reads the stored value of {'.'.join(path)} in {self._rows[path]:,} of the rows, such as "
             f"{shown_key(key)}, which get the default of {', '.join(map('.'.join, defaults)):.200}: if the field was "
-            "renamed, copy its value in an upgrade; otherwise let an upgrade remove it, or set the others"
+            "renamed, copy its value in an upgrade; otherwise let an upgrade map its name to None, or set the others"
             for path, (key, defaults) in self._examples.items()
             if path not in self._read
         ]

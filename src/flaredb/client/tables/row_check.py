@@ -7,11 +7,12 @@ from typing import Any
 
 import msgspec
 
-from flaredb.client.core.errors import CodecError
+from flaredb.client.core.errors import CodecError, TableWarning
 from flaredb.client.tables.declaration import CHANGING, Declaration
 from flaredb.client.tables.fields import zones_in
 from flaredb.client.tables.lost_values import LostValues
 from flaredb.client.tables.stored import Definition, Layout, Row, StoredIndex, key_of, shown_key
+from flaredb.values.errors import warn_caller
 
 PROBLEMS_MAX = 100
 
@@ -75,8 +76,10 @@ class RowCheck:
             raise self._layout.unfit(key, f"has no key: {error}") from None
 
     def findings(self) -> list[str]:
-        """What the rows so far show together: lost values, and fields in which every bound would be refused."""
-        return ([] if self._lost is None else self._lost.problems()) + [
+        """The fields in which every bound would be refused. Unread values only warn: they may be dropped by design."""
+        for text in self._lost.suspicions() if self._lost else ():
+            warn_caller(f"table {self._layout.name!r}: {text}", TableWarning)
+        return [
             f"the field {name} has naive datetimes, as in row {shown_key(first['naive'])}, and aware ones, as in row "
             f"{shown_key(first['aware'])}"
             for name, first in self._zones.items()
