@@ -7,6 +7,7 @@ import math
 from dataclasses import dataclass, field, replace
 from datetime import UTC, date, datetime
 from decimal import Decimal
+from types import SimpleNamespace
 from typing import Any, Literal
 from uuid import UUID
 
@@ -67,8 +68,10 @@ def load(rig, text, *options, name="books"):
     return run("table", "import", name, "-", "--format", "jsonl" if text.startswith("{") else "csv", *options)
 
 
-def test_a_scan_cuts_long_cells_only_for_people(books):
+def test_a_scan_cuts_long_cells_only_for_people(books, monkeypatch):
     books.put(Book("1" * 100, "x" * 2000))
+    assert "x" * 2000 in done("scan", "books", "-o", "table")
+    monkeypatch.setattr("flaredb.cli.table.read.sys", SimpleNamespace(stdout=SimpleNamespace(isatty=lambda: True)))
     ran = run("table", "scan", "books", "-o", "table")
     assert ("1" * 100 in ran.out, "x" * 77 + "..." in ran.out, "x" * 78 in ran.out) == (True, True, False)
     assert "values of title are cut" in ran.err

@@ -121,11 +121,25 @@ def test_a_report_with_lines_above_its_header_and_short_rows_loads(rig, key, top
     assert [(row["Betrag"], row["Notiz"]) for row in rows()] == [(-800, ""), (-4.5, "bar"), (2000, "")]
 
 
-def test_a_skipped_line_does_not_silently_become_the_header(rig):
-    assert "--header-line 1" in imported(rig, "Account,Savings\nDay,Sum\n5.1.,12\n", "--line-column n --skip 1").err
+@pytest.mark.parametrize("skip", [1, 2])
+@pytest.mark.parametrize("more", ["", "--type city=str"])
+def test_skip_keeps_the_header_although_the_next_row_has_no_digit(rig, skip, more):
+    text = "name,city,phone\nada,London,none\nbob,Paris,unknown\n" + "cy,Rome,456\n" * 3
+    assert "skipped line is taken" in imported(rig, text, f"--line-column n --skip {skip} {more}").err
+    assert [row["name"] for row in rows()] == ["ada", "bob", "cy", "cy", "cy"][skip - 1 :]
+
+
+def test_a_corrected_line_does_not_become_the_header(rig):
+    text, options = "name,age\nAda,36\nBob,{}\nEve,41\nMax,29\n", "--line-column n --type age=int"
+    assert "go on with --skip 2" in imported(rig, text.format("30-40"), options).err
+    assert imported(rig, text.format("NA"), f"{options} --skip 2").code == 0
+    assert [row["age"] for row in rows()] == [36, None, 41, 29]
+
+
+@pytest.mark.parametrize("options", ["--header-line 2", "--skip 1 --type Sum=str"])
+def test_a_title_as_wide_as_the_header_is_left_out_if_an_option_tells_them_apart(rig, options):
+    imported(rig, "Account,Savings\nDay,Sum\n5.1.,12\n", f"--line-column n {options}")
     assert rows() == [{"n": 3, "Day": "5.1.", "Sum": "12"}]
-    done("drop", "t", "--yes")
-    assert "skipped line is taken" in imported(rig, "Account,Savings\nA,B\nc,d\n", "--line-column n --skip 1").err
 
 
 @pytest.mark.parametrize(

@@ -61,6 +61,9 @@ class Reading:
     header_line: int = 0
     """The line of a table's header row; 0: it has to be found."""
 
+    known_columns: tuple[str, ...] = ()
+    """The columns that options or a stored table name."""
+
     pads_rows: bool = False
     """The cells that a row lacks at its end are empty."""
 

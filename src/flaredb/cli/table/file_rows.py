@@ -141,6 +141,8 @@ class FileRows:
 
     def _layout_of(self, head: list[str], reading: Reading) -> csv_layout.Layout:
         """Find the columns of a csv, and their fields. Errors: BadFile."""
+        known = (*self.choices.key, *self.choices.types, *self.choices.ignored, *self._fields)
+        reading = dataclasses.replace(reading, known_columns=known)
         found = header.find_columns(head, reading, self.choices.columns)
         self.header_options = partial(header.resuming_options, head, reading, self.choices.columns, found)
         if self.is_new and self.choices.columns is None and not reading.header_line:

@@ -103,13 +103,16 @@ def _below_preamble(head: list[str], reading: Reading) -> Layout | None:
     """The layout if a row is evidently the header row although others precede it. Errors: BadFile.
 
     Such a row has distinct names without digits, while a column below it mostly has digits. It is as wide as any row
-    below it, and either wider than all above it, or the first that --skip leaves in.
+    below it, and either wider than all above it, or the first that --skip leaves in while it has more of the known
+    columns than any skipped row.
     """
     tables, key = split_head(head, reading)[2], reading.key_field
     for delimiter, rows in tables.items():
         cells = [trimmed(row, 0) for _, row in rows]
         for at, names in enumerate(cells[:-1]):
-            is_first = rows[at - 1][0] <= reading.skip < rows[at][0]
+            is_first = rows[at - 1][0] <= reading.skip < rows[at][0] and all(
+                _count_known(names, reading) > _count_known(row, reading) for row in cells[:at]
+            )
             if not at or not (is_first or len(names) > max(1, *map(len, cells[:at]))):
                 continue
             below = [row for row in cells[at + 1 :] if len(row) > 1]
@@ -128,6 +131,10 @@ def _below_preamble(head: list[str], reading: Reading) -> Layout | None:
                     reading.note("headings", rows[at][0], f"this line is taken as the header row; {advice}")
                 return with_headings(head, rows, at, delimiter, reading)
     return None
+
+
+def _count_known(names: list[str], reading: Reading) -> int:
+    return sum(bool(columns_named(column, names)) for column in reading.known_columns)
 
 
 def _without_header(head: list[str], reading: Reading, names: list[str]) -> Layout:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import sys
 from collections.abc import AsyncIterator, Sequence
 from typing import Any
 
@@ -27,7 +28,7 @@ HEAD_ROWS = 100
 """A scan has columns for the fields of the class, and for those of its first rows."""
 
 CELL_CHARACTERS = 80
-"""In the form "table", a scan cuts longer values, except those of the key."""
+"""In a table on a terminal, a scan cuts longer values, except those of the key."""
 
 _NUMBERS = ("int", "float", "decimal")
 _NEGATIVE = re.compile(r"-\d+(?:\.\d+)?")
@@ -145,10 +146,11 @@ async def _print(call: Call, table: StoredTable, found: AsyncIterator[VersionedR
     keys, cut = {column.name for column in table.key}, set[str]()
     with Rows(call.session.form, [Column(_line(name), is_number=name in numbers) for name in names]) as rows:
         head.reverse()
+        may_cut = rows.form == "table" and sys.stdout.isatty()
         while each := head.pop() if head else await anext(found, None):
             whole = with_version(table, *each)
             cells = ["" if whole.get(name) is None else _line(whole[name]) for name in names]
-            for at, name in enumerate(names if rows.form == "table" else ()):
+            for at, name in enumerate(names if may_cut else ()):
                 if len(cells[at]) > CELL_CHARACTERS and name not in keys:
                     cells[at] = cells[at][: CELL_CHARACTERS - 3] + "..."
                     cut.add(name)
