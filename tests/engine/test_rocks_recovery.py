@@ -221,7 +221,7 @@ def test_a_tail_that_cannot_be_kept_is_not_cut_off(tmp_path):
     image.check_refused(EngineError)
 
 
-def test_a_tail_that_does_not_fit_on_the_disk_leaves_no_partial_copy(tmp_path, monkeypatch):
+def test_a_tail_that_does_not_fit_on_the_disk_is_cut_off_without_a_copy(tmp_path, monkeypatch, caplog):
     def fill_disk(source, target):
         target.write(source.read(PAGE))
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
@@ -230,7 +230,8 @@ def test_a_tail_that_does_not_fit_on_the_disk_leaves_no_partial_copy(tmp_path, m
     image.zero(image.synced_bytes, image.synced_bytes + PAGE)
     with monkeypatch.context() as patch:
         patch.setattr("shutil.copyfileobj", fill_disk)
-        image.check_refused(EngineError)
+        assert image.rows() == ROWS[:3]
+    assert "no room for a copy" in caplog.text
     assert not list(image.path.glob("cut-*"))
     assert image.rows() == ROWS[:3]
 

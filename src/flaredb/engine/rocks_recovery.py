@@ -6,11 +6,13 @@ goes on with the next log after one that lacks its end, and loops for ever over 
 
 from __future__ import annotations
 
+import errno
 import logging
 import os
 import shutil
 import struct
 from pathlib import Path
+from typing import BinaryIO
 
 from flaredb.engine.rocks_log import Ending, LogScan, scan_log
 from flaredb.engine.rocks_manifest import Durable, read_durable
@@ -25,6 +27,7 @@ EARLIER_TAILS_MAX = 20
 """A cut deletes older tails, or a server that keeps crashing would fill its disk."""
 
 TAIL_CUT = "the end of a log is incomplete, and was moved to a file cut-... beside it"
+TAIL_DROPPED = "the end of a log is incomplete, and was cut off; the disk has no room for a copy"
 _ADVICE = "this is normal after a crash; but if the disk ignores fsync, acknowledged writes may be missing"
 
 log = logging.getLogger(__name__)
@@ -104,16 +107,26 @@ def _cut(cuts: _Cuts) -> None:
         old.unlink()
     for path, size_bytes in reversed(cuts):
         kept = path.with_name(f"cut-{path.name}-at-{size_bytes}")
-        with path.open("r+b") as file, kept.open("wb") as tail:
+        with path.open("r+b") as file:
             file.seek(size_bytes)
-            try:
-                shutil.copyfileobj(file, tail)
-                tail.flush()
-                os.fsync(tail.fileno())
-            except OSError:
-                kept.unlink()  # or it would hold the last free space of a full disk
-                raise
-            sync_directory(path.parent)
-            log.warning(TAIL_CUT, extra={"fields": {"file": str(kept), "size_bytes": tail.tell(), "advice": _ADVICE}})
+            event, named = (TAIL_CUT, kept) if _copy_tail(file, kept) else (TAIL_DROPPED, path)
+            fields = {"file": str(named), "size_bytes": path.stat().st_size - size_bytes, "advice": _ADVICE}
+            log.warning(event, extra={"fields": fields})
             file.truncate(size_bytes)
             os.fsync(file.fileno())
+
+
+def _copy_tail(file: BinaryIO, kept: Path) -> bool:
+    """False if the disk has no room for the tail. It holds no synced write, so the start goes on. Errors: OSError."""
+    try:
+        with kept.open("wb") as tail:
+            shutil.copyfileobj(file, tail)
+            tail.flush()
+            os.fsync(tail.fileno())
+        sync_directory(kept.parent)
+    except OSError as error:
+        kept.unlink(missing_ok=True)
+        if error.errno not in (errno.ENOSPC, errno.EDQUOT):
+            raise
+        return False
+    return True

@@ -15,11 +15,23 @@ from flaredb.engine.rocks_log import Ending, encode_records, scan_log
 from flaredb.engine.rocks_manifest import only_table
 from flaredb.engine.rocks_tables import Table
 
+_IN_MEMORY = "/dev/shm"
+"""Takes the few bytes that a check writes if the disk with the temporary files is full."""
+
 
 def damage_of_table(directory: str, table: Table) -> str:
     """What is wrong with a table file; "" if all its blocks are sound. Errors: EngineError, OSError."""
+    try:
+        return _damage_of_table(directory, table, None)
+    except OSError:
+        if not Path(_IN_MEMORY).is_dir():
+            raise
+        return _damage_of_table(directory, table, _IN_MEMORY)
+
+
+def _damage_of_table(directory: str, table: Table, scratch: str | None) -> str:
     name = Path(table.name).name
-    with tempfile.TemporaryDirectory() as home:
+    with tempfile.TemporaryDirectory(dir=scratch) as home:
         Path(home, name).symlink_to(Path(directory, name).absolute())
         Path(home, "MANIFEST-000001").write_bytes(encode_records([only_table(table)]))
         Path(home, "CURRENT").write_text("MANIFEST-000001\n", encoding="ascii")

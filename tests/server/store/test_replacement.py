@@ -1,7 +1,10 @@
 """A store gives up its files only for confirmed damage, and deletes only what other replicas have vouched for."""
 
 import asyncio
+import os
+import tempfile
 from contextlib import closing
+from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
 import pytest
@@ -94,7 +97,7 @@ async def test_a_start_gives_up_the_files_only_if_the_damage_lasts(tmp_path, dis
     (snapshot := tmp_path / "received").touch()
     file = next(tmp_path.glob(pattern))
     name = f"snapshot file {file} is damaged: it" if file == snapshot else file.name
-    write_health(tmp_path, Health(7, 1, [], f"{name} cannot be read: Input/output error", [5]))
+    write_health(tmp_path, Health(7, 1, [], f"{name} cannot be read: Input/output error", [5], unreadable_since_s=1))
     if lasts:
         file.unlink() if file == snapshot else spoil(file)
     await store.prepare_directory(RocksOptions())
@@ -123,3 +126,59 @@ async def test_a_running_store_leaves_only_if_the_damage_lasts(tmp_path, dispens
         finally:
             await store.stop()
     assert bool(read_health(tmp_path).damage) is (fault != "passing")
+
+
+@pytest.fixture
+def clock(monkeypatch):
+    clock = SimpleNamespace(now_s=1_000)
+    monkeypatch.setattr(replacement, "time", SimpleNamespace(time=lambda: clock.now_s))
+    return clock
+
+
+@pytest.mark.parametrize("lasts", [False, True])
+async def test_starts_during_an_outage_of_reads_keep_the_files(tmp_path, dispensable, clock, lasts):
+    store, table = dispensable
+    sound = table.read_bytes()
+    write_health(tmp_path, Health(7, 1, [], f"{table.name} cannot be read: Input/output error"))
+    spoil(table)
+    for _ in range(2):
+        await store.prepare_directory(RocksOptions())
+        assert table.exists()
+        clock.now_s += 35
+    if not lasts:
+        table.write_bytes(sound)
+    await store.prepare_directory(RocksOptions())
+    assert table.exists() is not lasts
+    assert read_health(tmp_path) == (Health() if lasts else Health(7, 1))
+
+
+async def test_a_running_store_outlasts_each_short_outage_of_reads(dispensable, clock, monkeypatch):
+    (store, table), outcomes = dispensable, asyncio.Queue()
+    monkeypatch.setattr(replacement, "PAUSE_MS_MAX", 1)
+
+    async def confirm():
+        clock.now_s += 5
+        if clock.now_s <= until_s:
+            return True
+        await store.note_sound(None, [*store.health.damage])
+        await outcomes.put("stays")
+        return False
+
+    store.start(None, confirm, lambda _reason: outcomes.put("leaves"))
+    try:
+        for outage_s, expected in ((40, "stays"), (40, "stays"), (90, "leaves")):
+            until_s = clock.now_s + outage_s
+            store.note_damage(f"{table.name} cannot be read: Input/output error")
+            assert await asyncio.wait_for(outcomes.get(), HANG_S) == expected
+    finally:
+        await store.stop()
+
+
+@pytest.mark.skipif(not os.path.isdir("/dev/shm"), reason="there is no /dev/shm")
+async def test_a_check_needs_no_room_for_temporary_files(tmp_path, dispensable, monkeypatch):
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "takes no files"))
+    with closing(open_rocks(tmp_path)) as engine:
+        check = CheckService(engine, lambda _: None, known_damage=lambda: [dispensable[1].name])
+        assert not await check.confirm_damage()
+        spoil(dispensable[1])
+        assert await check.confirm_damage()

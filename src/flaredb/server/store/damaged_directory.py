@@ -62,6 +62,8 @@ class Health(msgspec.Struct):
     stalled_regions: list[int] = []
     """Regions whose log that process could not apply."""
     format: int = 1
+    unreadable_since_s: int = 0
+    """Unix time of the first read error among the damage; 0: none. Releases before 0.9 ignore it."""
 
 
 def read_health(data_dir: str) -> Health:

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import os
 import re
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import aclosing, asynccontextmanager, closing
 from dataclasses import replace
@@ -14,6 +16,7 @@ from typing import Any
 
 from flaredb.engine.base import EngineCorrupted, EngineError
 from flaredb.engine.rocks import open_rocks
+from flaredb.engine.rocks_log import UNREADABLE
 from flaredb.engine.rocks_options import RocksOptions
 from flaredb.model.cluster import RegionRoute, StoreMeta
 from flaredb.model.damage import REPORT_DAMAGE, SOUND, DamageReport
@@ -31,7 +34,7 @@ from flaredb.server.store.damaged_directory import Health, read_health, set_asid
 from flaredb.server.store.pd_link import AsyncioDriver
 from flaredb.server.store.pd_members import shared_members
 from flaredb.store.health.findings import REASONS_MAX
-from flaredb.store.replacement.decision import PAUSE_MS_MAX, Decision, Files
+from flaredb.store.replacement.decision import CHECKING, PAUSE_MS_MAX, Decision, Files
 from flaredb.store.replacement.ports import ANSWER_MS
 from flaredb.wire.admin import ListReplicas, ReadReplica
 from flaredb.wire.http2 import Status
@@ -39,7 +42,13 @@ from flaredb.wire.records import StateCorrupted, dump_record, load_record
 
 TURNED_OFF = "it does not replace itself (storage.replace-damaged): see docs/recovery.md, Files are damaged"
 
-_IN_FILES = re.compile(f"Corruption|{NAMES_FILE.pattern}")
+OUTAGE_S = 60
+"""Read errors must last so long to cost a store its files. A network volume has them while it changes its path."""
+
+MAY_PASS = f"its read errors may pass, so it keeps its files until they have lasted {OUTAGE_S} s"
+
+_READ_ERROR = re.compile("|".join(map(os.strerror, UNREADABLE)))
+_IN_FILES = re.compile(f"Corruption|{NAMES_FILE.pattern}|{_READ_ERROR.pattern}")
 """Damage that a check of the files would find again, unlike lost writes or a record that does not decode."""
 
 log = logging.getLogger(__name__)
@@ -83,6 +92,8 @@ class Replacement:
             if not self.needs_restart:
                 health.stopped_by, health.stalled_regions = "", []
                 await self._end_damage(pd, known[0])
+            elif self._may_replace and self._may_be_outage():
+                log_event(log, logging.WARNING, "a damaged store is not replaced yet", reason=MAY_PASS)
             elif self._may_replace:
                 stored = partial(stored_regions, self._directory, health, options)
                 files = await self._decision.judge_files(calls, StoreId(health.store_id), stored)
@@ -92,7 +103,7 @@ class Replacement:
 
     async def _is_still_damaged(self, known: list[str], options: RocksOptions) -> bool:
         """False if the engine opens, and all files in question are sound. Errors: EngineError, OSError."""
-        if not all(map(NAMES_FILE.search, known)):
+        if not all(NAMES_FILE.search(reason) or _READ_ERROR.search(reason) for reason in known):
             return True
         try:
             for name in re.findall("snapshot file (.+) is damaged: it cannot", "\n".join(known)):
@@ -105,6 +116,19 @@ class Replacement:
                 return await CheckService(engine, lambda _: None, known_damage=lambda: known).confirm_damage()
         except (EngineCorrupted, StateCorrupted):
             return True
+
+    def _may_be_outage(self) -> bool:
+        """True while the damage includes read errors that began less than OUTAGE_S ago. It records their beginning."""
+        health, now_s = self.health, int(time.time())
+        if not any(map(_READ_ERROR.search, (*health.damage, health.stopped_by))):
+            return False
+        if not 0 < health.unreadable_since_s <= now_s:
+            health.unreadable_since_s = now_s
+            write_health(self._directory, health)
+        may_pass = now_s - health.unreadable_since_s < OUTAGE_S
+        if self._may_replace:
+            self._decision.obstacle = MAY_PASS if may_pass else CHECKING
+        return may_pass
 
     def identify(self, cluster_id: ClusterId, store_id: StoreId) -> None:
         """Note whose data the engine has."""
@@ -127,6 +151,8 @@ class Replacement:
         """Begin to wait for damage. ``confirm`` checks the files, and may call ``note_sound``. ``leave`` exits."""
         if self.health.stopped_by:
             self.health.stopped_by, self.health.stalled_regions = "", []
+            if not self.health.damage:
+                self.health.unreadable_since_s = 0
             write_health(self._directory, self.health)
         self._driver.keep_up("reporting damage", lambda: self._keep_reporting(pd))
         self._driver.keep_up("leaving a damaged store", lambda: self._leave_when_possible(pd, confirm, leave))
@@ -170,7 +196,7 @@ class Replacement:
     def _end_damage(self, pd: PdClient, reason: str) -> Awaitable[str]:
         log_event(log, logging.WARNING, "the damage is gone", reason=reason)
         health = self.health
-        health.damage, self.needs_restart = [], False
+        health.damage, health.unreadable_since_s, self.needs_restart = [], 0, False
         write_health(self._directory, health)
         self._is_damaged.clear()
         return _call(pd, DamageReport(health.cluster_id, health.store_id, reason, SOUND, is_repaired=True))
@@ -185,6 +211,9 @@ class Replacement:
     ) -> None:
         while await self._is_damaged.wait():
             if not self.needs_restart and all(map(_IN_FILES.search, self.health.damage)) and not await confirm():
+                continue
+            if self._may_be_outage():
+                await self._driver.sleep(PAUSE_MS_MAX)
                 continue
             while not self._may_replace and self._is_damaged.is_set():
                 await self._driver.sleep(PAUSE_MS_MAX)
