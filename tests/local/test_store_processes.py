@@ -280,3 +280,11 @@ def test_stores_end_when_the_process_above_them_is_killed(tmp_path: Path) -> Non
         above.kill()
         above.wait()
     assert wait_until(lambda: not any(os.path.exists(f"/proc/{pid}") for pid in pids), HANG_S)
+
+
+@pytest.mark.parametrize("removed", range(3))
+def test_a_removed_store_keeps_its_share_of_the_memory_for_its_successor(tmp_path, removed) -> None:
+    write(tmp_path, {f"store-{number + 1}/REMOVED": "" for number in range(removed)})
+    tables = {"processes": 2, "memory-usage-limit": "1GiB", "storage": {"data-dir": str(tmp_path)}}
+    commands = prepare(load_store_settings(None, tables), 2, ["server"])
+    assert [f"--memory-usage-limit={512 << 20}" in each.arguments for each in commands] == [True, True]

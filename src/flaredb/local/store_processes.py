@@ -12,7 +12,7 @@ from flaredb.local.removed_store import removed_status_port
 from flaredb.local.supervisor import Command, is_removed
 from flaredb.model.limits import MIB
 from flaredb.server.settings.addresses import shifted
-from flaredb.server.settings.memory import budget_of_each, default_budget_bytes, warn_of_excess
+from flaredb.server.settings.memory import BUDGET_BYTES_MIN, budget_of_each, default_budget_bytes, warn_of_excess
 from flaredb.server.settings.settings import PROCESSES_MAX, StoreSettings
 from flaredb.server.store.cpu_meter import cores_quota
 
@@ -50,7 +50,10 @@ def prepare(settings: StoreSettings, count: int, given: Sequence[str]) -> list[C
     """
     own = [flags_of(settings, number) for number in range(1, count + 1)]
     running = sum(not is_removed(flags["data-dir"]) for flags in own) or 1
-    budget_bytes = budget_of_each(settings.memory_usage_limit_bytes, running)
+    # A removed store keeps its share, because a new one can take its place while the others run.
+    limit_bytes = settings.memory_usage_limit_bytes
+    shares = max(running, min(count, limit_bytes // BUDGET_BYTES_MIN)) if limit_bytes else count
+    budget_bytes = budget_of_each(limit_bytes, shares)
     shared = [*given, f"--processes={count}", "--one-of-several", f"--memory-usage-limit={budget_bytes}"]
     store_directories.move_single_store(Path(settings.storage.data_dir))
     warn_of_excess(running * budget_bytes)
