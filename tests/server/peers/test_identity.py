@@ -105,3 +105,16 @@ def test_which_processes_are_refused() -> None:
     assert "older copy" in (known.refusal(hello(5, 33), None) or "")
     assert known.refusal(hello(6, 44), None) is None
     assert known.refusal(hello(0, 0), 0.0) is None, "it does not tell"
+
+
+@pytest.mark.parametrize(("generation", "silent_s", "is_copy"), [(5, 1.0, False), (5, 0.1, True), (4, 1.0, True)])
+async def test_a_quick_restart_after_a_power_loss_is_not_called_a_copy(
+    monkeypatch, server, generation, silent_s, is_copy
+):
+    monkeypatch.setattr("flaredb.server.peers.server._Inbound.silent_seconds", lambda _self: silent_s)
+    _, first = await greet(server, StoreProcess(4, 11))
+    refusal, second = await greet(server, StoreProcess(generation, 22))
+    first.close()
+    second.close()
+    assert refusal
+    assert ("copy" in refusal) is is_copy

@@ -14,6 +14,9 @@ STORES_MAX = 1_024
 SILENCE_SECONDS = 3.0
 """A process that has sent nothing for this long may have died with its machine."""
 
+RESTART_SECONDS = 0.5
+"""No process is restarted faster than this."""
+
 
 class KnownProcesses:
     """The latest process of each store that connected."""
@@ -21,16 +24,22 @@ class KnownProcesses:
     def __init__(self) -> None:
         self._latest: dict[StoreId, StoreProcess] = {}
 
-    def refusal(self, hello: Hello, silent_seconds: float | None) -> str | None:
+    def refusal(self, hello: Hello, silent_seconds: float | None, idle_seconds: float = 0.0) -> str | None:
         """Return why the process must not connect; None if it may.
 
         ``silent_seconds`` is how long bytes have been missed on the store's open connection; None if there is none.
+        ``idle_seconds`` also counts the time in which none were expected.
         """
         said, latest = hello.process, self._latest.get(hello.from_store, NO_PROCESS)
         if said == NO_PROCESS:
             return None
         if latest not in (NO_PROCESS, said) and latest.token != said.token:
             if silent_seconds is not None and silent_seconds < SILENCE_SECONDS:
+                if said.generation > latest.generation and idle_seconds >= RESTART_SECONDS:
+                    return (
+                        f"another process runs as store {hello.from_store}, or did until just now, as before a power "
+                        f"loss; this one is accepted once the other has been silent for {SILENCE_SECONDS:g} s"
+                    )
                 return (
                     f"another process runs as store {hello.from_store} and is connected; one of the two has a copy of "
                     "the other's data directory, and the later one must be stopped"

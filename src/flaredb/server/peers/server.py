@@ -132,9 +132,10 @@ class PeerServer:
         if refusal is not None:
             return refusal
         silences = [stream.silent_seconds() for stream in self._streams.get(hello.from_store, {}).values()]
+        idle_seconds = min(silences, default=0.0)
         if silences and (missed_ms := self._missed_ms(hello.from_store)) is not None:
             silences.append(missed_ms / 1000)
-        return self._processes.refusal(hello, min(silences, default=None))
+        return self._processes.refusal(hello, min(silences, default=None), idle_seconds)
 
     def settle(self, connection: _Inbound, from_store: StoreId, kind: int) -> None:
         """Add a connection of ``from_store``. Close its previous one of that kind, and any of another process."""
