@@ -11,6 +11,7 @@ from flaredb.sim.machines.cluster import SimCluster
 from flaredb.sim.options import SimOptions, split_keys
 from flaredb.sim.system.network import LinkSpeed, Weather
 from flaredb.sim.world import MS, SECOND, World
+from flaredb.store.health.report import health_of
 from flaredb.store.replication import incoming
 
 pytestmark = pytest.mark.thorough
@@ -114,6 +115,7 @@ def test_a_leader_with_crippled_links_does_not_wait_for_its_log():
     assert not writers.first.store.led_count
     assert len(large) == 8
     assert not writers.first.store.speed.has_slow_disk
+    assert health_of(writers.first.store).is_slow
 
 
 def test_followers_that_ignore_probes_get_no_leaders(monkeypatch):
@@ -125,17 +127,19 @@ def test_followers_that_ignore_probes_get_no_leaders(monkeypatch):
     assert writers.first.store.led_count
 
 
-@pytest.mark.parametrize("repaired", [FAST, SHARED])
-def test_leaders_return_only_when_the_links_are_repaired(repaired):
+def test_leaders_return_only_when_the_links_are_repaired():
     writers = Writers(FAST, 12, balances=True)
     store = writers.first.store
     writers.limit(writers.first, CRIPPLED)
     writers.start(2, 512 * KIB)
     writers.run(3)
     writers.is_on = False
-    writers.run(45, lambda: store.led_count)
-    assert not store.led_count
-    writers.limit(writers.first, repaired)
+    for speed in (CRIPPLED, SHARED):
+        writers.limit(writers.first, speed)
+        writers.run(45, lambda: store.led_count)
+        assert not store.led_count
+        assert health_of(store).is_slow is (speed is CRIPPLED)
+    writers.limit(writers.first, FAST)
     writers.run(40, lambda: store.led_count)
     assert store.led_count
     assert not store.speed.own.is_slow
@@ -154,14 +158,24 @@ def test_uploads_leave_another_region_half_of_the_link(count, kib):
 
 
 @pytest.mark.parametrize(("mbit", "trip_ms", "kib"), [(25, 2, 512), (4.7, 2, 512), (1.4, 100, 128), (0.45, 300, 32)])
-def test_a_store_with_supported_links_keeps_its_leaders(mbit, trip_ms, kib):
+def test_leaders_leave_supported_links_that_limit_them_without_an_alarm(mbit, trip_ms, kib):
     """Two links may share 10 Mbit/s. The lower rates are what a loss of 1% leaves to TCP."""
     writers = Writers(FAST, trip_ms=trip_ms)
     writers.limit(writers.first, LinkSpeed(int(mbit * 125_000)))
-    terms = writers.terms()
+    store = writers.first.store
     writers.start(8, kib * KIB)
-    writers.run(10, lambda: writers.first.store.speed.has_slow_links)
-    assert not writers.first.store.speed.has_slow_links
+    writers.run(10, lambda: not store.led_count)
+    writers.is_on = False
+    writers.run(25, lambda: health_of(store).is_slow)
+    assert (store.led_count, health_of(store).has_slow_links, health_of(store).is_slow) == (0, True, False)
+
+
+def test_slower_links_that_carry_their_load_keep_their_leaders():
+    writers = Writers(FAST)
+    writers.limit(writers.first, SHARED)
+    terms = writers.terms()
+    writers.start(4, 20 * KIB)
+    writers.run(10)
     assert writers.terms() == terms
 
 

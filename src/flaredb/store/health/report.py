@@ -17,7 +17,8 @@ def health_of(store: StoreState, repeated_exits: int = 0) -> StoreHealth:
     """The part of a store heartbeat."""
     speed, stuck = store.speed, store.stuck.region_ids[:STUCK_REPORTED_MAX]
     has_slow_links = speed.has_slow_links and not speed.has_slow_disk
-    return StoreHealth(speed.own.is_slow, stuck, unheard_stores(store), has_slow_links, repeated_exits)
+    is_slow = speed.has_slow_disk or (has_slow_links and not speed.are_links_supported)
+    return StoreHealth(is_slow, stuck, unheard_stores(store), has_slow_links, repeated_exits)
 
 
 def unheard_stores(store: StoreState) -> tuple[StoreId, ...]:

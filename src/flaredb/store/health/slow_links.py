@@ -3,7 +3,7 @@
 An idle link looks fast. So when commits wait for congested links, a follower is asked to send a probe to the other
 followers, and its rate is compared with that of the congested links together, which may share one network card.
 Afterwards this store sends the same probe itself from time to time, until it is about as fast. Links that carry what
-docs/sizing.md requires are never slow, however fast the others are.
+docs/sizing.md requires lose their leaders in the same way, but raise no alarm.
 
 Times are in election timeouts.
 """
@@ -73,7 +73,7 @@ class SlowLinks:
         self._ticked_ms = self._strain_ms = self._counted_bytes = 0
         self._sent_bytes = self._sending_ms = 0.0
         self._trial: _Trial | None = None
-        self._trials = self._pause = self._slow_since_ms = self._others_took_ms = 0
+        self._trials = self._pause = self._slow_since_ms = self._fast_ms = 0
         self._tried_rate = 0.0
 
     def tick(self, store: StoreState) -> None:
@@ -111,14 +111,16 @@ class SlowLinks:
         rate = self._sent_bytes / max(self._sending_ms, 1)
         age = (store.now_ms - trial.sent_ms) / election_ms if trial is not None else float("inf")
         congested = _congested_stores(store)
-        if rate >= _supported_rate(store, store.links.congested):
-            return
         if trial is not None and age < MEMORY:
             is_faster = trial.took_ms and trial.size_bytes > FASTER_FACTOR * rate * trial.took_ms
             if is_faster and self._strain_ms >= SLOW_AFTER * election_ms:
-                self._slow_since_ms, self._others_took_ms = store.now_ms, trial.took_ms
+                # An own probe must be about as fast as this one, and clearly faster than the links are now.
+                unchanged_ms = int(trial.size_bytes / max(rate, 1))
+                self._fast_ms = min(2 * trial.took_ms + election_ms // 4, 2 * unchanged_ms // FASTER_FACTOR)
+                self._slow_since_ms = store.now_ms
                 store.speed.note_slow_links(congested)
-                store.note(SLOW_LINKS, level="WARNING", region_id=trial.region.id)
+                is_supported = store.speed.are_links_supported = rate >= _supported_rate(store, store.links.congested)
+                store.note(SLOW_LINKS, level="INFO" if is_supported else "WARNING", region_id=trial.region.id)
             return
         if age > 2 * PAUSE_MAX or 2 * rate < self._tried_rate:
             self._pause = 0
@@ -134,9 +136,11 @@ class SlowLinks:
 
     def _recheck(self, store: StoreState, trial: _Trial) -> None:
         election_ms = store.speed.election_ms
-        limit_ms = max(2 * self._others_took_ms + election_ms // 4, trial.supported_ms)
-        is_fast = trial.source == store.store_id and 0 < trial.took_ms <= limit_ms
-        if is_fast or store.now_ms - self._slow_since_ms >= SLOW_MAX * election_ms:
+        took_ms = trial.took_ms if trial.source == store.store_id else 0
+        if took_ms:
+            margin = 2 if store.speed.are_links_supported else 1  # the probe shares the links with other traffic
+            store.speed.are_links_supported = took_ms <= margin * trial.supported_ms
+        if 0 < took_ms <= self._fast_ms or store.now_ms - self._slow_since_ms >= SLOW_MAX * election_ms:
             self._trial = None
             store.speed.note_fast_links()
             store.note(FAST_LINKS)

@@ -58,6 +58,8 @@ class StoreSpeed:
         self.has_slow_disk = False
         self.slow_links: set[StoreId] = set()
         """Why it is slow: its disk, or its links to these stores. Other stores are not told."""
+        self.are_links_supported = False
+        """Its slow links still carry what docs/sizing.md requires, so they raise no alarm."""
         self._links_stall_until_ms = 0
         self.waiting_ms = 0
         """How long the running sync has taken so far; 0 if none was running at the previous tick."""
