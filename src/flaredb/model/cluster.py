@@ -61,6 +61,11 @@ class StoreProcess:
     has_default_host: bool = field(default=False, compare=False)
     """Its label host is the machine's host name, because none was configured. Only PD is told."""
 
+    boot_id: int = field(default=0, compare=False)
+    host_name: str = field(default="", compare=False)
+    """Which kernel runs it, until that reboots, and its host name in lower case. Only PD is told, from 0.9 on, and
+    does not save them."""
+
 
 NO_STORE = StoreId(0)
 NO_PROCESS = StoreProcess(0, 0)
@@ -118,7 +123,7 @@ class StoreHealth:
     """Trouble that only a store itself can see."""
 
     is_slow: bool = False
-    """Its disk hangs or is slow, or has not been fast again for long; or it ``has_slow_links``."""
+    """Its disk hangs or is slow, or has not been fast again for long; or its links are below the supported rate."""
 
     stuck_regions: tuple[RegionId, ...] = ()
     """Its replicas that find no leader, or lead and cannot commit."""
@@ -127,7 +132,7 @@ class StoreHealth:
     """Stores that share a region with it and send nothing."""
 
     has_slow_links: bool = False
-    """It is slow only because of its links to other stores."""
+    """Its disk is fast, but its links are much slower than those of other stores, so it should not lead."""
 
     repeated_exits: int = 0
     """How often in a row its process has ended without being told to, if that may go on."""

@@ -67,6 +67,8 @@ class Store(NamedTuple):
     is_full: bool
     space: str
     disk_id: str
+    boot_id: str
+    host_name: str
     raw: Json
 
     @property
@@ -114,6 +116,8 @@ def decode_store(raw: Json) -> Store:
         refused_copy=status.get("refused_copy", ""),
         is_slow=status.get("slow_score", 0) >= SLOW_SCORE_MIN,
         stuck_regions=frozenset(status.get("stuck_regions") or ()),
+        boot_id=status.get("boot_id", ""),
+        host_name=status.get("host_name", ""),
         has_slow_links=bool(status.get("has_slow_links")),
         repeated_exits=status.get("repeated_exits", 0),
         unheard_stores=frozenset(status.get("unheard_stores") or ()),

@@ -15,6 +15,7 @@ from flaredb.status.pd_http import Pd, PdRefused
 from flaredb.status.store_pages import Page
 from tests.cli.ctl.test_with_core import serving
 from tests.pd.test_machines import machines
+from tests.status.test_gather import a_store
 
 
 def at_each_pause(monkeypatch, cluster, action):
@@ -137,3 +138,25 @@ def test_a_drain_names_the_only_key_of_the_authority_and_local_backups(monkeypat
     *key, backups = machine._only_there(pd, {"stores": [1]}, has_member=True)
     assert "/saved" in backups
     assert said in key[0] if said else not key
+
+
+@pytest.mark.parametrize(
+    ("labels", "boot_ids", "beside", "in_doubt"),
+    [
+        (("", "", ""), "aab", [2], []),
+        (("vm", "", "x"), "aab", [2], []),
+        (("vm", "vm@h2", "vm@h3"), "aab", [2], []),
+        (("vm", "vm@h2", "vm@h3"), "abc", [], []),
+        (("vm", "vm@h2", "x"), ("a", "", ""), [], [2]),
+        (("x", "", ""), "aab", [], []),
+        (("vm", "x", "y"), "aab", [], []),
+        (("", "", ""), "aaa", [], []),
+    ],
+)
+def test_a_drain_finds_the_stores_at_other_addresses_of_its_machine(labels, boot_ids, beside, in_doubt):
+    earlier = [
+        a_store(at)._replace(labels={"host": label}, boot_id=boot_id, host_name="vm")
+        for at, (label, boot_id) in enumerate(zip(labels, boot_ids, strict=True), 1)
+    ]
+    stores = [earlier[0]._replace(state="Tombstone", boot_id=""), *earlier[1:]]
+    assert machine._stores_by_kernel(earlier, stores, {"host": labels[0], "stores": [1]}) == (beside, in_doubt)

@@ -15,8 +15,9 @@ from flaredb.cli.flags import timeout_option
 from flaredb.cli.grammar import CommonGroup, Session, pass_session
 from flaredb.cli.output import Column, Table
 from flaredb.cli.terminal import echo
-from flaredb.model.labels import Place
+from flaredb.model.labels import HOST_LABEL, Place, label_value
 from flaredb.status.gather import member_of, status_addresses
+from flaredb.status.pd_answers import Store
 from flaredb.status.pd_http import Pd, PdRefused
 from flaredb.status.store_pages import ask_stores
 from flaredb.status.words import listed, named
@@ -72,6 +73,7 @@ def drain(session: Session, host: str, wait: bool, timeout_s: float, yes: bool) 
     if not wait and found["state"] != "drained":
         session.show(found, f"machine {name} is being drained; keep it running until machine drain {word} returns")
         return
+    earlier = asked_again(lambda: pd.stores(tombstones=True), clock)
     try:
         with told(name, "machine") as tell:
             is_over = follow_drain(pd, lambda: _replicas_left(pd, found), timeout_s, tell, clock)
@@ -80,7 +82,9 @@ def drain(session: Session, host: str, wait: bool, timeout_s: float, yes: bool) 
         raise
     if not is_over:
         raise CtlFailed(f"machine {name} is not drained yet, so keep it running; machine drain {word} goes on waiting")
-    if beside := asked_again(lambda: _stores_beside(pd, found), clock):
+    stores = asked_again(lambda: pd.stores(tombstones=True), clock)
+    on_its_kernel, namesakes = _stores_by_kernel(earlier, stores, found)
+    if beside := {*_stores_beside(stores, found), *on_its_kernel}:
         raise CtlFailed(
             f"keep machine {name} running: it seems to have {named('store', beside)} too, outside the drain. "
             "Set host and zone with flaredb ctl store label, and drain it again"
@@ -90,7 +94,10 @@ def drain(session: Session, host: str, wait: bool, timeout_s: float, yes: bool) 
     result["pd_members_to_check"] = unplaced
     files = result["files_to_save"] = asked_again(lambda: _only_there(pd, found, bool(members or unplaced)), clock)
     save = f". First copy what may exist only there: {'; '.join(files)}" if files else ""
-    session.show(result, f"machine {name} is drained{_next_step(members, unplaced)}{save}")
+    doubt = (
+        f". First check that it does not run {named('store', namesakes)}, of the same host name" if namesakes else ""
+    )
+    session.show(result, f"machine {name} is drained{_next_step(members, unplaced)}{doubt}{save}")
 
 
 @machine.command("cancel-drain")
@@ -113,13 +120,33 @@ def _replicas_left(pd: Pd, drained: Machine) -> dict[int, int]:
     return {store.id: store.regions for store in stores}
 
 
-def _stores_beside(pd: Pd, drained: Machine) -> list[int]:
+def _stores_beside(stores: list[Store], drained: Machine) -> list[int]:
     """The stores that may still run there. A restart during the drain can add stores, and change the labels of all."""
-    stores = pd.stores(tombstones=True)
     places = {store.id: Place.of(store.labels.items(), store.address) for store in stores}
     own = {Place(drained["host"], drained["zone"], address) for address in drained["addresses"]}
     own |= {places[store_id] for store_id in drained["stores"] if store_id in places}
     return [store.id for store in stores if store.state != "Tombstone" and any(map(places[store.id].may_be, own))]
+
+
+def _stores_by_kernel(earlier: list[Store], stores: list[Store], drained: Machine) -> tuple[list[int], list[int]]:
+    """The remaining stores that share the machine's kernel and host name, and its namesakes whose kernel is not known.
+
+    A chosen label outranks the kernel. So do addresses if the whole cluster has one kernel, as in a trial.
+    ``earlier`` is from before the drain: a new leader of PD does not know the kernels of removed stores.
+    """
+    names = {each.id: label_value(each.labels.items(), HOST_LABEL).partition("@")[0] for each in (*earlier, *stores)}
+    kernels = {each.id: (each.boot_id, each.host_name) for each in (*earlier, *stores) if each.boot_id}
+    unlabelled = {at: kernel for at, kernel in kernels.items() if names[at] in ("", kernel[1])}
+    own = {unlabelled[at] for at in drained["stores"] if at in unlabelled}
+    left = [each for each in stores if each.state != "Tombstone"]
+    beside = [each.id for each in left if unlabelled.get(each.id) in own and len({*kernels.values()}) > 1]
+    return beside, [
+        each.id
+        for each in left
+        if names[each.id] == drained["host"].partition("@")[0]
+        and label_value(each.labels.items(), HOST_LABEL) != drained["host"]
+        and not (own and each.id in kernels)
+    ]
 
 
 def _members_on(pd: Pd, drained: Machine) -> tuple[list[str], list[str]]:

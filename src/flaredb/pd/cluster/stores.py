@@ -10,7 +10,7 @@ from flaredb.model.cluster import NO_PROCESS, NO_STORE, NodeState, StoreMeta, St
 from flaredb.model.features import Feature, Features
 from flaredb.model.ids import INVALID_ID, StoreId
 from flaredb.model.labels import HOST_LABEL, ZONE_LABEL, label_value
-from flaredb.pd.cluster.host_names import relabelled_clones
+from flaredb.pd.cluster.host_names import relabelled_machine
 from flaredb.pd.cluster.live_settings import LiveSettings
 from flaredb.pd.cluster.messages import AddressTaken, Note, PdError, PdErrorKind, PutStore
 from flaredb.pd.cluster.state import DRAINS_KEY, EXPIRING_KEY, FRAGMENTS_KEY, SPANS_KEY, PdState
@@ -49,6 +49,8 @@ class StoreRecord:
     """How long earlier leaders of PD had missed its heartbeats; 0 once there was one."""
 
     watch: ProcessWatch = field(default_factory=ProcessWatch)
+    process_seen_ms: int = 0
+    """Core time at which this leader of PD learned the boot id of the store's process."""
 
     @property
     def is_up(self) -> bool:
@@ -125,7 +127,7 @@ class Stores:
         check_addresses(store)
         self._check_version(store)
         left = self._stores_that_left(request, now_ms)
-        former = store if known is None else known.meta
+        former = None if known is None else known.meta
         if known is None:
             known = self._records[store.id] = StoreRecord(replace(_as_new(store), process=request.process))
             for record in left:
@@ -133,15 +135,17 @@ class Stores:
         else:
             self._check_process(known, request, now_ms)
             known.meta = replace(_merged(known.meta, store), process=_newer(known.meta.process, request.process))
+        known.process_seen_ms = now_ms
         if request.process.has_default_host:
-            self._relabel_clones(known.meta, former)
+            self._name_machine(known, former)
         self._state.put_store(known.meta)
         self._join_drain(known)
         self._note_uses(request.process)
         return self._refresh_version()
 
-    def _relabel_clones(self, store: StoreMeta, former: StoreMeta) -> None:
-        for meta in relabelled_clones(store, former, (record.meta for record in self)):
+    def _name_machine(self, record: StoreRecord, former: StoreMeta | None) -> None:
+        concurrent = {each.meta.id for each in self if (each.heard_at_ms or 0) > record.process_seen_ms}
+        for meta in relabelled_machine(record.meta, former, (each.meta for each in self), concurrent):
             self._records[meta.id].meta = meta
             self._state.put_store(meta)
 
@@ -150,10 +154,15 @@ class Stores:
         record = self.get(stats.store_id)
         if record.meta.state == StoreState.TOMBSTONE:
             raise PdError(PdErrorKind.STORE_TOMBSTONE, f"store {stats.store_id} was removed from the cluster")
+        boot_id = record.meta.process.boot_id
         self._judge_process(record, process, stats.interval_end_s, now_ms)
         self._note_uses(process)
-        if process.has_default_host and record.heard_at_ms is None and machine_of(record.meta) not in self.drains:
-            self._relabel_clones(record.meta, record.meta)  # it may have registered with a leader of 0.7
+        if process == record.meta.process:  # not a late heartbeat of the former process
+            record.meta = replace(record.meta, process=process)
+            if process.boot_id != boot_id:
+                record.process_seen_ms = now_ms
+            if process.has_default_host and (process.boot_id or record.heard_at_ms is None):
+                self._name_machine(record, record.meta)
         if record.is_replaced:
             # It did not register again, so it has been running all the time.
             self._note("two stores give the same address", record.meta, replaced_by=record.meta.replaced_by)

@@ -211,14 +211,17 @@ class StoreNode:
         )
         generation.used = frozenset(feature for feature, number in FEATURE_FORMATS.items() if number == data_format)
         self._exits = ExitHistory(engine, self._started_s)
-        client.process = lambda: replace(generation.process, has_default_host=self._has_default_host)
+        boot_id, host_name = machine_id(), socket.gethostname().lower()
+        client.process = lambda: replace(
+            generation.process, has_default_host=self._has_default_host, boot_id=boot_id, host_name=host_name
+        )
         self._addresses = StoreAddresses(client.get_store, engine=engine)
 
         snapshots = self._snapshots = _open_snapshots(settings, self.counters)
         now_ms = monotonic_ms()
         store = Store(settings.core, self.store_id, engine, random.Random(), now_ms, snapshots.files)
         stall_replicas(store, self._replacement.health.stalled_regions)
-        store.time.clock.machine = machine_id()
+        store.time.clock.machine = boot_id
         store.first_uses.announce_to(self._raise_format, frozenset(FEATURE_FORMATS) - generation.used)
         self._closers.append(store.close)
         self._syncer = Syncer(engine, measure_sync_seconds(engine) <= INLINE_SYNC_SECONDS_MAX, self.counters.append_log)

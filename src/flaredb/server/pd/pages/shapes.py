@@ -77,13 +77,15 @@ def store_shape(status: StoreStatus) -> dict[str, Any]:
         "is_busy": stats.is_busy if stats else False,
         "stuck_regions": list(stats.health.stuck_regions) if stats else [],
         "unheard_stores": list(stats.health.unheard_stores) if stats else [],
-        "has_slow_links": stats.health.has_slow_links if stats else False,
+        "has_slow_links": stats.health.has_slow_links and stats.health.is_slow if stats else False,
         "repeated_exits": stats.health.repeated_exits if stats else 0,
         "refused_copy": status.copy_address,
         "replaced_by": meta.replaced_by,
         "is_full": stats.is_full if stats else False,
         "space": status.space.value,
         "disk_id": f"{stats.disk_id:x}" if stats and stats.disk_id else "",
+        "boot_id": f"{meta.process.boot_id:x}" if meta.process.boot_id else "",
+        "host_name": meta.process.host_name,
     }
     shown.update({name: value for name, value in optional.items() if value})
     if stats and (cpu := stats.cpu):
