@@ -4,6 +4,13 @@
 groups:
   - name: flaredb
     rules:
+      - alert: FlareDBUnhealthy
+        expr: max(flaredb_cluster_health) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster is not healthy, so the next restart or failure may stop it: flaredb status says why."
+
       - alert: FlareDBMachineDown
         expr: count by (machine) (up{job="tikv",machine!=""}) > 1 unless on (machine) up{job="tikv"} == 1
         for: 1m

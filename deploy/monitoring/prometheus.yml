@@ -9,6 +9,8 @@ rule_files:
 # The names of the jobs are those that TiKV's dashboards ask for.
 scrape_configs:
   - job_name: pd
+    # With this, the leader runs the checks of flaredb status, which the alert FlareDBUnhealthy needs.
+    params: {health: ["1"]}
     scheme: https
     tls_config: &tls
       ca_file: /etc/prometheus/ca.crt

@@ -36,6 +36,7 @@ OF_STORES = {
     "ClocksDiffer": ("flaredb_leases_suspended", 1),
 }
 OF_PD = {
+    "Unhealthy": ("flaredb_cluster_health", 1),
     "StoreLost": ('pd_cluster_status{type="store_disconnected_count"}', 1),
     "StoreDown": ('pd_cluster_status{type="store_down_count"}', 1),
     "ReplicasMissing": ('pd_regions_status{type="miss-peer-region-count"}', 1),

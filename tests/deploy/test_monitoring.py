@@ -77,7 +77,9 @@ class Monitored:
         """What all processes export."""
         found = []
         for target in [*self.targets["pd"], *self.targets["tikv"]]:
-            with urllib.request.urlopen(f"https://{target}/metrics", context=self.tls.client_context()) as answer:
+            with urllib.request.urlopen(
+                f"https://{target}/metrics?health", context=self.tls.client_context()
+            ) as answer:
                 text = answer.read().decode()
             found += [sample for family in text_string_to_metric_families(text) for sample in family.samples]
         return found
@@ -89,7 +91,7 @@ class Monitored:
         def has_counted() -> bool:
             found[:] = self.samples()
             if any(_is_selected(sample, "pd_schedule_operators_count", "") for sample in found):
-                return True
+                return any(sample.name == "flaredb_cluster_health" for sample in found)
             with contextlib.suppress(urllib.error.HTTPError):  # a new leader does not know the region's leader yet
                 region = self.ask_pd("regions")["regions"][0]
                 to = next(peer["store_id"] for peer in region["peers"] if peer["id"] != region["leader"].get("id"))
@@ -230,6 +232,8 @@ def test_a_real_prometheus(prometheus: Prometheus, monitored: Monitored) -> None
     assert wait_until(lambda: not prometheus.values('ALERTS{severity="critical"}'), HANG_S)
     assert not prometheus.values(alerts()["FlareDBMetricsMissing"])
     assert len(prometheus.values(alerts()["FlareDBStoreSaturated"].replace("> 0.9", "> -9"))) > 0
+
+    assert wait_until(lambda: bool(prometheus.values("flaredb_cluster_health == 0")), HANG_S)
 
     monitored.ask_pd("config", {"max-store-down-time": "3s"})
     monitored.cluster.kill(3)

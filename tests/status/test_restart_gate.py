@@ -18,13 +18,15 @@ from tests.status.test_gather import CannedPd, a_store
     [
         ("aabc", "", True, False),
         ("abca", "", True, True),
-        ("aabc", "", False, True),
+        ("aabc", "", False, False),
+        ("aab", "abc", True, False),
+        ("aab", "xyz", True, True),
         ("aabb", "aab", True, True),
         ("aaaa", "aaa", True, True),
         ("aabC", "", True, True),
         ("abc", "a", True, True),
         ("abc", "abc", True, True),
-        ("abc", "xxx", True, True),
+        ("xyz", "aaa", True, False),
         ("abc", "aab", True, False),
         ("abc", "aaa", True, False),
     ],
@@ -78,3 +80,19 @@ def test_no_repair_is_promised_while_replicas_wait_for_a_third_machine(state, ho
     verdict = judge(facts := cluster(tuple(stores), spreads_by_host=True))
     assert ("are re-created elsewhere" in verdict.moving_sentence) != waits
     assert ("add a machine" in verdict.moving_sentence) == ("add a machine" in advice(facts, verdict)) == waits
+
+
+@pytest.mark.parametrize(
+    ("hosts", "members", "cure"), [("abb", "abc", "machine c"), ("abc", "abc", ""), ("aaa", "aaa", "")]
+)
+def test_the_nodes_of_pds_pods_count_as_machines(hosts, members, cure):
+    stores = tuple(store(n, address=f"store-{n}:1", host=at) for n, at in enumerate(hosts, 1))
+    of_pd = tuple(PdMemberFacts(str(n), host=at, address_host=f"pd-{n}") for n, at in enumerate(members))
+    verdict = judge(facts := cluster(stores, pd_members=of_pd, spreads_by_host=True))
+    assert verdict.level == bool(cure)
+    assert cure in advice(facts, verdict)
+
+
+def test_labelled_stores_on_one_computer_are_healthy():
+    stores = tuple(store(n, address=f"127.0.0.1:{n}", host=f"h{n}") for n in (1, 2, 3))
+    assert not judge(cluster(stores, pd_members=tuple(PdMemberFacts(n, address_host="127.0.0.1") for n in "abc"))).level

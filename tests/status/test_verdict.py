@@ -381,7 +381,10 @@ NOTES: list[tuple[str, ClusterFacts, tuple[str, ...]]] = [
         cluster(
             (store(1, host="a"), store(2, host="a"), store(3, host="b"), store(4, host="c")), (region(1, 1, 2, 3),)
         ),
-        ("Machine a has a majority of the replicas of region 1, which cannot serve without it.",),
+        (
+            "Machine a has a majority of the replicas of region 1, which cannot serve without it.",
+            "To survive the loss of any machine, run flaredb ctl config set location-labels host.",
+        ),
     ),
     (
         "stores share machines, replicas do not",

@@ -76,3 +76,7 @@ REFUSALS: dict[str, type[PdError]] = {
 
 class MemberRemoved(ConfigError):
     """The data directory is that of a member that was removed from PD."""
+
+
+OUTCOME_UNKNOWN = "it is unknown whether the command took effect"
+"""Ends the error for an order that PD may have carried out, or may still carry out."""

@@ -177,6 +177,17 @@ class WrongClock:
 
 
 @dataclass(frozen=True, slots=True)
+class Unready:
+    """A store or a member of PD that runs, but fails its own /ready, or does not answer at an advertised address."""
+
+    store_id: int = 0
+    member: str = ""
+    setting: str = ""
+    address: str = ""
+    """The address that does not answer, and the setting that advertises it; both "" if /ready fails."""
+
+
+@dataclass(frozen=True, slots=True)
 class ClusterFacts:
     """All data that a verdict is based on."""
 
@@ -230,3 +241,4 @@ class ClusterFacts:
     """The names of PD's policies that stores refuse, each with those stores."""
 
     damage: tuple[Damage, ...] = ()
+    unready: tuple[Unready, ...] = ()

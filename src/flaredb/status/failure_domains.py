@@ -6,11 +6,12 @@ A process without a zone, in a cluster that has zones, may be in any of them. So
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import replace
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.labels import HOST_LABEL, ZONE_LABEL
 from flaredb.model.survival import failures_survived, failures_survived_at_best
-from flaredb.status.facts import ClusterFacts, PdMemberFacts, StoreFacts
+from flaredb.status.facts import ClusterFacts, PdMemberFacts, RegionFacts, StoreFacts
 from flaredb.status.words import count, listed, some_regions
 
 NAMED_MAX = 3
@@ -126,25 +127,66 @@ def survival(facts: ClusterFacts, gone: Collection[int], kind: str) -> Survival:
 def needed_machines(facts: ClusterFacts, gone: Collection[int]) -> tuple[set[str], set[str]]:
     """The machines that regions need, and those that PD needs, although the cluster has enough to need none.
 
-    Nobody expects that of regions which the settings do not spread by host, of fewer than three members, or of members
-    that share a host without stores.
+    Nobody expects that of fewer than three members of PD. An address that several labelled machines share, as in a
+    trial on one computer, does not say where a member runs.
     """
+    machines, members = _store_machines(facts), voting_members(facts)
+    if not failures_survived_at_best([*machines, *_pd_machines(facts).difference(machines)], facts.replicas_wanted):
+        return set(), set()
+    groups = region_groups(facts, gone, HOST_LABEL)
+    of_pd = sound_members(members, facts.stores, HOST_LABEL)
+    shared = {store.address.rpartition(":")[0] for store in facts.stores}.difference(machines)
+    return (
+        {machine for sound, voters in groups for machine in _needed(sound, voters, sound)},
+        _needed(of_pd, len(members), of_pd) - shared if len(members) > 2 else set(),
+    )
+
+
+def spreading_advice(facts: ClusterFacts) -> str:
+    """What an operator must do for the cluster to need no single machine; "" if nothing, or if PD sees to it."""
+    as_placed = replace(
+        facts,
+        regions=tuple({each.voters: RegionFacts(each.id, each.voters) for each in facts.regions}.values()),
+        pd_members=tuple(replace(member, is_well=True, is_slow=False) for member in facts.pd_members),
+    )
+    of_regions, of_pd = needed_machines(as_placed, ())
+    if of_pd:
+        return "move members of PD to other machines: flaredb pd --join adds one, and ctl member delete removes one"
+    if of_regions and not failures_survived_at_best(machines := _store_machines(facts), facts.replicas_wanted):
+        return f"run a store on {named_domains('machine', _pd_machines(facts).difference(machines), 'or')} too"
+    if of_regions and not facts.spreads_by_host:
+        return f"run flaredb ctl config set location-labels {','.join((*facts.location_labels, HOST_LABEL))}"
+    return ""
+
+
+def _store_machines(facts: ClusterFacts) -> list[str]:
+    """The machine of each store that stays. One without a label adds none if a labelled store has its address."""
     labelled = {store.address.rpartition(":")[0] for store in facts.stores if store.host}
-    machines = [
+    return [
         store_domain(store, HOST_LABEL)
         for store in facts.stores
         if store.state != "Offline" and (store.host or store.address.rpartition(":")[0] not in labelled)
     ]
-    if not failures_survived_at_best(machines, facts.replicas_wanted):
-        return set(), set()
-    groups = region_groups(facts, gone, HOST_LABEL) if facts.spreads_by_host else {}
-    members = voting_members(facts)
-    of_pd = sound_members(members, facts.stores, HOST_LABEL)
-    is_pd_judged = len(members) > 2 and (len(set(of_pd)) > 1 or set(of_pd) <= set(machines))
-    return (
-        {machine for sound, voters in groups for machine in _needed(sound, voters, sound)},
-        _needed(of_pd, len(members), of_pd) if is_pd_judged else set(),
-    )
+
+
+def _pd_machines(facts: ClusterFacts) -> set[str]:
+    """The machines that have a member of PD and no store.
+
+    A label can only be compared with labels. A member's address may be a second one of a store's machine, unless other
+    members show that PD and the stores use the same addresses.
+    """
+    hosts = {store.host for store in facts.stores}
+    addresses = {store.address.rpartition(":")[0] for store in facts.stores}
+    is_one_network = any(member.address_host in addresses for member in facts.pd_members)
+    return {
+        member_domain(member, facts.stores, HOST_LABEL)
+        for member in voting_members(facts)
+        if (
+            member.host not in hosts
+            if member.host and all(hosts)
+            else is_one_network and member.address_host not in addresses
+        )
+    }
 
 
 def lacks_machine(facts: ClusterFacts, gone: Collection[int]) -> bool:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import math
 import time
 import types
@@ -24,7 +23,9 @@ from flaredb.status.pd_answers import (
     Store,
 )
 from flaredb.status.pd_http import API, Pd, PdRefused
-from flaredb.status.store_pages import Page, ask_stores, is_loopback
+from flaredb.status.readiness import unready_servers
+from flaredb.status.store_pages import Page, ask_stores, region_ids_in, without_foreign_loopback
+from flaredb.status.verdict import Verdict, judge
 
 HISTORY_S = 300
 JUST_STARTED_S = 60.0
@@ -37,6 +38,17 @@ POLLS_MAX = 3
 POLL_AGAIN_S = 0.5
 NEVER_S = 1e9
 """The silence of a store that never sent a heartbeat."""
+
+
+def check_health(pd: Pd) -> tuple[ClusterFacts, Verdict]:
+    """The facts and the verdict of ``status``, ``doctor`` and the alert. Errors: PdUnreachable, PdRefused."""
+    began_s = time.monotonic()
+    verdict = judge(facts := gather(pd))
+    # A silent address may belong to a process that has just stopped.
+    if not verdict.level or (facts.unready and not judge(replace(facts, unready=())).level):
+        if (later := confirmed(pd, facts, began_s)) is not facts:
+            return later, judge(later)
+    return facts, verdict
 
 
 def gather(pd: Pd) -> ClusterFacts:
@@ -72,7 +84,7 @@ def confirmed(pd: Pd, facts: ClusterFacts, began_s: float) -> ClusterFacts:
 
 def held_regions(pages: Mapping[int, Page]) -> dict[int, frozenset[int]]:
     """The regions whose replica is in order, by store: the stores' answers to /regions?sound."""
-    return {store_id: frozenset(_numbers(page.text)) for store_id, page in pages.items() if page.answered}
+    return {store_id: region_ids_in(page) for store_id, page in pages.items() if page.answered}
 
 
 def list_regions(pd: Pd) -> list[Region]:
@@ -139,9 +151,11 @@ def facts_of(
     damage = pd.damage()
     # A damaged replica is not sound, but it still votes.
     voting = {store_id: held[store_id] for store_id in held.keys() - still_damaged(damage)}
+    of_regions = tuple(region_of(item, {} if item.id in moving else voting) for item in regions)
+    members = pd.health()
     return ClusterFacts(
         stores=tuple(sorted((store_of(item, reach, now_s) for item in listed), key=lambda store: store.id)),
-        regions=tuple(region_of(item, {} if item.id in moving else voting) for item in regions),
+        regions=of_regions,
         moves=moves,
         has_just_started=is_new,
         unowned=unowned_keys(regions),
@@ -151,7 +165,7 @@ def facts_of(
         spreads_by_host=HOST_LABEL in (*replication.location_labels, replication.isolation_level),
         leader_zones=schedule.leader_zones,
         replace_after_s=schedule.replace_after_s,
-        pd_members=tuple(map(member_of, pd.health())),
+        pd_members=tuple(map(member_of, members)),
         of_first_release=_of_first_release(pd, [store for store in listed if store.id in held]),
         holds=pd.holds(),  # first: it waits for the log of a directory that was closed
         backups=_backups(pd, now_s, clocks.time_s),
@@ -161,18 +175,13 @@ def facts_of(
         gc_holders=pd.gc_holders() if any(item.is_full or item.space for item in listed) else (),
         policy_conflicts=pd.policy_conflicts(),
         damage=damage,
+        unready=unready_servers(pd, listed, reach, of_regions, members),
     )
 
 
 def status_addresses(listed: Iterable[Store], pd_hosts: Collection[str]) -> dict[int, str]:
     """The stores' status addresses by id. Loopback addresses are left out if PD is on another machine."""
-    here = any(is_loopback(host) for host in pd_hosts)
-    found = {}
-    for item in listed:
-        address = item.status_address
-        if address and (here or not is_loopback(Address.given(address).host)):
-            found[item.id] = address
-    return found
+    return without_foreign_loopback(pd_hosts, {item.id: item.status_address for item in listed if item.status_address})
 
 
 def reaches(listed: Iterable[Store], pages: Mapping[int, Page], pd_hosts: Collection[str]) -> dict[int, Reach]:
@@ -215,7 +224,7 @@ def store_of(store: Store, reach: Mapping[int, Reach], now_s: float) -> StoreFac
         refused_copy=store.refused_copy,
         is_slow=store.is_slow,
         stuck_regions=store.stuck_regions,
-        has_slow_links=store.has_slow_links,
+        has_slow_links=store.has_slow_links and store.is_slow,
         repeated_exits=store.repeated_exits,
         unheard_stores=store.unheard_stores,
         is_full=store.is_full,
@@ -338,10 +347,3 @@ def _age_s(pd: Pd, now_s: float) -> float:
         return now_s - pd.started_at_s()
     except PdRefused:
         return math.inf
-
-
-def _numbers(text: str) -> list[int]:
-    try:
-        return [int(item) for item in json.loads(text)]
-    except (TypeError, ValueError):
-        return []

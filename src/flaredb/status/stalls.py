@@ -8,8 +8,9 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from flaredb.status.damage import still_damaged
-from flaredb.status.facts import ClusterFacts, Reach, RegionFacts, StoreFacts
+from flaredb.status.facts import ClusterFacts, Reach, RegionFacts, StoreFacts, Unready
 from flaredb.status.machines import by_disk, findings, named_stores
+from flaredb.status.pd_members import missing
 from flaredb.status.words import ago, named, some_regions
 
 CHECK_SILENT = "check whether the process is frozen, its disk hangs, or its machine is cut off"
@@ -50,9 +51,9 @@ def blocked_regions(facts: ClusterFacts, gone: Collection[int]) -> list[RegionFa
 
 
 def with_weak_replicas(facts: ClusterFacts, gone: Collection[int]) -> ClusterFacts:
-    """The facts, with slow, full, damaged and stuck replicas counted as lagging: they cannot replace one that fails."""
+    """The facts, with slow, full, damaged, unready and stuck replicas as lagging: they cannot replace a lost one."""
     slow = {store.id for store in facts.stores if store.is_slow or store.is_full or store.repeated_exits}
-    slow |= still_damaged(facts.damage)
+    slow |= still_damaged(facts.damage) | {each.store_id for each in facts.unready}
     stuck = _stuck_stores(facts, gone)
     if not slow and not stuck:
         return facts
@@ -72,9 +73,27 @@ def stalls(facts: ClusterFacts, gone: Collection[int]) -> list[Stall]:
     ]
 
 
+def unready(facts: ClusterFacts, gone: Collection[int]) -> Iterator[Stall]:
+    """The servers that run but cannot serve yet, or cannot be reached; wrong addresses first."""
+    absent = missing(facts.pd_members)
+    alike: dict[tuple[str, str], list[Unready]] = {}
+    for each in facts.unready:
+        if each.store_id not in gone and each.member not in absent:
+            alike.setdefault((each.setting, each.member), []).append(each)
+    for (setting, member), found in alike.items():
+        who = f"PD's member {member}" if member else named_stores(facts, (each.store_id for each in found))
+        if setting:
+            where = found[0].address if len(found) == 1 else f"such as {found[0].address}"
+            what = f"nothing answers at the {setting} of {who} ({where})"
+            yield Stall(what, "correct that setting, or the address on which the server listens, or the firewall")
+        else:
+            what = f"{who} {'is' if len(found) == 1 else 'are'} not ready"
+            yield Stall(what, "wait for the replicas there to catch up; if that lasts, check the peer addresses")
+
+
 def stall_notes(facts: ClusterFacts, gone: Collection[int]) -> Iterator[str]:
     """Each stall with its next step, as a sentence."""
-    for what, advice in stalls(facts, gone):
+    for what, advice in (*stalls(facts, gone), *unready(facts, gone)):
         yield f"{what[0].upper()}{what[1:]}: {advice}."
     if silent := unheard_stores(facts.stores) - {store.id for store in facts.stores if store.reach == Reach.GONE}:
         yield f"Other stores hear nothing from {named_stores(facts, silent)}: {CHECK_SILENT}."

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import http.client
+import json
 import socket
 import time
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
@@ -38,6 +39,9 @@ class Page:
     is_missing: bool = False
     """True if the store answers that it has no such page."""
 
+    error_status: int = 0
+    """The HTTP status of a response other than 200."""
+
 
 def ask_stores(
     addresses: Mapping[int, str], path: str, tls: Tls = NO_TLS, timeout_s: float = TIMEOUT_S
@@ -51,13 +55,16 @@ def ask_stores(
 
 
 def ask_store(address: str, path: str, tls: Tls = NO_TLS, timeout_s: float = TIMEOUT_S) -> Page:
-    """GET a page from one status address."""
+    """GET a page from one status address. With an empty ``path``, only connect to the address."""
     try:
         place = Address.parse(address)
     except ValueError:
         return Page(why=f'"{address}" is not an address')
     connection = http_connection(place, timeout_s, tls)
     try:
+        if not path:
+            connection.connect()
+            return Page(answered=True)
         connection.request("GET", path, headers={"Connection": "close"})
         response = connection.getresponse()
         text = response.read().decode("utf-8", "replace")
@@ -70,8 +77,23 @@ def ask_store(address: str, path: str, tls: Tls = NO_TLS, timeout_s: float = TIM
     finally:
         connection.close()
     if response.status != 200:
-        return Page(why=f"answers {response.status} to {path}", is_missing=response.status == 404)
+        status = response.status
+        return Page(why=f"answers {status} to {path}", is_missing=status == 404, error_status=status)
     return Page(text, answered=True, at_s=time.monotonic())
+
+
+def region_ids_in(page: Page) -> frozenset[int]:
+    """The ids in a store's page /regions; none if it has another form."""
+    try:
+        return frozenset(map(int, json.loads(page.text)))
+    except (TypeError, ValueError):
+        return frozenset()
+
+
+def without_foreign_loopback(pd_hosts: Iterable[str], addresses: Mapping[int, str]) -> dict[int, str]:
+    """The addresses, but no loopback addresses if PD is on another machine."""
+    is_local = any(map(is_loopback, pd_hosts))
+    return {at: text for at, text in addresses.items() if is_local or not is_loopback(Address.given(text).host)}
 
 
 def is_loopback(host: str) -> bool:

@@ -22,7 +22,14 @@ from flaredb.status.backups import (
 from flaredb.status.clocks import SET_CLOCK, clock_note, clock_troubles, offset_note
 from flaredb.status.damage import damage_advice, damage_found, damage_troubles, still_damaged
 from flaredb.status.facts import ClusterFacts, Reach, RegionFacts, StoreFacts
-from flaredb.status.failure_domains import Survival, lacks_machine, named_domains, needed_machines, survival
+from flaredb.status.failure_domains import (
+    Survival,
+    lacks_machine,
+    named_domains,
+    needed_machines,
+    spreading_advice,
+    survival,
+)
 from flaredb.status.first_release import FULL_STOP, first_release_trouble
 from flaredb.status.holds import hold_notes, is_named, late_work
 from flaredb.status.machines import by_machine, findings, machine_of, named_stores
@@ -36,6 +43,7 @@ from flaredb.status.stalls import (
     stall_notes,
     stalls,
     unheard_stores,
+    unready,
     with_weak_replicas,
 )
 from flaredb.status.words import about, ago, count, named, some_regions
@@ -114,6 +122,8 @@ def judge(facts: ClusterFacts) -> Verdict:
     level, sentence = _level(facts, counts, gone)
     if level == Level.HEALTHY and facts.of_first_release:
         level, sentence = Level.DEGRADED, f"Degraded: {first_release_trouble(facts)}."
+    if level == Level.HEALTHY and (troubles := [each.what for each in unready(facts, gone)]):
+        level, sentence = Level.DEGRADED, f"Degraded: {', and '.join(troubles)}."
     weakened = with_weak_replicas(facts, gone)
     survives, why = survived(weakened, gone)
     if level == Level.HEALTHY and survives < (facts.replicas_wanted - 1) // 2:
@@ -169,8 +179,8 @@ def advice(facts: ClusterFacts, verdict: Verdict) -> str:
     late = " ".join(hold_notes([hold for hold in facts.holds if hold.is_late]))
     if not late and backup_troubles(facts.backups, _is_log_held(facts)):
         late = "see the findings about backups"
-    if not (start or late or verdict.gone) and needed_machines(facts, verdict.gone)[1]:
-        return "move members of PD to other machines: flaredb pd --join adds one, and ctl member delete removes one"
+    if not (start or late or verdict.gone):
+        start = next((each.advice for each in unready(facts, ())), "") or spreading_advice(facts)
     return start or late or " ".join(policy_notes(facts)) or "wait, then run flaredb status again to see the progress"
 
 
@@ -544,6 +554,8 @@ def _notes(facts: ClusterFacts, gone: Collection[int]) -> Iterable[str]:
         )
     for host, regions in sorted(_dependent(facts).items()):
         yield f"Machine {host} has a majority of the replicas of {_some(regions)}, which cannot serve without it."
+    if not gone and not missing(facts.pd_members) and (cure := spreading_advice(facts)):
+        yield f"To survive the loss of any machine, {cure}."
     if facts.halted and not gone:
         yield (
             "halt-scheduling is on: PD moves and repairs nothing until you run flaredb ctl config set "

@@ -27,7 +27,7 @@ from flaredb.security.tls import Tls
 from flaredb.status.backups import backup_note, log_note
 from flaredb.status.damage import damage_advice, damage_found
 from flaredb.status.facts import ClusterFacts, Reach
-from flaredb.status.gather import gather, list_stores
+from flaredb.status.gather import check_health, list_stores
 from flaredb.status.pd_answers import (
     Store,
 )
@@ -36,7 +36,7 @@ from flaredb.status.pd_members import RESTORE_MAJORITY, missing, restart_pd
 from flaredb.status.space import MAKE_ROOM_FOR_PD, full_members
 from flaredb.status.stalls import CHECK_SILENT
 from flaredb.status.store_pages import ask_store, ask_stores, is_loopback, is_own_host
-from flaredb.status.verdict import Level, Verdict, advice, judge
+from flaredb.status.verdict import Level, Verdict, advice
 from flaredb.status.words import count
 
 
@@ -58,8 +58,7 @@ def examine(config: Path | None, data_dir: Path | None, urls: str, is_directory:
     verdict, failure = None, None
     try:
         stores = list_stores(pd)
-        facts = gather(pd)
-        verdict = judge(facts)
+        facts, verdict = check_health(pd)
         yield _cluster(facts, verdict)
         if verdict.pd_sentence:
             absent = missing(facts.pd_members)

@@ -39,18 +39,14 @@ def status(session: Session, watch: bool) -> int:
 
 def look(session: Session) -> tuple[ClusterFacts | None, Verdict]:
     """Collect the facts and judge them. The facts are None if PD does not answer."""
-    from flaredb.status.gather import confirmed, gather
+    from flaredb.status.gather import check_health
     from flaredb.status.pd_http import PdRefused, PdUnreachable
-    from flaredb.status.verdict import judge, unreachable
+    from flaredb.status.verdict import unreachable
 
     try:
-        began_s = time.monotonic()
-        verdict = judge(facts := gather(session.pd))
-        if not verdict.level and (later := confirmed(session.pd, facts, began_s)) is not facts:
-            return later, judge(later)
+        return check_health(session.pd)
     except (PdUnreachable, PdRefused) as error:
         return None, unreachable(str(error))
-    return facts, verdict
 
 
 def _print(session: Session, facts: ClusterFacts | None, verdict: Verdict) -> None:

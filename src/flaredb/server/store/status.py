@@ -101,7 +101,12 @@ class StatusPages:
         return _json(self._sources.config())
 
     async def regions(self, request: web.Request) -> web.Response:
-        """Ids of the regions here. With ?sound only those whose replica is complete and agrees with its leader."""
+        """Ids of the regions here. With ?sound only those whose replica is complete and agrees with its leader.
+
+        With ?behind only those that keep the store from being ready.
+        """
+        if "behind" in request.query:
+            return _json([peer.region.id for peer in self._sources.loop.store.readiness.behind()])
         return _json(self._sources.region_ids("sound" in request.query))
 
     async def region(self, request: web.Request) -> web.Response:

@@ -8,6 +8,7 @@ from typing import Any
 
 from aiohttp import web
 
+from flaredb.model.pd_errors import OUTCOME_UNKNOWN
 from flaredb.pd.cluster.messages import PdError, PdErrorKind
 
 API = "/pd/api/v1"
@@ -33,6 +34,11 @@ def json_answer(value: Any) -> web.Response:
 def refusal(status: int, sentence: str) -> web.Response:
     """Respond with one line that says what is wrong and what to do."""
     return web.Response(status=status, text=f"{sentence}\n")
+
+
+def interrupted(request: web.Request, cause: str) -> web.Response:
+    """Respond 503 to a request that was begun. An order may be in PD's log, and take effect under the next leader."""
+    return refusal(503, f"{cause}: {'try again' if request.method in ('GET', 'HEAD') else OUTCOME_UNKNOWN}")
 
 
 def not_found(sentence: str) -> web.Response:

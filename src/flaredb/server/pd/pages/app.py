@@ -13,17 +13,18 @@ from flaredb.pd.cluster.messages import PdError
 from flaredb.server.browser_guard import guard
 from flaredb.server.door import NO_SECURITY, Security
 from flaredb.server.http_rights import check_rights
-from flaredb.server.observe.prometheus import CONTENT_TYPE
+from flaredb.server.observe.prometheus import CONTENT_TYPE, render_metrics
 from flaredb.server.pd.console.browse.at_pd import PdBrowsing
 from flaredb.server.pd.console.pages import ConsolePages, file_routes
 from flaredb.server.pd.loop import LeadershipLost
-from flaredb.server.pd.pages.answers import API, Ask, json_answer, not_found, refusal, refused_by_core
+from flaredb.server.pd.pages.answers import API, Ask, interrupted, json_answer, not_found, refusal, refused_by_core
 from flaredb.server.pd.pages.api import PdApi
 from flaredb.server.pd.pages.bodies import BadRequest
 from flaredb.server.pd.pages.client_limits import ClientLimitPages
 from flaredb.server.pd.pages.contention import ContentionPages
 from flaredb.server.pd.pages.discovery import discovery_route
 from flaredb.server.pd.pages.gc import GcPages
+from flaredb.server.pd.pages.health_metric import HealthMetric
 from flaredb.server.pd.pages.holds import HoldPages
 from flaredb.server.pd.pages.members import MemberPages
 from flaredb.server.pd.pages.orders import ConfigPages, OperatorPages, RegionOrderPages, SchedulerPages
@@ -65,7 +66,7 @@ def make_app(
         relay(api.loop, security),
     ]
     app = web.Application(middlewares=guards, client_max_size=BODY_BYTES_MAX)
-    app.add_routes(_routes_of(api))
+    app.add_routes(_routes_of(api, HealthMetric(api, security.outgoing)))
     for pages in (
         StorePages(ask, api),
         RegionPages(api),
@@ -89,7 +90,7 @@ def make_app(
     return app
 
 
-def _routes_of(api: PdApi) -> Iterator[web.RouteDef]:
+def _routes_of(api: PdApi, health: HealthMetric) -> Iterator[web.RouteDef]:
     plain_pages = {
         "/members": api.members,
         "/leader": api.leader,
@@ -112,8 +113,10 @@ def _routes_of(api: PdApi) -> Iterator[web.RouteDef]:
         reason = NO_LEADER if api.loop.leader() is None else _NO_VOTE if member.me.id in member.learner_ids() else ""
         return web.Response(status=500 if reason else 200, text=f"not ready: {reason}\n" if reason else "")
 
-    async def metrics(_request: web.Request) -> web.Response:
-        return web.Response(body=api.metrics().encode(), headers={"Content-Type": CONTENT_TYPE})
+    async def metrics(request: web.Request) -> web.Response:
+        verdict = health.scrape() if "health" in request.query else []
+        text = api.metrics() + (render_metrics(verdict) if verdict else "")
+        return web.Response(body=text.encode(), headers={"Content-Type": CONTENT_TYPE})
 
     yield web.get(f"{API}/ping", ping)
     yield web.get("/status", ping)
@@ -145,7 +148,7 @@ async def _explain_refusals(request: web.Request, handler: Page) -> web.StreamRe
     except PdUnreachable as error:
         return refusal(503, str(error))
     except LeadershipLost:
-        return refusal(503, "this member is no longer PD's leader: try again")
+        return interrupted(request, "this member is no longer PD's leader")
     except web.HTTPRequestEntityTooLarge:
         return refusal(413, f"the body is larger than {BODY_BYTES_MAX} bytes: ask in smaller parts")
     except web.HTTPMethodNotAllowed as error:

@@ -111,6 +111,19 @@ def cluster_metrics(core: PdCore, now_ms: int, health: dict[str, int], orders: d
     ]
 
 
+def verdict_metrics(level: int) -> list[Metric]:
+    """The verdict on the cluster's health."""
+    return [
+        plain(
+            "flaredb_cluster_health",
+            "gauge",
+            "The exit status of flaredb status as of the previous scrape: 0 healthy, 1 degraded, 2 unavailable; only "
+            "at /metrics?health",
+            level,
+        )
+    ]
+
+
 def clock_metrics(ahead_s: dict[str, float]) -> list[Metric]:
     """``ahead_s``: the error of each wrong clock, by process."""
     return [
