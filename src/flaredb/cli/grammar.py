@@ -19,7 +19,7 @@ from click.core import ParameterSource
 from flaredb.cli.lazy import HintingGroup, LazyCommands, location_hint
 from flaredb.cli.output import FORMS, Facts, Table, show
 from flaredb.cli.terminal import warn
-from flaredb.model.errors import ConfigError
+from flaredb.model.errors import ConfigError, FlareDBError
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
@@ -320,6 +320,20 @@ class CommonCommand(click.Command):
         except click.UsageError as error:
             if "extra argument" in error.message and (hint := location_hint(words)):
                 context.fail(f"{error.message}: {hint}")
+            raise
+
+    def invoke(self, context: click.Context) -> Any:
+        """Run the command. If it fails after an order that PD may have taken, the error says so."""
+        session = context.ensure_object(Session)
+        if session._pd is not None:
+            session._pd.last_order = ""  # that of the shell's previous command
+        try:
+            return super().invoke(context)
+        except FlareDBError as error:
+            if session._pd is not None and session._pd.last_order:
+                from flaredb.cli.ctl.outcomes import add_outcome
+
+                add_outcome(error, session._pd.last_order)
             raise
 
 

@@ -15,7 +15,7 @@ from flaredb.model.address import Address
 from flaredb.model.damage import Damage
 from flaredb.model.errors import ConfigError, FlareDBError
 from flaredb.model.holds import Hold
-from flaredb.model.pd_errors import NO_LEADER
+from flaredb.model.pd_errors import NO_LEADER, OUTCOME_UNKNOWN
 from flaredb.security.dialling import http_connection
 from flaredb.security.tls import NO_TLS, Tls
 from flaredb.status import pd_answers as answers
@@ -77,6 +77,8 @@ class Pd:
             raise ConfigError(f"--pd {urls}: https needs certificates: give --cacert, --cert and --key")
         self.clock_ahead_s = 0.0
         """PD's clock minus ours at the last answer, to about a second."""
+        self.last_order = ""
+        """The path of the last order that PD has taken, or may have taken."""
 
     @property
     def hosts(self) -> tuple[str, ...]:
@@ -258,9 +260,15 @@ class Pd:
                 with unless_frozen(connection.sock, place, order, _PING, self.tls):
                     answer, date = _exchange(connection, method, path, body)
                 self._note_date(date)
+                if method != "GET":
+                    self.last_order = path
                 self._answered_last, self._answered_at_s = place, time.monotonic()
                 return answer
             except PdRefused as refused:
+                if method != "GET" and _may_have_effect(refused):
+                    self.last_order = path
+                    cause = str(refused).removesuffix(": try again").removesuffix(f": {OUTCOME_UNKNOWN}")
+                    raise PdRefused(refused.status, f"{cause}: {OUTCOME_UNKNOWN}") from refused
                 if refused.status == http.client.SERVICE_UNAVAILABLE and (method == "GET" or str(refused) == NO_LEADER):
                     unavailable = refused  # this member may be cut off from the others
                 elif refused.status not in _NO_SUCH_PAGE or not describe_strangers([place], self.tls):
@@ -269,8 +277,9 @@ class Pd:
             except (OSError, http.client.HTTPException) as error:
                 # PD may have carried out the order, so only reads may be repeated at another address.
                 if method != "GET":
+                    self.last_order = path
                     raise PdUnreachable(
-                        f"PD at {place} closed the connection ({_reason(error)}): check whether the command took effect"
+                        f"PD at {place} closed the connection ({_reason(error)}): {OUTCOME_UNKNOWN}"
                     ) from error
                 reasons.append(f"{place} ({_reason(error)})")
             finally:
@@ -291,6 +300,16 @@ class Pd:
             ahead_s = dated_s - time.time()
             # The header has a resolution of one second.
             self.clock_ahead_s = ahead_s if abs(ahead_s) > 1 else 0.0
+
+
+def _may_have_effect(refused: PdRefused) -> bool:
+    """True if an order failed midway: by a timeout, a crash of its handler, or the loss of PD's leader.
+
+    Releases before 0.9 do not always say so. TiKV's PD responds with 500 to orders that it refuses.
+    """
+    if refused.status == http.client.SERVICE_UNAVAILABLE:
+        return str(refused) != NO_LEADER and "PD's leader" in str(refused)
+    return refused.status in (502, 504) or str(refused).startswith("500 Internal Server Error")
 
 
 def _dated_s(date: str) -> float | None:

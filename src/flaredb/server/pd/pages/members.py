@@ -7,12 +7,13 @@ import asyncio
 from aiohttp import web
 
 from flaredb.model.address import Address
+from flaredb.pd.cluster.messages import PdError
 from flaredb.pd_member.messages import AddMember, RemoveMember, SetPriority, TransferLeadership
 from flaredb.rpc.channels import address_of_url
 from flaredb.security.tls import NO_TLS, Tls
 from flaredb.server.pd.loop import LOOK_SECONDS, PdLoop
 from flaredb.server.pd.pages import bodies
-from flaredb.server.pd.pages.answers import API, Ask, json_answer, not_found
+from flaredb.server.pd.pages.answers import API, Ask, json_answer, not_found, refusal
 from flaredb.server.pd.pages.relay import relay_to_leader
 from flaredb.server.pd.pages.shapes import member_shape
 from flaredb.wire.pd_members import MemberRecord
@@ -64,11 +65,19 @@ class MemberPages:
             await self._loop.newcomers.wait_until_known(self._loop.member.members())
         if member.id == self._loop.member.me.id and len(self._loop.member.members()) > 1:
             await self._ask(SetPriority(member.id, LEAVING_PRIORITY))  # or it would be made leader again
-            await self._ask(TransferLeadership(0))
+            try:
+                await self._ask(TransferLeadership(0))
+            except PdError:
+                await self._ask(SetPriority(member.id, member.priority))
+                raise
             async with asyncio.timeout(TRANSFER_SECONDS_MAX):
                 while self._loop.leads:
                     await asyncio.sleep(LOOK_SECONDS)
-            return await relay_to_leader(self._loop, request, self._tls)
+            answer = await relay_to_leader(self._loop, request, self._tls)
+            if answer.status == 400:
+                effect = f"{member.name} has handed over, and keeps the lowest priority (ctl member leader_priority)"
+                return refusal(400, f"{(answer.text or '').strip()}; {effect}")
+            return answer
         await self._ask(RemoveMember(member.id))
         return json_answer(f"removed, pd: {member.name or member.id}")
 

@@ -17,7 +17,7 @@ from flaredb.security.tls import NO_TLS, Tls
 from flaredb.server.door import Security
 from flaredb.server.http_rights import AUTHOR, author_of
 from flaredb.server.pd.deposed import Deposed, unless_deposed
-from flaredb.server.pd.pages.answers import API, CONSOLE_DATA, refusal
+from flaredb.server.pd.pages.answers import API, CONSOLE_DATA, interrupted, refusal
 
 if TYPE_CHECKING:
     from aiohttp.typedefs import Middleware
@@ -92,7 +92,7 @@ async def _ask_leader(loop: PdLoop, request: web.Request, tls: Tls, author: str)
     except Deposed:
         if is_read:
             return refusal(503, NO_LEADER)
-        return refusal(503, "PD's leader was replaced before it answered: check whether the command took effect")
+        return interrupted(request, "PD's leader was replaced before it answered")
 
 
 async def _ask(loop: PdLoop, leader: MemberRecord, request: web.Request, tls: Tls, author: str) -> web.Response:
@@ -115,4 +115,6 @@ async def _ask(loop: PdLoop, leader: MemberRecord, request: web.Request, tls: Tl
             kept = {name: answer.headers[name] for name in ("Content-Type", "Allow") if name in answer.headers}
             return web.Response(status=answer.status, body=await answer.read(), headers=kept)
     except (aiohttp.ClientError, TimeoutError) as error:
-        return refusal(503, f"PD's leader at {leader.client_urls[0]} does not answer: {error or 'in time'}")
+        return interrupted(
+            request, f"PD's leader at {leader.client_urls[0]} does not answer ({str(error) or 'in time'})"
+        )
