@@ -164,7 +164,8 @@ def test_leaders_leave_supported_links_that_limit_them_without_an_alarm(mbit, tr
     writers.limit(writers.first, LinkSpeed(int(mbit * 125_000)))
     store = writers.first.store
     writers.start(8, kib * KIB)
-    writers.run(10, lambda: not store.led_count)
+    writers.run(15, lambda: not store.led_count)
+    assert not store.led_count
     writers.is_on = False
     writers.run(25, lambda: health_of(store).is_slow)
     assert (store.led_count, health_of(store).has_slow_links, health_of(store).is_slow) == (0, True, False)

@@ -83,6 +83,7 @@ class SlowDisks:
             store.note(UNHEARD, level="DEBUG", count=len(self._unheard))
 
     def _hand_over(self, store: StoreState) -> None:
+        is_crippled = store.speed.has_slow_links and not store.speed.are_links_supported
         for peer in store.awake.values():
             if peer.is_leader and not peer.node.is_transferring:
                 successors = _successors(store, peer.region)
@@ -96,7 +97,8 @@ class SlowDisks:
                 if any(transfer_leader(peer, each, is_hurried=store.speed.has_slow_links) is None for each in choices):
                     self._transfers[peer.region.id] = begun + 1
                     store.touched.add(peer.region.id)
-            if peer.node.is_transferring and store.speed.has_slow_links and is_held_up(store, peer):
+            # Supported links deliver the pending writes in time. Leaving those behind could make them undetermined.
+            if peer.node.is_transferring and is_crippled and is_held_up(store, peer):
                 if steps_aside(store, peer.region):
                     peer.node.hurry_transfer()
                     store.touched.add(peer.region.id)
