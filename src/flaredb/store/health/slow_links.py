@@ -119,7 +119,8 @@ class SlowLinks:
                 self._fast_ms = min(2 * trial.took_ms + election_ms // 4, 2 * unchanged_ms // FASTER_FACTOR)
                 self._slow_since_ms = store.now_ms
                 store.speed.note_slow_links(congested)
-                is_supported = store.speed.are_links_supported = rate >= _supported_rate(store, store.links.congested)
+                is_supported = rate >= _supported_rate(store, store.links.congested)
+                store.speed.note_link_rate(is_supported)
                 store.note(SLOW_LINKS, level="INFO" if is_supported else "WARNING", region_id=trial.region.id)
             return
         if age > 2 * PAUSE_MAX or 2 * rate < self._tried_rate:
@@ -139,7 +140,7 @@ class SlowLinks:
         took_ms = trial.took_ms if trial.source == store.store_id else 0
         if took_ms:
             margin = 2 if store.speed.are_links_supported else 1  # the probe shares the links with other traffic
-            store.speed.are_links_supported = took_ms <= margin * trial.supported_ms
+            store.speed.note_link_rate(took_ms <= margin * trial.supported_ms)
         if 0 < took_ms <= self._fast_ms or store.now_ms - self._slow_since_ms >= SLOW_MAX * election_ms:
             self._trial = None
             store.speed.note_fast_links()

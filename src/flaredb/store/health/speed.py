@@ -110,6 +110,10 @@ class StoreSpeed:
         """Count as slow from the next tick on, and for a while as stalling (slow_links.py)."""
         self.slow_links, self._links_stall_until_ms = others, self._ticked_ms + MEMORY * self.election_ms
 
+    def note_link_rate(self, is_supported: bool) -> None:
+        """Note whether the slow links carry the supported rate."""
+        self.are_links_supported = is_supported
+
     def note_fast_links(self) -> None:
         """End that."""
         self.slow_links, self._links_stall_until_ms = set(), 0
