@@ -94,7 +94,7 @@ class RecoveryRun(Scenario):
         calls, backlog = service.calls[first:], self._backlog()
         service.is_stopped = True
         world.run_until(world.now_us + int(self._limit_s * SECOND))
-        if (share := sum(call.has_succeeded for call in calls) / len(calls)) < SHARE_MIN:
+        if (share := sum(call.has_succeeded for call in calls) / max(len(calls), 1)) < SHARE_MIN:
             error = next((call.error for call in calls if call.error), "they do not end")
             raise Violation(f"only {share:.0%} of the calls succeed {RECOVERY_SECONDS} s after a {about}: {error}")
         if backlog > per_s * self._limit_s:
