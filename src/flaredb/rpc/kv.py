@@ -78,8 +78,8 @@ class KvCall:
         """True if the caller no longer waits for the answer, so that the request need not be sent any more."""
         return False
 
-    def is_unwanted(self) -> bool:
-        """True if a store that holds the request for ``wait_ms`` should refuse it now."""
+    def withdraws(self) -> bool:
+        """True, once, if a store that holds the request for ``wait_ms`` should refuse it now."""
         return False
 
 
@@ -343,10 +343,8 @@ class KvLink:
 
     def _withdraw_unwanted(self) -> None:
         if self.delay_ms is not None and self._stream is not None:
-            if gone := {at: call for at, call in self._sent.items() if call and call.wait_ms and call.is_unwanted()}:
-                for call in gone.values():
-                    call.wait_ms = 0
-                self._stream.send(client_note(0, dict.fromkeys(gone, 0)))
+            if gone := {at: 0 for at, call in self._sent.items() if call and call.wait_ms and call.withdraws()}:
+                self._stream.send(client_note(0, gone))
 
     def _cancel_unwanted_upload(self) -> None:
         call = self._unary.get(self._upload) if self._upload is not None and self._upload.unsent else None

@@ -49,8 +49,14 @@ class FirstRequest(RoutedCall):
         """See KvCall."""
         return self._run.is_given_up()
 
+    def withdraws(self) -> bool:
+        """See KvCall."""
+        if self.is_unwanted():
+            self.wait_ms = 0
+        return not self.wait_ms
+
     def is_unwanted(self) -> bool:
-        """See KvCall. Unlike its plan, a commit's ticket knows that the caller has left."""
+        """True if the caller has left. Unlike its plan, a commit's ticket knows that."""
         return self._lane.notice_departure(self._ticket)
 
     def answered(self, outcome: Any) -> None:

@@ -158,7 +158,7 @@ def _lock_part(
         read = []
     if read:
         for_update_ts = read_ts
-    long_ms, holders = core.now_ms() + LONG_QUEUE_MS, set()
+    long_ms, holders = core.now_ms() + LONG_QUEUE_MS, set[int]()
     while True:
 
         def make(keys: list[bytes] = keys, for_update_ts: int = for_update_ts) -> PessimisticLock:
