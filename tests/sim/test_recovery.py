@@ -65,7 +65,7 @@ BUGS = {
 """The patches, the scenario, a part of the violation, and the seed at which the search begins."""
 
 
-@pytest.mark.parametrize("seed", nightly_after(1, (1015, 1041, *range(1000, 1014))))
+@pytest.mark.parametrize("seed", nightly_after(2, (1015, 1003, 1041, 1000, 1001, 1002, *range(1004, 1014))))
 def test_a_service_recovers(seed):
     RecoveryRun(seed).run()
 

@@ -10,6 +10,7 @@ the cluster can serve must succeed. A peak above the capacity is over when the f
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import cast
 
 from flaredb import aio
@@ -33,6 +34,9 @@ GOODPUT_MIN = 0.6
 SLOWNESS = 35
 CROWDED_SLOWNESS = 90
 """How many times slower than usual the cores are; and that of PD, if many clients ask for timestamps."""
+
+PEAK_SLOWNESS = 4
+"""With a peak, requests cost so much more. Otherwise larger batches would serve several times the measured capacity."""
 
 MIXES = {
     "hot key": ("increment",),
@@ -63,7 +67,7 @@ class RecoveryRun(Scenario):
         self._cluster = SimCluster(self._world, options)
         costs = SERVER_COSTS.times(SLOWNESS)
         for node in self._cluster.stores if self._mix != "crowd" else ():
-            node.costs = costs
+            node.costs = replace(costs, item=PEAK_SLOWNESS * costs.item) if self._load > 0.5 else costs
         for member in self._cluster.pd.nodes:
             member.costs = SERVER_COSTS.times(CROWDED_SLOWNESS) if self._mix == "crowd" else costs
         workers = 48 if self._mix == "crowd" else 2
@@ -75,7 +79,9 @@ class RecoveryRun(Scenario):
         cluster.start()
         world.run_until(60 * SECOND, cluster.is_formed)
         service.start(kinds)
-        per_s = service.capacity(kinds, *((1, 4) if self._mix == "crowd" else (12, 1.2))) / 2
+        per_s = (
+            service.capacity(kinds, *((1, 4) if self._mix == "crowd" else (12, 1.2 if self._load == 0.5 else 3))) / 2
+        )
         service.offer(kinds, per_s, self._limit_s if self._is_cancelled else None)
         world.run_until(world.now_us + self._rng.randrange(500, 1_500) * MS)
         limit = f"{'asyncio.timeout' if self._is_cancelled else 'timeout'} {self._limit_s} s"
