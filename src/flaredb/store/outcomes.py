@@ -100,7 +100,7 @@ def _finish_install(store: StoreState, begun: InstallBegun) -> None:
 def continue_installs(store: StoreState) -> None:
     """Write one slice of a received snapshot. If the file is damaged, the replica asks for another."""
     try:
-        peer = store.installer.run_slice(store.now_ms)
+        peer = store.installer.run_slice(store.now_ms, store.space.is_full)
     except StateCorrupted as error:
         peer = store.installer.give_up()
         store.syncs.want()

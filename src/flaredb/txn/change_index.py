@@ -198,6 +198,8 @@ class CopiedVersions:
             found[_row_key(encoded, self._newest_ts, MAX_TS, floor_ts)] = HAS_GARBAGE
             if (expires_ms := expiry_of(row or None)) << LOGICAL_BITS > self._newest_ts:
                 found.pop(expiry_index_key(encoded, expires_ms, floor_ts), None)
+            elif expires_ms:
+                self.has_expiries = True
         return list(found.items())
 
 

@@ -109,3 +109,26 @@ def test_the_expiries_of_a_failed_transfer_are_pruned(crashes):
     else:
         rig.transfer.end(succeeds=False)
     rig.run_until(lambda: not rig.far_rows())
+
+
+def test_a_moved_leader_collects_what_has_arrived_after_its_stores_pass():
+    rig = Movable(100)
+    for _ in range(2):
+        put(rig, [b"a"])
+    next_period(rig)
+    rig.nodes[4].inbox.append(SafePointRaised(rig.take_ts()))
+    rig.run_for(300)
+    rig.lead_from_a_snapshot()
+    rig.run_until(lambda: not rig.rows(4, "txn-history"))
+
+
+def test_an_installation_on_a_full_disk_leaves_the_index_to_the_backfill(monkeypatch):
+    rig = Movable(100)
+    for _ in range(2):
+        put(rig, [b"a"])
+    store = rig.nodes[4].store
+    run_slice = type(store.installer).run_slice
+    monkeypatch.setattr(type(store.installer), "run_slice", lambda it, now_ms, _is_full: run_slice(it, now_ms, True))
+    monkeypatch.setattr(type(store.index), "write_copied", lambda *_: pytest.fail("it has no room for that"))
+    rig.lead_from_a_snapshot()
+    rig.run_until(lambda: index_rows(rig.nodes[4]))

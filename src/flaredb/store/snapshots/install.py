@@ -224,7 +224,7 @@ class SnapshotInstaller:
         await_snapshot(peer)
         return peer
 
-    def run_slice(self, now_ms: int) -> Peer | None:
+    def run_slice(self, now_ms: int, is_disk_full: bool = False) -> Peer | None:
         """Write one slice. Returns the replica if that was its last.
 
         Errors: StateCorrupted for a damaged file; call ``give_up`` then.
@@ -247,6 +247,8 @@ class SnapshotInstaller:
             elif self._rows.load is not None:
                 self._rows.load.prepare()
         rows, batch = self._rows, self._engine.batch()
+        if is_disk_full:  # only the rows have room reserved, so the backfill makes the index later
+            rows.copy.abandon()
         done = rows.write_slice(self._config.install_slice_bytes, batch)
         if rows.load is not None:
             done = self._ingest(rows.load, install.size_bytes, done, now_ms)

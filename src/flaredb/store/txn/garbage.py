@@ -217,6 +217,8 @@ class GarbageCollection(RegionJob[_Collection]):
                 is_whole = not peer.stats.is_tracked
                 if is_whole or peer.spans is not None:
                     self.queue[state[0]] = _Collection(state, is_whole)
+                if not is_whole:  # its index rows may have come after the pass
+                    self._cursor = self._kept_from
             self._queued = states
         if self._expiry_ts and self._queued:
             self._announce_expiry(store)
