@@ -96,3 +96,23 @@ def test_the_nodes_of_pds_pods_count_as_machines(hosts, members, cure):
 def test_labelled_stores_on_one_computer_are_healthy():
     stores = tuple(store(n, address=f"127.0.0.1:{n}", host=f"h{n}") for n in (1, 2, 3))
     assert not judge(cluster(stores, pd_members=tuple(PdMemberFacts(n, address_host="127.0.0.1") for n in "abc"))).level
+
+
+@pytest.mark.parametrize(
+    ("addresses", "members", "is_healthy"),
+    [("abcd", "dda", False), ("aaaa", "aaa", True), (["127.0.0.1"] * 4, ["localhost"] * 3, True)],
+)
+def test_only_a_trial_on_one_computer_may_have_most_members_at_one_address(addresses, members, is_healthy):
+    stores = tuple(
+        store(n, "Offline" if host == "d" else "Up", address=f"{at}:{n}", host=f"m{n}" if is_healthy else host)
+        for n, (at, host) in enumerate(zip(addresses, "abcd", strict=True), 1)
+    )
+    of_pd = tuple(PdMemberFacts(str(n), True, address_host=at) for n, at in enumerate(members))
+    verdict = judge(cluster(stores, (region(1, 1, 2, 3),), pd_members=of_pd, spreads_by_host=True))
+    assert verdict.level == (Level.HEALTHY if is_healthy else Level.DEGRADED)
+
+
+def test_a_trial_needs_the_drained_machine_that_most_members_are_labelled_with():
+    stores = tuple(store(n, "Offline" if n == 4 else "Up", address=f"a:{n}", host=f"m{n}") for n in (1, 2, 3, 4))
+    of_pd = tuple(PdMemberFacts(str(n), True, address_host="a", host=f"m{at}") for n, at in enumerate("441"))
+    assert "the loss of machine m4;" in judge(cluster(stores, (region(1, 1, 2, 3),), pd_members=of_pd)).sentence

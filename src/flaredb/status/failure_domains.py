@@ -127,18 +127,19 @@ def survival(facts: ClusterFacts, gone: Collection[int], kind: str) -> Survival:
 def needed_machines(facts: ClusterFacts, gone: Collection[int]) -> tuple[set[str], set[str]]:
     """The machines that regions need, and those that PD needs, although the cluster has enough to need none.
 
-    Nobody expects that of fewer than three members of PD. An address that several labelled machines share, as in a
-    trial on one computer, does not say where a member runs.
+    Nobody expects that of fewer than three members of PD. If all stores have one address, as in a trial on one
+    computer, a member's address does not say to which of the labelled machines it belongs.
     """
     machines, members = _store_machines(facts), voting_members(facts)
     if not failures_survived_at_best([*machines, *_pd_machines(facts).difference(machines)], facts.replicas_wanted):
         return set(), set()
     groups = region_groups(facts, gone, HOST_LABEL)
     of_pd = sound_members(members, facts.stores, HOST_LABEL)
-    shared = {store.address.rpartition(":")[0] for store in facts.stores}.difference(machines)
+    is_trial = len({store.address.rpartition(":")[0] for store in facts.stores}) == 1
+    unplaced = {member.address_host for member in members}.difference(machines) if is_trial else set()
     return (
         {machine for sound, voters in groups for machine in _needed(sound, voters, sound)},
-        _needed(of_pd, len(members), of_pd) - shared if len(members) > 2 else set(),
+        _needed(of_pd, len(members), of_pd) - unplaced if len(members) > 2 else set(),
     )
 
 
