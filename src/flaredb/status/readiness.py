@@ -44,13 +44,14 @@ def _silent_stores(pd: Pd, stores: Sequence[Store], reach: Mapping[int, Reach]) 
     tried = [Unready(store.id, "", _CLIENT, store.address) for store in stores]
     tried += [Unready(store.id, "", _PEER, store.peer_address) for store in stores if store.peer_address]
     pages = ask_stores(without_foreign_loopback(pd.hosts, {at: each.address for at, each in enumerate(tried)}), "")
+    is_any_open = any(page.answered for page in pages.values())
     for setting in (_CLIENT, _PEER):
         alike = {each: pages.get(at, Page()) for at, each in enumerate(tried) if each.setting == setting}
         some_answer = any(page.answered for page in alike.values())
         most_answer = _most_hosts_answer({each.address: page for each, page in alike.items()})
         for each, page in alike.items():
             is_in_reach = reach.get(each.store_id) == Reach.ANSWERS
-            is_telling = some_answer or (page.refused and setting == _CLIENT)
+            is_telling = some_answer or (page.refused and setting == _CLIENT and is_any_open)
             if not page.answered and (is_telling if is_in_reach else most_answer):
                 yield each
 
@@ -58,8 +59,8 @@ def _silent_stores(pd: Pd, stores: Sequence[Store], reach: Mapping[int, Reach]) 
 def _stores_behind(pd: Pd, addresses: Mapping[int, str], regions: Sequence[RegionFacts]) -> Iterator[Unready]:
     """A replica that a move is still filling has no vote, and does not count. Stores before 0.9 name all regions."""
     pages = _ask_ready(pd, addresses)
-    unready = {at: addresses[at] for at, page in pages.items() if page.error_status == NOT_READY}
-    for store_id, page in ask_stores(unready, "/regions?behind", pd.tls).items():
+    in_doubt = {at: addresses[at] for at, page in pages.items() if not page.answered}
+    for store_id, page in ask_stores(in_doubt, "/regions?behind", pd.tls).items():
         behind = region_ids_in(page)
         voting = (region.id for region in regions if store_id in (*region.voters, *region.voters_before))
         if not page.answered or not behind.isdisjoint(voting):
