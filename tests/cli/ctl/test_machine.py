@@ -145,12 +145,13 @@ def test_a_drain_names_the_only_key_of_the_authority_and_local_backups(monkeypat
     [
         (("", "", ""), "aab", [2], []),
         (("vm", "", "x"), "aab", [2], []),
-        (("vm", "vm@h2", "vm@h3"), "aab", [2], []),
-        (("vm", "vm@h2", "vm@h3"), "abc", [], []),
+        (("vm", "vm@h2", "vm@h3"), "aab", [2], [3]),
+        (("vm", "vm@h2", "vm@h3"), "abc", [], [2, 3]),
         (("vm", "vm@h2", "x"), ("a", "", ""), [], [2]),
         (("x", "", ""), "aab", [], []),
         (("vm", "x", "y"), "aab", [], []),
         (("", "", ""), "aaa", [], []),
+        (("", "", ""), ("a", "a", ""), [2], []),
     ],
 )
 def test_a_drain_finds_the_stores_at_other_addresses_of_its_machine(labels, boot_ids, beside, in_doubt):
@@ -160,3 +161,32 @@ def test_a_drain_finds_the_stores_at_other_addresses_of_its_machine(labels, boot
     ]
     stores = [earlier[0]._replace(state="Tombstone", boot_id=""), *earlier[1:]]
     assert machine._stores_by_kernel(earlier, stores, {"host": labels[0], "stores": [1]}) == (beside, in_doubt)
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "heard", "expected"),
+    [
+        ("abc", "abc", (1, 2), ([], [])),
+        ("abc", "abc", (2,), ([], [2])),
+        ("abc", "abc", (1,), ([], [2])),
+        ("aac", "abc", (1, 2), ([2], [])),
+    ],
+)
+def test_only_kernels_that_run_together_are_two_machines(before, after, heard, expected):
+    def listing(boot_ids, heard):
+        return [
+            a_store(at)._replace(labels={"host": label}, boot_id=boot_id, host_name="vm", heard_at_s=1 + (at in heard))
+            for at, (label, boot_id) in enumerate(zip(("vm", "vm@h2", "x"), boot_ids, strict=True), 1)
+        ]
+
+    drained = {"host": "vm", "stores": [1]}
+    assert machine._stores_by_kernel(listing(before, ()), listing(after, heard), drained) == expected
+
+
+async def test_a_drain_that_does_not_wait_warns_while_pd_knows_the_kernel(monkeypatch):
+    stores = [a_store(at)._replace(boot_id=boot_id) for at, boot_id in ((11, "a"), (12, "a"), (21, "a"), (31, "b"))]
+    monkeypatch.setattr(Pd, "stores", lambda *_, **__: stores)
+    async with serving(machines()) as served:
+        assert "store 21 too" in (await served.done("machine drain h1 --no-wait")).err
+        del stores[2]
+        assert not (await served.done("machine drain h1 --no-wait")).err

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import math
 import shlex
+from collections.abc import Collection
 from contextlib import suppress
 from typing import Any
 
@@ -14,7 +16,7 @@ from flaredb.cli.ctl.waiting import Clock, CtlFailed, asked_again, follow_drain,
 from flaredb.cli.flags import timeout_option
 from flaredb.cli.grammar import CommonGroup, Session, pass_session
 from flaredb.cli.output import Column, Table
-from flaredb.cli.terminal import echo
+from flaredb.cli.terminal import echo, warn
 from flaredb.model.labels import HOST_LABEL, Place, label_value
 from flaredb.status.gather import member_of, status_addresses
 from flaredb.status.pd_answers import Store
@@ -24,6 +26,9 @@ from flaredb.status.words import listed, named
 
 Machine = dict[str, Any]
 """An item of PD's page /machines."""
+
+_JITTER_S = 0.5
+"""PD estimates the time of a heartbeat that an earlier leader heard, so that time varies between answers."""
 
 _OLDER_PD = "this needs a PD of FlareDB 0.7 or later: upgrade it, or use flaredb ctl store for each store"
 
@@ -70,10 +75,12 @@ def drain(session: Session, host: str, wait: bool, timeout_s: float, yes: bool) 
     pd.get("/ping")  # a wrong address is no outage to wait for
     found = asked_again(lambda: _ask(pd, "/machines/drain", {"name": host, "ignore_zones": yes}), clock)
     name, word = found["name"], shlex.quote(found["name"])
+    earlier = asked_again(lambda: pd.stores(tombstones=True), clock)
+    if found["state"] != "drained" and (outside := _stores_by_kernel(earlier, earlier, found)[0]):
+        warn(_keep_running(name, outside))  # a later run may find that PD has forgotten the kernel
     if not wait and found["state"] != "drained":
         session.show(found, f"machine {name} is being drained; keep it running until machine drain {word} returns")
         return
-    earlier = asked_again(lambda: pd.stores(tombstones=True), clock)
     try:
         with told(name, "machine") as tell:
             is_over = follow_drain(pd, lambda: _replicas_left(pd, found), timeout_s, tell, clock)
@@ -85,10 +92,7 @@ def drain(session: Session, host: str, wait: bool, timeout_s: float, yes: bool) 
     stores = asked_again(lambda: pd.stores(tombstones=True), clock)
     on_its_kernel, namesakes = _stores_by_kernel(earlier, stores, found)
     if beside := {*_stores_beside(stores, found), *on_its_kernel}:
-        raise CtlFailed(
-            f"keep machine {name} running: it seems to have {named('store', beside)} too, outside the drain. "
-            "Set host and zone with flaredb ctl store label, and drain it again"
-        )
+        raise CtlFailed(_keep_running(name, beside))
     members, unplaced = asked_again(lambda: _members_on(pd, found), clock)
     result = {**found, "state": "drained", "leaders": 0, "replicas": 0, "size_mib": 0, "pd_members": members}
     result["pd_members_to_check"] = unplaced
@@ -129,24 +133,38 @@ def _stores_beside(stores: list[Store], drained: Machine) -> list[int]:
 
 
 def _stores_by_kernel(earlier: list[Store], stores: list[Store], drained: Machine) -> tuple[list[int], list[int]]:
-    """The remaining stores that share the machine's kernel and host name, and its namesakes whose kernel is not known.
+    """The remaining stores that share the machine's kernel and host name, and its other namesakes that may run there.
 
-    A chosen label outranks the kernel. So do addresses if the whole cluster has one kernel, as in a trial.
-    ``earlier`` is from before the drain: a new leader of PD does not know the kernels of removed stores.
+    A chosen label outranks the kernel. So do addresses if the whole cluster has one kernel, as in a trial. A reboot
+    changes the boot id, so two kernels are two machines only if both have sent heartbeats during the drain.
+    ``earlier`` is from its beginning: a new leader of PD does not know the kernels of removed stores.
     """
     names = {each.id: label_value(each.labels.items(), HOST_LABEL).partition("@")[0] for each in (*earlier, *stores)}
-    kernels = {each.id: (each.boot_id, each.host_name) for each in (*earlier, *stores) if each.boot_id}
-    unlabelled = {at: kernel for at, kernel in kernels.items() if names[at] in ("", kernel[1])}
-    own = {unlabelled[at] for at in drained["stores"] if at in unlabelled}
-    left = [each for each in stores if each.state != "Tombstone"]
-    beside = [each.id for each in left if unlabelled.get(each.id) in own and len({*kernels.values()}) > 1]
-    return beside, [
+    known = [each for each in (*earlier, *stores) if each.boot_id]
+    kernels = {each.id: (each.boot_id, each.host_name) for each in known}
+    unlabelled = [each for each in known if names[each.id] in ("", each.host_name)]
+    own = {(each.boot_id, each.host_name) for each in unlabelled if each.id in drained["stores"]}
+    left = [each for each in stores if each.state != "Tombstone" and each.id not in drained["stores"]]
+    if len(own) == 1 and all(kernels.get(each.id) in own for each in left):
+        return [], []
+    sharing = {each.id for each in unlabelled if (each.boot_id, each.host_name) in own}
+    heard_at_s = {(each.id, each.boot_id): each.heard_at_s + _JITTER_S for each in earlier if each.boot_id}
+    running = {each.id for each in stores if each.heard_at_s > heard_at_s.get((each.id, each.boot_id), math.inf)}
+    settled = sharing | running if own and running.intersection(drained["stores"]) else sharing
+    return [each.id for each in left if each.id in sharing], [
         each.id
         for each in left
         if names[each.id] == drained["host"].partition("@")[0]
         and label_value(each.labels.items(), HOST_LABEL) != drained["host"]
-        and not (own and each.id in kernels)
+        and each.id not in settled
     ]
+
+
+def _keep_running(name: str, store_ids: Collection[int]) -> str:
+    return (
+        f"keep machine {name} running: it seems to have {named('store', store_ids)} too, outside the drain. "
+        "Set host and zone with flaredb ctl store label, and drain it again"
+    )
 
 
 def _members_on(pd: Pd, drained: Machine) -> tuple[list[str], list[str]]:
