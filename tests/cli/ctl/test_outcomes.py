@@ -5,6 +5,7 @@ import socket
 import pytest
 
 from flaredb.cli.ctl import waiting
+from flaredb.cli.ctl.outcomes import add_outcome
 from flaredb.model.pd_errors import NO_LEADER, OUTCOME_UNKNOWN
 from flaredb.server.pd.loop import LeadershipLost
 from flaredb.server.pd.pages.stores import StorePages
@@ -62,3 +63,8 @@ async def test_a_command_that_loses_pd_while_it_waits_does_not_hide_its_order(mo
         ran = await served.run("machine drain h1")
         assert "may have taken effect before that; check with flaredb ctl machine" in ran.err
         assert "effect" not in (await served.run("machine drain unknown")).err
+
+
+def test_no_command_is_named_that_does_not_show_the_order():
+    add_outcome(error := PdRefused(503, NO_LEADER), "/backups/restore")
+    assert str(error).endswith("may have taken effect before that")

@@ -25,8 +25,9 @@ def add_outcome(error: FlareDBError, order: str) -> None:
     """Complete an error of PD. ``order`` is the path of an order that the command has given, or may have given."""
     if not isinstance(error, PdRefused | PdUnreachable):
         return
-    command = next((command for path, command in _SHOWN_BY.items() if order.startswith(path)), "region")
+    command = next((command for path, command in _SHOWN_BY.items() if order.startswith(path)), "")
     if command == "store" and order.endswith("/limit"):
         command = "store limit"
     doubt = "" if OUTCOME_UNKNOWN in str(error) else "; the command may have taken effect before that"
-    error.args = (f"{error}{doubt}; check with flaredb ctl {command}",)
+    advice = f"; check with flaredb ctl {command}" if command else ""
+    error.args = (f"{error}{doubt}{advice}",)
