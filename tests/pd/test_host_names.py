@@ -131,3 +131,9 @@ def test_namesakes_may_be_one_machine_so_other_host_names_are_preferred_if_they_
     assert three_names.is_ideal([2, 3, 4])
     assert three_names.total([2, 3, 4]) > three_names.total([1, 2, 3]) > three_names.total([1, 5, 3])
     assert locations_of("a", "a@x", "a@y", "b").is_ideal([1, 2, 3])
+
+
+def test_a_namesake_may_be_named_after_another_address_of_its_machine():
+    hosts = enumerate(("a", "a@x", "b", "c"), 1)
+    locations = Locations([StoreMeta(at, f"h{at}:1", labels=(("host", host),)) for at, host in hosts], ("host",), ())
+    assert locations.total([2, 3, 4]) > locations.total([1, 2, 3])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterable, Sequence
 from functools import cache
 from itertools import combinations
@@ -40,7 +41,7 @@ def _host_names(stores: Collection[StoreMeta], machines: dict[StoreId, str]) -> 
 
     Seeming clones may be one machine with two addresses, so different names are the safer choice.
     """
-    names = {store.id: machines[store.id].replace(f"@{address_host(store)}", "") for store in stores}
+    names = {store.id: re.sub(r"^(\S+?)@\S+", r"\1", machines[store.id]) for store in stores}
     return [names] if names != machines and len({*names.values()}) >= 3 else []
 
 
