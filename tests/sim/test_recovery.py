@@ -10,6 +10,7 @@ from flaredb.model.outcomes import NotSent
 from flaredb.rpc.timestamp_proxy import ProxyLink
 from flaredb.server.kv import timestamp_proxy
 from flaredb.server.store.node import StoreNode
+from flaredb.sim.machines import snapshots
 from flaredb.sim.options import draw
 from flaredb.sim.scenarios.ordinary_load import OrdinaryLoad
 from flaredb.sim.scenarios.recovery import RecoveryRun
@@ -71,7 +72,8 @@ def test_a_service_recovers(seed):
 
 
 @pytest.mark.parametrize("seed", nightly_after(1, (1003, *range(1004, 1016))))
-def test_ordinary_loads_raise_no_alarm(seed):
+def test_ordinary_loads_raise_no_alarm(seed, monkeypatch):
+    monkeypatch.setattr(snapshots, "BREAK_CHANCE", 1)  # the scenario must switch this fault off
     OrdinaryLoad(seed).run()
 
 

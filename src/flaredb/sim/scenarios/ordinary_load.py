@@ -17,6 +17,7 @@ from typing import Any
 from flaredb.model.limits import KIB, MIB
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.settings import ScheduleConfig
+from flaredb.sim.machines import snapshots
 from flaredb.sim.machines.cluster import SimCluster
 from flaredb.sim.options import SimOptions, txn_split_keys
 from flaredb.sim.scenarios.scenario import Scenario
@@ -63,6 +64,7 @@ class OrdinaryLoad(Scenario):
         )
         options.disk_bytes, options.weather = 100 << 30, Weather(trip_us // 2, trip_us // 2 + MS // 2)
         cluster = self._cluster = SimCluster(self._world, options)
+        self._world.patched.patches.append((snapshots, "BREAK_CHANCE", 0))
         for node in (*cluster.stores, *cluster.pd.nodes):
             sync_us = rng.choice((100, 1_000, 10_000))
             node.costs, node.disk.speed = SERVER_COSTS.times(rng.choice((2, 2, 8))), DiskSpeed(sync_us, 2 * sync_us)
