@@ -95,7 +95,7 @@ def test_scripts_get_every_store():
     stores = store_table(many(), judge(many()), False)
     assert [row[0] for row in stores.rows] == [str(n) for n in range(1, 49)]
     shown = view(many(), rates=RATES)
-    assert [row[-1] for row in store_rows(shown).rows] == ["m1", "m2", "m3", "m0"] * 12
+    assert [row[-2] for row in store_rows(shown).rows] == ["m1", "m2", "m3", "m0"] * 12
     console = Console(width=160, file=io.StringIO())
     console.print(frame(shown, "id", 1_000, 160, is_terminal=False))
     assert console.file.getvalue().split().count("Up") == 48
