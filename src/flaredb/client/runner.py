@@ -34,6 +34,9 @@ CHECK_S = 0.025
 """An I/O thread that has not reacted to a wake after this time has missed a check. Missed checks are counted, and not
 the time, because a pause of the whole process says nothing about one thread."""
 
+CHECKING_CALLERS, CHECKS_AT_ONCE_MAX = 4, 15
+"""More callers than this make fewer checks, each as long as several. Otherwise they would starve the I/O thread."""
+
 MISSED_MAX = 30
 """After so many in a row a call ends at its deadline, although its plan has not."""
 
@@ -67,6 +70,8 @@ class Runner:
         self._fallbacks: dict[IoThread, Callable[[], bool]] = {}
         """Those that have not ended, each with a function that tells whether it takes new calls."""
 
+        self._waiting: set[Call] = set()
+        self._checks_at_once = 1
         self._is_closed = False
 
     def run(self, plan: Plan[T], timeout: Timeout, is_pinned: bool = False) -> T:
@@ -78,7 +83,7 @@ class Runner:
         call = Call(plan, self._new_lock())
         try:
             self._offer(call, is_pinned)
-            if not call.lock.acquire(True, CHECK_S):
+            if not call.lock.acquire(True, CHECK_S * self._checks_at_once):
                 self.wait(call, timeout, is_pinned)
         except BaseException:
             call.is_given_up = True
@@ -116,6 +121,18 @@ class Runner:
 
     def wait(self, call: Call, timeout: Timeout, is_pinned: bool = False) -> None:
         """Wait until the call is over. Errors: ClientError if its thread has ended, or is blocked past the deadline."""
+        try:
+            self._waiting.add(call)
+            self._wait(call, timeout, is_pinned)
+        finally:
+            self._waiting.discard(call)
+            self._adapt_checks()
+
+    def _adapt_checks(self) -> int:
+        self._checks_at_once = checks = min(max(len(self._waiting) // CHECKING_CALLERS, 1), CHECKS_AT_ONCE_MAX)
+        return checks
+
+    def _wait(self, call: Call, timeout: Timeout, is_pinned: bool) -> None:
         due_s = now_s() + (self._core.options.timeout_ms / 1000 if timeout is None else in_seconds(timeout))
         missed = 0
         while not call.is_over:
@@ -135,10 +152,10 @@ class Runner:
                 missed = 0
             elif not call.unstarted and (spare_s := due_s - MISSED_MAX * CHECK_S - now_s()) > 0:
                 call.lock.acquire(True, min(spare_s, WAIT_S))
-            elif _reacts(thread, call.lock):
+            elif _reacts(thread, call.lock, checks := self._adapt_checks()):
                 missed = 0
             else:
-                missed += 1
+                missed += checks
                 if missed >= MISSED_MAX and now_s() >= due_s and not call.is_over:
                     if call.take() is None:
                         (self._core.txn or self._core).has_overdue_calls = True
@@ -243,8 +260,8 @@ class Pending(Generic[T]):
         return value
 
 
-def _reacts(thread: IoThread, lock: Any) -> bool:
-    """Check that the thread is not blocked. That takes CHECK_S, unless ``lock`` is released earlier."""
+def _reacts(thread: IoThread, lock: Any, checks: int = 1) -> bool:
+    """Check that the thread is not blocked. That takes CHECK_S for each check, unless ``lock`` is released earlier."""
     wakes = thread.wakes
     thread.wake()
-    return bool(lock.acquire(True, CHECK_S) or thread.wakes != wakes)
+    return bool(lock.acquire(True, CHECK_S * checks) or thread.wakes != wakes)
