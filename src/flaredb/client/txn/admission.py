@@ -63,12 +63,12 @@ class Admission:
                 joined.join(ticket, step.due_ms)
 
     def _lane_for(self, ticket: Ticket, due_ms: int) -> Lane:
-        now_ms = self._core.now_ms()
+        now_ms, limit_ms = self._core.now_ms(), due_ms - ticket.arrived_ms
         route = None if ticket.key is None else self._core.cache.find(ticket.key, now_ms)
-        name = ticket.kind, route and route.store_id, (due_ms - now_ms).bit_length()
+        name = ticket.kind, route and route.store_id, limit_ms.bit_length()
         if (lane := self._lanes.get(name)) is None:
-            call_ms = self._core.options.timeout_ms if ticket.has_reruns else due_ms - now_ms
-            lane = self._lanes[name] = Lane(self, due_ms - now_ms, call_ms, self._core.now_ms, self._wake)
+            call_ms = self._core.options.timeout_ms if ticket.has_reruns else limit_ms
+            lane = self._lanes[name] = Lane(self, limit_ms, call_ms, self._core.now_ms, self._wake)
         if not self._is_ticking:
             self._is_ticking = True
             self._loop.call_later(TICK_MS / 1000, self._tick, now_ms + TICK_MS)

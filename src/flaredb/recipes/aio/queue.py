@@ -182,7 +182,8 @@ class Queue(Counted, Generic[V]):
         """
         claims: list[Claim] = []
         try:
-            await self._jobs.claim(claims, None if timeout is None else now_s() + seconds_of(timeout))
+            with BegunWork():  # the job was admitted when it was put
+                await self._jobs.claim(claims, None if timeout is None else now_s() + seconds_of(timeout))
             for claim in claims:
                 data = self._decoded(self._prefix + b"job/" + claim.id, claim.data)
                 return Job(claim.id, data, claim.tries, self, claim.owner, claim.reason)

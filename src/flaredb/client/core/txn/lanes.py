@@ -36,7 +36,7 @@ class Ticket:
 
     lane: Lane | None = None
     key: bytes | None = None
-    arrived_ms = due_ms = admitted_ms = waited_ms = 0
+    due_ms = admitted_ms = waited_ms = 0
     is_admitted = is_over = False
     requests = 0
     """How many it has sent, without first ones that had no effect."""
@@ -57,8 +57,8 @@ class Ticket:
     peers = plans = running_plans = busy_ms = 0
     """How many ran once it was admitted; how many plans it has begun; how many run; and for how long any has run."""
 
-    def __init__(self, kind: Hashable) -> None:
-        self.kind = kind
+    def __init__(self, kind: Hashable, arrived_ms: int) -> None:
+        self.kind, self.arrived_ms = kind, arrived_ms
         self.waiters: list[Callable[[bool], None]] = []
         """Each is told whether it is admitted."""
 
@@ -134,8 +134,8 @@ class Lane:
     def join(self, ticket: Ticket, due_ms: int) -> None:
         """Admit a call, or queue it."""
         self.used_ms = now_ms = self.now_ms()
-        ticket.lane, ticket.arrived_ms, ticket.due_ms, ticket.has_left = self, now_ms, due_ms, False
-        if len(self.running) + 1 <= self.limit and not self.waiting:
+        ticket.lane, ticket.due_ms, ticket.has_left = self, due_ms, False
+        if len(self.running) + 1 <= self.limit and not self.waiting and now_ms < due_ms:
             self._admit(ticket, now_ms)
         else:
             _insert(self._waiting, ticket)
@@ -214,7 +214,7 @@ class Lane:
             2 if is_queued else 1 if is_store_full else FIRST_LIMIT // 4
         )  # the program's own code may cause its delay
         if self.waiting and not self._is_saturated:
-            self.limit = max(self.limit, GROWTH * len(self.running))
+            self.limit = max(self.limit, GROWTH * len(self.running) + 1)
         while self.running and now_ms - (oldest := next(iter(self.running))).admitted_ms > 8 * target_ms:
             del self.running[oldest]  # it may be waiting for one of those behind it, or may never be ended
 

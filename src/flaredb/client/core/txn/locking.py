@@ -112,7 +112,7 @@ def leave_long_queue(core: TxnCore, txn: TxnState) -> Plan[None]:
 def check_wanted(core: TxnCore, txn: TxnState) -> None:
     """Errors: ClosedError if nobody would use a lock of the transaction."""
     if core.is_client_closing() and (txn.phase is Phase.OPEN or txn.attempt.is_withdrawn):
-        raise ClosedError("this client was closed while the call waited for a lock; nothing was applied")
+        raise ClosedError("this client was closed before the call had its lock; nothing was applied")
     if txn.attempt.is_withdrawn or txn.phase is not Phase.COMMITTING:
         txn.check_open()
 

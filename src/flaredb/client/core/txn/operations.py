@@ -115,6 +115,8 @@ class TxnOperations:
         ticket, txn = self.ticket, self.txn
         if ticket is None or ticket.is_over or type(plan) is Immediate or not self.is_open:
             return plan
+        if ticket.lane is None and txn.limit is None:
+            ticket.arrived_ms = self.core.now_ms()
         due_ms = txn.limit.ms if txn.limit and timeout is None else self.for_call(None, timeout)._deadline_ms()
         return admit_part(self.core, ticket, plan, due_ms, txn)
 

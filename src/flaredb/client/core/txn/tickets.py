@@ -43,10 +43,10 @@ def new_ticket(core: TxnCore, kind: Hashable) -> Ticket | None:
     """The ticket for new work; None if it needs none. Not for plans, which may run in another context."""
     if not core.admits_until_ms:
         return None
-    if core.now_ms() >= core.admits_until_ms:
+    if (now_ms := core.now_ms()) >= core.admits_until_ms:
         core.admits_until_ms = 0
         return None
-    return None if (outer := _enclosing.get()) is not None and outer.is_open else Ticket(kind)
+    return None if (outer := _enclosing.get()) is not None and outer.is_open else Ticket(kind, now_ms)
 
 
 def ticket_for_runs(core: TxnCore, work: Callable[..., object]) -> Ticket | None:
