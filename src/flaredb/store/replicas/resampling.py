@@ -16,14 +16,14 @@ from flaredb.model.ids import RegionId
 from flaredb.model.keys import SAMPLES_END, SAMPLES_PREFIX, apply_state_key, sample_key
 from flaredb.store.health.damage import report_damage
 from flaredb.store.hibernation.hibernated import Hibernated
-from flaredb.store.replicas.byte_sample import ByteSample
+from flaredb.store.replicas.byte_sample import ROW_WEIGHT, ByteSample
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.scan_queue import Scan
 from flaredb.store.scans import RegionJob, Work, has_rows
 from flaredb.store.state import StoreState
 from flaredb.txn.garbage import read_rows
 from flaredb.txn.view import View
-from flaredb.wire.records import dump_record, load_record
+from flaredb.wire.records import StateCorrupted, dump_record, load_record
 from flaredb.wire.states import ApplyState
 
 SLICE_ROWS = 512
@@ -33,6 +33,8 @@ def load_samples(store: StoreState) -> None:
     """Give each replica its size, and delete the sampled rows that none vouches for. Pre: they were just loaded."""
     peers, batch = [peer for peer in store.awake.values() if has_rows(peer)], store.engine.batch()
     samples = {peer.region.id: ByteSample(*state) for peer in peers if (state := peer.storage.apply_state.sample)}
+    if any(sample.step < ROW_WEIGHT for sample in samples.values()):
+        raise StateCorrupted("the sample of a region has an impossible step")
     damage = ""
     try:
         for cf in range(len(DATA_CFS)):
@@ -63,6 +65,8 @@ def _load_family(store: StoreState, cf: int, samples: dict[RegionId, ByteSample]
         if region is None or region.id not in samples:
             outdated_from = outdated_from or row_key
             continue
+        if len(size) != 4:
+            raise StateCorrupted(f"a size in the sample of region {region.id} has {len(size)} bytes")
         found[region.id][key] = int.from_bytes(size, "big")
         if outdated_from:
             batch.delete_range(CF_META, outdated_from, row_key)
