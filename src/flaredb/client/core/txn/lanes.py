@@ -28,6 +28,9 @@ QUEUED_MIN = 4
 QUEUED_MS = 2_000
 """Locks count as saturated for so long after so many commits in a row have had to queue for one."""
 
+PAUSE_MS_MAX = 2_000
+"""A lane that is down to one call pauses if stores keep refusing it, because refusals cost them time too."""
+
 _DUE = attrgetter("due_ms")
 
 
@@ -111,7 +114,7 @@ class Lane:
         self.used_ms = now_ms()
         self._is_saturated = self.is_closed = False
         self._floor = 1
-        self._queued = self._queued_ms = self._samples = 0
+        self._queued = self._queued_ms = self._samples = self._refusals = self._paused_until_ms = 0
         self._peers = self._lateness = self._duration_ms = 0.0
         """Moving averages of the calls that have ended. The lateness is 1 if they take as long as they should."""
 
@@ -135,7 +138,7 @@ class Lane:
         """Admit a call, or queue it."""
         self.used_ms = now_ms = self.now_ms()
         ticket.lane, ticket.due_ms, ticket.has_left = self, due_ms, False
-        if len(self.running) + 1 <= self.limit and not self.waiting and now_ms < due_ms:
+        if len(self.running) + 1 <= self.limit and not self.waiting and self._paused_until_ms <= now_ms < due_ms:
             self._admit(ticket, now_ms)
         else:
             _insert(self._waiting, ticket)
@@ -153,7 +156,7 @@ class Lane:
                 ticket = queue.popleft()
                 self.note_refusal(ticket)
                 _tell(ticket, False)
-        while (waiting or passed) and len(self.running) + 1 <= self.limit:
+        while (waiting or passed) and len(self.running) + 1 <= self.limit and now_ms >= self._paused_until_ms:
             if passed and now_ms - passed[0].arrived_ms >= patient_ms:
                 self._admit(passed.popleft(), now_ms)
             elif not waiting:
@@ -238,6 +241,8 @@ class Lane:
             self.limit = min(fitting, max(2 * self._peers, FIRST_LIMIT))
         else:
             self.limit = max(self.limit, min(fitting, FIRST_LIMIT))
+        self._refusals = self._refusals + 1 if ticket.is_refused and ticket.peers == 1 else 0
+        self._paused_until_ms = now_ms + min(int(2 * self._refusals * self._target_ms(now_ms)), PAUSE_MS_MAX)
         if self.waiting:
             self._on_room()
 
