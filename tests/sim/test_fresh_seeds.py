@@ -18,7 +18,7 @@ pytestmark = pytest.mark.timeout(SEEDS_PER_LOT * HANG_S)  # a seed takes about h
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("lot", nightly_after(1, [(2_081_300, 1), (2_081_301, 9), (2_081_310, 10)]), ids=str)
+@pytest.mark.parametrize("lot", nightly_after(1, [(2_081_301, 1), (2_081_292, 9), (2_081_302, 10)]), ids=str)
 def test_fixed_seeds_hold_every_promise(lot: tuple[int, int]) -> None:
     check_lot(*lot)
 
