@@ -16,9 +16,10 @@ class Patience:
     who are close to such a limit. Those who outlast all these limits are patient, and get their turn back.
     """
 
-    __slots__ = ("_periods",)
+    __slots__ = ("_period_ms", "_periods")
 
-    def __init__(self) -> None:
+    def __init__(self, period_ms: int = PERIOD_MS) -> None:
+        self._period_ms = period_ms
         self._periods: dict[int, tuple[int, int]] = {}
         """The shortest and the longest limit, by the number of each period in which they count."""
 
@@ -26,11 +27,11 @@ class Patience:
         """Note that a caller has given up after so long."""
         if limit_ms >= LIMIT_MS_MIN:
             earlier, self._periods = self._periods, {}
-            for period in (now_ms // PERIOD_MS, now_ms // PERIOD_MS + 1):
+            for period in (now_ms // self._period_ms, now_ms // self._period_ms + 1):
                 shortest_ms, longest_ms = earlier.get(period, (limit_ms, limit_ms))
                 self._periods[period] = min(shortest_ms, limit_ms), max(longest_ms, limit_ms)
 
     def limits_ms(self, now_ms: int) -> tuple[int, int]:
         """The shortest limit, and the age from which a waiter counts as patient. Both are 0 without an overload."""
-        shortest_ms, longest_ms = self._periods.get(now_ms // PERIOD_MS, (0, 0))
+        shortest_ms, longest_ms = self._periods.get(now_ms // self._period_ms, (0, 0))
         return shortest_ms, longest_ms + longest_ms // 4

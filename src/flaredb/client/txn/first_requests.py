@@ -34,12 +34,13 @@ class FirstRequest(RoutedCall):
     def send(self) -> None:
         """Send the request, with the time that it may wait."""
         now_ms, arrived_ms = self._lane.now_ms(), self._ticket.arrived_ms
-        shortest_ms, patient_ms = self._lane.patience.limits_ms(now_ms)
+        shortest_ms, patient_ms = self._lane.cancellations.limits_ms(now_ms)
         if now_ms < arrived_ms + patient_ms < self.due_ms:  # its caller will probably cancel it
             spare_ms, self._retry_ms = (arrived_ms + shortest_ms - now_ms) // 3, arrived_ms + patient_ms
         else:
             left_ms, self._retry_ms = self.due_ms - now_ms, None
-            spare_ms = left_ms // 3 if shortest_ms else left_ms - min(left_ms // 4, RESERVE_MS)
+            is_overloaded = self._lane.patience.limits_ms(now_ms)[0] > 0
+            spare_ms = left_ms // 3 if is_overloaded else left_ms - min(left_ms // 4, RESERVE_MS)
         self.wait_ms = max(min(spare_ms, MS_MAX), 1)
         if self.wait_ms < spare_ms:
             self._retry_ms = now_ms

@@ -28,6 +28,8 @@ QUEUED_MIN = 4
 QUEUED_MS = 2_000
 """Locks count as saturated for so long after so many commits in a row have had to queue for one."""
 
+CANCELLATIONS_MS = 10_000
+
 PAUSE_MS_MAX = 2_000
 """A lane that is down to one call pauses if stores keep refusing it, because refusals cost them time too."""
 
@@ -103,6 +105,8 @@ class Lane:
         self.owner = owner
         self.limit = float(FIRST_LIMIT)
         self.patience = Patience()
+        self.cancellations = Patience(CANCELLATIONS_MS)
+        """Kept for longer, or a client with few calls would let stores serve many of them too late."""
         self.running: dict[Ticket, None] = {}
         self._waiting: deque[Ticket] = deque()
         self._passed: deque[Ticket] = deque()
@@ -182,6 +186,7 @@ class Lane:
         if not ticket.has_left and ticket.is_given_up():
             ticket.has_left, now_ms = True, self.now_ms()
             self.patience.note_limit(now_ms - ticket.arrived_ms, now_ms)
+            self.cancellations.note_limit(now_ms - ticket.arrived_ms, now_ms)
         return ticket.has_left
 
     def drop_departed(self) -> None:
@@ -241,7 +246,7 @@ class Lane:
             self.limit = min(fitting, max(2 * self._peers, FIRST_LIMIT))
         else:
             self.limit = max(self.limit, min(fitting, FIRST_LIMIT))
-        self._refusals = self._refusals + 1 if ticket.is_refused and ticket.peers == 1 else 0
+        self._refusals = self._refusals + 1 if ticket.is_refused and ticket.peers <= 1 + ticket.has_left else 0
         self._paused_until_ms = now_ms + min(int(2 * self._refusals * self._target_ms(now_ms)), PAUSE_MS_MAX)
         if self.waiting:
             self._on_room()
