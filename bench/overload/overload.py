@@ -128,8 +128,8 @@ def main(argv: list[str] | None = None) -> None:
     parser.add_argument("--limits", nargs="+", choices=("timeout", "cancel"), default=("timeout", "cancel"))
     parser.add_argument("--loads", nargs="+", type=float, default=[0.5, 2, 5], help="multiples of the capacity")
     parser.add_argument("--seconds", type=float, default=8, help="of each load")
-    parser.add_argument("--workers", type=int, default=300, help="how many there are")
-    parser.add_argument("--share", type=float, default=0.05, help="of a virtual core, for each store")
+    parser.add_argument("--workers", type=int, default=200, help="how many there are")
+    parser.add_argument("--share", type=float, default=0.12, help="of a virtual core, for each store")
     parser.add_argument("--real", action="store_true", help="use real processes")
     parser.add_argument("--plot", type=Path, metavar="FILE", help="draw the curves, as SVG or PNG")
     given, curves = parser.parse_args(argv), []
