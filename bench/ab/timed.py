@@ -55,7 +55,8 @@ def _side(load: str, off: Off, delay_ms: int, seed: int) -> Iterator[Callable[[]
     with real_cluster(off, 3, LOADS[load].bounds) as cluster, ExitStack() as stack:
         _place_leaders(cluster)
         addresses = [cluster.pd_address, *(store.ports.address for store in cluster.stores)]
-        relays = {address: stack.enter_context(relay(address, delay_ms)) for address in addresses if delay_ms}
+        rate = LOADS[load].mbit_per_s
+        relays = {address: stack.enter_context(relay(address, delay_ms, rate)) for address in addresses if delay_ms}
         command = [sys.executable, "-P", "-m", "bench.ab.timed_calls", load, json.dumps([cluster.url, seed, relays])]
         environment = os.environ | {"PYTHONPATH": str(source_without(off, cluster.directory / "client"))}
         with subprocess.Popen(command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as client:

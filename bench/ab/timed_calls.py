@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 import sys
 import time
 from collections.abc import Callable, Sequence
@@ -14,8 +15,9 @@ from random import Random
 from typing import Any, NamedTuple
 from unittest.mock import patch
 
-from bench.ab.workloads import BATCH, VALUE, even_bounds, key
+from bench.ab.workloads import BATCH, VALUE, even_bounds, key, transfer
 from bench.applications.orders_app import SCHEMAS, FlareShop, Item, Scale, draw_kind
+from bench.harness.demo import pause
 from bench.harness.reporting import times_ms
 
 import flaredb
@@ -24,7 +26,9 @@ from flaredb.tuples import pack
 
 Call = Callable[[], object]
 
-SCANNED_ROWS, SUMMED_ROWS = 16_000, 1_000
+SCANNED_ROWS, SUMMED_ROWS, LOCKED_ROWS = 16_000, 1_000, 320
+KEYS = 100_000
+HIBERNATION_SECONDS = 3
 
 
 class Load(NamedTuple):
@@ -36,11 +40,38 @@ class Load(NamedTuple):
     bounds: Sequence[bytes] = ()
     """Between the regions."""
     clients: int = 1
+    before_round: Callable[[flaredb.Database], object] = lambda _db: None
+    """Is not timed."""
+    mbit_per_s: float = math.inf
+    """The rate of a delayed link."""
 
 
 def _fill(db: flaredb.Database, rows: int) -> None:
     for first in range(0, rows, BATCH):
         db.put_many({key(number): VALUE for number in range(first, first + BATCH)})
+
+
+def _puts(db: flaredb.Database, rng: Random) -> Call:
+    return lambda: db.put(key(rng.randrange(KEYS)), VALUE)
+
+
+def _transfers(db: flaredb.Database, rng: Random) -> Call:
+    return lambda: transfer(db, [key(number) for number in rng.sample(range(KEYS), 2)])
+
+
+def _let_hibernate(_db: flaredb.Database) -> None:
+    """Otherwise the heartbeats of the other side's regions would take this side's CPU time."""
+    pause(HIBERNATION_SECONDS)
+
+
+def _leave_locks(db: flaredb.Database) -> None:
+    """Commit only the primary's region, like a client that dies then. The writer keeps no outcome of it."""
+    with patch("flaredb.client.core.txn.protocol._commit_rest", lambda *_: (step for step in ())):
+        db.put_many({key(number): VALUE for number in range(LOCKED_ROWS)})
+
+
+def _locked_gets(db: flaredb.Database, rng: Random) -> Call:
+    return lambda: db.get(key(rng.randrange(LOCKED_ROWS)))
 
 
 def _increments(db: flaredb.Database, _rng: Random) -> Call:
@@ -72,10 +103,22 @@ def _inserts(db: flaredb.Database, rng: Random) -> Call:
 
 
 LOADS = {
+    "puts": Load("puts", _puts, 30),
+    "busy_puts": Load("puts in 16 regions, 8 clients", _puts, 15, even_bounds(KEYS, 16), clients=8),
+    "spread_puts": Load("puts in 500 regions, 8 clients", _puts, 200, even_bounds(KEYS, 500), 8, _let_hibernate),
+    "transfers": Load("transfers, 4 regions", _transfers, 15, even_bounds(KEYS, 4)),
+    "locked_gets": Load(
+        "gets in 16 regions that a dead client has left locked",
+        _locked_gets,
+        30,
+        even_bounds(LOCKED_ROWS, 16),
+        before_round=_leave_locks,
+    ),
     "increments": Load("increments of one key, 8 clients", _increments, 8, clients=8),
     "scans": Load("scans of 16,000 rows", _scans, 1),
     "wide_scans": Load("scans of 16,000 rows in 16 regions", _scans, 1, even_bounds(SCANNED_ROWS, 16)),
     "sums": Load("sums of 1,000 rows, written to another region", _sums, 4, [b"sum"]),
+    "far_sums": Load("the same sums at 50 Mbit/s", _sums, 2, [b"sum"], mbit_per_s=50),
     "orders": Load("order entry", _orders, 5),
     "wide_orders": Load("order entry, a region per table", _orders, 5, [pack(("table", name)) for name in SCHEMAS]),
     "inserts": Load(
@@ -92,8 +135,9 @@ def serve(load: Load, url: str, seed: int, relays: dict[str, str]) -> None:
 
     with patch("flaredb.rpc.channels.dial", relayed), ThreadPoolExecutor(load.clients) as pool, ExitStack() as stack:
         clients = [stack.enter_context(flaredb.open(url, timeout=60)) for _ in range(load.clients)]
-        calls = [load.prepare(db, Random(seed)) for db in clients]
+        calls = [load.prepare(db, Random(seed + number)) for number, db in enumerate(clients)]
         for _ in sys.stdin:
+            load.before_round(clients[0])
             began_s = time.perf_counter()
             took_ms = list(chain.from_iterable(pool.map(partial(times_ms, count=load.calls), calls)))
             print(json.dumps([time.perf_counter() - began_s, took_ms]), flush=True)
