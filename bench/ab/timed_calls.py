@@ -6,7 +6,7 @@ import json
 import math
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from functools import partial
@@ -64,9 +64,13 @@ def _let_hibernate(_db: flaredb.Database) -> None:
     pause(HIBERNATION_SECONDS)
 
 
+def _no_steps(*_arguments: object) -> Iterator[None]:
+    yield from ()
+
+
 def _leave_locks(db: flaredb.Database) -> None:
     """Commit only the primary's region, like a client that dies then. The writer keeps no outcome of it."""
-    with patch("flaredb.client.core.txn.protocol._commit_rest", lambda *_: (step for step in ())):
+    with patch("flaredb.client.core.txn.protocol._commit_rest", _no_steps):
         db.put_many({key(number): VALUE for number in range(LOCKED_ROWS)})
 
 

@@ -1,10 +1,17 @@
 """The table of features, and how a client learns them from stores of each release."""
 
+from importlib import import_module
+from random import Random
+
 import pytest
 
-from flaredb.model.features import STORE_VERSION, VERSIONS, Feature, Features
+from flaredb.model.cluster import StoreProcess
+from flaredb.model.features import STORE_VERSION, VERSIONS, Feature, Features, Sign
 from flaredb.txn.answers import GetAnswer
 from flaredb.wire.pb import kvrpcpb_pb2 as pb
+from flaredb.wire.pd_members import MemberRecord
+from flaredb.wire.peer_stream import Hello
+from flaredb.wire.peers.member_tokens import new_member_token
 from flaredb.wire.txn_client import _decode_get as decode_get
 from flaredb.wire.txn_replies import encode_get
 
@@ -12,8 +19,12 @@ OF_0_3 = {"BASE", "RAW_BOUNDS", "ROUNDED_IDS", "EXPIRING_VERSIONS", "SINGLE_GETS
 OF_0_4 = OF_0_3 | {"COUNTS", "RANGE_LOCKS", "POLICIES"}
 
 
+def rows(sign):
+    return [feature for feature in Feature if feature.sign is sign]
+
+
 def names(features):
-    return {feature.name for feature in Feature if features.has(feature)}
+    return {feature.name for feature in rows(Sign.CLUSTER_VERSION) if features.has(feature)}
 
 
 @pytest.mark.parametrize(
@@ -33,13 +44,35 @@ def test_released_versions_keep_their_features(version, expected):
 
 @pytest.mark.parametrize("version", [STORE_VERSION, "6.5.10", "6.10.0"])
 def test_this_version_and_later_ones_have_every_feature(version):
-    assert names(Features(version)) == set(Feature.__members__)
+    assert names(Features(version)) == {feature.name for feature in rows(Sign.CLUSTER_VERSION)}
 
 
-def test_each_version_has_the_features_of_those_before_it_and_more():
-    newest = [version.newest for version in VERSIONS.values()]
-    assert newest == sorted(set(newest))
-    assert not any(Features(version.number).has(version.newest + 1) for version in VERSIONS.values())
+def test_a_release_has_a_version_of_its_own_if_it_adds_a_feature_that_needs_one():
+    assert list(VERSIONS) == sorted({feature.release for feature in rows(Sign.CLUSTER_VERSION)})
+    assert list(VERSIONS.values()) == sorted(set(VERSIONS.values()))
+
+
+def test_the_rows_are_in_the_order_of_their_releases():
+    assert list(Feature) == sorted(Feature, key=lambda feature: feature.release)
+
+
+def test_the_fields_in_the_table_exist():
+    for feature in rows(Sign.FIELD):
+        package, message, field = feature.mark.split(".")
+        assert hasattr(getattr(import_module(f"flaredb.wire.pb.{package}_pb2"), message)(), field), feature
+
+
+@pytest.mark.parametrize(
+    ("token", "release"),
+    [(0, "0.2"), (2 << 61, "0.2"), ((2 << 61) + 1, "0.4"), (3 << 61, "0.4"), ((3 << 61) + 1, "0.5")],
+)
+def test_released_members_of_pd_are_recognised(token, release):
+    assert str(MemberRecord(1, token=token).release) == release
+    assert str(Hello(1, 1, 2, process=StoreProcess(1, token)).member_release) == release
+
+
+def test_a_member_of_this_release_shows_all_its_features():
+    assert all(map(MemberRecord(1, token=new_member_token(Random(1))).release.has, rows(Sign.MEMBER_RELEASE)))
 
 
 def test_features_go_when_a_store_goes_back():

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from flaredb.model.features import Feature
+from flaredb.model.features import Feature, Sign
 from flaredb.sim.options import draw
 from flaredb.sim.run import run
 
@@ -20,7 +20,7 @@ def test_ordinary_seeds_have_upgrades():
 def test_every_feature_comes_on_after_the_upgrade():
     """A run may miss a feature by chance, and any change of the code changes what a seed does."""
     unused = {"ROUNDED_IDS", "COUNTS", "POLICIES"}  # faults/upgrades.py does not recognise these
-    missing = set(Feature.__members__)
+    missing = {feature.name for feature in Feature if feature.sign is Sign.CLUSTER_VERSION}
     for seed in range(1, 9):
         options = UPGRADES(draw(seed, 8).without_scenarios())
         options.workload.continuous_backup = True

@@ -1,85 +1,190 @@
-"""The features that may be used only once all stores of a cluster have them, and the versions that bring them (ADR 41).
+"""The table of what each release can do, and of how another process finds that out (ADR 41).
 
-A store registers with a version. PD's cluster version is that of the oldest store.
+It lists what a process must know of another one in order to talk to it. An optional field that older receivers ignore,
+and whose absence means nothing, needs no row.
 """
 
 from __future__ import annotations
 
 import re
-from enum import IntEnum, auto
+from enum import Enum, IntEnum, auto
 from typing import NamedTuple
 
 
+class Release(NamedTuple):
+    """A release of FlareDB."""
+
+    major: int
+    minor: int
+
+    def __str__(self) -> str:
+        return f"{self.major}.{self.minor}"
+
+    def has(self, feature: Feature) -> bool:
+        """True if this release has the feature."""
+        return feature.release <= self
+
+
+class Sign(Enum):
+    """How support for a feature is detected."""
+
+    CLUSTER_VERSION = auto()
+    """The oldest store's version, which PD passes on to stores, and those to clients. Ask ``Features.has``."""
+    STORE_RELEASE = auto()
+    """The release that a store states to PD."""
+    MEMBER_RELEASE = auto()
+    """The release in the record and the hello of a member of PD. Ask ``Release.has``."""
+    PEER_WELCOME = auto()
+    """The version in the welcome of a connection between stores is at least the mark. Ask ``is_offered``."""
+    SNAPSHOT_WELCOME = auto()
+    """The same on a snapshot's connection."""
+    HEARTBEAT = auto()
+    """The mark is a field of a store's heartbeat to other stores, which older stores leave unset."""
+    METADATA = auto()
+    """The mark is a key that the caller sends as gRPC metadata."""
+    FIELD = auto()
+    """The mark is a protobuf field that older servers leave unset. A caller tries, and falls back without it."""
+    REFUSAL = auto()
+    """Older servers refuse the call."""
+
+
 class Feature(IntEnum):
-    """In the order of their introduction. A store that has one has all before it."""
+    """A row has the first release with the feature, its sign, and the sign's mark. The numbers are never stored."""
 
-    BASE = auto()
+    release: Release
+    sign: Sign
+    mark: str
+
+    def __new__(cls, release: str, sign: Sign, mark: str = "") -> Feature:
+        number = len(cls.__members__) + 1
+        feature = int.__new__(cls, number)
+        feature._value_ = number
+        feature.release, feature.sign, feature.mark = Release(*map(int, release.split("."))), sign, mark
+        return feature
+
+    def is_offered(self, welcome_version: int) -> bool:
+        """True if the store that has sent this welcome has the feature."""
+        return welcome_version >= int(self.mark)
+
+    MERGES = "0.1", Sign.STORE_RELEASE
+    """Stores read the log entries of a merge."""
+
+    BASE = "0.2", Sign.CLUSTER_VERSION
     """What FlareDB 0.2 has."""
-    RAW_BOUNDS = auto()
+
+    RAW_BOUNDS = "0.3", Sign.CLUSTER_VERSION
     """A region may begin at a raw key that continues an encoded one (ADR 34)."""
-    ROUNDED_IDS = auto()
+    ROUNDED_IDS = "0.3", Sign.CLUSTER_VERSION
     """A store finds a region by its rounded id (ADR 34)."""
-    EXPIRING_VERSIONS = auto()
+    EXPIRING_VERSIONS = "0.3", Sign.CLUSTER_VERSION
     """Transactional values expire (ADR 56)."""
-    SINGLE_GETS = auto()
+    SINGLE_GETS = "0.3", Sign.CLUSTER_VERSION
     """A get without a timestamp is ordered before later commits of its key (ADR 53)."""
-    COMMIT_WATCHES = auto()
+    COMMIT_WATCHES = "0.3", Sign.CLUSTER_VERSION
     """Replicas note gaps, so transactional data can be watched (ADR 57)."""
-    WATCHED_MERGES = auto()
+    WATCHED_MERGES = "0.3", Sign.CLUSTER_VERSION
     """Regions with a history for raw watches can be merged (ADR 45)."""
-    COUNTS = auto()
+    NUMBERED_LINKS = "0.3", Sign.METADATA, "flaredb-link"
+    """A client numbers its connections."""
+    CLOCK_REPORTS = "0.3", Sign.REFUSAL
+    """PD compares its clock with a store's (ADR 49)."""
+    COMPACTIONS = "0.3", Sign.REFUSAL
+    """A store compacts its files on request."""
+
+    COUNTS = "0.4", Sign.CLUSTER_VERSION
     """Stores count the keys of a range, and estimate its size (ADR 71)."""
-    RANGE_LOCKS = auto()
+    RANGE_LOCKS = "0.4", Sign.CLUSTER_VERSION
     """Transactions lock and delete whole ranges (ADR 68)."""
-    POLICIES = auto()
+    POLICIES = "0.4", Sign.CLUSTER_VERSION
     """Stores keep PD's policies, and enforce rights by prefix (ADR 73)."""
-    FRAGMENTS = auto()
-    """Range tombstones are stored as fragments that do not overlap (ADR 68). It is the first feature of 0.5."""
-    LOGGED_RANGES = auto()
+    PD_RIGHTS = "0.4", Sign.MEMBER_RELEASE
+    """A member of PD enforces rights by prefix."""
+
+    FRAGMENTS = "0.5", Sign.CLUSTER_VERSION
+    """Range tombstones are stored as fragments that do not overlap (ADR 68)."""
+    LOGGED_RANGES = "0.5", Sign.CLUSTER_VERSION
     """The continuous backup stores a range delete as one record (ADR 75)."""
-    CONDITIONAL_WRITES = auto()
+    PD_LOGGED_RANGES = "0.5", Sign.MEMBER_RELEASE
+    """A member of PD can go on with such a backup."""
+    CONDITIONAL_WRITES = "0.5", Sign.CLUSTER_VERSION
     """A leader checks the conditions of a write, and computes its values (ADR 87)."""
+    RESUMED_SNAPSHOTS = "0.5", Sign.SNAPSHOT_WELCOME, "2"
+    """A snapshot's chunks are packed, and a broken transfer goes on."""
+    SIGNED_TIMESTAMPS = "0.5", Sign.FIELD, "pdpb.TsoResponse.signed_ts"
+    """PD signs its timestamps (ADR 79)."""
+    LOCK_HOLDERS = "0.5", Sign.METADATA, "flaredb-holder"
+    """A client names its process."""
+
+    DATA_CONNECTIONS = "0.6", Sign.PEER_WELCOME, "1"
+    """A store takes a second connection for appends, and pieces and pings on both (ADR 94)."""
+    SNAPSHOT_PROGRESS = "0.6", Sign.SNAPSHOT_WELCOME, "3"
+    """A snapshot's receiver reports its progress."""
+    RESPONSE_CHUNKS = "0.6", Sign.METADATA, "flaredb-chunks"
+    """A client takes large responses in chunks (ADR 51)."""
+    STORE_CHECKS = "0.6", Sign.FIELD, "kvrpcpb.ScanResponse.verdicts"
+    """Stores check the reads of a commit (ADR 53)."""
+    EXTRA_KEYS = "0.6", Sign.FIELD, "kvrpcpb.ScanResponse.extra_value"
+    """A scan reads one more key of its region."""
+    REPLICA_CHECKS = "0.6", Sign.REFUSAL
+    """Stores check their files, and compare replicas."""
+
+    SUSPECTS = "0.7", Sign.HEARTBEAT, "asks"
+    """A store passes suspects on, so its partners need not monitor all of theirs (ADR 17)."""
+    READ_LEASES = "0.7", Sign.FIELD, "kvrpcpb.GetResponse.offers_lease"
+    """Clients lease a key that rarely changes (ADR 93)."""
+    TIMESTAMP_PROXIES = "0.7", Sign.METADATA, "flaredb-takes-proxy"
+    """A client can take its timestamps through a store (ADR 79)."""
+    DRAINS = "0.7", Sign.REFUSAL
+    """PD drains machines."""
+
+    JOINED_SCANS = "0.8", Sign.FIELD, "kvrpcpb.ScanResponse.part_rows"
+    """One request scans several ranges."""
+    SINGLE_READS = "0.8", Sign.FIELD, "kvrpcpb.ScanResponse.is_remembered"
+    """Small reads of several keys need no timestamp (ADR 53)."""
+    PROXY_KEEPALIVES = "0.8", Sign.METADATA, "flaredb-takes-keepalives"
+    """A client takes empty messages from its timestamp proxy."""
+    DEFAULT_HOSTS = "0.8", Sign.METADATA, "flaredb-default-host"
+    """A store says that its label host was not configured."""
+
+    LOAD_NOTES = "0.9", Sign.METADATA, "flaredb-load-notes"
+    """A client and a store exchange notes about load. The store shows its support by sending the first (ADR 109)."""
+    KERNEL_IDS = "0.9", Sign.METADATA, "flaredb-kernel"
+    """A store tells PD which kernel runs it."""
 
 
-class StoreVersion(NamedTuple):
-    """A version with which stores register."""
+VERSIONS = {Release(0, 2): "6.5.0", Release(0, 3): "6.5.1", Release(0, 4): "6.5.2", Release(0, 5): "6.5.3"}
+"""The versions with which stores register, oldest first, for each release that adds a feature of CLUSTER_VERSION.
 
-    number: str
-    """That of the TiKV whose protocol a store speaks (wire facts 4.2), but the last part counts FlareDB's additions."""
-    newest: Feature
+They are that of the TiKV whose protocol a store speaks (wire facts 4.2), but the last part counts FlareDB's additions.
+"""
 
-
-VERSIONS = {
-    "0.2": StoreVersion("6.5.0", Feature.BASE),
-    "0.3": StoreVersion("6.5.1", Feature.WATCHED_MERGES),
-    "0.4": StoreVersion("6.5.2", Feature.POLICIES),
-    "0.5": StoreVersion("6.5.3", Feature.CONDITIONAL_WRITES),
-}
-"""By the first release that has them, oldest first. A release without a new feature needs no entry."""
-
-STORE_VERSION = list(VERSIONS.values())[-1].number
+STORE_VERSION = VERSIONS[max(VERSIONS)]
 """The version of this code."""
 
 
-class Features:
-    """The features of a store, or those that all stores of a cluster have."""
+def welcome_body(sign: Sign) -> bytes:
+    """The body of this release's PEER_WELCOME or SNAPSHOT_WELCOME."""
+    return bytes([max(int(feature.mark) for feature in Feature if feature.sign is sign)])
 
-    __slots__ = ("_newest", "version")
+
+class Features:
+    """The features that the version of a store proves, or the cluster's version for all of them."""
+
+    __slots__ = ("_release", "version")
 
     def __init__(self, version: str = "") -> None:
         self.version = ""
         """Empty while it is unknown."""
-        self._newest = Feature.BASE
         self.learn(version)
 
     def learn(self, version: str) -> None:
         """Take the version. It can fall, because a store may go back to the release before."""
-        reached = (each.newest for each in VERSIONS.values() if _parts(each.number) <= _parts(version))
-        self.version, self._newest = version, max(reached, default=Feature.BASE)
+        reached = (release for release, number in VERSIONS.items() if _parts(number) <= _parts(version))
+        self.version, self._release = version, max(reached, default=Feature.BASE.release)
 
     def has(self, feature: Feature) -> bool:
-        """True if the feature may be used."""
-        return feature <= self._newest
+        """True if the feature may be used. Pre: its sign is CLUSTER_VERSION."""
+        return feature.release <= self._release
 
 
 def _parts(version: str) -> list[int]:

@@ -5,7 +5,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 
-LINK_KEY = "flaredb-link"
+from flaredb.model.features import Feature
+
+LINK_KEY = Feature.NUMBERED_LINKS.mark
 _FORM = re.compile(r"([0-9a-f]{32})-([0-9]{1,19})")
 
 

@@ -15,7 +15,9 @@ from __future__ import annotations
 
 from struct import Struct
 
-ACCEPTS_LOAD_NOTES = ("flaredb-load-notes", "1")
+from flaredb.model.features import Feature
+
+ACCEPTS_LOAD_NOTES = (Feature.LOAD_NOTES.mark, "1")
 NOTE_MARK = b"\1"
 MS_MAX = 0xFFFF
 

@@ -15,9 +15,11 @@ from enum import IntEnum
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.cluster import NO_PROCESS, StoreProcess
+from flaredb.model.features import Release, Sign, welcome_body
 from flaredb.model.ids import ClusterId, StoreId
 from flaredb.wire.envelopes import RaftEnvelope
 from flaredb.wire.frames import FrameError, encode_envelopes_after
+from flaredb.wire.peers.member_tokens import release_in
 
 PROTOCOL_VERSION = 2
 MAGIC = b"FlareDBpeer\n"
@@ -32,7 +34,7 @@ GREETING_SIZE_BYTES_MAX = 1024
 ADDRESS_BYTES_MAX = 512
 """Longest host:port in a hello."""
 
-EXTENDED_WELCOME = b"\x01"
+EXTENDED_WELCOME = welcome_body(Sign.PEER_WELCOME)
 """Body of the welcome of a store that knows DATA_HELLO and the kinds after it. Before 0.6 it is empty, and ignored."""
 
 PIECES_BYTES_MAX = 4 * FRAME_SIZE_BYTES_MAX
@@ -95,6 +97,11 @@ class Hello:
     process: StoreProcess = NO_PROCESS
     peer_address: str = ""
     """Address on which the dialling store accepts connections of other stores; "": not given."""
+
+    @property
+    def member_release(self) -> Release:
+        """A member of PD that sends this hello runs this release or a later one."""
+        return release_in(self.process.token)
 
     def encode(self, kind: FrameKind = FrameKind.HELLO) -> bytes:
         """The hello frame, header included. ``kind``: HELLO, DATA_HELLO or SNAPSHOT_HELLO."""

@@ -11,8 +11,8 @@ from flaredb.model.features import Feature
 
 PROCESS_KEY = "flaredb-store-process"
 RELEASE_KEY = "flaredb-release"
-DEFAULT_HOST_KEY = "flaredb-default-host"
-KERNEL_KEY = "flaredb-kernel"
+DEFAULT_HOST_KEY = Feature.DEFAULT_HOSTS.mark
+KERNEL_KEY = Feature.KERNEL_IDS.mark
 USED_KEYS = {
     "flaredb-has-expiring": Feature.EXPIRING_VERSIONS,
     "flaredb-has-spans": Feature.RANGE_LOCKS,
@@ -21,7 +21,7 @@ USED_KEYS = {
 RELEASE_CHARACTERS_MAX = 64
 _HOST_NAME_CHARS_MAX = 255
 _NUMBER_MAX = 2**63 - 1
-_HOLDER_KEY = "flaredb-holder"
+_HOLDER_KEY = Feature.LOCK_HOLDERS.mark
 _HOLDER_CHARS_MAX = 200
 
 

@@ -18,6 +18,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from flaredb.lazy_dataclasses import dataclass
+from flaredb.model.features import Sign, welcome_body
 from flaredb.raft import MessageType
 from flaredb.wire.envelopes import RaftEnvelope
 from flaredb.wire.frames import FrameError, decode_envelopes, encode_envelopes
@@ -28,10 +29,9 @@ from flaredb.wire.snapshots import CHUNK_BYTES_MAX
 SNAPSHOT_FRAME_BYTES_MAX = CHUNK_BYTES_MAX + 1024
 """Longest kind + body on a snapshot's connection after the handshake."""
 
-SNAPSHOT_WELCOME = b"\x03"
+SNAPSHOT_WELCOME = welcome_body(Sign.SNAPSHOT_WELCOME)
 """Body of the welcome: the newest version of this stream. Stores of 0.4 send none, and ignore it."""
 
-RESUMES_SINCE, REPORTS_SINCE = 2, 3
 PROGRESS_FRAME = encode_frame(FrameKind.SNAPSHOT_PROGRESS)
 
 TRANSFER_ID_BYTES = 16

@@ -103,7 +103,7 @@ def test_spans_are_announced_once_by_followers_and_from_snapshots(feature):
 
 
 def test_fragments_wait_until_all_stores_know_them():
-    rig = hear(Rig(), VERSIONS["0.4"].number)
+    rig = hear(Rig(), VERSIONS[0, 4])
     heard = listen(rig, Feature.FRAGMENTS)
     rig.put(b"k1", b"k2")
     delete_range(rig)

@@ -53,7 +53,7 @@ def test_none_is_offered_beside_a(rig, obstacle, monkeypatch):
     elif obstacle == "new value":
         rig.put(KEY)
     else:
-        rig.leader.store.features.learn(VERSIONS["0.4"].number)
+        rig.leader.store.features.learn(VERSIONS[0, 4])
     assert told(rig) == (0, False)
 
 

@@ -61,7 +61,7 @@ COMMANDS = {
 def begin():
     rig = Rig()
     rig.signs = False
-    rig.leader.inbox.append(ClusterVersionHeard(VERSIONS["0.4"].number))
+    rig.leader.inbox.append(ClusterVersionHeard(VERSIONS[0, 4]))
     ts = rig.take_ts()
     assert not rig.do(prewrite(ts, KEY, min_commit_ts=ts + 1)).errors
     return rig, ts

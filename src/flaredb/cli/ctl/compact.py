@@ -9,6 +9,7 @@ import click
 from flaredb.cli.grammar import CommonCommand, Session, pass_session
 from flaredb.cli.output import Column, Table
 from flaredb.model.errors import FlareDBError
+from flaredb.model.features import Feature
 from flaredb.model.limits import MIB
 from flaredb.rpc.admin import StoreAdmin
 from flaredb.security.tls import Tls
@@ -53,6 +54,10 @@ async def _compact(store: Store, tls: Tls) -> tuple[int, int, str]:
                 await asyncio.sleep(LOOK_SECONDS)
                 last = await admin.call(Compact(begin=False))
     except FlareDBError as error:
-        return 0, 0, "it runs a version before 0.3" if NO_COMMAND in str(error) else str(error)
+        return (
+            0,
+            0,
+            f"it runs a version before {Feature.COMPACTIONS.release}" if NO_COMMAND in str(error) else str(error),
+        )
     full = f"its disk is too full to rewrite all files: free {-(-last.lacking_bytes // MIB)} MiB more"
     return first.size_bytes, last.size_bytes, full if last.lacking_bytes else ""

@@ -17,6 +17,7 @@ from flaredb.cli.flags import timeout_option
 from flaredb.cli.grammar import CommonGroup, Session, pass_session
 from flaredb.cli.output import Column, Table
 from flaredb.cli.terminal import echo, warn
+from flaredb.model.features import Feature
 from flaredb.model.labels import HOST_LABEL, Place, label_value
 from flaredb.status.gather import member_of, status_addresses
 from flaredb.status.pd_answers import Store
@@ -30,7 +31,9 @@ Machine = dict[str, Any]
 _JITTER_S = 0.5
 """PD estimates the time of a heartbeat that an earlier leader heard, so that time varies between answers."""
 
-_OLDER_PD = "this needs a PD of FlareDB 0.7 or later: upgrade it, or use flaredb ctl store for each store"
+_OLDER_PD = (
+    f"this needs a PD of FlareDB {Feature.DRAINS.release} or later: upgrade it, or use flaredb ctl store for each store"
+)
 
 
 @click.group(cls=CommonGroup, short_help="machines with all their stores: show, drain")

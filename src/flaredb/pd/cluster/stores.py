@@ -19,11 +19,11 @@ from flaredb.pd.cluster.store_texts import check_addresses, check_labels
 from flaredb.pd.cluster.version import NO_VERSION, Version, parse_version
 
 _USES = {
-    Feature.FRAGMENTS: (FRAGMENTS_KEY, "had range tombstones in the format of 0.5", "0.5"),
-    Feature.RANGE_LOCKS: (SPANS_KEY, "had range locks or range tombstones", "0.4"),
-    Feature.EXPIRING_VERSIONS: (EXPIRING_KEY, "transactional values that expire", "0.3"),
+    Feature.FRAGMENTS: (FRAGMENTS_KEY, "had range tombstones in the format of 0.5"),
+    Feature.RANGE_LOCKS: (SPANS_KEY, "had range locks or range tombstones"),
+    Feature.EXPIRING_VERSIONS: (EXPIRING_KEY, "transactional values that expire"),
 }
-"""What keeps older stores out once a store has reported it, newest first: its record, its name and its release."""
+"""What keeps older stores out once a store has reported it, newest first: its record and its name."""
 
 _ENGINES = ("tikv", "tiflash", "tiflash_compute")
 _NODE_STATES = {
@@ -77,7 +77,7 @@ class Stores:
         """Core time of PD's first step, from which it expects heartbeats."""
 
         self._version = version
-        self._used = {feature for feature, (key, _, _) in _USES.items() if state.read(key, bool)}
+        self._used = {feature for feature, (key, _) in _USES.items() if state.read(key, bool)}
         self._records = {store.id: StoreRecord(store, silence_before_ms=store.silence_ms) for store in state.stores()}
         self.drains = state.read(DRAINS_KEY, dict[str, bool]) or {}
         """The machines that are being drained, each with whether regions must go on surviving the loss of a zone."""
@@ -303,13 +303,13 @@ class Stores:
                 f"version should compatible with version {self._version}, got {version}: "
                 f"store {store.id} is too old for this cluster",
             )
-        for feature, (_, data, release) in _USES.items():
+        for feature, (_, data) in _USES.items():
             if feature in self._used and not Features(store.version).has(feature):
                 # Of this kind, because it also ends an older store that began to serve while PD was away.
                 raise PdError(
                     PdErrorKind.STORE_TOMBSTONE,
                     f"store {store.id} is too old for this cluster, which has {data}: "
-                    f"start FlareDB {release} or newer on its data directory",
+                    f"start FlareDB {feature.release} or newer on its data directory",
                 )
 
     def _note_uses(self, process: StoreProcess) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from flaredb.model.cluster import StoreState
+from flaredb.model.features import Feature
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.cluster.version import Version, parse_version
@@ -15,7 +16,7 @@ from flaredb.pd.schedule.steps import MergeRegion, adjoin
 from flaredb.pd.schedule.view import View, roles
 
 DESC = "merge-region"
-MERGES_SINCE = Version(0, 1, 0)
+MERGES_SINCE = Version(*Feature.MERGES.release, 0)
 """The first version whose stores know merges. Others could not read their log."""
 
 

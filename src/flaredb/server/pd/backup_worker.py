@@ -28,7 +28,6 @@ from flaredb.rpc.background import Background
 from flaredb.security.tls import Tls
 from flaredb.server.observe.logs import log_event
 from flaredb.server.pd.loop import LeadershipLost, PdLoop
-from flaredb.server.rights.at_pd import KNOWS_LOGGED_RANGES
 from flaredb.server.store.loop import monotonic_ms
 from flaredb.wire.pd_states import BackupWriter, LogReport
 
@@ -166,7 +165,8 @@ class BackupWorker:
         """Any member may run the next follower, which reads the log to join its segments."""
         features = Features(str(self._loop.core.stores.version))
         members = self._loop.member.members()
-        return features.has(Feature.LOGGED_RANGES) and all(each.token > KNOWS_LOGGED_RANGES for each in members)
+        can_go_on = all(each.release.has(Feature.PD_LOGGED_RANGES) for each in members)
+        return can_go_on and features.has(Feature.LOGGED_RANGES)
 
     async def _run_follower(self, place: str, window_ms: int, with_ranges: bool) -> None:
         told = ""

@@ -9,6 +9,7 @@ from flaredb.engine.base import Engine
 from flaredb.model.address import Address
 from flaredb.model.cluster import StoreProcess
 from flaredb.model.errors import ConfigError
+from flaredb.model.features import Feature
 from flaredb.model.ids import ClusterId, StoreId
 from flaredb.model.pd_errors import PdUnavailable
 from flaredb.pd_member.member import PdMember
@@ -20,7 +21,6 @@ from flaredb.server.listening import ConnectionLimits
 from flaredb.server.observe.peer_counters import PeerCounters
 from flaredb.server.peers.link import PeerLinks
 from flaredb.server.peers.server import CONNECTIONS_MAX, PeerServer
-from flaredb.server.rights.at_pd import KNOWS_RIGHTS
 from flaredb.server.store.purger import Purger
 from flaredb.server.store.snapshots import StoreSnapshots
 from flaredb.store.messages import Input, PurgeRange, RaftReceived, SendSnapshot, StoreReached, StoreUnreached
@@ -128,7 +128,7 @@ class GroupLinks:
         """Why a member may not connect: its data directory is empty or an older copy, so it has forgotten votes. None:
         it may."""
         said = hello.process
-        if 0 < said.token <= KNOWS_RIGHTS and self._enforces_rights():
+        if said.token and not hello.member_release.has(Feature.PD_RIGHTS) and self._enforces_rights():
             return f"rights by prefix need FlareDB 0.4, so this member is refused like one whose directory {OUTDATED}"
         for record in self._member.members():
             if record.id == hello.from_store and record.outdates(said.generation, said.token):

@@ -69,7 +69,7 @@ from flaredb.server.pd.service import LOCAL, PdService
 from flaredb.server.peers.snapshot_limits import SnapshotLimits
 from flaredb.server.process import run_server
 from flaredb.server.ready_file import write_ready_file
-from flaredb.server.rights.at_pd import KNOWS_LOGGED_RANGES, PdRights
+from flaredb.server.rights.at_pd import PdRights
 from flaredb.server.settings.addresses import read_address
 from flaredb.server.settings.settings import PdSettings
 from flaredb.server.store.loop import monotonic_ms
@@ -79,6 +79,7 @@ from flaredb.server.syncer import Syncer
 from flaredb.store.messages import DAMAGE_FOUND, LeadersHandedOver
 from flaredb.store.pd_link.generation import Generation
 from flaredb.wire.pd_members import LocalMember, MemberRecord
+from flaredb.wire.peers.member_tokens import new_member_token
 from flaredb.wire.services import PD_METHODS
 
 if TYPE_CHECKING:
@@ -158,7 +159,7 @@ class PdNode:
         self._closers.append(syncer.close)
         self.loop = PdLoop(member, syncer, self._fatal)
         self._closers.append(self.loop.stop)
-        generation = self._generation = Generation(engine, KNOWS_LOGGED_RANGES + rng.getrandbits(60) + 1, __version__)
+        generation = self._generation = Generation(engine, new_member_token(rng), __version__)
         links = GroupLinks(
             me,
             member,

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import cast
 
+from flaredb.model.features import Feature
 from flaredb.rpc.tcp import limit_unsent
 from flaredb.server.observe.peer_counters import tune_socket
 from flaredb.server.peers.frame_stream import Broken, Refused
@@ -108,7 +109,8 @@ class PeerConnection(asyncio.Protocol):
         if kind == FrameKind.REFUSAL:
             raise Refused(f"refused: {bytes(body).decode(errors='replace')}")
         if kind == FrameKind.WELCOME and not self._is_welcomed:
-            self._is_welcomed, self.is_extended = True, bool(body)
+            self._is_welcomed, version = True, body[0] if body else 0
+            self.is_extended = Feature.DATA_CONNECTIONS.is_offered(version)
         elif kind == FrameKind.PONG and self._pings_s:
             self.receipts += 1
             self.round_trips_ms.append((self._loop.time() - self._pings_s.popleft()) * 1000)

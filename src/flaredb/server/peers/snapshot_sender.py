@@ -18,6 +18,7 @@ from contextlib import asynccontextmanager, suppress
 from threading import Event
 
 from flaredb.engine.base import EngineClosed, EngineError
+from flaredb.model.features import Feature
 from flaredb.model.ids import ClusterId, RegionId, StoreId
 from flaredb.model.limits import MIB
 from flaredb.model.space import TOO_FULL
@@ -35,8 +36,6 @@ from flaredb.wire.frames import FrameError
 from flaredb.wire.peer_stream import FrameKind, Hello
 from flaredb.wire.snapshot_stream import (
     PROGRESS_FRAME,
-    REPORTS_SINCE,
-    RESUMES_SINCE,
     TRANSFER_ID_BYTES,
     ChunkFrame,
     SentChunks,
@@ -230,7 +229,7 @@ class SnapshotSender:
 
     async def _transfer(self, order: SendSnapshot, thread: Executor) -> None:
         stream, version = await self._dial(order.to_store)
-        can_resume = version >= RESUMES_SINCE
+        can_resume = Feature.RESUMED_SNAPSHOTS.is_offered(version)
         transfer = _Transfer(order, thread, can_resume, self._limits.resend_bytes_max, self._budget)
         try:
             await self._send_rest(transfer, stream, version)
@@ -252,7 +251,7 @@ class SnapshotSender:
             before = transfer.progress
             try:
                 stream, version = await self._dial(to_store)
-                if version < RESUMES_SINCE:
+                if not Feature.RESUMED_SNAPSHOTS.is_offered(version):
                     stream.abort()
                     raise FrameError("it cannot be resumed: the receiver now runs an earlier release")
                 return await self._send_rest(transfer, stream, version)
@@ -285,7 +284,7 @@ class SnapshotSender:
     async def _send_rest(self, transfer: _Transfer, stream: FrameStream, version: int) -> None:
         """Send what the receiver lacks, and close the connection."""
         stream.allow_slow_reader()
-        asks = PROGRESS_FRAME if version >= REPORTS_SINCE else b""
+        asks = PROGRESS_FRAME if Feature.SNAPSHOT_PROGRESS.is_offered(version) else b""
         try:
             async with stream.broken_if_silent(self._limits.queue_timeout_ms + self._limits.answer_timeout_ms):
                 await stream.write([asks + transfer.head.encode()])

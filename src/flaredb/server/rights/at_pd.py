@@ -21,12 +21,6 @@ from flaredb.wire.records import load_record
 FOR_CLIENT = "flaredb-for-client"
 """Header in which a member names the client whose call it passes on: its host, a space, and its name in hex."""
 
-KNOWS_RIGHTS = 1 << 62
-"""The process of a member has a token above this from 0.4 on. Earlier members tell no version when they connect."""
-
-KNOWS_LOGGED_RANGES = KNOWS_RIGHTS + (1 << 61)
-"""The token is above this from 0.5 on: the member can go on with a continuous backup that has range deletes."""
-
 
 def passed_on_for(stream: Stream) -> tuple[tuple[str, str], ...]:
     """The header for a call that is passed on to the leader."""

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from flaredb.model.cluster import StoreState
 from flaredb.model.commands import CHANGE_SPANS, PUT, TXN_CFS, Request, TxnRead, TxnWrite
-from flaredb.model.features import STORE_VERSION, VERSIONS, Feature, Features
+from flaredb.model.features import STORE_VERSION, VERSIONS, Feature, Features, Sign
 from flaredb.model.ids import RegionId
 from flaredb.raft import EntryType
 from flaredb.sim.world import SECOND, Violation
@@ -25,7 +25,8 @@ if TYPE_CHECKING:
     from flaredb.sim.machines.cluster import SimCluster
     from flaredb.sim.machines.store_node import StoreNode
 
-NUMBERS = [version.number for version in VERSIONS.values()]
+NUMBERS = list(VERSIONS.values())
+_NEWEST = max(feature for feature in Feature if feature.sign is Sign.CLUSTER_VERSION)
 
 
 class Upgrades:
@@ -83,7 +84,7 @@ class Upgrades:
 
     def _behind(self) -> list[str]:
         members = (node for node in self._cluster.stores if not self._is_removed(node))
-        return [node.name for node in members if node.store is None or not node.store.features.has(max(Feature))]
+        return [node.name for node in members if node.store is None or not node.store.features.has(_NEWEST)]
 
     def _is_removed(self, node: StoreNode) -> bool:
         """True if PD has removed a drained store, which the simulator retires only a little later."""

@@ -23,7 +23,7 @@ from flaredb.server.pd.loop import PdLoop
 from flaredb.server.pd.pages import bodies
 from flaredb.server.pd.pages.answers import API, json_answer, refusal
 from flaredb.server.pd.policy_service import PolicyService
-from flaredb.server.rights.at_pd import KNOWS_RIGHTS, PdRights
+from flaredb.server.rights.at_pd import PdRights
 from flaredb.server.rights.table import rights_in
 from flaredb.wire.policies import NO_POLICY, Policy
 from flaredb.wire.records import dump_record
@@ -158,7 +158,11 @@ class RightsPages:
     def _check_versions(self) -> None:
         stores, members = self._policies.stores(), self._loop.member.members()
         old = [f"store {store.id}" for store in stores if not Features(store.version).has(Feature.POLICIES)]
-        old += [f'member "{each.name or each.peer_url}" of PD' for each in members if each.token <= KNOWS_RIGHTS]
+        old += [
+            f'member "{each.name or each.peer_url}" of PD'
+            for each in members
+            if not each.release.has(Feature.PD_RIGHTS)
+        ]
         if old:
             raise _refused(f"rights need FlareDB 0.4 or newer everywhere: upgrade or remove {', '.join(old)}")
 
