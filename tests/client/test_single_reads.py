@@ -6,7 +6,7 @@ import pytest
 
 import flaredb
 from flaredb.client.core.steps import AskTimestamp
-from flaredb.client.core.txn import single_reads
+from flaredb.client.core.txn.reads import single_reads
 from flaredb.client.core.txn.state import KnownValue, ReadLease
 from flaredb.testing import MemoryDatabase
 from flaredb.txn.answers import PairsAnswer

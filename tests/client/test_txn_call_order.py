@@ -10,7 +10,7 @@ import pytest
 
 import flaredb
 from flaredb import aio, recipes
-from flaredb.client.core.txn.own_rows import OwnRows
+from flaredb.client.core.txn.reads.own_rows import OwnRows
 from flaredb.client.views.coding import TypedSwapResult
 from flaredb.errors import ClosedError, ConflictError, WrongLoopError
 from flaredb.recipes.aio import Queue

@@ -3,8 +3,9 @@
 import pytest
 
 import flaredb
-from flaredb.client.core.txn import single_calls, tallies
+from flaredb.client.core.txn import single_calls
 from flaredb.client.core.txn.features import PROBE_AGAIN_MS
+from flaredb.client.core.txn.reads import tallies
 from flaredb.errors import NotSupportedError, RequestRefusedError, TransactionTooLargeError
 from flaredb.testing import AsyncMemoryDatabase, MemoryClient, MemoryDatabase, MemoryStore
 from flaredb.txn import reads

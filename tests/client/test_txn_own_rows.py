@@ -5,7 +5,7 @@ from itertools import islice
 
 import pytest
 
-from flaredb.client.core.txn import own_rows, reads
+from flaredb.client.core.txn.reads import cursors, own_rows
 from flaredb.testing import MemoryDatabase
 from flaredb.txn.answers import PairsAnswer
 from tests.client.test_database import conflicts
@@ -32,8 +32,8 @@ def key(number):
 @pytest.mark.parametrize("seed", range(10))
 def test_scans_agree_with_a_dict_as_it_was_when_they_began(seed, pessimistic, monkeypatch):
     monkeypatch.setattr(own_rows, "CHUNK_KEYS", 2)
-    monkeypatch.setattr(reads, "OWN_PAGE_ROWS", 2)
-    monkeypatch.setattr(reads, "FIRST_PAGE_ROWS", 3)
+    monkeypatch.setattr(cursors, "OWN_PAGE_ROWS", 2)
+    monkeypatch.setattr(cursors, "FIRST_PAGE_ROWS", 3)
     rng, begun = random.Random(seed), []
     rows = {key(number): b"old" for number in rng.sample(range(60), 40)}
     with MemoryDatabase() as db:

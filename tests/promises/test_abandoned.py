@@ -5,8 +5,8 @@ import cProfile
 
 import pytest
 
-from flaredb.client.core.txn import reads
 from flaredb.client.core.txn.abandoned import BACKLOG_MAX
+from flaredb.client.core.txn.reads import cursors, gets
 from flaredb.errors import ConflictError, LockTimeoutError, UndeterminedError
 from flaredb.model.outcomes import Rejected
 from flaredb.testing import AsyncMemoryDatabase
@@ -366,6 +366,7 @@ def test_a_retry_leaves_its_local_latch_to_the_commit_that_it_waits_for():
     ],
 )
 def test_a_write_follows_a_cancelled_call_that_had_a_conflict_at_its_first_read(monkeypatch, read, call):
+    reads = gets if read == "get" else cursors
     real = getattr(reads, read)
 
     def lose_once(*_arguments):

@@ -5,7 +5,7 @@ from dataclasses import replace
 from msgspec import structs
 
 from flaredb.client.core.txn import commit, keeping, operations, protocol, validation
-from flaredb.client.core.txn.read_set import ReadRange, ReadSet
+from flaredb.client.core.txn.reads.read_set import ReadRange, ReadSet
 from flaredb.sim.options import Workload
 from flaredb.sim.workloads import database_clients
 from flaredb.store.txn.region_txns import RegionTxns

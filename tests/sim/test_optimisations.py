@@ -10,8 +10,8 @@ import pytest
 
 from flaredb.client.core.txn import conditional, read_leases
 from flaredb.client.core.txn.local_latches import LocalLatches
-from flaredb.client.core.txn.read_ahead import ReadAhead
-from flaredb.client.core.txn.read_cache import ReadCache
+from flaredb.client.core.txn.reads.read_ahead import ReadAhead
+from flaredb.client.core.txn.reads.read_cache import ReadCache
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.engine.memory import MemoryEngine
 from flaredb.pd_member.member import PdMember

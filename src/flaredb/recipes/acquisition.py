@@ -7,8 +7,8 @@ from typing import NamedTuple
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.adds import decimal_sum
 from flaredb.client.core.txn.operations import TxnOperations
+from flaredb.client.core.txn.reads.view import Expiry
 from flaredb.client.core.txn.regions import TxnCore
-from flaredb.client.core.txn.view import Expiry
 from flaredb.recipes.tokens import least_token_at
 from flaredb.txn.times import physical_ms
 

@@ -13,7 +13,8 @@ from dataclasses import replace
 from random import Random
 from typing import Any, NamedTuple
 
-from flaredb.client.core.txn import cached_reads, read_ahead, read_leases, store_checks
+from flaredb.client.core.txn import read_leases, store_checks
+from flaredb.client.core.txn.reads import cached_reads, read_ahead
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.model.features import Feature, Features
 from flaredb.raft.steady import SteadyNode

@@ -7,10 +7,10 @@ from dataclasses import dataclass
 
 from flaredb.client.core.results import Row
 from flaredb.client.core.steps import Plan, T, Together
-from flaredb.client.core.txn.joined_scans import neighbours, prefetch_pages
 from flaredb.client.core.txn.operations import TxnOperations
-from flaredb.client.core.txn.read_cache import ReadCache
-from flaredb.client.core.txn.reads import TxnCursor
+from flaredb.client.core.txn.reads.cursors import TxnCursor
+from flaredb.client.core.txn.reads.joined_scans import neighbours, prefetch_pages
+from flaredb.client.core.txn.reads.read_cache import ReadCache
 from flaredb.client.tables.bounds import Position, Range
 
 RANGES_AT_ONCE = 64

@@ -7,7 +7,7 @@ from datetime import datetime
 from flaredb.client import forks
 from flaredb.client.core.region_cache import RegionCache
 from flaredb.client.core.retry import Core
-from flaredb.client.core.txn.past import Moment
+from flaredb.client.core.txn.reads.past import Moment
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.state import Barrier
 from flaredb.client.thread_context import SyncCore, loop_local

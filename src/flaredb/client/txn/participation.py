@@ -11,11 +11,11 @@ from flaredb.client.core.errors import ClosedError, ConflictError, shown
 from flaredb.client.core.limits import Timeout, check_timeout
 from flaredb.client.core.txn.expiry import expiry_of
 from flaredb.client.core.txn.key_errors import AGAIN
-from flaredb.client.core.txn.own_rows import NO_ROWS
-from flaredb.client.core.txn.read_set import ReadRange, ReadSet
+from flaredb.client.core.txn.reads.own_rows import NO_ROWS
+from flaredb.client.core.txn.reads.read_set import ReadRange, ReadSet
+from flaredb.client.core.txn.reads.view import Expiry
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.state import Phase, TxnState
-from flaredb.client.core.txn.view import Expiry
 from flaredb.txn.terms import mark_of
 
 

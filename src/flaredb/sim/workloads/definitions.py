@@ -11,11 +11,12 @@ from typing import TYPE_CHECKING, Any
 from flaredb.client.core.errors import ClientError
 from flaredb.client.core.limits import prefix_end
 from flaredb.client.core.steps import Plan, Wait
-from flaredb.client.core.txn import reads, single_calls
+from flaredb.client.core.txn import single_calls
 from flaredb.client.core.txn.old_locks import finish_all
 from flaredb.client.core.txn.operations import TxnOperations
+from flaredb.client.core.txn.reads import gets
+from flaredb.client.core.txn.reads.view import ReadView
 from flaredb.client.core.txn.regions import TxnCore, ask_first_region
-from flaredb.client.core.txn.view import ReadView
 from flaredb.client.txn.participation import Participation
 from flaredb.sim.machines.txn_driver import TxnDriver
 from flaredb.sim.world import MS, Violation
@@ -102,7 +103,7 @@ class Definitions:
         core.note_stable(DEFINITION, ROWS)
         deadline_ms, is_old = core.now_ms() + core.options.timeout_ms, self._reads and self._rng.random() < 0.3
         ts = self._rng.choice(self._reads[-20:])[1] if is_old else (yield from core.timestamp(deadline_ms))
-        self._reads.append((int((yield from reads.get(core, ReadView(ts), DEFINITION, deadline_ms)) or 0), ts))
+        self._reads.append((int((yield from gets.get(core, ReadView(ts), DEFINITION, deadline_ms)) or 0), ts))
 
     def _insert(self, core: TxnCore) -> Plan[None]:
         rng, txn = self._rng, TxnOperations(core, False, None)

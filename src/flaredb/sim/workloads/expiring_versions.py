@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING, Any
 
 from flaredb.client.core.errors import ClientError
 from flaredb.client.core.steps import Plan
-from flaredb.client.core.txn import reads
 from flaredb.client.core.txn.expiry import expiry_read
 from flaredb.client.core.txn.operations import TxnOperations
+from flaredb.client.core.txn.reads import gets
+from flaredb.client.core.txn.reads.view import ReadView
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.state import Phase, TxnState
-from flaredb.client.core.txn.view import ReadView
 from flaredb.model.modify import Action
 from flaredb.sim.machines.txn_driver import NEVER, TxnDriver
 from flaredb.sim.workloads import range_clients
@@ -143,7 +143,7 @@ class ExpiringVersions:
         deadline_ms, view = core.now_ms() + core.options.timeout_ms, ReadView(MAX_TS)
         first_ts = yield from core.timestamp(deadline_ms)
         invoked = self._world.moment()
-        value = yield from reads.get(core, view, key, deadline_ms)
+        value = yield from gets.get(core, view, key, deadline_ms)
         last_ts = yield from core.timestamp(deadline_ms)
         if not self._cluster.options.faults.pd_copy_ms:  # a recovery skips an hour, which no store foresees
             self.seen.append(Seen(key, value, view.expiries.get(key, 0), first_ts, last_ts, invoked))

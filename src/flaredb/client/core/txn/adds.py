@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from flaredb.client.core.errors import RequestRefusedError, shown
 from flaredb.client.core.results import Row
-from flaredb.client.core.txn.view import Expiry
+from flaredb.client.core.txn.reads.view import Expiry
 from flaredb.model.modify import Action, modify
 
 Summing = Callable[[bytes, bytes | None, int], bytes]

@@ -22,7 +22,7 @@ from collections.abc import Callable
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClientError, ConflictError, shown
 from flaredb.client.core.steps import Background, GivenUp, Plan, Wait, shielded
-from flaredb.client.core.txn import abandoned, reads
+from flaredb.client.core.txn import abandoned
 from flaredb.client.core.txn.conditional import Declined, try_conditional
 from flaredb.client.core.txn.expiry import check_unexpired
 from flaredb.client.core.txn.forms import valid_until_ms
@@ -31,6 +31,8 @@ from flaredb.client.core.txn.key_errors import AGAIN
 from flaredb.client.core.txn.locking import every_key, lock_keys
 from flaredb.client.core.txn.protocol import clean_up, run_phases
 from flaredb.client.core.txn.range_locks import protect
+from flaredb.client.core.txn.reads import gets
+from flaredb.client.core.txn.reads.view import ReadView
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.releasing import release, release_all
 from flaredb.client.core.txn.retries import Retry, RetryPolicy
@@ -39,7 +41,6 @@ from flaredb.client.core.txn.state import Phase, TxnState
 from flaredb.client.core.txn.sums import compute_sums
 from flaredb.client.core.txn.turns import ONE_BY_ONE_MAX
 from flaredb.client.core.txn.validation import validate_locked_reads
-from flaredb.client.core.txn.view import ReadView
 from flaredb.txn.commands import MAX_TS, RangeMode
 
 Rerun = Callable[[], tuple[TxnState, Plan[None]]]
@@ -264,7 +265,7 @@ def _lock_since_snapshot(core: TxnCore, txn: TxnState, first: bytes, deadline_ms
     attempt.limit_locks(txn.commit_ttl_ms)
     attempt.begin((yield from core.timestamp(deadline_ms)), core.now_ms())
     # If a lock lapses, the prewrite notices the commits above start_ts. After this read no commit can come below it.
-    yield from reads.get_many(core, ReadView(attempt.start_ts), [*keys, *buffer.adds], deadline_ms)
+    yield from gets.get_many(core, ReadView(attempt.start_ts), [*keys, *buffer.adds], deadline_ms)
     yield _prolong(core, txn)
     for each in buffer.deleted:
         yield from protect(core, txn, each, RangeMode.EXCLUSIVE, deadline_ms)
@@ -272,7 +273,7 @@ def _lock_since_snapshot(core: TxnCore, txn: TxnState, first: bytes, deadline_ms
         yield from lock_keys(core, txn, part, every_key, deadline_ms)
     yield from compute_sums(core, txn, buffer.counters(), deadline_ms)
     # This read fails if garbage collection has passed the snapshot, and so may have removed the record of a change.
-    yield from reads.get_many(core, txn.fix_view(), [*keys, *buffer.adds], deadline_ms)
+    yield from gets.get_many(core, txn.fix_view(), [*keys, *buffer.adds], deadline_ms)
 
 
 def _prolong(core: TxnCore, txn: TxnState) -> Background:

@@ -18,7 +18,7 @@ from flaredb.client.core.txn.features import probe_features
 from flaredb.client.core.txn.forms import Candidate, Form, max_commit_ts, valid_until_ms
 from flaredb.client.core.txn.key_errors import changed_since_start, counted, error_of
 from flaredb.client.core.txn.protocol import MAYBE_DONE, WAITING_LEFT_MS
-from flaredb.client.core.txn.read_set import ReadSet
+from flaredb.client.core.txn.reads.read_set import ReadSet
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.state import TxnState
 from flaredb.client.core.txn.validation import keys_to_check, range_changed, value_changed

@@ -8,9 +8,9 @@ from flaredb.client.core.errors import ConflictError, shown
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.features import ask_features
 from flaredb.client.core.txn.key_errors import AGAIN, cannot_expire
+from flaredb.client.core.txn.reads.view import Expiry
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.state import TxnState
-from flaredb.client.core.txn.view import Expiry
 from flaredb.model.features import Feature
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.txn.commands import MAX_TS, Mutation

@@ -6,11 +6,12 @@ from collections.abc import Callable
 
 from flaredb.client.core.errors import ClientError, ClosedError, TransactionError
 from flaredb.client.core.steps import Background, GivenUp, Plan, T
-from flaredb.client.core.txn import abandoned, reads
+from flaredb.client.core.txn import abandoned
 from flaredb.client.core.txn.attempt import HeldLock
 from flaredb.client.core.txn.keeping import keep_alive
 from flaredb.client.core.txn.key_errors import counted, error_of
 from flaredb.client.core.txn.locks import LockWait, clear_way
+from flaredb.client.core.txn.reads import gets
 from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region
 from flaredb.client.core.txn.releasing import release, withdraw
 from flaredb.client.core.txn.state import Phase, TxnState, changed_since_read
@@ -238,7 +239,7 @@ def _check_scanned(core: TxnCore, txn: TxnState, keys: list[bytes], check: Check
     """A scan that began while these locks were asked for sees the snapshot. Errors: ConflictError if that differs."""
     if txn.view is not None:
         scanned = [key for key in keys if check(key)]
-        found = yield from reads.get_many(core, txn.view, scanned, deadline_ms)
+        found = yield from gets.get_many(core, txn.view, scanned, deadline_ms)
         for key in scanned:
             if found.get(key) != txn.attempt.locks[key].value:
                 raise changed_since_read(key)

@@ -20,8 +20,8 @@ from flaredb.client.core.errors import (
 from flaredb.client.core.retry import AnswerTooLarge
 from flaredb.client.core.steps import Background, Plan, Query, T, Wait
 from flaredb.client.core.txn.key_errors import AGAIN, caused_by, error_of, protects_range
+from flaredb.client.core.txn.reads.view import SeenTxns
 from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region
-from flaredb.client.core.txn.view import SeenTxns
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.errors import TIMEOUT_SENTENCE
 from flaredb.model.region import Region

@@ -25,7 +25,7 @@ from flaredb.client.core.modifying import as_number
 from flaredb.client.core.results import Row, SwapResult
 from flaredb.client.core.retry import refused
 from flaredb.client.core.steps import Immediate, Plan, T
-from flaredb.client.core.txn import abandoned, cached_reads, commit, range_deletes, reads, tallies
+from flaredb.client.core.txn import abandoned, commit, range_deletes
 from flaredb.client.core.txn.adds import ScannedAdds, Summing, decimal_sum
 from flaredb.client.core.txn.expiry import expiry_of, expiry_read, require_expiry, seconds_left
 from flaredb.client.core.txn.keeping import keep_alive, keep_versions
@@ -34,17 +34,18 @@ from flaredb.client.core.txn.key_ranges import Range
 from flaredb.client.core.txn.lanes import Ticket
 from flaredb.client.core.txn.locking import leave_long_queue, lock_keys
 from flaredb.client.core.txn.outside_writes import outside_call
-from flaredb.client.core.txn.past import Moment, past_timestamp
 from flaredb.client.core.txn.range_locks import protect_reading, protect_scan
-from flaredb.client.core.txn.read_cache import ReadCache
-from flaredb.client.core.txn.read_set import ReadRange, ReadSet
-from flaredb.client.core.txn.reads import TxnCursor, open_cursor
+from flaredb.client.core.txn.reads import cached_reads, cursors, tallies
+from flaredb.client.core.txn.reads.cursors import TxnCursor, open_cursor
+from flaredb.client.core.txn.reads.past import Moment, past_timestamp
+from flaredb.client.core.txn.reads.read_cache import ReadCache
+from flaredb.client.core.txn.reads.read_set import ReadRange, ReadSet
+from flaredb.client.core.txn.reads.unchecked import UncheckedState
+from flaredb.client.core.txn.reads.view import Expiry, ReadView
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.retries import RetryPolicy
 from flaredb.client.core.txn.state import Phase, TxnState
 from flaredb.client.core.txn.tickets import admit_part
-from flaredb.client.core.txn.unchecked import UncheckedState
-from flaredb.client.core.txn.view import Expiry, ReadView
 from flaredb.client.core.txn.write_buffer import WriteBuffer
 from flaredb.model.features import Feature
 from flaredb.model.modify import KEEPING_EXPIRY, Action, modify
@@ -280,7 +281,7 @@ class TxnOperations:
         if cursor.passed is None:
             cursor.passed = ReadRange(cursor.low, cursor.high, cursor.reverse, cursor.keys_only, cursor.left_out)
             cursor.passed.deleted = cursor.deleted
-        rows = yield from reads.next_page(self.core, cursor, deadline)
+        rows = yield from cursors.next_page(self.core, cursor, deadline)
         is_last = cursor.is_over and cursor.limit != 0
         if self.is_open:  # else the page was fetched ahead, and the transaction has not seen it
             self.txn.note_scanned_locks(cursor.locks_met)

@@ -9,16 +9,17 @@ from __future__ import annotations
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.results import Row
 from flaredb.client.core.steps import Plan
-from flaredb.client.core.txn import abandoned, reads
+from flaredb.client.core.txn import abandoned
 from flaredb.client.core.txn.features import ask_features
 from flaredb.client.core.txn.keeping import keep_alive
 from flaredb.client.core.txn.key_ranges import NO_RANGES, Range, holds
 from flaredb.client.core.txn.locking import every_key, lock_keys
 from flaredb.client.core.txn.range_locks import can_lock_ranges, protect
-from flaredb.client.core.txn.read_set import ReadRange
+from flaredb.client.core.txn.reads import cursors
+from flaredb.client.core.txn.reads.read_set import ReadRange
+from flaredb.client.core.txn.reads.view import ReadView
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.state import TxnState
-from flaredb.client.core.txn.view import ReadView
 from flaredb.client.core.txn.write_buffer import PAIR_OVERHEAD_BYTES
 from flaredb.model.features import Feature
 from flaredb.txn.commands import RangeMode
@@ -38,7 +39,7 @@ def delete_range(core: TxnCore, txn: TxnState, wanted: Range, deadline: Deadline
     rows: list[Row] = []
     while not cursor.is_over and len(rows) <= core.small_range_keys:
         cursor.page_rows = core.small_range_keys + 1
-        rows += yield from reads.next_page(core, cursor, deadline)
+        rows += yield from cursors.next_page(core, cursor, deadline)
     is_large = len(rows) > core.small_range_keys and (yield from _may_skip_keys(core, txn, wanted, deadline.ms))
     txn.check_open()
     if is_large:
@@ -62,8 +63,8 @@ def delete_range(core: TxnCore, txn: TxnState, wanted: Range, deadline: Deadline
         yield from delete_range(core, txn, wanted, deadline)
 
 
-def _keys_of(txn: TxnState, wanted: Range, view: ReadView) -> reads.TxnCursor:
-    cursor = reads.open_cursor(*wanted, None, False, True, txn.own_rows())
+def _keys_of(txn: TxnState, wanted: Range, view: ReadView) -> cursors.TxnCursor:
+    cursor = cursors.open_cursor(*wanted, None, False, True, txn.own_rows())
     cursor.view, cursor.deleted = view, txn.buffer.deleted
     return cursor
 
@@ -100,7 +101,7 @@ def _delete_whole(core: TxnCore, txn: TxnState, wanted: Range, deadline: Deadlin
 
 
 def _delete_keys(
-    core: TxnCore, txn: TxnState, wanted: Range, cursor: reads.TxnCursor, rows: list[Row], deadline: Deadline
+    core: TxnCore, txn: TxnState, wanted: Range, cursor: cursors.TxnCursor, rows: list[Row], deadline: Deadline
 ) -> Plan[None]:
     """``rows``: those that the cursor has returned."""
     assert cursor.view is not None
@@ -112,7 +113,7 @@ def _delete_keys(
         keys.update(dict.fromkeys(key for key, _ in rows))
         size_bytes += sum(len(key) + PAIR_OVERHEAD_BYTES for key, _ in rows)
         txn.buffer.check_size(size_bytes, rows[-1][0], "use the database's delete_range with in_batches=True")
-        rows = yield from reads.next_page(core, cursor, deadline)
+        rows = yield from cursors.next_page(core, cursor, deadline)
         txn.check_open()
     if txn.is_pessimistic:
         txn.buffer.size_with(keys)  # what is too large takes no lock
@@ -123,4 +124,4 @@ def _delete_keys(
     if txn.reads is not None:
         txn.reads.note_page(passed, [], is_last=True)
     if keys and not cursor.deleted:
-        reads.note_replaced(cursor.view, *wanted, txn.own_rows().keys)
+        cursors.note_replaced(cursor.view, *wanted, txn.own_rows().keys)

@@ -12,17 +12,18 @@ from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClientError, ConflictError, NotSupportedError, RequestRefusedError
 from flaredb.client.core.retry import is_denial
 from flaredb.client.core.steps import Background, GivenUp, Plan
-from flaredb.client.core.txn import abandoned, reads
+from flaredb.client.core.txn import abandoned
 from flaredb.client.core.txn.features import PROBE_AGAIN_MS, has_feature
 from flaredb.client.core.txn.keeping import keep_alive
 from flaredb.client.core.txn.key_errors import AGAIN, error_of
 from flaredb.client.core.txn.key_ranges import Range, holds
 from flaredb.client.core.txn.locking import as_waiter, check_wanted, wait_timeout
 from flaredb.client.core.txn.locks import CLEANUP_MS, LockWait, clear_way
+from flaredb.client.core.txn.reads import cursors
+from flaredb.client.core.txn.reads.view import ReadView
 from flaredb.client.core.txn.regions import TxnCore, ask_first_region, run_by_range
 from flaredb.client.core.txn.releasing import release_ranges
 from flaredb.client.core.txn.state import Phase, TxnState
-from flaredb.client.core.txn.view import ReadView
 from flaredb.model.features import Feature
 from flaredb.txn.answers import Locked, LockInfo, PessimisticLockAnswer
 from flaredb.txn.commands import LockRange, Mutation, Op, RangeMode, ResolveLock
@@ -164,7 +165,7 @@ def protect_reading(core: TxnCore, txn: TxnState, wanted: Range, deadline_ms: in
         yield from protect(core, txn, wanted, RangeMode.SHARED, deadline_ms)
 
 
-def protect_scan(core: TxnCore, txn: TxnState, cursor: reads.TxnCursor, deadline: Deadline) -> Plan[None]:
+def protect_scan(core: TxnCore, txn: TxnState, cursor: cursors.TxnCursor, deadline: Deadline) -> Plan[None]:
     """The same for a scan that has not begun. One with a limit first finds out how far it will get."""
     attempt, whole = txn.attempt, (cursor.low, cursor.high)
     if len(attempt.shared) >= PROTECTED_MAX or not attempt.shared.outside(*whole):
@@ -182,11 +183,11 @@ def protect_scan(core: TxnCore, txn: TxnState, cursor: reads.TxnCursor, deadline
     yield from protect_reading(core, txn, whole, deadline.ms)
 
 
-def _extent(core: TxnCore, scan: reads.TxnCursor, view: ReadView, deadline: Deadline) -> Plan[Range]:
+def _extent(core: TxnCore, scan: cursors.TxnCursor, view: ReadView, deadline: Deadline) -> Plan[Range]:
     """The part of its range that a scan with a limit would pass."""
-    cursor = reads.open_cursor(scan.low, scan.high, scan.limit, scan.reverse, True, scan.own)
+    cursor = cursors.open_cursor(scan.low, scan.high, scan.limit, scan.reverse, True, scan.own)
     cursor.view, cursor.deleted = view, scan.deleted
-    while rows := (yield from reads.next_page(core, cursor, deadline)):
+    while rows := (yield from cursors.next_page(core, cursor, deadline)):
         if cursor.limit == 0:
             return (rows[-1][0], scan.high) if scan.reverse else (scan.low, rows[-1][0] + b"\x00")
     return scan.low, scan.high

@@ -22,17 +22,18 @@ from flaredb.client.core.modifying import as_number
 from flaredb.client.core.results import RangeSize, Row, SwapResult
 from flaredb.client.core.scans import Cursor
 from flaredb.client.core.steps import Plan, T
-from flaredb.client.core.txn import commit, reads, single_reads, tallies
+from flaredb.client.core.txn import commit
 from flaredb.client.core.txn.adds import Summing, decimal_sum
 from flaredb.client.core.txn.attempt import TTL_MS_MIN
 from flaredb.client.core.txn.features import probe_features
 from flaredb.client.core.txn.operations import TxnOperations, from_commit
 from flaredb.client.core.txn.outside_writes import outside_call
+from flaredb.client.core.txn.reads import cursors, gets, single_reads, tallies
+from flaredb.client.core.txn.reads.view import Expiry, ReadView
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.retries import RetryPolicy
 from flaredb.client.core.txn.state import TxnState
 from flaredb.client.core.txn.tickets import SCAN, admit_call, kind_of, new_ticket
-from flaredb.client.core.txn.view import Expiry, ReadView
 from flaredb.client.core.txn.write_buffer import PAIR_OVERHEAD_BYTES, WriteBuffer
 from flaredb.model.features import Feature
 from flaredb.model.modify import Action
@@ -222,7 +223,7 @@ def _get(core: TxnCore, key: bytes, deadline_ms: int) -> Plan[bytes | None]:
     else:
         yield from probe_features(core, key, deadline_ms)
     view = ReadView((yield from core.timestamp(deadline_ms)))
-    return (yield from reads.get(core, view, key, deadline_ms))
+    return (yield from gets.get(core, view, key, deadline_ms))
 
 
 def _get_dict(core: TxnCore, keys: list[bytes], timeout: Timeout) -> Plan[dict[bytes, bytes]]:
@@ -370,7 +371,7 @@ class _Scanning:
         return self._operations.admitted(_own_page(self._operations, self.cursor))
 
 
-def _own_page(operations: TxnOperations, cursor: reads.TxnCursor) -> Plan[list[Row]]:
+def _own_page(operations: TxnOperations, cursor: cursors.TxnCursor) -> Plan[list[Row]]:
     if cursor.is_over:
         return []
     rows = yield from operations.page(cursor)

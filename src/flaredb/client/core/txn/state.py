@@ -13,11 +13,11 @@ from flaredb.client.core.txn.adds import Summing
 from flaredb.client.core.txn.attempt import LOCK_TTL_MS, TTL_KEYS, TTL_MS_MIN, Attempt, HeldLock
 from flaredb.client.core.txn.key_errors import AGAIN
 from flaredb.client.core.txn.key_ranges import NO_RANGES, Range, WriteIndex, holds
-from flaredb.client.core.txn.own_rows import NO_ROWS, Entry, OwnRows
-from flaredb.client.core.txn.read_cache import ReadCache
-from flaredb.client.core.txn.read_set import ReadSet
+from flaredb.client.core.txn.reads.own_rows import NO_ROWS, Entry, OwnRows
+from flaredb.client.core.txn.reads.read_cache import ReadCache
+from flaredb.client.core.txn.reads.read_set import ReadSet
+from flaredb.client.core.txn.reads.view import Changes, Expiry, ReadView
 from flaredb.client.core.txn.running_commits import RunningCommit, RunningCommits
-from flaredb.client.core.txn.view import Changes, Expiry, ReadView
 from flaredb.client.core.txn.write_buffer import WriteBuffer
 from flaredb.lazy_dataclasses import dataclass
 

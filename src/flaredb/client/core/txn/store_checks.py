@@ -16,14 +16,14 @@ from flaredb.client.core.errors import ClientError, RequestRefusedError
 from flaredb.client.core.history import History
 from flaredb.client.core.retry import AnswerTooLarge, Moved
 from flaredb.client.core.steps import Plan
-from flaredb.client.core.txn import reads
 from flaredb.client.core.txn.features import PROBE_AGAIN_MS
 from flaredb.client.core.txn.key_ranges import Range, holds
 from flaredb.client.core.txn.locks import LockWait, look_past
-from flaredb.client.core.txn.own_rows import OwnKeys
-from flaredb.client.core.txn.read_set import ReadPage, ReadRange
+from flaredb.client.core.txn.reads import gets
+from flaredb.client.core.txn.reads.own_rows import OwnKeys
+from flaredb.client.core.txn.reads.read_set import ReadPage, ReadRange
+from flaredb.client.core.txn.reads.view import ReadView
 from flaredb.client.core.txn.regions import TxnCore, cut_range, run_together
-from flaredb.client.core.txn.view import ReadView
 from flaredb.model.features import Feature
 from flaredb.model.limits import KIB, MIB
 from flaredb.model.region import Region
@@ -79,7 +79,7 @@ class StoreChecks:
             return
         items = []
         for each in values:
-            if reads.leased(self._core, each.key, self._view.ts) is not None:
+            if gets.leased(self._core, each.key, self._view.ts) is not None:
                 self.values.append(each)  # that read takes no request
             else:
                 sent_bytes = len(each.key) + ROW_OVERHEAD_BYTES
@@ -158,7 +158,7 @@ class StoreChecks:
                 return self._hand_back(items)
             except ClientError as error:
                 raise self._deadline.explain(error) from error.__cause__
-            _, locks = reads.sorted_out(answer, items[0].low)
+            _, locks = gets.sorted_out(answer, items[0].low)
             if len(answer.verdicts) != len(items):
                 core.checks_refused_until_ms = core.now_ms() + PROBE_AGAIN_MS
                 return self._hand_back(items)

@@ -16,9 +16,9 @@ from flaredb.client.core.txn.expiry import expiry_read
 from flaredb.client.core.txn.keeping import beat_soon
 from flaredb.client.core.txn.key_ranges import NO_RANGES
 from flaredb.client.core.txn.locking import Check, lock_keys, unlock_keys
+from flaredb.client.core.txn.reads.view import Expiry
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.state import TxnState
-from flaredb.client.core.txn.view import Expiry
 from flaredb.txn.times import physical_ms
 
 EXPIRING_MS = 100

@@ -28,7 +28,7 @@ from flaredb.client.core.retry import Moved, is_denial
 from flaredb.client.core.steps import AnyOf, Group, Plan, Together, Wait
 from flaredb.client.core.txn.events import CommitEvent, Committed, encode_position, position_of
 from flaredb.client.core.txn.locks import by_txn, finish, status_of
-from flaredb.client.core.txn.past import refuse_unix_time
+from flaredb.client.core.txn.reads.past import refuse_unix_time
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.watch_barrier import WatchBarrier
 from flaredb.client.core.watching import LOOKUP_REGIONS, PART_BYTES_MAX, PART_BYTES_MIN

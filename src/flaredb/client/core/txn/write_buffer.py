@@ -12,7 +12,7 @@ from flaredb.client.core.errors import TransactionTooLargeError
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.txn.adds import Add, Summing, decimal_sum
 from flaredb.client.core.txn.key_ranges import NO_RANGES, KeyRanges, Range, holds
-from flaredb.client.core.txn.view import Changes, Expiry
+from flaredb.client.core.txn.reads.view import Changes, Expiry
 from flaredb.txn.commands import Mutation
 from flaredb.txn.terms import Change
 

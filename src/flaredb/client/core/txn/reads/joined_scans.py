@@ -15,8 +15,8 @@ from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import RequestRefusedError
 from flaredb.client.core.retry import AnswerTooLarge, Moved
 from flaredb.client.core.steps import Plan
-from flaredb.client.core.txn.read_cache import CachedPage
-from flaredb.client.core.txn.reads import TxnCursor
+from flaredb.client.core.txn.reads.cursors import TxnCursor
+from flaredb.client.core.txn.reads.read_cache import CachedPage
 from flaredb.client.core.txn.regions import TxnCore, ask_region
 from flaredb.model.pages import has_only_values
 from flaredb.txn.commands import PART_ROWS_MAX, PARTS_MAX

@@ -8,22 +8,22 @@ from __future__ import annotations
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.limits import check_range
 from flaredb.client.core.steps import Plan
-from flaredb.client.core.txn import reads
 from flaredb.client.core.txn.key_ranges import Range
-from flaredb.client.core.txn.read_cache import ReadCache
+from flaredb.client.core.txn.reads import cursors, gets
+from flaredb.client.core.txn.reads.read_cache import ReadCache
+from flaredb.client.core.txn.reads.view import Changes, ReadView
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.state import TxnState
-from flaredb.client.core.txn.view import Changes, ReadView
 
 Scan = tuple[Range, bool, int | None]
 """The range of a scan, whether it runs in reverse, and its limit."""
 
 
 def get(core: TxnCore, cache: ReadCache | None, view: ReadView, key: bytes, deadline_ms: int) -> Plan[bytes | None]:
-    """Like reads.get."""
+    """Like gets.get."""
     if cache is not None and (cache.wanted is not None or cache.get(key) is not None):
         return (yield from get_many(core, cache, view, [key], deadline_ms)).get(key)
-    value = yield from reads.get(core, view, key, deadline_ms)
+    value = yield from gets.get(core, view, key, deadline_ms)
     if cache is not None:
         cache.add(key, value, view.expiries.get(key, 0))
     return value
@@ -32,9 +32,9 @@ def get(core: TxnCore, cache: ReadCache | None, view: ReadView, key: bytes, dead
 def get_many(
     core: TxnCore, cache: ReadCache | None, view: ReadView, keys: list[bytes], deadline: Deadline | int
 ) -> Plan[Changes]:
-    """Like reads.get_many. A key without a value may have None."""
+    """Like gets.get_many. A key without a value may have None."""
     if cache is None:
-        return dict((yield from reads.get_many(core, view, keys, deadline)))
+        return dict((yield from gets.get_many(core, view, keys, deadline)))
     found: Changes = {}
     missing, expiries = [], view.expiries
     for key in keys:
@@ -49,7 +49,7 @@ def get_many(
         ahead = []
         if wanted is not None and wanted not in missing and _can_join(core, cache, view, wanted, min(missing)):
             ahead, view = [wanted], ReadView(view.ts, view.seen, expiries, optional_key=wanted)
-        fetched = yield from reads.get_many(core, view, missing + ahead, deadline)
+        fetched = yield from gets.get_many(core, view, missing + ahead, deadline)
         for key in missing:
             value = found[key] = fetched.get(key)
             cache.add(key, value, expiries.get(key, 0))
@@ -63,7 +63,7 @@ def prefetch_some(
 ) -> Plan[set[bytes]]:
     """Fetch pages of values into the cache until they have ``enough_bytes``. Result: the keys that are left."""
     missing = [key for key in keys if cache is None or cache.get(key) is None]
-    fetched = yield from reads.get_many(core, view, missing, deadline, enough_bytes)
+    fetched = yield from gets.get_many(core, view, missing, deadline, enough_bytes)
     size_bytes = sum(map(len, fetched.values()))
     known = list(fetched) if size_bytes >= enough_bytes else missing
     if cache is not None:
@@ -81,14 +81,14 @@ def prefetch_scan(
     bounds, reverse, limit = scan
     low, high = check_range(*bounds, None, core.options)
     if txn.cache is not None and _can_join(core, txn.cache, view, key, high if reverse else low):
-        cursor = reads.open_cursor(low, high, limit, reverse, False, txn.own_rows())
+        cursor = cursors.open_cursor(low, high, limit, reverse, False, txn.own_rows())
         cursor.view, cursor.deleted, cursor.cache, cursor.extra_key = view, txn.buffer.deleted, txn.cache, key
-        yield from reads.next_page(core, cursor, deadline)
+        yield from cursors.next_page(core, cursor, deadline)
 
 
 def _can_join(core: TxnCore, cache: ReadCache, view: ReadView, key: bytes, other: bytes) -> bool:
     """True if a read of ``key`` would need a request, and that goes to the region of ``other``."""
-    if cache.get(key) is not None or reads.leased(core, key, view.ts) is not None:
+    if cache.get(key) is not None or gets.leased(core, key, view.ts) is not None:
         return False
     route = core.cache.find(key, core.now_ms())
     return route is not None and route.region.contains(other)

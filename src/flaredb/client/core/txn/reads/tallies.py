@@ -10,16 +10,16 @@ from flaredb.client.core.errors import ClientError, NotSupportedError, TimeoutEr
 from flaredb.client.core.results import RangeSize
 from flaredb.client.core.scans import PageRequest, advance
 from flaredb.client.core.steps import Plan, Together
-from flaredb.client.core.txn import reads
 from flaredb.client.core.txn.attempt import HeldLock
 from flaredb.client.core.txn.features import ask_features, has_feature
 from flaredb.client.core.txn.key_ranges import NO_RANGES, Range
 from flaredb.client.core.txn.locks import LockWait, look_past
-from flaredb.client.core.txn.own_rows import OwnRows
-from flaredb.client.core.txn.read_set import ReadPage, ReadRange
+from flaredb.client.core.txn.reads import cursors, gets
+from flaredb.client.core.txn.reads.own_rows import OwnRows
+from flaredb.client.core.txn.reads.read_set import ReadPage, ReadRange
+from flaredb.client.core.txn.reads.view import ReadView
 from flaredb.client.core.txn.regions import TxnCore, cut_range
 from flaredb.client.core.txn.state import TxnState
-from flaredb.client.core.txn.view import ReadView
 from flaredb.model.features import Feature
 from flaredb.model.region import Region
 from flaredb.txn.answers import PairsAnswer
@@ -88,7 +88,7 @@ class _Count:
             if not (self._can_count and (yield from has_feature(core, Feature.COUNTS, parts[0][0], deadline.ms))):
                 for cursor in map(self._cursor, NO_RANGES.plus(parts)):
                     while not cursor.finished:
-                        rows = yield from reads.next_page(core, cursor, deadline)
+                        rows = yield from cursors.next_page(core, cursor, deadline)
                         self._keys += len(rows)
             elif len(parts) == 1:
                 yield from self._count_region(parts[0])
@@ -107,8 +107,8 @@ class _Count:
                 self._left.append((parts[-1][1], high))
         return parts
 
-    def _cursor(self, part: Range) -> reads.TxnCursor:
-        cursor = reads.open_cursor(*part, None, False, True)
+    def _cursor(self, part: Range) -> cursors.TxnCursor:
+        cursor = cursors.open_cursor(*part, None, False, True)
         cursor.view, cursor.left_out = self._view, self._own.keys
         return cursor
 
@@ -146,16 +146,16 @@ class _Count:
 
 
 def _count_part(
-    core: TxnCore, cursor: reads.TxnCursor, view: ReadView, own: OwnRows, deadline: Deadline
+    core: TxnCore, cursor: cursors.TxnCursor, view: ReadView, own: OwnRows, deadline: Deadline
 ) -> Plan[int | None]:
     """Count the next keys, and advance the cursor. Result: None if the store has gone back to a release that cannot."""
-    if reads.pass_replaced(cursor, view):
+    if cursors.pass_replaced(cursor, view):
         return 0
     waits, low = LockWait(), cursor.low
     while True:
         asked = _TallyRequest(cursor, COUNT, own)
         answer = yield from waits.blaming(asked.send(core, deadline))
-        _, locks = reads.sorted_out(answer, low)
+        _, locks = gets.sorted_out(answer, low)
         if answer.tally is None:
             return None
         if locks:
@@ -164,14 +164,14 @@ def _count_part(
             break
     asked.advance(answer.tally.rest)
     if asked.left_out and not answer.tally.keys:
-        reads.note_replaced(view, low, cursor.high if cursor.finished else cursor.low, own.keys)
+        cursors.note_replaced(view, low, cursor.high if cursor.finished else cursor.low, own.keys)
     return answer.tally.keys
 
 
 class _TallyRequest(PageRequest):
     """A request for the rest of a cursor's range, as far as it is in one region and its own keys fit."""
 
-    def __init__(self, cursor: reads.TxnCursor, tally: int, own: OwnRows, limit: int = 1) -> None:
+    def __init__(self, cursor: cursors.TxnCursor, tally: int, own: OwnRows, limit: int = 1) -> None:
         super().__init__(cursor)
         self.limit, self._tally, self._own = limit, tally, own
         self.left_out: list[bytes] = []
@@ -221,13 +221,13 @@ def estimate(core: TxnCore, low: bytes, high: bytes, deadline: Deadline) -> Plan
 def _estimate_part(
     core: TxnCore, view: ReadView, low: bytes, high: bytes, scans: int, deadline: Deadline
 ) -> Plan[RangeSize]:
-    cursor = reads.open_cursor(low, high, None, False, True)
+    cursor = cursors.open_cursor(low, high, None, False, True)
     cursor.view = view
     rows = size_bytes = 0
     while not cursor.finished:  # the region may have split
         asked = _TallyRequest(cursor, ESTIMATE, cursor.own, scans)
         answer = yield from asked.send(core, deadline)
-        reads.sorted_out(answer, cursor.low)
+        gets.sorted_out(answer, cursor.low)
         if answer.tally is None:
             raise _cannot_estimate()
         rows, size_bytes = rows + answer.tally.keys, size_bytes + answer.tally.size_bytes

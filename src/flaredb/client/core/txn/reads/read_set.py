@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from flaredb.client.core.results import Row
 from flaredb.client.core.txn.key_ranges import NO_RANGES, KeyRanges
-from flaredb.client.core.txn.own_rows import OwnKeys, OwnRows
+from flaredb.client.core.txn.reads.own_rows import OwnKeys, OwnRows
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.txn.terms import ROW_OVERHEAD_BYTES, Mark, RowsDigest, ValueCondition, mark_of
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import field
 from typing import NamedTuple
 
-from flaredb.client.core.txn.own_rows import ReplacedRanges
+from flaredb.client.core.txn.reads.own_rows import ReplacedRanges
 from flaredb.lazy_dataclasses import dataclass
 
 Changes = dict[bytes, bytes | None]

@@ -1,0 +1,1 @@
+"""The reads of transactions, snapshots and single calls: what they see, fetch, cache and remember."""
