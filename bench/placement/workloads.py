@@ -59,7 +59,7 @@ class Transaction(NamedTuple):
             yield TxnWrite(Prewrite(puts, min(self.written), 1, 1), size), len(here)
             yield TxnWrite(Commit(here, 1, 2), 0), len(here)
         if read:
-            yield TxnRead(CheckReads(b"", b"", 0, 2, checks=Checks(read))), len(read)
+            yield TxnRead(CheckReads(b"", b"", 2, checks=Checks(read))), len(read)
 
 
 Draw = Callable[[Random], Transaction]

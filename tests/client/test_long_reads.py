@@ -12,7 +12,7 @@ from flaredb.errors import ClosedError, ConflictError, TimeoutError
 from flaredb.model.outcomes import Cause, Refusal
 from flaredb.testing import MemoryClient, MemoryDatabase
 from flaredb.txn import reads
-from flaredb.txn.commands import KvScan, TxnHeartBeat
+from flaredb.txn.commands import CountKeys, KvScan, RangeQuery, TxnHeartBeat
 from tests.client.stepping import Stepped
 from tests.client.test_deadlines import Timed, failure_of
 from tests.marks import conflicts_with_itself
@@ -31,7 +31,7 @@ class Slow(Timed):
         command = getattr(step, "command", None)
         if isinstance(command, KvScan):
             command.may_stop &= not self.is_old
-        is_scan = type(command).__name__ in ("KvScan", "Scan", "Checksum")
+        is_scan = type(command).__name__ in ("KvScan", "CountKeys", "CheckReads", "Scan", "Checksum")
         self.answer_ms = 1_000 * is_scan
         self.scans_left -= is_scan
         self.is_frozen = is_scan and self.scans_left < 0
@@ -184,7 +184,7 @@ class Watched(Stepped):
 
     def apply(self, step):
         self.seen.append(step.command if isinstance(step, AskStore) else step)
-        if isinstance(self.seen[-1], KvScan):
+        if isinstance(self.seen[-1], KvScan | RangeQuery):
             self.pass_time(1_000)
         return super().apply(step)
 
@@ -201,7 +201,7 @@ def test_a_count_keeps_its_versions_and_repeats_nothing_after_a_change_of_leader
         return client.apply(step)
 
     assert client.result(client.run(client.calls.count(None, None, b"k", None, None)), outcome_of) == 2
-    scans = client.all(KvScan)
+    scans = client.all(CountKeys)
     assert len({scan.start_key for scan in scans}) == len(scans)
     assert [barrier for barrier in client.all(KeepVersions) if 0 < barrier.ts <= scans[0].version]
 
@@ -244,10 +244,10 @@ def test_the_error_of_a_page_does_not_keep_the_snapshot_of_a_dropped_scan():
 def test_a_count_that_is_cancelled_stops():
     client = Watched()
     counting = client.run(client.calls.count(None, None, None, None, None))
-    client.serve(lambda: len(client.all(KvScan)) == 3)
+    client.serve(lambda: len(client.all(CountKeys)) == 3)
     counting.cancel()
     client.serve_for(10_000)
-    assert len(client.all(KvScan)) == 4
+    assert len(client.all(CountKeys)) == 4
     assert not client.txns.kept
 
 

@@ -13,7 +13,7 @@ from flaredb.client.sync_scan import SyncScan
 from flaredb.errors import RequestRefusedError, TimeoutError
 from flaredb.model.outcomes import Cause, Refusal, Rejected, ResponseLost
 from flaredb.model.pages import size_of_rows
-from flaredb.txn.commands import KvScan, Mutation, Op, Prewrite
+from flaredb.txn.commands import KvScan, Mutation, Op, Prewrite, RangeQuery
 from flaredb.txn.rows import encode_key
 from tests.client.driving import region, route
 from tests.client.stepping import Stepped
@@ -54,7 +54,7 @@ class Far(Stepped):
             return self.txns.learn([route(each) for each in later[: step.count]])
         if isinstance(step, AskStore) and step.route.region.epoch.version != self.version:
             return Refusal(Cause.REGION_NOT_FOUND, "")
-        if not isinstance(getattr(step, "command", None), KvScan):
+        if not isinstance(getattr(step, "command", None), KvScan | RangeQuery):
             return super().apply(step)
         self.scans.append(step.command)
         answer = self.disturb(step.command) or super().apply(step)

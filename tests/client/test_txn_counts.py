@@ -10,7 +10,7 @@ from flaredb.errors import NotSupportedError, RequestRefusedError, TransactionTo
 from flaredb.testing import AsyncMemoryDatabase, MemoryClient, MemoryDatabase, MemoryStore
 from flaredb.txn import reads
 from flaredb.txn.answers import Abort, GetAnswer, PrewriteAnswer
-from flaredb.txn.commands import Commit, KvGet, KvScan, Mutation, Op, Prewrite
+from flaredb.txn.commands import Commit, CountKeys, EstimateSize, KvGet, Mutation, Op, Prewrite
 from tests.client.test_database import conflicts
 from tests.client.test_txn_expiry import Clock
 from tests.client.test_txn_own_rows import Counting, key
@@ -28,8 +28,8 @@ class Release(Counting):
             self.questions += 1
             if self.is_old:
                 return GetAnswer(cluster_version="6.5.1")
-        if isinstance(command, KvScan) and self.is_old:
-            command.tally = 0
+        if isinstance(command, CountKeys | EstimateSize) and self.is_old:
+            step.command = command.scan(command.start_key, command.end_key, 1, reverse=False, key_only=True)
         return super()._outcome(core, step)
 
 

@@ -53,7 +53,7 @@ def test_nothing_is_fetched_twice(isolation):
             rows = await listed(txn.scan(b"h", b"o"))
             await txn.get_many([b"a0", b"absent"])
             assert await txn.count(prefix=b"n") == await txn.count(prefix=b"n") == 6
-            assert sent(db) == {"KvScan": 3, "KvBatchGet": 1}
+            assert sent(db) == {"KvScan": 2, "CountKeys": 1, "KvBatchGet": 1}
             assert await txn.get_many([b"a0", b"absent", b"h1", b"i"]) == [b"1", None, b"1", None]
             assert await listed(txn.scan(b"h", b"o", reverse=True)) == rows[::-1]
             assert await listed(txn.unchecked.scan(b"h2", limit=2, keys_only=True)) == [b"h2", b"h3"]
@@ -271,7 +271,7 @@ def older_stores(db, _patch):
 
     def without_checks(step):
         if isinstance(asked := step.command, CheckReads):
-            step.command = KvScan(asked.start_key, asked.end_key, asked.limit, asked.version)
+            step.command = KvScan(asked.start_key, asked.end_key, 0, asked.version)
         return encode(step)
 
     db.link._encode = without_checks
@@ -319,7 +319,10 @@ def test_a_region_splits_before_its_check(bound, key):
             await asyncio.sleep(0.1)
         await rig.other.put(key, b"2")
         assert type(await outcome(txn.commit())) is (type(None) if key == b"a1" else ConflictError)
-        assert "KvScan" not in sent(db) or bound in (b"a4", b"h4")  # these bounds separate rows
+        assert sent(db).keys().isdisjoint(["KvScan", "CountKeys"]) or bound in (
+            b"a4",
+            b"h4",
+        )  # these bounds separate rows
 
     Rig().run(test)
 

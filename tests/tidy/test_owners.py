@@ -170,7 +170,7 @@ def test_fields_are_written_by_their_owners_only():
 def test_fields_of_a_transaction_are_written_by_their_owners_only():
     found = {
         (file.name, written.attr)
-        for file in (PACKAGE / "client" / "core" / "txn").glob("*.py")
+        for file in (PACKAGE / "client" / "core" / "txn").rglob("*.py")
         for written in _writes(parsed(file))
         if ast.unparse(written.value).rpartition(".")[2] in ("txn", "reader", "attempt", "buffer")
     }

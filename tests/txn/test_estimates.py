@@ -5,7 +5,7 @@ from bisect import bisect_left
 
 import pytest
 
-from flaredb.txn.commands import ESTIMATE, KvScan
+from flaredb.txn.commands import EstimateSize
 from flaredb.txn.reads import read
 from flaredb.txn.rows import DELETE, PUT, PUT_LONG, encode_key, encode_version, value_key
 
@@ -42,7 +42,7 @@ class Rows:
         )
 
     def estimate(self, low=b"", high=b"", scans=1_500):
-        return read(KvScan(low, high, scans, 9, key_only=True, tally=ESTIMATE), self).tally
+        return read(EstimateSize(low, high, 9, scans=scans), self).tally
 
 
 @pytest.mark.thorough

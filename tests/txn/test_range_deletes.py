@@ -12,11 +12,11 @@ from flaredb.model.commands import DATA_CFS
 from flaredb.txn import spans as spans_module
 from flaredb.txn.answers import Locked, LockNotFound, WriteConflict
 from flaredb.txn.commands import (
-    COUNT,
     MAX_TS,
     BatchRollback,
     CheckTxnStatus,
     CollectGarbage,
+    CountKeys,
     Isolation,
     KvBatchGet,
     KvScan,
@@ -84,7 +84,7 @@ def test_nothing_reads_or_writes_the_deleted_keys():
     rows.read_rows = 0
     assert rows.scan_pairs(b"k", b"l", 10, 20) == [(key_of(2_500), b"new")]
     assert rows.scan_pairs(b"k", b"l", 10, 20, reverse=True) == [(key_of(2_500), b"new")]
-    assert rows.read(KvScan(b"k", b"l", 1, 20, key_only=True, tally=COUNT)).tally.keys == 1
+    assert rows.read(CountKeys(b"k", b"l", 20)).tally.keys == 1
     assert rows.read_rows < 50
     assert rows.walk(CollectGarbage(20)) <= 5
     assert rows.read_rows < 6 * ROWS_MAX  # one step's worth around the written key

@@ -42,7 +42,7 @@ from flaredb.model.watch import Watch
 from flaredb.store.footprints import Footprint, footprint_of
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.replicas.region_map import RegionMap
-from flaredb.txn.commands import KvScan, ScanLock
+from flaredb.txn.commands import CountKeys, EstimateSize, KvScan, RangeQuery, ScanLock, ScanParts
 from flaredb.txn.commits import AwaitCommits, ReadCommits
 from flaredb.txn.rows import encode_key
 from flaredb.wire.encoded_bounds import encoded_region
@@ -184,7 +184,7 @@ def _check_txn_delete(region: Region, command: TxnDelete) -> None:
         _check_range(encoded_region(region) or region, command)
 
 
-def _check_txn_scan(region: Region, scan: KvScan | ScanLock) -> None:
+def _check_txn_scan(region: Region, scan: KvScan | RangeQuery | ScanLock) -> None:
     """It is cut to the region. But clients ignore what follows an encoded key in a plain bound, and so would look for
     that key here."""
     if scan.start_key and region.start_key.startswith(encode_key(scan.start_key)):
@@ -247,7 +247,7 @@ _KEY_CHECKS: dict[type, Callable[[Region, Any], None]] = {
     Scan: _check_scan,
     BatchScan: _check_scans,
     Checksum: _check_checksum,
-    **dict.fromkeys((KvScan, ScanLock, ReadCommits, AwaitCommits), _check_txn_scan),
+    **dict.fromkeys((KvScan, CountKeys, EstimateSize, ScanParts, ScanLock, ReadCommits, AwaitCommits), _check_txn_scan),
     TxnDelete: _check_txn_delete,
     Watch: _check_range,
     Split: lambda region, command: check_split_keys(region, command.keys),

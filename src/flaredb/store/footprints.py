@@ -114,7 +114,8 @@ _TABLE: dict[type, Callable[[Any], Footprint]] = {
     txn.KvGet: lambda c: Footprint(GET, (c.key,), 1, True, _VALUE),
     txn.KvBatchGet: lambda c: Footprint(GET, c.keys, len(c.keys), True, _VALUE),
     txn.CheckReads: _of_check,
-    txn.KvScan: lambda c: Footprint(
-        TALLY if c.tally else SCAN, (c.end_key if c.reverse else c.start_key,), c.limit * (len(c.parts) or 1), True
-    ),
+    txn.KvScan: lambda c: Footprint(SCAN, (c.end_key if c.reverse else c.start_key,), c.limit, True),
+    txn.CountKeys: lambda c: Footprint(TALLY, (c.start_key,), 1, True),
+    txn.EstimateSize: lambda c: Footprint(TALLY, (c.start_key,), c.scans, True),
+    txn.ScanParts: lambda c: Footprint(SCAN, (c.start_key,), c.limit * len(c.parts), True),
 }

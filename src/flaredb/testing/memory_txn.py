@@ -18,13 +18,11 @@ from flaredb.txn.change_index import rows_of_writes
 from flaredb.txn.commands import (
     MAX_TS,
     CollectGarbage,
-    KvBatchGet,
-    KvGet,
-    KvScan,
     PessimisticLock,
     PessimisticRollback,
+    ReadCommand,
     ResolveLock,
-    ScanLock,
+    VersionRead,
 )
 from flaredb.txn.commits import AwaitCommits, Commits, ReadCommits
 from flaredb.txn.decide import decide, ts_read
@@ -68,11 +66,11 @@ class MemoryTransactions:
         """Carry out a command of the transactional protocol."""
         with self._lock:
             self._max_ts = max(self._max_ts, ts_read(command))
-            if isinstance(command, KvGet | KvBatchGet | KvScan) and command.version == MAX_TS:
+            if isinstance(command, VersionRead) and command.version == MAX_TS:
                 command.present_ts = self._max_ts = self.timestamp()
             if isinstance(command, ReadCommits):
                 return self._read_commits(command)
-            if isinstance(command, KvGet | KvBatchGet | KvScan | ScanLock):
+            if isinstance(command, ReadCommand):
                 found = read(command, for_readers(self._rows, self._spans, command))
                 if isinstance(found, PairsAnswer) and is_single_read(command):
                     found.is_remembered = has_only_values(found.pairs)

@@ -21,9 +21,8 @@ LOCKS_MAX = 256
 def check_reads(command: CheckReads, read: Read) -> Generator[int, None, PairsAnswer]:
     """Give each condition its verdict, by the ordinary reads that the client would otherwise send."""
     values, ranges = command.checks.values, command.checks.ranges
-    resolved, committed = command.resolved_locks, command.committed_locks
     answer, verdicts = PairsAnswer([]), bytearray()
-    found = yield from read(KvBatchGet([each.key for each in values], command.version, resolved, committed))
+    found = yield from read(command.batch_get([each.key for each in values]))
     seen = dict(found.pairs)
     for each in values:
         if (value := seen.get(each.key)) is None or type(value) is bytes:
@@ -34,9 +33,7 @@ def check_reads(command: CheckReads, read: Read) -> Generator[int, None, PairsAn
     slices_left = SLICES_MAX + len(ranges)
     for check in ranges:
         limit = check.rows + len(check.left_out) + 1
-        scan = KvScan(check.low, check.high, limit, command.version, check.reverse, check.keys_only)
-        scan.resolved_locks, scan.committed_locks = resolved, committed
-        slices = read(scan)
+        slices = read(command.scan(check.low, check.high, limit, reverse=check.reverse, key_only=check.keys_only))
         try:
             while slices_left:
                 yield next(slices)

@@ -34,8 +34,10 @@ def _of_resolving(command: c.ResolveLock) -> int:
     return max(max(start_ts if command.keys else 0, commit_ts - 1) for start_ts, commit_ts in command.txns.items())
 
 
+_SCANS = (c.KvScan, c.CountKeys, c.EstimateSize, c.CheckReads, c.ScanParts)
+
 REQUIRED_TS: dict[type, Callable[[Any], int]] = {
-    **dict.fromkeys((c.KvGet, c.KvBatchGet, c.KvScan, c.CheckReads, c.ScanLock, ReadCommits, AwaitCommits), ts_read),
+    **dict.fromkeys((c.KvGet, c.KvBatchGet, *_SCANS, c.ScanLock, ReadCommits, AwaitCommits), ts_read),
     **dict.fromkeys((c.Prewrite, c.ConditionalWrite, c.PessimisticLock, c.LockRange), _of_locking),
     **dict.fromkeys((c.BatchRollback, c.CheckSecondaryLocks), lambda command: command.start_ts),
     c.Commit: lambda command: command.commit_ts - 1,
@@ -51,7 +53,7 @@ REQUIRED_TS: dict[type, Callable[[Any], int]] = {
 
 _REFUSALS: dict[type, Callable[..., a.ReadAnswer | a.WriteAnswer]] = {
     c.KvGet: a.GetAnswer,
-    **dict.fromkeys((c.KvBatchGet, c.KvScan, c.CheckReads), lambda error: a.PairsAnswer([], error=error)),
+    **dict.fromkeys((c.KvBatchGet, *_SCANS), lambda error: a.PairsAnswer([], error=error)),
     **dict.fromkeys((c.ScanLock, ReadCommits), lambda error: a.ScanLockAnswer([], error)),
     **dict.fromkeys((c.PessimisticLock, c.LockRange), lambda error: a.PessimisticLockAnswer([error])),
     **dict.fromkeys((c.Prewrite, c.ConditionalWrite), lambda error: a.PrewriteAnswer([error])),

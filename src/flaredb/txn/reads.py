@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Generator, Iterable, Iterator
-from dataclasses import replace
 from itertools import groupby
 from typing import NamedTuple
 
@@ -27,18 +26,21 @@ from flaredb.txn.answers import (
 )
 from flaredb.txn.checking import check_reads
 from flaredb.txn.commands import (
-    COUNT,
-    ESTIMATE,
     MAX_TS,
     WANTS_LEASE,
     CheckReads,
+    CountKeys,
+    EstimateSize,
     Isolation,
     KvBatchGet,
     KvGet,
     KvScan,
     Op,
+    RangeQuery,
     ReadCommand,
     ScanLock,
+    ScanParts,
+    VersionRead,
 )
 from flaredb.txn.estimates import estimate
 from flaredb.txn.read_leases import OFFER_MS, PRIMARY_SUFFIX, UNCHANGED_MS_MIN, is_lease, last_ts_of
@@ -133,20 +135,25 @@ def read_slices(
     answer = PairsAnswer([])
     if isinstance(command, KvBatchGet):
         return (yield from _page(_batch_get(command, view, answer), answer, len(command.keys), command.page_bytes))
-    if isinstance(command, CheckReads):
-        return (yield from check_reads(command, lambda part: read_slices(part, view, region)))
+    if isinstance(command, RangeQuery):
+        return (yield from _query(command, view, region))
     if command.extra_key:
         answer.extra_value = _extra_value(command, view, region)
-    if command.tally == ESTIMATE:
-        bounds = encoded_bounds(command.start_key, command.end_key, region)
-        return PairsAnswer([], tally=(yield from estimate(view, *bounds, judged_at(command), command.limit)))
-    if command.tally == COUNT:
-        return (yield from _count(command, view, region))
-    if command.parts:
-        return (yield from _scan_parts(command, view, region, answer))
     step = max(command.sample_step, 1)
     wanted = (command.limit - 1) * step + 1
     return (yield from _page(_scan(command, view, region, answer, wanted), answer, wanted, command.page_bytes, step))
+
+
+def _query(command: RangeQuery, view: View, region: _Bounds) -> Generator[int, None, PairsAnswer]:
+    if isinstance(command, CountKeys):
+        return (yield from _count(command, view, region))
+    if isinstance(command, EstimateSize):
+        bounds = encoded_bounds(command.start_key, command.end_key, region)
+        return PairsAnswer([], tally=(yield from estimate(view, *bounds, judged_at(command), command.scans)))
+    if isinstance(command, CheckReads):
+        return (yield from check_reads(command, lambda part: read_slices(part, view, region)))
+    assert isinstance(command, ScanParts), command
+    return (yield from _scan_parts(command, view, region))
 
 
 def _extra_value(scan: KvScan, view: View, region: _Bounds) -> bytes | None:
@@ -218,7 +225,7 @@ def _get_answer(command: KvGet, met: _Met) -> bytes | GetAnswer | None:
     return GetAnswer(seen, expires_ms=expires_ms) if expires_ms else seen
 
 
-def judged_at(command: KvGet | KvBatchGet | KvScan) -> int:
+def judged_at(command: VersionRead) -> int:
     """The timestamp by which a read tells whether a value has expired."""
     return command.present_ts if command.version == MAX_TS else command.version
 
@@ -306,9 +313,12 @@ def _batch_get(command: KvBatchGet, view: View, answer: PairsAnswer) -> Iterator
         yield from _add_pairs(command, view, keys, encoded_keys, rows, locked, answer)
 
 
-def _scan(command: KvScan, view: View, region: _Bounds, answer: PairsAnswer, wanted: int) -> Iterator[int]:
+def _scan(
+    command: KvScan, view: View, region: _Bounds, answer: PairsAnswer, wanted: int, least: int = 0
+) -> Iterator[int]:
+    """``least``: the rows of the first chunk if fewer are wanted, in place of CHUNK_ROWS_MIN."""
     start, end = encoded_bounds(command.start_key, command.end_key, region)
-    least, passed = 1 if command.parts else CHUNK_ROWS_MIN, 0
+    least, passed = least or CHUNK_ROWS_MIN, 0
     while len(answer.pairs) < wanted and (end is None or start < end):
         if command.may_stop and passed - len(answer.pairs) >= COUNT_ROWS:
             answer.rest = plain_key_from(end if command.reverse and end is not None else start)
@@ -324,15 +334,17 @@ def _scan(command: KvScan, view: View, region: _Bounds, answer: PairsAnswer, wan
         passed += count
 
 
-def _scan_parts(command: KvScan, view: View, region: _Bounds, answer: PairsAnswer) -> Generator[int, None, PairsAnswer]:
+def _scan_parts(command: ScanParts, view: View, region: _Bounds) -> Generator[int, None, PairsAnswer]:
     """Stop before the first part that cannot be answered in full. Its client then scans it alone."""
     (start, end), counts = encoded_bounds(command.start_key, command.end_key, region), []
-    whole, room_bytes = replace(command, start_key=b"", end_key=b""), command.page_bytes or sys.maxsize
+    answer, room_bytes = PairsAnswer([]), command.page_bytes or sys.maxsize
+    whole = command.scan(b"", b"", command.limit, reverse=command.reverse, key_only=command.key_only)
+    whole.may_stop = True
     for low, high in command.parts:
         bounds, found = (encode_key(low), encode_key(high)), PairsAnswer([])
         if bounds[0] < start or (end is not None and bounds[1] > end):
             break
-        yield from _page(_scan(whole, view, bounds, found, command.limit), found, command.limit, room_bytes)
+        yield from _page(_scan(whole, view, bounds, found, command.limit, least=1), found, command.limit, room_bytes)
         if (room_bytes := room_bytes - size_of_rows(found.pairs)) <= 0 or found.rest is not None:
             break
         answer.pairs += found.pairs
@@ -342,15 +354,15 @@ def _scan_parts(command: KvScan, view: View, region: _Bounds, answer: PairsAnswe
     return answer
 
 
-def _count(command: KvScan, view: View, region: _Bounds) -> Generator[int, None, PairsAnswer]:
-    """Count upwards, until a key that cannot be read, or for about COUNT_ROWS rows. Pre: ``command.key_only``."""
-    keys = 0
+def _count(count: CountKeys, view: View, region: _Bounds) -> Generator[int, None, PairsAnswer]:
+    """Count upwards, until a key that cannot be read, or for about COUNT_ROWS rows."""
+    keys, command = 0, count.scan(count.start_key, count.end_key, COUNT_ROWS, reverse=False, key_only=True)
     start, end = encoded_bounds(command.start_key, command.end_key, region)
     for _ in range(COUNT_ROWS // CHUNK_ROWS):
         found, chunk = PairsAnswer([]), _take_chunk(command, view, start, end, CHUNK_ROWS)
         encoded_keys, rows = [row[0] for row in chunk.rows], [row[1] for row in chunk.rows]
         yield from _add_pairs(command, view, decode_keys(encoded_keys), encoded_keys, rows, chunk.locked, found)
-        pairs = [pair for pair in found.pairs if pair[0] not in command.left_out] if command.left_out else found.pairs
+        pairs = [pair for pair in found.pairs if pair[0] not in count.left_out] if count.left_out else found.pairs
         if errors := [pair for pair in pairs if type(pair[1]) is not bytes]:
             return PairsAnswer(errors, tally=Tally(keys + pairs.index(errors[0]), rest=errors[0][0]))
         keys += len(pairs)

@@ -22,7 +22,7 @@ from flaredb.model.keys import encode_memcomparable
 from flaredb.model.region import INITIAL_EPOCH, Peer, Region
 from flaredb.testing import AsyncMemoryDatabase, Cluster, MemoryDatabase
 from flaredb.tuples import pack
-from flaredb.txn.commands import KvBatchGet, KvGet, KvScan
+from flaredb.txn.commands import KvBatchGet, KvGet, KvScan, ScanParts
 from tests.client.tables.issues import MONDAY, declare, issue, numbers
 from tests.client.tables.test_page_requests import Recording
 from tests.client.test_journey import split
@@ -56,7 +56,7 @@ class Regions(Recording):
     cuts, ignores_parts = (), False
 
     def _outcome(self, core, step):
-        if self.ignores_parts and isinstance(getattr(step, "command", None), KvScan):
+        if self.ignores_parts and isinstance(getattr(step, "command", None), ScanParts):
             step = replace(step, command=replace(step.command, parts=()))
         if not isinstance(step, AskTxnPd):
             return super()._outcome(core, step)
@@ -232,7 +232,7 @@ def test_prefixes_share_a_request_for_each_region_unless_the_store_is_old(store,
         index.page()
         store.requests.clear()
         assert numbers(index.page(prefixes=OPEN, limit=5, reverse=True).records) == [98, 96, 94, 92, 90]
-    assert sum(isinstance(each, KvScan) for each in store.requests) == scans
+    assert sum(isinstance(each, KvScan | ScanParts) for each in store.requests) == scans
 
 
 def test_an_offset_in_the_order_of_the_key_skips_keys_only(store, issues):

@@ -265,7 +265,7 @@ def test_a_small_quota_counts_as_the_whole_core():
 @pytest.mark.thorough
 def test_the_keys_a_second_count_a_transaction_once_however_it_commits():
     commit = TxnWrite(Commit([key(1), key(2)], 1, 2), 30)
-    check = TxnRead(CheckReads(*ABSENT.bounds(), 0, 2, checks=ABSENT))
+    check = TxnRead(CheckReads(*ABSENT.bounds(), 2, checks=ABSENT))
     one_phase = report(lambda _rng: transfer(1, 2)).regions[0]
     two_phases = report(lambda rng: rng.choice((transfer(1, 2), commit, check)), at_once=150).regions[0]
     assert one_phase.keys_per_s == pytest.approx(2 * 50 * 80 / 1.5, rel=0.1)

@@ -6,7 +6,7 @@ import pytest
 from flaredb.model.commands import TxnRead
 from flaredb.model.errors import InvalidRequest
 from flaredb.store.reads.skipping import SkippingView
-from flaredb.txn.commands import MAX_TS, CheckReads, KvScan
+from flaredb.txn.commands import MAX_TS, CheckReads, KvScan, ScanParts
 from flaredb.txn.rows import encode_key
 from flaredb.txn.terms import CHECK_ROWS_MAX, Checks, RangeCheck, ValueCondition, Verdict
 from flaredb.wire.pb import kvrpcpb_pb2 as pb
@@ -17,7 +17,7 @@ ABSENT = Checks([ValueCondition(KEY, None)], [RangeCheck(KEY, KEY + b"z", False,
 
 
 def check(ts):
-    return TxnRead(CheckReads(*ABSENT.bounds(), 0, ts, checks=ABSENT))
+    return TxnRead(CheckReads(*ABSENT.bounds(), ts, checks=ABSENT))
 
 
 def scan_beside(ts):
@@ -32,7 +32,7 @@ def test_they_wait_for_a_commit_that_has_its_timestamp():
     rig.drop = lambda _envelope: True
     written = rig.ask(prewrite(start_ts, KEY, try_one_pc=True))
     rig.round()
-    checked, scanned = rig.ask(TxnRead(CheckReads(*old.bounds(), 0, ts, checks=old))), rig.ask(scan_beside(ts))
+    checked, scanned = rig.ask(TxnRead(CheckReads(*old.bounds(), ts, checks=old))), rig.ask(scan_beside(ts))
     rig.round()
     rig.drop = lambda _envelope: False
     assert 0 < rig.answered(written).one_pc_commit_ts <= ts
@@ -49,7 +49,9 @@ def test_a_scan_answers_only_whole_parts_within_its_range(end, page_bytes, count
         rig.put(key, value=b"four")
     rig.do(prewrite(rig.take_ts(), b"d1"))
     parts = ((b"a", b"b"), (b"b1", b"b2"), (b"c", b"d"), (b"d", b"e"))
-    answer = rig.do(TxnRead(KvScan(b"a", end, 2, rig.take_ts(), reverse=True, page_bytes=page_bytes, parts=parts)))
+    answer = rig.do(
+        TxnRead(ScanParts(b"a", end, rig.take_ts(), limit=2, reverse=True, page_bytes=page_bytes, parts=parts))
+    )
     assert answer.part_rows == counts
     found = [(key, value == b"four") for key, value in answer.pairs]
     assert found == [(b"a3", True), (b"a2", True), (b"c1", True), (b"d1", False)][: sum(counts)]
@@ -78,7 +80,7 @@ def test_a_long_check_does_not_scan_between_its_keys(ranges, monkeypatch):
     rig.put(*keys, value=value)
     monkeypatch.setattr(SkippingView, "scan", lambda *args, **how: starts.add(args[2]) or scan(*args, **how))
     checks = Checks([ValueCondition(key, value) for key in keys], ranges)
-    answer = rig.do(TxnRead(CheckReads(*checks.bounds(), 0, rig.take_ts(), checks=checks)))
+    answer = rig.do(TxnRead(CheckReads(*checks.bounds(), rig.take_ts(), checks=checks)))
     assert (set(answer.verdicts), starts) == ({Verdict.HOLDS}, {encode_key(each.low) for each in ranges})
 
 

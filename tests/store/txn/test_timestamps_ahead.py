@@ -30,7 +30,7 @@ COMMANDS = {
     "get": lambda _, new: c.KvGet(OTHER, new),
     "batch get": lambda _, new: c.KvBatchGet([OTHER], new),
     "scan": lambda _, new: c.KvScan(OTHER, b"", 9, new),
-    "count": lambda _, new: c.KvScan(OTHER, b"", 9, new, key_only=True, tally=c.COUNT),
+    "count": lambda _, new: c.CountKeys(OTHER, b"", new),
     "scan lock": lambda _, new: c.ScanLock(new),
     "watch": lambda _, new: ReadCommits(new),
     "prewrite": lambda _, new: c.Prewrite(PUT, OTHER, new, TTL_MS),

@@ -124,7 +124,7 @@ class Guard:
             return True
         if_short = None
         try:
-            if type(command) is Scan or (type(command) is KvScan and not command.tally):
+            if type(command) is Scan or type(command) is KvScan:
                 user_agent = _user_agent(request)
                 if type(command) is Scan and not stops_at_grant(command, access, user_agent):
                     request.command = asked = command = copy(command)  # after a split its sender asks again

@@ -30,7 +30,7 @@ from flaredb.store.reads.moment import Moment
 from flaredb.store.reads.skipping import SkippingView
 from flaredb.store.replicas.peer import Peer
 from flaredb.txn.answers import Abort, PairsAnswer
-from flaredb.txn.commands import CheckReads, KvScan, ScanLock
+from flaredb.txn.commands import CheckReads, CountKeys, EstimateSize, KvScan, RangeQuery, ScanLock
 from flaredb.txn.reads import encoded_bounds, judged_at, read_slices
 from flaredb.txn.span_view import for_readers
 from flaredb.wire.crc64 import crc64_xz
@@ -159,8 +159,8 @@ class ReadJob:
             return PairsAnswer([], error=Abort(_NOT_THE_LAST_REGION))
         bounds = (self.region.start_key, self.region.end_key)
         view = scanned = None
-        if isinstance(asked, KvScan | ScanLock):
-            ts = judged_at(asked) if isinstance(asked, KvScan) else 0
+        if isinstance(asked, KvScan | RangeQuery | ScanLock):
+            ts = 0 if isinstance(asked, ScanLock) else judged_at(asked)
             view = SkippingView(self._engine, self.moment, self._empty_ranges.sparse, ts, lambda: self.peer.spans)
             scanned = asked.checks.scanned() if isinstance(asked, CheckReads) else (asked.start_key, asked.end_key)
         slices = read_slices(asked, for_readers(view or self.moment, self.peer.spans, asked), bounds)
@@ -169,7 +169,7 @@ class ReadJob:
                 size_bytes = next(slices)
             except StopIteration as done:
                 return done.value
-            if not (isinstance(asked, KvScan) and asked.tally):  # which keeps no rows
+            if not isinstance(asked, CountKeys | EstimateSize):  # which keep no rows
                 self.size_bytes += size_bytes
             work_bytes = SLICE_BYTES if view is None else SCAN_BYTES + 4 * size_bytes  # rows can be few and short
             self.left_bytes -= size_bytes + min(work_bytes, SLICE_BYTES // 2)

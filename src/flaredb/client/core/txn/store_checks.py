@@ -180,7 +180,7 @@ class StoreChecks:
 
         def make(_region: Region) -> CheckReads:
             resolved, committed = frozenset(view.seen.resolved), frozenset(view.seen.committed)
-            return CheckReads(low, high, 0, view.ts, resolved_locks=resolved, committed_locks=committed, checks=checks)
+            return CheckReads(low, high, view.ts, resolved_locks=resolved, committed_locks=committed, checks=checks)
 
         def fits(region: Region) -> bool:
             return not region.end_key or b"" < high <= region.end_key

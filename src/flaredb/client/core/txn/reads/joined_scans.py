@@ -7,7 +7,6 @@ its own.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
 from itertools import islice
 from typing import Any
 
@@ -19,7 +18,7 @@ from flaredb.client.core.txn.reads.cursors import TxnCursor
 from flaredb.client.core.txn.reads.read_cache import CachedPage
 from flaredb.client.core.txn.regions import TxnCore, ask_region
 from flaredb.model.pages import has_only_values
-from flaredb.txn.commands import PART_ROWS_MAX, PARTS_MAX
+from flaredb.txn.commands import PART_ROWS_MAX, PARTS_MAX, ScanParts
 
 
 def neighbours(core: TxnCore, cursors: Sequence[TxnCursor]) -> list[list[TxnCursor]]:
@@ -48,7 +47,19 @@ def prefetch_pages(core: TxnCore, cursors: Sequence[TxnCursor], deadline: Deadli
     """Pre: they are a group of ``neighbours``, and have their view. Errors: ClientError."""
     first, parts = cursors[0], tuple((cursor.low, cursor.high) for cursor in cursors)
     first.page_bytes = min(core.options.page_bytes, core.read_window.size_bytes)
-    command = replace(first.command(first.low, parts[-1][1], first.page_rows), parts=parts)
+    scan = first.command(first.low, parts[-1][1], first.page_rows)
+    command = ScanParts(
+        scan.start_key,
+        scan.end_key,
+        scan.version,
+        scan.resolved_locks,
+        scan.committed_locks,
+        parts=parts,
+        limit=scan.limit,
+        reverse=scan.reverse,
+        key_only=scan.key_only,
+        page_bytes=scan.page_bytes,
+    )
     try:
         answer = yield from ask_region(
             core, [(first.low,), (parts[-1][0],)], lambda: command, deadline.ms, extended=deadline.follows_progress

@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-from typing import Any
-
 from flaredb.client.core.deadlines import LARGE_ANSWER_MS, Deadline
 from flaredb.client.core.errors import ClientError, NotSupportedError, TimeoutError
 from flaredb.client.core.results import RangeSize
@@ -23,7 +20,7 @@ from flaredb.client.core.txn.state import TxnState
 from flaredb.model.features import Feature
 from flaredb.model.region import Region
 from flaredb.txn.answers import PairsAnswer
-from flaredb.txn.commands import COUNT, ESTIMATE
+from flaredb.txn.commands import CountKeys, EstimateSize, KvScan
 
 LEFT_OUT_BYTES = 32 * 1024
 """A request names about so many bytes of the transaction's own keys. It ends before the next one."""
@@ -153,8 +150,8 @@ def _count_part(
         return 0
     waits, low = LockWait(), cursor.low
     while True:
-        asked = _TallyRequest(cursor, COUNT, own)
-        answer = yield from waits.blaming(asked.send(core, deadline))
+        asked = _CountRequest(cursor, own)
+        answer = yield from waits.blaming(_send(core, cursor, asked, deadline))
         _, locks = gets.sorted_out(answer, low)
         if answer.tally is None:
             return None
@@ -168,38 +165,52 @@ def _count_part(
     return answer.tally.keys
 
 
-class _TallyRequest(PageRequest):
-    """A request for the rest of a cursor's range, as far as it is in one region and its own keys fit."""
+def _send(core: TxnCore, cursor: cursors.TxnCursor, asked: PageRequest, deadline: Deadline) -> Plan[PairsAnswer]:
+    try:
+        answer: PairsAnswer = yield from core.call_with_retry(cursor.low, asked.make, deadline.ms)
+    except ClientError as error:
+        raise deadline.explain(error) from error.__cause__
+    return answer
 
-    def __init__(self, cursor: cursors.TxnCursor, tally: int, own: OwnRows, limit: int = 1) -> None:
+
+class _CountRequest(PageRequest):
+    """A count of the rest of a cursor's range, as far as it is in one region and its own keys fit."""
+
+    def __init__(self, cursor: cursors.TxnCursor, own: OwnRows) -> None:
         super().__init__(cursor)
-        self.limit, self._tally, self._own = limit, tally, own
+        self._own = own
         self.left_out: list[bytes] = []
         self._cut: bytes | None = None
 
-    def make(self, region: Region) -> Any:
-        command = super().make(region)
+    def make(self, region: Region) -> CountKeys:
+        scan: KvScan = super().make(region)
         self.left_out, self._cut, size_bytes = [], None, 0
-        for key, _ in self._own.between(command.start_key, command.end_key, with_deleted=True):
+        for key, _ in self._own.between(scan.start_key, scan.end_key, with_deleted=True):
             if size_bytes >= LEFT_OUT_BYTES:
                 self._cut = key
                 break
             self.left_out.append(key)
             size_bytes += len(key) + 2
-        end = self._cut or command.end_key
-        return replace(command, end_key=end, tally=self._tally, left_out=frozenset(self.left_out))
-
-    def send(self, core: TxnCore, deadline: Deadline) -> Plan[PairsAnswer]:
-        cursor = self._cursor
-        try:
-            answer: PairsAnswer = yield from core.call_with_retry(cursor.low, self.make, deadline.ms)
-        except ClientError as error:
-            raise deadline.explain(error) from error.__cause__
-        return answer
+        end, left_out = self._cut or scan.end_key, frozenset(self.left_out)
+        return CountKeys(
+            scan.start_key, end, scan.version, scan.resolved_locks, scan.committed_locks, left_out=left_out
+        )
 
     def advance(self, rest: bytes | None) -> None:
         """Move the cursor to ``rest``; None: behind the range of the request."""
         advance(self._cursor, self, [], rest or self._cut)
+
+
+class _EstimateRequest(PageRequest):
+    """An estimate of the rest of a cursor's range, as far as it is in one region."""
+
+    def __init__(self, cursor: cursors.TxnCursor, scans: int) -> None:
+        super().__init__(cursor)
+        self._scans = scans
+
+    def make(self, region: Region) -> EstimateSize:
+        scan: KvScan = super().make(region)
+        return EstimateSize(scan.start_key, scan.end_key, scan.version, scans=self._scans)
 
 
 def estimate(core: TxnCore, low: bytes, high: bytes, deadline: Deadline) -> Plan[RangeSize]:
@@ -225,13 +236,13 @@ def _estimate_part(
     cursor.view = view
     rows = size_bytes = 0
     while not cursor.finished:  # the region may have split
-        asked = _TallyRequest(cursor, ESTIMATE, cursor.own, scans)
-        answer = yield from asked.send(core, deadline)
+        asked = _EstimateRequest(cursor, scans)
+        answer = yield from _send(core, cursor, asked, deadline)
         gets.sorted_out(answer, cursor.low)
         if answer.tally is None:
             raise _cannot_estimate()
         rows, size_bytes = rows + answer.tally.keys, size_bytes + answer.tally.size_bytes
-        asked.advance(None)
+        advance(cursor, asked, [])
         deadline.note_progress()
     return RangeSize(rows, size_bytes)
 
