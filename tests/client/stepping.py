@@ -2,6 +2,7 @@
 
 from copy import deepcopy
 
+from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.steps import AskPd, AskTimestamp, KeepVersions
 from flaredb.client.core.txn.local_latches import LocalLatches
 from flaredb.client.core.txn.operations import TxnOperations
@@ -70,7 +71,7 @@ class Stepped(TimedDriver):
     def stored(self):
         """All rows, as a new client finds them."""
         reader, found = Stepped(self, timeout_ms=60_000), {}
-        _, page = reader.calls.scan(None, None, None, False, False, None, None, None)
+        _, page = reader.calls.scan(ScanSpec(b"", b""), None, None)
         while rows := reader.do(page()):
             found.update(rows)
         return found

@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 from flaredb.client.core.batches import SCOUT_KEYS, Batch, run_batch
+from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.scans import FIRST_PAGE_ROWS, Cursor, next_page
 from flaredb.model.commands import BatchGet, Scan
 from flaredb.model.limits import MIB
@@ -82,7 +83,7 @@ def test_a_batch_whose_answer_would_be_too_large_is_cut() -> None:
 
 def test_a_page_whose_rows_are_too_large_is_asked_for_again_with_fewer() -> None:
     script = Script(route(region(7)))
-    cursor = Cursor(0, b"", b"", None)
+    cursor = Cursor(ScanSpec(b"", b""))
     step = script.start(next_page(script.core, cursor, script.core.deadline(5)))
     assert isinstance(step.command, Scan)
     assert step.command.limit == FIRST_PAGE_ROWS

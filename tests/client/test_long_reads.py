@@ -6,6 +6,7 @@ import itertools
 import pytest
 
 from flaredb.client.aio_scan import AsyncScan
+from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.steps import AskStore, KeepVersions
 from flaredb.client.core.txn.retries import PROLONGED_ATTEMPTS
 from flaredb.errors import ClosedError, ConflictError, TimeoutError
@@ -218,7 +219,7 @@ def test_locks_outlast_a_long_check_of_few_rows():
 
 def test_a_scan_that_is_dropped_stops():
     client = Watched()
-    cursor, page = client.calls.scan(KEYS[1], None, None, False, False, None, None, None)
+    cursor, page = client.calls.scan(ScanSpec(KEYS[1], b""), None, None)
     scan, fetching = AsyncScan(None, cursor), client.run(page())
     client.serve(lambda: len(client.all(KvScan)) == 3)
     del scan
@@ -229,7 +230,7 @@ def test_a_scan_that_is_dropped_stops():
 
 def test_the_error_of_a_page_does_not_keep_the_snapshot_of_a_dropped_scan():
     client = Watched()
-    cursor, page = client.calls.scan(KEYS[1], None, None, False, False, None, None, None)
+    cursor, page = client.calls.scan(ScanSpec(KEYS[1], b""), None, None)
     scan, fetching = AsyncScan(page, cursor), client.run(page())
     client.serve(lambda: len(client.all(KvScan)) == 3)
     assert client.txns.kept

@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.steps import AskPd, AskStore
 from flaredb.client.core.txn.reads import cursors, tallies
 from flaredb.client.sync_scan import SyncScan
@@ -72,7 +73,7 @@ class Far(Stepped):
         return answer.result(0)
 
     def scan(self, reverse=False, limit=None, txn=None):
-        cursor, page = (txn or self.calls).scan(None, None, b"k", reverse, False, limit, None, None)
+        cursor, page = (txn or self.calls).scan(ScanSpec(b"k", b"l", limit=limit, reverse=reverse), None, None)
 
         def fetch():
             answer = self.run(page())

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 import flaredb
+from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.steps import AskTimestamp
 from flaredb.client.core.txn.reads import single_reads
 from flaredb.client.core.txn.state import KnownValue, ReadLease
@@ -87,7 +88,7 @@ def test_a_read_across_regions_or_at_a_lock_takes_a_timestamp():
 
     def page(limit, reverse=False):
         client.txns.single_read_credit = 0
-        answer = client.do(client.calls.first_rows(b"a", b"z", limit, reverse, b"", None))
+        answer = client.do(client.calls.first_rows(ScanSpec(b"a", b"z", limit=limit, reverse=reverse), b"", None))
         return answer and [key for key, _ in answer.pairs]
 
     assert [page(2), page(3), page(1, True), page(2, True)] == [[b"a", b"b"], None, [b"x"], None]
@@ -123,7 +124,9 @@ def test_a_definition_in_another_region_comes_from_a_lease_only_while_that_lasts
             client.script.now_ms += took_ms
             return replace(client.apply(step), extra_value=None)
 
-        answer = client.result(client.run(client.calls.first_rows(b"x", b"z", 5, False, definition, None)), apply)
+        answer = client.result(
+            client.run(client.calls.first_rows(ScanSpec(b"x", b"z", limit=5), definition, None)), apply
+        )
         return answer and (answer.pairs, answer.extra_value)
 
     assert (page(), client.txns.single_read_credit) == (None, 0)
@@ -143,4 +146,7 @@ def test_a_lease_on_a_later_definition_does_not_vouch_for_rows_on_their_way():
         client.txns.read_leases[definition] = ReadLease(now_ms, known=KnownValue(b"2", 3, 4, now_ms + 900))
         return replace(client.apply(step), extra_value=None)
 
-    assert client.result(client.run(client.calls.first_rows(b"x", b"z", 5, False, definition, None)), apply) is None
+    assert (
+        client.result(client.run(client.calls.first_rows(ScanSpec(b"x", b"z", limit=5), definition, None)), apply)
+        is None
+    )

@@ -4,12 +4,13 @@ from contextlib import suppress
 
 import pytest
 
+from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.scans import FIRST_PAGE_ROWS
 from flaredb.client.core.steps import AskTimestamp, AskTxnStore
 from flaredb.errors import ConflictError, LockTimeoutError, RequestRefusedError
 from flaredb.testing import MemoryDatabase, MemoryStore
 from flaredb.txn.answers import Abort, PessimisticLockAnswer
-from flaredb.txn.commands import KvScan, PessimisticLock
+from flaredb.txn.commands import CheckReads, PessimisticLock
 from tests.client.test_database import conflicts
 from tests.client.test_txn_expiry import Clock
 from tests.client.test_txn_plans import Interrupted
@@ -120,11 +121,11 @@ def test_a_page_that_was_fetched_ahead_is_no_conflict():
     db.put_many({b"row/%04d" % number: b"" for number in range(FIRST_PAGE_ROWS + 1)})
     txn = db.transaction(pessimistic=True)
     txn.lock(b"a")
-    cursor = txn._operations.cursor(None, None, b"row/", False, False, None)
+    cursor = txn._operations.cursor(ScanSpec(b"row/", b"row0"))
     db._client._run(txn._operations.page(cursor))
 
     def let_the_next_page_arrive(command):
-        if isinstance(command, KvScan):
+        if isinstance(command, CheckReads):
             store.before = lambda _command: None
             assert db._client._run(txn._operations.page(cursor))
 

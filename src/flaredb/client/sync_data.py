@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Literal, overload
 
 from flaredb.client.core.limits import Buffer, Timeout, scan_bounds
 from flaredb.client.core.results import Row, SwapResult
+from flaredb.client.core.scan_spec import check_scan
 from flaredb.client.core.steps import Plan, T
 from flaredb.client.sync_scan import Pending, SyncScan
 from flaredb.client.usage import warns_of_lone_start
@@ -132,7 +133,10 @@ class SyncReads:
         scan takes. In a transaction, the scan sees only those of its writes that had finished before this call.
         """
         low, high = scan_bounds(start, end, start_at, start_after, reverse)
-        cursor, page = self._operations.scan(low, high, prefix, reverse, keys_only, limit, cf, timeout)
+        spec = check_scan(
+            low, high, prefix, self._operations.options, limit=limit, reverse=reverse, keys_only=keys_only
+        )
+        cursor, page = self._operations.scan(spec, cf, timeout)
         return SyncScan(lambda: self._begin(page(), timeout), cursor)
 
 

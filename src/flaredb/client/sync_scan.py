@@ -47,7 +47,8 @@ class SyncScan(Iterator[Any]):
         finally:
             if pending.has_failed:
                 self._pending = None
-        self._rows, self._pending = [key for key, _ in reversed(rows)] if self._cursor.keys_only else rows[::-1], None
+        keys_only = self._cursor.spec.projection.keys_only
+        self._rows, self._pending = [key for key, _ in reversed(rows)] if keys_only else rows[::-1], None
         if not rows:
             raise StopIteration
         if not self._cursor.waits_for_reader:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from flaredb.client.core.scan_spec import KEYS_ONLY, ScanSpec
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.adds import decimal_sum
 from flaredb.client.core.txn.operations import TxnOperations
@@ -67,7 +68,8 @@ def _pass_line(txn: TxnOperations, line: LineKeys, found: dict[bytes, bytes]) ->
     first, last = (int(found.get(key) or 0) for key in (line.first, line.last))
     if last and first <= last:
         reading = txn.unchecked()
-        if (yield from reading.page(reading.cursor(line.of(first), line.of(last + 1), None, True, True, 1))):
+        spec = ScanSpec(line.of(first), line.of(last + 1), limit=1, reverse=True, projection=KEYS_ONLY)
+        if (yield from reading.page(reading.cursor(spec))):
             return False
         yield from txn.put(line.first, b"%d" % (last + 1))
     return True

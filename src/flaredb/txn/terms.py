@@ -10,7 +10,7 @@ from collections.abc import Container, Iterable, Sequence
 from enum import IntEnum
 from hashlib import blake2b
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from flaredb.model.modify import Action
 
@@ -104,6 +104,11 @@ class RangeCheck(RangeCondition):
     """The same beside the keys at which the transaction saw its own rows."""
 
     left_out: list[bytes]
+
+    @classmethod
+    def of(cls, condition: RangeCondition, left_out: list[bytes]) -> RangeCheck:
+        """The condition beside these keys."""
+        return cls(**structs.asdict(condition), left_out=left_out)
 
     @property
     def work(self) -> int:

@@ -10,7 +10,7 @@ from flaredb.txn.commands import MAX_TS, CheckReads, KvScan, ScanParts
 from flaredb.txn.rows import encode_key
 from flaredb.txn.terms import CHECK_ROWS_MAX, Checks, RangeCheck, ValueCondition, Verdict
 from flaredb.wire.pb import kvrpcpb_pb2 as pb
-from flaredb.wire.txn_requests import _read_check, read_context
+from flaredb.wire.txn_requests import _read_check
 from tests.store.txn.rig import KEY, Rig, prewrite
 
 ABSENT = Checks([ValueCondition(KEY, None)], [RangeCheck(KEY, KEY + b"z", False, False, 0, b"", [])])
@@ -105,4 +105,4 @@ def test_there_is_no_verdict_below_the_safe_point():
 )
 def test_an_invalid_check_is_refused(checks, ts):
     with pytest.raises(InvalidRequest):
-        _read_check(pb.ScanRequest(version=ts, checks=msgspec.msgpack.encode(checks)), read_context(b""))
+        _read_check(pb.ScanRequest(version=ts, checks=msgspec.msgpack.encode(checks)))

@@ -13,6 +13,7 @@ from flaredb.client.core.batches import Batch, run_batch
 from flaredb.client.core.deadlines import Deadline, explained, range_too_large
 from flaredb.client.core.errors import ClientError, partial_write, shown
 from flaredb.client.core.limits import (
+    ClientOptions,
     Duration,
     Timeout,
     cf_index,
@@ -29,6 +30,7 @@ from flaredb.client.core.modifying import Change, as_number, run_change
 from flaredb.client.core.read_window import BYTES_MAX
 from flaredb.client.core.results import RangeChecksum, Row, SwapResult
 from flaredb.client.core.retry import Core
+from flaredb.client.core.scan_spec import KEYS_ONLY, ScanSpec
 from flaredb.client.core.scans import Cursor, next_page
 from flaredb.client.core.steps import Plan, Query, T
 from flaredb.client.core.tikv import has_expiry, require_conditional_delete
@@ -258,9 +260,18 @@ class Operations:
 
         return self._write_range(low, high, make, self._deadline(timeout), self._may_repeat(idempotent))
 
-    def delete_in_batches(self, *arguments: Any) -> list[Plan[None]]:
+    def delete_in_batches(
+        self,
+        start: Any,
+        end: Any,
+        prefix: Any,
+        idempotent: bool | None,
+        cf: str | None,
+        timeout: Timeout,
+        everything: bool,
+    ) -> list[Plan[None]]:
         """The plan of delete_range, which needs no batches."""
-        return [self.delete_range(*arguments)]
+        return [self.delete_range(start, end, prefix, idempotent, cf, timeout, everything)]
 
     def _write_range(
         self, low: bytes, high: bytes, make: Callable[[bytes, bytes], Write], deadline_ms: int, idempotent: bool
@@ -274,7 +285,7 @@ class Operations:
 
     def _checksum(self, low: bytes, high: bytes, deadline: Deadline) -> Plan[RangeChecksum]:
         """A store answers only once it has read all that it is asked for. To see progress, ask for a page of keys."""
-        cursor, parts = Cursor(0, low, high, None, keys_only=True), []
+        cursor, parts = Cursor(ScanSpec(low, high, projection=KEYS_ONLY)), []
         while not cursor.finished:
             if deadline.is_fixed:
                 cursor.finished = True
@@ -301,7 +312,7 @@ class Operations:
         return self._count(low, high, self._cf(cf), self._core.deadline(timeout))
 
     def _count(self, low: bytes, high: bytes, cf: int, deadline: Deadline) -> Plan[int]:
-        cursor = Cursor(cf, low, high, None, keys_only=True)
+        cursor = Cursor(ScanSpec(low, high, projection=KEYS_ONLY), cf)
         rows = 0
         while page := (yield from next_page(self._core, cursor, deadline)):
             rows += len(page)
@@ -347,28 +358,11 @@ class Operations:
 
     # ------------------------------------------------------------ scans
 
-    def cursor(
-        self,
-        start: Any,
-        end: Any,
-        prefix: Any,
-        reverse: bool,
-        keys_only: bool,
-        limit: int | None,
-        cf: str | None,
-        timeout: Timeout,
-    ) -> Cursor:
-        """A scan's cursor."""
-        low, high = check_range(start, end, prefix, self._options)
-        if limit is not None and (isinstance(limit, bool) or not isinstance(limit, int) or limit < 0):
-            raise ValueError(f"limit must be an integer of at least 0, or None for all rows, not {limit!r}")
+    def scan(self, spec: ScanSpec, cf: str | None, timeout: Timeout) -> tuple[Cursor, Callable[[], Plan[list[Row]]]]:
+        """A cursor, and what makes the plan of its next page."""
         check_timeout(timeout, self._options)
-        return Cursor(self._cf(cf), low, high, limit, reverse, keys_only)
-
-    def scan(self, *arguments: Any) -> tuple[Cursor, Callable[[], Plan[list[Row]]]]:
-        """A cursor, with the arguments of :meth:`cursor`, and what makes the plan of its next page."""
-        cursor = self.cursor(*arguments)
-        return cursor, lambda: self.page(cursor, arguments[-1])
+        cursor = Cursor(spec, self._cf(cf))
+        return cursor, lambda: self.page(cursor, timeout)
 
     def page(self, cursor: Cursor, timeout: Timeout) -> Plan[list[Row]]:
         """The cursor's next page. Result: [] at the end."""
@@ -389,6 +383,11 @@ class Operations:
         return watching, watching.begin(self._deadline(timeout))
 
     # ------------------------------------------------------------ arguments
+
+    @property
+    def options(self) -> ClientOptions:
+        """The limits that arguments are checked against."""
+        return self._options
 
     def _cf(self, name: str | None) -> int:
         return self._default_cf if name is None else cf_index(name)

@@ -11,6 +11,7 @@ from flaredb.client.core.errors import ClientError
 from flaredb.client.core.read_window import BYTES_MIN, TRANSFER_MS
 from flaredb.client.core.results import Row
 from flaredb.client.core.retry import AnswerTooLarge, Core
+from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.steps import Plan
 from flaredb.model.commands import Scan
 from flaredb.model.limits import KEY_SIZE_BYTES_MAX
@@ -30,12 +31,13 @@ BEYOND_ALL_KEYS = b"\xff" * (KEY_SIZE_BYTES_MAX + 1)
 class Cursor:
     """What is left of a scan: the rows of [low, high), at most ``rows_left``. An empty ``high`` means no bound."""
 
-    cf: int
-    low: bytes
-    high: bytes
-    rows_left: int | None
-    reverse: bool = False
-    keys_only: bool = False
+    spec: ScanSpec
+    cf: int = 0
+    low: bytes = b""
+    high: bytes = b""
+    rows_left: int | None = None
+    """These three begin as the ``spec`` says."""
+
     page_rows: int = FIRST_PAGE_ROWS
     finished: bool = False
     is_dropped: bool = False
@@ -51,14 +53,21 @@ class Cursor:
     """The next page costs much more than those so far, so it is fetched only when the caller asks for its rows."""
 
     def __post_init__(self) -> None:
-        if self.reverse and not self.high:
+        spec = self.spec
+        self.low, self.high, self.rows_left = spec.low, spec.high, spec.limit
+        if spec.reverse and not spec.high:
             self.high = BEYOND_ALL_KEYS
         if self.rows_left == 0 or (self.high and self.low >= self.high):
             self.finished = True
 
+    @property
+    def reverse(self) -> bool:
+        """True if it moves down from ``high``."""
+        return self.spec.reverse
+
     def command(self, low: bytes, high: bytes, limit: int) -> Any:
         """The command that reads up to ``limit`` rows of [low, high), which is within one region."""
-        return Scan(self.cf, low, high, limit, self.reverse, self.keys_only, self.page_bytes)
+        return Scan(self.cf, low, high, limit, self.reverse, self.spec.projection.keys_only, self.page_bytes)
 
 
 def next_page(core: Core, cursor: Cursor, deadline: Deadline) -> Plan[list[Row]]:

@@ -15,6 +15,7 @@ from flaredb.client.aio_scan import Pending
 from flaredb.client.core.errors import RequestRefusedError
 from flaredb.client.core.limits import Buffer, Timeout
 from flaredb.client.core.results import RangeChecksum, RangeSize
+from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn import single_calls
 from flaredb.client.database.aio_watch import DatabaseWatch
@@ -111,11 +112,9 @@ class Database(DictCalls, AsyncDictReads, AsyncDictWrites, Paging, Viewing):
     def _begin(self, plan: Plan[T], timeout: Timeout = None) -> Pending[T]:
         return self._client._begin(plan, timeout)
 
-    async def _first_rows(
-        self, low: bytes, high: bytes, limit: int, reverse: bool, extra_key: bytes, timeout: Timeout
-    ) -> PairsAnswer | None:
+    async def _first_rows(self, spec: ScanSpec, extra_key: bytes, timeout: Timeout) -> PairsAnswer | None:
         """Read the rows of a page, if that needs no timestamp."""
-        return await self._run(self._operations.first_rows(low, high, limit, reverse, extra_key, timeout), timeout)
+        return await self._run(self._operations.first_rows(spec, extra_key, timeout), timeout)
 
     async def _repeated(self, call: single_calls.Call[T], timeout: Timeout, cf: str | None = None) -> T:
         """Run a call that the class lacks, as a view needs some."""

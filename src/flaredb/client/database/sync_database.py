@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Self, TypeVar
 from flaredb.client.core.errors import RequestRefusedError
 from flaredb.client.core.limits import Buffer, Timeout
 from flaredb.client.core.results import RangeChecksum, RangeSize
+from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn import single_calls
 from flaredb.client.database.isolation import Isolation, is_serializable
@@ -109,11 +110,9 @@ class Database(DictCalls, DictReads, DictWrites, Paging, Viewing):
     def _begin(self, plan: Plan[T], timeout: Timeout = None) -> Pending[T]:
         return self._client._begin(plan, timeout)
 
-    def _first_rows(
-        self, low: bytes, high: bytes, limit: int, reverse: bool, extra_key: bytes, timeout: Timeout
-    ) -> PairsAnswer | None:
+    def _first_rows(self, spec: ScanSpec, extra_key: bytes, timeout: Timeout) -> PairsAnswer | None:
         """Read the rows of a page, if that needs no timestamp."""
-        return self._run(self._operations.first_rows(low, high, limit, reverse, extra_key, timeout), timeout)
+        return self._run(self._operations.first_rows(spec, extra_key, timeout), timeout)
 
     def _repeated(self, call: single_calls.Call[T], timeout: Timeout, cf: str | None = None) -> T:
         """Run a call that the class lacks, as a view needs some."""

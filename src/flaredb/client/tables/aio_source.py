@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from typing import Protocol, TypeVar
 
 from flaredb.client.core.limits import Timeout
+from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.database.aio_watch import DatabaseWatch
 from flaredb.client.database.isolation import Isolation
 from flaredb.client.txn.aio_transaction import Snapshot, Transaction
@@ -23,9 +24,7 @@ class Source(Protocol):
     async def get_many(self, keys: Iterable[bytes], *, timeout: Timeout = ...) -> list[bytes | None]:
         """As Database.get_many."""
 
-    async def _first_rows(
-        self, low: bytes, high: bytes, limit: int, reverse: bool, extra_key: bytes, timeout: Timeout
-    ) -> PairsAnswer | None:
+    async def _first_rows(self, spec: ScanSpec, extra_key: bytes, timeout: Timeout) -> PairsAnswer | None:
         """As Database._first_rows."""
 
     async def ttl(self, key: bytes, *, timeout: Timeout = ...) -> float | None:

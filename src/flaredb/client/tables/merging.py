@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from flaredb.client.core.results import Row
+from flaredb.client.core.scan_spec import check_scan
 from flaredb.client.core.steps import Plan, T, Together
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.reads.cursors import TxnCursor
@@ -41,7 +42,12 @@ class Merge:
     ) -> None:
         self._operations, self._reverse, self._left = operations, reverse, limit
         self._parts = [
-            _Part(head, operations.cursor(low, high, None, reverse, keys_only, limit))
+            _Part(
+                head,
+                operations.cursor(
+                    check_scan(low, high, None, operations.options, limit=limit, reverse=reverse, keys_only=keys_only)
+                ),
+            )
             for head, low, high in ranges
             if low < high
         ]

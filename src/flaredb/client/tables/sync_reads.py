@@ -9,6 +9,7 @@ from typing import Any, Generic, Literal, Never, TypeVar, cast, overload
 
 from flaredb.client.core.errors import CodecError
 from flaredb.client.core.limits import Timeout
+from flaredb.client.core.scan_spec import ScanSpec, check_scan
 from flaredb.client.pages import Page, PageQuery
 from flaredb.client.tables.bounds import Selection
 from flaredb.client.tables.declaration import Declaration, as_tuple
@@ -203,8 +204,8 @@ class Query(Generic[R]):
         if wanted.is_merged or wanted.incomparable:
             return None
         query = PageQuery(*wanted.pages(layout.rows)[:2], None, reverse, limit, client_of(source).options)
-        low, high = query.rest(query.last_key(after), reverse)
-        if (answer := source._first_rows(low, high, limit + 1, reverse, layout.definition, timeout)) is None:
+        spec = ScanSpec(*query.rest(query.last_key(after), reverse), limit=limit + 1, reverse=bool(reverse))
+        if (answer := source._first_rows(spec, layout.definition, timeout)) is None:
             return None
         declared.definition(answer.extra_value)
         rows = cast("list[tuple[bytes, bytes]]", answer.pairs)
@@ -278,7 +279,8 @@ class Query(Generic[R]):
                 reader._definitions[layout.definition] = reader.get(layout.definition, timeout=timeout)
             stored = reader._definitions[layout.definition]
         elif will_scan and (known or (self._index is None and not wanted.incomparable)):
-            scan = wanted.ranges(layout.stem_of(known))[0][1:], reverse, limit
+            _, low, high = wanted.ranges(layout.stem_of(known))[0]
+            scan = check_scan(low, high, None, operations.options, limit=limit, reverse=reverse, keys_only=False)
             stored = reader._run(operations.get_before_scan(layout.definition, scan), timeout)
         else:
             stored = reader.get(layout.definition, timeout=timeout)

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable
 from typing import Protocol, TypeVar
 
 from flaredb.client.core.limits import Timeout
+from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.database.isolation import Isolation
 from flaredb.client.database.sync_watch import DatabaseWatch
 from flaredb.client.txn.sync_transaction import Snapshot, Transaction
@@ -23,9 +24,7 @@ class Source(Protocol):
     def get_many(self, keys: Iterable[bytes], *, timeout: Timeout = ...) -> list[bytes | None]:
         """As Database.get_many."""
 
-    def _first_rows(
-        self, low: bytes, high: bytes, limit: int, reverse: bool, extra_key: bytes, timeout: Timeout
-    ) -> PairsAnswer | None:
+    def _first_rows(self, spec: ScanSpec, extra_key: bytes, timeout: Timeout) -> PairsAnswer | None:
         """As Database._first_rows."""
 
     def ttl(self, key: bytes, *, timeout: Timeout = ...) -> float | None:

@@ -9,6 +9,7 @@ from typing import Any, Generic, Protocol, TypeVar, cast
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClosedError, ConflictError, shown
 from flaredb.client.core.limits import Timeout, check_timeout
+from flaredb.client.core.scan_spec import KEYS_ONLY, ScanSpec
 from flaredb.client.core.txn.expiry import expiry_of
 from flaredb.client.core.txn.key_errors import AGAIN
 from flaredb.client.core.txn.reads.own_rows import NO_ROWS
@@ -133,11 +134,11 @@ class Participation(Generic[Order]):
 
     def require_empty(self, low: bytes, high: bytes) -> None:
         """Let the commit fail if [low, high) has a key then."""
-        self._reads().note_page(ReadRange(low, high, False, True, NO_ROWS.keys), [], is_last=True)
+        self._reads().note_page(ReadRange(ScanSpec(low, high, projection=KEYS_ONLY), NO_ROWS.keys), [], is_last=True)
 
     def require_none(self, low: bytes, high: bytes, matches: Callable[[bytes], bool]) -> None:
         """Let the commit fail if [low, high) has such a value then. It reads the whole range for that."""
-        self._reads().note_page(ReadRange(low, high, False, False, NO_ROWS.keys, only=matches), [], is_last=True)
+        self._reads().note_page(ReadRange(ScanSpec(low, high), NO_ROWS.keys, only=matches), [], is_last=True)
 
     def _reads(self) -> ReadSet:
         """Pre: the transaction reads no more, or with snapshot isolation those reads are checked too."""

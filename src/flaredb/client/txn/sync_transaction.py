@@ -12,6 +12,7 @@ from typing import TypeVar
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClientError, ForkError
 from flaredb.client.core.limits import Buffer, Timeout
+from flaredb.client.core.scan_spec import check_scan
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.outside_writes import OutsideWrites, outside_call
@@ -97,7 +98,8 @@ class Snapshot(_Reads):
         limit: int | None = None,
     ) -> Iterator[tuple[bytes, bytes, float | None]]:
         """Like scan, but yields (key, value, expiry), where expiry is a Unix time in seconds, or None for never."""
-        cursor = self._operations.cursor(start, end, prefix, reverse, False, limit)
+        spec = check_scan(start, end, prefix, self._operations.options, limit=limit, reverse=reverse, keys_only=False)
+        cursor = self._operations.cursor(spec)
         return SyncScan(lambda: self._begin(self._operations.page_with_expiry(cursor)), cursor)
 
     def __enter__(self) -> Snapshot:

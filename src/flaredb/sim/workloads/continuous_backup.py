@@ -24,6 +24,7 @@ from flaredb.backup.windows import Window, end_of_log, find_windows
 from flaredb.client.core.errors import ClientError
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.retry import Core
+from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.regions import TxnCore
@@ -239,7 +240,7 @@ class ContinuousBackup:
             yield Wait(self._rng.randint(1, SNAPSHOT_MS_MAX))
             is_last = self._is_ending
             reading = TxnOperations(core, False, None)
-            cursor = reading.cursor(None, None, None, False, False, None)
+            cursor = reading.cursor(ScanSpec(b"", b""))
             rows = {}
             try:
                 while not cursor.is_over:

@@ -10,6 +10,7 @@ from random import Random
 
 from flaredb.client.core.errors import ClientError
 from flaredb.client.core.limits import prefix_end
+from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.sim.checks.serializability import Observed, Writers
@@ -76,7 +77,7 @@ def read_all(txn: TxnOperations) -> Plan[dict[bytes, Writers]]:
 
 
 def _scan(txn: TxnOperations, prefix: bytes) -> Plan[dict[bytes, bytes]]:
-    cursor = txn.cursor(prefix, prefix_end(prefix), None, False, False, None)
+    cursor = txn.cursor(ScanSpec(prefix, prefix_end(prefix)))
     found: dict[bytes, bytes] = {}
     while rows := (yield from txn.page(cursor)):
         found.update(rows)

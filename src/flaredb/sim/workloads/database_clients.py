@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, cast
 from flaredb.client.core.errors import ClientError
 from flaredb.client.core.limits import ClientOptions, prefix_end
 from flaredb.client.core.retry import Core
+from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.core.txn import single_calls
 from flaredb.client.core.txn.operations import TxnOperations
@@ -223,7 +224,8 @@ class DatabaseClients:
             record.reads += zip(keys, map(_writers, (yield from calls.get_many(keys, None, None))), strict=True)
         else:
             low, high, limit, reverse = stem, prefix_end(stem), rng.choice((2, 100, 100)), rng.random() < 0.3
-            if (page := (yield from calls.first_rows(low, high, limit, reverse, b"", None))) is not None:
+            spec = ScanSpec(low, high, limit=limit, reverse=reverse)
+            if (page := (yield from calls.first_rows(spec, b"", None))) is not None:
                 rows = {key: _writers(cast(bytes, value)) for key, value in page.pairs}
                 if len(rows) == limit:
                     low, high = (min(rows), high) if reverse else (low, max(rows) + b"\x00")
@@ -305,7 +307,7 @@ class DatabaseClients:
             low, reverse, limit = rng.choice(stems), rng.random() < 0.3, rng.choice((None, None, 1, 2))
             high = prefix_end(low)
             if dice > 0.85:
-                value = yield from txn.get_before_scan(chosen[0], ((low, high), reverse, limit))
+                value = yield from txn.get_before_scan(chosen[0], ScanSpec(low, high, limit=limit, reverse=reverse))
                 record.reads.append((chosen[0], _writers(value)))
             rows = yield from _scan(txn, low, reverse, limit)
             if len(rows) == limit:
@@ -316,7 +318,7 @@ class DatabaseClients:
 def _scan(
     txn: TxnOperations, prefix: bytes, reverse: bool = False, limit: int | None = None
 ) -> Plan[dict[bytes, Writers]]:
-    cursor = txn.cursor(None, None, prefix, reverse, False, limit)
+    cursor = txn.cursor(ScanSpec(prefix, prefix_end(prefix), limit=limit, reverse=reverse))
     found: dict[bytes, Writers] = {}
     while rows := (yield from txn.page(cursor)):
         found.update((key, _writers(value)) for key, value in rows)

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 from flaredb.client.core.errors import ClientError, NotSupportedError, WatchLostError
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.retry import Core
+from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.core.txn import single_calls
 from flaredb.client.core.txn.events import CommitEvent, position_of
@@ -139,7 +140,7 @@ class _Watcher:
         """Result: a timestamp, and the rows of the range then."""
         while True:
             reading = TxnOperations(self._core, False, None)
-            cursor = reading.cursor(self._bounds[0] or None, self._bounds[1] or None, None, False, False, None)
+            cursor = reading.cursor(ScanSpec(*self._bounds))
             rows: dict[bytes, bytes] = {}
             try:
                 while not cursor.is_over:

@@ -10,6 +10,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from flaredb.client.core.errors import ClientError
+from flaredb.client.core.limits import prefix_end
+from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.expiry import expiry_read
 from flaredb.client.core.txn.operations import TxnOperations
@@ -150,7 +152,7 @@ class ExpiringVersions:
 
     def _scan(self, core: TxnCore, stem: bytes, keys: list[bytes]) -> Plan[None]:
         snapshot = TxnOperations(core, False, None)
-        cursor = snapshot.cursor(None, None, stem, self._rng.random() < 0.3, False, None)
+        cursor = snapshot.cursor(ScanSpec(stem, prefix_end(stem), reverse=self._rng.random() < 0.3))
         found: dict[bytes, tuple[bytes | None, int]] = {}
         try:
             while page := (yield from snapshot.page_with_expiry(cursor)):

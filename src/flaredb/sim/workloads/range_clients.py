@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from flaredb.client.core.errors import ClientError
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.retry import Core
+from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.core.txn import single_calls
 from flaredb.client.core.txn.key_ranges import Range
@@ -281,7 +282,7 @@ def _scan(
     txn: TxnOperations, record: Attempt, wanted: Range, reverse: bool = False, limit: int | None = None
 ) -> Plan[None]:
     low, high = wanted
-    cursor, rows = txn.cursor(low, high, None, reverse, False, limit), dict[bytes, bytes]()
+    cursor, rows = txn.cursor(ScanSpec(low, high, limit=limit, reverse=reverse)), dict[bytes, bytes]()
     while page := (yield from txn.page(cursor)):
         rows.update(page)
     if len(rows) == limit:

@@ -16,6 +16,7 @@ from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.operations import Operations
 from flaredb.client.core.results import SwapResult
 from flaredb.client.core.retry import Core
+from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.scans import Cursor
 from flaredb.client.core.steps import Plan
 from flaredb.model.commands import DELETE, PUT, Get, Operation, Write
@@ -263,7 +264,7 @@ class SimClient:
             low, high, is_reverse = b"", start, True
         else:
             low, high, is_reverse = start, KEYS_END, False
-        cursor = self._operations.cursor(low, high, None, is_reverse, False, SCAN_LIMIT, None, None)
+        cursor, _ = self._operations.scan(ScanSpec(low, high, limit=SCAN_LIMIT, reverse=is_reverse), None, None)
         self._next_page(cursor)
 
     def _next_page(self, cursor: Cursor) -> None:

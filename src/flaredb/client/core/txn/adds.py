@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from flaredb.client.core.errors import RequestRefusedError, shown
 from flaredb.client.core.results import Row
+from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.txn.reads.view import Expiry
 from flaredb.model.modify import Action, modify
 
@@ -47,11 +48,11 @@ class Add(NamedTuple):
 class ScannedAdds:
     """The adds in the range of a scan, which change its rows or come between them."""
 
-    def __init__(self, adds: Mapping[bytes, Add], reverse: bool, keys_only: bool, limit: int | None) -> None:
-        self._adds = sorted(adds.items(), reverse=not reverse)
+    def __init__(self, adds: Mapping[bytes, Add], spec: ScanSpec) -> None:
+        self._adds = sorted(adds.items(), reverse=not spec.reverse)
         """Those that the scan has not passed, the next one last."""
-        self._reverse, self._keys_only = reverse, keys_only
-        self.limit = limit
+        self._reverse, self._projection = spec.reverse, spec.projection
+        self.limit = spec.limit
         """Rows that the caller still wants."""
 
     def merge(self, rows: list[Row], is_last: bool) -> list[Row]:
@@ -63,6 +64,9 @@ class ScannedAdds:
         keys = sorted(values.keys() | passed, reverse=self._reverse)[: self.limit]
         if self.limit is not None:
             self.limit -= len(keys)
-        if self._keys_only:
+        if self._projection.keys_only:
             return [(key, b"") for key in keys]
-        return [(key, passed[key].to(key, values.get(key)) if key in passed else values[key]) for key in keys]
+        projected = self._projection.value
+        return [
+            (key, projected(passed[key].to(key, values.get(key))) if key in passed else values[key]) for key in keys
+        ]

@@ -27,7 +27,7 @@ from flaredb.model.modify import Action
 from flaredb.model.region import Region
 from flaredb.txn.answers import Abort, ConflictReason, Locked, LockInfo, PrewriteAnswer, WriteConflict
 from flaredb.txn.commands import ConditionalWrite, Mutation, Op
-from flaredb.txn.terms import Change, RangeCondition, Terms
+from flaredb.txn.terms import Change, Terms
 
 _ADD = Change(Action.INCREMENT)
 
@@ -121,7 +121,7 @@ def _conditions(reads: ReadSet, written: Collection[bytes], leased: tuple[bytes,
     terms = Terms(values=reads.conditions([key for key in keys if key not in leased])) if keys else Terms()
     for scan in list(reads.ranges):
         rows = scan.digest
-        terms.ranges.append(RangeCondition(*scan.passed(), scan.reverse, scan.keys_only, rows.rows, rows.value()))
+        terms.ranges.append(scan.condition(*scan.passed(), rows.rows, rows.value()))
     return terms
 
 

@@ -8,6 +8,7 @@ from typing import Any, Self, cast
 
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.limits import (
+    ClientOptions,
     Timeout,
     check_deleted_range,
     check_exact_ttl,
@@ -24,6 +25,7 @@ from flaredb.client.core.limits import (
 from flaredb.client.core.modifying import as_number
 from flaredb.client.core.results import Row, SwapResult
 from flaredb.client.core.retry import refused
+from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.steps import Immediate, Plan, T
 from flaredb.client.core.txn import abandoned, commit, range_deletes
 from flaredb.client.core.txn.adds import ScannedAdds, Summing, decimal_sum
@@ -89,6 +91,11 @@ class TxnOperations:
         if is_serializable:
             self.txn.reads = ReadSet()
 
+    @property
+    def options(self) -> ClientOptions:
+        """The limits that arguments are checked against."""
+        return self._options
+
     def for_call(self, cf: str | None, timeout: Timeout) -> Self:
         """The same transaction, for a call with these arguments. Errors: TypeError, ValueError."""
         if cf is not None:
@@ -139,7 +146,7 @@ class TxnOperations:
         """Read a value."""
         return self.for_call(cf, timeout)._get(check_key(key, self._options))
 
-    def get_before_scan(self, key: bytes, scan: cached_reads.Scan) -> Plan[bytes | None]:
+    def get_before_scan(self, key: bytes, scan: ScanSpec) -> Plan[bytes | None]:
         """Read a value, and prefetch the first page of the scan that will probably follow."""
         self.txn.check_open()
         if not self.txn.own_values([key]):
@@ -249,24 +256,21 @@ class TxnOperations:
             found.update({key: add.to(key, found.get(key)) for key in keys if (add := txn.buffer.add_to(key))})
         return found
 
-    def cursor(self, start: Any, end: Any, prefix: Any, reverse: bool, keys_only: bool, limit: int | None) -> TxnCursor:
+    def cursor(self, spec: ScanSpec) -> TxnCursor:
         """The cursor of a scan, which sees the writes made so far."""
-        low, high = check_range(start, end, prefix, self._options)
-        if limit is not None and (isinstance(limit, bool) or not isinstance(limit, int) or limit < 0):
-            raise ValueError(f"limit must be an integer of at least 0, or None for all rows, not {limit!r}")
-        self.txn.check_open()
-        self.txn.note_scan(low, high)
-        cursor = open_cursor(low, high, limit, reverse, keys_only, self.txn.own_rows())
-        cursor.deleted, cursor.cache = self.txn.buffer.deleted, self.txn.cache
-        if self.txn.buffer.adds and (adds := self.txn.buffer.adds_between(low, high, reverse, limit)):
-            cursor.adds = ScannedAdds(adds, reverse, keys_only, limit)
+        txn = self.txn
+        txn.check_open()
+        txn.note_scan(spec.low, spec.high)
+        cursor = open_cursor(spec, txn.own_rows())
+        cursor.deleted, cursor.cache = txn.buffer.deleted, txn.cache
+        if txn.buffer.adds and (adds := txn.buffer.adds_between(spec.low, spec.high, spec.reverse, spec.limit)):
+            cursor.adds = ScannedAdds(adds, spec)
         return cursor
 
-    def scan(self, *arguments: Any) -> tuple[TxnCursor, Callable[[], Plan[list[Row]]]]:
-        """A cursor, and what makes the plan of its next page. ``arguments``: those of :meth:`cursor`, cf, timeout."""
-        *wanted, cf, timeout = arguments
+    def scan(self, spec: ScanSpec, cf: str | None, timeout: Timeout) -> tuple[TxnCursor, Callable[[], Plan[list[Row]]]]:
+        """A cursor, and what makes the plan of its next page."""
         operations = self.for_call(cf, timeout)
-        cursor = operations.cursor(*wanted)
+        cursor = operations.cursor(spec)
         return cursor, lambda: operations.page(cursor)
 
     def page(self, cursor: TxnCursor) -> Plan[list[Row]]:
@@ -279,8 +283,8 @@ class TxnOperations:
         if cursor.is_over:
             return []
         if cursor.passed is None:
-            cursor.passed = ReadRange(cursor.low, cursor.high, cursor.reverse, cursor.keys_only, cursor.left_out)
-            cursor.passed.deleted = cursor.deleted
+            spec = cursor.spec.over(cursor.low, cursor.high, cursor.limit)
+            cursor.passed = ReadRange(spec, cursor.left_out, deleted=cursor.deleted)
         rows = yield from cursors.next_page(self.core, cursor, deadline)
         is_last = cursor.is_over and cursor.limit != 0
         if self.is_open:  # else the page was fetched ahead, and the transaction has not seen it
@@ -420,7 +424,7 @@ class TxnOperations:
     def _delete_range(self, low: bytes, high: bytes) -> Plan[None]:
         yield from range_deletes.delete_range(self.core, self.txn, (low, high), self._deadline())
 
-    def delete_in_batches(self, *_arguments: Any) -> Iterator[Plan[None]]:
+    def delete_in_batches(self, *_arguments: object) -> Iterator[Plan[None]]:
         """Errors: ValueError."""
         raise ValueError("in_batches=True takes many transactions, so it cannot be used in one: call the database")
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.results import Row
+from flaredb.client.core.scan_spec import KEYS_ONLY, ScanSpec
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn import abandoned
 from flaredb.client.core.txn.features import ask_features
@@ -64,7 +65,7 @@ def delete_range(core: TxnCore, txn: TxnState, wanted: Range, deadline: Deadline
 
 
 def _keys_of(txn: TxnState, wanted: Range, view: ReadView) -> cursors.TxnCursor:
-    cursor = cursors.open_cursor(*wanted, None, False, True, txn.own_rows())
+    cursor = cursors.open_cursor(ScanSpec(*wanted, projection=KEYS_ONLY), txn.own_rows())
     cursor.view, cursor.deleted = view, txn.buffer.deleted
     return cursor
 
@@ -105,7 +106,7 @@ def _delete_keys(
 ) -> Plan[None]:
     """``rows``: those that the cursor has returned."""
     assert cursor.view is not None
-    passed = ReadRange(*wanted, False, True, cursor.left_out, deleted=cursor.deleted)
+    passed = ReadRange(ScanSpec(*wanted, projection=KEYS_ONLY), cursor.left_out, deleted=cursor.deleted)
     keys = dict.fromkeys(txn.buffer.adds_between(*wanted))
     size_bytes = 0
     while rows:

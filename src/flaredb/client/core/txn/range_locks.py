@@ -8,9 +8,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
+from msgspec import structs
+
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClientError, ConflictError, NotSupportedError, RequestRefusedError
 from flaredb.client.core.retry import is_denial
+from flaredb.client.core.scan_spec import KEYS_ONLY
 from flaredb.client.core.steps import Background, GivenUp, Plan
 from flaredb.client.core.txn import abandoned
 from flaredb.client.core.txn.features import PROBE_AGAIN_MS, has_feature
@@ -185,7 +188,7 @@ def protect_scan(core: TxnCore, txn: TxnState, cursor: cursors.TxnCursor, deadli
 
 def _extent(core: TxnCore, scan: cursors.TxnCursor, view: ReadView, deadline: Deadline) -> Plan[Range]:
     """The part of its range that a scan with a limit would pass."""
-    cursor = cursors.open_cursor(scan.low, scan.high, scan.limit, scan.reverse, True, scan.own)
+    cursor = cursors.open_cursor(structs.replace(scan.spec, projection=KEYS_ONLY), scan.own)
     cursor.view, cursor.deleted = view, scan.deleted
     while rows := (yield from cursors.next_page(core, cursor, deadline)):
         if cursor.limit == 0:

@@ -8,6 +8,7 @@ from typing import Any, Generic
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClientError, ConflictError
 from flaredb.client.core.limits import (
+    ClientOptions,
     Timeout,
     check_deleted_range,
     check_family,
@@ -20,6 +21,7 @@ from flaredb.client.core.limits import (
 )
 from flaredb.client.core.modifying import as_number
 from flaredb.client.core.results import RangeSize, Row, SwapResult
+from flaredb.client.core.scan_spec import KEYS_ONLY, ScanSpec
 from flaredb.client.core.scans import Cursor
 from flaredb.client.core.steps import Plan, T
 from flaredb.client.core.txn import commit
@@ -58,6 +60,11 @@ class SingleCalls:
     def __init__(self, core: TxnCore) -> None:
         self._core = core
 
+    @property
+    def options(self) -> ClientOptions:
+        """The limits that arguments are checked against."""
+        return self._core.options
+
     def core(self, cf: str | None = None) -> TxnCore:
         """The core for a call. Errors: ValueError for a column family."""
         if cf is not None:
@@ -82,13 +89,11 @@ class SingleCalls:
         core, keys = self.core(cf), check_keys(keys, self._core.options)
         return _get_dict(core, keys, timeout)
 
-    def first_rows(
-        self, low: bytes, high: bytes, limit: int, reverse: bool, extra_key: bytes, timeout: Timeout
-    ) -> Plan[PairsAnswer | None]:
+    def first_rows(self, spec: ScanSpec, extra_key: bytes, timeout: Timeout) -> Plan[PairsAnswer | None]:
         """Read the first rows of a range, if that needs no timestamp."""
         deadline = self._core.deadline(timeout)
-        plan = single_reads.first_rows(self._core, low, high, limit, reverse, extra_key, deadline)
-        return admit_call(self._core, "page", plan, deadline.ms, low)
+        plan = single_reads.first_rows(self._core, spec, extra_key, deadline)
+        return admit_call(self._core, "page", plan, deadline.ms, spec.low)
 
     def count(self, start: Any, end: Any, prefix: Any, cf: str | None, timeout: Timeout) -> Plan[int]:
         """Count the keys of a range."""
@@ -100,10 +105,9 @@ class SingleCalls:
         low, high = check_range(start, end, prefix, core.options)
         return tallies.estimate(core, low, high, core.deadline(timeout))
 
-    def scan(self, *arguments: Any) -> tuple[Cursor, Callable[[], Plan[list[Row]]]]:
+    def scan(self, spec: ScanSpec, cf: str | None, timeout: Timeout) -> tuple[Cursor, Callable[[], Plan[list[Row]]]]:
         """A cursor, and what makes the plan of its next page."""
-        *wanted, cf, timeout = arguments
-        scanning = _Scanning(self.core(cf), timeout, wanted)
+        scanning = _Scanning(self.core(cf), timeout, spec)
         scanning.require_admission()
         return scanning.cursor, scanning.page
 
@@ -349,10 +353,9 @@ def _run(operations: TxnOperations, plan: Plan[T], rerun: commit.Rerun | None = 
 class _Scanning:
     """A scan with a snapshot of its own, which lasts until its last page, or until nobody refers to this."""
 
-    def __init__(self, core: TxnCore, timeout: Timeout, arguments: Iterable[Any]) -> None:
-        """``arguments``: those of TxnOperations.cursor."""
+    def __init__(self, core: TxnCore, timeout: Timeout, spec: ScanSpec) -> None:
         self._operations = TxnOperations(core, False, None, has_cache=False).for_call(None, timeout)
-        self.cursor = self._operations.cursor(*arguments)
+        self.cursor = self._operations.cursor(spec)
 
     def __del__(self) -> None:
         if hasattr(self, "_operations"):
@@ -385,7 +388,7 @@ class _BatchedDelete:
 
     def __init__(self, core: TxnCore, low: bytes, high: bytes, timeout: Timeout) -> None:
         self._core, self._timeout = core, timeout
-        self._scanning = _Scanning(core, timeout, (low, high, None, False, True, None))
+        self._scanning = _Scanning(core, timeout, ScanSpec(low, high, projection=KEYS_ONLY))
         self._keys: list[bytes] = []
         self._deleted = 0
         self._range = low, high

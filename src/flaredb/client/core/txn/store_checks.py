@@ -108,7 +108,7 @@ class StoreChecks:
             if (own := self._take_own_keys(scan.own_keys, low, high)) is None:
                 self.scans[scan] = None
                 return []
-            check = RangeCheck(low, high, scan.reverse, scan.keys_only, piece.rows, piece.digest, own)
+            check = RangeCheck.of(scan.condition(low, high, piece.rows, piece.digest), own)
             sent_bytes = len(low) + len(high) + sum(map(len, own)) + ROW_OVERHEAD_BYTES
             if check.work > CHECK_ROWS_MAX or sent_bytes > SENT_BYTES_MAX:
                 self.scans[scan] = None

@@ -169,7 +169,7 @@ def _ranges_of(core: TxnCore, txn: TxnState, lost_on: bytes) -> list[Range]:
     ranges = [*txn.buffer.deleted, *(overlap(each, near) for each in txn.scanned if holds(each, lost_on))]
     for scan in list(txn.reads.ranges) if txn.reads is not None else ():
         start, end = (b"", b"") if scan.last is None else _region_of(core, scan.last)
-        ranges.append(overlap((scan.low, scan.high), (start, b"") if scan.reverse else (b"", end)))
+        ranges.append(overlap((scan.spec.low, scan.spec.high), (start, b"") if scan.spec.reverse else (b"", end)))
     return ranges
 
 

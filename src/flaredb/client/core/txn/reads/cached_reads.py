@@ -6,17 +6,13 @@ What is fetched ahead is no read of the transaction, so a wrong forecast costs t
 from __future__ import annotations
 
 from flaredb.client.core.deadlines import Deadline
-from flaredb.client.core.limits import check_range
+from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.steps import Plan
-from flaredb.client.core.txn.key_ranges import Range
 from flaredb.client.core.txn.reads import cursors, gets
 from flaredb.client.core.txn.reads.read_cache import ReadCache
 from flaredb.client.core.txn.reads.view import Changes, ReadView
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.state import TxnState
-
-Scan = tuple[Range, bool, int | None]
-"""The range of a scan, whether it runs in reverse, and its limit."""
 
 
 def get(core: TxnCore, cache: ReadCache | None, view: ReadView, key: bytes, deadline_ms: int) -> Plan[bytes | None]:
@@ -75,13 +71,11 @@ def prefetch_some(
 
 
 def prefetch_scan(
-    core: TxnCore, txn: TxnState, view: ReadView, key: bytes, scan: Scan, deadline: Deadline
+    core: TxnCore, txn: TxnState, view: ReadView, key: bytes, scan: ScanSpec, deadline: Deadline
 ) -> Plan[None]:
     """Fetch a key together with the first page of a scan, if one request can have both."""
-    bounds, reverse, limit = scan
-    low, high = check_range(*bounds, None, core.options)
-    if txn.cache is not None and _can_join(core, txn.cache, view, key, high if reverse else low):
-        cursor = cursors.open_cursor(low, high, limit, reverse, False, txn.own_rows())
+    if txn.cache is not None and _can_join(core, txn.cache, view, key, scan.high if scan.reverse else scan.low):
+        cursor = cursors.open_cursor(scan, txn.own_rows())
         cursor.view, cursor.deleted, cursor.cache, cursor.extra_key = view, txn.buffer.deleted, txn.cache, key
         yield from cursors.next_page(core, cursor, deadline)
 

@@ -8,13 +8,13 @@ from dataclasses import field
 from heapq import merge
 from itertools import islice
 from operator import itemgetter
-from typing import Any
 
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClientError, ClosedError, RequestRefusedError
 from flaredb.client.core.read_window import BYTES_MIN
 from flaredb.client.core.results import Row
 from flaredb.client.core.retry import AnswerTooLarge, is_denial
+from flaredb.client.core.scan_spec import KEYS_ONLY, Projection, ScanSpec
 from flaredb.client.core.scans import (
     BEYOND_ALL_KEYS,
     FIRST_PAGE_ROWS,
@@ -97,30 +97,26 @@ class TxnCursor(Cursor):
     is_over: bool = False
     """All rows have been returned."""
 
-    def command(self, low: bytes, high: bytes, limit: int) -> Any:
+    def command(self, low: bytes, high: bytes, limit: int) -> KvScan:
         """See Cursor."""
         assert self.view is not None
-        seen = self.view.seen
-        return KvScan(
-            low,
-            b"" if high == BEYOND_ALL_KEYS else high,
-            limit,
-            self.view.ts,
-            self.reverse,
-            self.keys_only,
-            resolved_locks=frozenset(seen.resolved),
-            committed_locks=frozenset(seen.committed),
-            may_stop=True,
-            extra_key=self.extra_key,
-            page_bytes=self.page_bytes,
-        )
+        scan, seen = scan_command(self.spec, low, high, limit, self.view.ts), self.view.seen
+        scan.resolved_locks, scan.committed_locks = frozenset(seen.resolved), frozenset(seen.committed)
+        scan.extra_key, scan.page_bytes = self.extra_key, self.page_bytes
+        return scan
 
 
-def open_cursor(
-    low: bytes, high: bytes, limit: int | None, reverse: bool, keys_only: bool, own: OwnRows = NO_ROWS
-) -> TxnCursor:
-    """A cursor for the rows of [low, high)."""
-    cursor = TxnCursor(0, low, high, None, reverse, keys_only, limit=limit)
+def scan_command(spec: ScanSpec, low: bytes, high: bytes, limit: int, ts: int) -> KvScan:
+    """The request for a page of a scan: up to ``limit`` rows of [low, high), which is within one region."""
+    end = b"" if high == BEYOND_ALL_KEYS else high
+    return KvScan(low, end, limit, ts, reverse=spec.reverse, key_only=spec.projection.keys_only, may_stop=True)
+
+
+def open_cursor(spec: ScanSpec, own: OwnRows = NO_ROWS) -> TxnCursor:
+    """A cursor at the beginning of a scan."""
+    low, high, limit = spec.low, spec.high, spec.limit
+    cursor = TxnCursor(spec, limit=limit)
+    cursor.rows_left = None
     cursor.is_over = cursor.finished or limit == 0
     inside = len(list(islice(own.between(low, high, with_deleted=True), SPARE_ROWS))) if own else 0
     if inside:
@@ -165,7 +161,7 @@ def _ask_for_less(cursor: TxnCursor) -> bool:
         return False
     before = cursor.page_rows, cursor.low, cursor.high
     cursor.page_rows = max(1, min(cursor.limit, cursor.page_rows // 2))
-    own = _values(cursor.own.between(cursor.low, cursor.high, cursor.reverse), True, [])
+    own = _values(cursor.own.between(cursor.low, cursor.high, cursor.reverse), KEYS_ONLY, [])
     for last, _ in islice(own, min(cursor.limit, sys.maxsize) - 1, min(cursor.limit, sys.maxsize)):
         cursor.low, cursor.high = (last, cursor.high) if cursor.reverse else (cursor.low, last + b"\x00")
     return before != (cursor.page_rows, cursor.low, cursor.high)
@@ -190,7 +186,7 @@ def _next_part(core: TxnCore, cursor: TxnCursor, deadline: Deadline) -> Plan[lis
     if cursor.own:
         own = cursor.own.between(low, high, cursor.reverse)
         entries = merge(kept, own, key=itemgetter(0), reverse=cursor.reverse)
-        cursor.merged = _values(entries, cursor.keys_only, cursor.locks_met)
+        cursor.merged = _values(entries, cursor.spec.projection, cursor.locks_met)
     return kept
 
 
@@ -199,13 +195,13 @@ def _through_cache(core: TxnCore, cursor: TxnCursor, deadline: Deadline) -> Plan
     cache, low, high = cursor.cache, cursor.low, cursor.high or BEYOND_ALL_KEYS
     if cache is None:
         return (yield from _next_rows(core, cursor, deadline))
-    if (page := cache.page_at(high if cursor.reverse else low, cursor.reverse, cursor.keys_only)) is not None:
+    if (page := cache.page_at(high if cursor.reverse else low, cursor.spec)) is not None:
         return _cached_rows(core, cursor, page)
     cursor.expiries = {}
     rows = yield from _next_rows(core, cursor, deadline)
     if not cursor.finished:
         low, high = (cursor.high, high) if cursor.reverse else (low, cursor.low)
-    cache.add_page(CachedPage(low, high, rows[:: -1 if cursor.reverse else 1], cursor.expiries), cursor.keys_only)
+    cache.add_page(CachedPage(low, high, rows[:: -1 if cursor.reverse else 1], cursor.expiries, cursor.spec.projection))
     return rows
 
 
@@ -222,7 +218,7 @@ def _cached_rows(core: TxnCore, cursor: TxnCursor, page: CachedPage) -> list[Row
     if len(rows) == cursor.page_rows:
         wanted = 0 if cursor.left_out or cursor.deleted else (cursor.limit or 0) - len(rows)
         resize(core, cursor, size_of_rows(rows) // len(rows), wanted)
-    return [(key, b"") for key, _ in rows] if cursor.keys_only else rows
+    return rows if page.projection == cursor.spec.projection else cursor.spec.projection.rows(rows)
 
 
 def _not_deleted(cursor: TxnCursor, rows: list[Row]) -> list[Row]:
@@ -252,14 +248,14 @@ def pass_replaced(cursor: TxnCursor, view: ReadView) -> bool:
 
 
 def _values(
-    entries: Iterable[tuple[bytes, Entry]], keys_only: bool, locks_met: list[tuple[bytes, HeldLock]]
+    entries: Iterable[tuple[bytes, Entry]], projection: Projection, locks_met: list[tuple[bytes, HeldLock]]
 ) -> Iterator[Row]:
     for key, entry in entries:
         if isinstance(entry, HeldLock):
             locks_met.append((key, entry))
         value = entry if entry is None or isinstance(entry, bytes) else entry.value
         if value is not None:
-            yield key, b"" if keys_only else value
+            yield key, projection.value(value)
 
 
 def _next_rows(core: TxnCore, cursor: TxnCursor, deadline: Deadline) -> Plan[list[Row]]:

@@ -40,7 +40,7 @@ def _can_join(cursor: TxnCursor) -> bool:
     """True if the cursor's next page is short, and has to be fetched."""
     if cursor.cache is None or cursor.finished or cursor.page_rows > PART_ROWS_MAX:
         return False
-    return cursor.cache.page_at(cursor.high if cursor.reverse else cursor.low, cursor.reverse, cursor.keys_only) is None
+    return cursor.cache.page_at(cursor.high if cursor.reverse else cursor.low, cursor.spec) is None
 
 
 def prefetch_pages(core: TxnCore, cursors: Sequence[TxnCursor], deadline: Deadline) -> Plan[None]:
@@ -73,4 +73,6 @@ def prefetch_pages(core: TxnCore, cursors: Sequence[TxnCursor], deadline: Deadli
             if count == command.limit:
                 low, high = (rows[-1][0], high) if cursor.reverse else (low, rows[-1][0] + b"\x00")
             own = {key: expiries[key] for key, _ in rows if key in expiries} if expiries else {}
-            cursor.cache.add_page(CachedPage(low, high, rows[:: -1 if cursor.reverse else 1], own), cursor.keys_only)
+            cursor.cache.add_page(
+                CachedPage(low, high, rows[:: -1 if cursor.reverse else 1], own, cursor.spec.projection)
+            )

@@ -13,6 +13,7 @@ from operator import attrgetter, itemgetter
 from msgspec import Struct
 
 from flaredb.client.core.results import Row
+from flaredb.client.core.scan_spec import WHOLE_ROWS, Projection, ScanSpec
 from flaredb.model.limits import MIB
 from flaredb.model.pages import size_of_rows
 
@@ -35,6 +36,7 @@ class CachedPage(Struct, frozen=True):
     high: bytes
     rows: Sequence[Row]
     expiries: dict[bytes, int]
+    projection: Projection
 
     def between(self, low: bytes, high: bytes) -> Sequence[Row]:
         """Those of its rows that lie in [low, high)."""
@@ -56,24 +58,28 @@ class ReadCache:
         self.size_bytes = 0
         self.counts: dict[tuple[bytes, bytes], int] = {}
         self._values: dict[bytes, Cached] = {}
-        self._pages: tuple[list[CachedPage], list[CachedPage]] = [], []
-        """Those with values, and those of keys only. In each list both bounds ascend."""
+        self._pages: dict[Projection, list[CachedPage]] = {}
+        """In each list both bounds ascend."""
 
     def get(self, key: bytes) -> Cached | None:
         """What a get of the key finds; None if that is not known."""
         cached = self._values.get(key)
-        if cached is None and self._pages[0] and (page := self.page_at(key, False, False)) is not None:
+        if cached is None and self._pages and (page := self._find(key, False, WHOLE_ROWS)) is not None:
             rows = page.between(key, key + b"\x00")
             return (rows[0][1], page.expiries.get(key, 0)) if rows else (None, 0)
         return cached
 
-    def page_at(self, key: bytes, below: bool, keys_only: bool) -> CachedPage | None:
+    def page_at(self, key: bytes, spec: ScanSpec) -> CachedPage | None:
+        """A page for a scan that has come as far as ``key``. It has whole rows, or the scan's own projection."""
+        return self._find(key, spec.reverse, WHOLE_ROWS) or self._find(key, spec.reverse, spec.projection)
+
+    def _find(self, key: bytes, below: bool, projection: Projection) -> CachedPage | None:
         """A page that covers ``key``, or what is just below it."""
-        for pages in self._pages[: 1 + keys_only]:
-            at = bisect_left(pages, key, key=_HIGH) if below else bisect_right(pages, key, key=_LOW) - 1
-            for page in pages[at : at + 1]:
-                if page.low < key <= page.high if below else page.low <= key < page.high:
-                    return page
+        pages = self._pages.get(projection, [])
+        at = bisect_left(pages, key, key=_HIGH) if below else bisect_right(pages, key, key=_LOW) - 1
+        for page in pages[at : at + 1]:
+            if page.low < key <= page.high if below else page.low <= key < page.high:
+                return page
         return None
 
     def add(self, key: bytes, value: bytes | None, expires_ms: int) -> None:
@@ -85,11 +91,11 @@ class ReadCache:
             return
         self._values[key] = value, expires_ms
 
-    def add_page(self, page: CachedPage, keys_only: bool) -> None:
+    def add_page(self, page: CachedPage) -> None:
         """Remember what a scan has found. It replaces the pages that it covers."""
         entries = len(page.rows) + len(page.expiries) + 2
         if self._make_room(size_of_rows(page.rows) + len(page.low) + len(page.high) + entries * ENTRY_BYTES):
-            pages = self._pages[keys_only]
+            pages = self._pages.setdefault(page.projection, [])
             pages[bisect_left(pages, page.low, key=_LOW) : bisect_right(pages, page.high, key=_HIGH)] = [page]
 
     def add_count(self, low: bytes, high: bytes, keys: int) -> None:

@@ -9,10 +9,11 @@ from hashlib import blake2b
 from msgspec import Struct
 
 from flaredb.client.core.results import Row
+from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.txn.key_ranges import NO_RANGES, KeyRanges
 from flaredb.client.core.txn.reads.own_rows import OwnKeys, OwnRows
 from flaredb.lazy_dataclasses import dataclass
-from flaredb.txn.terms import ROW_OVERHEAD_BYTES, Mark, RowsDigest, ValueCondition, mark_of
+from flaredb.txn.terms import ROW_OVERHEAD_BYTES, Mark, RangeCondition, RowsDigest, ValueCondition, mark_of
 
 
 class ReadPage(Struct, frozen=True):
@@ -29,12 +30,9 @@ class ReadPage(Struct, frozen=True):
 
 @dataclass(slots=True, eq=False)
 class ReadRange:
-    """A scan of [low, high), and the rows that it has found."""
+    """A scan, and the rows that it has found."""
 
-    low: bytes
-    high: bytes
-    reverse: bool
-    keys_only: bool
+    spec: ScanSpec
     own_keys: OwnKeys
     """Where the scan saw the transaction's writes and locks in place of the snapshot's rows."""
 
@@ -62,15 +60,19 @@ class ReadRange:
         self.last = None if is_last else rows[-1][0]
         low, high = self.passed()
         if self.pages:
-            low, high = (low, before[0]) if self.reverse else (before[1], high)
+            low, high = (low, before[0]) if self.spec.reverse else (before[1], high)
         ends = (others[0][0], others[-1][0]) if others else ()
         self.pages.append(ReadPage(low, high, len(others), len(data), blake2b(data).digest(), ends))
+
+    def condition(self, low: bytes, high: bytes, rows: int, digest: bytes) -> RangeCondition:
+        """That the same scan finds these rows in a part of its range, for a store to check."""
+        return RangeCondition(low, high, self.spec.reverse, self.spec.projection.keys_only, rows, digest)
 
     def passed(self) -> tuple[bytes, bytes]:
         """The part of the range on which its rows depend."""
         if self.last is None:
-            return self.low, self.high
-        return (self.last, self.high) if self.reverse else (self.low, self.last + b"\x00")
+            return self.spec.low, self.spec.high
+        return (self.last, self.spec.high) if self.spec.reverse else (self.spec.low, self.last + b"\x00")
 
 
 @dataclass(slots=True)

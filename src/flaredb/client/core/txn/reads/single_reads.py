@@ -12,9 +12,11 @@ from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import RequestRefusedError
 from flaredb.client.core.read_window import BYTES_MIN
 from flaredb.client.core.retry import AnswerTooLarge, Moved
+from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.scans import BEYOND_ALL_KEYS
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.features import probe_features
+from flaredb.client.core.txn.reads.cursors import scan_command
 from flaredb.client.core.txn.regions import TxnCore, ask_region
 from flaredb.client.core.txn.state import KnownValue
 from flaredb.model.features import Feature
@@ -47,25 +49,23 @@ def get_many(core: TxnCore, keys: list[bytes], deadline: Deadline) -> Plan[dict[
     return dict(answer.pairs) if _counts(core, answer, True, deadline) else None
 
 
-def first_rows(
-    core: TxnCore, low: bytes, high: bytes, limit: int, reverse: bool, extra_key: bytes, deadline: Deadline
-) -> Plan[PairsAnswer | None]:
-    """Read up to ``limit`` rows of [low, high), and the value of a table's definition if that is the ``extra_key``."""
-    high = high or BEYOND_ALL_KEYS
+def first_rows(core: TxnCore, spec: ScanSpec, extra_key: bytes, deadline: Deadline) -> Plan[PairsAnswer | None]:
+    """Read the rows of a scan with a limit, and the value of a table's definition if that is the ``extra_key``."""
+    low, high, limit, reverse = spec.low, spec.high or BEYOND_ALL_KEYS, spec.limit or 0, spec.reverse
     at, route = high if reverse else low, core.cache.find(extra_key, core.now_ms())
     before = _leased(core, extra_key)
     if extra_key and route is not None and not route.region.contains(at) and before is None:
         return None
-    if limit > ROWS_MAX + 1 or low >= high or not (yield from _may_try(core, low, deadline)):
+    if not 0 < limit <= ROWS_MAX + 1 or low >= high or not (yield from _may_try(core, low, deadline)):
         return None
     is_whole = False
 
     def make(region: Region) -> KvScan:
         nonlocal is_whole
         start, end = max(low, region.start_key), min(high, region.end_key or high)
-        is_whole, end = (start, end) == (low, high), b"" if end == BEYOND_ALL_KEYS else end
-        scan = KvScan(start, end, limit, MAX_TS, reverse, isolation=Isolation.RC_CHECK_TS, page_bytes=PAGE_BYTES)
-        scan.may_stop, scan.extra_key = True, extra_key if region.contains(extra_key) else b""
+        is_whole, scan = (start, end) == (low, high), scan_command(spec, start, end, limit, MAX_TS)
+        scan.isolation, scan.page_bytes = Isolation.RC_CHECK_TS, PAGE_BYTES
+        scan.extra_key = extra_key if region.contains(extra_key) else b""
         return scan
 
     extended = deadline.follows_progress

@@ -5,6 +5,7 @@ from __future__ import annotations
 from flaredb.client.core.deadlines import LARGE_ANSWER_MS, Deadline
 from flaredb.client.core.errors import ClientError, NotSupportedError, TimeoutError
 from flaredb.client.core.results import RangeSize
+from flaredb.client.core.scan_spec import KEYS_ONLY, ScanSpec
 from flaredb.client.core.scans import PageRequest, advance
 from flaredb.client.core.steps import Plan, Together
 from flaredb.client.core.txn.attempt import HeldLock
@@ -55,7 +56,9 @@ def count(core: TxnCore, txn: TxnState, view: ReadView, low: bytes, high: bytes,
     txn.note_passed(low, high)
     if txn.reads is not None:
         for part, keys in others.items():
-            counted = ReadRange(*part, False, True, own.keys, [ReadPage(*part, keys)], counted_beside=own)
+            counted = ReadRange(
+                ScanSpec(*part, projection=KEYS_ONLY), own.keys, [ReadPage(*part, keys)], counted_beside=own
+            )
             counted.digest.rows, counted.digest.size_bytes = keys, keys * CHECK_BYTES_PER_KEY
             txn.reads.ranges[counted] = None
     return sum(others.values()) + len(entries) - sum(lock.value is None for _, lock in locks)
@@ -105,7 +108,7 @@ class _Count:
         return parts
 
     def _cursor(self, part: Range) -> cursors.TxnCursor:
-        cursor = cursors.open_cursor(*part, None, False, True)
+        cursor = cursors.open_cursor(ScanSpec(*part, projection=KEYS_ONLY))
         cursor.view, cursor.left_out = self._view, self._own.keys
         return cursor
 
@@ -232,7 +235,7 @@ def estimate(core: TxnCore, low: bytes, high: bytes, deadline: Deadline) -> Plan
 def _estimate_part(
     core: TxnCore, view: ReadView, low: bytes, high: bytes, scans: int, deadline: Deadline
 ) -> Plan[RangeSize]:
-    cursor = cursors.open_cursor(low, high, None, False, True)
+    cursor = cursors.open_cursor(ScanSpec(low, high, projection=KEYS_ONLY))
     cursor.view = view
     rows = size_bytes = 0
     while not cursor.finished:  # the region may have split
