@@ -11,15 +11,20 @@ from tests.patience import HANG_S
 
 FIRST_PD, SECOND_PD = "127.0.0.1:11920", "127.0.0.1:11922"
 """The data has these ports, and those of the stores, so no other test may use them."""
-HOST_NAME = "import socket\nsocket.gethostname = lambda: 'clone'\n"
+CLONE = """import socket
+from flaredb.server import machine
+socket.gethostname = lambda: "clone"
+machine.machine_id = lambda: {}
+"""
+"""Each machine has a kernel of its own. Otherwise PD would see that they are one, and give them one label."""
 
 
 @contextlib.contextmanager
-def _running(directory, name, *words):
-    site = directory / "run"
+def _running(directory, name, *words, kernel=1):
+    site = directory / "run" / f"kernel-{kernel}"
     if not site.exists():
         site.mkdir(parents=True)
-        (site / "sitecustomize.py").write_text(HOST_NAME)
+        (site / "sitecustomize.py").write_text(CLONE.format(kernel))
     command = [sys.executable, "-m", "flaredb", *words, "--data-dir", directory / name]
     with (
         (directory / f"{name}.log").open("ab") as log,
@@ -47,7 +52,8 @@ def second_member(directory):
 def machine(directory, number, stores):
     host = f"127.0.0.{number}"
     ports = ("--addr", f"{host}:11930", "--peer-addr", f"{host}:11940", "--status-addr", f"{host}:11950")
-    return _running(directory, f"machine-{number}", "server", "--pd", FIRST_PD, "--processes", str(stores), *ports)
+    words = "server", "--pd", FIRST_PD, "--processes", str(stores), *ports
+    return _running(directory, f"machine-{number}", *words, kernel=number)
 
 
 def wait_for_stores(address, count):

@@ -258,11 +258,15 @@ def test_the_members_removals_and_host_labels_of_a_release_are_kept(tmp_path, re
         stores = machines.wait_for_stores(machines.SECOND_PD, count)
         return {address: store["labels"][0]["value"] for address, store in stores.items()}
 
+    def kernels():
+        return sorted(each["status"].get("boot_id", "") for each in Pd(machines.SECOND_PD).get("/stores")["stores"])
+
     with machines.second_member(tmp_path):
         recorded = {"127.0.0.1:11930": "clone", "127.0.0.2:11930": "clone@127.0.0.2"}
         assert host_labels(2) == recorded
         with machines.machine(tmp_path, 1, 1), machines.machine(tmp_path, 2, 3):
-            assert host_labels(3) == {**recorded, "127.0.0.2:11932": "clone@127.0.0.2"}, "an added store finds PD"
+            assert wait_until(lambda: kernels() == ["1", "2", "2"], HANG_S), "an added store finds PD"
+            assert host_labels(3) == {**recorded, "127.0.0.2:11932": "clone@127.0.0.2"}
             with flaredb.open(machines.SECOND_PD, timeout=HANG_S) as db:
                 assert dict(db.scan()) == COMMITTED
     assert (clone / "store-2" / "REMOVED").stat().st_mtime_ns == marked_ns, "the removed store was not started"
