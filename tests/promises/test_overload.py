@@ -6,6 +6,7 @@ import pytest
 
 from flaredb import errors
 from flaredb.client.core.txn import protocol
+from flaredb.client.core.txn.tickets import BegunWork
 from flaredb.recipes.aio import Lock
 from flaredb.sim.system.process import Costs
 from flaredb.sim.world import MS, SECOND
@@ -171,3 +172,19 @@ def test_commits_in_doubt_are_settled_one_at_a_time_until_there_is_room(monkeypa
         core.store_delay_ms = lambda: 0
         rig.wait(1.2)
         assert (len(at_once), rig.locks()) == (20, [])
+
+
+def test_a_ttl_does_not_run_out_while_its_write_waits_at_the_store():
+    async def put(db, timeout):
+        await db.put(key := b"%d" % rig.rng.getrandbits(60), b"", ttl=2, timeout=timeout)
+        if rig.now_s - began_s > 3 and not left_s:
+            left_s.append(None)
+            with BegunWork():  # the read must not wait too
+                left_s[0] = await db.ttl(key)
+
+    with Overload(30) as rig:
+        began_s, left_s = rig.now_s, []
+        ended = rig.offer(put, 600, 1.5, limit_s=30)
+        rig.wait(20)
+        assert (len(ended), failures(ended)) == (900, [])
+        assert left_s[0] > 1.2

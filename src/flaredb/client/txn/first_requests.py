@@ -7,16 +7,24 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
+from flaredb.client.core.txn.expiry import TOLERANCE_MS_MIN
 from flaredb.client.core.txn.lanes import Lane, Ticket
 from flaredb.client.core.txn.protocol import MAYBE_DONE
 from flaredb.client.plan_driver import PlanRun
 from flaredb.client.rescue import RoutedCall
 from flaredb.model.outcomes import FAILURES, OVERLOADED, Cause, NotSent, Refusal
 from flaredb.rpc.kv import KvLinks
+from flaredb.txn.commands import ConditionalWrite
 from flaredb.wire.load_notes import MS_MAX
 
 RESERVE_MS = 500
 """Until calls run out of time, a request may wait for all of its time but this much, or a quarter."""
+
+TTL_PARTS = 10
+"""A ttl may count from the timestamp in its request, which therefore waits for at most one of so many parts of it."""
+
+_OUTDATED = Refusal(Cause.SERVER_IS_BUSY, message="it is overloaded")
+"""Unlike the store's own refusal, this lets the plan retry, with a new timestamp."""
 
 
 class FirstRequest(RoutedCall):
@@ -31,6 +39,9 @@ class FirstRequest(RoutedCall):
         self._retry_ms: int | None = None
         """When to send it again after a refusal; None: never."""
 
+        command: object = run.step.command
+        self._ttl_ms = min(command.terms.ttls_ms.values(), default=0) if type(command) is ConditionalWrite else 0
+
     def send(self) -> None:
         """Send the request, with the time that it may wait."""
         now_ms, arrived_ms = self._lane.now_ms(), self._ticket.arrived_ms
@@ -42,6 +53,8 @@ class FirstRequest(RoutedCall):
             is_overloaded = self._lane.patience.limits_ms(now_ms)[0] > 0
             spare_ms = left_ms // 3 if is_overloaded else left_ms - min(left_ms // 4, RESERVE_MS)
         self.wait_ms = max(min(spare_ms, MS_MAX), 1)
+        if self._ttl_ms:
+            self.wait_ms = min(self.wait_ms, max(self._ttl_ms // TTL_PARTS, TOLERANCE_MS_MIN))
         if self.wait_ms < spare_ms:
             self._retry_ms = now_ms
         self._links.send(self.step.route.store_id, self)
@@ -63,6 +76,7 @@ class FirstRequest(RoutedCall):
     def answered(self, outcome: Any) -> None:
         """See KvCall."""
         if type(outcome) is not Refusal or not outcome.message.startswith(OVERLOADED):
+            self._ticket.is_refused = False
             self._end(outcome, NotSent("an earlier request has failed", Cause.STORE_SLOW))
         elif self._retry_ms is None or self.is_unwanted() or self._lane.is_closed:
             self._refuse(outcome)
@@ -76,6 +90,8 @@ class FirstRequest(RoutedCall):
             return
         if self.is_unwanted() or self._lane.now_ms() >= self.due_ms:
             self._refuse(refusal)
+        elif self._ttl_ms:
+            self._end(_OUTDATED, _OUTDATED)
         else:
             self.send()
 
