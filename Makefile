@@ -64,10 +64,8 @@ test: $(DEV) ## the quick tests
 test-all: $(DEV) ## the quick and the slow tests, also of one folder: make test-all ARGS=tests/pd
 	@$(PYTEST)
 
-release-check: ## everything before a release, as root: CI, nightly, and a short soak
-	@.ci/run
-	@$(MAKE) --no-print-directory nightly
-	@$(MAKE) --no-print-directory soak SECONDS=60 SERVICE_SECONDS=600 RUNS=300
+release-check: $(BENCH) ## everything before a release, as root; it resumes if interrupted: ARGS=--help
+	@env -u MAKEFLAGS $(BIN)/python scripts/release_check.py $(ARGS)
 
 thorough: $(DEV) ## only the slow tests
 	@$(PYTEST) -m '(process or thorough) and not soak and not nightly$(if $(ONLY), and $(ONLY))'
@@ -110,11 +108,12 @@ newest-python: VERSIONS_TESTS := tests/model tests/recipes/test_cache_keys.py te
 newest-python: ## on Python 3.14: the tests that depend most on the interpreter, and real clusters
 	$(try_versions)
 
-verify: $(DEV) ## lint, types, dependency rules, links; writes nothing
+verify: $(DEV) ## lint, types, dependency rules, links, generated pages; writes nothing
 	@$(BIN)/ruff check src tests scripts bench
 	@$(BIN)/ruff format --check src tests scripts bench
 	@$(BIN)/mypy
 	@$(BIN)/lint-imports --no-cache
+	@for made in references docs dashboard; do $(BIN)/python scripts/gen_$$made.py --check; done
 	@$(BIN)/python -m pytest -q -p no:cacheprovider $(QUICK) tests/tidy
 
 fix: $(DEV) ## format and fix what ruff can fix

@@ -4,22 +4,11 @@ from __future__ import annotations
 
 import json
 import re
-import subprocess
-import sys
 from pkgutil import resolve_name
 
 import pytest
 
 from tests.tidy.sources import ROOT
-
-
-@pytest.mark.thorough
-@pytest.mark.parametrize("script", ["gen_docs.py", "gen_references.py"])
-def test_pages_are_up_to_date(script: str) -> None:
-    made = subprocess.run(
-        [sys.executable, str(ROOT / "scripts" / script), "--check"], capture_output=True, text=True, check=False
-    )
-    assert made.returncode == 0, made.stdout + made.stderr
 
 
 def test_every_setting_has_a_meaning() -> None:

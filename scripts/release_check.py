@@ -1,0 +1,146 @@
+"""Runs everything that must pass before a release, and resumes where an earlier run of the same commit has ended.
+
+Results and logs are in build/release-check. A new commit starts anew, unless --repeat names the parts that its changes
+touch: those start anew, and the others keep what has passed.
+"""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import os
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Collection, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from flaredb.local.waiting import pause
+
+ROOT = Path(__file__).resolve().parents[1]
+POLL_S, STOP_S, LINES_SHOWN = 0.1, 60, 30
+
+
+class Part(NamedTuple):
+    name: str
+    command: Sequence[str]
+
+
+Stage = Sequence[Sequence[Part]]
+"""Lanes that run side by side. The parts of a lane run one after the other."""
+
+
+def _tests(marks: str, *options: str) -> list[str]:
+    return [sys.executable, "-m", "pytest", "-q", "-p", "tests.resuming", "--dist", "loadgroup", "-m", marks, *options]
+
+
+_LONG, _IDLE = "(nightly or soak) and not timed", ["nice", "-n", "19"]
+STAGES: Sequence[Stage] = [
+    [[Part("ci", [".ci/run"])]],
+    [
+        [Part("simulated", _IDLE + _tests(f"{_LONG} and simulated", "-n", "2", "--timeout=3600"))],
+        [
+            Part("real", _tests(f"{_LONG} and not simulated", "-n", "2", "--timeout=3600")),
+            Part("service", ["make", "service-soak", "SERVICE_SECONDS=300"]),
+            Part("newest", ["make", "newest", "JOBS=2"]),
+        ],
+    ],
+    [[Part("timed", _tests("timed", "-n", "0")), Part("seeds", ["make", "seeds"])]],
+]
+
+
+def adopt(results: Path, commit: str, repeat: Collection[str] | None) -> None:
+    """Forget the results that do not hold for ``commit``."""
+    results.mkdir(parents=True, exist_ok=True)
+    file = results / "commit"
+    if not file.exists() or file.read_text() != commit:
+        for path in results.iterdir():
+            if repeat is None or path.stem in repeat:
+                path.unlink()
+        file.write_text(commit)
+
+
+class Lane:
+    """Runs the parts that have not passed yet."""
+
+    def __init__(self, parts: Sequence[Part], results: Path) -> None:
+        self._results = results
+        self._left = [part for part in parts if not (results / f"{part.name}.passed").exists()]
+        self._process: subprocess.Popen[bytes] | None = None
+        self._began_s = 0.0
+
+    def advance(self) -> bool:
+        """False once all have ended."""
+        if self._process is not None and (status := self._process.poll()) is not None:
+            self._process = None
+            self._record(self._left.pop(0).name, status)
+        if self._process is None and self._left:
+            self._start(*self._left[0])
+        return bool(self._left)
+
+    def _start(self, name: str, command: Sequence[str]) -> None:
+        print(f"{name}: running; see {self._results / name}.log", flush=True)
+        variables = {"FLAREDB_PASSED_TESTS": f"{self._results / name}.tests", "FLAREDB_SOAK_SECONDS": "60"}
+        self._began_s = time.monotonic()
+        with (self._results / f"{name}.log").open("wb") as log:
+            streams = {"stdin": subprocess.DEVNULL, "stdout": log, "stderr": log}
+            self._process = subprocess.Popen(command, cwd=ROOT, env=os.environ | variables, process_group=0, **streams)
+
+    def _record(self, name: str, status: int) -> None:
+        minutes, commit = (time.monotonic() - self._began_s) / 60, (self._results / "commit").read_text()
+        if status:
+            print(*(self._results / f"{name}.log").read_text(errors="replace").splitlines()[-LINES_SHOWN:], sep="\n")
+        else:
+            (self._results / f"{name}.passed").write_text(f"passed at {commit[:8]} in {minutes:.1f} minutes")
+        print(f"{name}: {'FAILED' if status else 'passed'} after {minutes:.1f} minutes", flush=True)
+
+    def stop(self) -> None:
+        """Interrupt the running part, so that its tests can end their servers."""
+        if self._process is not None:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(self._process.pid, signal.SIGINT)
+                with contextlib.suppress(subprocess.TimeoutExpired):
+                    self._process.wait(STOP_S)
+                os.killpg(self._process.pid, signal.SIGKILL)
+            self._process.wait()
+
+
+def names_of(stages: Sequence[Stage]) -> list[str]:
+    return [part.name for stage in stages for lane in stage for part in lane]
+
+
+def run(stages: Sequence[Stage], results: Path) -> bool:
+    """True if every part has passed, now or earlier. A failure does not keep the other parts from running."""
+    for stage in stages:
+        with contextlib.ExitStack() as stack:
+            lanes = [Lane(parts, results) for parts in stage]
+            for lane in lanes:
+                stack.callback(lane.stop)
+            while lanes := [lane for lane in lanes if lane.advance()]:
+                pause(POLL_S)
+    marks = [results / f"{name}.passed" for name in names_of(stages)]
+    print("", *(f"{mark.stem:10} {mark.read_text() if mark.exists() else 'FAILED'}" for mark in marks), sep="\n")
+    return all(mark.exists() for mark in marks)
+
+
+def _git(*words: str) -> str:
+    return subprocess.run(["git", *words], cwd=ROOT, check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--repeat", nargs="*", choices=names_of(STAGES), help="after a fix: the parts that it touches")
+    parser.add_argument("--without-ci", action="store_true", help="if CI has passed elsewhere for this commit")
+    given, results = parser.parse_args(), ROOT / "build" / "release-check"
+    if changed := _git("status", "--porcelain"):
+        sys.exit(f"results belong to a commit, so commit or remove these changes first:\n{changed}")
+    adopt(results, _git("rev-parse", "HEAD"), given.repeat)
+    for number in signal.SIGINT, signal.SIGTERM, signal.SIGHUP:
+        signal.signal(number, lambda *_: sys.exit("interrupted: run it again to resume"))
+    sys.exit(not run(STAGES[1:] if given.without_ci else STAGES, results))
+
+
+if __name__ == "__main__":
+    main()

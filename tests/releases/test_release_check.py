@@ -1,0 +1,79 @@
+"""`make release-check` repeats only what has not passed for its commit."""
+
+import os
+import sys
+
+import pytest
+from scripts.release_check import Part, adopt, run
+
+from flaredb.local.waiting import pause
+
+pytestmark = pytest.mark.thorough
+TESTS = """
+import pathlib, pytest
+here = pathlib.Path(__file__).parent
+
+@pytest.fixture
+def checked(name):
+    yield
+    assert name != "teardown" or (here / "fixed").exists()
+
+@pytest.mark.xdist_group("one")
+@pytest.mark.parametrize("name", ["good", "call", "teardown"])
+def test(name, checked):
+    with (here / "ran").open("a") as file:
+        print(name, file=file)
+    assert name != "call" or (here / "fixed").exists()
+"""
+
+
+@pytest.fixture
+def check(tmp_path):
+    def check(stages, commit="a", repeat=None):
+        (tmp_path / "ran").write_text("")
+        adopt(tmp_path / "results", commit, repeat)
+        return run(stages, tmp_path / "results"), sorted((tmp_path / "ran").read_text().split())
+
+    return check
+
+
+def part(folder, name, script="true"):
+    return Part(name, ["sh", "-c", f"cd '{folder}'; echo {name} >> ran; {script}"])
+
+
+def test_results_belong_to_a_commit_unless_the_touched_parts_are_named(tmp_path, check):
+    stages = [[[part(tmp_path, "x", "test -e fixed")], [part(tmp_path, "y")]], [[part(tmp_path, "z")]]]
+    assert check(stages) == (False, ["x", "y", "z"])
+    assert check(stages) == (False, ["x"])
+    (tmp_path / "fixed").touch()
+    assert check(stages, "b", ["z"]) == (True, ["x", "z"])
+    assert check(stages, "b", ["z"]) == (True, [])
+    assert check(stages, "c") == (True, ["x", "y", "z"])
+
+
+def test_an_interrupted_part_is_stopped_and_runs_again(tmp_path, check, monkeypatch):
+    def interrupt(seconds):
+        pause(seconds)
+        if (tmp_path / "pid").exists():
+            raise KeyboardInterrupt
+
+    waiting = "test -e pid || { echo $$ > new; mv new pid; exec sleep 600; }"
+    stages = [[[part(tmp_path, "x"), part(tmp_path, "y", waiting)]]]
+    monkeypatch.setattr("scripts.release_check.pause", interrupt)
+    monkeypatch.setattr("scripts.release_check.STOP_S", 1)
+    with pytest.raises(KeyboardInterrupt):
+        check(stages)
+    monkeypatch.undo()
+    with pytest.raises(ProcessLookupError):
+        os.kill(int((tmp_path / "pid").read_text()), 0)
+    assert check(stages) == (True, ["y"])
+
+
+def test_a_part_resumes_with_the_tests_that_have_not_passed(tmp_path, check):
+    (tmp_path / "test_it.py").write_text(TESTS)
+    (tmp_path / "pytest.ini").touch()
+    options = "-p", "tests.resuming", "-n", "1", "--dist", "loadgroup", str(tmp_path)
+    stages = [[[Part("tests", [sys.executable, "-m", "pytest", *options])]]]
+    assert check(stages) == (False, ["call", "good", "teardown"])
+    (tmp_path / "fixed").touch()
+    assert check(stages) == (True, ["call", "teardown"])
