@@ -30,6 +30,7 @@ FOLDERS = {
     },
     "overload": {
         "overload": "goodput against offered load, up to five times the capacity",
+        "relief": "twelve stores get twice the puts that their one region can serve, and spread them",
     },
     "placement": {
         "placement": "how PD spreads load over 12 to 200 stores, and keeps it there",
