@@ -73,6 +73,8 @@ pip="/opt/flaredb/bin/pip --quiet --disable-pip-version-check"
 package=$(ls -t flaredb-*.whl | head -n 1) # an earlier version may be there, too
 $pip install --force-reinstall --no-deps "./$package"
 $pip install "./${package}[s3]" # what it needs, also for backups to a bucket
+/opt/flaredb/bin/python -c 'import rocksdict' ||
+    fail "servers need Python 3.11 to 3.14: run python3.14 -m venv --clear /opt/flaredb, and then this script again"
 
 install -d /etc/flaredb
 install_certificate node.crt node.key

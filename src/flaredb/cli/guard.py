@@ -11,6 +11,7 @@ import click
 from flaredb.cli.exits import EXIT_FAILURE, EXIT_USAGE
 from flaredb.cli.terminal import echo
 from flaredb.model.errors import ConfigError, FlareDBError, replace_timeout_advice
+from flaredb.model.pythons import BINDING, explain_missing_binding
 
 EXIT_INTERRUPTED = 130
 
@@ -24,6 +25,10 @@ def guarded(run: Callable[[], Any], place: str = "") -> int:
     except FlareDBError as error:
         usual = EXIT_USAGE if isinstance(error, ConfigError) else EXIT_FAILURE
         return _complain(place + replace_timeout_advice(str(error)), getattr(error, "exit_status", usual))
+    except ModuleNotFoundError as error:
+        if error.name != BINDING:
+            raise
+        return _complain(place + explain_missing_binding("this command"), EXIT_USAGE)
     except OSError as error:
         return _complain(f"{place}{error.filename or 'the system'}: {error.strerror or error}", EXIT_FAILURE)
     except (KeyboardInterrupt, click.Abort):

@@ -14,6 +14,7 @@ from flaredb.local.plan import ClusterPlan, PdPorts, StorePorts
 from flaredb.local.ports import HOST
 from flaredb.local.processes import Child, ChildFailed, Processes
 from flaredb.local.waiting import pause
+from flaredb.model.pythons import require_binding
 from flaredb.security.tls import Tls, TlsFiles
 from flaredb.server.settings.memory import budget_of_each
 from flaredb.server.settings.toml_file import dump_toml, merge
@@ -82,6 +83,7 @@ class LocalCluster:
         ``peer_address_of``: the address that a store advertises to other stores; None: the one it listens on.
         ``has_tls``: all connections use TLS, with certificates that are made in ``directory``.
         """
+        require_binding("a cluster on this machine")
         self.certificates = LocalCertificates(directory / "certs") if has_tls else None
         if self.certificates is not None:
             self.certificates.make()

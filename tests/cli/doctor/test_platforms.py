@@ -15,8 +15,8 @@ def test_macos(monkeypatch, tmp_path):
     assert judge_platform("linux") == []
 
 
-def test_doctor_pip_and_make_refuse_the_same_python():
+def test_doctor_pip_and_make_agree_on_the_pythons_for_servers():
     minor = NEWEST_PYTHON[1] + 1
     assert judge_python((3, minor)).severity == Severity.PROBLEM
-    assert f',<3.{minor}"' in (ROOT / "pyproject.toml").read_text()
+    assert f"python_version < '3.{minor}'" in (ROOT / "pyproject.toml").read_text()
     assert f"< (3, {minor})" in (ROOT / "Makefile").read_text()

@@ -11,12 +11,12 @@ from dataclasses import dataclass
 from flaredb.cli.doctor.findings import Finding, ok, problem, warning
 from flaredb.cli.status.view import size
 from flaredb.model.limits import MIB
+from flaredb.model.pythons import NEWEST_PYTHON, OTHER_PYTHON
 from flaredb.status.words import ago
 
 CLOCK_WARN_S = 0.5
 CLOCK_PROBLEM_S = 5.0
 
-NEWEST_PYTHON = (3, 14)
 SYNC_WARN_MS = 10.0
 SYNC_PROBLEM_MS = 100.0
 SYNC_SUSPICIOUS_MS = 0.005
@@ -210,7 +210,7 @@ def judge_python(running: tuple[int, int], least: tuple[int, int] = (3, 11)) -> 
         return problem("versions", f"this is Python {text}, {wanted} is needed", f"install Python {wanted} or newer")
     if running > NEWEST_PYTHON:
         wanted = ".".join(map(str, NEWEST_PYTHON))
-        return problem("versions", f"this is Python {text}, {wanted} is the newest supported", f"use Python {wanted}")
+        return problem("versions", f"this is Python {text}, {wanted} is the newest for servers", OTHER_PYTHON)
     return ok("versions", f"Python {text}")
 
 

@@ -18,6 +18,7 @@ from flaredb.client.directory.descriptors import Descriptor
 from flaredb.client.directory.layout import LOG
 from flaredb.client.directory.locks import SERVERS, Locks
 from flaredb.model.errors import ConfigError
+from flaredb.model.pythons import require_binding
 
 PYTHON_VARIABLE = "FLAREDB_PYTHON"
 LOG_LINES_SHOWN = 5
@@ -133,6 +134,7 @@ def _command(directory: Path) -> tuple[list[str], dict[str, str]]:
         start.insert(0, f"-Xpycache_prefix={os.path.abspath(sys.pycache_prefix)}")
     if named := os.environ.get(PYTHON_VARIABLE):
         return [named, *start], _environment(_FOR_NAMED_PYTHON)
+    require_binding(f"the directory {directory}", f", and use that or set {PYTHON_VARIABLE} to its python")
     # Where Python is frozen or embedded, sys.executable is the application, which must not be run a second time.
     version = f"python{sys.version_info.major}.{sys.version_info.minor}"
     candidates = () if getattr(sys, "frozen", False) else (sys.executable or "", f"{sys.prefix}/bin/{version}")
