@@ -17,6 +17,8 @@ from collections import deque
 from dataclasses import replace
 from typing import NamedTuple
 
+from isal import isal_zlib
+
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.features import Sign, welcome_body
 from flaredb.raft import MessageType
@@ -128,7 +130,7 @@ def pack_chunk(chunk: bytes, may_deflate: bool = True) -> bytes:
 
 
 def _deflate(data: bytes) -> bytes:
-    return zlib.compress(data, 1, -zlib.MAX_WBITS)
+    return isal_zlib.compress(data, 1, -zlib.MAX_WBITS)
 
 
 def unpacked_size(packed: bytes | memoryview) -> int:

@@ -16,6 +16,7 @@ import socket
 import sys
 import threading
 import time
+import zlib
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from email.utils import formatdate
@@ -40,6 +41,7 @@ from flaredb.sim.system.loop import resolve
 from flaredb.sim.system.tcp import Socket
 from flaredb.sim.system.threads import Pool, Queue, Thread, running_loop
 from flaredb.sim.world import SECOND, Patch, Patched
+from flaredb.wire import snapshot_stream
 
 PACKAGES = ("server", "rpc", "client", "recipes", "status")
 """The code that calls the operating system, and may run in a simulated process."""
@@ -163,6 +165,7 @@ def patches() -> list[Patch]:
     own_core: Patch = (cpu_meter.CpuMeter, "_pools", lambda _meter: {"cpu": cpu_meter._Pool(1, _cpu_s())})
     result = [own_core, (web_response, "rfc822_formatted_time", lambda: formatdate(_TIME["time"](), usegmt=True))]
     result.append((connector, "DefaultResolver", ThreadedResolver))
+    result.append((snapshot_stream, "isal_zlib", zlib))  # the bytes of ISA-L can differ with the processor
     for module in [module for name, module in sys.modules.items() if name.startswith(prefixes)]:
         result += [(module, name, by_id[id(value)]) for name, value in vars(module).items() if id(value) in by_id]
         for function in _functions(module):
