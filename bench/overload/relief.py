@@ -1,6 +1,6 @@
 """An overloaded region splits and moves by itself: python -m bench relief [--plot FILE].
 
-Twelve stores begin with one region. Its capacity is the best rate of 8, 48 and 192 callers that never pause, in a
+Twelve stores begin with one region. Its capacity is the best rate of 32, 64 and 128 callers that never pause, in a
 cluster whose scheduling is halted. A second cluster gets twice as many puts, at random times and with a limit of 1 s.
 
 The real servers and four programs run on virtual cores with default settings, as in `bench overload`. Each store gets
@@ -29,7 +29,7 @@ from flaredb.errors import ClientError
 from flaredb.sim.world import SECOND
 
 PROGRAMS, KEYS, VALUE = 4, 20_000, b"v" * 128
-PERIOD_S = 2
+PERIOD_S, CAPACITY_S = 2, 8
 TABLE = Table(
     *("second:>7", "offered/s:>10,.0f", "served/s:>9,.0f", "median ms:>10.0f", "longest:>8.0f"),
     *("regions:>8", "stores with leaders:>20", "with replicas:>14"),
@@ -77,13 +77,13 @@ class Load:
         async def repeat(db: aio.Database) -> int:
             served = 0
             while world.now_us < end_us:
-                served += await self._put(db) is not None and end_us - PERIOD_S * SECOND < world.now_us <= end_us
+                served += await self._put(db) is not None and end_us - CAPACITY_S * SECOND < world.now_us <= end_us
             return served
 
         world = self._cluster.world
-        end_us = world.now_us + (PERIOD_S + 1) * SECOND
+        end_us = world.now_us + (CAPACITY_S + 2) * SECOND
         tasks = [self._cores[at % PROGRAMS].spawn(repeat(self._dbs[at % PROGRAMS])) for at in range(callers)]
-        return sum(self._cluster.finish(tasks)) / PERIOD_S
+        return int(sum(self._cluster.finish(tasks))) / CAPACITY_S
 
     async def _arrive(self, db: aio.Database, per_s: float, seconds: float) -> None:
         async def put(period: int) -> None:
@@ -168,12 +168,12 @@ def main(argv: list[str] | None = None) -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--stores", type=int, default=12)
     parser.add_argument("--load", type=float, default=2, help="a multiple of the capacity")
-    parser.add_argument("--seconds", type=int, default=120)
+    parser.add_argument("--seconds", type=int, default=60)
     parser.add_argument("--share", type=float, default=0.12, help="of a virtual core, for each store")
     parser.add_argument("--plot", type=Path, metavar="FILE", help="draw the run, as SVG or PNG")
     given = parser.parse_args(argv)
     with loaded(given.stores, given.share, is_halted=True) as load:
-        capacity = max(map(load.rate_of, (8, 48, 192)))
+        capacity = max(map(load.rate_of, (32, 64, 128)))
     print(f"One region serves {capacity:,.0f} puts a second.")
     TABLE.print_head()
     with loaded(given.stores, given.share, is_halted=False) as load:
