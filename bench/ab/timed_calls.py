@@ -28,6 +28,7 @@ Call = Callable[[], object]
 
 SCANNED_ROWS, SUMMED_ROWS, LOCKED_ROWS = 16_000, 1_000, 320
 KEYS = 100_000
+MANY_BOUNDS = even_bounds(KEYS, 250)
 HIBERNATION_SECONDS = 3
 
 
@@ -59,9 +60,10 @@ def _transfers(db: flaredb.Database, rng: Random) -> Call:
     return lambda: transfer(db, [key(number) for number in rng.sample(range(KEYS), 2)])
 
 
-def _let_hibernate(_db: flaredb.Database) -> None:
-    """Otherwise the heartbeats of the other side's regions would take this side's CPU time."""
+def _wake_regions(db: flaredb.Database) -> None:
+    """The other side's regions must hibernate first, or their heartbeats would take this side's CPU time."""
     pause(HIBERNATION_SECONDS)
+    db.put_many(dict.fromkeys(MANY_BOUNDS, VALUE))
 
 
 def _no_steps(*_arguments: object) -> Iterator[None]:
@@ -109,7 +111,7 @@ def _inserts(db: flaredb.Database, rng: Random) -> Call:
 LOADS = {
     "puts": Load("puts", _puts, 30),
     "busy_puts": Load("puts in 16 regions, 8 clients", _puts, 15, even_bounds(KEYS, 16), clients=8),
-    "spread_puts": Load("puts in 500 regions, 8 clients", _puts, 200, even_bounds(KEYS, 500), 8, _let_hibernate),
+    "spread_puts": Load("puts in 250 regions, 8 clients", _puts, 15, MANY_BOUNDS, 8, _wake_regions),
     "transfers": Load("transfers, 4 regions", _transfers, 15, even_bounds(KEYS, 4)),
     "locked_gets": Load(
         "gets in 16 regions that a dead client has left locked",
