@@ -48,8 +48,8 @@ from flaredb.store.messages import (
     SyncDone,
 )
 from flaredb.store.store import Store
-from flaredb.wire.frames import decode_envelopes, encode_envelopes
 from flaredb.wire.pd_convert import heartbeat_to_pb
+from flaredb.wire.peers.frames import decode_envelopes, encode_envelopes
 
 FIGURES = ("three", "processes")
 DEFAULTS = StoreConfig()

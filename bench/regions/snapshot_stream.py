@@ -30,7 +30,7 @@ from flaredb.server.peers.snapshot_limits import Pace, SnapshotLimits
 from flaredb.server.peers.snapshot_receiver import SnapshotReceiver
 from flaredb.server.peers.snapshot_sender import SnapshotSender
 from flaredb.store.messages import Input, SendSnapshot, SnapshotReceived
-from flaredb.wire.envelopes import RaftEnvelope
+from flaredb.wire.peers.envelopes import RaftEnvelope
 
 CLUSTER = ClusterId(1)
 SENDER, RECEIVER = StoreId(1), StoreId(2)

@@ -10,7 +10,7 @@ from bench.faults.network_links import UNAVAILABLE
 from bench.harness.machine import ROOT
 
 from flaredb.model.limits import MIB
-from flaredb.wire.link_probes import PROBE_BYTES_MAX
+from flaredb.wire.peers.messages import PROBE_BYTES_MAX
 from tests.patience import HANG_S
 
 pytestmark = pytest.mark.process

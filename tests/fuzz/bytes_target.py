@@ -15,12 +15,13 @@ from flaredb.model.ids import ClusterId, PeerId, RegionId, StoreId
 from flaredb.model.orders import ChangeKind, ChangePeers, PeerChange
 from flaredb.model.region import Peer, RegionEpoch
 from flaredb.raft import Entry, EntryType, HardState
-from flaredb.wire import entries, pd_convert, pd_states, snapshot_stream, states
+from flaredb.wire import entries, pd_convert, pd_states, states
 from flaredb.wire.convert import region_from_pb, store_from_pb
-from flaredb.wire.frames import FrameError, decode_envelopes, encode_envelopes
 from flaredb.wire.pb import metapb_pb2, pdpb_pb2
 from flaredb.wire.pd_orders import order_from_pb
-from flaredb.wire.peer_stream import FrameKind, FrameReader, Hello, encode_frame
+from flaredb.wire.peers import snapshot_stream
+from flaredb.wire.peers.frames import FrameError, decode_envelopes, encode_envelopes
+from flaredb.wire.peers.peer_stream import FrameKind, FrameReader, Hello, encode_frame
 from flaredb.wire.records import StateCorrupted, dump_record, load_record
 from flaredb.wire.snapshots import decode_chunk, encode_chunk
 from tests.fuzz.mutate import Hints, Mutator

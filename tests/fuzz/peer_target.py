@@ -28,8 +28,8 @@ from flaredb.store.messages import (
 )
 from flaredb.store.store import Store
 from flaredb.wire.entries import SplitEntry, SplitPiece, encode_compact_log, encode_split, encode_write
-from flaredb.wire.envelopes import Beat, RaftEnvelope
-from flaredb.wire.frames import FrameError, decode_envelopes, encode_envelopes
+from flaredb.wire.peers.envelopes import Beat, RaftEnvelope
+from flaredb.wire.peers.frames import FrameError, decode_envelopes, encode_envelopes
 from flaredb.wire.records import StateCorrupted
 from flaredb.wire.states import encode_region
 from tests.fuzz.kv_target import WITNESS_ID, WITNESS_ROWS

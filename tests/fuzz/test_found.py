@@ -19,10 +19,10 @@ from flaredb.store.messages import RaftReceived
 from flaredb.store.replicas.bootstrap import load_regions
 from flaredb.wire.convert import region_from_pb
 from flaredb.wire.entries import EntryCorrupted, decode_entry
-from flaredb.wire.envelopes import Beat, RaftEnvelope
-from flaredb.wire.frames import FrameError, decode_envelopes, encode_envelopes
 from flaredb.wire.pb import kvrpcpb_pb2, metapb_pb2
 from flaredb.wire.pd_states import ClusterRecord
+from flaredb.wire.peers.envelopes import Beat, RaftEnvelope
+from flaredb.wire.peers.frames import FrameError, decode_envelopes, encode_envelopes
 from flaredb.wire.records import StateCorrupted, dump_record, load_record
 from flaredb.wire.snapshots import decode_chunk
 from flaredb.wire.states import (

@@ -19,8 +19,8 @@ from flaredb.cli.official_client import connected
 from flaredb.local.ports import HOST
 from flaredb.local.waiting import wait_until
 from flaredb.model.limits import MIB
-from flaredb.wire.peer_stream import FrameKind, Hello, encode_frame
-from flaredb.wire.snapshot_stream import SnapshotHead, SnapshotTotals, encode_chunk_head, encode_end
+from flaredb.wire.peers.peer_stream import FrameKind, Hello, encode_frame
+from flaredb.wire.peers.snapshot_stream import SnapshotHead, SnapshotTotals, encode_chunk_head, encode_end
 from tests.fuzz.mutate import Hints, Mutator
 from tests.fuzz.run import GROWTH_BYTES_MAX
 from tests.integration.calls import Calls, context_for, status_of

@@ -23,7 +23,7 @@ from flaredb.security.tls import NO_TLS, Tls, TlsFiles
 from flaredb.status.not_pd import describe_strangers
 from flaredb.status.pd_http import Pd, PdRefused
 from flaredb.status.store_pages import ask_store
-from flaredb.wire.peer_stream import MAGIC, FrameKind, encode_frame
+from flaredb.wire.peers.peer_stream import MAGIC, FrameKind, encode_frame
 from tests.cli.rig import Ran, run
 from tests.integration.cluster import PORTS
 from tests.patience import HANG_S

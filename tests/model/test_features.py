@@ -10,8 +10,8 @@ from flaredb.model.features import STORE_VERSION, VERSIONS, Feature, Features, S
 from flaredb.txn.answers import GetAnswer
 from flaredb.wire.pb import kvrpcpb_pb2 as pb
 from flaredb.wire.pd_members import MemberRecord
-from flaredb.wire.peer_stream import Hello
 from flaredb.wire.peers.member_tokens import new_member_token
+from flaredb.wire.peers.peer_stream import Hello
 from flaredb.wire.txn_client import _decode_get as decode_get
 from flaredb.wire.txn_replies import encode_get
 

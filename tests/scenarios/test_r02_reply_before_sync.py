@@ -10,7 +10,7 @@ from flaredb.model.ids import StoreId
 from flaredb.raft import Message, MessageType
 from flaredb.store.messages import RaftReceived
 from flaredb.store.replication.incoming import CONTRADICTION
-from flaredb.wire.envelopes import RaftEnvelope
+from flaredb.wire.peers.envelopes import RaftEnvelope
 from tests.scenarios.promises import breaks, promise, put_back
 from tests.store.harness import Cluster, put, region
 

@@ -26,7 +26,7 @@ from flaredb.raft import (
 )
 from flaredb.store.messages import RaftReceived
 from flaredb.store.replication import raft_storage
-from flaredb.wire.envelopes import RaftEnvelope
+from flaredb.wire.peers.envelopes import RaftEnvelope
 from flaredb.wire.states import ApplyState
 from tests.raft import test_historic
 from tests.raft.group import Group, config

@@ -19,7 +19,7 @@ from flaredb.raft import MessageType
 from flaredb.store.replicas import lifecycle
 from flaredb.store.replication import incoming
 from flaredb.store.store import Store
-from flaredb.wire.envelopes import RaftEnvelope
+from flaredb.wire.peers.envelopes import RaftEnvelope
 from tests.scenarios.promises import breaks, promise, put_back
 from tests.store.harness import CONFIG, Cluster, region
 from tests.store.move_rig import LEARNER, R1, REMOVE, fill

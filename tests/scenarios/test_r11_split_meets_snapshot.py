@@ -11,7 +11,7 @@ import pytest
 from flaredb.model.region import Region
 from flaredb.raft import Message, MessageType
 from flaredb.store.messages import SendSnapshot, SnapshotReceived
-from flaredb.wire.envelopes import RaftEnvelope
+from flaredb.wire.peers.envelopes import RaftEnvelope
 from tests.scenarios.promises import breaks, promise, put_back
 from tests.store.harness import CONFIG, Cluster, cut_chunks, region
 from tests.store.move_rig import REMOVE, follower_of

@@ -16,7 +16,7 @@ from flaredb.model.orders import ChangePeers, PeerChange
 from flaredb.raft import follower
 from flaredb.store.messages import SnapshotReceived, SnapshotSent
 from flaredb.store.snapshots.install import SnapshotInstaller
-from flaredb.wire.envelopes import RaftEnvelope
+from flaredb.wire.peers.envelopes import RaftEnvelope
 from tests.raft import test_historic
 from tests.scenarios.promises import breaks, promise
 from tests.store.harness import Cluster, cut_chunks

@@ -17,7 +17,7 @@ from flaredb.server.peers.snapshot_limits import Pace, SnapshotLimits
 from flaredb.server.peers.snapshot_receiver import ChunkCheck, SnapshotReceiver
 from flaredb.server.peers.snapshot_sender import SnapshotSender
 from flaredb.store.messages import Input, SendSnapshot, SnapshotReceived, SnapshotSent
-from flaredb.wire.envelopes import RaftEnvelope
+from flaredb.wire.peers.envelopes import RaftEnvelope
 
 CLUSTER = ClusterId(7_000)
 ONE, TWO = StoreId(1), StoreId(2)

@@ -9,7 +9,7 @@ import pytest
 from flaredb.sim.machines import snapshots
 from flaredb.sim.options import SimOptions
 from flaredb.sim.run import run
-from flaredb.wire.snapshot_stream import SentChunks
+from flaredb.wire.peers.snapshot_stream import SentChunks
 
 
 def runs_with_breaks(monkeypatch):

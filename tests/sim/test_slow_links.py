@@ -6,7 +6,7 @@ from flaredb.raft import leader
 from flaredb.sim.scenarios.slow_links import SlowLinksRun
 from flaredb.sim.world import Violation
 from flaredb.store.health.links import Links
-from flaredb.wire.send_queue import SendQueue
+from flaredb.wire.peers.send_queue import SendQueue
 
 take = SendQueue.take
 

@@ -53,7 +53,10 @@ from flaredb.store.messages import (
 )
 from flaredb.store.store import Store
 from flaredb.store.writes.full_disks import refusal_of_snapshot
-from flaredb.wire.envelopes import RaftEnvelope
+from flaredb.wire.peers.envelopes import RaftEnvelope
+from flaredb.wire.peers.messages import ExtraMessage
+from flaredb.wire.peers.tagged import TAGS
+from flaredb.wire.peers.untagged import from_envelope, to_envelope
 from flaredb.wire.snapshots import decode_chunk, encode_chunk
 from tests.store.kept_snapshots import KeptSnapshots
 
@@ -103,6 +106,25 @@ def cut_chunks(effect: SendSnapshot) -> list[bytes]:
     return cut
 
 
+def as_sent(message):
+    return message if type(message) in TAGS else to_envelope(message)
+
+
+def as_received(message):
+    return message if isinstance(message, ExtraMessage) else from_envelope(message)
+
+
+def decoded(inputs: list[Input]) -> list[Input]:
+    """The inputs as a server passes them on."""
+    return [
+        RaftReceived([*map(as_received, each.envelopes)]) if type(each) is RaftReceived else each for each in inputs
+    ]
+
+
+def raft_messages(effect: SendRaft) -> list[RaftEnvelope]:
+    return [each for each in effect.envelopes if not isinstance(each, ExtraMessage)]
+
+
 class Node:
     """One store, its engine and what it has asked for."""
 
@@ -147,6 +169,7 @@ class Cluster:
         }
         self.drop: Callable[[RaftEnvelope], bool] = lambda envelope: False
         self.sent: list[RaftEnvelope] = []
+        """This and ``drop`` see extra messages as they travel; ``from_envelope`` gives them their types."""
         self._tokens = 0
         self.grants_ids = True
         """False: PD does not answer AskSplit; the test does."""
@@ -177,11 +200,11 @@ class Cluster:
 
     def step_free(self, node: Node, inputs: list[Input]) -> None:
         """One step whose invariants are not checked: the test has bent the store's state."""
-        for effect in node.store.step(self.time_of(node), inputs):
+        for effect in node.store.step(self.time_of(node), decoded(inputs)):
             self._perform(node, effect)
 
     def step_node(self, node: Node, inputs: list[Input]) -> list[Effect]:
-        effects = node.store.step(self.time_of(node), inputs)
+        effects = node.store.step(self.time_of(node), decoded(inputs))
         check_store(node.store)
         for effect in effects:
             self._perform(node, effect)
@@ -189,7 +212,7 @@ class Cluster:
 
     def _perform(self, node: Node, effect: Effect) -> None:
         if isinstance(effect, SendRaft):
-            for envelope in effect.envelopes:
+            for envelope in map(as_sent, effect.envelopes):
                 self.sent.append(envelope)
                 receiver = self.nodes[effect.to_store]
                 if receiver.alive and not self.drop(envelope):

@@ -29,7 +29,7 @@ from flaredb.model.limits import CLOCK_RATE_PERCENT
 from flaredb.model.region import Region
 from flaredb.store.config import StoreConfig
 from flaredb.store.messages import Effect, RaftReceived, SendRaft, Sync, SyncDone
-from flaredb.wire.envelopes import RaftEnvelope
+from flaredb.wire.peers.envelopes import RaftEnvelope
 from tests.store.harness import Cluster, Node, put, region
 
 REGIONS = (region(1, b"", b"m"), region(2, b"m", b"", stores=(2, 3, 1)))

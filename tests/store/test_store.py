@@ -50,8 +50,8 @@ from flaredb.store.messages import (
     SyncDone,
 )
 from flaredb.wire.crc64 import crc64_xz
-from flaredb.wire.envelopes import RaftEnvelope
-from tests.store.harness import CONFIG, Cluster, Node, put, region
+from flaredb.wire.peers.envelopes import RaftEnvelope
+from tests.store.harness import CONFIG, Cluster, Node, put, raft_messages, region
 
 LEFT = region(1, b"", b"m")
 RIGHT = region(2, b"m", b"", stores=(2, 3, 1))
@@ -163,7 +163,7 @@ def test_effects_of_a_step_that_writes(cluster: Cluster) -> None:
     assert [type(effect) for effect in effects] == [SendRaft, SendRaft, Sync]
     assert {effect.to_store for effect in effects[:2]} == {2, 3}
     for effect in effects[:2]:
-        assert [envelope.message.msg_type for envelope in effect.envelopes] == [MessageType.MsgAppend]
+        assert [envelope.message.msg_type for envelope in raft_messages(effect)] == [MessageType.MsgAppend]
     followers = [node for node in cluster.nodes.values() if node is not leader]
     for node in followers:
         inputs, node.inbox = node.inbox, []
@@ -329,7 +329,7 @@ def acknowledgements(effects: list[Effect]) -> list[tuple[StoreId, int]]:
         (effect.to_store, envelope.message.index)
         for effect in effects
         if isinstance(effect, SendRaft)
-        for envelope in effect.envelopes
+        for envelope in raft_messages(effect)
         if envelope.message.msg_type is MessageType.MsgAppendResponse and not envelope.message.reject
     ]
 
@@ -571,7 +571,7 @@ def test_a_quiet_region_costs_heartbeats_and_nothing_else() -> None:
             inputs, node.inbox = node.inbox, []
             for effect in cluster.step_node(node, inputs):
                 assert isinstance(effect, SendRaft)
-                kinds |= {envelope.message.msg_type for envelope in effect.envelopes}
+                kinds |= {envelope.message.msg_type for envelope in raft_messages(effect)}
             assert not node.store.touched
     assert kinds == {MessageType.MsgHeartbeat, MessageType.MsgHeartbeatResponse}
     assert sequences == [node.engine.last_sequence for node in cluster.nodes.values()]

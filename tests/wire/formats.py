@@ -40,18 +40,16 @@ from flaredb.txn.commands import CollectGarbage, Op, RangeMode
 from flaredb.txn.spans import TOMBSTONE, Span
 from flaredb.wire import (
     entries,
-    frames,
     history,
     pd_members,
     pd_states,
-    peer_stream,
     records,
     snapshot_file,
-    snapshot_stream,
     snapshots,
     states,
 )
-from flaredb.wire.envelopes import Beat, RaftEnvelope
+from flaredb.wire.peers import frames, peer_stream, snapshot_stream
+from flaredb.wire.peers.envelopes import Beat, RaftEnvelope
 from flaredb.wire.records import dump_record, load_record
 
 KEPT = Path(__file__).parent / "testdata" / "formats.txt"
@@ -354,12 +352,15 @@ def forms() -> list[Form]:
     raise_record = "raise RECORD_VERSION in src/flaredb/wire/records.py and go on reading the old one"
     return [
         Form(
-            "envelopes", frames.ENVELOPES_VERSION, "raise ENVELOPES_VERSION in src/flaredb/wire/frames.py", envelopes()
+            "envelopes",
+            frames.ENVELOPES_VERSION,
+            "raise ENVELOPES_VERSION in src/flaredb/wire/peers/frames.py",
+            envelopes(),
         ),
         Form(
             "peer stream",
             peer_stream.PROTOCOL_VERSION,
-            "raise PROTOCOL_VERSION in src/flaredb/wire/peer_stream.py",
+            "raise PROTOCOL_VERSION in src/flaredb/wire/peers/peer_stream.py",
             peer_stream_frames(),
         ),
         Form(
@@ -371,13 +372,13 @@ def forms() -> list[Form]:
         Form(
             "snapshot transfer",
             snapshot_stream.SNAPSHOT_WELCOME[0],
-            "raise SNAPSHOT_WELCOME in src/flaredb/wire/snapshot_stream.py and go on sending the old one",
+            "add a feature of SNAPSHOT_WELCOME to src/flaredb/model/features.py and go on sending the old one",
             snapshot_transfer(),
         ),
         Form(
             "data stream",
             peer_stream.EXTENDED_WELCOME[0],
-            "raise EXTENDED_WELCOME in src/flaredb/wire/peer_stream.py and go on sending the old one",
+            "add a feature of PEER_WELCOME to src/flaredb/model/features.py and go on sending the old one",
             data_stream(),
         ),
         Form(

@@ -7,11 +7,11 @@ from random import Random
 
 import pytest
 
-from flaredb.wire.frames import FrameError
-from flaredb.wire.peer_stream import FrameReader
+from flaredb.wire.peers.frames import FrameError
+from flaredb.wire.peers.peer_stream import FrameReader
+from flaredb.wire.peers.snapshot_stream import ChunkFrame, SentChunks, encode_end, pack_chunk, unpack_chunk
 from flaredb.wire.records import StateCorrupted
 from flaredb.wire.snapshot_file import MAGIC, IncomingChunks, read_chunks
-from flaredb.wire.snapshot_stream import ChunkFrame, SentChunks, encode_end, pack_chunk, unpack_chunk
 from flaredb.wire.snapshots import encode_chunk
 
 CHUNKS = [b"first", b"second " * 50, b"3", b"fourth" * 9]

@@ -150,6 +150,8 @@ class Feature(IntEnum):
     """A client and a store exchange notes about load. The store shows its support by sending the first (ADR 109)."""
     KERNEL_IDS = "0.9", Sign.METADATA, "flaredb-kernel"
     """A store tells PD which kernel runs it."""
+    TAGGED_MESSAGES = "0.9", Sign.PEER_WELCOME, "2"
+    """A store takes messages with a tag, and skips those that it does not know (ADR 110)."""
 
 
 VERSIONS = {Release(0, 2): "6.5.0", Release(0, 3): "6.5.1", Release(0, 4): "6.5.2", Release(0, 5): "6.5.3"}

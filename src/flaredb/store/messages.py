@@ -19,7 +19,10 @@ from flaredb.model.commands import Request
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.orders import RegionOrder
 from flaredb.model.region import Region
-from flaredb.wire.envelopes import RaftEnvelope
+from flaredb.wire.peers.envelopes import RaftEnvelope
+from flaredb.wire.peers.messages import (
+    PeerMessage,
+)
 
 # ---------------------------------------------------------------- inputs
 
@@ -75,7 +78,7 @@ class SnapshotFiles(Protocol):
 class RaftReceived:
     """Envelopes from another store, in the order of its stream."""
 
-    envelopes: list[RaftEnvelope]
+    envelopes: list[PeerMessage]
 
 
 @dataclass(slots=True)
@@ -342,7 +345,7 @@ class SendRaft:
     """Send to one store, in order, without waiting; may be dropped when its queue is full."""
 
     to_store: StoreId
-    envelopes: list[RaftEnvelope]
+    envelopes: list[PeerMessage]
 
 
 @dataclass(slots=True)

@@ -118,7 +118,7 @@ from flaredb.store.watches.commits import keep_feeds
 from flaredb.store.watches.watching import close_watches, notify_watches, tend_histories, tick_watches
 from flaredb.store.writes.proposing import can_propose, propose
 from flaredb.wire.entries import EntryCorrupted
-from flaredb.wire.envelopes import RaftEnvelope
+from flaredb.wire.peers.envelopes import RaftEnvelope
 from flaredb.wire.records import StateCorrupted
 
 EXPIRY_INTERVAL_MS = 50

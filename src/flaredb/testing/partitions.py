@@ -1,6 +1,6 @@
 """Network partitions between the stores of a test cluster, by one relay in front of each store's peer address.
 
-Stores dial the relay instead of each other. Their first frame names both stores (wire/peer_stream.py), so the relay
+Stores dial the relay instead of each other. Their first frame names both stores (peer_stream.py), so the relay
 knows which pair a connection belongs to. For a pair that is cut, it keeps reading but forwards nothing: as on a real
 network, the connection is silent rather than closed.
 """
@@ -13,8 +13,8 @@ import threading
 from collections.abc import Coroutine
 from typing import Any
 
-from flaredb.wire.frames import FrameError
-from flaredb.wire.peer_stream import FRAME_HEAD_BYTES, GREETING_SIZE_BYTES_MAX, Hello, frame_end
+from flaredb.wire.peers.frames import FrameError
+from flaredb.wire.peers.peer_stream import FRAME_HEAD_BYTES, GREETING_SIZE_BYTES_MAX, Hello, frame_end
 
 CALL_DEADLINE_S = 10.0
 READ_BYTES = 256 * 1024

@@ -1,7 +1,7 @@
 """The format of a received snapshot's file, and how a partial file is continued. The caller opens and syncs it.
 
 A file has magic and version, then records of length:4, CRC-32:4, chunk. A length of 0 ends them, followed by the totals
-(wire/snapshot_stream.py). The chunks are stored as they came: packed in version 2, and plain in version 1.
+(wire/peers/snapshot_stream.py). The chunks are stored as they came: packed in version 2, and plain in version 1.
 """
 
 from __future__ import annotations
@@ -13,10 +13,9 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import IO
 
-from flaredb.wire.frames import FrameError
-from flaredb.wire.peer_stream import FrameKind
-from flaredb.wire.records import StateCorrupted
-from flaredb.wire.snapshot_stream import (
+from flaredb.wire.peers.frames import FrameError
+from flaredb.wire.peers.peer_stream import FrameKind
+from flaredb.wire.peers.snapshot_stream import (
     PACKED_BYTES_MAX,
     TOTALS_BYTES,
     SnapshotTotals,
@@ -24,6 +23,7 @@ from flaredb.wire.snapshot_stream import (
     unpack_chunk,
     unpacked_size,
 )
+from flaredb.wire.records import StateCorrupted
 
 MAGIC = b"FlareDBsnap\x02"
 PLAIN_MAGIC = b"FlareDBsnap\x01"

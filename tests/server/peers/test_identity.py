@@ -12,7 +12,7 @@ from flaredb.model.ids import ClusterId, StoreId
 from flaredb.server.peers.identify import identify
 from flaredb.server.peers.known_processes import SILENCE_SECONDS, KnownProcesses
 from flaredb.server.peers.server import PeerServer
-from flaredb.wire.peer_stream import FrameKind, FrameReader, Hello, Identity
+from flaredb.wire.peers.peer_stream import FrameKind, FrameReader, Hello, Identity
 from tests.patience import HANG_S
 
 CLUSTER, ONE, TWO = ClusterId(7_000), StoreId(1), StoreId(2)

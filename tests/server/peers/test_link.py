@@ -14,8 +14,8 @@ from flaredb.raft.types import Entry, Message, MessageType
 from flaredb.server.listening import ConnectionLimits
 from flaredb.server.peers.link import PeerCounters, PeerLinkLimits, PeerLinks, PeerServer
 from flaredb.server.peers.silence import SilenceWatch
-from flaredb.wire.envelopes import RaftEnvelope
-from flaredb.wire.peer_stream import Hello
+from flaredb.wire.peers.envelopes import RaftEnvelope
+from flaredb.wire.peers.peer_stream import Hello
 from tests.patience import HANG_S
 from tests.server.pd_rig import kept_port
 

@@ -8,10 +8,10 @@ import pytest
 
 from flaredb.model.limits import KIB, MIB
 from flaredb.raft.types import MessageType
-from flaredb.wire.peer_stream import FrameKind
+from flaredb.wire.peers.peer_stream import FrameKind
 from tests.patience import HANG_S
 from tests.server.peers.test_link import TWO, Net, eventually
-from tests.wire.test_send_queue import message
+from tests.wire.peers.test_send_queue import message
 
 LARGE = bytes(8 * MIB)
 NO_LIMIT = 1 << 60
@@ -196,7 +196,7 @@ async def test_data_connections_that_carry_only_a_few_bytes_get_neither_the_appe
 
 async def test_an_older_store_gets_one_connection_with_whole_frames(rig, monkeypatch):
     monkeypatch.setattr("flaredb.server.peers.server.EXTENDED_WELCOME", b"")
-    monkeypatch.delattr("flaredb.wire.peer_stream.PieceJoiner.add")
+    monkeypatch.delattr("flaredb.wire.peers.peer_stream.PieceJoiner.add")
     monkeypatch.delattr("flaredb.server.peers.server._Inbound._confirm")
     await rig.start()
     await rig.look()

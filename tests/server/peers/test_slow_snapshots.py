@@ -12,8 +12,8 @@ from flaredb.model.limits import MIB
 from flaredb.server.peers import server
 from flaredb.server.peers.snapshot_limits import SnapshotLimits
 from flaredb.server.peers.snapshot_receiver import ATTEMPTS_MAX
-from flaredb.wire.peer_stream import FrameKind, Hello
-from flaredb.wire.snapshot_stream import ChunkFrame, SentChunks, SnapshotHead, encode_end
+from flaredb.wire.peers.peer_stream import FrameKind, Hello
+from flaredb.wire.peers.snapshot_stream import ChunkFrame, SentChunks, SnapshotHead, encode_end
 from tests.server.peers.test_snapshots import dial, eventually
 from tests.server.snapshot_rig import CLUSTER, ONE, TWO, Source, snapshot_envelope, snapshot_rig
 

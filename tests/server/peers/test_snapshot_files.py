@@ -18,11 +18,11 @@ from flaredb.server.peers.snapshot_files import (
     SnapshotFile,
     SnapshotWriter,
 )
-from flaredb.wire.frames import FrameError
-from flaredb.wire.peer_stream import FrameKind, FrameReader
+from flaredb.wire.peers.frames import FrameError
+from flaredb.wire.peers.peer_stream import FrameKind, FrameReader
+from flaredb.wire.peers.snapshot_stream import ChunkFrame, SentChunks, SnapshotHead, encode_end
 from flaredb.wire.records import StateCorrupted
 from flaredb.wire.snapshot_file import MAGIC, PLAIN_MAGIC
-from flaredb.wire.snapshot_stream import ChunkFrame, SentChunks, SnapshotHead, encode_end
 from tests.server.snapshot_rig import snapshot_envelope
 
 CHUNKS = [b"first", b"second " * 1000, b"3"]

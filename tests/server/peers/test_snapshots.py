@@ -24,10 +24,10 @@ from flaredb.server.peers.frame_stream import FrameStream
 from flaredb.server.peers.snapshot_limits import Pace, SnapshotLimits
 from flaredb.server.peers.snapshot_receiver import check_rows
 from flaredb.store.messages import ReadFailed, SnapshotArriving, SnapshotReceived, SnapshotSent
-from flaredb.wire.frames import FrameError
-from flaredb.wire.peer_stream import FrameKind, Hello, encode_frame
+from flaredb.wire.peers.frames import FrameError
+from flaredb.wire.peers.peer_stream import FrameKind, Hello, encode_frame
+from flaredb.wire.peers.snapshot_stream import SnapshotHead, SnapshotTotals, encode_chunk_head, encode_end
 from flaredb.wire.records import StateCorrupted
-from flaredb.wire.snapshot_stream import SnapshotHead, SnapshotTotals, encode_chunk_head, encode_end
 from flaredb.wire.snapshots import encode_chunk
 from flaredb.wire.states import encode_region
 from tests.server import fake_pd

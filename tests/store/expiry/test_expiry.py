@@ -32,7 +32,7 @@ from flaredb.store.config import StoreConfig
 from flaredb.store.expiry.rows import decode_expiry, encode_expiry
 from flaredb.store.expiry.sweeps import SLICE_ROWS
 from flaredb.store.messages import RequestsReceived
-from tests.store.harness import CONFIG, TICK_MS, Cluster, region
+from tests.store.harness import CONFIG, TICK_MS, Cluster, decoded, region
 
 WHOLE = region(1)
 TTL_MS = 3_000
@@ -142,7 +142,7 @@ def test_all_replicas_decide_by_the_middle_clock() -> None:
         """Stores whose clocks are a minute apart."""
 
         def step_node(self, node, inputs):
-            effects = node.store.step(self.now_ms, inputs, self.now_ms + 60_000 * node.id)
+            effects = node.store.step(self.now_ms, decoded(inputs), self.now_ms + 60_000 * node.id)
             for effect in effects:
                 self._perform(node, effect)
             return effects

@@ -8,7 +8,7 @@ from flaredb.model.commands import COMPARE_AND_SWAP, MODIFY, PUT_EXPIRING, CasRe
 from flaredb.model.errors import ServerIsBusy
 from flaredb.model.modify import Action
 from flaredb.store.messages import AskClock, ClockHeard
-from tests.store.harness import CONFIG, Cluster, region
+from tests.store.harness import CONFIG, Cluster, decoded, region
 
 DAY_MS = 86_400_000
 ERRORS = pytest.mark.parametrize("error_ms", [2 * DAY_MS, -2 * DAY_MS])
@@ -31,7 +31,7 @@ class Rig(Cluster):
         return self.start_ms + self.now_ms + self.errors.get(number, 0)
 
     def step_node(self, node, inputs):
-        effects = node.store.step(self.now_ms, inputs, self.wall_ms(node.store.store_id))
+        effects = node.store.step(self.now_ms, decoded(inputs), self.wall_ms(node.store.store_id))
         for effect in effects:
             if isinstance(effect, AskClock):
                 node.inbox.append(self.compare(effect))

@@ -18,7 +18,7 @@ from flaredb.store.hibernation import sleep, store_liveness
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.hibernation.store_liveness import StoreLiveness
 from flaredb.store.messages import HeartbeatsWanted, LeadersHandedOver, StoreUnreached
-from flaredb.wire.envelopes import Beat, RaftEnvelope
+from flaredb.wire.peers.envelopes import Beat, RaftEnvelope
 from tests.store.harness import CONFIG, TICK_MS, Cluster, Node, put, region
 from tests.store.move_rig import NEW, cluster, removed_but_not_synced, syncs_again
 

@@ -11,10 +11,11 @@ import pytest
 from flaredb.model.commands import Get
 from flaredb.model.region import INITIAL_EPOCH, Peer, Region
 from flaredb.raft import MessageType
-from flaredb.store.hibernation.store_liveness import UNSTATED, StoreLiveness
+from flaredb.store.hibernation.store_liveness import StoreLiveness
 from flaredb.store.messages import LinksMeasured, RaftReceived
-from flaredb.wire.envelopes import Beat
-from flaredb.wire.suspects import suspects_in
+from flaredb.wire.peers.envelopes import Beat
+from flaredb.wire.peers.messages import SuspectedStores
+from flaredb.wire.peers.untagged import from_envelope
 from tests.store.harness import CONFIG, TICK_MS, Cluster, put
 from tests.store.writes.test_full_disks import fill
 
@@ -187,8 +188,8 @@ def test_beside_an_older_store_all_partners_are_monitored():
 
     def as_before(each):
         if each.from_store == 1 and not each.region_id:
-            each.from_peer = UNSTATED
-        return suspects_in(each) is not None
+            each.from_peer = 0  # it does not say whom it asks
+        return type(from_envelope(each)) is SuspectedStores
 
     mesh.drop = as_before
     mesh.crash(1)

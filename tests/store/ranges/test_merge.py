@@ -21,7 +21,7 @@ from flaredb.store.ranges.merging import MERGED, PATIENCE_MS, ROWS_LACKING, WATC
 from flaredb.store.replicas.bootstrap import load_regions
 from flaredb.txn.commands import Mutation, Op, Prewrite
 from flaredb.wire.admin import RebuildReplica
-from flaredb.wire.envelopes import RaftEnvelope
+from flaredb.wire.peers.envelopes import RaftEnvelope
 from tests.store.harness import CONFIG, Cluster, Node, put, region
 
 LEFT, RIGHT = region(1, b"", b"m"), region(2, b"m", b"")

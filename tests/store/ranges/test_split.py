@@ -39,7 +39,7 @@ from flaredb.store.messages import (
 from flaredb.store.ranges.split import split_region
 from flaredb.wire.entries import EntryCorrupted, SplitEntry, SplitPiece, decode_entry, decode_split, encode_split
 from tests.marks import quick_first
-from tests.store.harness import Cluster, Node, put, region
+from tests.store.harness import Cluster, Node, put, raft_messages, region
 from tests.store.noting import NotingEngine
 
 WHOLE = region(1)
@@ -189,7 +189,7 @@ def test_effects_of_the_step_that_applies(cluster: Cluster) -> None:
         envelope
         for effect in cluster.step_node(leader, [])
         if isinstance(effect, SendRaft)
-        for envelope in effect.envelopes
+        for envelope in raft_messages(effect)
     ]
     votes = [e for e in sent if e.region_id == left.id]
     assert {e.message.msg_type for e in votes} == {MessageType.MsgRequestPreVote}

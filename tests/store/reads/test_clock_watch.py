@@ -8,7 +8,7 @@ import pytest
 
 from flaredb.model.ids import StoreId
 from flaredb.store.reads.clock_watch import SAMPLES_MAX, ClockWatch, Sample
-from flaredb.wire.envelopes import Beat
+from flaredb.wire.peers.envelopes import Beat
 from tests.store.harness import CONFIG, TICK_MS
 from tests.store.reads.test_lease import (
     EARLY,

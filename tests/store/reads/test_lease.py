@@ -14,8 +14,8 @@ from flaredb.raft import Message, MessageType, StateRole
 from flaredb.store.config import StoreConfig
 from flaredb.store.messages import Effect, Note, RaftReceived, Reply, RequestsReceived, SendRaft, SyncDone
 from flaredb.store.replicas.peer import Peer
-from flaredb.wire.envelopes import RaftEnvelope
-from tests.store.harness import CONFIG, TICK_MS, Cluster, Node, put, region
+from flaredb.wire.peers.envelopes import RaftEnvelope
+from tests.store.harness import CONFIG, TICK_MS, Cluster, Node, put, raft_messages, region
 
 REGION = region(1)
 EARLY = CONFIG.changed(raft_max_election_timeout_ticks=CONFIG.raftstore.election_timeout_ticks_min + 1)
@@ -79,7 +79,9 @@ def rounds(effects: list[Effect]) -> int:
 
 
 def messages(effects: list[Effect]) -> list[Message]:
-    return [envelope.message for effect in effects if isinstance(effect, SendRaft) for envelope in effect.envelopes]
+    return [
+        envelope.message for effect in effects if isinstance(effect, SendRaft) for envelope in raft_messages(effect)
+    ]
 
 
 def kinds(effects: list[Effect]) -> list[MessageType]:

@@ -33,7 +33,7 @@ from flaredb.store.replicas.lifecycle import read_tombstone
 from flaredb.store.replication import conf_change
 from flaredb.store.replication.leadership import awaits_new_leaders
 from flaredb.wire.entries import encode_change_peers
-from flaredb.wire.envelopes import RaftEnvelope
+from flaredb.wire.peers.envelopes import RaftEnvelope
 from tests.store.harness import Cluster, Node, put, region
 from tests.store.move_rig import ADD, LEARNER, NEW, R1, REMOVE, cluster, fill, follower_of, roles
 

@@ -10,7 +10,7 @@ from flaredb.model.region import Peer, PeerRole, RegionEpoch
 from flaredb.raft import Message, MessageType
 from flaredb.store.messages import RaftReceived, RegionChecked
 from flaredb.store.replication.dropped import CONTRADICTION_SHOWN_MS
-from flaredb.wire.envelopes import RaftEnvelope
+from flaredb.wire.peers.envelopes import RaftEnvelope
 from tests.store.harness import Cluster, region
 from tests.store.move_rig import (
     LEARNER,

@@ -6,7 +6,7 @@ from typing import Any
 
 from flaredb.raft import MessageType
 from flaredb.store.messages import Effect, Input, SendRaft
-from tests.store.harness import CONFIG, TICK_MS, Cluster, Node, region
+from tests.store.harness import CONFIG, TICK_MS, Cluster, Node, raft_messages, region
 
 REGION = region(1)
 ELECTION_MS = CONFIG.raftstore.election_timeout_ticks_min * TICK_MS
@@ -21,7 +21,7 @@ class Counting(Cluster):
 
     def step_node(self, node: Node, inputs: list[Input]) -> list[Effect]:
         effects = super().step_node(node, inputs)
-        sent = [each for effect in effects if isinstance(effect, SendRaft) for each in effect.envelopes]
+        sent = [each for effect in effects if isinstance(effect, SendRaft) for each in raft_messages(effect)]
         self.heartbeats += sum(
             each.region_id == 1 and each.message.msg_type is MessageType.MsgHeartbeat for each in sent
         )

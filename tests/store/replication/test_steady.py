@@ -8,7 +8,7 @@ from flaredb.model.commands import Get
 from flaredb.raft import EntryType, MessageType
 from flaredb.store.messages import RaftReceived, SendRaft, Sync, SyncDone
 from flaredb.store.replication.steady import take_steady_message
-from flaredb.wire.envelopes import Flat
+from flaredb.wire.peers.envelopes import Flat
 from tests.store.harness import CONFIG, TICK_MS, Cluster, put, region
 
 REGION = region(1)

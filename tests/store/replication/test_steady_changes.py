@@ -8,7 +8,7 @@ from flaredb.model.orders import MergeInto, TransferLeader
 from flaredb.raft import Entry, Message, MessageType
 from flaredb.store.messages import RaftReceived, SyncDone
 from flaredb.wire.entries import encode_write
-from flaredb.wire.envelopes import RaftEnvelope
+from flaredb.wire.peers.envelopes import RaftEnvelope
 from tests.store.harness import put
 from tests.store.replication.test_steady import REGION, Steady
 

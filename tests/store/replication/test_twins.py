@@ -26,8 +26,8 @@ from flaredb.store.messages import (
 from flaredb.store.ready import ReadyStep
 from flaredb.store.replication import incoming, steady
 from flaredb.store.replication.outbox import Outbox
-from flaredb.wire.envelopes import Flat
-from flaredb.wire.frames import decode_envelopes, encode_envelopes
+from flaredb.wire.peers.envelopes import Flat
+from flaredb.wire.peers.frames import decode_envelopes, encode_envelopes
 from tests.raft.twins import differences, with_bug
 from tests.store.harness import CONFIG, Cluster, put, region
 
@@ -119,8 +119,8 @@ class Twins(Cluster):
     def _put_off_commit(self, node, envelopes):
         """Applying together is the same as getting an append with a lower commit index."""
         [envelope] = envelopes
-        peer = node.store.awake.get(envelope.region_id)
-        if type(envelope) is Flat and envelope.entries and peer is not None and peer.last_index == envelope.index + 1:
+        peer = node.store.awake.get(envelope.region_id) if type(envelope) is Flat else None
+        if peer is not None and envelope.entries and peer.last_index == envelope.index + 1:
             if peer.node.committed < min(envelope.commit, peer.last_index) and peer.term == envelope.term:
                 assert envelope.commit - peer.node.committed < self.config.applied_together_max
                 envelopes[0] = structs.replace(envelope, commit=peer.node.committed)

@@ -10,7 +10,9 @@ from flaredb.engine.base import Pressure
 from flaredb.model.orders import ChangePeers, PeerChange, TransferLeader
 from flaredb.model.region import PeerRole
 from flaredb.raft import MessageType
-from flaredb.store.snapshots.filling import NOTICE, VALID_ELECTIONS
+from flaredb.store.snapshots.filling import VALID_ELECTIONS
+from flaredb.wire.peers.messages import FillingNotice
+from flaredb.wire.peers.untagged import from_envelope
 from tests.store.harness import TICK_MS, is_installing, put
 from tests.store.move_rig import ADD, LEARNER, NEW, R1, cluster, fill, follower_of
 
@@ -101,14 +103,14 @@ def test_it_says_so_after_a_restart():
 
 def test_a_move_goes_on_if_the_last_notice_is_lost():
     made = learner_that_installs()
-    made.drop = lambda envelope: envelope.message.msg_type is NOTICE
+    made.drop = lambda envelope: type(from_envelope(envelope)) is FillingNotice
     finish(made, NEW)
     made.run_until(lambda: not lagging(made), VALID_ELECTIONS * ELECTION_MS + 2 * TICK_MS)
 
 
 def test_raft_ignores_a_notice_as_a_leader_of_0_2_does():
     made = learner_that_installs()
-    notice = next(envelope.message for envelope in made.sent if envelope.message.msg_type is NOTICE)
+    notice = next(envelope.message for envelope in made.sent if type(from_envelope(envelope)) is FillingNotice)
     node = made.leader_of(1).store.peers[R1].node
     made.run_until(lambda: not node.has_ready())
     for message in (notice, replace(notice, reject=False)):

@@ -27,7 +27,7 @@ from flaredb.store.outcomes import SNAPSHOT_LOST
 from flaredb.store.replication.roles import conf_state_of
 from flaredb.store.snapshots import install
 from flaredb.store.snapshots.install import FLUSH_WAIT_MS_MAX
-from flaredb.wire.envelopes import RaftEnvelope
+from flaredb.wire.peers.envelopes import RaftEnvelope
 from flaredb.wire.snapshots import encode_chunk
 from flaredb.wire.states import encode_hard_state, encode_region
 from tests.store.harness import CONFIG, Cluster, Node, cut_chunks, region

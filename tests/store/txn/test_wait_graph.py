@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from random import Random
 
-from flaredb.store.txn.wait_graph import EDGE_MS, Wait, WaitGraph
+from flaredb.store.txn.wait_graph import EDGE_MS, WaitGraph
+from flaredb.wire.peers.messages import Wait
 
 
 def wait(txn: int, holder: int) -> Wait:

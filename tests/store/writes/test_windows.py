@@ -10,7 +10,8 @@ from flaredb.model.limits import MIB
 from flaredb.raft import MessageType
 from flaredb.store.messages import LinksMeasured
 from flaredb.store.parked import Awaited
-from flaredb.wire.link_probes import probe_in
+from flaredb.wire.peers.messages import ProbeHop
+from flaredb.wire.peers.untagged import from_envelope
 from tests.store.harness import TICK_MS, put
 from tests.store.txn.rig import Rig, prewrite
 
@@ -65,7 +66,7 @@ def test_one_bad_link_or_a_lack_of_cpu_time_costs_no_leader(congested_links, ste
     rig.ask(put(b"k", b"v"))
     for _ in range(2_500 // step_ms):
         rig.round(step_ms)
-    assert any(map(probe_in, rig.sent)) == leaves
+    assert any(type(from_envelope(each)) is ProbeHop for each in rig.sent) == leaves
     assert rig.leader.store.peers[1].is_leader != leaves
 
 

@@ -24,6 +24,8 @@ class PeerCounters:
 
     messages_dropped: int = 0
     messages_received: int = 0
+    """These two count only Raft's messages."""
+
     bytes_sent: int = 0
     bytes_received: int = 0
     connects: int = 0

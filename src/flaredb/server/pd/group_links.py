@@ -24,9 +24,11 @@ from flaredb.server.peers.server import CONNECTIONS_MAX, PeerServer
 from flaredb.server.store.purger import Purger
 from flaredb.server.store.snapshots import StoreSnapshots
 from flaredb.store.messages import Input, PurgeRange, RaftReceived, SendSnapshot, StoreReached, StoreUnreached
-from flaredb.wire.envelopes import RaftEnvelope
 from flaredb.wire.pd_members import LocalMember, MemberRecord
-from flaredb.wire.peer_stream import Hello
+from flaredb.wire.peers.messages import (
+    PeerMessage,
+)
+from flaredb.wire.peers.peer_stream import Hello
 
 
 class GroupLinks:
@@ -147,7 +149,7 @@ class GroupLinks:
 
     # ------------------------------------------------ loop.GroupLinks
 
-    def send_raft(self, to_store: StoreId, envelopes: list[RaftEnvelope]) -> None:
+    def send_raft(self, to_store: StoreId, envelopes: list[PeerMessage]) -> None:
         self._links.send(to_store, envelopes)
 
     def send_snapshot(self, order: SendSnapshot) -> None:

@@ -25,8 +25,10 @@ from flaredb.server.pd.newcomers import Newcomers
 from flaredb.server.store.loop import monotonic_ms
 from flaredb.server.syncer import Syncer
 from flaredb.store import messages as store
-from flaredb.wire.envelopes import RaftEnvelope
 from flaredb.wire.pd_members import MemberRecord
+from flaredb.wire.peers.messages import (
+    PeerMessage,
+)
 
 FIRST_LOOK_SECONDS = 0.001
 LOOK_SECONDS = 0.02
@@ -53,7 +55,7 @@ class LeadershipLost(CallFailed):
 class GroupLinks(Protocol):
     """The connections to the other members, and what else the region under PD needs."""
 
-    def send_raft(self, to_store: StoreId, envelopes: list[RaftEnvelope]) -> None: ...
+    def send_raft(self, to_store: StoreId, envelopes: list[PeerMessage]) -> None: ...
     def send_snapshot(self, order: store.SendSnapshot) -> None: ...
     def purge_range(self, order: store.PurgeRange) -> None: ...
 

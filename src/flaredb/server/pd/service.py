@@ -42,7 +42,7 @@ from flaredb.wire.clocks import decode_clock, encode_clock
 from flaredb.wire.convert import region_from_pb, store_from_pb, store_to_pb
 from flaredb.wire.pb import metapb_pb2, pdpb_pb2
 from flaredb.wire.pd_members import MemberRecord
-from flaredb.wire.peer_stream import Identity
+from flaredb.wire.peers.peer_stream import Identity
 from flaredb.wire.process_metadata import process_of
 from flaredb.wire.services import PD_METHODS, Method
 

@@ -12,9 +12,9 @@ from flaredb.model.features import Feature
 from flaredb.rpc.tcp import limit_unsent
 from flaredb.server.observe.peer_counters import tune_socket
 from flaredb.server.peers.frame_stream import Broken, Refused
-from flaredb.wire.frames import FrameError
-from flaredb.wire.peer_stream import FrameKind, FrameReader, encode_frame
-from flaredb.wire.send_queue import PIECE_BYTES
+from flaredb.wire.peers.frames import FrameError
+from flaredb.wire.peers.peer_stream import FrameKind, FrameReader, encode_frame
+from flaredb.wire.peers.send_queue import PIECE_BYTES
 
 ROUND_TRIPS_KEPT = 8
 JITTER_MS = 100
@@ -40,6 +40,7 @@ class PeerConnection(asyncio.Protocol):
         self.is_writable = False
         self.is_extended = False
         """The other store knows data connections, pieces and pings."""
+        self.takes_tagged = False
         self.receipts = 0
         """How often the other store has said that bytes arrive."""
         self.round_trips_ms: deque[float] = deque(maxlen=ROUND_TRIPS_KEPT)
@@ -111,6 +112,7 @@ class PeerConnection(asyncio.Protocol):
         if kind == FrameKind.WELCOME and not self._is_welcomed:
             self._is_welcomed, version = True, body[0] if body else 0
             self.is_extended = Feature.DATA_CONNECTIONS.is_offered(version)
+            self.takes_tagged = Feature.TAGGED_MESSAGES.is_offered(version)
         elif kind == FrameKind.PONG and self._pings_s:
             self.receipts += 1
             self.round_trips_ms.append((self._loop.time() - self._pings_s.popleft()) * 1000)

@@ -11,8 +11,8 @@ from typing import cast
 
 from flaredb.model.limits import MIB
 from flaredb.server.observe.peer_counters import tune_socket
-from flaredb.wire.frames import FrameError
-from flaredb.wire.peer_stream import FRAME_HEAD_BYTES, GREETING_SIZE_BYTES_MAX, FrameKind, frame_end
+from flaredb.wire.peers.frames import FrameError
+from flaredb.wire.peers.peer_stream import FRAME_HEAD_BYTES, GREETING_SIZE_BYTES_MAX, FrameKind, frame_end
 
 BUFFER_BYTES = 4 * MIB
 """Size of one of two buffers: one is filled while the frames in the other are processed. If it is full, the sender has

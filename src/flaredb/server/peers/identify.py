@@ -7,8 +7,8 @@ from contextlib import suppress
 
 from flaredb.model.address import Address
 from flaredb.security.tls import NO_TLS, Tls
-from flaredb.wire.frames import FrameError
-from flaredb.wire.peer_stream import MAGIC, FrameKind, FrameReader, Identity, encode_frame
+from flaredb.wire.peers.frames import FrameError
+from flaredb.wire.peers.peer_stream import MAGIC, FrameKind, FrameReader, Identity, encode_frame
 
 TIMEOUT_SECONDS = 1.0
 _CHUNK_BYTES = 4_096

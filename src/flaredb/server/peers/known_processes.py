@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from flaredb.model.cluster import NO_PROCESS, StoreProcess
 from flaredb.model.ids import StoreId
-from flaredb.wire.peer_stream import Hello
+from flaredb.wire.peers.peer_stream import Hello
 
 STORES_MAX = 1_024
 SILENCE_SECONDS = 3.0

@@ -29,10 +29,12 @@ from flaredb.server.peers.silence import (
 )
 from flaredb.server.settings.addresses import read_address
 from flaredb.store.messages import LinksMeasured
-from flaredb.wire.envelopes import RaftEnvelope
-from flaredb.wire.link_probes import is_padded_probe
-from flaredb.wire.peer_stream import FrameKind, Hello, encode_envelopes_frame
-from flaredb.wire.send_queue import PIECE_BYTES, QUEUE_BYTES_MAX, SendQueue, payload_bytes
+from flaredb.wire.peers.messages import (
+    PeerMessage,
+    count_raft,
+)
+from flaredb.wire.peers.peer_stream import FrameKind, Hello, encode_control_frames, encode_envelopes_frame
+from flaredb.wire.peers.send_queue import PIECE_BYTES, QUEUE_BYTES_MAX, SendQueue, is_padded_probe, payload_bytes
 
 __all__ = ["PeerCounters", "PeerLinkLimits", "PeerLinks", "PeerServer"]
 
@@ -143,10 +145,10 @@ class PeerLinks:
         connections = {store_id: link.control.connection for store_id, link in self._links.items()}
         return {key: min(each.round_trips_ms) for key, each in connections.items() if each and each.is_extended}
 
-    def send(self, to_store: StoreId, envelopes: list[RaftEnvelope]) -> None:
+    def send(self, to_store: StoreId, envelopes: list[PeerMessage]) -> None:
         """Send in order, without waiting. If messages have to be dropped, ``on_unreached`` is called."""
         if self._stopped:
-            self.counters.messages_dropped += len(envelopes)
+            self.counters.messages_dropped += count_raft(envelopes)
             return
         link = self._links.get(to_store)
         if link is None:
@@ -204,7 +206,7 @@ class _Link:
 
         self._queue = SendQueue(self._limits.write_buffer_bytes_max)
         self._next_flush: asyncio.Handle | None = None
-        self._pending: list[RaftEnvelope] = []
+        self._pending: list[PeerMessage] = []
         self._pending_bytes = 0
         self._address = ""
         """Where the control connection was last accepted."""
@@ -222,14 +224,14 @@ class _Link:
 
     # ------------------------------------------------ sending
 
-    def send(self, envelopes: list[RaftEnvelope]) -> None:
+    def send(self, envelopes: list[PeerMessage]) -> None:
         self._links.in_use[self._to_store] = self
         control, appends = self.control.connection, self._appends.connection
         if control is None and appends is None:
             self._keep_first(envelopes)
             return
         if self._appends is self.control:  # a probe's padding could block the heartbeats, which still arrive
-            envelopes = [each for each in envelopes if each.region_id or not is_padded_probe(each)]
+            envelopes = [each for each in envelopes if not is_padded_probe(each)]
         urgent, direct, dropped = self._queue.route(envelopes, appends is not None and appends.is_writable)
         self._counters.messages_sent += len(envelopes) - len(urgent) - dropped
         self._counters.messages_dropped += dropped
@@ -242,15 +244,15 @@ class _Link:
         if self._data.connection is None and self._offers_data():
             self._dial(self._data)
 
-    def _send_control(self, envelopes: list[RaftEnvelope]) -> None:
+    def _send_control(self, envelopes: list[PeerMessage]) -> None:
         control = self.control.connection
         if control is None:
             self._keep_first(envelopes)
         elif control.transport.get_write_buffer_size() >= self._limits.write_buffer_bytes_max:
-            self._drop(len(envelopes))
+            self._drop(envelopes)
         else:
             self._counters.messages_sent += len(envelopes)
-            self._write(control, encode_envelopes_frame(envelopes))
+            self._write(control, encode_control_frames(envelopes, takes_tagged=control.takes_tagged))
 
     def _write(self, connection: PeerConnection, frames: bytes | bytearray) -> None:
         connection.write(frames)
@@ -270,24 +272,24 @@ class _Link:
             written_bytes += len(frames)
             self._write(connection, frames)
 
-    def _keep_first(self, envelopes: list[RaftEnvelope]) -> None:
+    def _keep_first(self, envelopes: list[PeerMessage]) -> None:
         self._dial(self.control)
         for kept, envelope in enumerate(envelopes):
             size_bytes = payload_bytes(envelope)
             is_full = len(self._pending) >= self._limits.pending_envelopes_max
             if is_full or self._pending_bytes + size_bytes > self._limits.pending_bytes_max:
-                self._drop(len(envelopes) - kept)
+                self._drop(envelopes[kept:])
                 return
             self._pending.append(envelope)
             self._pending_bytes += size_bytes
 
-    def _take_pending(self) -> list[RaftEnvelope]:
+    def _take_pending(self) -> list[PeerMessage]:
         pending, self._pending, self._pending_bytes = self._pending, [], 0
         return pending
 
-    def _drop(self, message_count: int) -> None:
+    def _drop(self, messages: list[PeerMessage]) -> None:
         """Count lost messages. Leaders are told only if appends are affected, because they then send those again."""
-        self._counters.messages_dropped += message_count
+        self._counters.messages_dropped += count_raft(messages)
         now_s = asyncio.get_running_loop().time()
         is_due = now_s - self._unreached_at_s >= self._limits.unreached_interval_ms / 1000
         if is_due and self._appends.connection is None:
@@ -458,7 +460,7 @@ class _Link:
             log.warning("%s %d %s: %s", self._links.what, self._to_store, what, reason)
         if self._appends.connection is None:
             self._clear_queue()
-        self._drop(len(self._take_pending()) if channel is self.control else 0)
+        self._drop(self._take_pending() if channel is self.control else [])
         if channel is self._data and channel.failures >= DATA_FAILURES_MAX:
             self._appends = self.control
 

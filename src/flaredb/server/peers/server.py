@@ -16,9 +16,12 @@ from flaredb.server.listening import ANY_CONNECTIONS, ConnectionLimits, Listener
 from flaredb.server.observe.peer_counters import PeerCounters, tune_socket
 from flaredb.server.peers.frame_stream import FrameStream
 from flaredb.server.peers.known_processes import KnownProcesses
-from flaredb.wire.envelopes import RaftEnvelope
-from flaredb.wire.frames import FrameError, decode_envelopes
-from flaredb.wire.peer_stream import (
+from flaredb.wire.peers.frames import FrameError, decode_envelopes
+from flaredb.wire.peers.messages import (
+    PeerMessage,
+    count_raft,
+)
+from flaredb.wire.peers.peer_stream import (
     EXTENDED_WELCOME,
     FRAME_SIZE_BYTES_MAX,
     MAGIC,
@@ -29,7 +32,8 @@ from flaredb.wire.peer_stream import (
     PieceJoiner,
     encode_frame,
 )
-from flaredb.wire.snapshot_stream import SNAPSHOT_WELCOME
+from flaredb.wire.peers.snapshot_stream import SNAPSHOT_WELCOME
+from flaredb.wire.peers.tagged import decode_tagged
 
 HELLO_TIMEOUT_MS = 5_000
 CONNECTIONS_MAX = 1_024
@@ -38,7 +42,7 @@ CONNECTIONS_MAX = 1_024
 STOP_TIMEOUT_MS = 1_000
 RECEIPT_SECONDS = 0.2
 
-OnEnvelopes = Callable[[StoreId, list[RaftEnvelope]], None]
+OnEnvelopes = Callable[[StoreId, list[PeerMessage]], None]
 OnSnapshot = Callable[[StoreId, FrameStream], None]
 OnAddress = Callable[[StoreId, str], None]
 
@@ -220,7 +224,7 @@ class _Inbound(asyncio.Protocol):
             self._transport.abort()
 
     def _take(self, frames: list[tuple[int, memoryview]]) -> None:
-        envelopes: list[RaftEnvelope] = []
+        envelopes: list[PeerMessage] = []
         for kind, body in frames:
             if self._has_snapshot:
                 raise FrameError(f"a frame of kind {kind} before the welcome")
@@ -231,12 +235,15 @@ class _Inbound(asyncio.Protocol):
             elif kind == FrameKind.PIECE:
                 if (batch := self._pieces.add(body)) is not None:
                     envelopes += decode_envelopes(batch)
+            elif kind == FrameKind.TAGGED:
+                if (message := decode_tagged(body)) is not None:
+                    envelopes.append(message)
             elif kind == FrameKind.PING:
                 self._confirm(FrameKind.PONG)
             else:
                 raise FrameError(f"a frame of kind {kind} where only Raft messages may follow")
         if envelopes and self.from_store is not None:
-            self._server.counters.messages_received += len(envelopes)
+            self._server.counters.messages_received += count_raft(envelopes)
             self._server.on_envelopes(self.from_store, envelopes)
 
     def _greet(self, kind: int, body: bytes) -> None:

@@ -21,9 +21,9 @@ from typing import IO
 from flaredb.model.limits import MIB
 from flaredb.server.observe.logs import log_event
 from flaredb.server.peers.frame_stream import Frame
+from flaredb.wire.peers.snapshot_stream import TRANSFER_ID_BYTES, SnapshotHead, SnapshotTotals
 from flaredb.wire.records import StateCorrupted
 from flaredb.wire.snapshot_file import ChunkCheck, IncomingChunks, read_chunks, read_size
-from flaredb.wire.snapshot_stream import TRANSFER_ID_BYTES, SnapshotHead, SnapshotTotals
 
 WHOLE, UNFINISHED = ".snap", ".tmp"
 UNUSED_SECONDS_MAX = 4 * 3600

@@ -28,12 +28,12 @@ from flaredb.server.peers.frame_stream import Broken, Frame, FrameStream
 from flaredb.server.peers.snapshot_files import DiskSnapshotFiles, SnapshotFile
 from flaredb.server.peers.snapshot_limits import Pace, SnapshotLimits
 from flaredb.store.messages import Input, SnapshotArriving, SnapshotReceived
-from flaredb.wire.envelopes import RaftEnvelope
-from flaredb.wire.frames import FrameError
-from flaredb.wire.peer_stream import GREETING_SIZE_BYTES_MAX, FrameKind, encode_frame
+from flaredb.wire.peers.envelopes import RaftEnvelope
+from flaredb.wire.peers.frames import FrameError
+from flaredb.wire.peers.peer_stream import GREETING_SIZE_BYTES_MAX, FrameKind, encode_frame
+from flaredb.wire.peers.snapshot_stream import PROGRESS_FRAME, SNAPSHOT_FRAME_BYTES_MAX, SnapshotHead
 from flaredb.wire.records import StateCorrupted
 from flaredb.wire.snapshot_file import ChunkCheck
-from flaredb.wire.snapshot_stream import PROGRESS_FRAME, SNAPSHOT_FRAME_BYTES_MAX, SnapshotHead
 from flaredb.wire.snapshots import RowsCheck, decode_chunk
 from flaredb.wire.states import decode_region
 

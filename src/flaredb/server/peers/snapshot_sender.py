@@ -31,10 +31,10 @@ from flaredb.server.peers.frame_stream import Broken, FrameStream, Refused, brok
 from flaredb.server.peers.snapshot_limits import DeflateBudget, Pace, SnapshotLimits
 from flaredb.server.settings.addresses import read_address
 from flaredb.store.messages import Input, ReadFailed, SendSnapshot, SnapshotSent
-from flaredb.wire.envelopes import RaftEnvelope
-from flaredb.wire.frames import FrameError
-from flaredb.wire.peer_stream import FrameKind, Hello
-from flaredb.wire.snapshot_stream import (
+from flaredb.wire.peers.envelopes import RaftEnvelope
+from flaredb.wire.peers.frames import FrameError
+from flaredb.wire.peers.peer_stream import FrameKind, Hello
+from flaredb.wire.peers.snapshot_stream import (
     PROGRESS_FRAME,
     TRANSFER_ID_BYTES,
     ChunkFrame,

@@ -30,7 +30,9 @@ from flaredb.store.messages import (
 )
 from flaredb.store.pd_link.link import PdEffect
 from flaredb.store.store import Store
-from flaredb.wire.envelopes import RaftEnvelope
+from flaredb.wire.peers.messages import (
+    PeerMessage,
+)
 
 CONCURRENT_SECONDS = 0.02
 """After seeing concurrent requests, assume for this long that more are coming."""
@@ -52,7 +54,7 @@ class Sink(Protocol):
 class StoreServer(Protocol):
     """The server functions that the loop calls to perform effects. Tests pass a fake."""
 
-    def send_raft(self, to_store: StoreId, envelopes: list[RaftEnvelope]) -> None: ...
+    def send_raft(self, to_store: StoreId, envelopes: list[PeerMessage]) -> None: ...
     def send_snapshot(self, order: SendSnapshot) -> None: ...
     def call_pd(self, effect: PdEffect) -> None: ...
     def purge_range(self, order: PurgeRange) -> None: ...

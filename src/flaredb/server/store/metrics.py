@@ -124,7 +124,7 @@ def store_metrics(
         plain("flaredb_proxied_timestamps_total", "counter", "Timestamps served as proxy", counters.timestamps_proxied),
         plain("flaredb_idle_poll_seconds_total", "counter", "Time spent in idle polling", loop.idle_poll.polled_s),
         plain("tikv_server_cpu_cores_quota", "gauge", "Cores that the process may use", cores_quota()),
-        plain("flaredb_raft_messages_refused_total", "counter", "Raft messages refused", store.dropped.refused),
+        plain("flaredb_raft_messages_refused_total", "counter", "Peer messages refused", store.dropped.refused),
         gauge(
             "tikv_raftstore_snapshot_traffic_total",
             "Snapshots in progress",

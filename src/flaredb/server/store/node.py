@@ -111,7 +111,11 @@ from flaredb.store.replicas.comparison import REBUILT
 from flaredb.store.replication.incoming import LOST_ENTRIES
 from flaredb.store.replication.leadership import awaits_new_leaders
 from flaredb.store.store import Store
-from flaredb.wire.envelopes import Beat, Flat, RaftEnvelope
+from flaredb.wire.peers.envelopes import Beat, Flat
+from flaredb.wire.peers.messages import (
+    ExtraMessage,
+    PeerMessage,
+)
 from flaredb.wire.records import StateCorrupted, load_record
 
 EXIT_EXPELLED = 1
@@ -468,14 +472,15 @@ class StoreNode:
 
     # ------------------------------------------------ effects of the core (loop.StoreServer)
 
-    def send_raft(self, to_store: StoreId, envelopes: list[RaftEnvelope]) -> None:
+    def send_raft(self, to_store: StoreId, envelopes: list[PeerMessage]) -> None:
         sent = self.counters.raft_sent
         beats = answers = 0
         for envelope in envelopes:
             if type(envelope) is Flat:
                 add(sent, RAFT_MESSAGE_TYPES[envelope.msg_type])
             elif type(envelope) is not Beat:
-                add(sent, RAFT_MESSAGE_TYPES[envelope.message.msg_type])
+                if not isinstance(envelope, ExtraMessage):
+                    add(sent, RAFT_MESSAGE_TYPES[envelope.message.msg_type])
             elif envelope.is_answer:
                 answers += 1
             else:
@@ -552,7 +557,7 @@ class StoreNode:
         self.counters.unreached[store_id] = self.counters.unreached.get(store_id, 0) + 1
         self.loop.submit(StoreUnreached(store_id))
 
-    def _on_envelopes(self, _from_store: StoreId, envelopes: list[RaftEnvelope]) -> None:
+    def _on_envelopes(self, _from_store: StoreId, envelopes: list[PeerMessage]) -> None:
         self.loop.submit(RaftReceived(envelopes))
 
     # ------------------------------------------------ reports to PD and the status server

@@ -25,7 +25,10 @@ from flaredb.store.invariants import check_members, check_peer, check_store
 from flaredb.store.messages import Effect, SendRaft
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.store import Store
-from flaredb.wire.envelopes import Beat, RaftEnvelope
+from flaredb.wire.peers.envelopes import Beat, RaftEnvelope
+from flaredb.wire.peers.messages import (
+    ExtraMessage,
+)
 
 if TYPE_CHECKING:
     from flaredb.sim.machines.store_node import StoreNode
@@ -166,7 +169,7 @@ class Invariants:
             if isinstance(effect, SendRaft):
                 for envelope in effect.envelopes:
                     # Heartbeat responses, and so beats, promise nothing.
-                    if type(envelope) is not Beat and envelope.message.msg_type in _PROMISES:
+                    if not isinstance(envelope, (Beat, ExtraMessage)) and envelope.message.msg_type in _PROMISES:
                         self._check_promise(node, envelope)
 
     def _check_peer(self, node: StoreNode, peer: Peer) -> None:

@@ -41,7 +41,11 @@ from flaredb.store.replication.incoming import CONTRADICTION
 from flaredb.store.store import Store
 from flaredb.store.txn.latches import Pending
 from flaredb.txn.doubts import InDoubt
-from flaredb.wire.envelopes import RaftEnvelope
+from flaredb.wire.peers.messages import (
+    ExtraMessage,
+    PeerMessage,
+    ReplicaNotice,
+)
 
 if TYPE_CHECKING:
     from flaredb.sim.machines.cluster import SimCluster
@@ -65,7 +69,8 @@ class Aim:
     def hits(self, effect: Effect) -> bool:
         """True if the process is to be killed after this effect."""
         if isinstance(effect, SendRaft):
-            return any(_WHAT.get(envelope.message.msg_type) == self.what for envelope in effect.envelopes)
+            kinds = (each.message.msg_type for each in effect.envelopes if not isinstance(each, ExtraMessage))
+            return any(_WHAT.get(kind) == self.what for kind in kinds)
         if isinstance(effect, Reply):
             return self.what == "answer"
         if self.what == "install":
@@ -219,10 +224,10 @@ class _Server(real.StoreNode):
     def _meta(self) -> StoreMeta:
         return replace(super()._meta(), version=_node().cluster.upgrades.version_of(_node()))
 
-    def _on_envelopes(self, _from_store: StoreId, envelopes: list[RaftEnvelope]) -> None:
+    def _on_envelopes(self, _from_store: StoreId, envelopes: list[PeerMessage]) -> None:
         _node().expose_to_weather(self.loop.submit, real.RaftReceived(envelopes))  # type: ignore[attr-defined]
 
-    def send_raft(self, to_store: StoreId, envelopes: list[RaftEnvelope]) -> None:
+    def send_raft(self, to_store: StoreId, envelopes: list[PeerMessage]) -> None:
         node = _node()
         if node.world.is_traced and (target := node.cluster.find(to_store)) is not None:
             node.world.explain(node.name, "raft", f"-> {target.name}: {', '.join(map(_summary, envelopes))}")
@@ -258,7 +263,9 @@ def patches(options: SimOptions) -> list[Patch]:
     ]
 
 
-def _summary(envelope: RaftEnvelope) -> str:
+def _summary(envelope: PeerMessage) -> str:
+    if isinstance(envelope, ExtraMessage):
+        return (f"r{envelope.region_id}:" if isinstance(envelope, ReplicaNotice) else "") + type(envelope).__name__
     message: Any = envelope.message
     name = message.msg_type.name[3:]
     extra = f"+{len(message.entries)}" if message.entries else ""

@@ -22,7 +22,11 @@ from flaredb.sim.options import SimOptions, split_keys
 from flaredb.sim.scenarios.scenario import Scenario
 from flaredb.sim.system.network import LinkSpeed, Weather
 from flaredb.sim.world import MS, SECOND, Sink, Violation, World
-from flaredb.wire.envelopes import RaftEnvelope
+from flaredb.wire.peers.messages import (
+    ExtraMessage,
+    PeerMessage,
+)
+from flaredb.wire.peers.send_queue import is_padded_probe
 
 REGIONS = 4
 """So one of the three stores leads at least two."""
@@ -130,7 +134,9 @@ class SlowLinksRun(Scenario):
         return [replica.term for core in cores for _, replica in sorted(core.peers.items())]
 
 
-def _is_no_append(envelope: RaftEnvelope) -> bool:
+def _is_no_append(envelope: PeerMessage) -> bool:
+    if isinstance(envelope, ExtraMessage):
+        return not is_padded_probe(envelope)
     return envelope.message.msg_type is not MessageType.MsgAppend
 
 

@@ -10,7 +10,7 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from flaredb.sim.world import MS, SECOND, Action, World
-from flaredb.wire.send_queue import PIECE_BYTES, QUEUE_BYTES_MAX
+from flaredb.wire.peers.send_queue import PIECE_BYTES, QUEUE_BYTES_MAX
 
 if TYPE_CHECKING:
     from flaredb.sim.system.tcp import Socket

@@ -29,8 +29,9 @@ from flaredb.model.keys import TIMESTAMP_KEY
 from flaredb.store.hibernation.store_liveness import StoreLiveness
 from flaredb.store.messages import AskClock, ClockHeard
 from flaredb.store.replication.outbox import Outbox
-from flaredb.wire.clocks import clock_envelope, report_in
-from flaredb.wire.envelopes import RaftEnvelope
+from flaredb.wire.peers.messages import (
+    ClockReading,
+)
 from flaredb.wire.records import dump_record, load_record
 
 ASK_INTERVAL_MS = 2_000
@@ -81,14 +82,11 @@ class Timekeeping:
     def tell(self, outbox: Outbox, other: StoreId) -> None:
         """Send a clock report to another store, along with a heartbeat."""
         if self.is_compared:
-            outbox.put(clock_envelope(self._store_id, other, self.clock.report(("peer", other))))
+            outbox.put(ClockReading(self._store_id, other, self.clock.report(("peer", other))))
 
-    def hear(self, envelope: RaftEnvelope) -> bool:
-        """Take a message of region 0. False if it is no clock report."""
-        report = report_in(envelope)
-        if report is not None:
-            self.clock.hear(("peer", envelope.from_store), report)
-        return report is not None
+    def hear(self, reading: ClockReading) -> None:
+        """Take the clock report of another store."""
+        self.clock.hear(("peer", reading.from_store), reading.report)
 
     def ask_soon(self) -> None:
         """Ask PD in this step: it may have restarted, and wait for the time."""

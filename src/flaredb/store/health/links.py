@@ -7,7 +7,9 @@ from collections.abc import Mapping
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.store.messages import LinksMeasured
 from flaredb.store.replicas.peer import Peer
-from flaredb.wire.link_probes import Probe
+from flaredb.wire.peers.messages import (
+    Probe,
+)
 
 SILENT_ROUND_TRIPS = 4
 """How long a lost packet may hold up the heartbeats behind it: TCP needs up to two round trips to repair the loss, and

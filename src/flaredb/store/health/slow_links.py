@@ -19,8 +19,11 @@ from flaredb.model.region import PeerRole, Region, has_majority
 from flaredb.store.messages import FAST_LINKS, SLOW_LINKS
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
-from flaredb.wire.envelopes import RaftEnvelope
-from flaredb.wire.link_probes import PROBE_BYTES_MAX, Probe, probe_envelope, probe_in
+from flaredb.wire.peers.messages import (
+    PROBE_BYTES_MAX,
+    Probe,
+    ProbeHop,
+)
 
 LONG_WAIT = 0.5
 PROBE_AFTER = 1
@@ -184,23 +187,20 @@ def is_held_up(store: StoreState, peer: Peer) -> bool:
     return not has_majority(peer.region, heard - links.congested.keys())
 
 
-def take_probe(store: StoreState, envelope: RaftEnvelope) -> bool:
-    """Take a message of region 0. False if it is no probe."""
-    probe = probe_in(envelope)
-    if probe is None:
-        return False
+def take_probe(store: StoreState, hop: ProbeHop) -> None:
+    """Pass a probe on, or note that an own one has returned."""
+    probe = hop.probe
     if probe.origin == store.store_id:
         store.links.note_returned(probe, store.now_ms)
     elif probe.source != probe.target:
         _pass_on(store, probe)
-    return True
 
 
 def _pass_on(store: StoreState, probe: Probe) -> None:
     """A link that has long been congested gets no padding: it has no room for more leaders, either."""
     congested_ms = store.now_ms - store.links.congested.get(probe.target, store.now_ms)
     if probe.source != store.store_id or congested_ms < store.speed.election_ms:
-        store.outbox.put(probe_envelope(store.store_id, probe))
+        store.outbox.put(probe.hop_from(store.store_id))
 
 
 def _sound_voters(store: StoreState, region: Region) -> list[StoreId]:

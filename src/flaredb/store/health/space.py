@@ -5,7 +5,9 @@ from __future__ import annotations
 from flaredb.engine.base import Engine
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.space import DiskSpace
-from flaredb.wire.envelopes import Beat
+from flaredb.wire.peers.messages import (
+    StoreHeartbeat,
+)
 
 WRITE_FACTOR = 4
 """A write is a log entry and a row, each first in the write-ahead log and then in a table file."""
@@ -116,14 +118,14 @@ class StoreSpace:
         """True if writes of this size leave so much room."""
         return WRITE_FACTOR * size_bytes + left_bytes <= self.disk.room_bytes
 
-    def tell(self, beat: Beat) -> None:
+    def tell(self, beat: StoreHeartbeat) -> None:
         """Put into a heartbeat of this store whether it is full."""
-        beat.is_answer = self.is_full or self.lacks_reserve
+        beat.is_full = self.is_full or self.lacks_reserve
 
-    def hear(self, beat: Beat) -> None:
+    def hear(self, beat: StoreHeartbeat) -> None:
         """Take that from the heartbeat of another store. Those before version 0.4 never seem full."""
         full = self._full_stores if self._heeds else self.members_lacking
-        if beat.is_answer:
+        if beat.is_full:
             full.add(beat.from_store)
         elif full:
             full.discard(beat.from_store)

@@ -10,7 +10,9 @@ from collections import deque
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import StoreId
-from flaredb.wire.envelopes import Beat
+from flaredb.wire.peers.messages import (
+    StoreHeartbeat,
+)
 
 LONG_WAIT = 0.5
 """A sync that takes this many election timeouts is long."""
@@ -138,13 +140,13 @@ class StoreSpeed:
         self._recovery = min(2 * self._recovery, RECOVERY_MAX) if is_relapse else RECOVERY
         return True
 
-    def tell(self, beat: Beat) -> None:
+    def tell(self, beat: StoreHeartbeat) -> None:
         """Put the own report into a heartbeat of this store."""
-        beat.conf_ver, beat.hibernate = self.own.lag_ms, self.own.is_slow
+        beat.disk_lag_ms, beat.is_slow = self.own.lag_ms, self.own.is_slow
 
-    def hear(self, beat: Beat) -> bool:
+    def hear(self, beat: StoreHeartbeat) -> bool:
         """Take the report from the heartbeat of another store. True if it was as if down, and is back."""
-        store_id, lag_ms, is_slow = beat.from_store, beat.conf_ver, beat.hibernate
+        store_id, lag_ms, is_slow = beat.from_store, beat.disk_lag_ms, beat.is_slow
         was_down = self.is_as_if_down(store_id)
         if lag_ms or is_slow:
             self._others[store_id] = (self._ticked_ms, SpeedReport(lag_ms, is_slow))

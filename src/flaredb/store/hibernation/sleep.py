@@ -32,7 +32,7 @@ from flaredb.store.replicas.peer import Peer
 from flaredb.store.replication.compact_log import is_compactable
 from flaredb.store.state import StoreState
 from flaredb.store.watches.watching import is_unwatched
-from flaredb.wire.envelopes import Beat
+from flaredb.wire.peers.envelopes import Beat
 
 # ------------------------------------------------ begin
 

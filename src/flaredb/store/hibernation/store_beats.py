@@ -4,11 +4,16 @@ from __future__ import annotations
 
 from flaredb.model.ids import StoreId
 from flaredb.store.health.speed import LONG_WAIT
-from flaredb.store.hibernation.store_liveness import STOPPING
 from flaredb.store.reads.lease_trust import update_lease_trust
 from flaredb.store.state import StoreState
-from flaredb.wire.envelopes import Beat, Flat
-from flaredb.wire.suspects import suspects_envelope
+from flaredb.wire.peers.envelopes import Beat, Flat, RaftEnvelope
+from flaredb.wire.peers.messages import (
+    ReplicaNotice,
+    StoreHeartbeat,
+    SuspectedStores,
+)
+
+_FOR_REGIONS = (Flat, Beat, RaftEnvelope, ReplicaNotice)
 
 
 def send_beats(store: StoreState) -> None:
@@ -21,7 +26,7 @@ def send_beats(store: StoreState) -> None:
         _send_beat(store, other)
 
 
-def take_store_beat(store: StoreState, beat: Beat) -> None:
+def take_store_beat(store: StoreState, beat: StoreHeartbeat) -> None:
     """Take the heartbeat of another store. One that begins to monitor this store gets a response at once."""
     liveness, other = store.liveness, beat.from_store
     was_quiet = liveness.is_quiet(other)
@@ -38,7 +43,8 @@ def take_store_beat(store: StoreState, beat: Beat) -> None:
 def join_messages(store: StoreState) -> None:
     """Add heartbeats to the Raft messages for quiet partners: awake regions depend on their clocks and disks."""
     for other, envelopes in store.outbox.by_store.items():
-        if envelopes and envelopes[0].region_id and store.liveness.note_sending(other, type(envelopes[-1]) is Flat):
+        is_for_region = envelopes and isinstance(envelopes[0], _FOR_REGIONS)
+        if is_for_region and store.liveness.note_sending(other, type(envelopes[-1]) is Flat):
             _send_beat(store, other)
 
 
@@ -46,7 +52,7 @@ def tell_suspects(store: StoreState) -> None:
     """Pass new suspects on to all partners."""
     if suspects := store.liveness.take_suspects():
         for other in store.liveness.silent_for(0):
-            store.outbox.put(suspects_envelope(store.store_id, other, suspects))
+            store.outbox.put(SuspectedStores(store.store_id, other, suspects))
             if other in suspects or store.store_id in suspects:
                 _send_beat(store, other)
 
@@ -61,6 +67,5 @@ def _send_beat(store: StoreState, other: StoreId) -> None:
     beat = store.liveness.beat(other, store.now_ms)
     store.speed.tell(beat)
     store.space.tell(beat)
-    if store.is_leaving or store.is_closing:
-        beat.to_peer = STOPPING
+    beat.is_stopping = store.is_leaving or store.is_closing
     store.outbox.put(beat)

@@ -1,7 +1,7 @@
 """Which other stores are alive, as seen from here.
 
 Replicas that hibernate send nothing, so none would notice that their leader is gone. Therefore *partners*, stores that
-share a region, *monitor* each other: they exchange a heartbeat of their own (a Beat of region 0) once per heartbeat
+share a region, *monitor* each other: they exchange a heartbeat of their own (a StoreHeartbeat) once per heartbeat
 interval, for as long as either of them asks for it. Any other message from a store shows that it is alive, too. Silence
 is counted in the ticks of this store, like election timeouts: after a pause of this process, waiting messages are read
 before any store is taken for dead.
@@ -30,12 +30,15 @@ from itertools import filterfalse, islice
 from random import Random
 
 from flaredb.lazy_dataclasses import dataclass
-from flaredb.model.ids import PeerId, RegionId, StoreId
+from flaredb.model.ids import StoreId
 from flaredb.model.region import Region
 from flaredb.store.hibernation.suspects import Suspects
 from flaredb.store.reads.clock_watch import ClockWatch, Sample
 from flaredb.store.settings import RaftstoreConfig
-from flaredb.wire.envelopes import Beat
+from flaredb.wire.peers.messages import (
+    Asks,
+    StoreHeartbeat,
+)
 
 FEW_PARTNERS = 4
 """A store with no more than these monitors them all."""
@@ -47,18 +50,8 @@ SUSPECT_MEMORY = 5
 SUSPECT_MONITORED = 7
 """Election timeouts. A suspect is monitored for longer than it is remembered, because it is no news until then."""
 
-UNSTATED, ASKS_ALL, ASKS, ASKS_NOTHING = map(PeerId, range(4))
-"""``from_peer`` of a heartbeat: its sender is older than 0.7, and monitors all its partners; it has few, and does the
-same; it asks the receiver for heartbeats; it does not."""
-
-STOPPING = PeerId(1)
-"""``to_peer`` of a heartbeat: its sender is about to stop. Stores before 0.7 neither set nor read it."""
-
 STRANGERS_MAX = 256
 """Stores answered at most that share no region with this one."""
-
-NO_REGION = RegionId(0)
-"""Marks a store's own heartbeats."""
 
 
 @dataclass(slots=True)
@@ -74,7 +67,7 @@ class _Partner:
     grace_ticks: int = 0
     """How much later than usual the next message may come without suspicion, because it takes a round trip."""
 
-    request: PeerId = ASKS_ALL
+    request: Asks | None = Asks.ALL
     is_stopping: bool = False
     """What its last heartbeat said."""
 
@@ -159,26 +152,26 @@ class StoreLiveness:
         """Note that a store works again which was never silent."""
         self._changes.append(store_id)
 
-    def heard_beat(self, beat: Beat, now_ms: int) -> bool:
+    def heard_beat(self, beat: StoreHeartbeat, now_ms: int) -> bool:
         """Take a store's own heartbeat. True if its clock is now judged differently."""
         self.heard(beat.from_store)
         partner = self._known.get(beat.from_store)
         if partner is None:
-            if beat.from_peer != ASKS_NOTHING and len(self._strangers) < STRANGERS_MAX:
-                self._strangers[beat.from_store] = _Partner(beat_ms=beat.index, beat_came_ms=now_ms)
+            if beat.asks is not Asks.NOT_RECEIVER and len(self._strangers) < STRANGERS_MAX:
+                self._strangers[beat.from_store] = _Partner(beat_ms=beat.sent_ms, beat_came_ms=now_ms)
             return False
-        if partner.start_id != beat.term:
+        if partner.start_id != beat.start_id:
             if partner.start_id:
                 self._changes.append(beat.from_store)
-            partner.start_id = beat.term
+            partner.start_id = beat.start_id
             partner.beat_ms = 0
             partner.watch.restart()
         is_judged_anew = self._compare_clocks(partner, beat, now_ms)
-        if beat.index == partner.beat_ms:
-            partner.request, partner.is_stopping = beat.from_peer, beat.to_peer == STOPPING
+        if beat.sent_ms == partner.beat_ms:
+            partner.request, partner.is_stopping = beat.asks, beat.is_stopping
         if partner.watch.is_fast:
             self._ask(beat.from_store, self._patience_ticks)
-        elif partner.request != ASKS_NOTHING:
+        elif partner.request is not Asks.NOT_RECEIVER:
             self._monitored[beat.from_store] = partner
         elif partner.asked_until is None and self.has_many:
             self._monitored.pop(beat.from_store, None)
@@ -190,8 +183,8 @@ class StoreLiveness:
             if not self.suspects.is_known(store_id):
                 self._suspect(store_id, min(missed_ticks, self._late_ticks + self._beat_ticks))
 
-    def _compare_clocks(self, partner: _Partner, beat: Beat, now_ms: int) -> bool:
-        shown_ms, sent_ms, noted_ms = beat.index, beat.commit, beat.version
+    def _compare_clocks(self, partner: _Partner, beat: StoreHeartbeat, now_ms: int) -> bool:
+        shown_ms, sent_ms, noted_ms = beat.sent_ms, beat.echo_ms, beat.echo_came_ms
         if shown_ms <= partner.beat_ms:
             return False  # a later one came first
         partner.beat_ms, partner.beat_came_ms, partner.echo_ms = shown_ms, now_ms, sent_ms
@@ -241,14 +234,14 @@ class StoreLiveness:
         for store_id, partner in list(self._monitored.items()) if self.has_many else ():
             if partner.asked_until is not None and partner.asked_until <= partner.heard_tick:
                 partner.asked_until = None
-                if partner.request == ASKS_NOTHING:
+                if partner.request is Asks.NOT_RECEIVER:
                     partner.silent_ticks = 0
                     del self._monitored[store_id]
         return receivers
 
     def _ask_regulars(self) -> None:
         """Ask the monitors, and one more partner in turn, which finds a failed link that nothing uses."""
-        if any(partner.request == UNSTATED for partner in self._monitored.values()):
+        if any(partner.request is None for partner in self._monitored.values()):
             self.monitor_all()  # older stores pass no suspects on
         for store_id in islice(filterfalse(self.is_silent, self._preferred), MONITORS):
             self._ask(store_id, self._beat_ticks)
@@ -267,7 +260,7 @@ class StoreLiveness:
             if partner.silent_ticks == self._patience_ticks:
                 self._changes.append(store_id)
             is_late = partner.silent_ticks in (self._late_ticks + partner.grace_ticks, self._patience_ticks)
-            if is_late and (self.has_many or partner.request in (ASKS, ASKS_NOTHING)):
+            if is_late and (self.has_many or partner.request in (Asks.RECEIVER, Asks.NOT_RECEIVER)):
                 late.append(store_id)
         for store_id in late:
             if not self.suspects.is_known(store_id):
@@ -338,10 +331,17 @@ class StoreLiveness:
             if partner.watch.is_fast and partner.silent_ticks < self._patience_ticks
         ]
 
-    def beat(self, store_id: StoreId, now_ms: int) -> Beat:
+    def beat(self, store_id: StoreId, now_ms: int) -> StoreHeartbeat:
         """This store's own heartbeat for a partner or a stranger."""
         partner = self._known.get(store_id) or self._strangers[store_id]
         partner.sent_tick = self._tick
-        request = ASKS_NOTHING if partner.asked_until is None else ASKS if self.has_many else ASKS_ALL
-        address = (NO_REGION, request, self._own_id, PeerId(0), store_id)
-        return Beat(*address, 0, partner.beat_came_ms, False, self._start_id, now_ms, partner.beat_ms)
+        request = Asks.NOT_RECEIVER if partner.asked_until is None else Asks.RECEIVER if self.has_many else Asks.ALL
+        return StoreHeartbeat(
+            self._own_id,
+            store_id,
+            start_id=self._start_id,
+            asks=request,
+            sent_ms=now_ms,
+            echo_ms=partner.beat_ms,
+            echo_came_ms=partner.beat_came_ms,
+        )

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.region import Peer as PeerMeta
-from flaredb.model.region import Region
+from flaredb.model.region import Region, RegionEpoch
 from flaredb.raft import Message, MessageType
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.hibernation.sleep import wake
@@ -24,7 +24,11 @@ from flaredb.store.messages import CheckRegion, RegionChecked
 from flaredb.store.replicas.lifecycle import destroy, last_commit
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
-from flaredb.wire.envelopes import RaftEnvelope
+from flaredb.wire.peers.envelopes import RaftEnvelope
+from flaredb.wire.peers.messages import (
+    MergeNotice,
+    TombstoneNotice,
+)
 
 PD_QUESTION_MS_MIN = 1_000
 """Shortest time between two questions to PD about the same replica."""
@@ -62,25 +66,24 @@ def _ask_pd(store: StoreState, peer: Peer, interval_ms: int) -> None:
         store.emit(CheckRegion(peer.region.id, peer.region.start_key))
 
 
-def on_tombstone(store: StoreState, envelope: RaftEnvelope) -> None:
+def on_tombstone(store: StoreState, notice: TombstoneNotice) -> None:
     """Handle the notice of a member that the replica here was removed."""
-    peer = store.peers.get(envelope.region_id)
-    if envelope.message.index:
-        _on_merged(store, peer, envelope)
-    elif peer is not None and peer.meta.id == envelope.to_peer:
+    peer = store.peers.get(notice.region_id)
+    if peer is not None and peer.meta.id == notice.to_peer:
         # An empty replica has no epoch, so even a member that has yet to learn of it takes it for a removed one.
-        if envelope.conf_ver > peer.member_conf_ver:
-            on_member_says_removed(store, peer, envelope.from_store)
+        if notice.epoch.conf_ver > peer.member_conf_ver:
+            on_member_says_removed(store, peer, notice.from_store)
 
 
-def _on_merged(store: StoreState, replica: Peer | Hibernated | None, envelope: RaftEnvelope) -> None:
+def on_merged(store: StoreState, notice: MergeNotice) -> None:
     """Handle the notice that the region was merged into another."""
-    if replica is None or replica.meta.id != envelope.to_peer:
+    replica = store.peers.get(notice.region_id)
+    if replica is None or replica.meta.id != notice.to_peer:
         return
     peer = wake(store, replica)
     if not _hears_leader(store, peer):
-        peer.removal.merged_into = (RegionId(envelope.message.index), envelope.message.commit)
-    on_member_says_removed(store, peer, envelope.from_store)
+        peer.removal.merged_into = (notice.target_id, notice.target_version)
+    on_member_says_removed(store, peer, notice.from_store)
 
 
 def on_member_says_removed(store: StoreState, replica: Peer | Hibernated, from_store: StoreId) -> None:
@@ -203,16 +206,13 @@ def send_tombstone_notice(store: StoreState, envelope: RaftEnvelope, own_id: Pee
     """Tell a removed replica that asks for votes that it was removed. Otherwise it would go on asking for ever."""
     if envelope.message.msg_type not in _REFUSALS:
         return
-    notice = RaftEnvelope(
-        region.id,
-        own_id,
+    notice = TombstoneNotice(
         store.store_id,
-        envelope.from_peer,
         envelope.from_store,
-        region.epoch.conf_ver,
-        region.epoch.version,
-        Message(to=envelope.from_peer, from_=own_id),
-        is_tombstone=True,
+        region_id=region.id,
+        from_peer=own_id,
+        to_peer=envelope.from_peer,
+        epoch=region.epoch,
     )
     store.outbox.put(notice)
 
@@ -221,10 +221,17 @@ def send_merge_notice(store: StoreState, envelope: RaftEnvelope, target_id: Regi
     """Tell a replica that asks for votes that its region was merged into another, which has this version since."""
     if envelope.message.msg_type not in _REFUSALS:
         return
-    message = Message(to=envelope.from_peer, from_=envelope.to_peer, index=target_id, commit=version)
-    sender = (envelope.to_peer, store.store_id, envelope.from_peer, envelope.from_store)
-    epoch = (envelope.conf_ver, envelope.version)
-    store.outbox.put(RaftEnvelope(envelope.region_id, *sender, *epoch, message, is_tombstone=True))
+    notice = MergeNotice(
+        store.store_id,
+        envelope.from_store,
+        region_id=envelope.region_id,
+        from_peer=envelope.to_peer,
+        to_peer=envelope.from_peer,
+        epoch=RegionEpoch(conf_ver=envelope.conf_ver, version=envelope.version),
+        target_id=target_id,
+        target_version=version,
+    )
+    store.outbox.put(notice)
 
 
 def refuse_vote(store: StoreState, envelope: RaftEnvelope, region: Region) -> None:

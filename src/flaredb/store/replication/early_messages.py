@@ -13,7 +13,7 @@ from collections import OrderedDict
 from flaredb.model.ids import PeerId, RegionId
 from flaredb.raft import MessageType
 from flaredb.raft.types import entry_size_bytes
-from flaredb.wire.envelopes import RaftEnvelope
+from flaredb.wire.peers.envelopes import RaftEnvelope
 
 MESSAGES_MAX = 4096
 SIZE_BYTES_MAX = 8 * 1024 * 1024

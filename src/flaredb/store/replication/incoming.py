@@ -1,11 +1,16 @@
 """Handles messages from other stores: finds their replica, creates it if necessary, and drops what is out of date.
 
-Order of decisions for one envelope: the shortcut for steady regions (steady.py); what no replica would send
-(sanity.py); a tombstone notice; a later or earlier replica of the region on this store; a sender that was removed and
+Extra messages go to the handler of their type.
+
+Order of decisions for one of Raft's: the shortcut for steady regions (steady.py); what no replica would send
+(sanity.py); a later or earlier replica of the region on this store; a sender that was removed and
 does not know it; the creation of an empty replica; what contradicts the state here (sanity.py); then Raft.
 """
 
 from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
 
 from flaredb.raft import Message, MessageType, RaftError, SnapshotStatus
 from flaredb.store.health.slow_disks import steps_aside
@@ -13,13 +18,13 @@ from flaredb.store.health.slow_links import take_probe
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.hibernation.sleep import accept_hibernate, is_known_to, on_accepted, on_awake, respond, wake
 from flaredb.store.hibernation.store_beats import take_store_beat
-from flaredb.store.hibernation.store_liveness import NO_REGION
 from flaredb.store.messages import SnapshotReceived, SnapshotSent
 from flaredb.store.replicas.lifecycle import empty_region, empty_replica, merged_into, read_tombstone
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.replicas.removal import (
     is_replaced_by,
     on_member_says_removed,
+    on_merged,
     on_range_wanted,
     on_tombstone,
     refuse_vote,
@@ -30,15 +35,29 @@ from flaredb.store.replication.backlog import is_fit_to_lead
 from flaredb.store.replication.compact_log import note_snapshot_sent
 from flaredb.store.replication.sanity import contradiction, lost_entries, malformed, malformed_snapshot
 from flaredb.store.replication.steady import take_steady_message
-from flaredb.store.snapshots.filling import NOTICE, on_notice
+from flaredb.store.snapshots.filling import on_notice
 from flaredb.store.snapshots.install import accept_snapshot
 from flaredb.store.state import StoreState
-from flaredb.store.txn.deadlocks import on_waits
+from flaredb.store.txn.deadlocks import on_deadlock, on_waits_begun, on_waits_ended
 from flaredb.store.writes.full_disks import drops_append
-from flaredb.wire.envelopes import Beat, Flat, RaftEnvelope
+from flaredb.wire.peers.envelopes import Beat, Flat, RaftEnvelope
+from flaredb.wire.peers.messages import (
+    ClockReading,
+    DeadlockFound,
+    ExtraMessage,
+    FillingNotice,
+    MergeNotice,
+    PeerMessage,
+    PieceSizes,
+    ProbeHop,
+    StoreHeartbeat,
+    SuspectedStores,
+    TombstoneNotice,
+    WaitsBegun,
+    WaitsEnded,
+)
 from flaredb.wire.records import StateCorrupted
 from flaredb.wire.states import decode_region
-from flaredb.wire.suspects import suspects_in
 
 CONTRADICTION = "raft message contradicts what is stored here"
 """Event name of the log line. In the simulator no store misbehaves, so there it is a failure."""
@@ -49,27 +68,32 @@ LOST_ENTRIES = "lost_entries"
 _APPEND = MessageType.MsgAppend
 _TIMEOUT_NOW = MessageType.MsgTimeoutNow
 
+HANDLERS: dict[type[ExtraMessage], Callable[[StoreState, Any], None]] = {
+    StoreHeartbeat: take_store_beat,
+    ClockReading: lambda store, reading: store.time.hear(reading),
+    SuspectedStores: lambda store, suspected: store.liveness.heard_suspects(suspected.missed_ticks),
+    ProbeHop: take_probe,
+    WaitsBegun: on_waits_begun,
+    WaitsEnded: on_waits_ended,
+    DeadlockFound: on_deadlock,
+    TombstoneNotice: on_tombstone,
+    MergeNotice: on_merged,
+    FillingNotice: on_notice,
+    PieceSizes: lambda _store, _sizes: None,
+}
 
-def take_envelope(store: StoreState, envelope: RaftEnvelope) -> None:
-    """Hand a message to its replica. A message without one is dropped, as if the network had lost it."""
+
+def take_envelope(store: StoreState, envelope: PeerMessage) -> None:
+    """Hand a message to its handler or replica. A message without one is dropped, as if the network had lost it."""
     if type(envelope) is Flat:
         if take_steady_message(store, envelope):
             return
         envelope = envelope.expanded()
     elif type(envelope) is Beat:
-        if envelope.region_id == NO_REGION:
-            take_store_beat(store, envelope)
-            return
         if _take_beat(store, envelope):
             return
-    if envelope.region_id == NO_REGION:
-        if (suspects := suspects_in(envelope)) is not None:
-            store.liveness.heard_suspects(suspects)
-        elif not store.time.hear(envelope) and not take_probe(store, envelope):
-            on_waits(store, envelope)
-        return
-    if envelope.is_tombstone:
-        on_tombstone(store, envelope)
+    elif isinstance(envelope, ExtraMessage):
+        HANDLERS[type(envelope)](store, envelope)
         return
     reason = malformed(envelope)
     if reason is not None:
@@ -160,10 +184,6 @@ def _step(store: StoreState, peer: Peer, envelope: RaftEnvelope) -> None:
         store.is_leaving or not is_fit_to_lead(peer) or steps_aside(store, peer.region)
     ):
         return  # it could not serve as leader, so the transfer waits or fails
-    if message.msg_type is NOTICE and not message.entries:
-        if not message.context:  # leaders of 0.5 to 0.8 send the sizes of a split's pieces in one
-            on_notice(store, peer, envelope)
-        return
     if message.msg_type is MessageType.MsgReadIndexResp and store.readiness.hear(peer.region.id, message):
         return
     if sender not in peer.contacts.store_of:

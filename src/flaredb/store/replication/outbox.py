@@ -11,7 +11,10 @@ from flaredb.raft.steady import Append, Heartbeat
 from flaredb.store.messages import SendSnapshot
 from flaredb.store.replicas.peer import Peer, Unsynced
 from flaredb.store.snapshots.outgoing import OutgoingSnapshots
-from flaredb.wire.envelopes import Beat, Flat, RaftEnvelope
+from flaredb.wire.peers.envelopes import Beat, Flat, RaftEnvelope
+from flaredb.wire.peers.messages import (
+    PeerMessage,
+)
 
 _NORMAL = EntryType.EntryNormal
 _APPEND = MessageType.MsgAppend
@@ -29,14 +32,14 @@ class Outbox:
 
     def __init__(self, outgoing_snapshots: OutgoingSnapshots) -> None:
         self._outgoing_snapshots = outgoing_snapshots
-        self.by_store: defaultdict[StoreId, list[RaftEnvelope]] = defaultdict(list)
+        self.by_store: defaultdict[StoreId, list[PeerMessage]] = defaultdict(list)
         self.snapshots: list[SendSnapshot] = []
 
-    def put(self, envelope: RaftEnvelope) -> None:
-        """Add a complete envelope."""
-        self.by_store[envelope.to_store].append(envelope)
+    def put(self, message: PeerMessage) -> None:
+        """Add a message that has its addresses."""
+        self.by_store[message.to_store].append(message)
 
-    def take_messages(self) -> dict[StoreId, list[RaftEnvelope]]:
+    def take_messages(self) -> dict[StoreId, list[PeerMessage]]:
         """Remove and return the messages, by receiving store."""
         taken, self.by_store = self.by_store, defaultdict(list)
         return taken

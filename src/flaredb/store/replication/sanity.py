@@ -18,8 +18,8 @@ from flaredb.raft import (
 )
 from flaredb.store.replication.roles import conf_state_of
 from flaredb.wire.entries import EntryCorrupted, decode_change_peers
-from flaredb.wire.envelopes import RaftEnvelope
 from flaredb.wire.long_writes import check_received
+from flaredb.wire.peers.envelopes import RaftEnvelope
 
 TERM_JUMP_MAX = 1 << 40
 """Largest plausible difference between two terms: 30 years of one election per millisecond."""
@@ -28,6 +28,7 @@ _APPEND = MessageType.MsgAppend
 _HEARTBEAT = MessageType.MsgHeartbeat
 _APPEND_RESPONSE = MessageType.MsgAppendResponse
 _READ_INDEX = MessageType.MsgReadIndex
+_READ_INDEX_RESPONSE = MessageType.MsgReadIndexResp
 _NORMAL = EntryType.EntryNormal
 _NEVER_SENT = frozenset({MessageType.MsgPropose, MessageType.MsgSnapshot})
 """Proposals are not forwarded, and snapshots arrive on connections of their own, with their rows."""
@@ -42,7 +43,7 @@ def malformed(envelope: RaftEnvelope) -> str | None:
     kind = message.msg_type
     if envelope.region_id < 1 or envelope.from_peer < 1 or envelope.to_peer < 1:
         return "an id is 0"
-    if kind in _NEVER_SENT:
+    if kind in _NEVER_SENT or (kind is _READ_INDEX_RESPONSE and not message.entries):
         return f"{kind.name} is not sent like this"
     return _malformed_head(envelope, message) or (_malformed_append(message) if kind is _APPEND else None)
 

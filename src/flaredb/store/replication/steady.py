@@ -14,8 +14,8 @@ from flaredb.raft import EntryType, MessageType
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
 from flaredb.wire.entries import TIMED_WRITE, WRITE, EntryCorrupted
-from flaredb.wire.envelopes import Flat
 from flaredb.wire.long_writes import check_received
+from flaredb.wire.peers.envelopes import Flat
 
 SMALL_WRITE_BYTES_MAX = 4 * KIB
 

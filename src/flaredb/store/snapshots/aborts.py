@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from flaredb.store.replication.compact_log import CATCH_UP_FACTOR
 from flaredb.store.state import StoreState
-from flaredb.wire.envelopes import RaftEnvelope
+from flaredb.wire.peers.envelopes import RaftEnvelope
 
 
 def reason_to_abort(store: StoreState, envelope: RaftEnvelope) -> str | None:

@@ -5,20 +5,18 @@ keep its log for that long. Until it has the rows, and has applied what was comm
 It says so at every heartbeat interval, and once more at the end. The leader reports it to PD as lagging.
 A follower that is far behind in applying its log does the same (replication/backlog.py).
 
-A notice is a MsgReadIndexResp without entries, which the leaders of FlareDB 0.2 ignore; ``reject``: not filled yet.
 Notices affect no safety. If the last one is lost, the one before it expires.
 """
 
 from __future__ import annotations
 
 from flaredb.model.ids import PeerId
-from flaredb.raft import Message, MessageType
 from flaredb.store.hibernation.sleep import wake
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
-from flaredb.wire.envelopes import RaftEnvelope
-
-NOTICE = MessageType.MsgReadIndexResp
+from flaredb.wire.peers.messages import (
+    FillingNotice,
+)
 
 VALID_ELECTIONS = 2
 """Election timeouts for which a notice holds. By then Raft does not take a silent replica for alive."""
@@ -39,16 +37,35 @@ def tell_leaders(store: StoreState) -> None:
         elif not filling.take_turn((peer.term, peer.node.leader_id), store.now_ms, interval_ms):
             continue
         if not peer.is_leader:
-            store.outbox.add(peer, [Message(NOTICE, peer.node.leader_id, peer.meta.id, peer.term, reject=is_filling)])
+            _send_notice(store, peer, is_filling)
 
 
-def on_notice(store: StoreState, peer: Peer, envelope: RaftEnvelope) -> None:
+def _send_notice(store: StoreState, peer: Peer, is_filling: bool) -> None:
+    leader = PeerId(peer.node.leader_id)
+    if (to_store := peer.contacts.store_of.get(leader)) is not None:
+        notice = FillingNotice(
+            store.store_id,
+            to_store,
+            region_id=peer.region.id,
+            from_peer=peer.meta.id,
+            to_peer=leader,
+            epoch=peer.region.epoch,
+            term=peer.term,
+            is_filling=is_filling,
+        )
+        store.outbox.put(notice)
+
+
+def on_notice(store: StoreState, notice: FillingNotice) -> None:
     """Take the notice of a member."""
-    sender, message = PeerId(envelope.from_peer), envelope.message
-    if not peer.is_leader or message.term != peer.term or peer.region.peer(sender) is None:
+    replica, sender = store.peers.get(notice.region_id), notice.from_peer
+    if replica is None or replica.meta.id != notice.to_peer or replica.region.peer(sender) is None:
+        return
+    peer = wake(store, replica)
+    if not peer.is_leader or notice.term != peer.term:
         return
     peer.idle.end()
-    if message.reject:
+    if notice.is_filling:
         peer.reports.note_filling(sender, store.now_ms + VALID_ELECTIONS * store.speed.election_ms)
     elif peer.reports.note_filled(sender):
         store.report(peer)

@@ -9,44 +9,30 @@ them.
 from __future__ import annotations
 
 import hashlib
-from enum import IntEnum
+from collections.abc import Callable
+from typing import TypeVar
 
-import msgspec
-
-from flaredb.model.ids import PeerId, StoreId
+from flaredb.model.ids import StoreId
 from flaredb.model.keys import encode_memcomparable
-from flaredb.raft import Message, MessageType
-from flaredb.store.hibernation.store_liveness import NO_REGION
 from flaredb.store.messages import RefreshRoutes
 from flaredb.store.state import StoreState
 from flaredb.store.txn.region_txns import RegionTxns
-from flaredb.store.txn.wait_graph import Wait
 from flaredb.txn.answers import Deadlock, PessimisticLockAnswer, WaitForEntry
-from flaredb.wire.envelopes import RaftEnvelope
+from flaredb.wire.peers.messages import (
+    DeadlockFound,
+    ExtraMessage,
+    Wait,
+    WaitsBegun,
+    WaitsEnded,
+)
 
-_NOBODY = PeerId(0)
-
-
-class _Kind(IntEnum):
-    BEGUN = 0
-    ENDED = 1
-    DEADLOCK = 2
-
-
-class _News(msgspec.Struct, array_like=True):
-    """Content of a message about waits. For DEADLOCK, ``waits`` is the circle, and the last wait closed it."""
-
-    kind: _Kind
-    waits: list[Wait]
-
-
-_encode = msgspec.msgpack.Encoder().encode
-_decode = msgspec.msgpack.Decoder(_News).decode
+_M = TypeVar("_M", bound=ExtraMessage)
 
 
 def wait_begins(store: StoreState, wait: Wait) -> None:
     """Report a new wait to the detector."""
-    _tell_detector(store, _News(_Kind.BEGUN, [wait]))
+    if (detector := _detector(store)) is not None:
+        _tell(store, WaitsBegun(store.store_id, detector, [wait]), on_waits_begun)
 
 
 def wait_ran_out(store: StoreState) -> None:
@@ -59,25 +45,16 @@ def waits_ended(store: StoreState, txns: RegionTxns) -> None:
     """Report to the detector which waits in a region have ended."""
     if txns.ended_waits:
         ended, txns.ended_waits = txns.ended_waits, []
-        _tell_detector(store, _News(_Kind.ENDED, ended))
+        if (detector := _detector(store)) is not None:
+            _tell(store, WaitsEnded(store.store_id, detector, ended), on_waits_ended)
 
 
-def on_waits(store: StoreState, envelope: RaftEnvelope) -> None:
-    """Handle a message about waits from another store."""
-    try:
-        news = _decode(envelope.message.context)
-    except msgspec.MsgspecError:
-        store.dropped.count_refused()
-        return
-    _take(store, envelope.from_store, news)
-
-
-def _tell_detector(store: StoreState, news: _News) -> None:
-    detector = _detector(store)
-    if detector == store.store_id:
-        _take(store, detector, news)
-    elif detector is not None:
-        _send(store, detector, news)
+def _tell(store: StoreState, message: _M, handle: Callable[[StoreState, _M], None]) -> None:
+    """Send a message, or handle it at once if it is for this store."""
+    if message.to_store == store.store_id:
+        handle(store, message)
+    else:
+        store.outbox.put(message)
 
 
 def _detector(store: StoreState) -> StoreId | None:
@@ -90,29 +67,22 @@ def _detector(store: StoreState) -> StoreId | None:
     return route.leader.store_id if route is not None and route.leader is not None else None
 
 
-def _send(store: StoreState, to_store: StoreId, news: _News) -> None:
-    message = Message(MessageType.MsgHup, context=_encode(news))
-    store.outbox.put(RaftEnvelope(NO_REGION, _NOBODY, store.store_id, _NOBODY, to_store, 0, 0, message))
+def on_waits_begun(store: StoreState, begun: WaitsBegun) -> None:
+    """As the detector, remember new waits, and answer those that close a circle."""
+    for wait in begun.waits:
+        if circle := store.waits.add(wait, store.now_ms):
+            _tell(store, DeadlockFound(store.store_id, begun.from_store, circle), on_deadlock)
 
 
-def _take(store: StoreState, from_store: StoreId, news: _News) -> None:
-    if news.kind is _Kind.DEADLOCK:
-        _break(store, news.waits)
-        return
-    for wait in news.waits:
-        if news.kind is _Kind.ENDED:
-            store.waits.remove(wait)
-            continue
-        circle = store.waits.add(wait, store.now_ms)
-        if circle and from_store == store.store_id:
-            _break(store, circle)
-        elif circle:
-            _send(store, from_store, _News(_Kind.DEADLOCK, circle))
+def on_waits_ended(store: StoreState, ended: WaitsEnded) -> None:
+    """As the detector, forget waits."""
+    for wait in ended.waits:
+        store.waits.remove(wait)
 
 
-def _break(store: StoreState, circle: list[Wait]) -> None:
+def on_deadlock(store: StoreState, found: DeadlockFound) -> None:
     """Refuse the lock whose wait has closed the circle, if it still waits here."""
-    wait = circle[-1]
+    wait = found.circle[-1]
     encoded = encode_memcomparable(wait.key)
     region = store.region_map.find(encoded)
     peer = store.awake.get(region.id) if region is not None else None
@@ -122,7 +92,7 @@ def _break(store: StoreState, circle: list[Wait]) -> None:
         if pending.wait is not None and (pending.wait.txn, pending.wait.key) == (wait.txn, wait.key):
             peer.txns.drop(pending)
             store.contention.note_conflict(wait.key, store.now_ms)
-            store.answer(pending.request, PessimisticLockAnswer([_error(circle)]))
+            store.answer(pending.request, PessimisticLockAnswer([_error(found.circle)]))
 
 
 def _error(circle: list[Wait]) -> Deadlock:

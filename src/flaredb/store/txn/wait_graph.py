@@ -2,21 +2,13 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from flaredb.wire.peers.messages import Wait
 
 EDGE_MS = 2_000
 """How long a wait is remembered. It normally ends earlier, but the message that says so can be lost."""
 
 EDGES_MAX = 100_000
 """Waits that are remembered at once. Further ones are not checked, and end by their time limit."""
-
-
-class Wait(NamedTuple):
-    """Transaction ``txn`` wants ``key``, which ``holder`` has locked. Both are start timestamps."""
-
-    txn: int
-    holder: int
-    key: bytes
 
 
 class WaitGraph:

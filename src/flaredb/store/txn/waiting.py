@@ -20,7 +20,6 @@ from flaredb.store.txn.admission import answer_as_read, txns_of
 from flaredb.store.txn.deadlocks import wait_begins, wait_ran_out, waits_ended
 from flaredb.store.txn.latches import Pending, WaitReason
 from flaredb.store.txn.region_txns import RegionTxns
-from flaredb.store.txn.wait_graph import Wait
 from flaredb.txn.answers import Locked, LockInfo, PairsAnswer
 from flaredb.txn.commands import ConditionalWrite, Op, PessimisticLock, Prewrite
 from flaredb.txn.range_locking import is_range_lock
@@ -28,6 +27,7 @@ from flaredb.txn.requests import LOCK_TTL_MS_MAX
 from flaredb.txn.rows import encode_key
 from flaredb.txn.times import is_expired
 from flaredb.txn.versions import lock_on
+from flaredb.wire.peers.messages import Wait
 
 LOCK_WAIT_MS_MAX = 1_000
 """Longest wait of a pessimistic lock. Clients repeat the request then; the Rust and Python ones give up after 2 s."""

@@ -38,8 +38,12 @@ from flaredb.store.replication.transfer_leader import transfer_leader
 from flaredb.store.state import StoreState
 from flaredb.txn.commands import ConditionalWrite, Op, PessimisticLock, Prewrite
 from flaredb.wire.entries import EntryCorrupted
-from flaredb.wire.envelopes import Beat, RaftEnvelope
 from flaredb.wire.long_writes import WriteReader
+from flaredb.wire.peers.envelopes import Beat, RaftEnvelope
+from flaredb.wire.peers.messages import (
+    ExtraMessage,
+    PeerMessage,
+)
 
 MUTE_ELECTIONS = 6
 """A follower that stays behind responds to a heartbeat once in so many election timeouts: each response makes its
@@ -230,12 +234,13 @@ def _only_deletes(data: bytes) -> bool:
 
 def withhold_responses(store: StoreState) -> None:
     """Take the heartbeat responses of the followers that stay behind out of the outbox, unless they are needed."""
-    muted = store.space.muted
     for envelopes in store.outbox.by_store.values():
-        envelopes[:] = [each for each in envelopes if each.region_id not in muted or not _is_withheld(store, each)]
+        envelopes[:] = [each for each in envelopes if not _is_withheld(store, each)]
 
 
-def _is_withheld(store: StoreState, envelope: RaftEnvelope) -> bool:
+def _is_withheld(store: StoreState, envelope: PeerMessage) -> bool:
+    if isinstance(envelope, ExtraMessage) or envelope.region_id not in store.space.muted:
+        return False
     if type(envelope) is Beat:
         if not envelope.is_answer:
             return False

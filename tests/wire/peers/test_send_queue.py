@@ -6,10 +6,10 @@ import pytest
 
 from flaredb.model.limits import KIB, MIB
 from flaredb.raft.types import Entry, Message, MessageType
-from flaredb.wire.envelopes import RaftEnvelope
-from flaredb.wire.frames import FrameError, decode_envelopes
-from flaredb.wire.peer_stream import FRAME_SIZE_BYTES_MAX, FrameKind, FrameReader, PieceJoiner, encode_piece_head
-from flaredb.wire.send_queue import PIECE_BYTES, SendQueue
+from flaredb.wire.peers.envelopes import RaftEnvelope
+from flaredb.wire.peers.frames import FrameError, decode_envelopes
+from flaredb.wire.peers.peer_stream import FRAME_SIZE_BYTES_MAX, FrameKind, FrameReader, PieceJoiner, encode_piece_head
+from flaredb.wire.peers.send_queue import PIECE_BYTES, SendQueue
 
 
 def message(region_id, data=b"", kind=MessageType.MsgAppend):

@@ -22,9 +22,12 @@ from isal import isal_zlib
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.features import Sign, welcome_body
 from flaredb.raft import MessageType
-from flaredb.wire.envelopes import RaftEnvelope
-from flaredb.wire.frames import FrameError, decode_envelopes, encode_envelopes
-from flaredb.wire.peer_stream import FrameKind, encode_frame, encode_frame_head
+from flaredb.wire.peers.envelopes import RaftEnvelope
+from flaredb.wire.peers.frames import FrameError, decode_envelopes, encode_envelopes
+from flaredb.wire.peers.messages import (
+    ExtraMessage,
+)
+from flaredb.wire.peers.peer_stream import FrameKind, encode_frame, encode_frame_head
 from flaredb.wire.records import StateCorrupted
 from flaredb.wire.snapshots import CHUNK_BYTES_MAX
 
@@ -107,6 +110,8 @@ class SnapshotHead:
         envelopes = decode_envelopes(memoryview(body)[id_bytes + _SIZE.size :])
         if len(envelopes) != 1:
             raise FrameError(f"the head of a snapshot holds {len(envelopes)} messages, one expected")
+        if isinstance(envelopes[0], ExtraMessage):
+            raise FrameError(f"the head of a snapshot holds a {type(envelopes[0]).__name__}, no MsgSnapshot")
         message = envelopes[0].message
         if message.msg_type is not MessageType.MsgSnapshot or message.snapshot is None:
             raise FrameError(f"the head of a snapshot holds a {message.msg_type.name}, no MsgSnapshot")

@@ -3,19 +3,24 @@
 Fields are in the order of their dataclass. Those that most messages leave at the default (snapshot, rejection, context
 and the like) form an optional tail, which costs a single byte when absent. The fields for creating and removing
 replicas (the sender's range, the tombstone mark) form another. Beats, which idle regions send, have a list of their
-own that only compiled code reads and writes.
+own that only compiled code reads and writes. A batch also carries the extra messages of untagged.py.
 MessagePack instead of protobuf, because these bytes are encoded and decoded for every write (docs/adr/0094).
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any
 
 import msgspec
 
 from flaredb.model.errors import FlareDBError
 from flaredb.raft.types import ConfState, Message, MessageType, Snapshot, SnapshotMetadata
-from flaredb.wire.envelopes import Beat, Flat, RaftEnvelope, SnapshotTuple, TailTuple
+from flaredb.wire.peers.envelopes import Beat, Flat, RaftEnvelope, SnapshotTuple, TailTuple
+from flaredb.wire.peers.messages import (
+    PeerMessage,
+)
+from flaredb.wire.peers.untagged import NO_REGION, from_envelope, to_envelope
 
 ENVELOPES_VERSION = 3
 """First byte of a batch of envelopes. A store refuses other versions."""
@@ -32,21 +37,30 @@ class FrameError(FlareDBError):
     """Bytes from another store that this version cannot read."""
 
 
-def encode_envelopes(envelopes: list[RaftEnvelope]) -> bytes:
+def encode_envelopes(envelopes: Sequence[PeerMessage]) -> bytes:
     """Encode a batch. Senders use ``encode_envelopes_after``, which copies entries' data only once."""
     return bytes(encode_envelopes_after(b"", envelopes))
 
 
-def encode_envelopes_after(head: bytes, envelopes: list[RaftEnvelope]) -> bytearray:
+def encode_envelopes_after(head: bytes, envelopes: Sequence[PeerMessage]) -> bytearray:
     """Encode a batch behind ``head`` in one buffer, so that adding a frame's header needs no copy."""
     buffer = bytearray(head + _VERSION_BYTE)
-    beats = [envelope for envelope in envelopes if type(envelope) is Beat]
-    full = [each if type(each) is Flat else _envelope_tuple(each) for each in envelopes if type(each) is not Beat]
+    full: list[object] = []
+    beats = []
+    for each in envelopes:
+        if type(each) is Flat:
+            full.append(each)
+        elif type(each) is Beat:
+            beats.append(each)
+        elif type(envelope := to_envelope(each)) is Beat:
+            beats.append(envelope)
+        else:
+            full.append(_envelope_tuple(envelope))
     _encoder.encode_into((full, beats), buffer, len(buffer))
     return buffer
 
 
-def decode_envelopes(data: bytes | bytearray | memoryview) -> list[RaftEnvelope]:
+def decode_envelopes(data: bytes | bytearray | memoryview) -> list[PeerMessage]:
     """Decode a batch. The envelopes are in the order in which they were encoded, but beats come last.
 
     Errors: FrameError for an unknown version, and for truncated or foreign bytes.
@@ -58,11 +72,12 @@ def decode_envelopes(data: bytes | bytearray | memoryview) -> list[RaftEnvelope]
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
         raise FrameError(f"a batch of Raft messages of {len(data)} bytes cannot be read: {error}") from error
     full, beats = decoded
-    envelopes: list[RaftEnvelope] = [
+    envelopes: list[PeerMessage] = [
         each if each.msg_type in _FLAT and each.tail is None and each.lifecycle is None else _envelope(each)
         for each in full
     ]
-    envelopes += beats
+    if beats:
+        envelopes += [each if each.region_id != NO_REGION else from_envelope(each) for each in beats]
     return envelopes
 
 
@@ -133,13 +148,13 @@ def _snapshot_tuple(snapshot: Snapshot) -> tuple[Any, ...]:
     return (snapshot.data, conf_tuple, metadata.index, metadata.term)
 
 
-def _envelope(flat: Flat) -> RaftEnvelope:
+def _envelope(flat: Flat) -> PeerMessage:
     envelope = flat.expanded()
     if flat.tail is not None:
         _add_tail(envelope.message, flat.tail)
     if flat.lifecycle is not None:
         envelope.sender_range, envelope.is_tombstone = flat.lifecycle
-    return envelope
+    return from_envelope(envelope)
 
 
 def _add_tail(message: Message, tail: TailTuple) -> None:

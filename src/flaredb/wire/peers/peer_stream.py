@@ -2,24 +2,29 @@
 
 A frame is a 4-byte big-endian length, one byte of kind, and a body; the length counts kind and body. The dialling store
 sends Hello; the accepting store answers Welcome or Refusal. After Welcome the dialling store sends batches of
-envelopes (wire/frames.py), whole or in pieces, and the accepting store only confirms that bytes arrive.
+envelopes (frames.py), whole or in pieces, and tagged messages. The accepting store only confirms that bytes arrive.
 
 A connection that begins with SnapshotHello carries one snapshot instead
-(wire/snapshot_stream.py). To Identify the accepting store answers with its Identity, and closes the connection.
+(wire/peers/snapshot_stream.py). To Identify the accepting store answers with its Identity, and closes the connection.
 """
 
 from __future__ import annotations
 
 import struct
+from collections.abc import Sequence
 from enum import IntEnum
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.cluster import NO_PROCESS, StoreProcess
 from flaredb.model.features import Release, Sign, welcome_body
 from flaredb.model.ids import ClusterId, StoreId
-from flaredb.wire.envelopes import RaftEnvelope
-from flaredb.wire.frames import FrameError, encode_envelopes_after
+from flaredb.wire.peers.frames import FrameError, encode_envelopes_after
 from flaredb.wire.peers.member_tokens import release_in
+from flaredb.wire.peers.messages import (
+    ExtraMessage,
+    PeerMessage,
+)
+from flaredb.wire.peers.tagged import TAGS, encode_tagged
 
 PROTOCOL_VERSION = 2
 MAGIC = b"FlareDBpeer\n"
@@ -35,7 +40,7 @@ ADDRESS_BYTES_MAX = 512
 """Longest host:port in a hello."""
 
 EXTENDED_WELCOME = welcome_body(Sign.PEER_WELCOME)
-"""Body of the welcome of a store that knows DATA_HELLO and the kinds after it. Before 0.6 it is empty, and ignored."""
+"""Body of the welcome: its version, which says what the store knows. Before 0.6 it is empty, and ignored."""
 
 PIECES_BYTES_MAX = 4 * FRAME_SIZE_BYTES_MAX
 """Most bytes of incomplete batches on one connection. A sender's whole queue is smaller."""
@@ -84,6 +89,9 @@ class FrameKind(IntEnum):
 
     SNAPSHOT_PROGRESS = 32
     """The receiver has made progress. A sender asks for these frames by sending one before its head."""
+
+    TAGGED = 33
+    """One extra message with its tag (tagged.py)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -182,11 +190,22 @@ def encode_frame_head(kind: FrameKind, body_bytes: int) -> bytes:
 _ENVELOPES_HEAD = _FRAME_HEAD.pack(0, FrameKind.ENVELOPES)
 
 
-def encode_envelopes_frame(envelopes: list[RaftEnvelope]) -> bytearray:
+def encode_envelopes_frame(envelopes: Sequence[PeerMessage]) -> bytearray:
     """One whole frame with a batch of envelopes."""
     frame = encode_envelopes_after(_ENVELOPES_HEAD, envelopes)
     _LENGTH.pack_into(frame, 0, len(frame) - _LENGTH.size)
     return frame
+
+
+def encode_control_frames(messages: Sequence[PeerMessage], *, takes_tagged: bool) -> bytearray:
+    """A batch of envelopes, then a frame for each tagged message. An older store gets none, since it would close."""
+    if TAGS.keys().isdisjoint(map(type, messages)):
+        return encode_envelopes_frame(messages)
+    frames = encode_envelopes_frame([each for each in messages if type(each) not in TAGS])
+    for each in messages:
+        if takes_tagged and isinstance(each, ExtraMessage) and type(each) in TAGS:
+            frames += encode_frame(FrameKind.TAGGED, encode_tagged(each))
+    return frames
 
 
 def encode_piece_head(region_id: int, offset: int, piece_bytes: int, batch_bytes: int) -> bytes:

@@ -12,8 +12,15 @@ from collections.abc import Iterator
 from flaredb.model.ids import RegionId
 from flaredb.model.limits import KIB, MIB
 from flaredb.raft import MessageType
-from flaredb.wire.envelopes import Beat, Flat, RaftEnvelope
-from flaredb.wire.peer_stream import FRAME_HEAD_BYTES, encode_envelopes_frame, encode_piece_head
+from flaredb.wire.peers.envelopes import Beat, Flat, RaftEnvelope
+from flaredb.wire.peers.messages import (
+    ExtraMessage,
+    PeerMessage,
+    ProbeHop,
+)
+from flaredb.wire.peers.peer_stream import FRAME_HEAD_BYTES, encode_envelopes_frame, encode_piece_head
+from flaredb.wire.peers.tagged import TAGS, encode_tagged
+from flaredb.wire.peers.untagged import NO_REGION, to_envelope
 
 PIECE_BYTES = 16 * KIB
 SMALL_BYTES_MAX = 64 * KIB
@@ -55,14 +62,14 @@ class SendQueue:
         follower would reject them, and the leader would then read the entries again while there is still no room."""
 
     def route(
-        self, envelopes: list[RaftEnvelope], is_writable: bool
-    ) -> tuple[list[RaftEnvelope], list[RaftEnvelope], int]:
+        self, envelopes: list[PeerMessage], is_writable: bool
+    ) -> tuple[list[PeerMessage], list[RaftEnvelope], int]:
         """Queue the appends that cannot be sent at once. ``is_writable``: the data connection takes more.
 
-        Returns what to send now on the control connection and on the data connection, and how many were dropped.
+        Returns what to send now on the control and the data connection, and how many appends were dropped.
         Acknowledgements share the frame of the appends, which saves a system call, but never wait with them.
         """
-        control: list[RaftEnvelope] = []
+        control: list[PeerMessage] = []
         data: list[RaftEnvelope] = []
         size_bytes = 0
         for envelope in envelopes:
@@ -70,8 +77,8 @@ class SendQueue:
                 data.append(envelope)
                 for entry in envelope.entries:
                     size_bytes += len(entry[3])
-            elif type(envelope) is not Beat and envelope.message.msg_type in (_APPEND, _APPEND_RESPONSE):
-                data.append(envelope)
+            elif type(envelope) is not Beat and _is_data(envelope):
+                data.append(to_envelope(envelope))
                 size_bytes += payload_bytes(envelope)
             else:
                 control.append(envelope)
@@ -81,7 +88,7 @@ class SendQueue:
         for envelope in data:
             if (envelope if type(envelope) is Flat else envelope.message).msg_type is not _APPEND:
                 control.append(envelope)
-            elif not self._add(envelope):
+            elif not self._add(envelope) and envelope.region_id != NO_REGION:
                 dropped += 1
         return control, [], dropped
 
@@ -150,10 +157,24 @@ class SendQueue:
         return (*self._backlogs, *self._refused)
 
     def __len__(self) -> int:
-        return sum(len(backlog.frames) for backlog in self._backlogs.values())
+        """The number of appends that wait. Probes are none."""
+        return sum(len(backlog.frames) for region_id, backlog in self._backlogs.items() if region_id != NO_REGION)
 
 
-def payload_bytes(envelope: RaftEnvelope) -> int:
+def is_padded_probe(message: PeerMessage) -> bool:
+    """True for a probe that travels as entries do."""
+    return type(message) is ProbeHop and message.is_padded
+
+
+def _is_data(envelope: PeerMessage) -> bool:
+    if isinstance(envelope, ExtraMessage):
+        return is_padded_probe(envelope)
+    return envelope.message.msg_type in (_APPEND, _APPEND_RESPONSE)
+
+
+def payload_bytes(envelope: PeerMessage) -> int:
     """About the size of a message, without its fixed fields."""
-    message = envelope.message
+    if isinstance(envelope, ExtraMessage) and type(envelope) in TAGS:
+        return len(encode_tagged(envelope))
+    message = to_envelope(envelope).message
     return len(message.context) + sum([len(entry.data) for entry in message.entries])

@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 
 from flaredb.model.cluster import StoreProcess
 from flaredb.model.ids import ClusterId, StoreId
-from flaredb.wire.frames import FrameError
-from flaredb.wire.peer_stream import FrameReader, Hello, encode_frame
+from flaredb.wire.peers.frames import FrameError
+from flaredb.wire.peers.peer_stream import FrameReader, Hello, encode_frame
 
 frames = st.lists(st.tuples(st.integers(1, 255), st.binary(max_size=60)), max_size=6)
 

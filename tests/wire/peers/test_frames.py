@@ -15,14 +15,15 @@ from flaredb.raft.types import (
     Snapshot,
     SnapshotMetadata,
 )
-from flaredb.wire.envelopes import NUMBER_MAX, Beat, Flat, RaftEnvelope
-from flaredb.wire.frames import (
+from flaredb.wire.peers.envelopes import NUMBER_MAX, Beat, Flat, RaftEnvelope
+from flaredb.wire.peers.frames import (
     ENVELOPES_VERSION,
     FrameError,
     decode_envelopes,
     encode_envelopes,
     encode_envelopes_after,
 )
+from flaredb.wire.peers.untagged import from_envelope
 
 count = st.one_of(st.integers(0, 200), st.integers(0, NUMBER_MAX))
 i64 = st.integers(-(2**63), 2**63 - 1)
@@ -52,7 +53,7 @@ envelopes = st.builds(
     RaftEnvelope, count.map(RegionId), count.map(PeerId), count.map(StoreId), count.map(PeerId), count.map(StoreId),
     count, count,
     messages,
-)  # fmt: skip
+).filter(lambda envelope: from_envelope(envelope) is envelope)  # fmt: skip
 
 
 def heartbeat() -> RaftEnvelope:

@@ -1,4 +1,4 @@
-"""Messages between stores: a Raft message with its addresses, and compact forms of the frequent ones."""
+"""Raft's messages between stores: a message with its addresses, and compact forms of the frequent ones."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class RaftEnvelope:
     """The sender's [start, end), on messages that may create the replica they are for."""
 
     is_tombstone: bool = False
-    """A notice instead of a Raft message: the receiver is no member of the region at the sender's newer epoch."""
+    """Set only in the encoded form of a notice (untagged.py)."""
 
 
 NUMBER_MAX = 2**63 - 1
@@ -53,11 +53,6 @@ class Beat(_Compact):
 
     Idle regions send little else. A Beat has every attribute of a RaftEnvelope, but ``message`` is only built when it
     is read, and most receivers do not need it.
-
-    Region 0 marks a heartbeat of a store itself. It reuses the fields: ``term`` is a random number that the sender drew
-    at its start, ``index``, ``commit`` and ``version`` are clock readings, and ``from_peer`` says whether it asks for
-    heartbeats (store/hibernation/store_liveness.py). ``conf_ver`` and ``hibernate`` say how slow its disk is
-    (store/health/speed.py), ``is_answer`` that it is full (store/health/space.py), ``to_peer`` that it stops.
     """
 
     region_id: Annotated[RegionId, _COUNT]

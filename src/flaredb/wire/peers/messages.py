@@ -1,0 +1,177 @@
+"""The messages between stores that are not Raft's. Like those, they may be lost, delayed, repeated or reordered.
+
+Their encodings are in untagged.py and tagged.py, and store/replication/incoming.py names their handlers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from enum import Enum, auto
+from typing import Annotated, NamedTuple
+
+import msgspec
+
+from flaredb.model.clocks import ClockReport
+from flaredb.model.ids import PeerId, RegionId, StoreId
+from flaredb.model.limits import MIB
+from flaredb.model.region import RegionEpoch
+from flaredb.wire.peers.envelopes import Beat, Flat, RaftEnvelope
+
+PROBE_BYTES_MAX = 4 * MIB
+
+
+class ExtraMessage(msgspec.Struct, array_like=True):
+    """A message that Raft never sees. The name is TiKV's."""
+
+    from_store: StoreId
+    to_store: StoreId
+
+
+PeerMessage = RaftEnvelope | ExtraMessage
+
+_RAFT_FORMS = frozenset({RaftEnvelope, Flat, Beat})
+
+
+def count_raft(messages: Iterable[PeerMessage]) -> int:
+    """The number of Raft's messages among these."""
+    return sum(map(_RAFT_FORMS.__contains__, map(type, messages)))
+
+
+# ------------------------------------------------ about stores
+
+
+class Asks(Enum):
+    """Whom a store asks for heartbeats."""
+
+    ALL = auto()
+    """It has few partners, and monitors them all."""
+    RECEIVER = auto()
+    NOT_RECEIVER = auto()
+
+
+class StoreHeartbeat(ExtraMessage, kw_only=True):
+    """The sender is alive (store/hibernation/store_liveness.py)."""
+
+    start_id: int
+    """A random number that the sender drew at its start."""
+    asks: Asks | None
+    """None: the sender lacks Feature.SUSPECTS, and monitors all its partners."""
+    sent_ms: int
+    """The sender's monotonic time."""
+    echo_ms: int
+    """``sent_ms`` of the receiver's last heartbeat."""
+    echo_came_ms: int
+    """The sender's time when that came."""
+    disk_lag_ms: int = 0
+    """Its longest recent wait for a sync."""
+    is_slow: bool = False
+    is_full: bool = False
+    is_stopping: bool = False
+
+
+class ClockReading(ExtraMessage):
+    """The sender's view of the time (store/expiry/timekeeping.py)."""
+
+    report: ClockReport
+
+
+class SuspectedStores(ExtraMessage):
+    """Stores that may have failed, and for how long each has been missed."""
+
+    missed_ticks: dict[StoreId, int]
+
+
+class Probe(msgspec.Struct, array_like=True, frozen=True):
+    """Travels from ``origin`` to ``source``, with ``size_bytes`` of padding to ``target``, and back to ``origin``."""
+
+    origin: StoreId
+    source: StoreId
+    target: StoreId
+    size_bytes: Annotated[int, msgspec.Meta(ge=0, le=PROBE_BYTES_MAX)]
+    sent_ms: int
+    """By the clock of ``origin``."""
+
+    def hop_from(self, store_id: StoreId) -> ProbeHop:
+        """The message by which that store passes the probe on."""
+        to_store = self.target if store_id == self.source else self.origin if store_id == self.target else self.source
+        return ProbeHop(store_id, to_store, self)
+
+
+class ProbeHop(ExtraMessage):
+    """One hop of a probe, which measures a link (store/health/slow_links.py)."""
+
+    probe: Probe
+
+    @property
+    def is_padded(self) -> bool:
+        """True on the measured link, where the probe travels as entries do."""
+        return self.from_store == self.probe.source
+
+
+# ------------------------------------------------ about waits for locks (store/txn/deadlocks.py)
+
+
+class Wait(NamedTuple):
+    """Transaction ``txn`` wants ``key``, which ``holder`` has locked. Both are start timestamps."""
+
+    txn: int
+    holder: int
+    key: bytes
+
+
+class WaitsBegun(ExtraMessage):
+    """Tells the deadlock detector of new waits."""
+
+    waits: list[Wait]
+
+
+class WaitsEnded(ExtraMessage):
+    """Tells the deadlock detector of waits that are over."""
+
+    waits: list[Wait]
+
+
+class DeadlockFound(ExtraMessage):
+    """The detector's answer to a wait that closes a circle. That wait is the last one."""
+
+    circle: list[Wait]
+
+
+# ------------------------------------------------ between the replicas of a region
+
+
+class ReplicaNotice(ExtraMessage, kw_only=True):
+    """A message for one replica. It never creates its receiver."""
+
+    region_id: RegionId
+    from_peer: PeerId
+    to_peer: PeerId
+    epoch: RegionEpoch
+
+
+class TombstoneNotice(ReplicaNotice):
+    """The receiver is no member of the region at the sender's newer epoch (store/replicas/removal.py)."""
+
+
+class MergeNotice(ReplicaNotice, kw_only=True):
+    """The receiver's region was merged into another, which has had that version since."""
+
+    target_id: RegionId
+    target_version: int
+
+
+class FillingNotice(ReplicaNotice, kw_only=True):
+    """Tells a leader whether the sender still lacks rows (store/snapshots/filling.py)."""
+
+    term: int
+    is_filling: bool
+
+
+class PieceSizes(ReplicaNotice, kw_only=True):
+    """What a leader of 0.5 to 0.8 has counted for its next split. Later stores have their own samples."""
+
+    term: int
+    counted_version: int
+    split_keys: list[bytes]
+    sizes: list[tuple[int, int]]
+    """The bytes and keys of each piece."""
