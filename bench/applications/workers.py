@@ -15,6 +15,8 @@ insert       a record into a table with two indexes, one of them unique
 spread       the same with the definition, the indexes and the rows in three regions, against one region
 page         50 records by an index
 feed         the newest 20 records of 15 customers, by that index; before 0.8, from a scan of each
+put+scan     the puts of half the workers, while the others scan the same keys
+insert+page  the inserts of half the workers, while the others read pages of the same table
 scan         1,000 pairs; from here on, rate and CPU time count rows
 load         1,000 new pairs in one transaction; in PostgreSQL by executemany, not by COPY; in MongoDB not atomic
 load_table   the same with records
@@ -33,7 +35,7 @@ import subprocess
 import sys
 import tempfile
 from contextlib import ExitStack, closing
-from itertools import pairwise
+from itertools import cycle, pairwise
 from pathlib import Path
 from typing import Any
 
@@ -61,6 +63,8 @@ WORKS = (
     *IN_REGIONS,
     "page",
     "feed",
+    "put+scan",
+    "insert+page",
     *IN_BATCHES,
 )
 ETCD_WORKS = ("get", "put", "transfer", "contended", "scan")
@@ -143,10 +147,12 @@ class Side:
         self._workers[0].receive()
 
     def run(self, call: str, seconds: float) -> Figures:
-        """One round, which lasts until the last call has returned."""
-        for worker in self._workers:
-            worker.send([call, seconds])
-        return figures_of([worker.receive(seconds) for worker in self._workers], BATCH if call in IN_BATCHES else 1)
+        """One round, which lasts until the last call has returned. Of "A+B", only the workers that call A count."""
+        calls = call.split("+")
+        for worker, own in zip(self._workers, cycle(calls)):
+            worker.send([own, seconds])
+        results = [worker.receive(seconds) for worker in self._workers]
+        return figures_of(results[:: len(calls)], BATCH if call in IN_BATCHES else 1)
 
 
 def flare_side(stack: ExitStack, name: str, source: Path, processes: int, split_for: str = "") -> Side:

@@ -30,6 +30,13 @@ LOADED_AT_ONCE = 10_000
 SECONDS = float(os.environ.get("FLAREDB_BENCH_SECONDS", "10"))
 """How long what has no end of its own goes on."""
 
+DATABASE_KEYS = [SMALL + b"%06d" % number for number in range(20_000)]
+DATABASE_READS: dict[str, Callable[[flaredb.Database], object]] = {
+    "txn_scan": lambda db: list(db.scan(prefix=SMALL)),
+    "txn_count": lambda db: db.count(prefix=SMALL),
+    "txn_gets": lambda db: db.get_many(DATABASE_KEYS[::10]),
+}
+
 POLLERS = 8
 UNREAD_SCANS = 100
 
@@ -100,6 +107,14 @@ def commits(pd_address: str) -> None:
                 db.put_many({b"%b%d" % (stem, number): b"a small value" for number in range(keys)})
 
 
+def read_database(what: str, pd_address: str) -> None:
+    """One of DATABASE_READS, again and again."""
+    end = time.monotonic() + SECONDS
+    with flaredb.open(pd_address, timeout=600) as db:
+        while time.monotonic() < end:
+            DATABASE_READS[what](db)
+
+
 def read_nothing(pd_address: str) -> None:
     """Many scans at once on a connection whose answers nobody takes."""
     route = [route for route in find_routes(pd_address) if route.start_key <= SMALL + b"row-000001000"][-1]
@@ -129,6 +144,9 @@ CALLS: dict[str, Callable[[flaredb.Client], None]] = {
 def main() -> None:
     """Do it once."""
     what, pd_address = sys.argv[1:]
+    if what in DATABASE_READS:
+        read_database(what, pd_address)
+        return
     for function in (commits, read_nothing):
         if what == function.__name__:
             function(pd_address)

@@ -22,7 +22,7 @@ from dataclasses import astuple, dataclass
 from pathlib import Path
 from typing import Any
 
-from bench.faults.disturb import LARGE, QUEUE, SMALL
+from bench.faults.disturb import DATABASE_KEYS, LARGE, QUEUE, SMALL
 from bench.faults.flood import FLOODS
 from bench.harness.demo import await_true, pause
 from bench.harness.machine import rss_bytes
@@ -50,6 +50,9 @@ WORK = {
     "count": "counts them",
     "checksum": "has them checksummed",
     "documents": "gets 100 MiB of documents of 100 KB, three times",
+    "txn_scan": "scans 20,000 short rows of a database, repeatedly",
+    "txn_count": "counts those rows",
+    "txn_gets": "gets 2,000 of them at once",
     "read_nothing": "100 scans on a connection that reads nothing",
     "queue": "8 workers poll a queue after {jobs:,} jobs",
     "load": "puts 500,000 small rows, 10,000 in each call",
@@ -139,8 +142,11 @@ class Neighbour:
 
 
 def fill(rig: MoveRig, mib: int, jobs: int) -> None:
-    """Small rows, documents, and a queue of which all jobs but ten are done."""
+    """Small rows, raw and in the database, documents, and a queue of which all jobs but ten are done."""
     rig.fill(mib * MIB, SMALL_VALUE_BYTES, [SMALL])
+    with flaredb.open(rig.pd_address, timeout=600) as db:
+        for first in range(0, len(DATABASE_KEYS), 1_000):
+            db.put_many(dict.fromkeys(DATABASE_KEYS[first : first + 1_000], bytes(100)))
     with flaredb.connect(rig.pd_address, timeout=600) as client:
         document = bytes(range(250)) * (LARGE_VALUE_BYTES // 250)
         for number in range(LARGE_BYTES // LARGE_VALUE_BYTES):
