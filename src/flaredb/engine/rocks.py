@@ -3,7 +3,7 @@
 What the library does that this file works around (rocksdict 0.3.29):
 
 - Its `items()` and `keys()` end silently at a corrupt block, and reads by `ReadOptions` ignore the lower
-  bound. So scans drive the raw iterator and ask its status when it ends.
+  bound. So only a raw iterator, whose status is asked, can end a scan.
 - Iterators of its `Snapshot` show the current state; only its gets show the snapshot's. But every iterator
   shows the state at its creation. So our snapshot creates one per column family, which its scans share.
 - A write batch cannot be used again after it was written. Our batch makes a new one.
@@ -33,7 +33,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
-from itertools import count
+from itertools import count, takewhile
 from pathlib import Path
 from types import TracebackType
 from typing import Any, NoReturn, Self
@@ -564,6 +564,14 @@ class RocksEngine(Reader):
         if ahead_bytes:
             bounds.set_readahead_size(ahead_bytes)
         return self._sources[cf].iter(bounds), bounds
+
+    def _quick_rows(
+        self, cf: str, start: bytes, end: bytes | None, reverse: bool, deleted_max: int | None, bounds: Any, /
+    ) -> Iterator[tuple[bytes, bytes]] | None:
+        if self._limit(deleted_max) is None:  # it steps beyond each row that it returns, which could then take long
+            return None
+        rows = self._sources[cf].items(reverse, end if reverse else start, bounds)
+        return takewhile((start,).__le__, rows) if reverse else rows
 
     def span_to_purge(self, cf: str, start: bytes, end: bytes | None, place: ScanPlace) -> tuple[bytes, bytes | None]:
         return span_ahead(self.tables(cf), start, end, place, _PURGED_BYTES)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import chain
+from itertools import chain, islice
 from typing import Any, ClassVar, NoReturn
 from weakref import WeakSet
 
@@ -13,6 +13,9 @@ from flaredb.engine.rocks_errors import raise_read_error
 _CHUNK_ROWS = 64
 _CHUNK_BYTES = 256 * 1024
 """A scan reads at most this far ahead of its caller, and one row more."""
+
+_SHORT_VALUES_CF = "txn-latest"
+"""Its values have at most a few hundred bytes, so a chunk needs no limit in bytes."""
 
 
 class ByName(dict[str, Any]):
@@ -35,6 +38,7 @@ class LiveScan:
         "_start",
         "is_over",
         "iterator",
+        "quick",
         "reverse",
     )
 
@@ -43,6 +47,8 @@ class LiveScan:
     ) -> None:
         self._bounds = bounds  # of the iterator, which does not keep them alive itself
         self.iterator: Any | None = iterator
+        self.quick: Iterator[tuple[bytes, bytes]] | None = None
+        """The same rows at half the cost. It ends silently at any error, so only ``iterator`` can end the scan."""
         self._shared = shared  # other scans move the same iterator: seek before every chunk
         self._seeks = True
         self._start = start
@@ -57,6 +63,17 @@ class LiveScan:
         """Where the rows begin that the iterator has not reached; None behind all keys."""
         key = self._end if self.reverse else self._start
         return None if key is None else (key, self.reverse)
+
+    def take(self, wanted: int) -> list[tuple[bytes, bytes]]:
+        """Up to `wanted` rows in the scan's order."""
+        if self.quick is not None and (rows := list(islice(self.quick, wanted))):
+            if self.reverse:
+                self._end = rows[-1][0]
+            else:
+                self._start = rows[-1][0] + b"\0"
+            return rows
+        self.quick = None
+        return self.take_descending(wanted) if self.reverse else self.take_ascending(wanted)
 
     def take_ascending(self, wanted: int) -> list[tuple[bytes, bytes]]:
         """Up to `wanted` rows; fewer if they are large or the range ends.
@@ -173,6 +190,8 @@ class Reader:
                 return iter(rows)
             self._scans.add(live)
             return chain(rows, self._rows(live, limit - len(rows)))
+        if cf == _SHORT_VALUES_CF and not keys_only:
+            live.quick = self._quick_rows(cf, start, end, reverse, deleted_max, bounds)
         self._scans.add(live)
         return self._rows(live, limit)
 
@@ -188,7 +207,7 @@ class Reader:
         if live.iterator is None:
             raise EngineClosed(f"{self.path}: closed during a scan")
         try:
-            return live.take_descending(wanted) if live.reverse else live.take_ascending(wanted)
+            return live.take(wanted)
         except Exception as error:
             raise_read_error(self.path, error, live.place)
 
@@ -196,9 +215,15 @@ class Reader:
         """An iterator of the reader's state, perhaps with `end` as its upper bound, and the options that it needs."""
         raise NotImplementedError
 
+    def _quick_rows(
+        self, _cf: str, _start: bytes, _end: bytes | None, _reverse: bool, _deleted_max: int | None, _bounds: Any, /
+    ) -> Iterator[tuple[bytes, bytes]] | None:
+        """LiveScan.quick for the iterator that was just made with these bounds, if this reader has one."""
+        return None
+
     def _drop_scans(self) -> None:
         for live in list(self._scans):
-            live.iterator = None
+            live.iterator = live.quick = None
         self._scans.clear()
 
     def _check_usable(self) -> Any:

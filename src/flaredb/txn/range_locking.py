@@ -166,6 +166,8 @@ def decide_among_spans(command: WriteCommand, view: SpanView, decide_keys: Decid
 
 def _uncovering(view: SpanView, operations: list[Operation]) -> list[Operation]:
     """What must be stored before these operations, which rest on the rows that the view has made up."""
+    if not view.spans.tombstones:
+        return []
     written = (each[2] for each in operations if each[1] == TXN_LATEST)
     keys = [key for key in written if any(view.spans.tombstones.find(key, key + b"\x00"))]
     rows = view.rows.multi_get("txn-latest", keys) if keys else []

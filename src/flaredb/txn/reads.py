@@ -62,7 +62,7 @@ from flaredb.txn.rows import (
 from flaredb.txn.span_view import spans_in
 from flaredb.txn.spans import Span
 from flaredb.txn.times import physical_ms
-from flaredb.txn.versions import value_of, value_of_lock, version_row
+from flaredb.txn.versions import long_value, value_of, value_of_lock, version_row
 from flaredb.txn.view import View
 
 CHUNK_ROWS = 512
@@ -82,6 +82,9 @@ CHUNK_KEYS = 64
 
 FEW_KEYS = 4
 
+QUICK_ROWS_MIN = 64
+"""With fewer rows, the fixed costs of a step matter more than theirs."""
+
 EXTRA_BYTES_MAX = 16 * 1024
 """A scan returns no longer value of its ``extra_key``."""
 
@@ -95,6 +98,10 @@ _Met = tuple[bytes | TxnKeyError | None, int, int]
 """What a read sees of a key: value, error, or None if it does not exist; the value's commit_ts and expires_ms."""
 
 _NOTHING: _Met = (None, 0, 0)
+
+
+class QuickStep(int):
+    """The bytes of a step whose many rows needed no look one by one, so that it took a fraction of the usual time."""
 
 
 def refuse_old(command: ReadCommand, safe_point: int) -> GetAnswer | PairsAnswer | None:
@@ -306,10 +313,8 @@ def _batch_get(command: KvBatchGet, view: View, answer: PairsAnswer) -> Iterator
     for at in range(0, len(command.keys), CHUNK_KEYS):
         keys = command.keys[at : at + CHUNK_KEYS]
         encoded_keys = [encode_key(key) for key in keys]
-        rows = view.multi_get("txn-latest", encoded_keys)
-        locked = _relevant_locks(
-            command, view, zip(encoded_keys, view.multi_get("txn-lock", encoded_keys), strict=True)
-        )
+        rows, locks = view.multi_get("txn-latest", encoded_keys), view.multi_get("txn-lock", encoded_keys)
+        locked = _relevant_locks(command, view, zip(encoded_keys, locks, strict=True)) if any(locks) else {}
         yield from _add_pairs(command, view, keys, encoded_keys, rows, locked, answer)
 
 
@@ -360,8 +365,14 @@ def _count(count: CountKeys, view: View, region: _Bounds) -> Generator[int, None
     start, end = encoded_bounds(command.start_key, command.end_key, region)
     for _ in range(COUNT_ROWS // CHUNK_ROWS):
         found, chunk = PairsAnswer([]), _take_chunk(command, view, start, end, CHUNK_ROWS)
-        encoded_keys, rows = [row[0] for row in chunk.rows], [row[1] for row in chunk.rows]
-        yield from _add_pairs(command, view, decode_keys(encoded_keys), encoded_keys, rows, chunk.locked, found)
+        needs_keys = chunk.locked or count.left_out or command.isolation is _RC_CHECK_TS
+        others = chunk.rows if needs_keys else _without_lasting(chunk.rows, command.version)
+        if lasting := len(chunk.rows) - len(others):
+            keys += lasting
+            yield QuickStep(lasting * HEAD_BYTES)
+        if others or not lasting:
+            encoded_keys, rows = [row[0] for row in others], [row[1] for row in others]
+            yield from _add_pairs(command, view, decode_keys(encoded_keys), encoded_keys, rows, chunk.locked, found)
         pairs = [pair for pair in found.pairs if pair[0] not in count.left_out] if count.left_out else found.pairs
         if errors := [pair for pair in pairs if type(pair[1]) is not bytes]:
             return PairsAnswer(errors, tally=Tally(keys + pairs.index(errors[0]), rest=errors[0][0]))
@@ -370,6 +381,17 @@ def _count(count: CountKeys, view: View, region: _Bounds) -> Generator[int, None
             return PairsAnswer([], tally=Tally(keys))
         start, end = chunk.rest
     return PairsAnswer([], tally=Tally(keys, rest=plain_key_from(start)))
+
+
+def _without_lasting(rows: list[tuple[bytes, bytes | None]], ts: int) -> list[tuple[bytes, bytes | None]]:
+    """Leave out the rows of txn-latest that have a value at ``ts`` which does not expire."""
+    short_end, long_start, long_end = _bound_of(PUT, ts), bytes([PUT_LONG]), _bound_of(PUT_LONG, ts)
+    return [(key, row) for key, row in rows if not (row and (row < short_end or long_start <= row < long_end))]
+
+
+def _bound_of(kind: int, ts: int) -> bytes:
+    """Versions of this kind sort below the result if they were committed up to ``ts``. No kind is lower than PUT."""
+    return ((kind << 64) + ts + 1).to_bytes(9, "big")
 
 
 class _Chunk(NamedTuple):
@@ -443,6 +465,11 @@ def _add_pairs(
     key_only = isinstance(command, KvScan) and command.key_only
     now_ms = physical_ms(judged_at(command))
     size_bytes = sum(map(len, encoded_keys)) + sum(map(len, filter(None, rows)))
+    if is_plain and max(filter(None, rows), default=b"") < _bound_of(PUT, command.version):
+        value = slice(0) if key_only else slice(HEAD_BYTES, None)
+        pairs += [(key, row[value]) for key, row in zip(keys, rows, strict=True) if row]
+        yield QuickStep(size_bytes) if len(rows) >= QUICK_ROWS_MIN else size_bytes
+        return
     for key, encoded, row in zip(keys, encoded_keys, rows, strict=True):
         if is_plain and row is not None and row[1:9] <= version:
             kind = row[0]
@@ -451,8 +478,12 @@ def _add_pairs(
                 continue
             if kind == DELETE:
                 continue
-            if kind == PUT_LONG and key_only:
-                pairs.append((key, b""))
+            if kind == PUT_LONG:
+                long = b"" if key_only else long_value(view, encoded, int.from_bytes(row[9:17], "big"))
+                pairs.append((key, long))
+                if (size_bytes := size_bytes + len(long)) >= SLICE_BYTES:
+                    yield size_bytes
+                    size_bytes = 0
                 continue
             if kind == PUT_EXPIRING:
                 if now_ms < (expires_ms := expiry_of(row)):

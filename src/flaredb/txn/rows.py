@@ -40,6 +40,7 @@ SUFFIX_BYTES = 9
 
 _GROUP_BYTES = 9
 _FAST_KEYS_BYTES = 512
+_ALIKE_KEYS_MIN = 16
 
 _pack_ts = struct.Struct(">Q").pack
 
@@ -64,8 +65,13 @@ def decode_key(encoded: bytes) -> bytes:
 
 def decode_keys(encoded_keys: Collection[bytes]) -> list[bytes]:
     """Like :func:`decode_key`, for many keys."""
-    joined = bytearray().join(encoded_keys)
-    del joined[8::_GROUP_BYTES]  # the markers
+    joined, count = bytearray().join(encoded_keys), len(encoded_keys)
+    markers = joined[8::_GROUP_BYTES]
+    del joined[8::_GROUP_BYTES]
+    # Only the last marker of a key is below 0xFF. So if the markers repeat for each key, all keys have one length.
+    if count >= _ALIKE_KEYS_MIN and markers == markers[: len(markers) // count] * count:
+        padding = 0xFF - markers[-1]
+        return [key for (key,) in struct.iter_unpack(f"{len(joined) // count - padding}s{padding}x", joined)]
     padded, end = bytes(joined), 0
     return [padded[end : (end := end + len(each) // _GROUP_BYTES * 8) + each[-1] - 0xFF] for each in encoded_keys]
 

@@ -122,7 +122,12 @@ class SpanView:
 
     def multi_get(self, cf: str, keys: Sequence[bytes]) -> list[bytes | None]:
         """See View."""
-        return [self._shown(cf, key, row) for key, row in zip(keys, self.rows.multi_get(cf, keys), strict=True)]
+        rows = self.rows.multi_get(cf, keys)
+        if len(keys) > 1 and cf != "txn-history":  # often the only span is the lease on a table's definition
+            start, end = min(keys), max(keys) + b"\x00"
+            if not any(any(index.find(start, end)) for index in self.spans.indexes if index):
+                return rows
+        return [self._shown(cf, key, row) for key, row in zip(keys, rows, strict=True)]
 
     def _shown(self, cf: str, key: bytes, row: bytes | None) -> bytes | None:
         return (deletion_of(self.spans, key, row) or row) if cf == "txn-latest" else row

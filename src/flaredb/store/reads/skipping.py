@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
+from itertools import islice
 
-from flaredb.engine.base import KEY_SIZE_BYTES_MAX, Engine, TooManyDeleted
+from flaredb.engine.base import KEY_SIZE_BYTES_MAX, BadBlock, Engine, TooManyDeleted
 from flaredb.store.reads.moment import DELETED_MAX, Moment
 from flaredb.store.reads.sparse_ranges import LIVE_MAX, SparseFamily, SparseRange, SparseRanges
 from flaredb.store.reads.value_cursor import SCAN_ROWS_MIN, VALUE_BYTES_MAX, ValueCursor
-from flaredb.txn.rows import PUT, gone_since
+from flaredb.txn import reads
+from flaredb.txn.rows import DELETE, PUT, gone_since
 from flaredb.txn.span_view import deleted_at
 from flaredb.txn.spans import Spans
 
@@ -32,7 +34,18 @@ class SkippingView:
     The store's ranges tell of the engine's present. A read that goes on in a snapshot calls ``keep`` first.
     """
 
-    __slots__ = ("_engine", "_is_kept", "_known", "_moment", "_spans", "_sparse", "_ts", "_values", "_values_due")
+    __slots__ = (
+        "_engine",
+        "_is_kept",
+        "_known",
+        "_moment",
+        "_open",
+        "_spans",
+        "_sparse",
+        "_ts",
+        "_values",
+        "_values_due",
+    )
 
     def __init__(
         self, engine: Engine, moment: Moment, sparse: SparseRanges, ts: int, spans: Callable[[], Spans | None]
@@ -45,6 +58,8 @@ class SkippingView:
         self._ts = ts
         self._known = {_LATEST: sparse.latest, _LOCKS: sparse.locks}
         self._is_kept = False
+        self._open: tuple[tuple[bytes, bytes, bool], Iterator[tuple[bytes, bytes]]] | None = None
+        """What is left of a long scan of ``txn-latest``, as (low, high, reverse), and an iterator over it."""
         self._values: ValueCursor | None = None
         self._values_due: tuple[bytes, int] | None = None
         """The end of a long scan and its number of rows at hand, until its next long value begins a cursor."""
@@ -100,7 +115,8 @@ class SkippingView:
             elif known is None and not self._is_kept:
                 rows += self._explore(cf, family, low, high, reverse, left)
             else:
-                found = list(self._moment.scan(cf, low, high, reverse=reverse, limit=left))
+                if (found := self._continue(cf, low, high, reverse, left)) is None:
+                    found = list(self._moment.scan(cf, low, high, reverse=reverse, limit=left))
                 if known is None and cf == _LATEST and self._is_sparse(found, self._shown(found)):
                     self._explore_again(*_passed(found, low, high, reverse, left), reverse, left)
                 rows += found
@@ -163,15 +179,41 @@ class SkippingView:
                     self._explore(_LATEST, family, low, high, reverse, limit)
 
     def _is_sparse(self, rows: Rows, shown: Rows) -> bool:
-        others = [row for _, row in shown if row[0] != PUT]
         least = max(GONE_MIN, len(rows) * 3 // (4 if shown is rows else 5))
+        if not [row for _, row in shown[least - 1 :] if row[0] >= DELETE]:  # the rows before these are too few
+            return False
+        others = [row for _, row in shown if row[0] >= DELETE]
         return len(others) >= least and sum(gone_since(row, self._ts) is not None for row in others) >= least
+
+    def _continue(self, cf: str, low: bytes, high: bytes, reverse: bool, limit: int) -> Rows | None:
+        """The next rows of a long scan, from one iterator. None: the caller must read them itself.
+
+        The iterator begins in the read's first step, so it shows the same state as the snapshot, and is faster.
+        """
+        if cf != _LATEST:
+            return None
+        opened, self._open = self._open, None
+        try:
+            if opened is not None and opened[0] == (low, high, reverse):
+                iterator = opened[1]
+            elif not self._is_kept and limit >= reads.CHUNK_ROWS:
+                iterator = self._engine.scan(cf, low, high, reverse=reverse, deleted_max=TRACES_MAX)
+            else:
+                return None
+            rows = list(islice(iterator, limit))
+        except (TooManyDeleted, BadBlock):  # perhaps among rows that it has read ahead
+            return None
+        if len(rows) == limit > 0:
+            self._open = (low, rows[-1][0], True) if reverse else (rows[-1][0] + b"\x00", high, False), iterator
+        return rows
 
     def _read(self, cf: str, low: bytes, high: bytes, reverse: bool, limit: int) -> tuple[Rows, bool]:
         """The first rows of a piece, and whether the engine had to skip many removed ones. Errors: TooManyDeleted.
 
         In reverse it also skips those below the piece, up to the next row. Reading upwards avoids that.
         """
+        if not self._is_kept and (rows := self._continue(cf, low, high, reverse, limit)) is not None:
+            return rows, False
         scan = self._engine.scan
         for deleted_max in (TRACES_MAX, DELETED_MAX):
             has_traces = deleted_max > TRACES_MAX

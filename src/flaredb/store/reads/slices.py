@@ -31,7 +31,7 @@ from flaredb.store.reads.skipping import SkippingView
 from flaredb.store.replicas.peer import Peer
 from flaredb.txn.answers import Abort, PairsAnswer
 from flaredb.txn.commands import CheckReads, CountKeys, EstimateSize, KvScan, RangeQuery, ScanLock
-from flaredb.txn.reads import encoded_bounds, judged_at, read_slices
+from flaredb.txn.reads import QuickStep, encoded_bounds, judged_at, read_slices
 from flaredb.txn.span_view import for_readers
 from flaredb.wire.crc64 import crc64_xz
 
@@ -52,6 +52,9 @@ GET_BYTES = 512
 
 SCAN_BYTES = 8 * KIB
 """Cost of starting a scan, in bytes."""
+
+QUICK_STEPS = 3
+"""So many of a transactional read's quick steps count as one of its others."""
 
 KEYS_PER_GET = 8
 """How many keys of a batch are looked up at once, if their values are short. More would not be faster."""
@@ -172,7 +175,8 @@ class ReadJob:
             if not isinstance(asked, CountKeys | EstimateSize):  # which keep no rows
                 self.size_bytes += size_bytes
             work_bytes = SLICE_BYTES if view is None else SCAN_BYTES + 4 * size_bytes  # rows can be few and short
-            self.left_bytes -= size_bytes + min(work_bytes, SLICE_BYTES // 2)
+            work_bytes = size_bytes + min(work_bytes, SLICE_BYTES // 2)
+            self.left_bytes -= work_bytes // QUICK_STEPS if type(size_bytes) is QuickStep else work_bytes
             if self.left_bytes <= 0:
                 self._check_size()
                 if view is not None and scanned is not None:
