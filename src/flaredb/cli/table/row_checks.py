@@ -36,6 +36,8 @@ class RowChecks:
         self._fields = fields_of(table.stored)
         self._times = [field for field in self._fields.values() if field.type == "datetime"]
         self._derived = {column.name for index in table.indexes.values() for column in index.columns if column.derived}
+        self._doubtful = {name: field for name, field in self._fields.items() if self._doubt(field, [None])}
+        """The fields of which some value cannot be verified: no value raises more doubts than a list with null."""
         self._stored_zones: dict[str, set[str]] = {}
         self._unverified: defaultdict[str, set[str]] = defaultdict(set)
         """The names of fields, by a text that has {} in their place."""
@@ -64,7 +66,7 @@ class RowChecks:
             if name not in row and name in self._fields and self._fields[name].required:
                 self._unverified["whether the class reads rows that lack {}"].add(name)
         for name, value in row.items():
-            if name in self._fields and (doubt := self._doubt(self._fields[name], value)):
+            if name in self._doubtful and (doubt := self._doubt(self._doubtful[name], value)):
                 self._unverified[doubt].add(name)
 
     def check_defaults(self, row: Row) -> None:

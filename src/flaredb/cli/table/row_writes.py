@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import cached_property
 from typing import Any
 
 import msgspec
@@ -16,7 +17,7 @@ from flaredb.cli.table.opening import VERSION
 from flaredb.cli.table.row_checks import RowChecks
 from flaredb.client.core.errors import TableError
 from flaredb.client.tables.aio_rows import Change
-from flaredb.client.tables.stored import Row, encode_row
+from flaredb.client.tables.stored import Field, Row, encode_row
 from flaredb.client.tables.untyped import StoredTable, fields_of
 
 _SAME_KEY = (
@@ -42,6 +43,11 @@ class RowWrites(TablePairs):
         self._checks = None if rows.is_new else RowChecks(call, rows.table, rows.cells.spelling)
         self.existing = 0
         """How many lines had the key of a stored row, or of an earlier line."""
+
+    @cached_property
+    def _fields(self) -> dict[str, Field]:
+        """Pre: the file has had a row, so that its table is defined."""
+        return fields_of(self._rows.table.stored)
 
     def takes(self, _entry: Entry) -> bool:
         """Every entry is a row."""
@@ -114,15 +120,11 @@ class RowWrites(TablePairs):
         row = given if change.data is None else self._merged(table, key, version, given, change.data)
         if version != table.stored.version:
             return version, row
-        absent = set(self._rows.unchecked.get(entry.line, ())) - row.keys()
-        fields = {name: field for name, field in fields_of(table.stored).items() if name not in absent}
-        for column in (column for index in table.indexes.values() for column in index.columns):
-            if column.name in fields and (column.derived or fields[column.name].computed) and column.name not in given:
-                why = f"needs a value for {column.name}, which the application computes for an index"
-                raise table.layout.unfit(key, why)
-        if lacking := [name for name, field in fields.items() if field.required and name not in row]:
-            raise table.layout.unfit(key, f"needs a value for {', '.join(lacking)}")
-        row = {name: field.default for name, field in fields.items() if name in row or field.default is not UNSET} | row
+        fields = self._fields
+        if unchecked := self._rows.unchecked.get(entry.line):
+            fields = {name: field for name, field in fields.items() if name in row or name not in unchecked}
+        if list(given) != list(fields) or row is not given:
+            row = _completed(table, key, fields, given, row)
         if self._checks is not None:
             self._checks.check_defaults(row)
         return version, row
@@ -143,11 +145,22 @@ class RowWrites(TablePairs):
                 f"has the older version {old_version}: {as_object(old_version)}, "
                 f"or give all of today's fields and {VERSION}={version}"
             )
-        elif lacking := [name for name in fields_of(table.stored) if name not in row]:
+        elif lacking := [name for name in self._fields if name not in row]:
             why = f"has the older version {old_version}, so all its fields are needed, but {lacking[0]} is missing"
         else:
             return row
         raise table.layout.unfit(key, why)
+
+
+def _completed(table: StoredTable, key: bytes, fields: dict[str, Field], given: Row, row: Row) -> Row:
+    """``row`` with defaults, in the order of the fields. ``given``: what the file has of it. Errors: CodecError."""
+    for column in (column for index in table.indexes.values() for column in index.columns):
+        if column.name in fields and (column.derived or fields[column.name].computed) and column.name not in given:
+            why = f"needs a value for {column.name}, which the application computes for an index"
+            raise table.layout.unfit(key, why)
+    if lacking := [name for name, field in fields.items() if field.required and name not in row]:
+        raise table.layout.unfit(key, f"needs a value for {', '.join(lacking)}")
+    return {name: field.default for name, field in fields.items() if name in row or field.default is not UNSET} | row
 
 
 def as_object(version: int) -> str:

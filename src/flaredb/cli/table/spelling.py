@@ -105,6 +105,8 @@ class Spelling:
 
     def integer(self, text: str) -> int:
         """The whole number in a cell."""
+        if text.isascii() and text.isdigit() and len(text) <= 600:
+            return int(text)
         if self.decimal_mark is None and self.prefers_point and re.fullmatch(r"[-+]?[1-9]\d{0,2}\.\d{3}", text):
             raise self._two_numbers(text.removesuffix(".000"), text.replace(".", ""))
         number = self.number(text)
