@@ -86,6 +86,8 @@ def pack_part(part: object) -> bytes:
     if type(part) is int and 0 <= part < _ALL_BITS:
         size = (part.bit_length() + 7) // 8
         return b"%c%b" % (_ZERO + size, part.to_bytes(size))
+    if type(part) is str and part.isascii():
+        return _pack_string(_TEXT, part.encode())
     return _pack_part(part, 0)
 
 

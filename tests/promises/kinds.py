@@ -185,6 +185,18 @@ async def pages(db):
     return table
 
 
+def many_pages(first):
+    """More than the conditions of one write can cover."""
+    return [Page(number, f"/{number}") for number in range(first, first + 130)]
+
+
+async def loading_pages(db):
+    """A table whose last load has had only new rows."""
+    table = await pages(db)
+    await table.put_many(many_pages(100)[:40])
+    return table
+
+
 async def with_new_index(db):
     await pages(db)
     return pages_of(db, hits="hits")
@@ -249,6 +261,7 @@ KINDS |= {
     "Table.insert across regions": Kind(pages, lambda it, t: it.insert(Page(9, "/9"), timeout=t), TABLE_BOUNDS),
     "Table.put": Kind(pages, lambda it, t: it.put(Page(9, "/9"), ttl=HOUR, timeout=t)),
     "Table.put_many": Kind(pages, lambda it, t: it.put_many([Page(8, "/8"), Page(9, "/9")], timeout=t)),
+    "Table.put_many of a load": Kind(loading_pages, lambda it, t: it.put_many(many_pages(500), timeout=t)),
     "Table.update": Kind(pages, lambda it, t: it.update(1, hit, timeout=t), repeats=True),
     "Table.update across regions": Kind(pages, lambda it, t: it.update(1, hit, timeout=t), TABLE_BOUNDS, repeats=True),
     "Table.expire": Kind(pages, lambda it, t: it.expire(1, HOUR, timeout=t)),

@@ -14,7 +14,7 @@ import flaredb
 from flaredb import tuples
 from flaredb.recipes.aio import Queue
 from flaredb.txn.commands import Prewrite
-from tests.promises.kinds import HOUR, TABLE_BOUNDS, Page, pages, pages_of, queue
+from tests.promises.kinds import HOUR, TABLE_BOUNDS, Page, many_pages, pages, pages_of, queue
 from tests.promises.rig import Rig, outcome, shape
 
 LOCKED_S = 2
@@ -30,6 +30,8 @@ def table_write(method, page, locked=(), meanwhile=None):
         table, new = (db.table("pages", Page, key="id") for _ in range(2))
         for number in range(10, 15):
             await table.put(Page(number, f"/{number}"))
+        if method == "put_many":
+            await table.put_many(many_pages(100)[:40])
         if meanwhile is not None:
             await meanwhile(rig)
         return getattr(table if guesses else new, method)(page), locked
@@ -90,6 +92,11 @@ SITUATIONS = {
     "a put replaces a row": table_write("put", Page(1, "/9")),
     "an index that refuses the row is gone": table_write("insert", Page(9, "x" * 9_000), meanwhile=drop_index),
     "there is a new index": table_write("insert", Page(9, "/9"), meanwhile=add_index),
+    "a load replaces a row": table_write("put_many", [*many_pages(500), Page(1, "/9")]),
+    "a load repeats a unique value, and has a locked row": table_write(
+        "put_many", [*many_pages(500), Page(9, "/1")], [row(9)]
+    ),
+    "a load meets a new index": table_write("put_many", many_pages(500), meanwhile=add_index),
     "another worker has the next job": next_job_is_taken,
     "the worker's own job is locked": own_job_is_locked,
     "a finished job has moved": finished_job_has_moved,
@@ -113,7 +120,7 @@ def test_a_guess_changes_nothing(name, off, bounds):
 
 def test_every_module_that_guesses_has_situations():
     files = Path(flaredb.__file__).parent.rglob("*.py")
-    guessing = {file.name for file in files if re.search(r"\.assume_value\(", file.read_text())}
+    guessing = {file.name for file in files if re.search(r"\.assume_(value|absent)\(", file.read_text())}
     assert guessing == {"aio_rows.py", "sync_rows.py", "database_jobs.py"}
 
 

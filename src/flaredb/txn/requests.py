@@ -5,13 +5,23 @@ from __future__ import annotations
 from flaredb.model.modify import Action
 from flaredb.model.notation import readable_key
 from flaredb.txn.answers import Abort
-from flaredb.txn.commands import MAX_TS, PASSED_BY_GC, ConditionalWrite, Mutation, Op, PessimisticLock, Prewrite
+from flaredb.txn.commands import (
+    MAX_TS,
+    PASSED_BY_GC,
+    UNKNOWN_OPERATION,
+    ConditionalWrite,
+    Mutation,
+    Op,
+    PessimisticLock,
+    Prewrite,
+)
 from flaredb.txn.terms import CHECKED_ROWS_MAX, RANGES_MAX
 
 LOCK_TTL_MS_MAX = 24 * 60 * 60 * 1000
 """Longest time to live of a lock. A client that dies leaves its keys locked for so long."""
 
 _PREWRITTEN = (Op.PUT, Op.DELETE, Op.LOCK, Op.INSERT, Op.CHECK_NOT_EXISTS)
+_CONDITIONAL = (Op.PUT, Op.INSERT, Op.DELETE, Op.LOCK)
 
 
 def check_prewrite(command: Prewrite, safe_point: int) -> Abort | None:
@@ -52,9 +62,11 @@ def check_conditional_write(command: ConditionalWrite, safe_point: int) -> Abort
     """What is wrong with a conditional write."""
     mutations, terms = command.mutations, command.terms
     for at, mutation in enumerate(mutations):
-        if mutation.op not in (Op.PUT, Op.DELETE, Op.LOCK) or terms.ttls_ms.get(at, 0) < 0:
-            return Abort(f"a conditional write cannot have this operation or ttl for key {readable_key(mutation.key)}")
+        if mutation.op not in _CONDITIONAL or terms.ttls_ms.get(at, 0) < 0:
+            return Abort(f"{UNKNOWN_OPERATION} or ttl for key {readable_key(mutation.key)}")
         if (change := terms.changes.get(at)) is not None:
+            if mutation.op == Op.INSERT:
+                return Abort(f"key {readable_key(mutation.key)} cannot be both inserted and changed")
             if change.action not in (None, Action.REMOVE) and mutation.op != Op.PUT:
                 return Abort(
                     f"the change of key {readable_key(mutation.key)} can add data, so its operation must be a put"

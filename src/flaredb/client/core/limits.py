@@ -199,7 +199,7 @@ def check_key(given: object, options: ClientOptions, what: str = "the key") -> b
 
 def check_pair(key: object, value: object, options: ClientOptions) -> tuple[bytes, bytes]:
     """A key and a value that servers take. Errors: TypeError, KeyTooLargeError, ValueTooLargeError."""
-    checked_key = check_key(key, options)
+    checked_key = key if type(key) is bytes and len(key) <= options.key_size_bytes_max else check_key(key, options)
     checked_value = value if type(value) is bytes else as_bytes(value, "the value")
     size_bytes = len(checked_key) + len(checked_value)
     if size_bytes > options.write_size_bytes_max:
@@ -221,7 +221,8 @@ def value_too_large(key: bytes | None, size_bytes: int, limit_bytes: int) -> Val
 
 def check_keys(given: Iterable[object], options: ClientOptions) -> list[bytes]:
     """Keys that servers take. Errors: as check_key; TypeError for one key in place of many."""
-    return [check_key(key, options) for key in many_keys(given)]
+    most = options.key_size_bytes_max
+    return [key if type(key) is bytes and len(key) <= most else check_key(key, options) for key in many_keys(given)]
 
 
 def many_keys(given: Iterable[object]) -> Iterable[object]:

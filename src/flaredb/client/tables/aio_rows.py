@@ -29,7 +29,7 @@ R = TypeVar("R")
 Keys = list[bytes]
 
 
-@dataclass
+@dataclass(slots=True)
 class Change:
     """A row before and after, in the form of the program's version; None: there is none."""
 
@@ -99,8 +99,11 @@ class Rows(Generic[R]):
         self.definition, self._stored = layout.parse(stored), stored
         self._guard = txn.join().add(layout.definition, _Guard(layout.definition, stored))
         for key, name, data in zip(wanted, names, found, strict=True):
-            row, error = (None, None) if data is None else self._upgraded(key, data)
-            self.changes[key] = Change(data, row, row, txn.join().expiry_of(name), error)
+            if data is None:
+                self.changes[key] = Change(None, None, None, None)
+            else:
+                row, error = self._upgraded(key, data)
+                self.changes[key] = Change(data, row, row, txn.join().expiry_of(name), error)
         if upgraded.version > self.definition.version or purpose == "redefine":
             unreadable = {change.error is not None for change in self.changes.values() if change.data is not None}
             if purpose == "delete" and unreadable == {True}:
@@ -116,9 +119,8 @@ class Rows(Generic[R]):
         joined, layout = self._txn.join(), self._layout
         self.definition, self._stored, self._is_assumed = layout.parse(stored), stored, True
         self._guard = joined.add(layout.definition, _Guard(layout.definition, stored))
-        for key in keys:
-            joined.assume_value(layout.rows + key, None)
-            self.changes[key] = Change(None, None, None, None)
+        self.changes = {key: Change(None, None, None, None) for key in keys}
+        joined.assume_absent([layout.rows + key for key in self.changes])
 
     def settled_definition(self) -> bytes | None:
         """The definition for ``assume_new``; None if this write has changed it, or an index has yet to be built."""
@@ -239,11 +241,20 @@ class Rows(Generic[R]):
         released: set[tuple[bytes, bytes]] = set()
         claims: list[tuple[bytes, bytes, StoredIndex, bool]] = []
         for key, change in self.changes.items():
-            name = layout.rows + key
+            name, row = layout.rows + key, change.new
+            if defaults and row and change.version is None and not row.keys() >= defaults.keys():
+                row = self._declared.with_defaults(key, row, {c: v for c, v in defaults.items() if c not in row})
+            if row is not None and change.old is None and change.version is None:  # a new row: nothing to compare
+                pairs = puts[change.ttl]
+                pairs[name] = encode_row(self.definition.version, row)
+                for index in indexes:
+                    for entry in layout.entries(index, key, row):
+                        if index.unique:
+                            claims.append((entry, key, index, False))
+                        else:
+                            pairs[entry] = key
+                continue
             keeps_expiry = change.ttl == self._txn.join().expiry_of(name)
-            row = change.new
-            if row and change.version is None and (lacking := {c: v for c, v in defaults.items() if c not in row}):
-                row = self._declared.with_defaults(key, row, lacking)
             if row is None:
                 deletes.update([name] if change.old is not None else [])
             elif (
@@ -281,8 +292,7 @@ class Rows(Generic[R]):
         entries = {entry for entry, _ in released} | {claim[0] for claim in claims}
         held: dict[bytes, bytes] = {}
         if self._is_assumed:
-            for entry in entries:
-                self._txn.join().assume_value(entry, None)
+            self._txn.join().assume_absent(entries)
         else:
             await self._txn.lock(*entries)
             held = await self._txn.get_dict(entries)

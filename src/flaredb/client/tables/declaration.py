@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from flaredb.client.core.errors import CodecError, IndexNotReadyError, TableError, TableWarning
 from flaredb.client.tables.contract import changed_types, contradictions, former_names, misread_fields, misspelled
 from flaredb.client.tables.encodings import misread_value
-from flaredb.client.tables.factories import changing_default
+from flaredb.client.tables.factories import changing_default, has_factories
 from flaredb.client.tables.fields import declared_fields, is_outdated, observed_fields, other_names, with_class
 from flaredb.client.tables.records import RecordType, record_type, suggestion
 from flaredb.client.tables.stored import (
@@ -32,7 +32,7 @@ from flaredb.client.tables.stored import (
     version_of,
 )
 from flaredb.client.tables.versions import Upgrades, Versions
-from flaredb.tuples import Key, pack
+from flaredb.tuples import Key, pack, pack_part
 from flaredb.values.errors import warn_caller
 from flaredb.values.models import is_model
 
@@ -82,6 +82,9 @@ class Declaration(Generic[R]):
     new_puts = 0
     """How many puts in a row have replaced no row."""
 
+    loads_new_rows = False
+    """The last put of many rows has replaced none."""
+
     row_bytes = 0
     """The mean size of the rows that a query of an index has last read; 0: none yet."""
 
@@ -111,6 +114,8 @@ class Declaration(Generic[R]):
         self.confirmed: Definition | None = None
         """The last stored definition that this program could use."""
         self.versions = Versions(version, {} if upgrades is None else upgrades, self.key)
+        self._head = b"{" if version == 1 else b"[%d,{" % version
+        """How ``encode_row`` begins a row of this version."""
         self._complete: Definition | None = None
         self._derives: dict[str, bool] = {}
         self._former_names: dict[str, str] = {}
@@ -121,6 +126,15 @@ class Declaration(Generic[R]):
     def fields(self) -> tuple[Field, ...]:
         """Of the class."""
         return declared_fields(self.records.kind)
+
+    @cached_property
+    def _kind_without_factories(self) -> type[R] | None:
+        return None if has_factories(self.records.kind) else self.records.kind
+
+    @cached_property
+    def _own_key_type(self) -> type | None:
+        """A key of exactly this type is its own and only part."""
+        return self.key[0].own_type if len(self.key) == 1 and not self.records._has_serializers else None
 
     def _columns(self, given: Any, what: str) -> tuple[Column, ...]:
         fields = given.fields if isinstance(given, Unique) else (given,) if isinstance(given, str | Each) else given
@@ -217,6 +231,8 @@ class Declaration(Generic[R]):
 
     def has_key(self, record: R | None, key: Any) -> bool:
         """True if there is a record, and it has the values that a caller has given as its key."""
+        if type(key) is self._own_key_type:
+            return record is not None and getattr(record, self._key_attributes[0]) == key
         pairs = zip(self._key_attributes, as_tuple(key), strict=False)
         return record is not None and all(getattr(record, name) == value for name, value in pairs)
 
@@ -286,6 +302,8 @@ class Declaration(Generic[R]):
 
     def packed_key(self, key: Any) -> bytes:
         """The primary key that a caller names. Errors: TypeError, ValueError."""
+        if type(key) is self._own_key_type:
+            return pack_part(key)
         return pack(self.parts(self.key, as_tuple(key), is_whole=True))
 
     def unpacked_key(self, key: bytes) -> Any:
@@ -390,21 +408,28 @@ class Declaration(Generic[R]):
     def decode(self, key: bytes | None, data: bytes) -> R:
         """The record of a stored value. Errors: CodecError; TableError as upgraded."""
         try:
-            json = data
-            if self.versions.current > 1 or data.startswith(b"[") or self._misread[1]:
-                version, stored = self.layout.versioned_row(key, data)
-                row = self.upgraded(key, version, stored)
-                if row is not stored and row != self.upgraded(key, version, stored):
-                    raise self.layout.unfit(key, CHANGING.format(version))
-                if why := self.misread(version, stored, row):
-                    warn_caller(f"a row of table {self.layout.name!r} {why}", TableWarning)
-                json = msgspec.json.encode(row)
+            if self._misread[1] or not data.startswith(self._head):
+                json = self._upgraded_json(key, data)
+            else:
+                json = data if self._head == b"{" else self.layout.json_of(key, data)
             record = self.record(key, json)
-            self.warn_of_factories(record, json)
+            if type(record) is not self._kind_without_factories:
+                self.warn_of_factories(record, json)
             return record
         except CodecError as error:
             error.data = data
             raise
+
+    def _upgraded_json(self, key: bytes | None, data: bytes) -> bytes:
+        if self.versions.current == 1 and not data.startswith(b"[") and not self._misread[1]:
+            return data
+        version, stored = self.layout.versioned_row(key, data)
+        row = self.upgraded(key, version, stored)
+        if row is not stored and row != self.upgraded(key, version, stored):
+            raise self.layout.unfit(key, CHANGING.format(version))
+        if why := self.misread(version, stored, row):
+            warn_caller(f"a row of table {self.layout.name!r} {why}", TableWarning)
+        return msgspec.json.encode(row)
 
     def warn_of_factories(self, record: R, json: bytes) -> None:
         """Warn if the next read of this row would give another record."""

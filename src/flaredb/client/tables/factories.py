@@ -38,6 +38,11 @@ def changing_default(record: Any, data: bytes, decode: Callable[[bytes], Any]) -
     return None
 
 
+def has_factories(kind: type) -> bool:
+    """False if ``changing_default`` can find nothing in a record of this class."""
+    return bool(_fields_with_factories(kind))
+
+
 def _is_present_time(value: Any) -> bool:
     """Two reads in a row get the same day, or the same second, from a clock."""
     if isinstance(value, date):

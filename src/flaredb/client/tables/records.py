@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, is_dataclass
 from difflib import get_close_matches
 from enum import Flag
+from functools import cached_property
+from operator import attrgetter
 from typing import Any, Generic, TypeVar
 from uuid import UUID
 
@@ -63,6 +65,9 @@ class _Field:
 class RecordType(Generic[R]):
     """The records of a dataclass or Struct. ``record_type`` makes one."""
 
+    decode: Callable[[bytes], R]
+    """Makes the record of a stored row. Errors: whatever the class raises."""
+
     _has_serializers = False
 
     def __init__(self, kind: type[R]) -> None:
@@ -75,12 +80,9 @@ class RecordType(Generic[R]):
             each.name: _Field(each.encode_name, each.type, each.default, each.default_factory) for each in info.fields
         }
         self._codec = codecs.json(kind)
+        self.decode = self._codec.decode_value
         self._declared = declared_type(kind)
         self._columns: dict[str, Column] = {}
-
-    def decode(self, data: bytes) -> R:
-        """The record of a stored row. Errors: whatever the class raises."""
-        return self._codec.decode_value(data)
 
     def encode(self, record: R) -> bytes:
         """The stored row of a record. Errors: as row."""
@@ -92,6 +94,8 @@ class RecordType(Generic[R]):
             raise TypeError(f"this table takes records of {self.kind.__name__}, not {type(record).__name__}")
         try:
             row, read = self._read_back(record)
+            if not self._has_serializers and self._are_equal(record, read):
+                return row
             found = conversions(record, read)
             columns = [name for name in self._columns if getattr(record, name, UNSET) != getattr(read, name, UNSET)]
             self._check_columns(record, self._columns if self._has_serializers else columns, row)
@@ -111,6 +115,17 @@ class RecordType(Generic[R]):
         read = self.decode(data := self._codec.encode_value(record))
         self._declared.check_fields(record, read, _ENCODE)
         return self._completed(record, data), read
+
+    @cached_property
+    def _class_and_values(self) -> Callable[[R], tuple[Any, ...]]:
+        return attrgetter("__class__", *self._fields)
+
+    def _are_equal(self, record: R, read: R) -> bool:
+        """Compares all fields in one call. False also if that cannot tell."""
+        try:
+            return type(read) is self.kind and self._class_and_values(record) == self._class_and_values(read)
+        except Exception:  # such as a missing attribute, or the == of an array
+            return False
 
     def _as_read(self, read: R, names: set[str], row: Row) -> Row:
         """``row`` with what the class has made of some fields, except those that it would change again at a read."""
@@ -317,6 +332,7 @@ class _PydanticType(RecordType[R]):
     def __init__(self, kind: Any) -> None:
         self.kind = kind
         self._model = model_of(kind)
+        self.decode = self._model.decode
         self._columns = {}
         self._fields = {
             name: _Field(
@@ -327,10 +343,6 @@ class _PydanticType(RecordType[R]):
             )
             for name, each in kind.__pydantic_fields__.items()
         }
-
-    def decode(self, data: bytes) -> R:
-        record: R = self._model.decode(data)
-        return record
 
     def _read_back(self, record: R) -> tuple[Row, R]:
         return self._model.checked(record)

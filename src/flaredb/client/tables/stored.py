@@ -42,6 +42,7 @@ _OWN_PARTS = {"str": str, "int": int, "bool": bool}
 _VERSION = re.compile(rb"\[\s*(\d{1,20})\s*,")
 _UNVERSIONED = msgspec.json.Decoder(dict)
 _VERSIONED = msgspec.json.Decoder(tuple[int, Row])
+_VERSIONED_JSON = msgspec.json.Decoder(tuple[int, msgspec.Raw])
 
 
 class Column(Struct, frozen=True, omit_defaults=True):
@@ -60,6 +61,11 @@ class Column(Struct, frozen=True, omit_defaults=True):
 
     def __str__(self) -> str:
         return f"{'each ' * self.each}{self.name}: {self.type}"
+
+    @property
+    def own_type(self) -> Any:
+        """The type whose values are their own parts of keys, if the column has one."""
+        return _OWN_PARTS.get(self.type)
 
     def part(self, value: Any) -> Any:
         """The part of a key for a value in a row or a query. Equal values have equal parts. Errors: TypeError."""
@@ -270,10 +276,17 @@ class Layout:
         except ValueError as error:
             raise self.unfit(key, f"does not decode: {error}") from error
 
+    def json_of(self, key: bytes | None, data: bytes) -> bytes:
+        """The row in a stored value that has a version, still as JSON. Errors: CodecError."""
+        try:
+            return bytes(_VERSIONED_JSON.decode(data)[1])
+        except ValueError as error:
+            raise self.unfit(key, f"does not decode: {error}") from error
+
     def entries(self, index: StoredIndex, key: bytes, row: Row) -> list[bytes]:
         """The stored keys of a row's entries; their value is ``key``. Errors: CodecError."""
         try:
-            entry, is_unique = self.entries_of(index), index.unique
+            entry, is_unique = _index_stem(self.stem, index.name, index.version), index.unique
             for column in index.columns:
                 if column.each:
                     return self._entries_of_items(index, key, row)
@@ -333,7 +346,7 @@ def span(stem: bytes) -> tuple[bytes, bytes]:
 
 def key_of(columns: tuple[Column, ...], row: Row) -> bytes:
     """The primary key of a row. Errors: TypeError."""
-    return b"".join([column.packed(row) for column in columns])
+    return columns[0].packed(row) if len(columns) == 1 else b"".join([column.packed(row) for column in columns])
 
 
 def described(columns: tuple[Column, ...]) -> str:

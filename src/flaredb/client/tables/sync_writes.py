@@ -19,6 +19,7 @@ from flaredb.client.tables.sync_rows import Rows
 from flaredb.client.tables.sync_trial import Purpose
 from flaredb.client.txn.sync_transaction import Transaction
 from flaredb.client.views.joining import client_of
+from flaredb.txn.terms import WRITTEN_ROWS_MAX
 
 R = TypeVar("R")
 T = TypeVar("T")
@@ -28,7 +29,7 @@ Ttl = float | timedelta
 ASSUMED_ROWS_MAX = 32
 NEW_PUTS_MIN = 4
 """An insert first tries to commit without reading (Rows.assume_new). So does a put of a few rows, after so many that
-replaced none."""
+replaced none. A put of more rows is a load. It does so if the last load has replaced none, up to WRITTEN_ROWS_MAX."""
 
 
 class TableWrites(TableReads[R], RangeDeletes[R]):
@@ -119,11 +120,17 @@ class TableWrites(TableReads[R], RangeDeletes[R]):
 
         self._buffer().collect(pairs())
 
-        is_own = not isinstance(self._source, Transaction) and 0 < len(given) <= ASSUMED_ROWS_MAX
-        guesses = [declared.assumed if is_own and (is_insert or declared.new_puts >= NEW_PUTS_MIN) else None]
+        is_own = not isinstance(self._source, Transaction) and 0 < len(given) <= WRITTEN_ROWS_MAX
+        is_load = len(given) > ASSUMED_ROWS_MAX
+        expects_new = declared.loads_new_rows if is_load else is_insert or declared.new_puts >= NEW_PUTS_MIN
+        guesses = [declared.assumed if is_own and expects_new else None]
 
         def work(txn: Transaction) -> None:
+            if is_load and not guesses:  # also if this attempt fails, the next load must not repeat the guess
+                declared.loads_new_rows = False
             rows, assumed = Rows(txn, declared), guesses.pop() if guesses else None
+            if is_load and not txn.join().may_assume_many:
+                assumed = None
             if assumed is None:
                 rows.read(given, "write" if is_insert else "put")
             else:
@@ -140,6 +147,8 @@ class TableWrites(TableReads[R], RangeDeletes[R]):
                 ) from error
             declared.assumed = rows.settled_definition()
             declared.new_puts = 0 if any(each.data for each in rows.changes.values()) else declared.new_puts + 1
+            if is_load:
+                declared.loads_new_rows = declared.new_puts > 0
 
         self._transact(work, timeout)
 

@@ -26,6 +26,7 @@ class StoredTable(Declaration[VersionedRow]):
     """Declares a table as it is stored. Its records are rows as they are, with their version: nothing upgrades them."""
 
     has_plain_key = False
+    _own_key_type = None
 
     def __init__(self, layout: Layout, stored: Definition) -> None:
         self.layout = layout

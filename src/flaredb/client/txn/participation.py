@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from typing import Any, Generic, Protocol, TypeVar, cast
 
@@ -131,6 +131,18 @@ class Participation(Generic[Order]):
         """Like require_value, for a guess that saves a read. After ConflictError the caller reads instead."""
         self.require_value(key, value)
         self._reads().has_guesses = True
+
+    def assume_absent(self, keys: Collection[bytes]) -> None:
+        """Like assume_value with None. Pre: the keys are distinct, and the transaction has not read them."""
+        reads = self._reads()
+        reads.note_absent(keys)
+        reads.required.update(keys)
+        reads.has_guesses = True
+
+    @property
+    def may_assume_many(self) -> bool:
+        """False while a store is known to refuse the one request that would commit a load of absent keys."""
+        return self._core.now_ms() >= self._core.inserts_refused_until_ms
 
     def require_empty(self, low: bytes, high: bytes) -> None:
         """Let the commit fail if [low, high) has a key then."""

@@ -21,15 +21,19 @@ from flaredb.client.core.txn.protocol import MAYBE_DONE, WAITING_LEFT_MS
 from flaredb.client.core.txn.reads.read_set import ReadSet
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.client.core.txn.state import TxnState
-from flaredb.client.core.txn.validation import keys_to_check, range_changed, value_changed
+from flaredb.client.core.txn.validation import inserted_keys, keys_to_check, range_changed, value_changed
 from flaredb.client.core.txn.write_buffer import KeyChange, WriteBuffer
 from flaredb.model.modify import Action
 from flaredb.model.region import Region
 from flaredb.txn.answers import Abort, ConflictReason, Locked, LockInfo, PrewriteAnswer, WriteConflict
-from flaredb.txn.commands import ConditionalWrite, Mutation, Op
-from flaredb.txn.terms import Change, Terms
+from flaredb.txn.commands import UNKNOWN_OPERATION, ConditionalWrite, Mutation, Op
+from flaredb.txn.terms import CHECKED_ROWS_MAX, Change, Terms
+
+INSERTS_AGAIN_MS = 60_000
+"""Stores before 0.9 refuse a conditional write with inserts. The client then sends none for so long."""
 
 _ADD = Change(Action.INCREMENT)
+_PUT, _INSERT = Op.PUT, Op.INSERT  # looked up here, because the enum takes its time for it
 
 
 class Declined(Exception):
@@ -50,9 +54,10 @@ def try_conditional(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[bool
     """
     attempt, buffer = txn.attempt, txn.buffer
     keys = {*buffer.writes, *buffer.checked, *buffer.adds} if buffer.change is None else {buffer.change[0].key}
-    if not Candidate(core, txn, keys).allows(Form.CONDITIONAL):
+    inserted = _inserts_of_load(core, txn)
+    if not Candidate(core, txn, keys, inserted=inserted).allows(Form.CONDITIONAL):
         return False
-    command, history = _write_for(txn, keys), History(core.now_ms())
+    command, history = _write_for(txn, keys, inserted), History(core.now_ms())
     try:
         answer = yield from _send(core, txn, command, history, deadline_ms)
         if not answer.one_pc_commit_ts and history.has(*MAYBE_DONE):
@@ -69,6 +74,8 @@ def try_conditional(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[bool
     if isinstance(refusal, WriteConflict):
         raise _conflict(txn.reads, command.terms, refusal)
     if isinstance(refusal, Abort):  # a store may have gone back to an older release
+        if inserted and refusal.text.startswith(UNKNOWN_OPERATION):
+            core.inserts_refused_until_ms = core.now_ms() + INSERTS_AGAIN_MS
         yield from probe_features(core, command.primary, deadline_ms)
     locks = [error.lock for error in answer.errors if isinstance(error, Locked)]
     # A load does not try again: it is costly to send, and its keys may never be free together, unlike its batches.
@@ -87,16 +94,26 @@ def _conflict(reads: ReadSet | None, terms: Terms, conflict: WriteConflict) -> C
 # ---------------------------------------------------------------- the command
 
 
-def _write_for(txn: TxnState, keys: Collection[bytes]) -> ConditionalWrite:
+def _inserts_of_load(core: TxnCore, txn: TxnState) -> Collection[bytes]:
+    """The keys to write by Op.INSERT. None are, as long as conditions can serve, which older stores know too."""
+    if txn.reads is None or len(txn.reads.required) <= CHECKED_ROWS_MAX:
+        return ()
+    return inserted_keys(txn) if core.now_ms() >= core.inserts_refused_until_ms else ()
+
+
+def _write_for(txn: TxnState, keys: Collection[bytes], inserted: Collection[bytes]) -> ConditionalWrite:
     """The command, without its timestamps."""
     buffer, mutations = txn.buffer, []
-    terms = Terms() if txn.reads is None else _conditions(txn.reads, keys, txn.attempt.leased)
+    terms = Terms() if txn.reads is None else _conditions(txn.reads, keys, {*txn.attempt.leased, *inserted})
     for at, key in enumerate(sorted(keys)):
-        mutation, change, expiry = buffer.change or _change_of(buffer, key)
+        if (value := buffer.writes.get(key)) is not None:
+            mutation, expiry = Mutation(_INSERT if key in inserted else _PUT, key, value), buffer.expiries.get(key)
+        else:
+            mutation, change, expiry = buffer.change or _change_of(buffer, key)
+            if change is not None:
+                terms.changes[at], terms.wants_result = change, buffer.change is not None and change.reads
         mutations.append(mutation)
-        if change is not None:
-            terms.changes[at], terms.wants_result = change, buffer.change is not None and change.reads
-        if expiry is None or mutation.op != Op.PUT:
+        if expiry is None or mutation.op not in (_PUT, _INSERT):
             continue
         if expiry.is_from_commit:
             terms.ttls_ms[at] = expiry.ms
@@ -107,18 +124,17 @@ def _write_for(txn: TxnState, keys: Collection[bytes]) -> ConditionalWrite:
 
 
 def _change_of(buffer: WriteBuffer, key: bytes) -> KeyChange:
+    """The write of a key that the transaction does not put."""
     if key in buffer.writes:
-        value = buffer.writes[key]
-        mutation = Mutation(Op.DELETE, key) if value is None else Mutation(Op.PUT, key, value)
-        return mutation, None, buffer.expiries.get(key)
+        return Mutation(Op.DELETE, key), None, None
     if (add := buffer.adds.get(key)) is None:
         return Mutation(Op.LOCK, key), None, None
     return Mutation(Op.PUT, key, b"%d" % add.amount), _ADD, add.expiry
 
 
-def _conditions(reads: ReadSet, written: Collection[bytes], leased: tuple[bytes, ...]) -> Terms:
+def _conditions(reads: ReadSet, written: Collection[bytes], assured: Collection[bytes]) -> Terms:
     keys = keys_to_check(reads, written)
-    terms = Terms(values=reads.conditions([key for key in keys if key not in leased])) if keys else Terms()
+    terms = Terms(values=reads.conditions([key for key in keys if key not in assured])) if keys else Terms()
     for scan in list(reads.ranges):
         rows = scan.digest
         terms.ranges.append(scan.condition(*scan.passed(), rows.rows, rows.value()))

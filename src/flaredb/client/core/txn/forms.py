@@ -69,6 +69,9 @@ class Candidate(Struct):
     validates: bool = False
     """Its client has to check its reads after the prewrites."""
 
+    inserted: Collection[bytes] = ()
+    """Keys whose absence a conditional write would check by Op.INSERT, and not among its conditions."""
+
     def allows(self, form: Form) -> bool:
         """True unless a rule forbids the form."""
         for applies in _FORBIDDING[form]:  # noqa: SIM110 (a generator would take as long as all rules)
@@ -112,7 +115,7 @@ def _needs_client_for_reads(it: Candidate) -> bool:
     """It has read much, or has counted or filtered, or has scanned its own writes."""
     if (reads := it.txn.reads) is None or (not reads.ranges and len(reads.keys) <= CHECKED_ROWS_MAX):
         return False
-    scans, rows = list(reads.ranges), len(keys_to_check(reads, it.keys))
+    scans, rows = list(reads.ranges), len(keys_to_check(reads, it.keys)) - len(it.inserted)
     if len(scans) > RANGES_MAX:
         return True
     for scan in scans:

@@ -110,19 +110,23 @@ class WriteBuffer(Struct):
 
     def size_with(self, pairs: Changes) -> int:
         """What ``size_bytes`` would be after these writes. Errors: TransactionTooLargeError."""
-        size_bytes, key = self.size_bytes, b""
+        size_bytes, writes, key = self.size_bytes, self.writes, b""
         for key, value in pairs.items():
-            size_bytes += _growth(self.writes, key, value)
+            size_bytes += len(value or b"")
+            size_bytes += -len(writes[key] or b"") if key in writes else len(key) + PAIR_OVERHEAD_BYTES
         self.check_size(size_bytes, key)
         return size_bytes
 
     def collect(self, given: Iterable[tuple[bytes, bytes | None]]) -> Changes:
         """The writes of one call. Errors: TransactionTooLargeError, without reading further than the limit."""
         pairs: Changes = {}
-        size_bytes = self.size_bytes
+        size_bytes, size_bytes_max = self.size_bytes, self.options.transaction_bytes_max
         for key, value in given:
-            size_bytes += _growth(pairs if key in pairs else self.writes, key, value)
-            self.check_size(size_bytes, key)
+            writes = pairs if key in pairs else self.writes
+            size_bytes += len(value or b"")
+            size_bytes += -len(writes[key] or b"") if key in writes else len(key) + PAIR_OVERHEAD_BYTES
+            if size_bytes > size_bytes_max:
+                self.check_size(size_bytes, key)
             pairs[key] = value
         return pairs
 
@@ -136,9 +140,3 @@ class WriteBuffer(Struct):
                 f"client option transaction_bytes_max; {advice}",
                 key=key,
             )
-
-
-def _growth(writes: Changes, key: bytes, value: bytes | None) -> int:
-    """By how many bytes ``writes`` grow if the key gets this value."""
-    before = len(writes[key] or b"") if key in writes else -len(key) - PAIR_OVERHEAD_BYTES
-    return len(value or b"") - before

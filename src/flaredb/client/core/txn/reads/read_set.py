@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import field
 from hashlib import blake2b
 
@@ -102,6 +102,11 @@ class ReadSet:
         if key not in self.keys:
             self.keys[key] = mark_of(value)
             self.key_bytes += len(key) + len(value or b"") + ROW_OVERHEAD_BYTES
+
+    def note_absent(self, keys: Collection[bytes]) -> None:
+        """Remember that many keys have no value. Pre: they are distinct, and were not read."""
+        self.keys.update(dict.fromkeys(keys))
+        self.key_bytes += sum(map(len, keys)) + len(keys) * ROW_OVERHEAD_BYTES
 
     def conditions(self, keys: list[bytes]) -> list[ValueCondition]:
         """That these keys are as they were read."""
