@@ -212,6 +212,8 @@ class TxnRead:
     """The client's proof of how far PD's timestamps have got (signed_timestamps.py), if it has sent one."""
 
     awaits_lock: bool = False
+    packs: bool = False
+    """The client can read a packed response (PairsAnswer.is_packed)."""
 
 
 @dataclass(slots=True)

@@ -152,6 +152,10 @@ class Feature(IntEnum):
     """A store tells PD which kernel runs it."""
     TAGGED_MESSAGES = "0.9", Sign.PEER_WELCOME, "2"
     """A store takes messages with a tag, and skips those that it does not know (ADR 110)."""
+    CONDITIONAL_INSERTS = "0.9", Sign.REFUSAL
+    """A conditional write can have the operation Insert (ADR 87)."""
+    PACKED_PAIRS = "0.9", Sign.FIELD, "kvrpcpb.ScanResponse.packed"
+    """A client that asks for it gets the pairs of a response as one field (ADR 98)."""
 
 
 VERSIONS = {Release(0, 2): "6.5.0", Release(0, 3): "6.5.1", Release(0, 4): "6.5.2", Release(0, 5): "6.5.3"}

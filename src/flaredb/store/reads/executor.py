@@ -219,7 +219,7 @@ class ReadExecutor:
             self.single_reads.append((job.peer, job.request, result))
         elif isinstance(result, PairsAnswer) and result.expiries and command.command.version == MAX_TS:
             self.may_have_expired.append((job.request, result, min(result.expiries.values())))
-        elif type(result) is PairsAnswer and job.is_new and any(type(pair[1]) is Locked for pair in result.pairs):
+        elif type(result) is PairsAnswer and job.is_new and _has_lock(result):
             self.met_errors.append((job.request, result))
         else:
             self._answer(job.request, result)
@@ -418,6 +418,10 @@ class ReadExecutor:
         """Run the scans again that waited for the purge of the region's deleted rows."""
         if cf in DATA_CFS:
             self._late += self._purged.pop((region_id, DATA_CFS.index(cf)), [])
+
+
+def _has_lock(answer: PairsAnswer) -> bool:
+    return not answer.is_packed and any(type(pair[1]) is Locked for pair in answer.pairs)
 
 
 def _take_late(requests: deque[Request] | list[Request], now_ms: int) -> list[Request]:

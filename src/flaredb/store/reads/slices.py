@@ -20,7 +20,7 @@ from flaredb.model.commands import (
 )
 from flaredb.model.errors import AnswerTooLarge
 from flaredb.model.limits import KIB
-from flaredb.model.pages import rows_in_page, size_of_rows
+from flaredb.model.pages import has_only_values, rows_in_page, size_of_rows
 from flaredb.model.region import Region
 from flaredb.store.config import StoreConfig
 from flaredb.store.expiry.rows import is_expired, without_expired
@@ -43,6 +43,9 @@ SLICE_BYTES = 128 * KIB
 
 STEP_BYTES = 4 * SLICE_BYTES
 """How much the reads of one step may take together. The last of them may exceed it."""
+
+PACKED_BYTES_MAX, PACKED_ROW_BYTES_MAX = 1_536 * KIB, 16 * KIB
+"""Larger responses are encoded in parts, and larger values are sent without a copy (server/kv/long_answers.py)."""
 
 ROOM_LOOK_MS = 10
 """How often to check whether clients have read their answers, while reads wait for that."""
@@ -145,7 +148,11 @@ class ReadJob:
         if isinstance(command, Checksum):
             return (yield from self._checksum(command))
         if isinstance(command, TxnRead):
-            return (yield from self._read_versions(command))
+            answer = yield from self._read_versions(command)
+            if command.packs and type(answer) is PairsAnswer and not answer.commit_ts:
+                is_small = self.size_bytes < min(PACKED_BYTES_MAX, len(answer.pairs) * PACKED_ROW_BYTES_MAX)
+                answer.is_packed = is_small and has_only_values(answer.pairs)
+            return answer
         if isinstance(command, BatchGet):
             yield from self._batch_get(command)
         elif isinstance(command, Scan):

@@ -263,6 +263,8 @@ class TxnOperations:
         txn.note_scan(spec.low, spec.high)
         cursor = open_cursor(spec, txn.own_rows())
         cursor.deleted, cursor.cache = txn.buffer.deleted, txn.cache
+        if txn.reads is None and not txn.is_pessimistic:  # the others depend on each page that they fetch
+            cursors.ask_for_whole_limit(self.core, cursor)
         if txn.buffer.adds and (adds := txn.buffer.adds_between(spec.low, spec.high, spec.reverse, spec.limit)):
             cursor.adds = ScannedAdds(adds, spec)
         return cursor

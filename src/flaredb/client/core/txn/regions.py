@@ -80,6 +80,9 @@ class TxnCore(Core):
         self.inserts_refused_until_ms = 0
         """The same after a store has refused the inserts of a conditional write."""
 
+        self.stores_limit_pages = False
+        """A response was packed, so the stores are new enough to limit a page in bytes."""
+
         self.single_read_credit = 0
         """See single_reads.py."""
 

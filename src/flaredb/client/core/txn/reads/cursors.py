@@ -44,6 +44,9 @@ from flaredb.txn.commands import KvScan
 SPARE_ROWS = 4
 """The first page of a scan with a limit has up to so many rows more, in case the transaction has deleted some."""
 
+WHOLE_LIMIT_MAX = 1_024
+"""A larger limit is often only a safeguard, so its scan begins with a small page."""
+
 OWN_PAGE_ROWS = 256
 """A page has up to so many rows more than were fetched for it."""
 
@@ -124,6 +127,13 @@ def open_cursor(spec: ScanSpec, own: OwnRows = NO_ROWS) -> TxnCursor:
     if limit is not None:
         cursor.page_rows = max(1, min(FIRST_PAGE_ROWS, limit + inside))
     return cursor
+
+
+def ask_for_whole_limit(core: TxnCore, cursor: TxnCursor) -> None:
+    """Let the first page of a new cursor reach the scan's limit, if that is moderate."""
+    if core.stores_limit_pages and core.now_ms() >= core.small_pages_until_ms:
+        if cursor.page_rows < (limit := cursor.limit or 0) <= min(WHOLE_LIMIT_MAX, core.options.page_rows_max):
+            cursor.page_rows = limit
 
 
 def next_page(core: TxnCore, cursor: TxnCursor, deadline: Deadline) -> Plan[list[Row]]:
@@ -283,6 +293,7 @@ def _next_rows(core: TxnCore, cursor: TxnCursor, deadline: Deadline) -> Plan[lis
         if cursor.cache is not None and answer.extra_value is not None:
             cursor.cache.add(cursor.extra_key, answer.extra_value, 0)
         cursor.extra_key = b""
+        core.stores_limit_pages |= answer.is_packed
         row_bytes = asked.measure(core, rows) // max(len(rows), 1)
         if locks:
             yield from look_past(core, locks, cursor.view.ts, cursor.view.seen, waits, deadline.ms)
