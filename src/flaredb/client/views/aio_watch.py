@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from types import TracebackType
 from typing import Any, Self, TypeVar
 
-from flaredb.client.core.errors import NotSupportedError
+from flaredb.client.core.errors import CodecError, NotSupportedError
 from flaredb.client.core.limits import Timeout
 from flaredb.client.database.aio_watch import DatabaseWatch
 from flaredb.client.views.coding import Coding
@@ -23,11 +25,17 @@ class TypedWatch(AsyncIterator[TypedEvent[K, V]]):
         self.raw = raw
         """The underlying watch, which works with bytes."""
         self._coding = coding
+        self._rest: deque[Any] = deque()
+        """The raw events of a transaction that a CodecError has interrupted."""
+        self._readable = 0
+        """So many of the first of those are known to decode."""
+        self._before_rest = ""
+        self._interrupted: Any = None
 
     @property
     def revision(self) -> str:
         """The position to resume from: ``watch(..., after=revision)`` returns what follows the last event."""
-        revision: str = self.raw.revision
+        revision: str = self._before_rest if self._rest else self.raw.revision
         return revision
 
     def close(self) -> None:
@@ -47,21 +55,46 @@ class TypedWatch(AsyncIterator[TypedEvent[K, V]]):
         return self
 
     async def __anext__(self) -> TypedEvent[K, V]:
-        return TypedEvent(await self.raw.__anext__(), self._coding)
+        return TypedEvent(self._pop() if self._rest else await self.raw.__anext__(), self._coding)
 
     async def next(self, timeout: Timeout = None) -> TypedEvent[K, V] | None:
         """The next event; None if there is none within ``timeout`` seconds."""
-        event = await self.raw.next(timeout)
+        event = self._pop() if self._rest else await self.raw.next(timeout)
         return None if event is None else TypedEvent(event, self._coding)
 
     async def next_transaction(self, timeout: Timeout = None) -> TypedCommitted[K, V] | None:
-        """All events of the next transaction; None after ``timeout`` seconds. Errors: NotSupportedError on raw data."""
+        """All events of the next transaction; None after ``timeout`` seconds.
+
+        Errors: NotSupportedError on raw data. CodecError once for each event that cannot be read; the next call then
+        returns the transaction's other events, and ``revision`` stays before them until it has.
+        """
         if not isinstance(self.raw, DatabaseWatch):
             raise NotSupportedError("raw data has no transactions to watch: use a database from flaredb.open()")
-        found = await self.raw.next_transaction(timeout)
-        return None if found is None else TypedCommitted(found, self._coding)
+        if not self._rest:
+            before = self.raw.revision
+            found = await self.raw.next_transaction(timeout)
+            try:
+                return None if found is None else TypedCommitted(found, self._coding)
+            except CodecError:
+                assert found is not None
+                self._interrupted, self._before_rest = replace(found, events=[]), before
+                self._rest, self._readable = deque(found.events), 0
+        while self._readable < len(self._rest):
+            try:
+                TypedEvent(self._rest[self._readable], self._coding)
+            except CodecError:
+                del self._rest[self._readable]
+                raise
+            self._readable += 1
+        rest, self._rest = list(self._rest), deque()
+        return TypedCommitted(replace(self._interrupted, events=rest), self._coding)
+
+    def _pop(self) -> Any:
+        event = self._rest.popleft()
+        self._before_rest, self._readable = event.revision, max(self._readable - 1, 0)
+        return event
 
     async def transactions(self) -> AsyncIterator[TypedCommitted[K, V]]:
-        """Iterate over whole transactions, as ``next_transaction`` returns them."""
+        """Iterate over whole transactions, as ``next_transaction`` returns them. After an error, call it again."""
         while (found := await self.next_transaction()) is not None:
             yield found
