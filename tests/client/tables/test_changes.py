@@ -223,7 +223,7 @@ def test_a_rewrite_goes_on_after_an_interruption_and_changes_each_row_once(db, o
     with pytest.raises(ZeroDivisionError):
         old.rewrite("vote", lambda found: vote(found) if found.number < 5 else 1 / 0, batch=2)
     assert old.check().unfinished == ["rewrite 'vote': 4 rows are done"]
-    assert [old.rewrite("vote", vote), old.rewrite("vote", vote)] == [6, 6]
+    assert [old.rewrite("vote", vote), old.rewrite("vote", vote, progress=pytest.fail)] == [6, 0]
     assert [found.votes for found in new.index("by_state").scan(("web", "voted"))] == [1] * 6
 
 

@@ -217,7 +217,7 @@ class Deployments(RuleBasedStateMachine):
         def rewrite(table, _):
             with suppress(Killed):
                 table.rewrite(str(self.rewrites), paid, batch=2, progress=kill)
-            assert table.rewrite(str(self.rewrites), paid, batch=3) == len(self.model)
+            assert table.rewrite(str(self.rewrites), paid, batch=3) == (len(self.model) if len(self.model) > 2 else 0)
 
         self.rewrites += 1
         if self._call(version, rewrite):

@@ -131,7 +131,7 @@ def test_a_stored_contract_is_enforced_and_its_version_can_be_lowered(db):
     assert list(second.scan()) == [VISIT]
     with pytest.warns(TableWarning, match="has aware datetimes"):
         second.put(replace(VISIT, id=2, at=datetime(2026, 1, 5)))
-    assert second.rewrite("save") == 1
+    assert second.rewrite("save") == 0
 
 
 def parcels(db, sizes):

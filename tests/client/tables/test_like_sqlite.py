@@ -172,7 +172,7 @@ class Library(RuleBasedStateMachine):
         for _ in range(3):
             with suppress(Killed):
                 self.books.rewrite(str(self.rewrites), change, batch=batch, progress=kill)
-        assert self.books.rewrite(str(self.rewrites), change, batch=batch) == rows
+        assert self.books.rewrite(str(self.rewrites), change, batch=batch) == (rows if rows > 3 * batch else 0)
         self.sql.execute("UPDATE books SET score = 1 - score, tags = substr(tags, 2)")
 
     # ------------------------------------------------------------ reads

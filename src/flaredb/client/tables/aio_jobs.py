@@ -349,7 +349,7 @@ class Jobs(Generic[R]):
         timeout: Timeout = None,
         job_key: bytes | None = None,
     ) -> Job:
-        """Call ``step`` for batch after batch, until the job is done."""
+        """Call ``step`` for batch after batch, until the job is done. One that was done before reports no rows."""
         layout, size, attempts, total, is_begun = self._layout, self._batch, 0, None, False
         job_key = job_key or layout.below(kind, name)
         seen: Job | None = None
@@ -367,6 +367,9 @@ class Jobs(Generic[R]):
                 raise TableError(f"table {layout.name!r} was dropped during the {kind} of {name!r}")
             job = Job() if data is None else msgspec.json.decode(data, type=Job)
             if data is not None and seen not in (None, job):
+                return job, True
+            if kind == "rewrite" and job.is_done and seen is None:
+                self._declared.definition(stored)
                 return job, True
             if attempts:  # fewer rows meet fewer writers
                 size = max(1, size // 2)
@@ -396,6 +399,8 @@ class Jobs(Generic[R]):
                 if size == 1:
                     raise
                 continue
+            if seen is None:
+                return replace(job, rows=0)
             size, attempts = min(self._batch, size * 2 if attempts == 1 else size), 0
             self._rows_done, seen, is_begun = job.rows, job, True
             if self._progress is not None:
