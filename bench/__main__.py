@@ -17,6 +17,7 @@ FOLDERS = {
     "calls": {
         "rights": "what rights by prefix cost",
         "directory": "a database in a directory beside sqlite3, or its start beside another version",
+        "data": "Arrow, corrections and Parquet beside a scan of the same table",
         "cold_start": "what a cold command of the command line costs",
     },
     "scaling": {

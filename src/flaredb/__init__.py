@@ -36,10 +36,10 @@ if TYPE_CHECKING:
     from flaredb.client.tables.declaration import Unique as Unique
     from flaredb.client.tables.results import Progress as Progress
     from flaredb.client.tables.results import TableCheck as TableCheck
-    from flaredb.client.tables.sync_deletes import IndexWrites as IndexWrites
     from flaredb.client.tables.sync_reads import Index as Index
     from flaredb.client.tables.sync_reads import TableReads as TableReads
     from flaredb.client.tables.sync_table import Table as Table
+    from flaredb.client.tables.sync_updates import IndexWrites as IndexWrites
     from flaredb.client.tables.sync_writes import TableWrites as TableWrites
     from flaredb.client.txn.sync_transaction import Snapshot as Snapshot
     from flaredb.client.txn.sync_transaction import Transaction as Transaction
@@ -117,7 +117,7 @@ _HOMES = {
     "Progress": "flaredb.client.tables.results",
     "TableCheck": "flaredb.client.tables.results",
     "SwapResult": "flaredb.client.core.results",
-    "IndexWrites": "flaredb.client.tables.sync_deletes",
+    "IndexWrites": "flaredb.client.tables.sync_updates",
     "TypedWatch": "flaredb.client.views.sync_watch",
     "TypedEvent": "flaredb.client.views.events",
     "TypedCommitted": "flaredb.client.views.events",

@@ -9,9 +9,9 @@ if TYPE_CHECKING:
     from flaredb.client.aio_typed import TypedDatabase
     from flaredb.client.database.aio_database import Database
     from flaredb.client.database.aio_opening import open as open
-    from flaredb.client.tables.aio_deletes import IndexWrites
     from flaredb.client.tables.aio_reads import Index, TableReads
     from flaredb.client.tables.aio_table import Table
+    from flaredb.client.tables.aio_updates import IndexWrites
     from flaredb.client.tables.aio_writes import TableWrites
     from flaredb.client.txn.aio_transaction import Snapshot, Transaction
     from flaredb.client.views.aio_transaction import TypedSnapshot, TypedTransaction
@@ -43,7 +43,7 @@ _HOMES = {
     "Snapshot": "flaredb.client.txn.aio_transaction",
     "Table": "flaredb.client.tables.aio_table",
     "Index": "flaredb.client.tables.aio_reads",
-    "IndexWrites": "flaredb.client.tables.aio_deletes",
+    "IndexWrites": "flaredb.client.tables.aio_updates",
     "TableReads": "flaredb.client.tables.aio_reads",
     "TableWrites": "flaredb.client.tables.aio_writes",
     "Transaction": "flaredb.client.txn.aio_transaction",

@@ -13,6 +13,8 @@ from enum import Enum
 from typing import Any
 from uuid import UUID
 
+from flaredb.numpy_scalars import python_scalar
+
 __all__ = ["Key", "pack", "prefix_range", "unpack"]
 
 Key = tuple[Any, ...]
@@ -116,6 +118,8 @@ def _pack_part(part: object, depth: int) -> bytes:
         if _is_tagged(part):
             raise ValueError(f"the nested tuple {part!r} is reserved: it would be read as a date or datetime")
         return _pack_nested(part, depth)
+    if (scalar := python_scalar(part)) is not part:
+        return _pack_part(scalar, depth)
     advice = (
         "its .value" if isinstance(part, Enum) else "None, bytes, str, int, float, bool, UUID, date, datetime or tuple"
     )

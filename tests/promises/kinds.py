@@ -269,6 +269,11 @@ KINDS |= {
     "Table.delete_many": Kind(pages, lambda it, t: it.delete_many([1, 2], timeout=t)),
     "Table.delete_range": Kind(pages, lambda it, t: it.delete_range(start=3, timeout=t)),
     "IndexWrites.delete_range": Kind(pages, lambda it, t: it.index("url").delete_range(start="/3", timeout=t)),
+    "Table.load": Kind(pages, lambda it, t: it.load([Page(8, "/8"), Page(9, "/9")], timeout=t)),
+    "Table.update_range": Kind(pages, lambda it, t: it.update_range(hit, start=3, timeout=t), commits=2),
+    "IndexWrites.update_range": Kind(
+        pages, lambda it, t: it.index("url").update_range(hit, start="/3", timeout=t), commits=2
+    ),
     "Table.drop": Kind(pages, lambda it, t: it.drop(timeout=t), commits=2),
     "Table.build_indexes": Kind(with_new_index, lambda it, _: it.build_indexes(), commits=3, timeout_s=30),
     "Table.drop_index": Kind(without_index, lambda it, _: it.drop_index("url"), commits=3, timeout_s=30),

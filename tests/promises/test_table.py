@@ -26,7 +26,7 @@ NO_WRITES = {
     *("get", "get_many", "get_dict", "ttl", "scan", "page", "keys", "values", "items", "watch", "count", "checksum"),
     *("estimate_size", "new_id", "ping", "close", "snapshot", "view", "within", "table", "tables", "index", "check"),
     *("get_for_update", "lock", "rollback", "join", "require", "holder", "leader", "wait", "dead_letters"),
-    *("reason", "stats", "check_upgrade"),
+    *("reason", "stats", "check_upgrade", "to_arrow"),
 }
 CALLED_BY = {"Queue.finish": "Job.done", "Queue.give_back": "Job.retry", "Queue.extend": "Job.extend"}
 

@@ -22,7 +22,7 @@ LISTS = {
     "pip.txt": [Requirement("pip")],
     "run.txt": [*RUN_TIME, *EXTRAS["demo"], *map(Requirement, PROJECT["build-system"]["requires"])],
     "s3.txt": EXTRAS["s3"],
-    "dev.txt": [*EXTRAS["dev"], *EXTRAS["test"]],
+    "dev.txt": [*EXTRAS["dev"], *EXTRAS["arrow"], *EXTRAS["test"]],
     "bench.txt": EXTRAS["bench"],
     "lowest.txt": [*RUN_TIME, *EXTRAS["demo"], *EXTRAS["test"]],
 }

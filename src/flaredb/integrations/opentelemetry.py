@@ -42,7 +42,7 @@ _CLASSES = {
     "client.views.aio_view": ("View",),
     "client.views.aio_transaction": ("TypedTransaction", "TypedSnapshot"),
     "client.tables.aio_table": ("Table",),
-    "client.tables.aio_deletes": ("IndexWrites",),
+    "client.tables.aio_updates": ("IndexWrites",),
     "recipes.aio": ("Counter", "Election", "Job", "Lock", "Queue", "RateLimiter", "Semaphore"),
     "recipes.aio.cache": ("Cached",),
 }

@@ -16,6 +16,7 @@ from uuid import UUID
 
 import msgspec
 
+from flaredb.numpy_scalars import python_scalar
 from flaredb.tuples import pack
 from flaredb.values.errors import ConversionWarning, warn_caller
 
@@ -136,6 +137,7 @@ def _class_of(record: Any) -> Any:
 
 def is_equal(given: Any, read: Any) -> bool:
     """Like ==, but NaN equals itself, and objects without a value count by their type."""
+    given = python_scalar(given)
     if isinstance(given, datetime) and isinstance(read, datetime):
         return given == read or pack((given,)) == pack((read,))  # == is false in an hour that the zone repeats
     has_value = (

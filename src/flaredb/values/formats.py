@@ -12,6 +12,7 @@ from typing import Any, get_args
 
 import msgspec
 
+from flaredb.numpy_scalars import python_scalar
 from flaredb.values.comparing import field_names, warn_if_converted
 from flaredb.values.declared import declared_type
 from flaredb.values.models import Model, is_model, model_of
@@ -31,6 +32,8 @@ def to_builtin(value: Any) -> Any:
         return real_time(value)
     kind: Any = type(value)
     if not is_model(kind):
+        if (scalar := python_scalar(value)) is not value:
+            return scalar
         raise TypeError(f"Encoding objects of type {kind.__name__} is unsupported")
     return model_of(kind).checked(value)[0]  # also where no type is declared: think of a SecretStr
 
@@ -124,7 +127,11 @@ def has_model(kind: Any) -> bool:
 
 
 def _plain(given: Any) -> Any:
-    return msgspec.to_builtins(given, builtin_types=[bytes], enc_hook=repr)
+    return msgspec.to_builtins(given, builtin_types=[bytes], enc_hook=_scalar_or_text)
+
+
+def _scalar_or_text(value: Any) -> Any:
+    return repr(value) if (scalar := python_scalar(value)) is value else scalar
 
 
 def _count_number_keys(plain: Any) -> int:

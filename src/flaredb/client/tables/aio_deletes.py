@@ -10,10 +10,11 @@ from typing import Any, TypeVar
 from flaredb.client.core.errors import ClientError, ClosedError, TableError, TableWarning, TransactionTooLargeError
 from flaredb.client.core.limits import Timeout
 from flaredb.client.tables.aio_matches import Reader
-from flaredb.client.tables.aio_reads import BYTES_AT_ONCE, Index, Query
+from flaredb.client.tables.aio_reads import BYTES_AT_ONCE, Query
 from flaredb.client.tables.aio_rows import Rows
 from flaredb.client.tables.aio_source import Source
 from flaredb.client.tables.bounds import Bounds, Selection
+from flaredb.client.tables.declaration import as_tuple
 from flaredb.client.tables.stored import span
 from flaredb.client.txn.aio_transaction import Transaction
 from flaredb.values.errors import warn_caller
@@ -54,7 +55,8 @@ class RangeDeletes(Query[R]):
         (wanted,) = query.parts
         if skip_none is not None:
             wanted.none_below_end.clear()
-        if bool(everything) != (prefix == () and start in (None, ()) and end is None and not startswith):
+        has_start = start is not None and as_tuple(start)
+        if bool(everything) == bool(as_tuple(prefix) or has_start or end is not None or startswith):
             raise ValueError(
                 f"table {self._declared.layout.name!r}: delete_range needs a range or else everything=True"
             )
@@ -184,10 +186,6 @@ class RangeDeletes(Query[R]):
         if isinstance(self._source, Transaction):
             return await alone(self._source, timeout)
         return await self._source.run_transaction(own, timeout=timeout)
-
-
-class IndexWrites(Index[R], RangeDeletes[R]):
-    """An index of a table, or of ``table.within(txn)``, through which records can also be deleted."""
 
 
 class Deletion:

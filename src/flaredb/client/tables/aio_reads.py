@@ -235,6 +235,50 @@ class Query(Generic[R]):
                 rows += 1
             return rows
 
+    async def to_arrow(
+        self,
+        prefix: Any = (),
+        *,
+        start: Any = None,
+        end: Any = None,
+        reverse: bool = False,
+        limit: int | None = None,
+        startswith: str | bytes | None = None,
+        skip_none: bool = False,
+        timeout: Timeout = None,
+        on_invalid: OnInvalid | None = None,
+        prefixes: Iterable[Any] | None = None,
+        offset: int = 0,
+        keys_only: bool = False,
+    ) -> Any:
+        """The result of a scan as a ``pyarrow.Table``, for DuckDB, Polars or pandas. It must fit in memory.
+
+        Each field of the class is a column, and nested objects are JSON text. Errors: ImportError without pyarrow.
+        """
+        from flaredb.client.tables.arrow.results import RECORDS_AT_ONCE, ArrowResult
+
+        result, records = ArrowResult(self._declared, keys_only), []
+        async for record in self.scan(
+            prefix,
+            start=start,
+            end=end,
+            reverse=reverse,
+            limit=limit,
+            startswith=startswith,
+            skip_none=skip_none,
+            timeout=timeout,
+            on_invalid=on_invalid,
+            prefixes=prefixes,
+            offset=offset,
+            keys_only=keys_only,
+        ):
+            records.append(record)
+            if len(records) == RECORDS_AT_ONCE:
+                result.add(records)
+                records = []
+        result.add(records)
+        return result.table()
+
     @contextmanager
     def _moment(self, timeout: Timeout) -> Generator[Reader, None, None]:
         """A snapshot's own ``with`` would cost a synchronous caller two more waits for the I/O thread."""

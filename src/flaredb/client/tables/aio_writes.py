@@ -12,10 +12,11 @@ import msgspec
 from flaredb.client.core.errors import ConflictError
 from flaredb.client.core.limits import Timeout, check_exact_ttl
 from flaredb.client.core.txn.write_buffer import WriteBuffer
-from flaredb.client.tables.aio_deletes import DELETED_AT_ONCE, Deletion, IndexWrites, RangeDeletes
+from flaredb.client.tables.aio_deletes import DELETED_AT_ONCE, Deletion
 from flaredb.client.tables.aio_reads import TableReads
 from flaredb.client.tables.aio_rows import Rows
 from flaredb.client.tables.aio_trial import Purpose
+from flaredb.client.tables.aio_updates import IndexWrites, RangeUpdates
 from flaredb.client.tables.stored import Row
 from flaredb.client.txn.aio_transaction import Transaction
 from flaredb.client.views.joining import client_of
@@ -32,7 +33,7 @@ NEW_PUTS_MIN = 4
 replaced none. A put of more rows is a load. It does so if the last load has replaced none, up to WRITTEN_ROWS_MAX."""
 
 
-class TableWrites(TableReads[R], RangeDeletes[R]):
+class TableWrites(TableReads[R], RangeUpdates[R]):
     """The reads and writes of a table, and of ``table.within(txn)``. A row and its index entries change atomically.
 
     ``ttl``: seconds or a timedelta until a record expires, together with its entries. Stored fields that the record's

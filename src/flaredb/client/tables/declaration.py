@@ -308,7 +308,11 @@ class Declaration(Generic[R]):
 
     def unpacked_key(self, key: bytes) -> Any:
         """The primary key as a caller names it: a tuple, or the value of a key that was declared as one name."""
-        return values_of(key)[0] if self.has_plain_key else values_of(key)
+        values = self._key_values(key)
+        return values[0] if self.has_plain_key else values
+
+    def _key_values(self, key: bytes) -> Key:
+        return self.records.key_values(self.key, values_of(key))
 
     def packed_keys(self, keys: Iterable[Any]) -> Iterator[bytes]:
         """Like packed_key for many, lazily."""

@@ -18,6 +18,7 @@ from msgspec import NODEFAULT, UNSET, inspect
 from flaredb import codecs
 from flaredb.client.core.errors import CodecError
 from flaredb.client.tables.stored import TYPES, Column, Field, Row
+from flaredb.numpy_scalars import python_scalar
 from flaredb.tuples import pack
 from flaredb.values.comparing import conversions, differences, warn_of
 from flaredb.values.declared import declared_type
@@ -193,7 +194,11 @@ class RecordType(Generic[R]):
         """The part of a key for a value in a query. Errors: TypeError."""
         if column.type == "bytes" and isinstance(value, str):  # it would be taken for base64, as in a row
             raise TypeError(f"{value!r:.80} does not fit the field {column}")
-        return column.part(real_time(value))
+        return column.part(real_time(python_scalar(value)))
+
+    def key_values(self, columns: tuple[Column, ...], stored: tuple[Any, ...]) -> tuple[Any, ...]:  # noqa: ARG002
+        """The values with which a query finds the key that has these stored ones."""
+        return stored
 
     def keeping_unknown(self, old: Row, new: Row) -> Row:
         """``new`` with the fields of ``old`` that this class does not know. Errors: CodecError if that is ambiguous.
@@ -360,11 +365,25 @@ class _PydanticType(RecordType[R]):
 
     def part(self, column: Column, value: Any) -> Any:
         """A value of the field is looked for as its serializer stores it. Any other is taken for that stored form."""
-        if self._has_serializers and value is not None:
+        if self._has_serializers and (value := python_scalar(value)) is not None:
             for wrap in (list, set, frozenset, tuple) if column.each else (None,):
                 if (stored := self._model.stored(column.name, wrap([value]) if wrap else value)) is not UNSET:
                     return column.parts({column.name: stored})[0]
         return super().part(column, value)
+
+    def key_values(self, columns: tuple[Column, ...], stored: tuple[Any, ...]) -> tuple[Any, ...]:
+        """``part`` would serialize a stored form again if it has the type of its field, as base64 has."""
+        if not self._has_serializers or len(columns) != len(stored):
+            return stored
+        return tuple(map(self._unserialized, columns, stored))
+
+    def _unserialized(self, column: Column, stored: Any) -> Any:
+        with suppress(Exception):  # a validator may raise anything
+            if self.part(column, stored) != (part := column.part(stored)):
+                json = msgspec.json.encode(stored.decode() if column.type == "utf8" else stored)
+                if self.part(column, value := self._model._validator(column.name).validate_json(json)) == part:
+                    return value
+        return stored
 
     def _type_names(self, info: inspect.Type) -> set[str]:
         if isinstance(info, inspect.BytesType):

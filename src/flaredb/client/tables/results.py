@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
+
+from flaredb.client.core.errors import ClientError
 
 
 @dataclass(frozen=True)
@@ -41,3 +45,16 @@ class TableCheck:
 
     def __bool__(self) -> bool:
         return not self.problems
+
+
+@contextmanager
+def noting_stop(note: Callable[[], str]) -> Iterator[None]:
+    """Let an error say how far a call in batches has come."""
+    try:
+        yield
+    except ClientError as error:
+        error.args = (f"{error}; {note()}",)
+        raise
+    except BaseException as error:
+        error.add_note(note())
+        raise

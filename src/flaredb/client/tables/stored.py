@@ -27,6 +27,9 @@ from flaredb.values.formats import TIMES
 FORMAT = 2
 """A table has format 1, which release 0.4 knows, until a second version of its class is declared."""
 
+VERSION = "flaredb_version"
+"""The column of files for the version of a row. Only tables whose version is above 1 have it."""
+
 Row = dict[str, Any]
 """A record as plain JSON."""
 

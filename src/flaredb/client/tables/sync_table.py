@@ -16,7 +16,7 @@ from flaredb.client.tables.sync_jobs import BATCH_ROWS, Jobs
 from flaredb.client.tables.sync_reads import TableReads
 from flaredb.client.tables.sync_source import Source
 from flaredb.client.tables.sync_trial import Trial
-from flaredb.client.tables.sync_writes import TableWrites
+from flaredb.client.tables.sync_writes import TableWrites, Ttl
 from flaredb.client.txn.sync_transaction import Snapshot, Transaction, UncheckedReads
 from flaredb.client.views.coding import Coding
 from flaredb.client.views.joining import client_of, joined
@@ -94,6 +94,19 @@ class Table(TableWrites[R]):
         )
         return TypedWatch(watch, Coding(codec, rows))
 
+    def load(self, source: Any, *, ttl: Ttl | None = None, timeout: Timeout = None) -> int:
+        """Write any number of rows as ``put`` does, in batches, and return how many there were.
+
+        ``source``: Arrow data, such as a frame of pandas or Polars, a result of DuckDB or a ``ParquetFile``; or an
+        iterable of records, dicts or Arrow batches. The asyncio client also takes an asynchronous iterable.
+
+        A load is not atomic, but it is safe to repeat. ``timeout``: seconds for each batch. Errors: as put_many;
+        CodecError with the row and the column for a value that does not fit its field, or would change.
+        """
+        from flaredb.client.tables.sync_loading import Loading
+
+        return Loading(self, ttl, timeout).run(source)
+
     # ------------------------------------------------------------ changes while others write
 
     def build_indexes(self, *, batch: int = BATCH_ROWS, progress: OnProgress | None = None) -> None:
@@ -166,10 +179,10 @@ class Table(TableWrites[R]):
     ) -> int:
         """Update all records with ``change``, a ``batch`` in each transaction, and return how many there were.
 
-        The table saves the progress under ``name``. After a crash or an error, the same call continues from there, and
-        once the rewrite has finished, it does nothing. Records that are written meanwhile may or may not be passed to
-        ``change``. Without ``change``, it saves the results of upgrades and the defaults of new fields, once for each
-        version.
+        The table saves the progress under ``name``. After a crash or an error, the same call continues from there. Once
+        that name has finished, a call changes nothing and returns 0, whatever its function; ``update_range`` needs no
+        name. Records that are written meanwhile may or may not be passed to ``change``. Without ``change``, it saves
+        the results of upgrades and the defaults of new fields, once for each version.
 
         ``old``: the class to read records as, in a table without versions; its fields that the table's class lacks are
         removed. Errors: as update; with ``old``, CodecError for a row that may be of either class.

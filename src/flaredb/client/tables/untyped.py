@@ -14,7 +14,7 @@ from flaredb.client.core.errors import IndexNotReadyError, TableError
 from flaredb.client.tables.aio_rows import Rows
 from flaredb.client.tables.aio_trial import Purpose
 from flaredb.client.tables.declaration import Declaration
-from flaredb.client.tables.stored import Column, Definition, Field, Layout, Row, described, version_of
+from flaredb.client.tables.stored import Column, Definition, Field, Layout, Row, described, values_of, version_of
 from flaredb.tuples import Key, unpack
 
 _PLACE = re.compile(rb"\x02table\x00(\x02(?:[^\x00]|\x00\xff)++\x00)\x02(definition|row|index|build|drop)\x00(?!\xff)")
@@ -65,6 +65,9 @@ class StoredTable(Declaration[VersionedRow]):
     def parts(self, columns: tuple[Column, ...], values: tuple[Any, ...], *_arguments: Any, **_named: Any) -> Key:
         """For values as rows have them. Errors: TypeError."""
         return tuple(map(Column.part, columns, values))
+
+    def _key_values(self, key: bytes) -> Key:
+        return values_of(key)
 
     def decode(self, key: bytes | None, data: bytes) -> VersionedRow:
         """Errors: CodecError."""

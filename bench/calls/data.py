@@ -1,0 +1,94 @@
+"""Arrow, corrections and Parquet beside a scan of the same table: ``python -m bench data``.
+
+The figure is the CPU time of the client and one store, without the import of pyarrow. Rows have 11 fields and one
+index. Each ratio is the median of those of the rounds. The commands run once, and also show their peak memory.
+"""
+
+from __future__ import annotations
+
+import argparse
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
+
+from bench.calls.tables import EPOCH
+from bench.harness.flare_cluster import FlareCluster
+from bench.harness.machine import cpu_seconds
+from bench.harness.reporting import in_turns, median_ratio
+
+import flaredb
+
+# A child's ru_maxrss would include the memory of this process.
+COMMAND = """
+import atexit, pathlib, time
+from flaredb.cli.main import main
+peak_kib = lambda: pathlib.Path("/proc/self/status").read_text().partition("VmHWM:")[2].split()[0]
+atexit.register(lambda: print(time.process_time(), peak_kib()))
+main()
+"""
+
+
+@dataclass
+class Flight:
+    """About 190 bytes."""
+
+    id: int
+    carrier: str
+    flight: int
+    tailnum: str | None
+    origin: str
+    dest: str
+    time_hour: datetime
+    dep_delay: int | None
+    arr_delay: int | None
+    air_time: int | None
+    distance: int
+
+
+def flight(n: int) -> Flight:
+    """One of 3,001 planes flies every minute."""
+    at = EPOCH + timedelta(minutes=n)
+    return Flight(n, "UA", n % 5000, f"N{n % 3001}", "EWR", "IAH", at, n % 40 or None, n % 50, n % 400, n % 2500)
+
+
+def corrected(row: Flight) -> Flight:
+    """Changes every hundredth row."""
+    return row if row.id % 100 else replace(row, distance=row.distance + 1)
+
+
+def main(argv: list[str]) -> None:
+    """Print a line for each call and command."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--rows", type=int, default=100_000)
+    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--no-commands", action="store_true")
+    options = parser.parse_args(argv)
+    with FlareCluster(stores=1, has_defaults=True) as cluster, flaredb.open(cluster.url, timeout=60) as db:
+
+        def cost(call: Callable[[], object]) -> float:
+            before = time.process_time() + cpu_seconds(cluster.pids)
+            call()
+            return time.process_time() + cpu_seconds(cluster.pids) - before
+
+        table = db.table("flights", Flight, key="id", indexes={"by_plane": ("tailnum", "time_hour")})
+        print(f"load: {cost(lambda: table.load(map(flight, range(options.rows)))):.2f} s")
+        table.to_arrow(limit=1)
+        calls: dict[str, Callable[[], object]] = {
+            "scan": lambda: deque(table.scan(), 0),
+            "to_arrow": table.to_arrow,
+            "update_range of 1%": lambda: table.update_range(corrected),
+        }
+        runs = in_turns(calls, options.rounds, lambda name: cost(calls[name]))
+        for name, took in runs.items():
+            print(f"{name}: {statistics.median(took):.2f} s, {median_ratio(took, runs['scan']):.2f} scans")
+        with tempfile.TemporaryDirectory() as folder:
+            for words in () if options.no_commands else ("export flights", "import --key-column id copy"):
+                command = [sys.executable, "-c", COMMAND, "table", *words.split(), f"{folder}/flights.parquet"]
+                said = subprocess.check_output([*command, "--db", cluster.url, "--timeout", "60"]).split()
+                print(f"table {words.split()[0]}: {float(said[-2]):.2f} s in the command, {int(said[-1]) >> 10} MiB")

@@ -1,0 +1,264 @@
+"""Converts between the typed values of other programs and those of rows. A value that would change is refused."""
+
+from __future__ import annotations
+
+import binascii
+import math
+import re
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import UTC, date, datetime, time, timedelta
+from decimal import Decimal
+from enum import Enum
+from typing import Any
+
+import msgspec
+
+from flaredb.client.tables.stored import TYPES, Field
+from flaredb.numpy_scalars import python_scalar
+from flaredb.values.formats import encode_json, real_time
+
+PYTHON_TYPES: dict[str, Any] = {**TYPES, "time": time, "timedelta": timedelta}
+
+_AS_IN_ROWS = {"str": str, "int": int, "bool": bool}
+_NANOSECONDS = re.compile(r"\.\d{6}0*[1-9]")
+_JSON_SCALAR = re.compile(r"true|false|null|-?(0|[1-9]\d*)(\.\d+)?([eE][-+]?\d+)?")
+
+
+class JsonText(str):
+    """A text that its source declares to be JSON."""
+
+    __slots__ = ()
+
+
+class TextColumn(list[Any]):
+    """The values of a column that can hold only text, so that other values would be in it as JSON."""
+
+
+class NarrowFloat(float):
+    """A float of less than 64 bits that is too large to tell neighbouring integers apart."""
+
+
+@dataclass(frozen=True)
+class Unreadable:
+    """Stands for a value that Python cannot hold."""
+
+    why: str
+
+
+def kind_of(field: Field) -> str:
+    """The type of a field's values or items: a key of PYTHON_TYPES, or "json"."""
+    return "bytes" if field.type == "utf8" else field.detail if field.detail in PYTHON_TYPES else field.type
+
+
+class ExactValues:
+    """Makes the values of one field of rows."""
+
+    def __init__(self, field: Field, may_be_text: bool = True) -> None:
+        """``may_be_text``: False if the class shows that a field of several types cannot hold text."""
+        self.field = field
+        self._kind = kind_of(field)
+        self._own_type = None if field.each or field.choices else _AS_IN_ROWS.get(self._kind)
+        self._takes_json = field.each or (self._kind == "json" and bool(field.detail or not may_be_text))
+        self._has_json: bool | None = None
+        """What a TextColumn has shown so far."""
+
+    def column(self, values: list[Any]) -> list[Any]:
+        """The values for a part of a column, with an Unreadable for each that is refused."""
+        types = set(map(type, values)) - ({type(None)} if self.field.nullable else set())
+        if types <= {self._own_type}:
+            return values
+        if isinstance(values, TextColumn) and self._kind == "json" and not self._takes_json:
+            values = self._json_or_text(values)
+        return list(map(self.value, values))
+
+    def _json_or_text(self, values: list[Any]) -> list[Any]:
+        """A field of any type has JSON in a column that ``to_arrow`` has made, but data frames drop that mark."""
+        if self._has_json is None:
+            if telling := [each for each in values if type(each) is str and not _JSON_SCALAR.fullmatch(each)]:
+                self._has_json = all(each.startswith(("{", "[", '"')) for each in telling)
+        if self._has_json is None:
+            why = "may be text or JSON: give the column a type of numbers or pyarrow.json_(), or put the text in quotes"
+            return [Unreadable(f"{each!r:.60} {why}") if type(each) is str else each for each in values]
+        return [JsonText(each) if self._has_json and type(each) is str else each for each in values]
+
+    def value(self, given: Any) -> Any:
+        """The value in a row, or else an Unreadable."""
+        if type(given) is self._own_type or type(given) is Unreadable:
+            return given
+        try:
+            return self._value(given)
+        except (ValueError, TypeError, OverflowError, RecursionError) as error:
+            return Unreadable(f"{'null' if given is None else repr(given):.80} {error}")
+
+    def _value(self, value: Any) -> Any:
+        if isinstance(value, str) and (self._takes_json or (type(value) is JsonText and self._kind != "str")):
+            try:
+                value = _DECODE(value.encode())
+            except msgspec.DecodeError as error:
+                raise ValueError(f"is not valid JSON ({error})") from None
+        if value is None:
+            if not self.field.nullable:
+                raise ValueError("is not allowed, because the field cannot be None")
+            return None
+        if self._kind == "json":
+            value = self._json(value, "")
+            if self.field.strict and not isinstance(value, dict if self.field.detail == "object" else list):
+                raise ValueError(f"is no {self.field.detail}")
+            return value
+        if not self.field.each:
+            return self._item(value)
+        if not _is_list(value):
+            raise ValueError("is not a list")
+        return [None if item is None else self._item(item) for item in value]
+
+    def _item(self, given: Any) -> Any:
+        value = _plain(given)
+        if type(value) is not PYTHON_TYPES[self._kind]:
+            value = _converted(value, self._kind)
+        value = text_of_bytes(self.field, value) if type(value) is bytes else msgspec.to_builtins(value)
+        if self.field.choices and value not in self.field.choices:
+            raise ValueError(f"is none of {', '.join(map(repr, self.field.choices))}")
+        return value
+
+    def _json(self, value: Any, path: str) -> Any:
+        if value is None or type(value) in (str, int, bool):
+            return value
+        if isinstance(value, Mapping):
+            stem = path and path + "."
+            is_map = any(each.startswith(stem + "*") for each in self.field.encodings)
+            made = {
+                str(self._json(name, "")): self._json(each, f"{stem}{'*' if is_map else name}")
+                for name, each in value.items()
+            }
+            if len(made) < len(value):
+                raise ValueError("has keys that are the same in JSON")
+            return made
+        if _is_list(value):
+            return [self._json(each, path) for each in value]
+        if type(value := _plain(value)) is bytes:
+            return text_of_bytes(self.field, value, path)
+        return float(value) if isinstance(value, float) else msgspec.json.decode(encode_json(None, value))
+
+
+def _is_list(value: Any) -> bool:
+    return isinstance(value, list | tuple | set | frozenset) or (
+        getattr(value, "ndim", 0) > 0 and not isinstance(value, memoryview)
+    )
+
+
+def _plain(given: Any) -> Any:
+    """A scalar in Python's own type. Errors: ValueError if a row cannot hold it."""
+    value = python_scalar(given.value if isinstance(given, Enum) else given)
+    if isinstance(value, float):
+        if not math.isfinite(value):
+            raise ValueError("cannot be stored, because JSON has neither NaN nor infinity: make it null")
+        exact_below = {4: 2**24, 2: 2**11}.get(getattr(given, "itemsize", 8), math.inf)
+        return NarrowFloat(value) if abs(value) >= exact_below else value
+    if isinstance(value, datetime | timedelta):
+        if value != value or any(getattr(value, name, 0) for name in ("nanosecond", "nanoseconds")):
+            raise ValueError("has no equal in Python: round nanoseconds, and make NaT null")
+        if isinstance(value, timedelta):
+            return timedelta(value.days, value.seconds, value.microseconds)
+        offset = value.utcoffset()
+        return real_time(value.astimezone(UTC) if offset and offset.seconds % 60 else value)  # JSON has whole minutes
+    if isinstance(value, bytearray | memoryview):
+        return bytes(value)
+    return str(value) if isinstance(value, str) else value
+
+
+def _converted(value: Any, kind: str) -> Any:
+    """The equal value of another type. Errors: ValueError."""
+    if isinstance(value, int | float | Decimal) and type(value) is not bool and kind in ("int", "float", "decimal"):
+        return _number(value, kind)
+    if kind == "bool" and type(value) in (int, float) and value in (0, 1):
+        return bool(value)
+    if kind == "date" and isinstance(value, datetime):
+        if value.timetz() != time():
+            raise ValueError("has a time or a zone, but the field takes only a date")
+        return value.date()
+    if kind == "datetime" and type(value) is date:
+        return datetime.combine(value, time())
+    with suppress(ValueError):
+        if kind == "str" and type(value) in (bytes, TYPES["uuid"]):
+            return value.decode() if type(value) is bytes else str(value)
+        if kind == "int" and type(value) is str and str(int(value)) == value:
+            return int(value)
+        if kind in ("uuid", "decimal") and type(value) in (str, bytes):
+            return msgspec.convert(value, PYTHON_TYPES[kind])
+        if kind in ("date", "datetime", "time", "timedelta") and type(value) is str and not _NANOSECONDS.search(value):
+            return msgspec.convert(value, PYTHON_TYPES[kind])
+    raise ValueError(f"does not have the type {kind}")
+
+
+def _number(value: int | float | Decimal, kind: str) -> int | float | Decimal:
+    if kind == "float":
+        if not math.isfinite(number := float(value)) or (
+            number != value and (type(value) is int or Decimal(repr(number)) != value)
+        ):
+            raise ValueError("has no equal float")
+        return number
+    if isinstance(value, float) and (type(value) is NarrowFloat or abs(value) >= 2**53):
+        raise ValueError(
+            "is a float that may have been rounded, as pandas does to integers beside missing values: keep the "
+            "column's type, as with to_pandas(types_mapper=pandas.ArrowDtype)"
+        )
+    if kind == "int":
+        if value != int(value):
+            raise ValueError("is not a whole number")
+        return int(value)
+    if isinstance(value, float) and float(f"{value:.15g}") != value:
+        raise ValueError("is a float with more than 15 digits, so its decimal is uncertain: round it")
+    return Decimal(repr(value))
+
+
+def _json_float(text: str) -> float:
+    if text != repr(number := float(text)) and Decimal(text) not in (Decimal(repr(number)), Decimal(f"{number:.17g}")):
+        raise ValueError(f"has the number {text:.60}, which a float cannot hold")
+    return number
+
+
+_DECODE = msgspec.json.Decoder(float_hook=_json_float).decode
+
+
+def _encoding(field: Field, path: str) -> object:
+    return field.encodings.get(path) or ("utf8" if field.type == "utf8" else "base64")
+
+
+def text_of_bytes(field: Field, data: bytes, path: str = "") -> str:
+    """Bytes as a row has them, at a path within a field. Errors: ValueError."""
+    if (encoding := _encoding(field, path)) != "utf8":
+        return data.hex() if encoding == "hex" else binascii.b2a_base64(data, newline=False).decode()
+    try:
+        return data.decode()
+    except UnicodeDecodeError:
+        raise ValueError("is not UTF-8, as which the class stores its bytes") from None
+
+
+def typed_values(field: Field, stored: list[Any]) -> list[Any]:
+    """The values of rows in the field's Python type, but UUIDs and JSON as text. Errors: ValueError for a misfit."""
+    kind = kind_of(field)
+    if kind == "json":
+        return [None if each is None else msgspec.json.encode(each) for each in stored]
+    parse: Callable[[str], Any] | None = {"timedelta": _duration, "decimal": _decimal}.get(kind)
+    if kind == "bytes" and _encoding(field, "") == "utf8":
+        parse = str.encode
+    item = (str if parse or kind == "uuid" else PYTHON_TYPES[kind]) | None
+    list_of: Any = list
+    values: list[Any] = msgspec.convert(stored, list_of[list_of[item] | None if field.each else item])
+    return list(_parsed(parse, values)) if parse else values
+
+
+def _parsed(parse: Callable[[str], Any], value: Any) -> Any:
+    return [_parsed(parse, each) for each in value] if type(value) is list else None if value is None else parse(value)
+
+
+def _decimal(text: str) -> Decimal:
+    return msgspec.convert(text, Decimal)
+
+
+def _duration(text: str) -> timedelta:
+    """Pydantic writes 365 days as a year, which msgspec does not read."""
+    days = re.sub(r"P(\d+)Y(?:(\d+)D)?", lambda found: f"P{365 * int(found[1]) + int(found[2] or 0)}D", text)
+    return msgspec.convert(days, timedelta)

@@ -1,0 +1,193 @@
+"""Makes records of what ``load`` is given: records, dicts, and Arrow data."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from functools import lru_cache
+from os import PathLike
+from typing import Any, Generic, TypeVar
+
+import msgspec
+from msgspec import NODEFAULT, UNSET, inspect
+
+from flaredb.client.core.errors import CodecError
+from flaredb.client.tables.declaration import Declaration
+from flaredb.client.tables.exact_values import ExactValues, Unreadable, kind_of
+from flaredb.client.tables.fields import other_names
+from flaredb.client.tables.quick_json import quick_encoder
+from flaredb.client.tables.records import _alternatives, record_type, suggestion
+from flaredb.client.tables.stored import VERSION, Row
+from flaredb.values.models import is_model, model_of
+
+R = TypeVar("R")
+
+_COLUMNAR = ("__arrow_c_stream__", "__arrow_c_array__", "iter_batches", "to_batches")
+_SOURCES = "Arrow data such as a data frame, or an iterable of records, dicts or Arrow batches"
+_NO_TEXT = (inspect.IntType, inspect.FloatType, inspect.BoolType, inspect.CollectionType, inspect.DictType)
+
+
+def items_of(source: Any) -> Any:
+    """An iterable of what SourceRecords takes, which may be asynchronous. Errors: TypeError."""
+    if _is_columnar(source):
+        return [source]
+    if isinstance(source, str | bytes | PathLike):
+        raise TypeError(f"load takes {_SOURCES}; for a Parquet file, pass pyarrow.parquet.ParquetFile(path)")
+    if isinstance(source, Mapping) or not (hasattr(source, "__iter__") or hasattr(source, "__aiter__")):
+        raise TypeError(f"load takes {_SOURCES}, not {type(source).__name__}")
+    return source
+
+
+def _is_columnar(source: Any) -> bool:
+    return any(hasattr(type(source), name) for name in _COLUMNAR)
+
+
+class SourceRecords(Generic[R]):
+    """Converts the items of one source, and counts its rows for errors."""
+
+    def __init__(self, declared: Declaration[R]) -> None:
+        self._declared = declared
+        records = self._records = declared.records
+        self._rows = 0
+        self._encode = quick_encoder(records.kind)
+        self._attributes = {field.stored_name: name for name, field in records._fields.items()}
+        self._converters = {
+            field.name: ExactValues(field, _may_be_text(own.type))
+            for field, own in zip(declared.fields, records._fields.values(), strict=True)
+        }
+        self._nested = [field.name for field in declared.fields if kind_of(field) == "json"]
+        self._unset = _unset_fields(records.kind) - {field.name for field in declared.fields if field.nullable}
+        self._serialized = {f.name for f in declared.fields if records._has_serializers and "" in f.encodings}
+        self._names: list[str] | None = None
+        self._columns: dict[str, str] = {}
+        """The source's current names, by the stored names of their fields."""
+
+    def of(self, item: Any) -> Iterator[tuple[R, int]]:
+        """The records of an item, each with its approximate size in bytes. Errors: CodecError, TypeError."""
+        if isinstance(item, self._records.kind):
+            self._rows += 1
+            try:
+                size_bytes = len(self._encode(item))
+            except Exception:  # the write explains that
+                size_bytes = 0
+            yield item, size_bytes
+        elif type(item) is not dict and _is_columnar(item):
+            from flaredb.client.tables.arrow.sources import slices
+
+            for columns in slices(item):
+                yield from self._of_columns(columns)
+        elif hasattr(item, "keys"):
+            yield from self._of_columns([(name, [item[name]]) for name in item.keys()])  # noqa: SIM118 - sqlite3.Row
+        else:
+            wanted = f"a record of {self._records.kind.__name__}, a dict or Arrow data"
+            raise TypeError(f"{place(self._rows)} is {type(item).__name__}, but load needs {wanted}")
+
+    def _of_columns(self, columns: list[tuple[str, list[Any]]]) -> Iterator[tuple[R, int]]:
+        if (versions := dict(columns).get(VERSION)) is not None and VERSION not in self._attributes:
+            if others := set(versions) - {self._declared.versions.current}:
+                raise self._refusal(VERSION, f"the source has rows of version {others.pop()}, unlike the class")
+            columns = [each for each in columns if each[0] != VERSION]
+        if (names := [name for name, _ in columns]) != self._names:
+            self._match(names)
+        converted = [self._converted(name, values) for name, (_, values) in zip(self._columns, columns, strict=True)]
+        for values in zip(*converted, strict=True):
+            row = dict(zip(self._columns, values, strict=True))
+            if Unreadable in map(type, values):
+                raise next(self._refusal(name, each.why) for name, each in row.items() if type(each) is Unreadable)
+            yield self._record({name: each for name, each in row.items() if each is not UNSET} if self._unset else row)
+            self._rows += 1
+
+    def _converted(self, name: str, given: list[Any]) -> list[Any]:
+        values = self._converters[name].column(given)
+        if name in self._unset:
+            return [UNSET if own is None else value for own, value in zip(given, values, strict=True)]
+        if name in self._serialized and name not in self._nested:
+            kind: Any = self._records.kind
+            stored = (model_of(kind).stored(name, each) for each in given)
+            return [value if own is UNSET else own for own, value in zip(stored, values, strict=True)]
+        return values
+
+    def _match(self, names: list[str]) -> None:
+        known = other_names(self._records) | {name: name for name in self._attributes}
+        known |= {attribute: name for name, attribute in self._attributes.items()}
+        self._names, self._columns = names, {}
+        for name in names:
+            if name == "flaredb_expires" and name not in known:
+                raise self._refusal(
+                    name, "only `flaredb table import` restores expiry times: use it, or drop the column"
+                )
+            if name not in known:
+                raise self._refusal(name, f"the class has no such field{suggestion(name, self._records._fields)}")
+            if known[name] in self._columns:
+                raise self._refusal(name, "the source has two columns for this field")
+            self._columns[known[name]] = name
+        for column in self._declared.key:
+            if column.name not in self._columns and (column.default is UNSET or len(self._declared.key) == 1):
+                raise self._refusal(column.name, "the source lacks this column of the key")
+
+    def _record(self, row: Row) -> tuple[R, int]:
+        try:
+            record = self._records.decode(data := msgspec.json.encode(row))
+        except Exception as error:
+            found = re.search(r"(?:at `\$\.|required field `|^\d+ validation error.*\n)([^.\[`\n]+)", str(error))
+            why = f"this is not a valid {self._records.kind.__name__}: {error}"
+            raise self._refusal(found[1] if found else None, why) from error
+        for name in self._nested:
+            if lost := _unknown_field(row.get(name), getattr(record, self._attributes[name], None)):
+                raise self._refusal(name, f"its class has no field {lost!r}, whose value would be lost")
+        return record, len(data)
+
+    def _refusal(self, name: str | None, why: str) -> CodecError:
+        column = "" if name is None else f", column {self._columns.get(name, name)!r}"
+        return CodecError(f"table {self._declared.layout.name!r} cannot load {place(self._rows)}{column}: {why}")
+
+
+def place(row: int) -> str:
+    """A row of a source, for errors."""
+    return f"row {row} (counted from 0)"
+
+
+def _may_be_text(annotation: Any) -> bool:
+    with suppress(Exception):  # a type that only Pydantic understands
+        info = annotation if isinstance(annotation, inspect.Type) else inspect.type_info(annotation)
+        return not all(isinstance(each, _NO_TEXT) for each in _alternatives(info))
+    return True
+
+
+def _unset_fields(kind: Any) -> set[str]:
+    """The stored names of the fields whose default is msgspec's UNSET, for which Arrow has null."""
+    fields = () if is_model(kind) else getattr(inspect.type_info(kind), "fields", ())
+    return {f.encode_name for f in fields if not f.required and f.default is f.default_factory is NODEFAULT}
+
+
+def _unknown_field(given: Any, read: Any) -> str | None:
+    """The name of a value, at any depth of ``given``, that the class of ``read`` has ignored."""
+    parts: Any = ()
+    if isinstance(given, list) and isinstance(read, list | tuple):
+        parts = zip(given, read, strict=False)
+    elif isinstance(given, dict) and isinstance(read, Mapping) and len(read) >= len(given):
+        parts = ((each, read.get(name)) for name, each in given.items())
+    elif isinstance(given, dict):
+        kind: Any = type(read)
+        if (names := dict.fromkeys(read, "") if isinstance(read, Mapping) else _attributes_of(kind)) is None:
+            return None
+        for name in given.keys() - names.keys() - set(getattr(read, "__pydantic_extra__", None) or ()):
+            if given[name] is not None:
+                return str(name)
+        parts = ((each, getattr(read, names.get(name, ""), None)) for name, each in given.items())
+    return next(filter(None, (_unknown_field(*pair) for pair in parts if isinstance(pair[0], dict | list))), None)
+
+
+@lru_cache(maxsize=256)
+def _attributes_of(kind: Any) -> dict[str, str] | None:
+    """The attributes of a nested class, by each name that it reads; None if it is no class of records."""
+    try:
+        records = record_type(kind)
+    except TypeError:
+        return None
+    if getattr(kind, "__pydantic_root_model__", False):
+        return None
+    attributes = {field.stored_name: name for name, field in records._fields.items()}
+    tag = getattr(getattr(kind, "__struct_config__", None), "tag_field", None) or ""
+    return {tag: ""} | {other: attributes[name] for other, name in other_names(records).items()} | attributes

@@ -1,0 +1,124 @@
+"""load of records and dicts, which needs no pyarrow."""
+
+import math
+import subprocess
+import sys
+from dataclasses import dataclass, field, make_dataclass
+from datetime import UTC, date, datetime
+from decimal import Decimal
+from typing import Any, Literal
+from uuid import UUID, uuid4
+
+import msgspec
+import pytest
+
+import flaredb
+from flaredb.errors import CodecError, UniqueError
+
+
+@dataclass
+class Note:
+    id: int
+    text: str = ""
+
+
+def table_of(db, kind):
+    return db.table("it", make_dataclass("It", [("id", int), ("a", kind)]), key="id")
+
+
+@pytest.mark.parametrize(("text", "ahead"), [("", 3), ("x" * 600, 1)])
+def test_a_batch_is_limited_in_rows_and_bytes(db, monkeypatch, text, ahead):
+    monkeypatch.setattr("flaredb.client.tables.sync_loading.BATCH_ROWS", 4)
+    monkeypatch.setattr("flaredb.client.tables.sync_loading.BATCH_BYTES", 1000)
+    notes, unwritten = db.table("notes", Note, key="id"), []
+    assert notes.load((unwritten.append(n - notes.count()) or Note(n, text) for n in range(9)), ttl=3600) == 9
+    assert (max(unwritten), notes.count(), notes.ttl(8) <= 3600) == (ahead, 9, True)
+
+
+def test_a_refused_row_is_named_and_the_load_can_be_repeated(db):
+    notes = db.table("notes", Note, key="id", indexes={"text": flaredb.Unique("text")})
+    with pytest.raises(UniqueError, match=r"cannot load row 3 .* stopped after 3 rows"):
+        notes.load(map(Note, range(5), "abcae"))
+    with pytest.raises(CodecError, match=r"cannot load row 1 .*\$\.id"):
+        notes.load([Note(0, "a"), Note(1e18)])
+    assert notes.load(map(Note, range(5), "abcde")) == notes.check().entries["text"] == 5
+
+
+@pytest.mark.parametrize(
+    ("kind", "given", "read"),
+    [
+        (int, 2.0**53 - 1, 2**53 - 1),
+        (int, Decimal("3.00"), 3),
+        (float, Decimal("0.1"), 0.1),
+        (Decimal, 19.99, Decimal("19.99")),
+        (bool, 1, True),
+        (date, datetime(2020, 1, 2), date(2020, 1, 2)),
+        (datetime, "2020-01-02 03:04:05", datetime(2020, 1, 2, 3, 4, 5)),
+        (UUID, bytes(16), UUID(int=0)),
+        (list[int], "[1]", [1]),
+        (Note, '{"id": 1}', Note(1)),
+        (Any, "12", "12"),
+    ],
+)
+def test_an_equal_value_of_another_type_is_converted(db, kind, given, read):
+    table = table_of(db, kind)
+    table.load([{"id": 1, "a": given}])
+    assert repr(table.get(1).a) == repr(read)
+
+
+@pytest.mark.parametrize(
+    ("kind", "given"),
+    [
+        *((int, each) for each in (2.0**53, 1.5, True, "007", None)),
+        *((float | None, each) for each in (2**53 + 1, math.nan, Decimal("0.12345678901234567890"))),
+        *((dict, each) for each in ({"b": [math.inf]}, {1: 1, "1": 2}, '{"b": 0.12345678901234567890}', "text")),
+        (Decimal, 0.1 + 0.2),
+        (str, 7),
+        (bytes, "abcd"),
+        (bool, 2),
+        (date, datetime(2020, 1, 2, tzinfo=UTC)),
+        (datetime, "2020-01-02T03:04:05.1234567"),
+        (Literal["x"], "y"),
+        (list[int], [2.0**60]),
+        (list[Note], [{"id": 1, "txet": "lost"}]),
+        (Note, {"id": "x"}),
+    ],
+)
+def test_a_value_that_would_change_is_refused(db, kind, given):
+    with pytest.raises(CodecError, match=r"row 0 .* column 'a'"):
+        table_of(db, kind).load([{"id": 1, "a": given}])
+
+
+def test_columns_must_be_fields_and_include_the_key(db):
+    kind = make_dataclass("It", [("text", str), ("id", UUID, field(default_factory=uuid4))])
+    table = db.table("it", kind, key="id")
+    for row, cause in (({"text": ""}, "lacks this column of the key"), ({"txet": ""}, "did you mean 'text'")):
+        with pytest.raises(CodecError, match=cause):
+            table.load([row])
+    for source in ("file.parquet", {"id": [1]}, [(1, "")], None):
+        with pytest.raises(TypeError, match=r"load (takes|needs)"):
+            table.load(source)
+
+
+def test_null_stands_for_unset(db):
+    kind = msgspec.defstruct("It", [("id", int), ("a", int | msgspec.UnsetType, msgspec.UNSET)])
+    table = db.table("it", kind, key="id")
+    table.load([{"id": 1, "a": None}])
+    assert table.get(1) == kind(1)
+
+
+WITHOUT_PYARROW = """
+import dataclasses, sys
+sys.modules["pyarrow"] = sys.modules["numpy"] = None
+import flaredb.cli.table.exporting, flaredb.cli.table.importing, flaredb.testing
+with flaredb.testing.MemoryDatabase() as db:
+    table = db.table("it", dataclasses.make_dataclass("It", [("id", int)]), key="id")
+    print(table.load([{"id": 1.0}]))
+    table.to_arrow()
+"""
+
+
+@pytest.mark.thorough
+def test_only_arrow_needs_pyarrow():
+    ran = subprocess.run([sys.executable, "-c", WITHOUT_PYARROW], capture_output=True, text=True)
+    assert (ran.stdout, "pip install pyarrow" in ran.stderr.splitlines()[-1]) == ("1\n", True)
