@@ -92,7 +92,9 @@ def test_rows_that_swap_unique_values_are_not_blamed_for_a_later_line(rig, seats
 
 def test_the_advice_keeps_or_takes_back_an_assumed_decimal_point(rig, seats):
     seats()
-    assert "--skip 2 --decimal-mark ." in load(rig, "id,guest,paid\n1,a,1.250\nx,b,\n", name="seats").err
+    for cell, is_assumed in (("1.250", True), ("1.25", False)):
+        said = load(rig, f"id,guest,paid\n1,a,{cell}\nx,b,\n", name="seats").err
+        assert ("--skip 2 --decimal-mark ." in said, "only assumed" in said) == (True, is_assumed)
     ran = load(rig, 'id,guest,paid\n1,a,1.250\n2,b,"1,5"\n', name="seats")
     assert ("whole file again" in ran.err, "--skip" in ran.err) == (True, False)
 

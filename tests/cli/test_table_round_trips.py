@@ -20,7 +20,7 @@ def rows_of(db):
 
 @pytest.mark.thorough
 @pytest.mark.filterwarnings("ignore::flaredb.errors.TableWarning")
-@pytest.mark.parametrize("form", ["csv", "jsonl"])
+@pytest.mark.parametrize("form", ["csv", "jsonl", "parquet"])
 @pytest.mark.parametrize(
     "writes",
     [

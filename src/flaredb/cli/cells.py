@@ -21,6 +21,8 @@ class Guard:
     def __init__(self, keeps_formulas: bool = False) -> None:
         self._keeps_formulas = keeps_formulas
         self.formulas = 0
+        self.escaped = 0
+        """The cells that are written as escaped:"...", for any reason."""
 
     def is_active(self, text: str) -> bool:
         """Whether a spreadsheet or a terminal may do more with this cell than show it."""

@@ -294,6 +294,7 @@ class ObjectWriter:
             or text.startswith(ESCAPED)
             or (self._is_terminal and "\r" in text)
         ):
+            self._guard.escaped += 1
             return escaped(text)
         return text
 

@@ -222,12 +222,20 @@ def chosen_format(name: str, form: str | None, delimiter: str | None) -> str:
 
 
 async def import_file(
-    name: str, encoding: str | None, read: Callable[[Lines, Note], Iterator[Entry]], writing: Writing
+    name: str,
+    encoding: str | None,
+    read: Callable[[Any, Note], Iterator[Entry]],
+    writing: Writing,
+    source_of: Callable[[BinaryIO], Any] | None = None,
 ) -> int | None:
-    """Write what ``read`` makes of a file, and report progress, errors and the result. Returns the exit status."""
+    """Write what ``read`` makes of a file, and report progress, errors and the result. Returns the exit status.
+
+    ``source_of``: makes what ``read`` gets in place of Lines, with the same attributes.
+    """
     what, noun = "standard input" if name == "-" else name, writing.noun
-    with _opened(name) as (file, size_bytes), _noting(what) as note:
-        source, writing.tables.note = Lines(file, encoding, writing.line_done, LINE_BYTES_MAX), note
+    with _opened(name) as (file, size_bytes), _noting(what, writing.unit) as note:
+        source = source_of(file) if source_of else Lines(file, encoding, writing.line_done, LINE_BYTES_MAX)
+        writing.tables.note = note
         with Progress("read" if writing.dry_run else "imported", noun, size_bytes) as progress:
             try:
                 for entry in writing.timed(read(source, note)):
@@ -239,10 +247,13 @@ async def import_file(
                     note("cut off", source.unended_line, _CUT_OFF)
             except (FlareDBError, OSError) as found:
                 error = await writing.give_up() or found
-                _tell(f"{what}{', ' if isinstance(error, BadLine) else ': '}{with_timeout_option(error)}")
+                if isinstance(error, BadLine):
+                    _tell(what + error.described(writing.unit))
+                else:
+                    _tell(f"{what}: {with_timeout_option(error)}")
                 if found is not error and isinstance(found, BadLine):
-                    _tell(f"{what}, {found}")
-                if isinstance(error, BadLine) and error.line == source.unended_line:
+                    _tell(what + found.described(writing.unit))
+                if isinstance(error, BadLine) and error.line == source.unended_line > 0:
                     _tell(_CUT_OFF)
                 if isinstance(error, BadFile):
                     _tell("nothing was written")
@@ -293,13 +304,13 @@ def _settled(entry: Entry, usual: str, is_strict: bool, no_expiry: bool, cf: str
 
 
 @contextlib.contextmanager
-def _noting(what: str) -> Iterator[Note]:
+def _noting(what: str, unit: str) -> Iterator[Note]:
     """Collect doubts about the file ``what``, and at the end print the first of each topic."""
     first: dict[str, str] = {}
     times: Counter[str] = Counter()
 
     def note(topic: str, line: int, sentence: str) -> None:
-        first.setdefault(topic, f"{what}, line {line:,}: {sentence}")
+        first.setdefault(topic, what + f", {unit} {line:,}" * bool(line or unit == "line") + f": {sentence}")
         times[topic] += 1
 
     try:
@@ -312,14 +323,16 @@ def _noting(what: str) -> Iterator[Note]:
 def _tell_reached(writing: Writing, progress: Progress, bad_line: int = 0) -> None:
     """Say how to go on. ``bad_line``: the last line of what cannot be imported; 0 if the file is not the cause."""
     if not writing.dry_run:
-        at, options = writing.line_done, writing.tables.assumed_options
+        at, options, unit = writing.line_done, writing.tables.assumed_options, writing.unit
         none = "nothing was written" if bad_line or writing.is_done else "no write was confirmed"
-        done = f"every {writing.noun} up to line {at:,} is written" if writing.written else none
+        done = f"every {writing.noun} up to {unit} {at:,} is written" if writing.written else none
         how = f"go on with --skip {at}{options(at, at)}" if at else "import it again"
         if bad_line and writing.is_done:
-            lines = f"line {bad_line:,}" if bad_line == at + 1 else f"lines {at + 1:,} to {bad_line:,}"
+            lines = f"{unit} {bad_line:,}" if bad_line == at + 1 else f"{unit}s {at + 1:,} to {bad_line:,}"
             how = f"correct the file and {how}, or leave out {lines} with --skip {bad_line}{options(at, bad_line)}"
         _tell(f"{done}; {how}")
+        if assumption := writing.tables.assumption(at):
+            _tell(assumption)
     _tell(progress.summary(writing.written))
 
 
@@ -358,6 +371,9 @@ class Writing:
     tables: TablePairs
     if_absent: bool = False
     noun: str = "pair"
+    unit: str = "line"
+    """What the file has in place of lines."""
+
     present: int = 0
     written: int = 0
     taken: int = 0

@@ -18,6 +18,7 @@ NAME_ENCODING = "save the file as UTF-8, or name its encoding, such as --encodin
 _START_BYTES = 64 * 1024
 _REASON_MAX = 400
 _NOT_TEXT = {
+    b"PAR1\x15": "Parquet: use `flaredb table import --format parquet`",
     b"PK\x03\x04": "a zip archive or a workbook (xlsx, ods): unpack it, or save the sheet as csv",
     b"\xd0\xcf\x11\xe0": "an Excel workbook: save the sheet as csv",
     b"\x1f\x8b": 'compressed by gzip: unpack it, or pipe it from zcat and import "-"',
@@ -35,8 +36,13 @@ class BadLine(FlareDBError):
     def __init__(self, line: int, reason: str, column: str | None = None) -> None:
         if len(reason) > _REASON_MAX:
             reason = f"{reason[: _REASON_MAX // 2]} ... {reason[-_REASON_MAX // 2 :]}"
-        super().__init__(f"line {line:,}" + ("" if column is None else f', column "{column:.80}"') + f": {reason}")
         self.line, self.reason, self.column = line, reason, column
+        super().__init__(self.described("line").lstrip(",: "))
+
+    def described(self, unit: str) -> str:
+        """The text that follows the name of a file whose lines are called ``unit``. Line 0 is the whole file."""
+        column = "" if self.column is None else f', column "{self.column:.80}"'
+        return f", {unit} {self.line:,}" * bool(self.line) + f"{column}: {self.reason}"
 
 
 class BadFile(BadLine):

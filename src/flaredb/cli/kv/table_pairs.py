@@ -78,6 +78,10 @@ class TablePairs:
         """The options with which the file is read after a --skip like the written lines, each after a space."""
         return ""
 
+    def assumption(self, _line_done: int, /) -> str:
+        """A warning if one of those options is only a guess; otherwise ""."""
+        return ""
+
     def start_again(self) -> str:
         """How to correct lines that were misread."""
         return "import the whole file again"

@@ -20,6 +20,7 @@ from msgspec import UNSET
 from flaredb.cli.kv import exact_json
 from flaredb.cli.kv.csv_layout import Escaped
 from flaredb.cli.table.spelling import Spelling, Undecided, duration, time_of_day
+from flaredb.client.tables.exact_values import text_of_bytes
 from flaredb.client.tables.stored import Field
 from flaredb.client.tables.untyped import text_of
 
@@ -38,6 +39,9 @@ _MISSING = frozenset(("na", "n/a", "#n/a", "<na>", "nan", "nat", "null", "none",
 _MARK = re.compile(r"\D{1,20}|#DIV/0!|0000-00-00[ 0:]*")
 """What else may stand for one."""
 
+_BYTEA = re.compile(r"(?:\\x)?(?:[0-9a-fA-F]{2})*+")
+_HEX = re.compile(r"[0-9a-f]{8,}|[0-9A-F]{8,}")
+
 _TRUTHS = {word: at < 5 for at, word in enumerate(("true", "t", "yes", "y", "1", "false", "f", "no", "n", "0"))}
 
 
@@ -48,12 +52,16 @@ class UnwantedZone(ValueError):
 class Cells:
     """Converts the cells of one file. Errors of the methods: ValueError with the rest of a sentence about the cell."""
 
+    marks_null = False
+    """The file tells null from empty text, as pgcsv does, whose bytes are also hexadecimal."""
+
     def __init__(
         self, spelling: Spelling, nulls: Collection[str] = (), zones: Mapping[str, tzinfo] | None = None
     ) -> None:
         """``nulls``: each TEXT or FIELD=TEXT. ``zones``: of the times that name none, by field or by "" for all."""
         self.spelling = spelling
         self._nulls = {*nulls, *((name.casefold(), text) for name, _, text in (each.partition("=") for each in nulls))}
+        self.has_nulls = bool(nulls)
         self._zones = {name.casefold(): zone for name, zone in (zones or {}).items()}
         self.named = {"--null": [each.partition("=")[0] for each in nulls if "=" in each], "--zone": list(zones or ())}
         """The columns that each option names."""
@@ -67,7 +75,15 @@ class Cells:
         """Whether a cell has nothing, not even an empty text."""
         if isinstance(cell, Escaped) or (cell and not self._nulls):
             return False
-        return not cell or not self._nulls.isdisjoint((cell.strip(), (field.name.casefold(), cell.strip())))
+        return not cell or self.is_null(field, cell.strip())
+
+    def is_null(self, field: Field, text: str) -> bool:
+        """Whether --null names this text."""
+        return not self._nulls.isdisjoint((text, (field.name.casefold(), text)))
+
+    def zone_of(self, field: Field) -> tzinfo | None:
+        """What --zone says of a field."""
+        return self._zones.get(field.name.casefold(), self._zones.get(""))
 
     def of_csv(self, field: Field, cell: str) -> Any:
         """The value for a cell; UNSET if the row is to lack the field."""
@@ -81,7 +97,7 @@ class Cells:
                 option = f"{field.name}={cell.strip()}"
                 raise Undecided(self._with_null(str(error), option)) from None
             raise
-        if value in ("NA", "N/A", "#N/A", "NULL", "\\N") and not (self._nulls or field.choices):
+        if value in ("NA", "N/A", "#N/A", "NULL", "\\N") and not (self._nulls or field.choices or self.marks_null):
             self.doubt = "kept", self._with_null("is kept as text", value)
         return value
 
@@ -102,6 +118,8 @@ class Cells:
     def _empty(self, field: Field, is_text: bool) -> Any:
         if field.nullable:
             return None
+        if self.marks_null and (field.type != JSON or field.detail):
+            raise ValueError("is null, but the field cannot be None")
         if field.each:
             return []
         if is_text and not field.choices:
@@ -196,8 +214,13 @@ class Cells:
             case "date":
                 return spelling.day(text).isoformat()
             case "datetime":
-                zone = self._zones.get(field.name.casefold(), self._zones.get(""))
-                return self._time(field, spelling.moment(text, zone))
+                return self._time(field, spelling.moment(text, self.zone_of(field)))
+        if field.type in ("bytes", "utf8") and self.marks_null and not field.each:
+            if not _BYTEA.fullmatch(cell):
+                raise ValueError("is not pairs of hexadecimal digits, such as \\x00ff")
+            return text_of_bytes(field, bytes.fromhex(cell.replace("\\x", "")))
+        if field.type == "bytes" and _HEX.fullmatch(text) and text.strip("A"):  # base64 has A for zeros
+            self.doubt = "hex", "looks hexadecimal, but is read as base64; --format pgcsv reads hexadecimal digits"
         try:
             cell.encode()
             if field.type == "bytes":

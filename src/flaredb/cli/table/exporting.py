@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import AsyncIterator
 from typing import Any, TextIO
 
@@ -14,10 +15,12 @@ from flaredb.cli.completion import files as complete_files
 from flaredb.cli.kv import exact_json
 from flaredb.cli.kv.calls import Call
 from flaredb.cli.kv.csv_layout import EXPIRES, columns_named
-from flaredb.cli.kv.exporting import TELL_EVERY, open_target
-from flaredb.cli.kv.formats import FORMATS, ObjectWriter, format_of, format_time
+from flaredb.cli.kv.exporting import open_target
+from flaredb.cli.kv.formats import ObjectWriter, format_of, format_time
 from flaredb.cli.kv.progress import Progress
+from flaredb.cli.table import pgcsv
 from flaredb.cli.table.cells import AS_JSON, JSON, UNCHECKED, Cells, cell_of, fits
+from flaredb.cli.table.formats import PARQUET, format_option, is_parquet
 from flaredb.cli.table.opening import VERSION, opened, table_command, tell_older
 from flaredb.cli.table.read import with_version
 from flaredb.cli.table.spelling import Spelling
@@ -26,61 +29,130 @@ from flaredb.client.core.errors import TableError
 from flaredb.client.tables.fields import folded
 from flaredb.client.tables.stored import Field, Row, span
 from flaredb.client.tables.untyped import StoredTable, column_names, fields_of
+from flaredb.model.limits import MIB
+
+BATCH_ROWS = 1_024
+BATCH_BYTES = MIB
 
 
 @table_command("export")
 @click.argument("name")
 @click.argument("file", shell_complete=complete_files)
-@click.option("--format", "form", type=click.Choice(FORMATS), help="file format  [default: by the file's extension]")
+@format_option
 @click.option("--force", is_flag=True, help="replace FILE if it exists")
 @click.option("--keep-formulas", is_flag=True, help="csv for a program, not a spreadsheet: do not escape =, +, - and @")
 async def export(
     call: Call, name: str, file: str, form: str | None, force: bool, keep_formulas: bool, view: bytes | None
 ) -> None:
-    """Write the rows of one snapshot to a csv or jsonl file, in key order; "-" is standard output.
+    """Write the rows of one snapshot to a Parquet, csv or jsonl file, in key order; "-" is standard output.
 
     `table import` reads the file back, with the times at which rows expire. FILE appears only when it is complete.
     Only jsonl can hold rows of an older version.
     """
-    chosen = "jsonl" if file == "-" and form is None else format_of(file, form)
-    guard, count, older = Guard(keep_formulas), 0, 0
+    chosen = PARQUET if is_parquet(file, form) else "jsonl" if file == "-" and form is None else format_of(file, form)
+    if chosen in (PARQUET, pgcsv.PGCSV) and file == "-" and sys.stdout.isatty():
+        raise click.UsageError(f"{chosen} is not for a terminal: name a file, or use a pipe")
+    guard, notes = Guard(keep_formulas), []
     async with call.database.snapshot(timeout=call.timeout_s) as moment:
         table = await opened(call, moment, view, name)
+        rows = _Rows(moment, table)
         with Progress("exported", "row") as progress, open_target(file, force) as target:
-            sheet = _Sheet(table, target, guard) if chosen == "csv" else None
-            misfits = _Misfits(table)
-            if sheet is not None:
-                await sheet.begin(_rows(moment, table))
-            async for version, row in _rows(moment, table):
-                if sheet is not None:
-                    sheet.write(row)
-                else:
-                    if version == table.stored.version and (names := misfits.of(row)):
-                        row[UNCHECKED] = names
-                    target.write(exact_json.printable(row) + "\n")
-                count, older = count + 1, older + (version < table.stored.version)
-                if not count % TELL_EVERY:
-                    progress.tell(count)
+            if chosen == PARQUET:
+                from flaredb.cli.table.parquet_export import ParquetExport
+
+                parquet = ParquetExport(table)
+                await parquet.examine(rows.examined())
+                await parquet.write(rows.batches(progress), target.buffer)
+                notes = parquet.notes()
+            elif chosen == "jsonl":
+                await _write_jsonl(table, rows.batches(progress), target)
+            else:
+                sheet = _Sheet(table, target, guard, chosen == pgcsv.PGCSV)
+                await sheet.begin(rows.examined())
+                async for batch in rows.batches(progress):
+                    sheet.write(batch)
     if file == "-":
-        echo(f"flaredb: {progress.summary(count)}", err=True)
+        echo(f"flaredb: {progress.summary(rows.count)}", err=True)
     else:
-        call.session.show({"rows": count, "seconds": round(progress.took_s, 3)}, progress.summary(count))
-    tell_older(table, older)
+        call.session.show({"rows": rows.count, "seconds": round(progress.took_s, 3)}, progress.summary(rows.count))
+    tell_older(table, rows.older)
+    if rows.lacking and table.stored.detailed:
+        names = ", ".join(sorted(rows.lacking))
+        notes.append(f"some rows lack {names:.200}, which only their class can tell: use to_arrow(), or rewrite() them")
     if guard.formulas:
-        echo(f"flaredb: {guard.summary()}", err=True)
+        notes.append(guard.summary())
+    if others := guard.escaped - guard.formulas:
+        text = f'wrote {others:,} of the cells, such as empty text, as escaped:"...", which only import reads'
+        notes.append(f"{text}; other programs need Parquet or --format pgcsv")
+    for note in notes:
+        echo(f"flaredb: {note}", err=True)
 
 
-async def _rows(moment: Any, table: StoredTable) -> AsyncIterator[tuple[int, Row]]:
-    """Each row's version, and its fields with VERSION and EXPIRES where they apply."""
-    async for name, data, expires_at in moment.scan_with_expiry(*span(table.layout.rows)):
-        key = name[len(table.layout.rows) :]
+class _Rows:
+    """The rows of a snapshot, with the defaults that a program reads, and with VERSION and EXPIRES where they apply."""
+
+    def __init__(self, moment: Any, table: StoredTable) -> None:
+        self._moment = moment
+        self._table = table
+        self._misfits = _Misfits(table)
+        self._fields = fields_of(table.stored)
+        self.count = self.older = 0
+        self.lacking: set[str] = set()
+        """The fields that rows lack, and for which the definition has no default."""
+
+    async def batches(self, progress: Progress) -> AsyncIterator[list[Row]]:
+        """Iterate over lists of rows, and count them."""
+        stem, batch, size_bytes = self._table.layout.rows, [], 0
+        self.count = self.older = 0
+        async for name, data, expires_at in self._moment.scan_with_expiry(*span(stem)):
+            batch.append(row := self._row(name[len(stem) :], data))
+            if expires_at is not None:
+                row[EXPIRES] = format_time(round(expires_at * 1000))
+            self.count += 1
+            if len(batch) == BATCH_ROWS or (size_bytes := size_bytes + len(data)) >= BATCH_BYTES:
+                yield batch
+                progress.tell(self.count)
+                batch, size_bytes = [], 0
+        if batch:
+            yield batch
+
+    async def examined(self) -> AsyncIterator[list[Row]]:
+        """The same, to choose the columns of a file. Errors: TableError for an older row."""
+        table = self._table
+        with Progress("examined", "row") as progress:
+            async for batch in self.batches(progress):
+                if self.older:
+                    version = min(row[VERSION] for row in batch)
+                    raise TableError(
+                        f"table {table.layout.name!r} has version {table.stored.version}, and its rows of version "
+                        f"{version} do not fit those columns: export to jsonl, or let the application rewrite them"
+                    )
+                yield batch
+
+    def _row(self, key: bytes, data: bytes) -> Row:
+        table = self._table
         version, row = table.decode(key, data)
         if VERSION in row or EXPIRES in row or UNCHECKED in row:
             raise table.layout.unfit(
                 key, f"has a field {VERSION}, {EXPIRES} or {UNCHECKED}, which files reserve: use kv export"
             )
-        expiry = {} if expires_at is None else {EXPIRES: format_time(round(expires_at * 1000))}
-        yield version, with_version(table, version, row) | expiry
+        self.older += version < table.stored.version
+        if version == table.stored.version and not row.keys() >= self._fields.keys():
+            for field in [field for name, field in self._fields.items() if name not in row]:
+                if field.default is UNSET or field.computed or self._misfits.must_lack(field, row):
+                    self.lacking.add(field.name)
+                else:
+                    row[field.name] = field.default
+        return with_version(table, version, row)
+
+
+async def _write_jsonl(table: StoredTable, batches: AsyncIterator[list[Row]], target: TextIO) -> None:
+    misfits = _Misfits(table)
+    async for rows in batches:
+        for row in rows:
+            if row.get(VERSION, 1) == table.stored.version and (names := misfits.of(row)):
+                row[UNCHECKED] = names
+            target.write(exact_json.printable(row) + "\n")
 
 
 class _Misfits:
@@ -115,8 +187,10 @@ class _Misfits:
 class _Sheet:
     """Writes a csv. A column whose values would not all read back by the type of their field gets the type JSON."""
 
-    def __init__(self, table: StoredTable, target: TextIO, guard: Guard) -> None:
+    def __init__(self, table: StoredTable, target: TextIO, guard: Guard, is_pgcsv: bool) -> None:
         self._table = table
+        self._target = target
+        self._is_pgcsv = is_pgcsv
         self._writer = ObjectWriter(target, "csv", guard)
         self._typed = fields_of(table.stored) | {
             VERSION: Field(VERSION, "int"),
@@ -125,19 +199,13 @@ class _Sheet:
         self._columns: list[Field] = []
         self._keys = {column.name for column in table.key}
 
-    async def begin(self, rows: AsyncIterator[tuple[int, Row]]) -> None:
-        """Read all rows to choose the columns, and write the header row. Errors: TableError for an older row."""
+    async def begin(self, batches: AsyncIterator[list[Row]]) -> None:
+        """Read all rows to choose the columns, and write the header row. Errors: TableError."""
         table, misfits = self._table, _Misfits(self._table)
         seen: dict[str, Any] = {}
         fitting = {name: field for name, field in self._typed.items() if name not in (VERSION, EXPIRES)}
-        with Progress("examined", "row") as progress:
-            count = 0
-            async for version, row in rows:
-                if version != table.stored.version:
-                    raise TableError(
-                        f"table {table.layout.name!r} has version {table.stored.version}, and its rows of version "
-                        f"{version} do not fit those columns: export to jsonl, or let the application rewrite them"
-                    )
+        async for rows in batches:
+            for row in rows:
                 seen |= dict.fromkeys(row)
                 for field in list(fitting.values()):
                     is_key = field.name in self._keys
@@ -148,19 +216,23 @@ class _Sheet:
                                 f"csv cannot hold {value!r:.80} in the key field {field.name}: export to jsonl"
                             )
                         del fitting[field.name]
-                if not (count := count + 1) % TELL_EVERY:
-                    progress.tell(count)
         own = [name for name in (VERSION, EXPIRES) if seen.pop(name, UNSET) is None]
         names = column_names(table.stored, [seen])
         self._columns = [fitting.get(name) or Field(name, JSON) for name in names] + [self._typed[name] for name in own]
-        self._writer.write_headings([name + AS_JSON * (name not in fitting) for name in names] + own)
+        headings = [name + AS_JSON * (name not in fitting) for name in names] + own
+        if self._is_pgcsv:
+            self._target.write(pgcsv.line_of(headings))
+        else:
+            self._writer.write_headings(headings)
 
-    def write(self, row: Row) -> None:
-        """Write one of those rows."""
-        cells = [
-            cell_of(field, row.get(field.name, field.default), field.name in self._keys) for field in self._columns
-        ]
-        self._writer.write_cells(cells)
+    def write(self, rows: list[Row]) -> None:
+        """Write some of those rows."""
+        for row in rows:
+            values = [(field, row.get(field.name, field.default)) for field in self._columns]
+            if self._is_pgcsv:
+                self._target.write(pgcsv.line_of(pgcsv.cell_of(*each) for each in values))
+            else:
+                self._writer.write_cells([cell_of(field, value, field.name in self._keys) for field, value in values])
 
 
 def _reads_back(cells: Cells, field: Field, value: Any, is_key: bool) -> bool:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Callable, Iterator
+import re
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
@@ -17,7 +18,7 @@ from flaredb.cli.kv.csv_layout import EXPIRES, Note, Reading, columns_named
 from flaredb.cli.kv.formats import Entry, read_expiry, read_records
 from flaredb.cli.kv.kinds import TXN
 from flaredb.cli.kv.lines import BadFile, BadLine, Lines, MisreadLines
-from flaredb.cli.table import header
+from flaredb.cli.table import header, pgcsv
 from flaredb.cli.table.cells import AS_JSON, JSON, UNCHECKED, Cells, UnwantedZone, fits
 from flaredb.cli.table.opening import VERSION
 from flaredb.cli.table.spelling import Misread, Undecided
@@ -26,6 +27,8 @@ from flaredb.client.tables.stored import Column, Definition, Field, Layout, Row,
 from flaredb.client.tables.untyped import StoredTable, fields_of
 
 START_AGAIN = "remove the table with `flaredb table drop`, and import the whole file again"
+
+_QUOTED_EMPTY = re.compile(rb'(?:^|,)""(?:,|\r?$)')
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,9 +97,22 @@ class FileRows:
         reading = replace(
             reading, key_field=first, key_source=advice, layout_of=self._layout_of, note=self._note_of_text
         )
-        for line, cells in read_records(source, form, reading):
+        if form == pgcsv.PGCSV:
+            records = pgcsv.read_rows(source, reading.skip)
+        else:
+            records = read_records(self._noting_quoted_empty(source) if form == "csv" else source, form, reading)
+        for line, cells in records:
             yield self.entry(line, cells, form != "jsonl")
             self._has_rows = True
+
+    def _noting_quoted_empty(self, source: Lines) -> Iterator[bytes]:
+        """A program that quotes empty cells, but not its headings, means something by that."""
+        matters = self.is_new or any(f.nullable and f.type in ("str", "utf8") for f in self._fields.values())
+        for line in source:
+            if matters and b'""' in line and not source.first_line.startswith('"') and _QUOTED_EMPTY.search(line):
+                text = '"" is read like an empty cell; --format pgcsv keeps empty text and null apart'
+                self.note("quoted empty", source.lines_read, text)
+            yield line
 
     def entry(self, line: int, cells: dict[str, Any], is_csv: bool) -> Entry:
         """The same for one row. Errors: BadLine."""
@@ -124,7 +140,9 @@ class FileRows:
                 self.note("unfit", line, f"not verified: {', '.join(unchecked):.200}, which {UNCHECKED} lists")
             if unchecked:
                 self.unchecked[line] = unchecked
-        row = self._row(line, columns, cells, is_csv)
+        return self._entry_of(line, version, expires_ms, self._row(line, columns, cells, is_csv))
+
+    def _entry_of(self, line: int, version: int, expires_ms: int | None, row: Row) -> Entry:
         try:
             key = self._layout.rows + key_of(self.table.key, row)
         except (TypeError, ValueError) as error:
@@ -153,11 +171,14 @@ class FileRows:
         if found.columns:
             line = max(found.lines_before, 1)
             self._match(line, self._with_line(line, dict.fromkeys(found.columns, ""), True), True)
-            for option, names in (self.cells.named | {"--ignore-column": self.choices.ignored}).items():
-                for name in names:
-                    if name and not columns_named(name, found.columns):
-                        self.note(option, line, f'{option} names "{name}", but the file has no such column')
+            self._note_unknown_columns(line, found.columns)
         return found
+
+    def _note_unknown_columns(self, line: int, columns: list[str]) -> None:
+        for option, names in (self.cells.named | {"--ignore-column": self.choices.ignored}).items():
+            for name in names:
+                if name and not columns_named(name, columns):
+                    self.note(option, line, f'{option} names "{name}", but the file has no such column')
 
     def _note_of_text(self, topic: str, line: int, sentence: str) -> None:
         """The reader of a csv takes all cells for text, but 1.0 in a key of numbers is 1."""
@@ -244,13 +265,13 @@ class FileRows:
             self.note("types", line, text)
         self._names, self._columns = list(cells), {}
         for name in names:
-            known = [each for each in columns_named(name, self._fields) if each == name or each not in names]
+            known = [each for each in self._fields_named(name) if each == name or each not in names]
             if len(known) == 1:
                 field = self._fields[known[0]]
                 if not is_csv and field not in self.table.stored.fields:  # it is unknown whether it may be None
                     field = msgspec.structs.replace(field, nullable=True)
             elif name in types:
-                field = Field(name, types[name], nullable=types[name] != "str")
+                field = Field(name, types[name], nullable=types[name] != "str" or self.cells.marks_null)
             elif is_csv and not name.endswith(AS_JSON):
                 raise bad(
                     line,
@@ -266,6 +287,18 @@ class FileRows:
             self._columns[name] = field
         self._key_fields = [field for column in self.table.key if not (field := self._fields[column.name]).nullable]
 
+    def _fields_named(self, name: str) -> Iterable[str]:
+        return columns_named(name, self._fields)
+
+    def _new_field(self, name: str, cell: Any, kind: str | None, is_key: bool, is_csv: bool, /) -> Field:
+        """The field of a new table for a column. ``kind``: what --type says."""
+        if is_key:
+            return Field(name, kind or ("int" if isinstance(cell, exact_json.Number) else "str"), required=True)
+        if is_csv and name.endswith(AS_JSON):
+            return Field(name.removesuffix(AS_JSON), JSON)
+        kind = kind or ("str" if is_csv else JSON)
+        return Field(name, kind, nullable=kind != "str" or self.cells.marks_null)
+
     def _define(self, line: int, cells: dict[str, Any], types: dict[str, str], is_csv: bool) -> None:
         """Define a new table. Types are never guessed from text: 007 may be a number or a name."""
         keys = self.choices.key or (self.choices.line_column or "",)
@@ -274,16 +307,10 @@ class FileRows:
                 raise BadFile(line, f'there is no "{wanted}", only {", ".join(cells)[:200]}')
         key = list(dict.fromkeys(columns_named(wanted, cells)[0] for wanted in keys))
         for name, cell in cells.items():
-            if name in key:
-                kind = types.get(name, "int" if isinstance(cell, exact_json.Number) else "str")
-                if kind == JSON:
-                    raise BadFile(line, f'"{name}" cannot have the type {JSON}, because it is a part of the key')
-                self._fields[name] = Field(name, kind, required=True)
-            elif is_csv and name.endswith(AS_JSON):
-                self._fields[name.removesuffix(AS_JSON)] = Field(name.removesuffix(AS_JSON), JSON)
-            else:
-                kind = types.get(name, "str" if is_csv else JSON)
-                self._fields[name] = Field(name, kind, nullable=kind != "str")
+            field = self._new_field(name, cell, types.get(name), name in key, is_csv)
+            if name in key and (field.type == JSON or field.each):
+                raise BadFile(line, f'"{name}" cannot have the type {field.type_name}, because it is a part of the key')
+            self._fields[field.name] = field
         columns = tuple(Column(name, self._fields[name].type) for name in key)
         self.table = StoredTable(self._layout, Definition(1, columns, (), fields=tuple(self._fields.values())))
         self._is_defined = True

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from dataclasses import replace
 from datetime import UTC, tzinfo
+from functools import partial
 from typing import Any
 from zoneinfo import ZoneInfo
 
@@ -16,7 +17,7 @@ from flaredb.cli.completion import files as complete_files
 from flaredb.cli.kv.calls import Call, check_may_read_stdin
 from flaredb.cli.kv.csv_layout import Note, Reading
 from flaredb.cli.kv.csv_rows import HEAD_LINES
-from flaredb.cli.kv.formats import FORMATS, Entry
+from flaredb.cli.kv.formats import Entry
 from flaredb.cli.kv.importing import (
     ImportCommand,
     Writing,
@@ -28,11 +29,19 @@ from flaredb.cli.kv.importing import (
 from flaredb.cli.kv.lines import Lines
 from flaredb.cli.table.cells import JSON, Cells
 from flaredb.cli.table.file_rows import Choices, FileRows
+from flaredb.cli.table.formats import PARQUET, format_option, is_parquet
 from flaredb.cli.table.header import numbered
 from flaredb.cli.table.opening import opened, table_command
+from flaredb.cli.table.pgcsv import PGCSV
 from flaredb.cli.table.row_writes import RowWrites
 from flaredb.cli.table.spelling import Spelling
 from flaredb.client.tables.stored import TYPES, Layout
+
+_LAYOUT_OPTIONS = ("no_header", "header_line", "short_rows", "columns", "delimiter", "plain", "no_quotes")
+_UNUSED_OPTIONS = {
+    PGCSV: _LAYOUT_OPTIONS,
+    PARQUET: (*_LAYOUT_OPTIONS, "decimal_mark", "date_order", "first_year", "encoding"),
+}
 
 
 def _types(_context: click.Context, _option: click.Parameter, given: tuple[str, ...]) -> dict[str, str]:
@@ -54,6 +63,8 @@ def _zones(_context: click.Context, _option: click.Parameter, given: tuple[str, 
 
 def _choices(given: dict[str, Any], form: str) -> Choices:
     """Errors: UsageError."""
+    for option in filter(given.get, _UNUSED_OPTIONS.get(form, ())):
+        raise click.UsageError(f"--{option.replace('_', '-')} is for csv, not {form}: leave it out")
     columns: list[str] | None = [] if given["no_header"] else None
     if given["columns"]:
         columns = [name.strip() for row in csv.reader(given["columns"].splitlines()) for name in row]
@@ -81,7 +92,7 @@ def _choices(given: dict[str, Any], form: str) -> Choices:
 @table_command("import", creates=("key", "line_column"), command_class=ImportCommand)
 @click.argument("name")
 @click.argument("file", shell_complete=complete_files)
-@click.option("--format", "form", type=click.Choice(FORMATS), help="file format  [default: by the file's extension]")
+@format_option
 @click.option(
     "--key-column", "key", metavar="NAME", multiple=True, help="create a missing table with this key; repeatable"
 )
@@ -132,30 +143,29 @@ def _choices(given: dict[str, Any], form: str) -> Choices:
 @click.option("--plain", is_flag=True, help='take text literally, with spaces after delimiters and escaped:".."')
 @click.option("--no-quotes", is_flag=True, help="quotes in the csv are text")
 async def import_(call: Call, name: str, file: str, view: bytes | None, **given: Any) -> int | None:
-    """Import the rows of a csv, tsv or jsonl file into a table; "-" is standard input.
+    """Import the rows of a Parquet, csv, tsv or jsonl file into a table; "-" is standard input.
 
     Cells are converted by the types of the table's fields, and indexes are maintained. If the table has a row with the
     same key, the file's columns replace its fields, and other fields stay. New rows get the defaults of such fields.
 
-    A table that does not exist is created only with --key-column or --line-column. Its fields are then text, unless
-    --type says otherwise, and a program adds indexes with build_indexes().
+    A table that does not exist is created only with --key-column or --line-column. Its fields get the types of a
+    Parquet file, and are text for a csv, unless --type says otherwise. A program adds indexes with build_indexes().
 
     An import is not atomic, but it is safe to run again. After an error it names the line and column, and the options
     that continue from there.
     """
     if file == "-":
         check_may_read_stdin(call.session)
-    form = chosen_format(file, given["form"], given["delimiter"])
+    form = PARQUET if is_parquet(file, given["form"]) else chosen_format(file, given["form"], given["delimiter"])
     layout, table = Layout(view or b"", name), None
-    cells = Cells(
-        Spelling(given["decimal_mark"], given["date_order"], given["first_year"]), given["nulls"], given["zone"]
-    )
+    mark = given["decimal_mark"] or ("." if form == PGCSV else None)
+    cells = Cells(Spelling(mark, given["date_order"], given["first_year"]), given["nulls"], given["zone"])
+    cells.marks_null = form in (PGCSV, PARQUET)
     choices = _choices(given, form)
     async with call.database.snapshot(timeout=call.timeout_s) as moment:
         if not (choices.key or choices.line_column) or await moment.get(layout.definition) is not None:
             advice = ". To create it, name its key with --key-column, or number its rows with --line-column NAME"
             table = await opened(call, moment, view, name, advice)
-    rows = FileRows(layout, table, choices, cells)
 
     def read(source: Lines, note: Note) -> Iterator[Entry]:
         reading = Reading(None, given["delimiter"], given["skip"], given["plain"], note, not given["no_quotes"])
@@ -168,6 +178,16 @@ async def import_(call: Call, name: str, file: str, view: bytes | None, **given:
             from flaredb.cli.table.dry_run import DryRun
 
             dry_run = stack.enter_context(closing(DryRun(call.database)))
-        writes = RowWrites(call, given["if_absent"], rows, dry_run)
-        writing = Writing(call, given["is_dry"], given["skip"], writes, noun="row")
-        return await import_file(file, given["encoding"], read, writing)
+
+        def writing(rows: FileRows, unit: str) -> Writing:
+            writes = RowWrites(call, given["if_absent"], rows, dry_run)
+            return Writing(call, given["is_dry"], given["skip"], writes, noun="row", unit=unit)
+
+        if form == PARQUET:
+            from flaredb.cli.table.parquet_import import ParquetRows, ParquetSource
+
+            typed, source_of = ParquetRows(layout, table, choices, cells), partial(ParquetSource, stack=stack)
+            read_typed = partial(typed.read, skip=given["skip"])
+            return await import_file(file, None, read_typed, writing(typed, "row"), source_of)
+        rows = FileRows(layout, table, choices, cells)
+        return await import_file(file, given["encoding"], read, writing(rows, "line"))

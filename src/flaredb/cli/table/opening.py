@@ -13,12 +13,10 @@ from flaredb.cli.terminal import echo
 from flaredb.client.core.errors import TableError
 from flaredb.client.tables.aio_names import table_names
 from flaredb.client.tables.records import suggestion
+from flaredb.client.tables.stored import VERSION as VERSION
 from flaredb.client.tables.stored import Layout
 from flaredb.client.tables.untyped import StoredTable
 from flaredb.status.words import count
-
-VERSION = "flaredb_version"
-"""The column for the version of a row. Only tables whose version is above 1 have it."""
 
 view_option = click.option("--view", type=KEY, metavar="PREFIX", help="the prefix of the view that has the table")
 

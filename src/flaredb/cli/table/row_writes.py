@@ -70,6 +70,16 @@ class RowWrites(TablePairs):
         """See TablePairs."""
         return self._rows.cells.spelling.inferred_options(line_done) + self._rows.header_options(skip)
 
+    def assumption(self, line_done: int, /) -> str:
+        """See TablePairs."""
+        spelling = self._rows.cells.spelling
+        if not spelling.assumed or "--decimal-mark" not in spelling.inferred_options(line_done):
+            return ""
+        return (
+            f'the decimal point in "{spelling.assumed}" is only assumed, and with that option no later line is checked '
+            f"against it: if it separates thousands, {self.start_again()} with --decimal-mark ,"
+        )
+
     def start_again(self) -> str:
         """See TablePairs."""
         if self._rows.is_new:

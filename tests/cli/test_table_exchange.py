@@ -1,0 +1,78 @@
+"""Text files for other databases: pgcsv, and what csv and jsonl say when they cannot keep a value."""
+# ruff: noqa: F811
+
+from dataclasses import field, make_dataclass
+from decimal import Decimal
+from uuid import UUID, uuid4
+
+import pytest
+
+from tests.cli.rig import run
+from tests.cli.test_table import Book, books, db, done, load  # noqa: F401
+from tests.client.tables.test_load import Note
+from tests.frames import duck
+
+TEXTS = ["", None, " ", "=1", "NULL", "\\.", 'escaped:""', 'a,"b"\r\n\nc\r', "\x1b", "note"]
+
+
+def test_pgcsv_keeps_every_text(rig, books):
+    stored = [Book(str(n), str(n), note=text, more=text, cover=b"\xff" * n) for n, text in enumerate(TEXTS)]
+    books.put_many(stored := [Book("", "", price=Decimal("1.250")), *stored])
+    text = done("export", "books", "-", "--format", "pgcsv")
+    assert text.splitlines()[1] == '"","",0,1.250,1.0,,,,false,new,[],\\x,,'
+    books.delete_range(everything=True)
+    ran = load(rig, text, "--format", "pgcsv")
+    assert (ran.err, list(books.scan())) == ("", stored)
+
+
+@pytest.mark.thorough
+def test_duckdb_reads_and_writes_pgcsv(books, tmp_path):
+    books.put_many(stored := [Book(str(n), str(n), note=text) for n, text in enumerate(TEXTS)])
+    done("export", "books", tmp_path / "a.csv", "--format", "pgcsv")
+    with duck() as sql:
+        found = sql.sql(f"select isbn, title, note from read_csv('{tmp_path}/a.csv', allow_quoted_nulls = false)")
+        assert [row[2] for row in found.fetchall()] == TEXTS
+        found.write_csv(str(tmp_path / "b.csv"))
+    books.delete_range(everything=True)
+    done("import", "books", tmp_path / "b.csv", "--format", "pgcsv")
+    assert list(books.scan()) == stored
+
+
+@pytest.mark.parametrize(
+    ("row", "cause"),
+    [("1,,00", "is null"), ('1,"a', "closing quote"), ('1,"a"b,00', "outside"), ("1", "3 columns"), ("1,a,xy", "hexa")],
+)
+def test_a_bad_line_of_pgcsv_is_refused_and_can_be_skipped(rig, books, row, cause):
+    text = f"isbn,title,cover\n{row}\n2,b,00FF\n"
+    assert cause in load(rig, text, "--format", "pgcsv").err
+    load(rig, text, "--format", "pgcsv", "--skip", "2")
+    assert list(books.scan()) == [Book("2", "b", cover=b"\x00\xff")]
+
+
+@pytest.mark.parametrize(
+    ("text", "warns"),
+    [
+        ('isbn,title,note\n1,a,""\n', True),
+        ('"isbn","title","note"\n"1","a",""\n', False),
+        ("isbn,title,cover\n1,a,00FF00FF\n", True),
+        ("isbn,title,cover\n1,a,AAAAAAAA\n", False),
+    ],
+)
+def test_a_csv_of_a_database_gets_a_note(rig, books, text, warns):
+    ran = load(rig, text)
+    assert (ran.code, "--format pgcsv" in ran.err) == (0, warns)
+
+
+@pytest.mark.parametrize("note", ["", None])
+def test_an_export_says_if_it_has_escapes(books, note):
+    books.put(Book("1", "=a", note=note))
+    ran = run("table", "export", "books", "-", "--format", "csv", "--keep-formulas")
+    assert ("escaped" in ran.out) == ("--format pgcsv" in ran.err) == (note == "")
+
+
+def test_an_export_has_new_defaults_or_names_the_field(db):
+    db.table("notes", Note, key="id").put(Note(1))
+    later = make_dataclass("Later", [("seen", bool, True), ("code", UUID, field(default_factory=uuid4))], bases=(Note,))
+    db.table("notes", later, key="id").put(later(2))
+    ran = run("table", "export", "notes", "-")
+    assert (ran.out.count("true"), "some rows lack code," in ran.err) == (2, True)
