@@ -18,6 +18,7 @@ nav:
       - Transactions: docs/transactions.md
       - Tables and keys: docs/modelling.md
       - Common designs: docs/designs.md
+      - Getting data in and out: docs/data.md
       - Recipes: docs/recipes.md
       - TiKV's clients: docs/compatibility.md
       - Guarantees and limits: docs/sizing.md

@@ -30,6 +30,7 @@ GUIDES = [
     ROOT / "README.md",
     *(ROOT / f"docs/{name}.md" for name in ("transactions", "modelling", "designs", "recipes", "compatibility")),
     *(ROOT / f"docs/reference/{name}.md" for name in ("client", "tables", "recipes", "raw")),
+    pytest.param(ROOT / "docs/data.md", marks=pytest.mark.thorough),
 ]
 
 

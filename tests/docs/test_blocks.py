@@ -33,7 +33,7 @@ SETTLE_S = 45.0
 FIRST_STEPS = (ROOT / "README.md", ROOT / "docs" / "quickstart.md")
 """A new user follows these one after the other, and so does their test."""
 
-LONG = ("security.md", "recovery.md", "pd.md", "operations.md", "cli.md", "raw.md", "regions.md")
+LONG = ("security.md", "recovery.md", "pd.md", "operations.md", "cli.md", "raw.md", "regions.md", "data.md")
 """Documents whose commands take long. `make test` leaves them to `make test-all`."""
 
 ON_MACHINES = "deploy.md"
