@@ -41,7 +41,7 @@ from flaredb.sim.system.loop import resolve
 from flaredb.sim.system.tcp import Socket
 from flaredb.sim.system.threads import Pool, Queue, Thread, running_loop
 from flaredb.sim.world import SECOND, Patch, Patched
-from flaredb.wire import snapshot_stream
+from flaredb.wire.peers import snapshot_stream
 
 PACKAGES = ("server", "rpc", "client", "recipes", "status")
 """The code that calls the operating system, and may run in a simulated process."""
