@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
 import flaredb
+import inspect
 from flaredb.errors import UndeterminedError
 from flaredb.recipes import LeaseLostError, Lock
 
@@ -82,6 +83,12 @@ def table_works(address, stack):
     def index():
         indexing.run_transaction(move_to_end, pessimistic=True, timeout=PATIENCE_S)
         assert not tickets.check().problems
+        assert tickets.index("place").page(limit=2).records
+        if "prefixes" in inspect.signature(tickets.page).parameters:
+            with indexing.snapshot() as moment:
+                places, rows = tickets.within(moment).index("place"), list(tickets.within(moment).scan())
+                feed = places.page(prefixes=[0, *(ticket.place for ticket in rows)]).records
+                assert feed == sorted(rows, key=lambda ticket: ticket.place)
 
     return {"table": index}
 

@@ -84,6 +84,8 @@ OWN = {
     "kvrpcpb.ScanRequest 1011 checks bytes",
     "kvrpcpb.ScanRequest 1012 parts repeated:bytes",
     "kvrpcpb.ScanResponse 1012 part_rows repeated:uint32",
+    "kvrpcpb.ScanRequest 1015 listing bytes",
+    "kvrpcpb.ScanResponse 1015 listed repeated:uint32",
     "kvrpcpb.ScanResponse 1013 is_remembered bool",
     "kvrpcpb.ScanRequest 1020 packs bool",
     "kvrpcpb.ScanResponse 1020 packed bytes",

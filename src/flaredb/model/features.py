@@ -148,6 +148,8 @@ class Feature(IntEnum):
 
     LOAD_NOTES = "0.9", Sign.METADATA, "flaredb-load-notes"
     """A client and a store exchange notes about load. The store shows its support by sending the first (ADR 109)."""
+    LISTS = "0.9", Sign.FIELD, "kvrpcpb.ScanResponse.listed"
+    """Stores merge ranges of entries, and follow them to their rows (ADR 111)."""
     KERNEL_IDS = "0.9", Sign.METADATA, "flaredb-kernel"
     """A store tells PD which kernel runs it."""
     TAGGED_MESSAGES = "0.9", Sign.PEER_WELCOME, "2"

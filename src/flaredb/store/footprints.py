@@ -86,6 +86,11 @@ def _of_check(check: txn.CheckReads) -> Footprint:
     return Footprint(GET, starts, check.checks.work, True, range=(check.start_key, check.end_key))
 
 
+def _of_list(command: txn.ListEntries) -> Footprint:
+    listing, bounds = command.listing, (command.start_key, command.end_key)
+    return Footprint(SCAN, bounds[:1], listing.limit + len(listing.ranges) + listing.followed, True, range=bounds)
+
+
 def _of_txn_write(write: raw.TxnWrite) -> Footprint:
     command, lookup = write.command, None
     keys = keys_of(command)
@@ -113,6 +118,7 @@ _TABLE: dict[type, Callable[[Any], Footprint]] = {
     raw.TxnWrite: _of_txn_write,
     txn.KvGet: lambda c: Footprint(GET, (c.key,), 1, True, _VALUE),
     txn.KvBatchGet: lambda c: Footprint(GET, c.keys, len(c.keys), True, _VALUE),
+    txn.ListEntries: _of_list,
     txn.CheckReads: _of_check,
     txn.KvScan: lambda c: Footprint(SCAN, (c.end_key if c.reverse else c.start_key,), c.limit, True),
     txn.CountKeys: lambda c: Footprint(TALLY, (c.start_key,), 1, True),

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import sys
+from bisect import bisect_left
 from collections.abc import Generator, Iterable, Iterator
+from functools import partial
 from itertools import groupby
 from typing import NamedTuple
 
@@ -35,6 +37,7 @@ from flaredb.txn.commands import (
     KvBatchGet,
     KvGet,
     KvScan,
+    ListEntries,
     Op,
     RangeQuery,
     ReadCommand,
@@ -43,6 +46,7 @@ from flaredb.txn.commands import (
     VersionRead,
 )
 from flaredb.txn.estimates import estimate
+from flaredb.txn.lists import Rest, list_entries
 from flaredb.txn.read_leases import OFFER_MS, PRIMARY_SUFFIX, UNCHANGED_MS_MIN, is_lease, last_ts_of
 from flaredb.txn.rows import (
     DELETE,
@@ -60,7 +64,7 @@ from flaredb.txn.rows import (
     has_value,
 )
 from flaredb.txn.span_view import spans_in
-from flaredb.txn.spans import Span
+from flaredb.txn.spans import END, Span
 from flaredb.txn.times import physical_ms
 from flaredb.txn.versions import long_value, value_of, value_of_lock, version_row
 from flaredb.txn.view import View
@@ -84,6 +88,9 @@ FEW_KEYS = 4
 
 QUICK_ROWS_MIN = 64
 """With fewer rows, the fixed costs of a step matter more than theirs."""
+
+SHARED_LOCKS_MAX = 32
+"""Several ranges share one scan of locks if that finds fewer."""
 
 EXTRA_BYTES_MAX = 16 * 1024
 """A scan returns no longer value of its ``extra_key``."""
@@ -152,6 +159,11 @@ def read_slices(
 
 
 def _query(command: RangeQuery, view: View, region: _Bounds) -> Generator[int, None, PairsAnswer]:
+    if isinstance(command, ListEntries):
+        batch_get = partial(read_slices, view=view)
+        answer = yield from list_entries(command, region, partial(_scan_each, view), batch_get)
+        answer.extra_value = _extra_value(command, view, region) if command.extra_key else None
+        return answer
     if isinstance(command, CountKeys):
         return (yield from _count(command, view, region))
     if isinstance(command, EstimateSize):
@@ -163,7 +175,7 @@ def _query(command: RangeQuery, view: View, region: _Bounds) -> Generator[int, N
     return (yield from _scan_parts(command, view, region))
 
 
-def _extra_value(scan: KvScan, view: View, region: _Bounds) -> bytes | None:
+def _extra_value(scan: KvScan | ListEntries, view: View, region: _Bounds) -> bytes | None:
     encoded = encode_key(scan.extra_key)
     if encoded < region[0] or b"" < region[1] <= encoded:
         return None
@@ -339,6 +351,29 @@ def _scan(
         passed += count
 
 
+def _scan_each(
+    view: View, command: KvScan, ranges: list[Rest], count: int, answer: PairsAnswer
+) -> Generator[int, None, list[Rest | None]]:
+    """Add one chunk of each of several ascending ranges to the answer. Result: what is left of each."""
+    chunks = [
+        _take_chunk(command, view, start, end, count, may_have_locks)
+        for (start, end), may_have_locks in zip(ranges, _may_have_locks(view, ranges), strict=True)
+    ]
+    encoded_keys = [row[0] for chunk in chunks for row in chunk.rows]
+    rows = [row[1] for chunk in chunks for row in chunk.rows]
+    locked = {key: met for chunk in chunks for key, met in chunk.locked.items()}
+    yield from _add_pairs(command, view, decode_keys(encoded_keys), encoded_keys, rows, locked, answer)
+    return [chunk.rest for chunk in chunks]
+
+
+def _may_have_locks(view: View, ranges: list[Rest]) -> list[bool]:
+    if len(ranges) > 1:
+        keys = [key for key, _ in view.scan("txn-lock", ranges[0][0], ranges[-1][1], limit=SHARED_LOCKS_MAX)]
+        if len(keys) < SHARED_LOCKS_MAX:
+            return [bisect_left(keys, start) < bisect_left(keys, end or END) for start, end in ranges]
+    return [True] * len(ranges)
+
+
 def _scan_parts(command: ScanParts, view: View, region: _Bounds) -> Generator[int, None, PairsAnswer]:
     """Stop before the first part that cannot be answered in full. Its client then scans it alone."""
     (start, end), counts = encoded_bounds(command.start_key, command.end_key, region), []
@@ -404,15 +439,19 @@ class _Chunk(NamedTuple):
     """The range that is left; None: the scan is over."""
 
 
-def _take_chunk(command: KvScan, view: View, start: bytes, end: bytes | None, count: int) -> _Chunk:
+def _take_chunk(
+    command: KvScan, view: View, start: bytes, end: bytes | None, count: int, may_have_locks: bool = True
+) -> _Chunk:
     reverse = command.reverse
     rows: list[tuple[bytes, bytes | None]] = list(view.scan("txn-latest", start, end, reverse=reverse, limit=count))
     last = rows[-1][0] if len(rows) == count else None
-    locks = list(view.scan("txn-lock", *_up_to(last, start, end, reverse), reverse=reverse, limit=count))
+    locks = []
+    if may_have_locks:
+        locks = list(view.scan("txn-lock", *_up_to(last, start, end, reverse), reverse=reverse, limit=count))
     if len(locks) == count and locks[-1][0] != last:  # there may be more locks between the rows: stop before these
         last = locks[-1][0]
         rows = [row for row in rows if (row[0] >= last if reverse else row[0] <= last)]
-    locked = _relevant_locks(command, view, locks)
+    locked = _relevant_locks(command, view, locks) if locks else {}
     if locked:
         only_locked = locked.keys() - {encoded for encoded, _ in rows}
         rows = sorted([*rows, *((encoded, None) for encoded in only_locked)], reverse=reverse)

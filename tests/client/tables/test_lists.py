@@ -22,7 +22,7 @@ from flaredb.model.keys import encode_memcomparable
 from flaredb.model.region import INITIAL_EPOCH, Peer, Region
 from flaredb.testing import AsyncMemoryDatabase, Cluster, MemoryDatabase
 from flaredb.tuples import pack
-from flaredb.txn.commands import KvBatchGet, KvGet, KvScan, ScanParts
+from flaredb.txn.commands import KvBatchGet, KvGet, KvScan, ListEntries
 from tests.client.tables.issues import MONDAY, declare, issue, numbers
 from tests.client.tables.test_page_requests import Recording
 from tests.client.test_journey import split
@@ -53,13 +53,15 @@ class Post:
 class Regions(Recording):
     """Tells its clients of regions that begin at ``cuts``."""
 
-    cuts, ignores_parts = (), False
+    cuts, is_old, followed = (), False, 0
 
     def _outcome(self, core, step):
-        if self.ignores_parts and isinstance(getattr(step, "command", None), ScanParts):
-            step = replace(step, command=replace(step.command, parts=()))
+        if self.is_old and isinstance(getattr(step, "command", None), ListEntries):
+            step = replace(step, command=KvBatchGet([], step.command.version))
         if not isinstance(step, AskTxnPd):
-            return super()._outcome(core, step)
+            if getattr(answer := super()._outcome(core, step), "listed", None):
+                self.followed += len(answer.pairs) - sum(answer.listed)
+            return answer
         peer, bounds = Peer(1, 1), [b"", *map(encode_memcomparable, sorted(self.cuts)), b""]
         regions = [Region(at + 1, *ends, INITIAL_EPOCH, (peer,)) for at, ends in enumerate(pairwise(bounds))]
         return txn_core(core).learn([RegionRoute(region, peer) for region in regions])
@@ -67,7 +69,7 @@ class Regions(Recording):
     def rows_fetched(self):
         gets = [each for each in self.requests if isinstance(each, KvGet | KvBatchGet)]
         keys = [key for each in gets for key in getattr(each, "keys", None) or [each.key]]
-        return sum(pack(("row",)) in key for key in keys)
+        return sum(pack(("row",)) in key for key in keys) + self.followed
 
 
 def posts_of(db):
@@ -159,6 +161,8 @@ def filled(rng, db, cuts=25):
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.thorough) for seed in range(1, 5))])
 def test_queries_equal_sorted_lists(seed, monkeypatch):
     rng, store = random.Random(seed), Regions()
+    store.is_old = seed == 4
+    monkeypatch.setattr(sync_matches, "FIRST_ENTRIES", [256, 2][seed % 2])
     monkeypatch.setattr(sync_matches, "ENTRIES_AT_ONCE", [1024, 3][seed % 2])
     monkeypatch.setattr(sync_matches, "REMEMBERED_MAX", [1000, 1000, 4][seed % 3])
     with MemoryDatabase(store) as db:
@@ -221,9 +225,9 @@ def test_a_query_fetches_only_the_rows_that_it_returns(store, issues, name, quer
     assert store.rows_fetched() == 2 * len(found)
 
 
-@pytest.mark.parametrize(("regions", "is_old", "scans"), [(1, False, 1), (2, False, 2), (1, True, 6)])
+@pytest.mark.parametrize(("regions", "is_old", "scans"), [(1, False, 1), (2, False, 2), (1, True, 5)])
 def test_prefixes_share_a_request_for_each_region_unless_the_store_is_old(store, issues, regions, is_old, scans):
-    store.ignores_parts = is_old
+    store.is_old = is_old
     with MemoryDatabase(store) as db:
         entries = db.scan(prefix=pack(("table", "issues", "index", "by_state")), keys_only=True)
         store.cuts = [next(key for key in entries if b"p3" in key)][: regions - 1]
@@ -232,7 +236,7 @@ def test_prefixes_share_a_request_for_each_region_unless_the_store_is_old(store,
         index.page()
         store.requests.clear()
         assert numbers(index.page(prefixes=OPEN, limit=5, reverse=True).records) == [98, 96, 94, 92, 90]
-    assert sum(isinstance(each, KvScan | ScanParts) for each in store.requests) == scans
+    assert sum(isinstance(each, KvScan | ListEntries) for each in store.requests) == scans
 
 
 def test_an_offset_in_the_order_of_the_key_skips_keys_only(store, issues):
@@ -244,7 +248,7 @@ def test_a_snapshot_reads_the_definition_once(db, store, issues):
     with db.snapshot() as moment:
         index = issues.within(moment).index("by_state")
         assert (len(list(index.scan("p1"))), index.count("p2"), len(index.page("p3").records)) == (10, 10, 10)
-    assert len(store.requests) == 1 + 2 + 1 + 2
+    assert len(store.requests) == 1 + 3
     with pytest.raises(flaredb.ClosedError):
         index.count(prefixes=[])
 

@@ -40,10 +40,10 @@ def index(db):
 
 
 @pytest.mark.parametrize(("project", "found"), [("web", 50), ("none", 0)])
-def test_a_page_takes_three_requests(store, index, project, found):
+def test_a_page_takes_one_request(store, index, project, found):
     store.requests.clear()
     assert numbers(index.page(project, limit=50).records) == list(range(found))
-    assert len(store.requests) == 3
+    assert len(store.requests) == 1
 
 
 @pytest.mark.parametrize("has_cursor", [False, True])

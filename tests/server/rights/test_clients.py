@@ -7,6 +7,9 @@ from contextvars import Context
 
 import pytest
 
+from dataclasses import dataclass
+from flaredb.txn.commands import ListEntries
+from flaredb.tuples import pack
 from flaredb.errors import ClientError, RequestRefusedError
 from flaredb.local.waiting import wait_until
 from flaredb.recipes import Counter, Lock, Queue, RateLimiter
@@ -205,3 +208,26 @@ def test_a_reader_blocks_no_writer_and_is_told_why_it_always_loses(rig, reads, p
         if len(attempts) > 3:
             break
     assert 'client "a" may not write' in str(caught.value)
+
+
+@dataclass
+class Note:
+    id: int
+    topic: int
+
+
+def test_a_list_returns_no_row_outside_the_grant(rig):
+    def notes_of(name):
+        return rig.db(name).table("notes", Note, key="id", indexes={"topic": "topic"})
+
+    notes_of("operator").put_many([Note(1, 1), Note(2, 2), Note(3, 3)])
+    granted = [pack(("table", "notes", *rest)) for rest in (["definition"], ["index"], ["row", 1], ["row", 3])]
+    rig.rights("grant", "lister", *[f"--prefix=hex:{prefix.hex()}" for prefix in granted])
+    index = notes_of("lister").index("topic")
+    for _ in range(2):
+        assert index.page(prefixes=[1, 3]).records == [Note(1, 1), Note(3, 3)]
+        assert index.page(keys_only=True).records == [1, 2, 3]
+        with pytest.raises(RequestRefusedError, match='client "lister" may not read key'):
+            index.page(2)
+    rig.rights("revoke", "lister")
+    notes_of("operator").drop()

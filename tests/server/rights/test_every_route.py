@@ -78,6 +78,13 @@ def calls_on(key, ts):
         ("KvScan", False, {"start_key": own, "end_key": own + b"z", "limit": 1, "version": ts, "extra_key": key}),
         ("KvScan", False, {"version": ts, "checks": packed([[[own, None], [key, None]], []])}),
         ("KvScan", False, {"version": ts, "checks": packed([[], [[key, end, False, False, 0, b"", []]]])}),
+        ("KvScan", False, {"limit": 1, "version": ts, "parts": [key, end]}),
+        ("KvScan", False, {"version": ts, "page_bytes": 9, "listing": packed([[[key, key, end]], 1])}),
+        (
+            "KvScan",
+            False,
+            {"version": ts, "page_bytes": 9, "listing": packed([[[own, own, own + b"z"]], 1]), "extra_key": key},
+        ),
         ("KvScanLock", False, {**bounds, "max_version": ts}),
         ("KvResolveLock", False, {**begun, "keys": [key]}),
         ("KVPessimisticRollback", False, {**begun, "keys": [key]}),

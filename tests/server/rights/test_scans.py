@@ -6,6 +6,9 @@ import itertools
 
 import pytest
 
+from flaredb.server.rights.commands import check
+from flaredb.txn.listing import Listing
+from flaredb.txn.commands import ListEntries
 from flaredb.model.commands import Scan
 from flaredb.model.errors import Denied
 from flaredb.model.grants import Access, Grant, Prefixes
@@ -57,3 +60,10 @@ def test_clients_that_send_no_end_stop_at_their_last_grant():
 def test_a_scan_must_begin_in_the_grant(scan):
     with pytest.raises(Denied):
         clipped(scan)
+
+
+def test_a_list_that_has_followed_rows_needs_all_of_them_when_rights_have_changed():
+    ranges, access = [(b"b", b"b", b"bz")], Access("a", Grant({b"b": False, b"r1": False}))
+    check(ListEntries(b"b", b"bz", 1, listing=Listing(ranges, 1, stem=b"r1", followed=1)), access)
+    with pytest.raises(Denied):
+        check(ListEntries(b"b", b"bz", 1, listing=Listing(ranges, 1, stem=b"r", followed=1)), access)

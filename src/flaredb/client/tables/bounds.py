@@ -14,14 +14,9 @@ from flaredb.client.core.limits import prefix_end
 from flaredb.client.tables.declaration import Declaration, as_tuple
 from flaredb.client.tables.stored import Column, span
 from flaredb.tuples import pack, unpack_leading
+from flaredb.txn.listing import HeadedRange, Position
 
 PREFIXES_MAX = 1_000
-
-Range = tuple[bytes, bytes, bytes]
-"""The stored beginning of the keys with one prefix, and the bounds [low, high) of those that a query wants."""
-
-Position = tuple[bytes, bytes]
-"""Orders the keys of several prefixes: the rest of a key after its prefix, and then its beginning."""
 
 _NAIVE, _AWARE = (pack((datetime(1970, 1, 1, tzinfo=zone),))[:-2] for zone in (None, UTC))
 """What all packed datetimes of a kind begin with."""
@@ -125,7 +120,7 @@ class Selection:
 
         self.incomparable = {stem: why for part in self.parts for stem, why in part.incomparable.items()}
 
-    def ranges(self, stem: bytes, after: bytes | None = None, reverse: bool = False) -> list[Range]:
+    def ranges(self, stem: bytes, after: bytes | None = None, reverse: bool = False) -> list[HeadedRange]:
         """The ranges below the stem of rows or entries, or what a scan has left of them after a stored key."""
         ranges = [(stem + part.prefix, stem + part.low, stem + part.high) for part in self.parts]
         if after is None:

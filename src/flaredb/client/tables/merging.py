@@ -9,14 +9,12 @@ from flaredb.client.core.results import Row
 from flaredb.client.core.scan_spec import check_scan
 from flaredb.client.core.steps import Plan, T, Together
 from flaredb.client.core.txn.operations import TxnOperations
+from flaredb.client.core.txn.reads import lists
 from flaredb.client.core.txn.reads.cursors import TxnCursor
-from flaredb.client.core.txn.reads.joined_scans import neighbours, prefetch_pages
 from flaredb.client.core.txn.reads.read_cache import ReadCache
-from flaredb.client.tables.bounds import Position, Range
+from flaredb.txn.listing import ENTRIES_MAX, HeadedRange, Listing, Position
 
 RANGES_AT_ONCE = 64
-HORIZON_MAX = 4_096
-"""A round of requests aims at no more rows than this."""
 
 PAGE_ROWS_MIN = 3
 PAGE_ROWS_UNLIMITED = 16
@@ -34,11 +32,17 @@ class Merge:
     """A scan of several ranges, in the order of their rows' positions.
 
     Each range first gives a small share of the rows that are wanted. Only those that could have earlier rows than the
-    last wanted one are asked again. A transaction depends on all rows that were fetched.
+    last wanted one are asked again. A transaction depends on all rows that were taken from the ranges.
+    One list for each region fetches these pages into the cache.
     """
 
     def __init__(
-        self, operations: TxnOperations, ranges: Iterable[Range], reverse: bool, keys_only: bool, limit: int | None
+        self,
+        operations: TxnOperations,
+        ranges: Iterable[HeadedRange],
+        reverse: bool,
+        keys_only: bool,
+        limit: int | None,
     ) -> None:
         self._operations, self._reverse, self._left = operations, reverse, limit
         self._parts = [
@@ -61,16 +65,16 @@ class Merge:
     def fetch(self, count: int) -> Plan[None]:
         """Read until the next ``count`` rows are known."""
         self._operations.txn.check_open()
-        horizon = max(count, min(self._left or PAGE_ROWS_UNLIMITED * len(self._parts), HORIZON_MAX))
+        horizon = max(count, min(self._left or PAGE_ROWS_UNLIMITED * len(self._parts), ENTRIES_MAX))
         while self.lacks(count):
             parts = self._undecided(horizon)
+            if cached := list(filter(self._is_cached, parts)):  # these may decide the others
+                parts = parts if self._operations.txn.protects_scans else cached  # locks are taken in key order
+            elif len(parts) > 1:
+                yield from self._prefetch(parts, min(horizon, ENTRIES_MAX))
             share = min(horizon, 2 * horizon // len(parts) + PAGE_ROWS_MIN)
-            if self._cache is not self._operations.txn.cache:
-                self._cache.clear()
             for part in parts:  # with a read-ahead, each range would fetch far more than its share
                 part.cursor.page_rows, part.cursor.ahead, part.cursor.cache = share, None, self._cache
-            groups = neighbours(self._operations.core, [part.cursor for part in parts])
-            yield from together(self._operations, [self._prefetch(group) for group in groups if len(group) > 1])
             yield from together(self._operations, list(map(self._fetch_page, parts)))
             self._fetched.sort(reverse=self._reverse)
 
@@ -92,11 +96,18 @@ class Merge:
             and (edge is None or part.last is None or (part.last > edge if self._reverse else part.last < edge))
         ]
 
-    def _prefetch(self, cursors: list[TxnCursor]) -> Plan[None]:
-        if not self._operations.txn.protects_scans:  # which must lock a range before it reads
-            deadline = self._operations._deadline()
-            cursors[0].view = yield from self._operations._view(deadline.ms)
-            yield from prefetch_pages(self._operations.core, cursors, deadline)
+    def _is_cached(self, part: _Part) -> bool:
+        """True if the range has a next page that needs no request."""
+        cursor = part.cursor
+        at = cursor.high if self._reverse else cursor.low
+        return cursor.is_fetched or self._cache.page_at(at, cursor.spec) is not None
+
+    def _prefetch(self, parts: list[_Part], limit: int) -> Plan[None]:
+        operations, ranges = self._operations, [(part.head, part.cursor.low, part.cursor.high) for part in parts]
+        if not operations.txn.protects_scans:  # which must lock a range before it reads
+            view = yield from operations._view((deadline := operations._deadline()).ms)
+            listing = Listing(ranges, limit, self._reverse, parts[0].cursor.spec.projection.keys_only)
+            yield from lists.prefetch(operations.core, view, self._cache, listing, b"", deadline)
 
     def _fetch_page(self, part: _Part) -> Plan[None]:
         cursor, head = part.cursor, part.head

@@ -5,25 +5,32 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from flaredb.client.core.limits import Timeout
+from flaredb.client.core.limits import Timeout, check_range
 from flaredb.client.core.results import Row
+from flaredb.client.core.txn.reads.lists import FirstEntries
+from flaredb.client.core.txn.reads.single_reads import PAGE_BYTES
+from flaredb.client.tables import first_entries
 from flaredb.client.tables.bounds import Selection
 from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.merging import Merge
 from flaredb.client.tables.stored import StoredIndex
 from flaredb.client.txn.sync_transaction import Snapshot, Transaction, UncheckedReads
+from flaredb.txn.listing import Listing
 
 Reader = Transaction | Snapshot | UncheckedReads
 Found = tuple[bytes, bytes, bytes]
 """A stored key in the range of a query, with the primary key and the stored value of its row; b"": not fetched."""
 
 ENTRIES_AT_ONCE = 1_024
+FIRST_ENTRIES = 256
+"""A query that may need more than ENTRIES_AT_ONCE begins with a list of so many."""
+
 REMEMBERED_MAX = 100_000
 """A snapshot remembers so many keys to recognise a record's later entries. After that it looks at the rows."""
 
 
-class IndexReplacedError(Exception):
-    """The stored index is not the one that a query has assumed."""
+class WrongGuessError(Exception):
+    """A query must begin again: it has assumed another index, or that one list without a timestamp would be enough."""
 
 
 class Matches:
@@ -33,6 +40,8 @@ class Matches:
     compared with its entry all the same, because a transaction may have changed it, or have locked a newer version.
 
     ``is_assumed``: the definition has not been read. It comes with the first rows, and must have ``index``.
+    ``may_be_newest``: the reader is a snapshot that nothing else uses, so a single list may do without its timestamp.
+    Then no match counts before the last has been found.
     """
 
     def __init__(
@@ -44,10 +53,14 @@ class Matches:
         timeout: Timeout,
         reverse: bool = False,
         is_assumed: bool = False,
+        may_be_newest: bool = False,
     ) -> None:
         self._reader, self._declared, self._index, self._wanted = reader, declared, index, wanted
         self._timeout, self._reverse, self._is_assumed = timeout, reverse, is_assumed
         self.stem = declared.layout.stem_of(index)
+        self._may_be_newest, self._is_newest = may_be_newest, False
+        self._first = FirstEntries([], is_all=False)
+        """What is left of the list that a snapshot's query has begun with."""
         self._after: bytes | None = None
         self._size: int | None = None
         """The limit of the current scan of entries."""
@@ -98,6 +111,8 @@ class Matches:
             self._seen = set()
         total = self._size = None if end is None else end + spare
         done = refused = 0
+        if total != 0:
+            self._begin(offset, end, 0 if keys_only else rows_at_once(0))
         while total is None or done < total:
             if is_snapshot and self._seen is not None and len(self._seen) > REMEMBERED_MAX:
                 self._seen = None
@@ -122,9 +137,46 @@ class Matches:
             if fetches:  # or many entries that do not count would each take a request
                 refused += len(entries if self._seen is None else rows) - len(found)
         self._confirm_index()
+        if self._is_newest and self._reader._operations.txn.view is not None:  # it has read at a second moment
+            raise WrongGuessError
+
+    def _begin(self, offset: int, end: int | None, rows: int) -> None:
+        """Ask for the first entries, the definition and up to ``rows`` of the returned rows together."""
+        reader, layout, timeout = self._reader, self._declared.layout, self._timeout
+        operations, definition = reader._operations.for_call(None, timeout), layout.definition * self._is_assumed
+        ranges = [each for each in self._wanted.ranges(self.stem, self._after, self._reverse) if each[1] < each[2]]
+        for _, low, high in ranges:
+            check_range(low, high, None, operations.options)
+        limit = self._size if self._size and self._size <= ENTRIES_AT_ONCE else FIRST_ENTRIES
+        skipped, can_follow = min(offset, limit), self._index is not None and not (offset and self._wanted.repeats)
+        followed = min(rows, min(end or limit, limit) - skipped) if can_follow else 0
+        listing = Listing(ranges, limit, bool(self._reverse), self._index is None, layout.rows, skipped, followed)
+        if not isinstance(reader, Snapshot):
+            stored = reader._run(first_entries.in_transaction(operations, listing, definition), timeout)
+            if definition:  # before any scan, or the transaction could depend on a wrong index
+                self._compare_index(stored)
+            return
+        is_enough = limit == self._size and not self._wanted.repeats and (not rows or skipped + followed == end)
+        may_be_newest = self._may_be_newest and is_enough and followed * self._declared.row_bytes < PAGE_BYTES // 2
+        plan = first_entries.in_snapshot(operations, listing, definition, may_be_newest)
+        self._first = reader._run(plan, timeout)
+        self._is_newest = not reader.ts
+        if self._size and len(self._first.entries) < self._size:
+            self._size -= len(self._first.entries)
+        if definition in self._first.values:
+            self._compare_index(self._first.values.pop(definition))
 
     def _next_entries(self, count: int) -> list[Row]:
         """Up to ``count`` stored keys, each with its primary key; [] at the end."""
+        first = self._first
+        entries, first.entries = first.entries[:count], first.entries[count:]
+        if not entries and not first.is_all:
+            entries = self._scan_entries(count)
+        if entries:
+            self._after = entries[-1][0]
+        return entries if self._index else [(name, name[len(self.stem) :]) for name, _ in entries]
+
+    def _scan_entries(self, count: int) -> list[Row]:
         reader, timeout = self._reader, self._timeout
         if self._entries is None or self._unread == 0:
             self._unread, self._size = self._size, self._size and 2 * self._size
@@ -144,9 +196,8 @@ class Matches:
                 entries.append(entry)
                 if len(entries) == count:
                     break
-        if entries:
-            self._after, self._unread = entries[-1][0], self._unread and self._unread - len(entries)
-        return entries if self._index else [(name, name[len(self.stem) :]) for name, _ in entries]
+        self._unread = self._unread and self._unread - len(entries)
+        return entries
 
     def _fetch(self, entries: list[Row]) -> dict[bytes, bytes | None]:
         """The stored rows of entries, by their primary keys."""
@@ -154,7 +205,10 @@ class Matches:
         if not keys:
             return {}
         names = [layout.rows + key for key in keys] + [layout.definition] * self._is_assumed
-        rows = self._reader.get_many(names, timeout=self._timeout)
+        known, self._first.values = self._first.values, {}
+        if missing := [name for name in names if name not in known]:
+            known.update(zip(missing, self._reader.get_many(missing, timeout=self._timeout), strict=True))
+        rows = list(map(known.get, names))
         if self._is_assumed:
             self._compare_index(rows.pop())
         self._declared.row_bytes = sum(map(len, filter(None, rows))) // len(rows)
@@ -185,9 +239,9 @@ class Matches:
             self._compare_index(self._reader.get(self._declared.layout.definition, timeout=self._timeout))
 
     def _compare_index(self, definition: bytes | None) -> None:
-        """Errors: IndexReplacedError; TableError and IndexNotReadyError, as for any query."""
+        """Errors: WrongGuessError; TableError and IndexNotReadyError, as for any query."""
         declared, self._is_assumed = self._declared, False
-        if isinstance(self._reader, Snapshot):
+        if isinstance(self._reader, Snapshot) and not self._is_newest:
             self._reader._definitions[declared.layout.definition] = definition
         if self._index and declared.ready_index(declared.definition(definition), self._index.name) != self._index:
-            raise IndexReplacedError
+            raise WrongGuessError

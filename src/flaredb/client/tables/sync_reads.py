@@ -15,7 +15,7 @@ from flaredb.client.tables.bounds import Selection
 from flaredb.client.tables.declaration import Declaration, as_tuple
 from flaredb.client.tables.merging import Merge, together
 from flaredb.client.tables.stored import StoredIndex, span
-from flaredb.client.tables.sync_matches import Found, IndexReplacedError, Matches, Reader
+from flaredb.client.tables.sync_matches import Found, Matches, Reader, WrongGuessError
 from flaredb.client.tables.sync_source import Source
 from flaredb.client.txn.sync_transaction import Snapshot, Transaction
 from flaredb.client.views.joining import client_of
@@ -175,7 +175,8 @@ class Query(Generic[R]):
         _check_count("offset", offset)
 
         def read(index: StoredIndex | None, is_assumed: bool) -> Page[Found]:
-            matches = Matches(reader, self._declared, index, wanted, timeout, reverse, is_assumed)
+            may_be_newest = is_assumed and reader is not self._source
+            matches = Matches(reader, self._declared, index, wanted, timeout, reverse, is_assumed, may_be_newest)
             low, high, order = wanted.pages(matches.stem)
             query = PageQuery(low, high, None, reverse, limit, client_of(reader).options, order)
             rows_at_once = partial(self._rows_at_once, reader, limit + 1)
@@ -186,7 +187,7 @@ class Query(Generic[R]):
         if page is None:
             with self._moment(timeout) as reader:
                 if assumed := self._assumed_index(reader, wanted):
-                    with suppress(IndexReplacedError, ValueError):  # the cursor may belong to a newer index
+                    with suppress(WrongGuessError, ValueError):  # the cursor may belong to a newer index
                         page = read(assumed, is_assumed=True)
                 ahead = limit + 1 if after is None and type(limit) is int and not (offset or keys_only) else 0
                 page = page or read(self._open(reader, wanted, timeout, reverse, ahead), is_assumed=False)
@@ -301,8 +302,8 @@ class Query(Generic[R]):
         return None if known is None or self._index is None or wanted.incomparable else known.index(self._index)
 
     def _assumed_index(self, reader: Reader, wanted: Selection) -> StoredIndex | None:
-        """The index that a snapshot may scan ahead of the definition. A transaction would depend on a wrong one."""
-        if not isinstance(reader, Snapshot) or self._declared.layout.definition in reader._definitions:
+        """The index that a query may list ahead of the definition."""
+        if isinstance(reader, Snapshot) and self._declared.layout.definition in reader._definitions:
             return None
         self._allow_lease(reader)
         return self._known_index(wanted)
@@ -312,18 +313,18 @@ class Query(Generic[R]):
     ) -> StoredIndex | None:
         """Check the definition, and return the query's index.
 
-        ``reverse``, ``limit``: of the scan that follows. A transaction fetches a page with the definition.
+        ``reverse``, ``limit``: of the scan that follows. A transaction fetches a page of rows with the definition.
         """
         layout, operations = self._declared.layout, reader._operations.for_call(None, timeout)
         self._allow_lease(reader)
-        known, will_scan = self._known_index(wanted), (limit is None or limit > 0) and not wanted.is_merged
+        will_scan = (limit is None or limit > 0) and not wanted.is_merged
         if isinstance(reader, Snapshot):
             operations.txn.check_open()
             if layout.definition not in reader._definitions:
                 reader._definitions[layout.definition] = reader.get(layout.definition, timeout=timeout)
             stored = reader._definitions[layout.definition]
-        elif will_scan and (known or (self._index is None and not wanted.incomparable)):
-            _, low, high = wanted.ranges(layout.stem_of(known))[0]
+        elif will_scan and self._index is None and not wanted.incomparable:
+            _, low, high = wanted.ranges(layout.rows)[0]
             scan = check_scan(low, high, None, operations.options, limit=limit, reverse=reverse, keys_only=False)
             stored = reader._run(operations.get_before_scan(layout.definition, scan), timeout)
         else:
@@ -361,7 +362,7 @@ class Query(Generic[R]):
                     elif valid := self._valid(key, data, on_invalid):
                         yield valid[0]
                 return
-            except IndexReplacedError:  # before the first record
+            except WrongGuessError:  # before the first record
                 assumed = None
 
     def _valid(self, key: bytes, data: bytes, on_invalid: OnInvalid | None) -> list[R]:

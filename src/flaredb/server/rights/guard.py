@@ -6,6 +6,8 @@ from collections.abc import Callable
 from copy import copy
 from typing import TYPE_CHECKING, Any
 
+from msgspec import structs
+
 from flaredb.model.commands import PUT, Get, Request, Scan, TxnDelete, TxnRead, TxnWrite, Write
 from flaredb.model.errors import Denied, RegionError, StaleCommand
 from flaredb.model.grants import Access
@@ -26,6 +28,7 @@ from flaredb.txn.commands import (
     Cleanup,
     KvGet,
     KvScan,
+    ListEntries,
     PessimisticLock,
     PessimisticRollback,
     ResolveLock,
@@ -131,6 +134,8 @@ class Guard:
                 region = self._region_of(request.region_id)
                 is_current = region is not None and region.epoch.version == request.version
                 if_short = clip(command, access, region if is_current else None, user_agent)
+            elif type(command) is ListEntries and not access.readable.has(command.listing.stem):
+                command.listing = structs.replace(command.listing, followed=0)  # its client may get some of the rows
             elif type(command) is PessimisticRollback:  # clients also release what they were refused
                 command.keys = [key for key in command.keys if access.readable.has(key)] or command.keys
             check(command, access)

@@ -25,7 +25,7 @@ from flaredb.store.txn.single_gets import is_single_read, refuse_get, refuse_rea
 from flaredb.store.txn.waiting import end_read_wait, read_waits
 from flaredb.store.watches.commits import meet_gaps, run_commits, tend_feeds
 from flaredb.store.watches.watching import run_watch
-from flaredb.txn.commands import ASKS_LEASE, MAX_TS, Isolation, KvGet, ReadCommand, ScanLock
+from flaredb.txn.commands import ASKS_LEASE, MAX_TS, Isolation, KvGet, ListEntries, ReadCommand, ScanLock
 from flaredb.txn.commits import AwaitCommits, ReadCommits
 from flaredb.txn.decide import ts_read
 from flaredb.txn.reads import refuse_old
@@ -144,6 +144,8 @@ def _run(store: StoreState, executor: ReadExecutor, peer: Peer, request: Request
                     command.command.lease = ASKS_LEASE  # reads must not use up the reserve, and 0.4 ends leases early
             if peer.txns is not None and not is_single_read(command.command) and peer.txns.bars(request):
                 return
+            if type(command.command) is ListEntries and peer.txns is not None:
+                command.command.committing = peer.txns.committing(command.command.version)
             if isinstance(command.command, _OF_WATCHES):
                 run_commits(store, peer, request, command.command)
                 return

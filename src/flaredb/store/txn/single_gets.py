@@ -14,8 +14,8 @@ from typing import Any
 
 from flaredb.store.txn.pd_time import TimestampRequests
 from flaredb.store.txn.region_txns import RegionTxns
-from flaredb.txn.answers import ConflictReason, GetAnswer, PairsAnswer, WriteConflict
-from flaredb.txn.commands import MAX_TS, Isolation, KvBatchGet, KvScan
+from flaredb.txn.answers import ConflictReason, GetAnswer, Listed, PairsAnswer, WriteConflict
+from flaredb.txn.commands import MAX_TS, Isolation, KvBatchGet, KvScan, ListEntries
 
 KEYS_BEFORE_ASKING = 8_192
 """With so many keys PD is asked anyway, so that they can be forgotten. A lower number would let busy stores fill PD."""
@@ -32,9 +32,9 @@ LOOKS_BEFORE_ASKING = 4_096
 
 def is_single_read(command: Any) -> bool:
     """True for a batch or a page without a timestamp. Only FlareDB's client sends ``page_bytes``."""
-    if type(command) is not KvScan and type(command) is not KvBatchGet:
+    if type(command) not in (KvScan, KvBatchGet, ListEntries):
         return False
-    return command.version == MAX_TS and command.isolation is Isolation.RC_CHECK_TS and command.page_bytes > 0
+    return bool(command.version == MAX_TS and command.isolation is Isolation.RC_CHECK_TS and command.page_bytes)
 
 
 class SingleGets:
@@ -54,22 +54,32 @@ class SingleGets:
         if len(self._keys) >= KEYS_BEFORE_ASKING:
             self._pd_time.request()
 
-    def note_read(self, read: KvScan | KvBatchGet, answer: PairsAnswer, txns: RegionTxns | None) -> bool:
+    def note_read(self, read: KvScan | KvBatchGet | ListEntries, answer: PairsAnswer, txns: RegionTxns | None) -> bool:
         """Remember what a batch or a page has covered. False: it must be refused. Pre: it ran wholly in this step."""
         if isinstance(read, KvBatchGet):
-            if self.is_full or (txns is not None and any(map(txns.is_latched, read.keys))):
+            return self._note_all(read.keys, [], txns)
+        if isinstance(read, ListEntries):
+            if (listed := answer.listed) is None:
                 return False
-            for key in read.keys:
-                self.note(key)
-            return True
+            passed = read.listing.passed([key for key, _ in answer.pairs[listed.passed : sum(listed)]])
+            return self._note_all(_followed_keys(answer.pairs, listed), passed, txns)
         low, high = read.start_key, read.end_key
         if len(answer.pairs) == read.limit:
             low, high = (answer.pairs[-1][0], high) if read.reverse else (low, answer.pairs[-1][0] + b"\x00")
-        if len(self._ranges) >= RANGES_BEFORE_ASKING:
+        return self._note_all([], [(low, high)], txns)
+
+    def _note_all(self, keys: list[bytes], ranges: list[tuple[bytes, bytes]], txns: RegionTxns | None) -> bool:
+        """Pre: the ranges ascend."""
+        if ranges and len(self._ranges) >= RANGES_BEFORE_ASKING:
             self._pd_time.request()
-        if len(self._ranges) >= RANGES_MAX or (txns is not None and txns.has_latch_between(low, high)):
+        if (keys and self.is_full) or len(self._ranges) + len(ranges) > RANGES_MAX:
             return False
-        self._ranges[low, high] = self._pd_time.next_number
+        if txns is not None and _meets_latch(keys, ranges, txns):
+            return False
+        self._ranges.update(dict.fromkeys(ranges, self._pd_time.next_number))
+        self._keys.update(dict.fromkeys(keys, self._pd_time.next_number))
+        if len(self._keys) >= KEYS_BEFORE_ASKING:
+            self._pd_time.request()
         return True
 
     @property
@@ -93,6 +103,17 @@ class SingleGets:
         """Forget the reads that ``max_ts`` now covers."""
         self._ranges = {each: number for each, number in self._ranges.items() if not self._pd_time.answered(number)}
         self._keys = {key: number for key, number in self._keys.items() if not self._pd_time.answered(number)}
+
+
+def _followed_keys(pairs: list[Any], listed: Listed) -> list[bytes]:
+    return [key for key, _ in pairs[sum(listed) :]]
+
+
+def _meets_latch(keys: list[bytes], ranges: list[tuple[bytes, bytes]], txns: RegionTxns) -> bool:
+    if ranges and txns.has_latch_between(ranges[0][0], ranges[-1][1]):
+        if any(txns.has_latch_between(low, high) for low, high in ranges):
+            return True
+    return any(map(txns.is_latched, keys))
 
 
 def refuse_get(key: bytes) -> GetAnswer:

@@ -814,7 +814,7 @@ class GetResponse(_message.Message):
     def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., error: _Optional[_Union[KeyError, _Mapping]] = ..., value: _Optional[bytes] = ..., not_found: bool = ..., commit_ts: _Optional[int] = ..., expires_ms: _Optional[int] = ..., can_expire: bool = ..., cluster_version: _Optional[str] = ..., lease_ts: _Optional[int] = ..., offers_lease: bool = ...) -> None: ...
 
 class ScanRequest(_message.Message):
-    __slots__ = ("context", "start_key", "limit", "version", "key_only", "reverse", "end_key", "sample_step", "tally", "left_out", "may_stop", "page_bytes", "extra_key", "checks", "parts", "packs", "signed_ts")
+    __slots__ = ("context", "start_key", "limit", "version", "key_only", "reverse", "end_key", "sample_step", "tally", "left_out", "may_stop", "page_bytes", "extra_key", "checks", "parts", "listing", "packs", "signed_ts")
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
     START_KEY_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
@@ -830,6 +830,7 @@ class ScanRequest(_message.Message):
     EXTRA_KEY_FIELD_NUMBER: _ClassVar[int]
     CHECKS_FIELD_NUMBER: _ClassVar[int]
     PARTS_FIELD_NUMBER: _ClassVar[int]
+    LISTING_FIELD_NUMBER: _ClassVar[int]
     PACKS_FIELD_NUMBER: _ClassVar[int]
     SIGNED_TS_FIELD_NUMBER: _ClassVar[int]
     context: Context
@@ -847,12 +848,13 @@ class ScanRequest(_message.Message):
     extra_key: bytes
     checks: bytes
     parts: _containers.RepeatedScalarFieldContainer[bytes]
+    listing: bytes
     packs: bool
     signed_ts: bytes
-    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., start_key: _Optional[bytes] = ..., limit: _Optional[int] = ..., version: _Optional[int] = ..., key_only: bool = ..., reverse: bool = ..., end_key: _Optional[bytes] = ..., sample_step: _Optional[int] = ..., tally: _Optional[int] = ..., left_out: _Optional[_Iterable[bytes]] = ..., may_stop: bool = ..., page_bytes: _Optional[int] = ..., extra_key: _Optional[bytes] = ..., checks: _Optional[bytes] = ..., parts: _Optional[_Iterable[bytes]] = ..., packs: bool = ..., signed_ts: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., start_key: _Optional[bytes] = ..., limit: _Optional[int] = ..., version: _Optional[int] = ..., key_only: bool = ..., reverse: bool = ..., end_key: _Optional[bytes] = ..., sample_step: _Optional[int] = ..., tally: _Optional[int] = ..., left_out: _Optional[_Iterable[bytes]] = ..., may_stop: bool = ..., page_bytes: _Optional[int] = ..., extra_key: _Optional[bytes] = ..., checks: _Optional[bytes] = ..., parts: _Optional[_Iterable[bytes]] = ..., listing: _Optional[bytes] = ..., packs: bool = ..., signed_ts: _Optional[bytes] = ...) -> None: ...
 
 class ScanResponse(_message.Message):
-    __slots__ = ("region_error", "pairs", "error", "is_tally", "keys", "size", "rest", "extra_value", "verdicts", "part_rows", "is_remembered", "packed")
+    __slots__ = ("region_error", "pairs", "error", "is_tally", "keys", "size", "rest", "extra_value", "verdicts", "part_rows", "is_remembered", "listed", "packed")
     REGION_ERROR_FIELD_NUMBER: _ClassVar[int]
     PAIRS_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
@@ -864,6 +866,7 @@ class ScanResponse(_message.Message):
     VERDICTS_FIELD_NUMBER: _ClassVar[int]
     PART_ROWS_FIELD_NUMBER: _ClassVar[int]
     IS_REMEMBERED_FIELD_NUMBER: _ClassVar[int]
+    LISTED_FIELD_NUMBER: _ClassVar[int]
     PACKED_FIELD_NUMBER: _ClassVar[int]
     region_error: _errorpb_pb2.Error
     pairs: _containers.RepeatedCompositeFieldContainer[KvPair]
@@ -876,8 +879,9 @@ class ScanResponse(_message.Message):
     verdicts: bytes
     part_rows: _containers.RepeatedScalarFieldContainer[int]
     is_remembered: bool
+    listed: _containers.RepeatedScalarFieldContainer[int]
     packed: bytes
-    def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., pairs: _Optional[_Iterable[_Union[KvPair, _Mapping]]] = ..., error: _Optional[_Union[KeyError, _Mapping]] = ..., is_tally: bool = ..., keys: _Optional[int] = ..., size: _Optional[int] = ..., rest: _Optional[_Iterable[bytes]] = ..., extra_value: _Optional[_Iterable[bytes]] = ..., verdicts: _Optional[bytes] = ..., part_rows: _Optional[_Iterable[int]] = ..., is_remembered: bool = ..., packed: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., pairs: _Optional[_Iterable[_Union[KvPair, _Mapping]]] = ..., error: _Optional[_Union[KeyError, _Mapping]] = ..., is_tally: bool = ..., keys: _Optional[int] = ..., size: _Optional[int] = ..., rest: _Optional[_Iterable[bytes]] = ..., extra_value: _Optional[_Iterable[bytes]] = ..., verdicts: _Optional[bytes] = ..., part_rows: _Optional[_Iterable[int]] = ..., is_remembered: bool = ..., listed: _Optional[_Iterable[int]] = ..., packed: _Optional[bytes] = ...) -> None: ...
 
 class BatchGetRequest(_message.Message):
     __slots__ = ("context", "keys", "version", "need_commit_ts", "page_bytes", "packs", "signed_ts")

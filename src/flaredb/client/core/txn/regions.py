@@ -77,6 +77,8 @@ class TxnCore(Core):
         """A store has refused a range lock, although the ``features`` allowed it: when to try again."""
         self.checks_refused_until_ms = 0
         """The same after a store has not understood a check of reads."""
+        self.lists_refused_until_ms = 0
+        """The same after a store has not understood a list."""
         self.inserts_refused_until_ms = 0
         """The same after a store has refused the inserts of a conditional write."""
 

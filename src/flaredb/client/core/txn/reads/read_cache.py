@@ -93,6 +93,8 @@ class ReadCache:
 
     def add_page(self, page: CachedPage) -> None:
         """Remember what a scan has found. It replaces the pages that it covers."""
+        if (known := self._find(page.low, False, page.projection)) is not None and page.high <= known.high:
+            return
         entries = len(page.rows) + len(page.expiries) + 2
         if self._make_room(size_of_rows(page.rows) + len(page.low) + len(page.high) + entries * ENTRY_BYTES):
             pages = self._pages.setdefault(page.projection, [])

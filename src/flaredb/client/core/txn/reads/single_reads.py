@@ -1,4 +1,4 @@
-"""Small reads of several keys in one region that take no timestamp: a get_many, or a page (ADR 53).
+"""Small reads of several keys in one region that take no timestamp: a get_many, a page or a list (ADR 53).
 
 A result counts only if the store says that it has remembered the read, which stores before 0.8 do not. Otherwise the
 plans result in None, and their caller reads with a timestamp.
@@ -16,6 +16,7 @@ from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.scans import BEYOND_ALL_KEYS
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.features import probe_features
+from flaredb.client.core.txn.reads import lists
 from flaredb.client.core.txn.reads.cursors import scan_command
 from flaredb.client.core.txn.regions import TxnCore, ask_region
 from flaredb.client.core.txn.state import KnownValue
@@ -23,10 +24,14 @@ from flaredb.model.features import Feature
 from flaredb.model.pages import size_of_rows
 from flaredb.model.region import Region
 from flaredb.txn.answers import PairsAnswer
-from flaredb.txn.commands import MAX_TS, Isolation, KvBatchGet, KvScan
+from flaredb.txn.commands import MAX_TS, Isolation, KvBatchGet, KvScan, ListEntries
+from flaredb.txn.listing import Listing
 
 ROWS_MAX = 128
 """A page asks for one more, to learn whether another page follows."""
+
+RANGES_MAX = 32
+"""Of a list. The store has to remember each."""
 
 PAGE_BYTES = 4 * BYTES_MIN
 
@@ -78,6 +83,26 @@ def first_rows(core: TxnCore, spec: ScanSpec, extra_key: bytes, deadline: Deadli
     has_rows = len(answer.pairs) == limit or (is_whole and answer.rest is None)
     has_all = has_rows and not (extra_key and answer.extra_value is None)
     return answer if _counts(core, answer, has_all, deadline) else None
+
+
+def first_entries(
+    core: TxnCore, listing: Listing, extra_key: bytes, deadline: Deadline
+) -> Plan[lists.FirstEntries | None]:
+    """Read a list up to its limit, with its rows and the value of ``extra_key``, if one region has them all."""
+    if not (0 < len(listing.ranges) <= RANGES_MAX and listing.limit <= ROWS_MAX + 1 and lists.can_list(core)):
+        return None
+    low, high = listing.bounds()
+    keys = (high, extra_key, listing.stem, listing.stem + b"\xff") if listing.followed else (high, extra_key)
+    route = core.cache.find(low, core.now_ms())
+    if route is None or not all(map(route.region.contains, keys)) or not (yield from _may_try(core, low, deadline)):
+        return None
+    command = ListEntries(low, high, MAX_TS, isolation=Isolation.RC_CHECK_TS, listing=listing, page_bytes=PAGE_BYTES)
+    answer, first = (yield from lists.send(core, command, extra_key, deadline)), None
+    if answer.is_remembered and answer.listed is not None:
+        first = lists.first_in(answer)
+        first.values = lists.values_in(answer, extra_key)
+    has_all = first is not None and first.values.keys() >= {extra_key, *listing.row_keys(first.entries)}
+    return first if _counts(core, answer, has_all, deadline) else None
 
 
 def _leased(core: TxnCore, key: bytes) -> KnownValue | None:

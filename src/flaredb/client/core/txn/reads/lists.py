@@ -1,0 +1,207 @@
+"""Lists at one timestamp: each region merges its ranges of entries, and follows them to the rows that it has (ADR 111).
+
+A list only saves requests. What it cannot tell, because of a lock, the end of a region or an older store, its caller
+reads by plain scans and gets.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+from msgspec import Struct, structs
+
+from flaredb.client.core.deadlines import Deadline
+from flaredb.client.core.errors import ClientError, RequestRefusedError
+from flaredb.client.core.history import History
+from flaredb.client.core.read_window import BYTES_MIN
+from flaredb.client.core.results import Row
+from flaredb.client.core.retry import AnswerTooLarge, Moved
+from flaredb.client.core.scan_spec import Projection, ScanSpec
+from flaredb.client.core.steps import Plan
+from flaredb.client.core.txn.features import PROBE_AGAIN_MS
+from flaredb.client.core.txn.reads import gets
+from flaredb.client.core.txn.reads.read_cache import CachedPage, ReadCache
+from flaredb.client.core.txn.reads.view import ReadView
+from flaredb.client.core.txn.regions import TxnCore, run_together
+from flaredb.model.pages import has_only_values, size_of_rows
+from flaredb.model.region import Region
+from flaredb.txn.answers import PairsAnswer
+from flaredb.txn.commands import ListEntries
+from flaredb.txn.listing import RANGES_MAX, HeadedRange, Listing, Position
+
+SHARE_MIN = 128
+"""Of a longer list, each of several regions is asked for so many entries, or for twice its share."""
+
+
+class FirstEntries(Struct):
+    """The beginning of a list."""
+
+    entries: list[Row]
+    is_all: bool
+    """No entries follow."""
+    values: dict[bytes, bytes | None] = {}
+    """Of the wanted rows of these entries, and perhaps of the extra key."""
+
+
+def can_list(core: TxnCore) -> bool:
+    """False for a while after a store has not understood the request."""
+    return core.now_ms() >= core.lists_refused_until_ms
+
+
+def read(core: TxnCore, view: ReadView, listing: Listing, extra_key: bytes, deadline: Deadline) -> Plan[FirstEntries]:
+    """The entries that one round of requests tells. Rows in other regions take a second round."""
+    answers = yield from _fetch(core, view, listing, extra_key, deadline)
+    if len(answers) == 1 and answers[0][0].ranges == listing.ranges and has_only_values(answers[0][1].pairs):
+        first = first_in(answers[0][1])
+    else:
+        pages = {page.high if listing.reverse else page.low: page for each in answers for page in _pages(*each)}
+        first = _merged(listing, [pages.get(high if listing.reverse else low) for _, low, high in listing.ranges])
+    for _, answer in answers:
+        first.values.update(values_in(answer, extra_key))
+    if missing := [key for key in listing.row_keys(first.entries) if key not in first.values]:
+        missing += [extra_key] if extra_key and extra_key not in first.values else []
+        first.values |= dict.fromkeys(missing)
+        first.values.update((yield from gets.get_many(core, view, missing, deadline)))
+    return first
+
+
+def prefetch(
+    core: TxnCore, view: ReadView, cache: ReadCache, listing: Listing, extra_key: bytes, deadline: Deadline
+) -> Plan[None]:
+    """Fill the cache, unless it has the entries. Scans of the ranges and gets of the rows then read as always."""
+    spec = ScanSpec(b"", b"", reverse=listing.reverse, projection=Projection(keys_only=listing.keys_only))
+    known = _merged(listing, (cache.page_at(high if spec.reverse else low, spec) for _, low, high in listing.ranges))
+    if known.is_all or len(known.entries) == listing.limit:
+        return
+    extra_key = extra_key if cache.get(extra_key) is None else b""
+    for part, answer in (yield from _fetch(core, view, listing, extra_key, deadline)):
+        for page in _pages(part, answer):
+            cache.add_page(page)
+        for key, value in values_in(answer, extra_key).items():
+            cache.add(key, value, answer.expiries.get(key, 0))
+
+
+# ---------------------------------------------------------------- requests
+
+
+def _fetch(
+    core: TxnCore, view: ReadView, listing: Listing, extra_key: bytes, deadline: Deadline
+) -> Plan[list[tuple[Listing, PairsAnswer]]]:
+    """Ask all regions at once. Result: the parts that they have listed."""
+    if not can_list(core):
+        return []
+    parts, began_ms = (yield from _divide(core, listing, deadline.ms)), core.now_ms()
+    at_once = max(min(len(parts), core.options.batches_at_once), 1)
+    page_bytes = min(core.options.page_bytes, max(core.read_window.size_bytes // at_once, BYTES_MIN))
+    resolved, committed = frozenset(view.seen.resolved), frozenset(view.seen.committed)
+    answers, sizes = [], []
+
+    def fetch_part(part: Listing) -> Plan[None]:
+        command = ListEntries(*part.bounds(), view.ts, resolved, committed, listing=part, page_bytes=page_bytes)
+        answer = yield from send(core, command, extra_key, deadline)
+        if answer.listed is not None:
+            answers.append((part, answer))
+            sizes.append(size_of_rows(answer.pairs))
+            if sizes[-1] >= BYTES_MIN or len(parts) > at_once:
+                deadline.note_progress()
+
+    try:
+        yield from (fetch_part(parts[0]) if len(parts) == 1 else run_together(core, list(map(fetch_part, parts))))
+    except ClientError:
+        core.read_window.note_failure()
+        raise
+    core.read_window.note(sum(sizes), core.now_ms() - began_ms)
+    return answers
+
+
+def _divide(core: TxnCore, listing: Listing, deadline_ms: int) -> Plan[list[Listing]]:
+    """The listing for each request. A range is cut to the region in which its scan begins."""
+    groups: list[list[HeadedRange]] = []
+    reverse, start, end = listing.reverse, b"", b""
+    for head, low, high in listing.ranges:
+        if not groups or len(groups[-1]) == RANGES_MAX or (end and (high > end if reverse else low >= end)):
+            at, now_ms = high if reverse else low, core.now_ms()
+            route = core.cache.find_below(at, now_ms) if reverse else core.cache.find(at, now_ms)
+            route = route or (yield from core.locate(at, deadline_ms, History(now_ms), below=reverse))
+            start, end = route.start_key, route.end_key
+            groups.append([])
+        groups[-1].append((head, max(low, start), min(high, end or high)))
+    if len(groups) == 1:
+        return [structs.replace(listing, ranges=groups[0])]
+    shares = [
+        min(max(2 * listing.limit * len(each) // len(listing.ranges), SHARE_MIN), listing.limit) for each in groups
+    ]
+    return [Listing(each, share, reverse, listing.keys_only) for each, share in zip(groups, shares, strict=True)]
+
+
+def send(core: TxnCore, command: ListEntries, extra_key: bytes, deadline: Deadline) -> Plan[PairsAnswer]:
+    """Ask one region. The answer lacks ``listed`` after any refusal: plain reads avoid that, or report it."""
+
+    def make(region: Region) -> ListEntries:
+        command.extra_key = extra_key if region.contains(extra_key) else b""
+        return command
+
+    def fits(region: Region) -> bool:
+        return region.contains_as_end(command.end_key)
+
+    try:
+        answer = yield from core.call_with_retry(
+            command.start_key, make, deadline.ms, fits=fits, extended=deadline.follows_progress
+        )
+    except (AnswerTooLarge, Moved, RequestRefusedError):
+        return PairsAnswer([])
+    if answer.listed is None and answer.rest is None and answer.error is None:
+        core.lists_refused_until_ms = core.now_ms() + PROBE_AGAIN_MS
+    return answer
+
+
+# ---------------------------------------------------------------- answers
+
+
+def first_in(answer: PairsAnswer) -> FirstEntries:
+    """The entries of an answer, as the store has merged them. Pre: it has only values."""
+    assert answer.listed is not None
+    passed, stops = answer.listed
+    entries: list[Any] = answer.pairs[: passed + min(stops, 1)]
+    return FirstEntries(entries, is_all=not stops)
+
+
+def values_in(answer: PairsAnswer, extra_key: bytes) -> dict[bytes, bytes | None]:
+    """The followed rows of an answer that were not locked, and its extra value."""
+    assert answer.listed is not None
+    rows = [*answer.pairs[sum(answer.listed) :], (extra_key, answer.extra_value)]
+    return {key: value for key, value in rows if type(value) is bytes}
+
+
+def _pages(listing: Listing, answer: PairsAnswer) -> Iterable[CachedPage]:
+    """What an answer tells of each range in which it has met no lock."""
+    assert answer.listed is not None
+    entries, expiries = answer.pairs[: sum(answer.listed)], answer.expiries
+    by_range: list[list[Any]] = [[] for _ in listing.ranges]
+    for entry in reversed(entries) if listing.reverse else entries:
+        by_range[listing.range_of(entry[0])].append(entry)
+    passed = listing.passed(key for key, _ in entries[answer.listed.passed :])
+    for (low, high), rows in zip(passed, by_range, strict=True):
+        if has_only_values(rows):
+            own = {key: expiries[key] for key, _ in rows if key in expiries} if expiries else {}
+            yield CachedPage(low, high, rows, own, Projection(keys_only=listing.keys_only))
+
+
+def _merged(listing: Listing, pages: Iterable[CachedPage | None]) -> FirstEntries:
+    """The entries of a list as far as these pages decide them. ``pages``: the one at which each range begins."""
+    found: list[tuple[Position, Row]] = []
+    stops: list[Position] = []
+    for (head, low, high), page in zip(listing.ranges, pages, strict=True):
+        rows = () if page is None else page.between(low, high)
+        rows = rows[::-1][: listing.limit + 1] if listing.reverse else rows[: listing.limit + 1]
+        found += [((row[0][len(head) :], head), row) for row in rows]
+        if page is None or low < page.low or page.high < high:
+            if not rows:
+                return FirstEntries([], is_all=False)
+            stops.append(found[-1][0])
+    if stops:
+        edge = max(stops) if listing.reverse else min(stops)
+        found = [each for each in found if (each[0] >= edge if listing.reverse else each[0] <= edge)]
+    found.sort(reverse=listing.reverse)
+    return FirstEntries([row for _, row in found[: listing.limit]], is_all=not stops and len(found) <= listing.limit)

@@ -1,0 +1,28 @@
+"""Plans that begin a query of an index, or of several prefixes, with a list (ADR 111)."""
+
+from __future__ import annotations
+
+from flaredb.client.core.steps import Plan
+from flaredb.client.core.txn.operations import TxnOperations
+from flaredb.client.core.txn.reads import lists, single_reads
+from flaredb.txn.listing import Listing
+
+
+def in_snapshot(
+    operations: TxnOperations, listing: Listing, definition: bytes, may_be_newest: bool
+) -> Plan[lists.FirstEntries]:
+    """Read the list. ``may_be_newest``: it first tries without a timestamp, and then the snapshot stays without one."""
+    core, deadline = operations.core, operations._deadline()
+    operations.txn.check_open()
+    if may_be_newest and (first := (yield from single_reads.first_entries(core, listing, definition, deadline))):
+        return first
+    return (yield from lists.read(core, (yield from operations._view(deadline.ms)), listing, definition, deadline))
+
+
+def in_transaction(operations: TxnOperations, listing: Listing, definition: bytes) -> Plan[bytes | None]:
+    """Fetch the list into the cache, which is no read of the transaction yet. Result: the value of ``definition``."""
+    operations.txn.check_open()
+    if (cache := operations.txn.cache) is not None:
+        view = yield from operations._view((deadline := operations._deadline()).ms)
+        yield from lists.prefetch(operations.core, view, cache, listing, definition, deadline)
+    return (yield from operations.get(definition)) if definition else None

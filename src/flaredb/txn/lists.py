@@ -1,0 +1,115 @@
+"""Answers a list: merges the entries of its ranges, and follows them to their rows (ADR 111).
+
+Both are ordinary reads, which see locks, range deletes and expiry as all others do.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Callable, Generator
+from operator import itemgetter
+from typing import Any
+
+from flaredb.model.keys import plain_key_from
+from flaredb.model.limits import KEY_SIZE_BYTES_MAX, MIB
+from flaredb.model.pages import has_only_values, rows_in_page, size_of_rows
+from flaredb.txn.answers import Listed, PairsAnswer
+from flaredb.txn.commands import KvBatchGet, KvScan, ListEntries
+from flaredb.txn.rows import encode_key
+
+STEP_RANGES, STEP_ROWS = 32, 512
+"""One step of a merge reads no more."""
+
+PASSED_ROWS_MAX, READ_BYTES_MAX = 32_768, 4 * MIB
+"""A merge is given up after so much. That takes very many deleted entries, or very long ones."""
+
+Rest = tuple[bytes, bytes | None]
+"""The encoded bounds of what is left of a range."""
+
+ScanEach = Callable[[KvScan, list[Rest], int, PairsAnswer], Generator[int, None, list[Rest | None]]]
+BatchGet = Callable[[KvBatchGet], Generator[int, None, Any]]
+
+_KEY = itemgetter(0)
+
+_Entry = tuple[bytes, int, Any]
+"""The rest of a key after its head, the number of its range, and its pair. These sort as positions do."""
+
+
+def list_entries(
+    command: ListEntries, region: tuple[bytes, bytes], scan_each: ScanEach, batch_get: BatchGet
+) -> Generator[int, None, PairsAnswer]:
+    """Yields the bytes that each step has read. ``region``: its encoded bounds. Pre: the ranges lie in it."""
+    listing, merge, read_bytes = command.listing, _Merge(command), 0
+    for size_bytes in merge.run(scan_each):
+        yield size_bytes
+        if (read_bytes := read_bytes + size_bytes) > READ_BYTES_MAX or merge.passed_rows > PASSED_ROWS_MAX:
+            return PairsAnswer([], rest=command.start_key)
+
+    first, passed = [pair for _, _, pair in merge.entries[: listing.limit]], listing.limit - 1
+    if (room_bytes := command.page_bytes - size_of_rows(first)) <= 0:
+        passed = rows_in_page(first, command.page_bytes) - 1
+    stops: dict[int, Any] = {}
+    for _, number, pair in merge.entries[passed:]:
+        stops.setdefault(number, pair)
+    answer = PairsAnswer([*first[:passed], *stops.values()], listed=Listed(min(passed, len(first)), len(stops)))
+    if expiries := merge.expiries:
+        answer.expiries = {key: expiries[key] for key, _ in answer.pairs if key in expiries}
+
+    if listing.followed and room_bytes > 0 and has_only_values(first):
+        get = command.batch_get(_readable(listing.row_keys(first), command, region))
+        get.page_bytes = room_bytes
+        rows: PairsAnswer = yield from batch_get(get)
+        answer.pairs += rows.pairs
+        answer.expiries |= rows.expiries
+    return answer
+
+
+def _readable(keys: list[bytes], command: ListEntries, region: tuple[bytes, bytes]) -> list[bytes]:
+    """The keys whose values this region can tell now. The client asks for the others itself."""
+    low, high, committing = plain_key_from(region[0]), plain_key_from(region[1]), command.committing
+    return [
+        key
+        for key in keys
+        if low <= key and (key < high or not region[1]) and len(key) <= KEY_SIZE_BYTES_MAX and key not in committing
+    ]
+
+
+class _Merge:
+    """Reads in rounds: a share of each range, and more until it has an entry at or behind the last wanted one."""
+
+    def __init__(self, command: ListEntries) -> None:
+        self._listing = listing = command.listing
+        self._scan = command.scan(b"", b"", listing.limit, reverse=listing.reverse, key_only=listing.keys_only)
+        self._open: dict[int, Rest] = {
+            number: (encode_key(low), encode_key(high)) for number, (_, low, high) in enumerate(listing.ranges)
+        }
+        """The ranges that must give more, by their numbers."""
+        self.entries: list[_Entry] = []
+        """All that were read, in the list's order."""
+        self.expiries: dict[bytes, int] = {}
+        self.passed_rows = 0
+
+    def run(self, scan_each: ScanEach) -> Generator[int, None, None]:
+        listing, share = self._listing, 0
+        while numbers := list(self._open):
+            share = min(max(min(listing.limit // len(numbers) + 2, listing.limit), 2 * share), STEP_ROWS)
+            at_once = min(STEP_ROWS // share, STEP_RANGES)
+            for at in range(0, len(numbers), at_once):
+                yield from self._read(scan_each, numbers[at : at + at_once], share)
+            self.entries.sort(reverse=listing.reverse)
+            for _, number, _ in self.entries[listing.limit - 1 :]:
+                self._open.pop(number, None)
+
+    def _read(self, scan_each: ScanEach, numbers: list[int], share: int) -> Generator[int, None, None]:
+        found, at = PairsAnswer([], expiries=self.expiries), 0
+        rests = yield from scan_each(self._scan, [self._open[number] for number in numbers], share, found)
+        for number, rest in zip(numbers, rests, strict=True):
+            head, _, high = self._listing.ranges[number]
+            begin, end = len(head), bisect_left(found.pairs, high, at, key=_KEY)  # the ranges ascend, in reverse too
+            self.entries += [(pair[0][begin:], number, pair) for pair in found.pairs[at:end]]
+            at = end
+            if rest is None:
+                del self._open[number]
+            else:
+                self._open[number] = rest
+                self.passed_rows += share
