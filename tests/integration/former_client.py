@@ -1,6 +1,7 @@
 """A program of a former version. It makes a call of the kind that each line of input names, and prints the outcome."""
 
 import contextlib
+import inspect
 import itertools
 import os
 import random
@@ -11,7 +12,6 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
 import flaredb
-import inspect
 from flaredb.errors import UndeterminedError
 from flaredb.recipes import LeaseLostError, Lock
 

@@ -3,7 +3,7 @@
 import pytest
 
 from flaredb.wire.pb import kvrpcpb_pb2 as pb
-from flaredb.wire.txn_requests import InvalidRequest, _parts
+from flaredb.wire.txn_requests import InvalidRequest, _read_parts
 
 
 @pytest.mark.parametrize(
@@ -20,6 +20,6 @@ from flaredb.wire.txn_requests import InvalidRequest, _parts
 )
 def test_wrong_parts_are_refused(fields):
     usual = {"start_key": b"a", "end_key": b"z", "limit": 256, "version": 1, "parts": [b"a", b"b", b"b", b"c"]}
-    assert _parts(pb.ScanRequest(**usual)) == ((b"a", b"b"), (b"b", b"c"))
+    assert _read_parts(pb.ScanRequest(**usual), b"a", b"z").parts == ((b"a", b"b"), (b"b", b"c"))
     with pytest.raises(InvalidRequest, match="parts"):
-        _parts(pb.ScanRequest(**usual | fields))
+        _read_parts(pb.ScanRequest(**usual | fields), b"a", b"z")

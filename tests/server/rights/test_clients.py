@@ -4,16 +4,15 @@ from __future__ import annotations
 
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import Context
+from dataclasses import dataclass
 
 import pytest
 
-from dataclasses import dataclass
-from flaredb.txn.commands import ListEntries
-from flaredb.tuples import pack
 from flaredb.errors import ClientError, RequestRefusedError
 from flaredb.local.waiting import wait_until
 from flaredb.recipes import Counter, Lock, Queue, RateLimiter
 from flaredb.server.rights.table import LINES_MAX
+from flaredb.tuples import pack
 from tests.cli.rig import run
 from tests.marks import conflicts_with_itself
 from tests.patience import HANG_S

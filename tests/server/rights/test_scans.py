@@ -6,16 +6,15 @@ import itertools
 
 import pytest
 
-from flaredb.server.rights.commands import check
-from flaredb.txn.listing import Listing
-from flaredb.txn.commands import ListEntries
 from flaredb.model.commands import Scan
 from flaredb.model.errors import Denied
 from flaredb.model.grants import Access, Grant, Prefixes
 from flaredb.model.keys import encode_memcomparable
 from flaredb.model.region import INITIAL_EPOCH, Region
+from flaredb.server.rights.commands import check
 from flaredb.server.rights.scans import clip
-from flaredb.txn.commands import KvScan
+from flaredb.txn.commands import KvScan, ListEntries
+from flaredb.txn.listing import Listing
 
 KEYS = [bytes(key) for size in range(4) for key in itertools.product((0, 1, 2, 255), repeat=size)]
 SHORT = [key for key in KEYS if len(key) < 3]
