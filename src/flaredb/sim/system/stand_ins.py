@@ -46,7 +46,7 @@ from flaredb.wire.peers import snapshot_stream
 PACKAGES = ("server", "rpc", "client", "recipes", "status")
 """The code that calls the operating system, and may run in a simulated process."""
 
-_NOT_RUN = ("flaredb.server.pd.console.", "flaredb.client.directory.")
+_NOT_RUN = ("flaredb.server.pd.console.", "flaredb.client.directory.", "flaredb.client.tables.arrow")
 
 
 def _in_the_run(real: Any, stand_in: Any) -> Any:
