@@ -1,11 +1,14 @@
 import logging
 import re
 import zlib
+from inspect import signature
 from itertools import product
 
 import pytest
 
-from tests.promises.kinds import KINDS, QUICK_ROW, SAMPLE, SHORTCUTS, TABLE_SHORTCUTS
+from tests.promises.kinds import KINDS, QUICK_ROW, SAMPLE, SHORTCUTS
+from tests.promises.reach import idle_switches
+from tests.skips import IDLE_SWITCH
 
 SETTINGS = {"all on": (), "all off": SHORTCUTS, **{f"no {name}": (name,) for name in SHORTCUTS}}
 IN_CI = [pytest.mark.thorough, pytest.mark.simulated]
@@ -26,15 +29,11 @@ def marks_of_row(name, off, is_costly):
     return IN_CI if is_in_ci else [pytest.mark.nightly]
 
 
-def repeats_all_on(name, off):
-    return len(off) == 1 and off[0] in TABLE_SHORTCUTS and not name.startswith(("Table.", "IndexWrites."))
-
-
 def cases_of(test):
     """CI runs the sample in all variants of a test, and each other row in one, which its name chooses."""
     variants = list(product(*test.variants.values()))
     for (setting, off), (name, kind) in product(SETTINGS.items(), KINDS.items()):
-        if test.rows(kind) and not repeats_all_on(name, off):
+        if test.rows(kind):
             chosen = variants if name in SAMPLE else [variants[zlib.crc32(name.encode()) % len(variants)]]
             for variant in variants:
                 marks = marks_of_row(name, off, test.is_costly) if variant in chosen else [pytest.mark.nightly]
@@ -58,6 +57,17 @@ def pytest_generate_tests(metafunc):
     elif "off" in metafunc.fixturenames:
         cases = [pytest.param(off, id=setting, marks=marks_of(off)) for setting, off in SETTINGS.items()]
         metafunc.parametrize("off", cases)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_pyfunc_call(pyfuncitem):
+    """Skip a nightly case whose switch changes nothing. One run with all shortcuts tells that for all switches."""
+    test = pyfuncitem.function
+    if hasattr(test, "rows") and pyfuncitem.get_closest_marker("nightly"):
+        arguments = dict(pyfuncitem.callspec.params)
+        has_fixtures = signature(test).parameters.keys() != arguments.keys()
+        if len(off := arguments.pop("off")) == 1 and not has_fixtures and off[0] in idle_switches(test, **arguments):
+            pytest.skip(IDLE_SWITCH)
 
 
 @pytest.fixture(autouse=True)

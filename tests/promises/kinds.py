@@ -405,6 +405,3 @@ QUICK_ROW = "Database.increment"
 SHORTCUTS = ("conditional_writes", "one_phase_commit", "async_commit", "local_latches", "write_lock_waits")
 SHORTCUTS += ("single_gets", "outcome_cache", "read_cache", "prefetched_keys", "store_checks", "read_leases")
 """The simulator's switches that change what a client sends for a write."""
-
-TABLE_SHORTCUTS = ("prefetched_keys", "read_leases")
-"""Switches whose code only tables reach."""

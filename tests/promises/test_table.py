@@ -108,7 +108,8 @@ def kinds(wanted=lambda _kind: True, is_costly=False, **variants):
 
 @kinds()
 def test_no_shortcut_changes_what_it_does(name, off):
-    assert undisturbed(name, off)[:3] == undisturbed(name, () if off else ("conditional_writes",))[:3]
+    run_anew = undisturbed.__wrapped__  # reach.py must see the run
+    assert run_anew(name, off)[:3] == undisturbed(name, () if off else ("conditional_writes",))[:3]
 
 
 # ---------------------------------------------------------------- it gets its turn
