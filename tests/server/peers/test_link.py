@@ -249,6 +249,21 @@ async def test_the_same_trouble_is_logged_once(net: Net, caplog: pytest.LogCaptu
     assert len([record for record in caplog.records if "not reachable" in record.getMessage()]) == 1
 
 
+async def test_the_pause_between_dials_doubles_up_to_its_limit(net: Net, monkeypatch: pytest.MonkeyPatch) -> None:
+    pauses, sleep = [], asyncio.sleep
+
+    async def note_pause(seconds: float) -> None:
+        if asyncio.current_task().get_coro().__name__ == "_dial_until_connected":
+            pauses.append(seconds)
+        await sleep(seconds)
+
+    monkeypatch.setattr(asyncio, "sleep", note_pause)
+    await net.server(cluster_id=ClusterId(CLUSTER + 1))
+    links = net.dialler(redial_delay_ms_min=1, redial_delay_ms_max=5)
+    await eventually(lambda: links.send(TWO, [envelope(0)]) or len(pauses) >= 5)
+    assert pauses[:5] == [0.001, 0.002, 0.004, 0.005, 0.005]
+
+
 async def say(port: int, data: bytes) -> bytes:
     """What the port answers to ``data`` until it closes the connection."""
     reader, writer = await asyncio.open_connection("127.0.0.1", port)

@@ -74,6 +74,7 @@ async def test_a_transfer_that_cannot_be_resumed_fails_and_the_next_leaves_nothi
             gate.set()
             await eventually(lambda: rig.outcomes and not rig.receiver.count)
         assert (rig.outcomes, source.closed) == ([False], 1)
+        assert rig.receiver._coming_bytes == 0, "the room that it has reserved is free again"
         assert cause != "full disk" or rig.on_disk() == []
         rig.send(Source(CHUNKS[::-1]))
         await eventually(lambda: len(rig.outcomes) == 2)

@@ -118,6 +118,14 @@ def test_a_full_page_concerns_only_the_range_up_to_its_last_row(rig, reverse, in
     assert waiting not in rig.leader.answers
 
 
+@pytest.mark.parametrize("reverse", [False, True])
+def test_a_full_page_concerns_its_last_row(rig, reverse):
+    delayed = prewrite(rig.take_ts(), KEY, value=b"new", try_one_pc=True)
+    ended_elsewhere = [rig.take_ts() for _ in range(5)][-1]
+    assert rig.do(page(limit=1, reverse=reverse)).is_remembered
+    assert rig.do(delayed).one_pc_commit_ts > ended_elsewhere
+
+
 def test_a_read_that_needs_several_steps_is_refused(rig):
     rig.put(*MANY[:10], value=bytes(100_000))
     assert is_refused(rig.do(TxnRead(replace(page().command, page_bytes=1 << 30))))
