@@ -63,7 +63,8 @@ class RecoveryRun(Scenario):
         self._load = 0.5 if self._mix == "crowd" else self._world.rng("peak").choice(LOADS)
         pd = PdConfig(split_keys=txn_split_keys(regions), initial_stores=3)
         options = SimOptions(seed, regions=regions, pd=pd, pd_members=members, machines=3, check_every=10_000)
-        options.disk, options.faults = DiskSpeed(2 * MS, 6 * MS), Faults(restart_ms_max=self._fault_ms)
+        options.disk = self._world.rng("disks").choice((DiskSpeed(50, 400), DiskSpeed(2 * MS, 6 * MS)))
+        options.faults = Faults(restart_ms_max=self._fault_ms)
         self._cluster = SimCluster(self._world, options)
         costs = SERVER_COSTS.times(SLOWNESS)
         for node in self._cluster.stores if self._mix != "crowd" else ():

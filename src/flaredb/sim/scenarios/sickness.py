@@ -4,6 +4,9 @@ If one store or member of PD is sick, reads, writes and timestamps must never pa
 that waits on it must be answered as soon, and it must not lead again. If all disks are slow, writes must succeed and
 no leader may change. The same holds if a minority is slower without stalling, and then the median write may take at
 most SLOWDOWN_MAX times as long as before.
+
+A fast disk is synced on the event loop, so its first long sync freezes the process (ADR 50). If that happens when all
+disks become slow, leaders may change and writes fail once, but not again.
 """
 
 from __future__ import annotations
@@ -54,10 +57,7 @@ class SickRun(Scenario):
             initial_stores=stores,
             schedule=ScheduleConfig(halt_scheduling=sickness in (Sickness.ALL_DISKS_SLOW, Sickness.SLOWER_MINORITY)),
         )
-        if (
-            sickness is Sickness.ALL_DISKS_SLOW
-        ):  # a fast disk is synced on the event loop, whose clients are then cut off
-            options.disk = DiskSpeed(2 * MS, 4 * MS)
+        options.disk = self._world.rng("disks").choice((DiskSpeed(50, 400), DiskSpeed(), DiskSpeed(2 * MS, 4 * MS)))
         self._cluster = SimCluster(self._world, replace(options, stores=stores, replicas=stores, pd=pd))
         self._served_us: dict[str, int] = {}
         """When each kind of call last succeeded."""
@@ -119,13 +119,18 @@ class SickRun(Scenario):
     def _slow_down_all(self) -> None:
         cluster = self._cluster
         nodes: list[StoreNode | PdNode] = [*cluster.stores, *cluster.pd.nodes]
-        terms = _terms(nodes)
         for node in nodes:
             node.disk.speed = DiskSpeed(1 * SECOND, 3 * SECOND)
-        for _ in range(2):
+        rounds = 0
+        while rounds < 2:
+            terms, unblocked = _terms(nodes), [node for node in nodes if not node.blocked_until_us]
             answers = [self._write_at(node, SICK_MS) for node in cluster.stores]
             self._wait(SICK_MS + 1)
-            if _terms(nodes) != terms:
+            if any(node.blocked_until_us for node in unblocked):
+                self._wait(2 * SICK_MS)  # elections take several syncs
+                continue
+            rounds += 1
+            if _terms(nodes) != terms or sum(map(len, answers)) < REGIONS:
                 raise Violation("a leader changes although all disks are slow")
             if any(answer is NO_ANSWER or isinstance(answer, Refusal) for each in answers for answer in each):
                 raise Violation(f"a write fails while all disks are slow: {answers}")
