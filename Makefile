@@ -3,8 +3,7 @@ VENV   ?= .venv
 JOBS   ?= 4
 SECONDS ?= 600
 SERVICE_SECONDS ?= 3600
-SEED    ?= 1
-RUNS    ?= 300
+MINUTES ?= 30
 SIM_SECONDS ?= 5
 ROUNDS ?= 5
 # More arguments for pytest, such as a folder, a mark that narrows `make thorough`, and the clients that `make interop` must run.
@@ -140,7 +139,7 @@ docs: $(DEV) ## generate the reference pages and the dashboard
 site: $(DEV) ## the documentation as a site, in build/site
 	@$(BIN)/python scripts/build_site.py && echo "open build/site/index.html"
 
-soak: $(DEV) ## long randomised runs, the sample service, the simulator: make soak SECONDS=600 RUNS=300
+soak: $(DEV) ## long randomised runs, the sample service, the simulator: make soak SECONDS=600 MINUTES=30
 	@FLAREDB_SOAK_SECONDS=$(SECONDS) $(BIN)/python -m pytest -q -m soak --timeout=0
 	@$(MAKE) --no-print-directory service-soak
 	@$(MAKE) --no-print-directory seeds
@@ -148,8 +147,8 @@ soak: $(DEV) ## long randomised runs, the sample service, the simulator: make so
 service-soak: $(DEV) ## the sample service under load and faults: make service-soak SERVICE_SECONDS=3600
 	@$(BIN)/python -m tests.chaos.service_soak --seconds $(SERVICE_SECONDS)
 
-seeds: $(RUN) ## many runs of the simulator, on two cores: make seeds SEED=1 RUNS=300 SIM_SECONDS=5
-	@$(BIN)/flaredb sim --seed $(SEED) --runs $(RUNS) --seconds $(SIM_SECONDS) --jobs 2
+seeds: $(RUN) ## the simulator on two cores, with seeds that differ with the commit: make seeds MINUTES=30
+	@$(BIN)/python scripts/run_seeds.py --minutes $(MINUTES) --seconds $(SIM_SECONDS) $(SEED:%=--seed %) $(RUNS:%=--runs %)
 
 interop: $(RUN) ## official Go, Java and Rust clients, tikv-python and JuiceFS against a demo cluster, as far as they are installed
 	@VENV=$(VENV) scripts/interop.sh $(CLIENTS)

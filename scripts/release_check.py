@@ -47,7 +47,7 @@ STAGES: Sequence[Stage] = [
             Part("newest", ["make", "newest", "JOBS=2"]),
         ],
     ],
-    [[Part("timed", _tests("timed", "-n", "0")), Part("seeds", ["make", "seeds"])]],
+    [[Part("timed", _tests("timed", "-n", "0")), Part("seeds", ["make", "seeds", "MINUTES=20"])]],
 ]
 
 

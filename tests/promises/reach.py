@@ -4,10 +4,11 @@ from functools import cache
 
 import pytest
 
-from flaredb.client.core.txn import cached_reads, read_leases, store_checks
+from flaredb.client.core.txn import read_leases, store_checks
 from flaredb.client.core.txn.forms import Candidate, Form
 from flaredb.client.core.txn.local_latches import LocalLatches
-from flaredb.client.core.txn.read_cache import ReadCache
+from flaredb.client.core.txn.reads import cached_reads
+from flaredb.client.core.txn.reads.read_cache import ReadCache
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.model.features import Feature, Features
 from flaredb.store.txn import deciding

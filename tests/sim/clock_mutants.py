@@ -9,12 +9,13 @@ from flaredb.model.timestamp_batches import TimestampBatches
 from flaredb.pd.cluster.gc import GcSafePoints
 from flaredb.pd.cluster.timekeeping import Timekeeper
 from flaredb.pd.cluster.tso import TimestampOracle
+from flaredb.sim.application.locks import Locks
 from flaredb.sim.options import Workload
 from flaredb.sim.system.network import Weather
 from flaredb.store.expiry.timekeeping import Timekeeping
 
 from .mutant import Mutant
-from .shapes import with_expiry, with_faults
+from .shapes import application, only_calls, with_expiry, with_faults
 
 WRONG_CLOCKS = with_expiry(with_faults(wrong_clock_ms=500, order_ms=0))
 
@@ -86,10 +87,8 @@ def _pd_overrules_client():
     return [(GcSafePoints, "_leave_to_client", lambda *_: None)]
 
 
-def LEASES(options):
-    load = Workload(writers=1, once=0, pinned=0, think_ms=500, serializable=1, expiring=1)
-    shaped = with_faults(pd_crash_ms=4_000, pd_transfer_ms=1_000, order_ms=0)(options)
-    return replace(shaped, workload=load, pd_members=3, wall_skew_ms=0, weather=Weather(), disk=type(options.disk)())
+LEASES = application("locks", {"pd_crash_ms": 4_000, "pd_transfer_ms": 1_000}, pd_members=3, wall_skew_ms=0)
+EXPIRIES = only_calls(Locks, "take_lease", "read_leases")
 
 
 def _leader_leaps_to_the_bound():
@@ -111,19 +110,19 @@ CLOCK_MUTANTS = (
         "a new leader leaps to the bound",
         _leader_leaps_to_the_bound,
         10,
-        "gone before its ttl",
+        "in true time",
         LEASES,
         10,
-        first_seed=11,
+        setup=EXPIRIES,
     ),
     Mutant(
         "no time passes while PD is down",
         _time_stands_still_without_a_leader,
         10,
         "in true time",
-        LEASES,
+        application("locks", {"pd_crash_ms": 1_500, "restart_ms_max": 2_000}, wall_skew_ms=0),
         10,
-        first_seed=1,
+        setup=EXPIRIES,
     ),
     Mutant(
         "expiry by the leader's clock",

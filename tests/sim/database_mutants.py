@@ -7,23 +7,14 @@ from msgspec import structs
 from flaredb.client.core.txn import commit, keeping, operations, protocol, validation
 from flaredb.client.core.txn.reads.read_set import ReadRange, ReadSet
 from flaredb.sim.options import Workload
-from flaredb.sim.workloads import database_clients
-from flaredb.store.txn.region_txns import RegionTxns
-from flaredb.store.txn.single_gets import SingleGets
 from flaredb.txn import checking, reads
-from flaredb.txn.commands import KvBatchGet, KvScan
 from flaredb.txn.terms import Verdict
 
 from .mutant import Mutant
 from .shapes import lean, with_clients, with_faults, with_late_syncs
 
 DATABASE = lean(with_clients(with_faults(), think_ms=20, serializable=8), 2)
-FEW_CLIENTS = lean(with_clients(with_faults(), think_ms=5, serializable=3), 2)
-"""Few reads with a timestamp raise a store's ``max_ts``."""
-
 SLOW_COMMITS = with_late_syncs(DATABASE)
-OFTEN = ((database_clients, "OVERTAKING", 0.7),)
-"""A setup in which most calls race with a read that has no timestamp."""
 
 
 def LONG_LIVED(options):
@@ -86,15 +77,6 @@ def _extra_key_read_too_early():
     return [(reads, "_extra_value", lambda scan, *more: true(replace(scan, version=scan.version - (200 << 18)), *more))]
 
 
-def _forgotten(kind):
-    true = SingleGets.note_read
-
-    def note_read(self, read, answer, txns):
-        return true(SingleGets(self._pd_time) if isinstance(read, kind) else self, read, answer, txns)
-
-    return [(SingleGets, "note_read", note_read)]
-
-
 DATABASE_MUTANTS = tuple(
     Mutant(name, patches, 20, "not serializable|was reported as done, and its keys", DATABASE, seconds=4)
     for name, patches in {
@@ -122,23 +104,6 @@ DATABASE_MUTANTS += (
         seconds=8,
     ),
 )
-DATABASE_MUTANTS += tuple(
-    Mutant(name, patches, 20, "not serializable", FEW_CLIENTS, seconds=4, setup=OFTEN)
-    for name, patches in {
-        "a get that is not remembered": lambda: [(SingleGets, "note", lambda *_: None)],
-        "a page that is not remembered": lambda: _forgotten(KvScan),
-        "a batch that is not remembered": lambda: _forgotten(KvBatchGet),
-    }.items()
-)
 DATABASE_MUTANTS += (
     Mutant("a validation that passes over locks", _locks_passed_over, 20, "not serializable", SLOW_COMMITS, seconds=15),
-    Mutant(
-        "a page beside a commit under way",
-        lambda: [(RegionTxns, "has_latch_between", lambda *_: False)],
-        20,
-        "not serializable",
-        SLOW_COMMITS,
-        seconds=5,
-        setup=OFTEN,
-    ),
 )

@@ -7,11 +7,11 @@ from flaredb.client.core.txn import operations, single_calls
 from flaredb.model.features import STORE_VERSION, Feature, Features
 from flaredb.pd.cluster.stores import Stores
 from flaredb.pd.cluster.version import parse_version
+from flaredb.sim.faults.upgrades import NUMBERS, Upgrades
 from flaredb.sim.options import Workload
 from flaredb.store.ranges import merging, split
 from flaredb.store.watches import commits
 
-from .database_mutants import OFTEN
 from .mutant import Mutant
 from .shapes import lean, with_clients, with_faults
 
@@ -23,7 +23,8 @@ def UPGRADES(options):
     return replace(shaped, stores_max=3, workload=replace(load, ranges=1))
 
 
-MANY_GETS = lean(with_clients(with_faults(upgrade_ms=3_000), serializable=4))
+MANY_SPLITS = lean(with_clients(with_faults(upgrade_ms=3_000, split_ms=50, order_ms=0)), regions_max=40)
+MANY_GETS = lean(with_clients(with_faults(upgrade_ms=3_000), serializable=4, think_ms=20))
 
 
 def _not_asked_in(module):
@@ -39,17 +40,32 @@ def _version_is_learned_once():
     return [(Features, "learn", lambda self, version: self.version or true(self, version))]
 
 
+def _just_before(feature):
+    """A setup whose stores begin with the last version that lacks the feature."""
+    return (
+        (Upgrades, "_first_version", lambda _: sum(not Features(each).has(Feature[feature]) for each in NUMBERS) - 1),
+    )
+
+
 FEATURE_MUTANTS = (
     *(
-        Mutant(name, patches, 4, told, UPGRADES, seconds=8)
-        for name, patches, told in (
-            ("a merge that old stores cannot apply", _not_asked_in(merging), "WATCHED_MERGES"),
-            ("a watch beside stores that note no gaps", _not_asked_in(commits), "COMMIT_WATCHES"),
-            ("a ttl sent to old stores", _not_asked_in(operations), "EXPIRING_VERSIONS"),
-            ("a version that is learned once", _version_is_learned_once, "features stay off"),
+        Mutant(name, patches, 4, feature, shape, seconds=8, setup=_just_before(feature))
+        for name, patches, feature, shape in (
+            ("a merge that old stores cannot apply", _not_asked_in(merging), "WATCHED_MERGES", UPGRADES),
+            ("a watch beside stores that note no gaps", _not_asked_in(commits), "COMMIT_WATCHES", UPGRADES),
+            ("a ttl sent to old stores", _not_asked_in(operations), "EXPIRING_VERSIONS", UPGRADES),
+            ("a single get sent to old stores", _not_asked_in(single_calls), "SINGLE_GETS", MANY_GETS),
+            ("a split that old stores cannot apply", _not_asked_in(split), "RAW_BOUNDS", MANY_SPLITS),
         )
     ),
-    Mutant("a single get sent to old stores", _not_asked_in(single_calls), 4, "SINGLE_GETS", MANY_GETS, 8, setup=OFTEN),
-    Mutant("a split that old stores cannot apply", _not_asked_in(split), 4, "RAW_BOUNDS", UPGRADES, 8, first_seed=95),
-    Mutant("PD overlooks old stores", _pd_tells_its_own_version, 10, "needs the feature", seconds=10, first_seed=27),
+    Mutant(
+        "PD overlooks old stores",
+        _pd_tells_its_own_version,
+        4,
+        "needs the feature",
+        MANY_GETS,
+        seconds=8,
+        setup=_just_before("SINGLE_GETS"),
+    ),
+    Mutant("a version that is learned once", _version_is_learned_once, 4, "features stay off", UPGRADES, seconds=8),
 )

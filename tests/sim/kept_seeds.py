@@ -1,7 +1,7 @@
 """Every seed that ever found a bug.
 
-The code, and the options that a seed draws, have changed since, so the seeds run something else now, and only in
-`make nightly`. The test that is named with a seed reproduces its bug without the simulator.
+The code, and the options that a seed draws, have changed since, so the seeds run something else now.
+The test that is named with a seed reproduces its bug without the simulator.
 """
 
 from __future__ import annotations

@@ -14,7 +14,8 @@ from typing import Any
 from unittest.mock import patch
 
 from flaredb.sim.optimisations import OPTIMISATIONS
-from flaredb.sim.options import SimOptions, draw
+from flaredb.sim.options import SimOptions, draw_plans
+from flaredb.sim.system.network import LinkSpeed
 
 Patches = list[tuple[Any, str, Any]]
 
@@ -49,10 +50,11 @@ class Mutant:
             "hibernation": seed % 5 > 0,
             "early_acks": Random(f"{seed}/promises").random() < 0.5,
         }
-        options = draw(seed, self.seconds, dict.fromkeys(OPTIMISATIONS, True) | varied)
+        options = draw_plans(seed, self.seconds, dict.fromkeys(OPTIMISATIONS, True) | varied)
         options.faults.fill_ms, options.disk_spread = 0, 1
         options.workload.continuous_backup, options.workload.table_writers = False, 0
-        options.timestamp_proxies = 0
+        options.timestamp_proxies, options.admission, options.workload.long_ttls = 0, False, False
+        options.links, options.sizes = LinkSpeed(), dict.fromkeys(options.sizes, 0)
         return self.shape(replace(options.without_scenarios(), zones=0))
 
     @contextmanager

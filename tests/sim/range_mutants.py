@@ -4,8 +4,9 @@ from dataclasses import replace
 
 from msgspec import structs
 
+from flaredb.client.core.steps import Wait
 from flaredb.sim.options import Workload
-from flaredb.sim.workloads import backups, meetings
+from flaredb.sim.workloads import backups, meetings, range_clients
 from flaredb.store import applier
 from flaredb.store.snapshots import outgoing
 from flaredb.store.watches import applying
@@ -32,10 +33,18 @@ def _shape(faults=None, **workload):
 
 
 RANGES = _shape()
+CALM = lean(_shape({"order_ms": 0}, think_ms=30), step_delay_us=50, regions_max=1)
 MOVED = _shape({"merge_ms": 100, "order_ms": 200})
 COLLECTED = _shape(collects_garbage=True, think_ms=100)
 WATCHED = _shape(collects_garbage=True, think_ms=100, database_watchers=2)
-EVERYTHING = _shape({"merge_ms": 200, "order_ms": 300, "crash_ms": 3_000}, collects_garbage=True, client_deaths=0.05)
+EVERYTHING = lean(
+    _shape(
+        {"merge_ms": 200, "order_ms": 300, "admin_ms": 150, "crash_ms": 3_000},
+        collects_garbage=True,
+        client_deaths=0.05,
+    ),
+    step_delay_us=50,
+)
 MET = _shape(ranges=0, meetings=8, think_ms=200)
 
 
@@ -126,10 +135,18 @@ def _backup_of_stored_rows():
     ]
 
 
+def _scan_late(_clients, txn, record):
+    """Read a snapshot whose rows others have deleted and written again meanwhile."""
+    yield from txn.get(range_clients.END_KEY)
+    yield Wait(300)
+    yield from range_clients._scan(txn, record, (range_clients.FIRST_KEY, range_clients.END_KEY))
+
+
 SETUPS = {
     bug: ((meetings, "WHO", who), (meetings, "PAUSE_MS_MAX", 50))
     for bug, who in ((_readers_pass, ("reader",)), (_rollbacks_trusted, ("cleanup", "status", "rollback")))
 }
+SETUPS[_hidden_row_lost] = ((range_clients.RangeClients, "_mix", _scan_late),)
 FIRST_SEEDS = {_key_locks_ignored: 7, _readers_pass: 4}
 RANGE_MUTANTS = tuple(
     Mutant(
@@ -146,7 +163,7 @@ RANGE_MUTANTS = tuple(
         ("a range delete that ignores locks on keys", _key_locks_ignored, "ranges: ", RANGES),
         ("writers that ignore range locks", _writers_pass, "ranges: ", RANGES),
         ("readers that ignore a prewritten range delete", _readers_pass, "is torn", MET),
-        ("a write that loses the row under a tombstone", _hidden_row_lost, "ranges: |with the old value", WATCHED),
+        ("a write that loses the row under a tombstone", _hidden_row_lost, "ranges: ", CALM),
         ("a watch that a range lock does not hold", _watch_not_held, "the watch of", WATCHED),
         ("a watch that misses a range delete", _watch_not_told, "the watch of", WATCHED),
         ("a tombstone that is collected too early", _collected_early, "has safe point", WATCHED),

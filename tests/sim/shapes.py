@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 from flaredb.pd.cluster.settings import ReplicationConfig
-from flaredb.sim.options import Faults, SimOptions, Workload, txn_split_keys
+from flaredb.sim.options import PARTS, Faults, SimOptions, Workload, txn_split_keys
 from flaredb.sim.system.disk import DiskSpeed
 from flaredb.sim.system.network import Weather
 from flaredb.sim.world import MS
@@ -131,6 +131,18 @@ def lean(faults: Shape, regions: int = 1, *, store: dict[str, Any] | None = None
         return replace(shaped, store=shaped.store.changed(**store or {}), splits_min=0, moves_min=0, **changes)
 
     return shape
+
+
+def application(part: str, faults: dict[str, int] | None = None, **changes: Any) -> Shape:
+    """One part of the application on a lean cluster, with only these faults."""
+    calm = with_faults(**{"order_ms": 0, "split_ms": 0} | (faults or {}))
+    parts = {name: int(name == part) for name in PARTS}
+    return lean(with_clients(calm, applications=4, think_ms=40, parts=parts), step_delay_us=50, **changes)
+
+
+def only_calls(part: type, *names: str) -> tuple[tuple[Any, str, Any], ...]:
+    """A setup in which a part of the application makes only these calls."""
+    return ((part, "calls", lambda self: [getattr(self, name) for name in names]),)
 
 
 FAR = Weather(delay_us_min=5 * MS, delay_us_max=20 * MS)

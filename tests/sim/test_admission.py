@@ -16,20 +16,20 @@ from flaredb.server.turns.limiter import Limiter
 from flaredb.sim.machines import admission
 from flaredb.sim.machines.cluster import SimCluster
 from flaredb.sim.machines.txn_driver import TxnDriver
-from flaredb.sim.options import SimOptions, draw
+from flaredb.sim.options import SimOptions, draw_plans
 from flaredb.sim.run import run
 from flaredb.sim.world import MS, SECOND, World
 
 
 def admitting(seed):
-    options = replace(draw(seed, 6), admission=True, splits_min=0, moves_min=0)
+    options = replace(draw_plans(seed, 6), admission=True, splits_min=0, moves_min=0)
     options.faults.upgrade_ms = 0
     options.workload = replace(options.workload, transactional=4, client_deaths=0.2)
     return options.without_scenarios()
 
 
 def test_ordinary_seeds_have_it():
-    assert 15 <= sum(draw(seed).admission for seed in range(5_000, 5_100)) <= 30
+    assert 15 <= sum(draw_plans(seed).admission for seed in range(5_000, 5_100)) <= 30
 
 
 @pytest.mark.thorough

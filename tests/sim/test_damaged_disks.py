@@ -5,7 +5,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from flaredb.server.store.store_addresses import StoreAddresses
-from flaredb.sim.options import draw
+from flaredb.sim.options import draw_plans
 from flaredb.sim.scenarios.damaged_disks import DamagedRun
 from flaredb.sim.world import Violation
 from flaredb.store.replacement import decision, other_replicas
@@ -50,7 +50,7 @@ async def resolve_removed_stores_too(addresses, store_id, resolve=StoreAddresses
 
 def run_from(first):
     for seed in range(first, first + 60):
-        if draw(seed).damaged_disks:
+        if draw_plans(seed).damaged_disks:
             print(f"seed {seed}")
             DamagedRun(seed).run()
 

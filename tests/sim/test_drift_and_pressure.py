@@ -8,7 +8,7 @@ import pytest
 
 from flaredb.pd.cluster.settings import ReplicationConfig
 from flaredb.sim.machines.cluster import SimCluster
-from flaredb.sim.options import CLOCK_DRIFT_MAX, Faults, SimOptions, draw
+from flaredb.sim.options import CLOCK_DRIFT_MAX, Faults, SimOptions, draw_plans
 from flaredb.sim.run import run
 from flaredb.sim.system.network import Weather
 from flaredb.sim.world import SECOND, World
@@ -17,7 +17,7 @@ BEATS_MAX = 8
 
 
 def _calm(seed: int) -> SimOptions:
-    options = draw(seed, 20)
+    options = draw_plans(seed, 20)
     stores = max(options.stores, 3)
     return replace(
         options,
@@ -55,7 +55,7 @@ def test_a_store_whose_clock_is_slow_trusts_no_lease_after_a_few_beats(seed: int
 
 
 def test_a_sixth_of_the_seeds_with_leases_has_such_clocks_and_most_reads_are_checked() -> None:
-    drawn = [options for options in map(draw, range(400)) if options.optimisations["lease_reads"]]
+    drawn = [options for options in map(draw_plans, range(400)) if options.optimisations["lease_reads"]]
     beyond = [options for options in drawn if options.clock_drift_max > CLOCK_DRIFT_MAX]
     assert 0.1 < len(beyond) / len(drawn) < 0.25
     reports = [run(replace(options.without_scenarios(), seconds=5)) for options in beyond[:3]]
@@ -65,7 +65,7 @@ def test_a_sixth_of_the_seeds_with_leases_has_such_clocks_and_most_reads_are_che
 
 
 def test_engines_that_fall_behind_refuse_writes_and_nothing_is_lost() -> None:
-    options = draw(1, 5).without_scenarios()
+    options = draw_plans(1, 5).without_scenarios()
     options.faults.pressure_ms = 1_000
     report = run(options)
     assert not report.failure, report.summary()

@@ -1,4 +1,4 @@
-"""Seeds that once found a bug run without a violation, and each bug has a test of its own."""
+"""Each bug that a seed once found has a test of its own."""
 
 from __future__ import annotations
 
@@ -7,19 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from flaredb.sim.options import draw
-from flaredb.sim.run import run
 from tests.sim.kept_seeds import KEPT_SEEDS, KeptSeed
 
 REPOSITORY = Path(__file__).parents[2]
-
-
-@pytest.mark.nightly
-@pytest.mark.parametrize("kept", KEPT_SEEDS, ids=lambda kept: str(kept.seed))
-def test_a_kept_seed_holds_every_promise(kept: KeptSeed) -> None:
-    report = run(draw(kept.seed, kept.seconds))
-    again = f"flaredb sim --seed {kept.seed} --seconds {kept.seconds} --trace trace.txt"
-    assert not report.failure, f"{report.summary()}\n{report.options}\n{report.where}\nreproduce: {again}"
 
 
 @pytest.mark.parametrize("kept", KEPT_SEEDS, ids=lambda kept: str(kept.seed))

@@ -9,6 +9,7 @@ import pytest
 from flaredb.sim.run import run
 
 from .add_mutants import ADD_MUTANTS
+from .application_mutants import APPLICATION_MUTANTS
 from .backup_mutants import BACKUP_MUTANTS
 from .clock_mutants import CLOCK_MUTANTS
 from .conditional_mutants import CONDITIONAL_MUTANTS
@@ -26,9 +27,9 @@ from .watch_mutants import WATCH_MUTANTS
 
 ALL = MUTANTS + TXN_MUTANTS + BACKUP_MUTANTS + EXPIRY_MUTANTS + CLOCK_MUTANTS + MERGE_MUTANTS + LINK_MUTANTS
 ALL += DATABASE_MUTANTS + WATCH_MUTANTS + FEATURE_MUTANTS + ADD_MUTANTS + RANGE_MUTANTS + CONDITIONAL_MUTANTS
-ALL += INDEX_MUTANTS
+ALL += INDEX_MUTANTS + APPLICATION_MUTANTS
 CONTROL_SECONDS = 10
-"""The longest run without the bug. The seeds of test_fresh_seeds.py, which are longer, also run without it."""
+"""The longest run without the bug."""
 
 
 def _parameter(mutant: Mutant, *marks: pytest.MarkDecorator) -> object:

@@ -20,7 +20,7 @@ from flaredb.raft.raft_log import RaftLog
 from flaredb.raft.steady import SteadyNode
 from flaredb.sim.machines.txn_driver import TxnDriver
 from flaredb.sim.optimisations import OPTIMISATIONS, patched
-from flaredb.sim.options import SimOptions, draw
+from flaredb.sim.options import SimOptions, draw_plans
 from flaredb.sim.run import Report, run
 from flaredb.sim.settings import drawn
 from flaredb.sim.shrink import shrink
@@ -132,7 +132,7 @@ def used(monkeypatch: pytest.MonkeyPatch) -> set[str]:
 def test_each_is_used_by_some_seeds_and_never_if_it_is_off(used: set[str], rare: int) -> None:
     """The search may leave out ``rare`` optimisations, because the last few take most of its seeds."""
     never_used, never_off = set(DRAWN), set(DRAWN)
-    for options in (draw(seed, 3) for seed in range(200)):
+    for options in (draw_plans(seed, 3) for seed in range(200)):
         if max(len(never_used), len(never_off)) <= rare:
             break
         off = {name for name, is_on in options.optimisations.items() if not is_on}
@@ -160,7 +160,7 @@ def test_every_patch_can_be_applied_and_is_undone() -> None:
 
 @pytest.mark.thorough
 def test_seeds_mix_them_and_some_have_all() -> None:
-    seeds = [draw(seed).optimisations for seed in range(200)]
+    seeds = [draw_plans(seed).optimisations for seed in range(200)]
     assert 30 < sum(all(is_on.values()) for is_on in seeds) < 70
     assert all(120 < sum(is_on[name] for is_on in seeds) < 180 for name in DRAWN)
 

@@ -9,7 +9,7 @@ import pytest
 from flaredb.pd.cluster.schedule_messages import SetStoreLabels
 from flaredb.sim.machines.client import TIMED_OUT
 from flaredb.sim.machines.cluster import SimCluster
-from flaredb.sim.options import Faults, draw
+from flaredb.sim.options import Faults, draw_plans
 from flaredb.sim.system.network import Weather
 from flaredb.sim.world import SECOND, World
 
@@ -18,7 +18,7 @@ from flaredb.sim.world import SECOND, World
 def test_a_deposed_leader_that_does_not_know_it_is_never_asked_again() -> None:
     """Seed 2081147: its state is older than its successor's, which looked as if PD went back."""
     world = World(1)
-    cluster = SimCluster(world, replace(draw(1, 10), pd_members=3, weather=Weather(), faults=Faults()))
+    cluster = SimCluster(world, replace(draw_plans(1, 10), pd_members=3, weather=Weather(), faults=Faults()))
     pd = cluster.pd
     cluster.start()
     world.run_until(60 * SECOND, cluster.is_formed)
@@ -41,7 +41,7 @@ def test_a_deposed_leader_that_does_not_know_it_is_never_asked_again() -> None:
 def test_a_call_acts_after_its_timeout_only_if_it_may(may_act_late: bool) -> None:
     """Seed 106: a late copy of a refused call drained a store, which the simulator then waited for."""
     world = World(1)
-    cluster = SimCluster(world, replace(draw(1, 10), pd_members=1, weather=Weather(), faults=Faults()))
+    cluster = SimCluster(world, replace(draw_plans(1, 10), pd_members=1, weather=Weather(), faults=Faults()))
     cluster.start()
     world.run_until(60 * SECOND, cluster.is_formed)
     pd, store_id, answers = cluster.pd, cluster.stores[0].store_id, []

@@ -5,7 +5,7 @@ import pytest
 from flaredb.sim.checks.history import Outcome
 from flaredb.sim.checks.replay import Add, Attempt, Clear, Put, Replay, Seen
 from flaredb.sim.checks.snapshot_isolation import Version
-from flaredb.sim.options import draw
+from flaredb.sim.options import draw_plans
 from flaredb.sim.run import run
 from flaredb.txn import spans
 
@@ -53,7 +53,9 @@ def test_a_backup_has_a_range_delete_whole_or_not_at_all():
 
 
 def test_all_seeds_with_transactions_have_ranges():
-    assert all(bool(load.ranges) == bool(load.transactional) for load in (draw(seed).workload for seed in range(50)))
+    assert all(
+        bool(load.ranges) == bool(load.transactional) for load in (draw_plans(seed).workload for seed in range(50))
+    )
 
 
 @pytest.mark.thorough
@@ -71,7 +73,7 @@ def test_all_that_can_happen_to_a_range_does(monkeypatch):
         "collections of tombstones",
     }
     for seed in range(10):
-        report = run(EVERYTHING(draw(seed, 4).without_scenarios()))
+        report = run(EVERYTHING(draw_plans(seed, 4).without_scenarios()))
         assert not report.failure, f"{report.summary()}\n{report.where}"
         missing -= report.ranges.keys()
         if not missing:

@@ -11,7 +11,7 @@ from flaredb.rpc.timestamp_proxy import ProxyLink
 from flaredb.server.kv import timestamp_proxy
 from flaredb.server.store.node import StoreNode
 from flaredb.sim.machines import snapshots
-from flaredb.sim.options import draw
+from flaredb.sim.options import draw_plans
 from flaredb.sim.scenarios.ordinary_load import OrdinaryLoad
 from flaredb.sim.scenarios.recovery import RecoveryRun
 from flaredb.sim.world import Violation
@@ -127,6 +127,6 @@ def test_a_store_that_never_stops_is_found(monkeypatch):
 
 
 def test_ordinary_seeds_have_both():
-    seeds = [draw(seed) for seed in range(5_000, 5_100)]
+    seeds = [draw_plans(seed) for seed in range(5_000, 5_100)]
     assert sum(options.recovery for options in seeds) > 30
     assert sum(options.ordinary_load for options in seeds) > 15

@@ -5,48 +5,39 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
-import time
-from concurrent.futures import ProcessPoolExecutor
 
 import pytest
 
 from flaredb.model.errors import ConfigError
-from flaredb.sim.options import SimOptions, draw
+from flaredb.sim.options import SimOptions, draw_plans
 from flaredb.sim.run import run
 from flaredb.sim.settings import drawn
 from tests.marks import nightly_after
 from tests.patience import HANG_S
 
-from .fresh import SECONDS, check
-
-SOAK_FROM = 1_000
-
-
-@pytest.mark.parametrize("seed", nightly_after(1, range(300, 306)))
-def test_short_runs_see_splits_and_moves_too(seed: int) -> None:
-    """`make seeds` makes short runs, because many short seeds find more than few long ones."""
-    report = check(seed, 20)
-    assert report.splits >= 2
-    assert report.moves >= 2
-
 
 def test_a_cluster_that_cannot_elect_on_its_disks_forms_once_they_are_well() -> None:
     """Every fifth sync of this seed takes up to 5 s, ten election timeouts. A quorum needs three of four replicas."""
-    report = run(draw(8_007_837, 2).without_scenarios())
+    report = run(draw_plans(8_007_837, 2).without_scenarios())
     assert not report.failure, report.summary()
     assert report.done > 0
 
 
 HASH = """
 import sys
+from dataclasses import replace
 from flaredb.sim.run import run
-from flaredb.sim.options import draw
+from flaredb.sim.options import draw_application, draw_plans
 from io import StringIO
 
 seed, trace = int(sys.argv[1]), StringIO()
-report = run(draw(seed, 10) if seed else draw(seed, 3).without_scenarios(), trace)
-assert not report.failure, report.summary()
-print(report.trace_hash, [line for line in trace.getvalue().splitlines() if " log " not in line][-1])
+plans = draw_plans(seed, 10) if seed else replace(draw_plans(seed, 2).without_scenarios(), splits_min=0, moves_min=0)
+application = draw_application(seed, 2)
+application.workload.parts = dict.fromkeys(application.workload.parts, 1)
+for options in (plans, application):
+    report = run(options, trace)
+    assert not report.failure, report.summary()
+    print(report.trace_hash)
 """
 
 
@@ -96,22 +87,3 @@ def test_a_negative_interval_is_refused():
 def test_checks_at_an_interval_of_no_steps_are_refused():
     with pytest.raises(ConfigError, match="at least 1"):
         drawn(1, 1, ["check_every=0"])
-
-
-def _verdict(seed: int) -> str:
-    report = run(draw(seed, SECONDS))
-    return f"{report.summary()}\n{report.options}\n{report.where}" if report.failure else ""
-
-
-@pytest.mark.soak
-def test_many_fresh_seeds() -> None:
-    seconds = float(os.environ.get("FLAREDB_SOAK_SECONDS", "60"))
-    end = time.monotonic() + seconds
-    seed, failures = SOAK_FROM, []
-    with ProcessPoolExecutor(os.cpu_count()) as pool:
-        while time.monotonic() < end and not failures:
-            batch = range(seed, seed + 50)
-            failures = [text for text in pool.map(_verdict, batch) if text]
-            seed = batch.stop
-    print(f"{seed - SOAK_FROM} seeds of {SECONDS} s")
-    assert not failures, "\n".join(failures)

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from flaredb.model.features import Feature, Sign
-from flaredb.sim.options import draw
+from flaredb.sim.options import draw_plans
 from flaredb.sim.run import run
 
 from .feature_mutants import UPGRADES
@@ -13,7 +13,7 @@ from .feature_mutants import UPGRADES
 
 @pytest.mark.thorough
 def test_ordinary_seeds_have_upgrades():
-    assert 20 <= sum(bool(draw(seed).faults.upgrade_ms) for seed in range(200)) <= 60
+    assert 20 <= sum(bool(draw_plans(seed).faults.upgrade_ms) for seed in range(200)) <= 60
 
 
 @pytest.mark.thorough
@@ -22,7 +22,7 @@ def test_every_feature_comes_on_after_the_upgrade():
     unused = {"ROUNDED_IDS", "COUNTS", "POLICIES"}  # faults/upgrades.py does not recognise these
     missing = {feature.name for feature in Feature if feature.sign is Sign.CLUSTER_VERSION}
     for seed in range(1, 9):
-        options = UPGRADES(draw(seed, 8).without_scenarios())
+        options = UPGRADES(draw_plans(seed, 8).without_scenarios())
         options.workload.continuous_backup = True
         report = run(replace(options, faults=replace(options.faults, upgrade_ms=500)))
         assert not report.failure, report.where

@@ -45,6 +45,12 @@ SCENARIOS = (
 )
 """The options that add a phase on a cluster of its own."""
 
+PARTS = ("accounts", "bookings", "jobs", "locks", "numbers")
+"""The parts of the application (application/)."""
+
+APPLICATION_SHARE = 2 / 3
+"""The share of the seeds that run the application. The others take several times as long."""
+
 
 class Sickness(IntEnum):
     """Values of ``SimOptions.sickness``."""
@@ -133,6 +139,9 @@ class Faults:
 
     zone_ms: int = 0
     """A whole zone loses its power, or its network (zones.py)."""
+
+    application_ms: int = 0
+    """A process of the application gets its responses late, pauses, is cut off, or dies."""
 
     restart_ms_max: int = 3_000
     """Longest time until a process that ended is restarted."""
@@ -226,6 +235,12 @@ class Workload:
 
     continuous_backup: bool = False
     """The database is backed up continuously, and random moments are restored (continuous_backup.py)."""
+
+    applications: int = 0
+    """Processes that run the application on ``flaredb.aio`` (application/)."""
+
+    parts: dict[str, int] = field(default_factory=lambda: dict.fromkeys(PARTS, 1))
+    """The weight with which its callers choose each of its parts."""
 
 
 @dataclass(slots=True)
@@ -345,9 +360,11 @@ class SimOptions:
         raftstore = self.store.raftstore
         off = [name for name, is_on in self.optimisations.items() if not is_on]
         zones = f" in {self.zones} zones" if self.zones else ""
+        parts = ", ".join(name for name, weight in self.workload.parts.items() if weight)
+        load = f"the application ({parts}), " if self.workload.applications else ""
         elections = f"{raftstore.election_timeout_ticks_min}-{raftstore.election_timeout_ticks_max}"
         return (
-            f"{self.pd_members} PD, {self.stores} stores{zones}, {self.regions} regions, "
+            f"{load}{self.pd_members} PD, {self.stores} stores{zones}, {self.regions} regions, "
             f"tick {raftstore.raft_base_tick_interval_ms} ms, election {elections} ticks, "
             f"split at {self.store.coprocessor.max_size_bytes} bytes, "
             f"faults: {', '.join(self.faults.names()) or 'none'}; optimisations off: {', '.join(off) or 'none'}"
@@ -366,6 +383,44 @@ def txn_split_keys(count: int) -> tuple[bytes, ...]:
 
 def draw(seed: int, seconds: int = 60, optimisations: dict[str, bool] | None = None) -> SimOptions:
     """Draw the options of a seed, and its optimisations unless they are given."""
+    is_application = Random(f"{seed}/has application").random() < APPLICATION_SHARE
+    return (draw_application if is_application else draw_plans)(seed, seconds, optimisations)
+
+
+def draw_application(seed: int, seconds: int = 60, optimisations: dict[str, bool] | None = None) -> SimOptions:
+    """Options for the application, while regions split, move and merge all the time.
+
+    Two kinds of faults are frequent. Elections and restarts are quick, and the network and disks otherwise almost
+    sound, or hardly any call of several requests would succeed.
+    """
+    rng, options = Random(f"{seed}/application options"), draw_plans(seed, seconds, optimisations).without_scenarios()
+    faults = Faults(order_ms=300, admin_ms=300, restart_ms_max=400, upgrade_ms=options.faults.upgrade_ms // 10)
+    faults.split_ms, faults.merge_ms = rng.choice((500, 1_000, 5_000)), rng.choice((0, 700))
+    faults.application_ms = rng.choice((300, 1_000))
+    for kind in (rng.choice(("crash", "aimed_crash", "partition", "pause")), rng.choice(options.faults.names())):
+        setattr(faults, f"{kind}_ms", getattr(faults, f"{kind}_ms") or 1_500)
+    load = Workload(writers=0, once=0, pinned=0, applications=4, think_ms=rng.choice((60, 150)))
+    load.parts = {name: rng.choice((0, 1, 1)) for name in PARTS} | {"accounts": rng.choice((1, 4))}
+    load.operation_ms, load.collects_garbage = rng.choice((1_000, 4_000)), options.workload.collects_garbage
+    options.faults, options.workload = faults, load
+    options.pd_members = options.pd_members if faults.pd_crash_ms or faults.pd_transfer_ms or faults.zone_ms else 1
+    options.stores, options.replicas, options.regions, options.regions_max = 4, 3, 1, 8
+    options.pd = replace(options.pd, replication=ReplicationConfig(max_replicas=3), split_keys=(), initial_stores=4)
+    options.store = options.store.changed(
+        raft_base_tick_interval_ms=50,
+        raft_heartbeat_ticks=2,
+        region_split_size_bytes=20_000,
+        region_max_size_bytes=30_000,
+    )
+    options.weather, options.disk.slow = Weather(loss=rng.choice((0.0, 0.0, 0.05))), 0.0
+    options.snapshot_chunk_us, options.step_delay_us = rng.choice((100, 5_000, 20_000)), 50
+    options.store_heartbeat_ms = 500
+    options.clock_drift_max, options.splits_min, options.moves_min = CLOCK_DRIFT_MAX, 0, 0
+    return options
+
+
+def draw_plans(seed: int, seconds: int = 60, optimisations: dict[str, bool] | None = None) -> SimOptions:
+    """Options for the clients that run plans (workloads/), under any mix of faults, and for scenarios afterwards."""
     optimisations = optimisations or draw_optimisations(seed)
     rng = Random(f"{seed}/options")
     stores = rng.choice((1, 3, 3, 3, 3, 3, 4, 5))
@@ -421,17 +476,16 @@ def draw(seed: int, seconds: int = 60, optimisations: dict[str, bool] | None = N
     options.uneven_disks = not options.damaged_disks and Random(f"{seed}/uneven disks").random() < 1 / 8
     _upgrade(Random(f"{seed}/upgrades"), options.faults)
     _add_zones(Random(f"{seed}/zones"), options)
-    options.machine_outage = seed >= 1_000 and Random(f"{seed}/machines").random() < 1 / 16
+    options.machine_outage = Random(f"{seed}/machines").random() < 1 / 16
     _fill_disks(Random(f"{seed}/full disks"), options)
-    # Not by chance, so that the seeds that tests name keep their runs. Stores before 0.4 have no rights.
-    options.admission = seed >= 1_000 and seed % 100 >= 70 and not options.faults.upgrade_ms
-    if seed >= 1_000 and Random(f"{seed}/has slow links").random() < 1 / 4:
+    # Stores before 0.4 have no rights.
+    options.admission = Random(f"{seed}/admission").random() < 0.3 and not options.faults.upgrade_ms
+    if Random(f"{seed}/has slow links").random() < 1 / 4:
         options.links, options.slow_links = draw_links(Random(f"{seed}/links")), True
-    if seed >= 1_000:
-        options.recovery = Random(f"{seed}/has recovery").random() < 1 / 2
-        options.ordinary_load = Random(f"{seed}/has ordinary load").random() < 1 / 4
-        options.sizes, options.workload.long_ttls = draw_sizes(seed), options.workload.transactional > 0
-        options.timestamp_proxies = Random(f"{seed}/timestamp proxies").choice((0, 0, 1, 2, 3))
+    options.recovery = Random(f"{seed}/has recovery").random() < 1 / 2
+    options.ordinary_load = Random(f"{seed}/has ordinary load").random() < 1 / 4
+    options.sizes, options.workload.long_ttls = draw_sizes(seed), options.workload.transactional > 0
+    options.timestamp_proxies = Random(f"{seed}/timestamp proxies").choice((0, 0, 1, 2, 3))
     return options
 
 

@@ -21,6 +21,7 @@ from flaredb.sim.scenarios.full_disks import FullRun
 from flaredb.sim.scenarios.machine_outage import MachineOutage
 from flaredb.sim.scenarios.ordinary_load import OrdinaryLoad
 from flaredb.sim.scenarios.recovery import RecoveryRun
+from flaredb.sim.scenarios.scenario import Scenario
 from flaredb.sim.scenarios.sickness import SickRun
 from flaredb.sim.scenarios.slow_links import SlowLinksRun
 from flaredb.sim.scenarios.uneven_disks import UnevenRun
@@ -109,24 +110,11 @@ def _run_in(world: World, options: SimOptions, sink: Sink | None) -> Report:
         with _seldom_collected():
             with patched(options.optimisations), resized(options.sizes):
                 _run_phases(cluster, nemesis)
-            if options.sickness:
-                SickRun(options.seed, Sickness(options.sickness), sink).run()
-            if options.full_disks:
-                FullRun(options.seed, sink).run()
-            if options.zone_outage:
-                ZoneOutage(options.seed, sink).run()
-            if options.machine_outage:
-                MachineOutage(options.seed, sink).run()
-            if options.slow_links:
-                SlowLinksRun(options.seed, sink).run()
-            if options.damaged_disks:
-                DamagedRun(options.seed, sink).run()
-            if options.uneven_disks:
-                UnevenRun(options.seed, sink).run()
-            if options.recovery:
-                RecoveryRun(options.seed, sink).run()
-            if options.ordinary_load:
-                OrdinaryLoad(options.seed, sink).run()
+            for scenario in _scenarios(options, sink):
+                try:
+                    scenario.run()
+                finally:
+                    world.trace("all", "scenario", f"{type(scenario).__name__} {scenario.trace_hash()}")
     except Violation as violation:
         report.failure = str(violation)
     except Exception as error:
@@ -145,9 +133,10 @@ def _run_in(world: World, options: SimOptions, sink: Sink | None) -> Report:
     report.regions = len(cluster.pd.core.regions) if cluster.pd.core is not None else 0
     report.splits, report.moves = cluster.invariants.splits, cluster.invariants.moves
     report.merges = len(cluster.invariants.merged)
-    report.operations = len(cluster.history.records)
-    report.done = cluster.history.count(Outcome.DONE)
-    report.unknown = cluster.history.count(Outcome.UNKNOWN)
+    calls = cluster.application.outcomes
+    report.operations = len(cluster.history.records) + calls.total()
+    report.done = cluster.history.count(Outcome.DONE) + calls[Outcome.DONE]
+    report.unknown = cluster.history.count(Outcome.UNKNOWN) + calls[Outcome.UNKNOWN]
     report.excused = sum(record.is_excused for record in cluster.history.records)
     report.transactions = sum(each.outcome is Outcome.DONE for each in cluster.transactions)
     report.engine_refusals = sum(node.engine_refusals for node in cluster.stores)
@@ -155,6 +144,23 @@ def _run_in(world: World, options: SimOptions, sink: Sink | None) -> Report:
     report.ranges = dict(sorted((cluster.range_clients.counts + cluster.spans.counts).items()))
     report.strikes = dict(sorted(nemesis.strikes.items()))
     return report
+
+
+def _scenarios(options: SimOptions, sink: Sink | None) -> Iterator[Scenario]:
+    if options.sickness:
+        yield SickRun(options.seed, Sickness(options.sickness), sink)
+    for is_drawn, scenario in (
+        (options.full_disks, FullRun),
+        (options.zone_outage, ZoneOutage),
+        (options.machine_outage, MachineOutage),
+        (options.slow_links, SlowLinksRun),
+        (options.damaged_disks, DamagedRun),
+        (options.uneven_disks, UnevenRun),
+        (options.recovery, RecoveryRun),
+        (options.ordinary_load, OrdinaryLoad),
+    ):
+        if is_drawn:
+            yield scenario(options.seed, sink)
 
 
 @contextmanager
@@ -190,6 +196,7 @@ def _run_phases(cluster: SimCluster, nemesis: Nemesis) -> None:
     convergence = Convergence(cluster)
     convergence.run()
     cluster.zones.await_placement()
+    cluster.application.check()
     cluster.database_clients.check()
     cluster.database_watchers.check()
     continuous_backup.check()

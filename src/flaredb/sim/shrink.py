@@ -22,6 +22,7 @@ _WORDS = 5
 
 FAULTS = (
     "power_cut_ms",
+    "application_ms",
     "zone_ms",
     "upgrade_ms",
     "stall_ms",
@@ -164,6 +165,9 @@ def _candidates(best: Shrunk) -> Iterator[tuple[int, tuple[str, ...]]]:
     for name in CLIENTS:
         if getattr(options.workload, name):
             yield seconds, (f"workload.{name}=0",)
+    for name, weight in options.workload.parts.items() if options.workload.applications else ():
+        if weight:
+            yield seconds, (f"workload.parts.{name}=0",)
     if options.links.bytes_per_s:
         yield seconds, ("links.bytes_per_s=0",)
     for name in WEATHER:

@@ -171,6 +171,9 @@ class Convergence:
                     return f"{node.name} has a replica of region {region_id} that PD does not know"
             if files := node.disk.snapshot_files("*.snap"):
                 return f"{node.name} keeps {len(files)} received snapshots"
+            receiver = node.server._snapshots.receiver
+            if receiver._coming_bytes and not receiver.count:
+                return f"{node.name} reserves {receiver._coming_bytes} bytes for snapshots, and receives none"
         return ""
 
     def _compare_rows(self) -> None:

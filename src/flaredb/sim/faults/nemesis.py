@@ -66,6 +66,7 @@ class Nemesis:
             ("new store", faults.new_store_ms, self._add_store),
             ("admin", faults.admin_ms, self.cluster.admin.act),
             ("drain", faults.drain_ms, self.cluster.admin.drain),
+            ("application", faults.application_ms, self.cluster.application.strike),
         ):
             if mean_ms:
                 self._repeat(name, mean_ms, strike, self._timings)
@@ -298,7 +299,7 @@ class Nemesis:
         if not leaders or len({region.id for _, region in leaders}) >= self.cluster.options.regions_max:
             return
         node, region = self._rng.choice(leaders)
-        keys = self._split_keys(region)
+        keys = self._split_keys(node, region)
         if keys:
             self.world.trace(node.name, "split", f"r{region.id} at {keys!r}")
             command = Split(keys, region.epoch.conf_ver)
@@ -310,8 +311,11 @@ class Nemesis:
         if len(self.cluster.stores) < self.cluster.options.stores_max:
             self.cluster.add_store()
 
-    def _split_keys(self, region: Region) -> tuple[bytes, ...]:
+    def _split_keys(self, node: StoreNode, region: Region) -> tuple[bytes, ...]:
         rng = self._rng
+        if self.cluster.options.workload.applications:  # at a row, an index entry, a job or the like
+            rows = list(node.disk.engine.scan("txn-latest", region.start_key + b"\x00", region.end_key or None))
+            return tuple(sorted(key for key, _ in rng.sample(rows, min(len(rows), rng.choice((1, 2))))))
         found = {b"k%03d" % rng.randrange(1_000) for _ in range(rng.choice((1, 1, 2, 4)))}
         keys = map(self.cluster.upgrades.split_key, sorted(found))
         return tuple(sorted(key for key in keys if region.contains(key) and key != region.start_key))

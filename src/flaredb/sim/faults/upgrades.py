@@ -36,13 +36,15 @@ class Upgrades:
         self._cluster, self._world = cluster, cluster.world
         self._rng = cluster.world.rng("upgrades")
         self.is_planned = bool(cluster.options.faults.upgrade_ms)
-        first = self._rng.randrange(len(NUMBERS) - 1)
-        self._old = dict.fromkeys(cluster.stores if self.is_planned else (), first)
+        self._old = dict.fromkeys(cluster.stores if self.is_planned else (), self._first_version())
         """The stores that do not have the newest version yet, with the place of theirs in NUMBERS."""
         self._checked: dict[tuple[RegionId, int], int] = {}
         """By region and term: the leader's last entry that was checked."""
         self.used: set[Feature] = set()
         """The features that a run with an upgrade has used."""
+
+    def _first_version(self) -> int:
+        return self._rng.randrange(len(NUMBERS) - 1)
 
     def version_of(self, node: StoreNode) -> str:
         """The version with which the store registers."""

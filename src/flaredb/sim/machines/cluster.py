@@ -14,6 +14,7 @@ from typing import Any
 from flaredb.model.commands import Request
 from flaredb.model.ids import StoreId
 from flaredb.server.peers import connection, link
+from flaredb.sim.application.processes import Application
 from flaredb.sim.checks.drift import Drift
 from flaredb.sim.checks.history import History
 from flaredb.sim.checks.indexes import IndexChecks, LongTtlClient
@@ -88,6 +89,7 @@ class SimCluster:
         self.clients: list[SimClient | TxnClient | ExpiringClient] = []
         self.transactions: list[Transaction] = []
         """Everything that clients with transactions have done and seen."""
+        self.application = Application(self)
         self.database_clients = DatabaseClients(self)
         self.database_watchers = DatabaseWatchers(self)
         self.range_clients = RangeClients(self)
@@ -147,6 +149,7 @@ class SimCluster:
     def add_clients(self) -> None:
         """Start all clients. Every second pinned reader accepts only answers of leaders."""
         workload = self.options.workload
+        self.application.start()
         self.pd_clients.start()
         self.clients += [SimClient(self, f"c{number}") for number in range(workload.writers)]
         self.clients += [SimClient(self, f"o{number}", ClientKind.ONCE) for number in range(workload.once)]

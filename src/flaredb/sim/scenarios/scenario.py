@@ -15,5 +15,9 @@ class Scenario:
         with self._world:
             self._run()
 
+    def trace_hash(self) -> str:
+        """The hash of its trace so far."""
+        return self._world.trace_hash()
+
     def _run(self) -> None:
         raise NotImplementedError

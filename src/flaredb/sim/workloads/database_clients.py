@@ -5,7 +5,6 @@ They use a few keys in the first and the last region at a time, and go on to new
 
 from __future__ import annotations
 
-from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
@@ -16,7 +15,7 @@ from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.core.txn import single_calls
 from flaredb.client.core.txn.operations import TxnOperations
-from flaredb.client.core.txn.regions import TxnCore, run_together
+from flaredb.client.core.txn.regions import TxnCore
 from flaredb.model.modify import Action
 from flaredb.sim.checks.history import Outcome
 from flaredb.sim.checks.serializability import Observed, Writers, violations
@@ -25,7 +24,6 @@ from flaredb.sim.machines.txn_driver import NEVER, TxnDriver
 from flaredb.sim.workloads import counters
 from flaredb.sim.workloads.definitions import Definitions
 from flaredb.sim.workloads.expiring_versions import ExpiringVersions
-from flaredb.sim.workloads.leases import Leases
 from flaredb.sim.workloads.transactions import SETTLE_SECONDS, STEPS_TO_DEATH
 from flaredb.sim.world import MS, SECOND, Violation
 
@@ -38,7 +36,6 @@ TRANSACTIONS_OF_A_GROUP = 30
 SHORT_LOCK_MS = 10
 SLOW_MS_MAX = 200
 COUNTING = 0.25
-OVERTAKING = 0.1
 
 
 class DatabaseClients:
@@ -50,7 +47,6 @@ class DatabaseClients:
         self.observed: list[Observed] = []
         self._running = 0
         self.expiring = ExpiringVersions(cluster, self._connect)
-        self.leases = Leases(cluster, self._connect)
         self.definitions = Definitions(cluster, self._connect)
 
     def start(self) -> None:
@@ -58,7 +54,6 @@ class DatabaseClients:
         workload = self._cluster.options.workload
         if workload.serializable and workload.expiring:
             self.expiring.start()
-            self.leases.start()
         self.definitions.start()
         for number in range(workload.serializable):
             self._think(f"d{number}", None)
@@ -67,7 +62,6 @@ class DatabaseClients:
         """Await the last transactions, and read all rows. Pre: the cluster has converged. Errors: Violation."""
         world, results = self._world, list[Any]()
         self.expiring.check()
-        self.leases.check()
         self.definitions.check()
         if not self.observed or self._cluster.drift.missed_us:
             return
@@ -134,8 +128,6 @@ class DatabaseClients:
         elif rng.random() < COUNTING:
             txn = TxnOperations(core, rng.random() < 0.25, None, is_serializable=True)
             yield from counters.count(txn, record, rng, lambda: self._beside_adds(txn, record, stems, keys))
-        elif dice < OVERTAKING:
-            yield from self._overtake(core, record, rng.choice(stems), keys)
         elif dice < 0.2:
             yield from self._read_newest(single_calls.SingleCalls(core), record, rng.choice(stems), keys)
         elif dice < 0.3:
@@ -165,49 +157,6 @@ class DatabaseClients:
             except ClientError:
                 yield from txn.roll_back()
                 raise
-
-    def _overtake(self, core: TxnCore, record: Observed, stem: bytes, keys: list[bytes]) -> Plan[None]:
-        """A read without a timestamp overtakes a write that has its own, on its way or while it is replicated.
-
-        An earlier snapshot must see no more.
-        """
-        rng, calls, earlier = self._rng, single_calls.SingleCalls(core), self._observe()
-        keys = rng.sample([key for key in keys if key.startswith(stem)], rng.randint(2, KEYS_OF_A_PREFIX))
-        snapshots: list[TxnOperations] = []
-
-        def read(pause_ms: int = 0) -> Plan[None]:
-            if pause_ms:
-                yield Wait(pause_ms)
-            with suppress(ClientError):
-                later = yield from core.timestamp(core.now_ms() + core.options.timeout_ms)
-                earlier.returned, reader = self._world.moment(), self._observe()
-                yield from self._read_newest(calls, reader, stem, keys)
-                reader.returned, reader.outcome = self._world.moment(), Outcome.DONE
-                snapshots.append(TxnOperations(core, False, None, past_ts=later))
-
-        def timestamp_and_read(deadline_ms: int) -> Plan[int]:
-            del vars(core)["timestamp"]
-            of_write = yield from core.timestamp(deadline_ms)
-            yield from read()
-            return of_write
-
-        def write() -> Plan[None]:
-            record.appends = keys[:1]
-            try:
-                yield from calls.append(keys[0], b"%d," % record.number, None, None, None)
-            finally:
-                vars(core).pop("timestamp", None)
-
-        if rng.random() < 0.5:
-            yield from run_together(core, [write(), read(rng.choice((2, 5, 20)))])
-        else:
-            vars(core)["timestamp"] = timestamp_and_read
-            yield from write()
-        for snapshot in snapshots:
-            with suppress(ClientError):
-                earlier.scans = [(stem, prefix_end(stem), (yield from _scan(snapshot, stem)))]
-                earlier.outcome = Outcome.DONE
-            snapshot.abandon()
 
     def _observe(self) -> Observed:
         self.observed.append(record := Observed(len(self.observed), self._world.moment()))

@@ -1,0 +1,61 @@
+"""A queue whose workers finish each job in a transaction. Every job that was put is done exactly once."""
+
+from __future__ import annotations
+
+import asyncio
+from random import Random
+
+from flaredb import aio
+from flaredb.recipes.aio import Job, Queue
+from flaredb.sim.application.part import Call, Connection, Part, expect
+
+DEADLINE_S = 1
+
+
+def _queue(db: aio.Database) -> Queue[bytes]:
+    return Queue(db, b"app/jobs/", deadline=DEADLINE_S, tries_max=1_000)
+
+
+class Jobs(Part):
+    """A job's data is the key that counts how often it was done."""
+
+    def __init__(self, rng: Random) -> None:
+        super().__init__(rng)
+        self._confirmed: list[bytes] = []
+
+    def calls(self) -> list[Call]:
+        """See Part."""
+        return [self.put, self.work]
+
+    async def audit(self, on: Connection) -> None:
+        """See Part."""
+        while await on.declared(_queue).count():
+            if job := await on.declared(_queue).claim(timeout=DEADLINE_S):
+                await _finish(on.db, job)
+        done = {key: count async for key, count in on.db.scan(prefix=b"app/done/")}
+        for key in (*self._confirmed, *done):
+            expect(done.get(key) == b"1", f"a job is done {int(done.get(key, 0))} times: {key!r}")
+
+    async def put(self, on: Connection) -> None:
+        """Add a job, by itself or in a transaction."""
+        data, delay = b"app/done/%x" % self.rng.getrandbits(48), self.rng.choice((0, 0, 0.2))
+        if self.rng.random() < 0.5:
+            await on.declared(_queue).put(data, delay=delay)
+        else:
+            await on.db.run_transaction(lambda txn: on.declared(_queue).put(data, txn=txn, delay=delay))
+        self._confirmed.append(data)
+
+    async def work(self, on: Connection) -> None:
+        """Claim a job, and finish it in time or too late, or give it back."""
+        if job := await on.declared(_queue).claim(timeout=self.rng.choice((0, 0.1))):
+            if (dice := self.rng.random()) < 0.2:
+                await job.retry()
+            else:
+                await asyncio.sleep(1.3 * DEADLINE_S if dice < 0.3 else 0)
+                await _finish(on.db, job)
+
+
+async def _finish(db: aio.Database, job: Job[bytes]) -> None:
+    async with db.transaction() as txn:
+        await job.done(txn=txn)
+        await txn.add(job.data, 1)
