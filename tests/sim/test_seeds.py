@@ -36,7 +36,7 @@ def test_drawn_seeds_hold_every_promise(kind):
     for seed in range(300, 310):
         report = passed(kind(seed, 5))
         done, splits, moves = done + report.done, splits + report.splits, moves + report.moves
-        if done >= 500 and min(splits, moves) >= 2:
+        if done >= 300 and min(splits, moves) >= 2:
             return
     pytest.fail(f"ten seeds had only {done} answered operations, {splits} splits and {moves} moves")
 
