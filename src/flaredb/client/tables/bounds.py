@@ -13,7 +13,7 @@ from typing import Any
 from flaredb.client.core.limits import prefix_end
 from flaredb.client.tables.declaration import Declaration, as_tuple
 from flaredb.client.tables.stored import Column, span
-from flaredb.tuples import pack, unpack_leading
+from flaredb.tuples import pack, pack_part, unpack_leading
 from flaredb.txn.listing import HeadedRange, Position
 
 PREFIXES_MAX = 1_000
@@ -37,7 +37,8 @@ class Bounds:
     ) -> None:
         values, self._table = as_tuple(prefix), declared.layout.name
         try:
-            stem = self.prefix = pack(declared.parts(columns, values))
+            is_own = type(prefix) is declared.own_type(columns[0])
+            stem = self.prefix = pack_part(prefix) if is_own else pack(declared.parts(columns, values))
         except TypeError as error:
             if isinstance(prefix, list | set | frozenset | range):
                 error.args = (f"{error}; a prefix is a value or a tuple, and queries take several as prefixes=",)
@@ -48,7 +49,12 @@ class Bounds:
         self.incomparable: dict[bytes, str] = {}
         """The stems of the keys that a bound cannot be compared with, and the error for each."""
 
-        lows, highs = [stem], [span(stem)[1]]
+        self.low, self.high = span(stem)
+        self._columns = columns
+        self._end: tuple[Any, ...] = ()
+        if start is end is startswith is None and not skip_none:
+            return
+        lows, highs = [self.low], [self.high]
         for bound, limits in ((start, lows), (end, highs)):
             if bound is not None:
                 parts = declared.parts(columns, bound if isinstance(bound, tuple) else (*values, bound))
@@ -65,7 +71,7 @@ class Bounds:
             highs.append(prefix_end(lows[-1]))
         self.low = max(lows)
         self.high = max(self.low, min(highs))
-        self._columns, self._end = columns, () if end is None else parts
+        self._end = () if end is None else parts
 
     @cached_property
     def none_below_end(self) -> dict[tuple[bytes, bytes], str]:

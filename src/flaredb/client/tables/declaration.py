@@ -134,7 +134,11 @@ class Declaration(Generic[R]):
     @cached_property
     def _own_key_type(self) -> type | None:
         """A key of exactly this type is its own and only part."""
-        return self.key[0].own_type if len(self.key) == 1 and not self.records._has_serializers else None
+        return self.own_type(self.key[0]) if len(self.key) == 1 else None
+
+    def own_type(self, column: Column) -> type | None:
+        """A value of exactly this type in a query is its own part of a key."""
+        return None if self.records._has_serializers else column.own_type
 
     def _columns(self, given: Any, what: str) -> tuple[Column, ...]:
         fields = given.fields if isinstance(given, Unique) else (given,) if isinstance(given, str | Each) else given

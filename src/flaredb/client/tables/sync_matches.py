@@ -12,6 +12,7 @@ from flaredb.client.core.txn.reads.single_reads import PAGE_BYTES
 from flaredb.client.tables import first_entries
 from flaredb.client.tables.bounds import Selection
 from flaredb.client.tables.declaration import Declaration
+from flaredb.client.tables.entry_check import have_entries
 from flaredb.client.tables.merging import Merge
 from flaredb.client.tables.stored import StoredIndex
 from flaredb.client.txn.sync_transaction import Snapshot, Transaction, UncheckedReads
@@ -221,7 +222,12 @@ class Matches:
         return {name[len(stem) :]: row for name, row in own.items()}
 
     def _matching(self, entries: list[Row], rows: dict[bytes, bytes | None]) -> list[Found]:
+        """Pre: the rows are in the order of their entries, and earlier matches are not among them."""
         layout, index, seen, found = self._declared.layout, self._index, self._seen, []
+        if index and len(rows) == len(entries) > 1 and have_entries(index, self.stem, entries, list(rows.values())):
+            if seen is not None:
+                seen.update(rows)
+            return [(entry, key, rows[key] or b"") for entry, key in entries]
         for entry, key in entries:
             if (row := rows.get(key, b"")) is None or (seen is not None and key in seen):
                 continue

@@ -193,6 +193,8 @@ class Query(Generic[R]):
                 page = page or read(self._open(reader, wanted, timeout, reverse, ahead), is_assumed=False)
         if keys_only:
             return Page([self._declared.unpacked_key(key) for _, key, _ in page.records], page.cursor)
+        if on_invalid is None:
+            return Page([self._declared.decode(key, data) for _, key, data in page.records], page.cursor)
         return Page([each for _, key, data in page.records for each in self._valid(key, data, on_invalid)], page.cursor)
 
     def _newest_page(

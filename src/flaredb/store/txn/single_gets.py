@@ -74,7 +74,7 @@ class SingleGets:
             self._pd_time.request()
         if (keys and self.is_full) or len(self._ranges) + len(ranges) > RANGES_MAX:
             return False
-        if txns is not None and _meets_latch(keys, ranges, txns):
+        if txns is not None and txns.has_latches and _meets_latch(keys, ranges, txns):
             return False
         self._ranges.update(dict.fromkeys(ranges, self._pd_time.next_number))
         self._keys.update(dict.fromkeys(keys, self._pd_time.next_number))

@@ -97,12 +97,17 @@ def first_entries(
     if route is None or not all(map(route.region.contains, keys)) or not (yield from _may_try(core, low, deadline)):
         return None
     command = ListEntries(low, high, MAX_TS, isolation=Isolation.RC_CHECK_TS, listing=listing, page_bytes=PAGE_BYTES)
-    answer, first = (yield from lists.send(core, command, extra_key, deadline)), None
+    answer = yield from lists.send(core, command, extra_key, deadline)
     if answer.is_remembered and answer.listed is not None:
         first = lists.first_in(answer)
         first.values = lists.values_in(answer, extra_key)
-    has_all = first is not None and first.values.keys() >= {extra_key, *listing.row_keys(first.entries)}
-    return first if _counts(core, answer, has_all, deadline) else None
+        has_entries = first.is_all or len(first.entries) == listing.limit
+        if has_entries and first.values.keys() >= {extra_key, *listing.row_keys(first.entries)}:
+            _add_credit(core, SUCCESS)
+            return first
+        deadline.note_progress()  # it may have been cut for its size
+    _add_credit(core, FAILURE)
+    return None
 
 
 def _leased(core: TxnCore, key: bytes) -> KnownValue | None:
@@ -133,5 +138,9 @@ def _counts(core: TxnCore, answer: PairsAnswer, has_all: bool, deadline: Deadlin
     if is_cut := answer.is_remembered and size_of_rows(answer.pairs) >= PAGE_BYTES:
         deadline.note_progress()
     counts = answer.is_remembered and has_all and not is_cut
-    core.single_read_credit = max(FAILURE, min(core.single_read_credit + (SUCCESS if counts else FAILURE), CREDIT_MAX))
+    _add_credit(core, SUCCESS if counts else FAILURE)
     return counts
+
+
+def _add_credit(core: TxnCore, amount: int) -> None:
+    core.single_read_credit = max(FAILURE, min(core.single_read_credit + amount, CREDIT_MAX))
