@@ -4,6 +4,8 @@ import pytest
 
 import flaredb
 from flaredb.client.core.steps import AskTimestamp, AskTxnStore
+from flaredb.client.tables.entry_check import have_entries
+from flaredb.client.tables.stored import Column, Layout, StoredIndex
 from flaredb.testing import MemoryDatabase
 from flaredb.testing.memory import MemoryStore
 from flaredb.tuples import pack
@@ -91,3 +93,18 @@ def test_a_scan_asks_for_no_rows_beyond_its_limit(store, db, limit, asked):
     store.requests.clear()
     assert list(db.scan(limit=limit)) == pairs[:limit]
     assert [request.limit for request in store.requests[1:]] == asked
+
+
+@pytest.mark.parametrize("version", [b"%b", b"[2,%b]"])
+@pytest.mark.parametrize("unique", [False, True])
+def test_the_check_of_a_whole_page_accepts_no_row_that_the_check_of_one_refuses(unique, version):
+    layout, index = Layout(b"", "t"), StoredIndex("i", (Column("a", "int"), Column("b", "float")), unique)
+    entries = [(layout.entries(index, key, {"a": 1, "b": len(key)})[0], key) for key in (b"k", b"kk")]
+
+    def accepts(second):
+        rows = [version % b'{"a":1,"b":1}', second and version % second]
+        return have_entries(index, layout.entries_of(index), entries, rows)
+
+    assert accepts(b'{"a":1,"b":2.0,"c":[]}')
+    others = [b'{"a":%b,"b":2}' % value for value in (b"2", b"true", b"1.0", b'"1"', b"null", b"[1]")]
+    assert not any(map(accepts, [*others, b'{"a":1,"b":1}', b'{"a":1}', b"1", b"", None]))
