@@ -28,7 +28,7 @@ Call = Callable[[], object]
 
 SCANNED_ROWS, SUMMED_ROWS, LOCKED_ROWS = 16_000, 1_000, 320
 KEYS = 100_000
-MANY_BOUNDS = even_bounds(KEYS, 250)
+MANY_BOUNDS = even_bounds(KEYS, 100)
 HIBERNATION_SECONDS = 3
 
 
@@ -111,7 +111,7 @@ def _inserts(db: flaredb.Database, rng: Random) -> Call:
 LOADS = {
     "puts": Load("puts", _puts, 30),
     "busy_puts": Load("puts in 16 regions, 8 clients", _puts, 15, even_bounds(KEYS, 16), clients=8),
-    "spread_puts": Load("puts in 250 regions, 8 clients", _puts, 15, MANY_BOUNDS, 8, _wake_regions),
+    "spread_puts": Load("puts in 100 regions, 8 clients", _puts, 12, MANY_BOUNDS, 8, _wake_regions),
     "transfers": Load("transfers, 4 regions", _transfers, 15, even_bounds(KEYS, 4)),
     "locked_gets": Load(
         "gets in 16 regions that a dead client has left locked",
