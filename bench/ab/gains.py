@@ -39,6 +39,7 @@ SLOW_DISK = Workload("puts, the leader's syncs take 10 ms", partial(calls, put, 
 COUNTER = Workload("increments of one key, 8 clients", partial(calls, increment, clients=8))
 NEAR = Workload("transfers", partial(calls, transfer, total=100))
 ACROSS = Workload("transfers, 4 regions", partial(calls, transfer, total=100, regions=4))
+OVERLAPPING = Workload("transfers, 4 regions, 8 clients", partial(calls, transfer, regions=4, clients=8))
 _contended = partial(calls, transfer, keys=10, regions=4)
 CONTENDED = Workload("transfers among 10 accounts in 4 regions, 8 clients", partial(_contended, clients=8))
 TASKS = Workload("transfers among 10 accounts in 4 regions, 8 tasks of one client", partial(_contended, tasks=8))
@@ -63,7 +64,7 @@ GAINS: dict[str, tuple[Workload, str]] = {
     "conditional_writes": (COUNTER, "requests, ms"),
     "one_phase_commit": (NEAR, "requests, calls"),
     "async_commit": (ACROSS, "ms"),
-    "riding_commits": (ACROSS, "entries, ms"),
+    "riding_commits": (OVERLAPPING, "entries, calls, ms"),
     "write_lock_waits": (CONTENDED, "requests, ms"),
     "read_lock_waits": (CONTENDED, "requests, ms"),
     "local_latches": (TASKS, "requests, ms"),

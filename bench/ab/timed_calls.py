@@ -15,7 +15,7 @@ from random import Random
 from typing import Any, NamedTuple
 from unittest.mock import patch
 
-from bench.ab.workloads import BATCH, VALUE, even_bounds, key, transfer
+from bench.ab.workloads import BATCH, VALUE, even_bounds, key
 from bench.applications.orders_app import SCHEMAS, FlareShop, Item, Scale, draw_kind
 from bench.harness.demo import pause
 from bench.harness.reporting import times_ms
@@ -54,10 +54,6 @@ def _fill(db: flaredb.Database, rows: int) -> None:
 
 def _puts(db: flaredb.Database, rng: Random) -> Call:
     return lambda: db.put(key(rng.randrange(KEYS)), VALUE)
-
-
-def _transfers(db: flaredb.Database, rng: Random) -> Call:
-    return lambda: transfer(db, [key(number) for number in rng.sample(range(KEYS), 2)])
 
 
 def _wake_regions(db: flaredb.Database) -> None:
@@ -112,7 +108,6 @@ LOADS = {
     "puts": Load("puts", _puts, 30),
     "busy_puts": Load("puts in 16 regions, 8 clients", _puts, 15, even_bounds(KEYS, 16), clients=8),
     "spread_puts": Load("puts in 100 regions, 8 clients", _puts, 12, MANY_BOUNDS, 8, _wake_regions),
-    "transfers": Load("transfers, 4 regions", _transfers, 15, even_bounds(KEYS, 4)),
     "locked_gets": Load(
         "gets in 16 regions that a dead client has left locked",
         _locked_gets,

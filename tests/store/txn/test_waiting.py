@@ -114,9 +114,24 @@ def test_a_forced_lock_whose_answer_was_lost_does_not_hide_its_conflict() -> Non
     assert isinstance(rig.do(lock(ts, KEY)).errors[0], WriteConflict)
 
 
+def overlap(rig: Rig) -> None:
+    rig.do(prewrite(rig.take_ts(), b"of another transaction"))
+
+
+def test_the_commit_of_a_lone_transaction_does_not_wait() -> None:
+    rig = Rig()
+    overlap(rig)
+    ts, commit_ts = locked_async(rig)
+    before = last_index(rig)
+    rig.ask(commit(ts, commit_ts, KEY))
+    rig.round(1)
+    assert last_index(rig) == before + 1
+
+
 def test_a_commit_that_only_cleans_up_shares_the_next_entry() -> None:
     rig = Rig()
     ts, commit_ts = locked_async(rig)
+    overlap(rig)
     before = last_index(rig)
     token = rig.ask(commit(ts, commit_ts, KEY))
     rig.round(1)
@@ -130,6 +145,7 @@ def test_a_commit_that_only_cleans_up_shares_the_next_entry() -> None:
 def test_a_commit_stops_waiting_for_an_entry(cause: str) -> None:
     rig = Rig()
     ts, commit_ts = locked_async(rig)
+    overlap(rig)
     before = last_index(rig)
     rig.ask(commit(ts, commit_ts, KEY))
     rig.round(1)
@@ -145,6 +161,7 @@ def test_the_commit_of_a_primary_does_not_wait() -> None:
     rig = Rig()
     ts = rig.take_ts()
     rig.do(prewrite(ts, KEY, OTHER))
+    overlap(rig)
     before = last_index(rig)
     rig.ask(commit(ts, rig.take_ts(), KEY))
     rig.round(1)

@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from flaredb.model.ids import RegionId
+from flaredb.txn.commands import Prewrite
 
 
 class WriteDelays:
     """Which regions wait, and until when. Their requests stay with the replicas."""
 
-    __slots__ = ("closing", "delayed", "held_until_ms")
+    __slots__ = ("closing", "delayed", "held_until_ms", "last_writer_ts")
 
     def __init__(self) -> None:
         self.delayed: dict[RegionId, int] = {}
@@ -19,6 +20,13 @@ class WriteDelays:
         """All writes of the store wait until then."""
         self.closing: dict[RegionId, int] = {}
         """Regions whose writes wait so that a merge can close them (store/ranges/merging.py), and until when."""
+        self.last_writer_ts = 0
+        """The start timestamp of the last prewrite that came to the store."""
+
+    def note_command(self, command: object) -> None:
+        """Take a transactional command that has been admitted."""
+        if isinstance(command, Prewrite):
+            self.last_writer_ts = command.start_ts
 
     def hold(self, until_ms: int) -> None:
         """Let all writes wait."""
