@@ -7,7 +7,7 @@ from functools import cache, partial
 from typing import NamedTuple
 
 from bench.ab import timed
-from bench.ab.real_workloads import first_scan, lone_puts, new_replica, raw_queue
+from bench.ab.real_workloads import first_scan, new_replica, raw_queue
 from bench.ab.timed_calls import LOADS
 from bench.ab.virtual import Figures
 from bench.ab.workloads import (
@@ -70,7 +70,6 @@ GAINS: dict[str, tuple[Workload, str]] = {
     "local_latches": (TASKS, "requests, ms"),
     "outcome_cache": (Workload("gets of keys that a dead client has left locked", dead_writer), "requests, ms"),
     "sparse_ranges": (SCANS, "engine reads"),
-    "early_acks": (Workload("puts", lone_puts), "steps"),
     "empty_ranges": (Workload("2,000 takes of 10 jobs from a raw queue", raw_queue), "CPU ms"),
     "bulk_loads": (Workload("a new replica of 100 MB", new_replica), "MB written, CPU ms"),
     "survey": (Workload("the first scan past a million deleted keys", first_scan), "CPU s, CPU s of the deletes"),

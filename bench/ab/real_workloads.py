@@ -1,9 +1,8 @@
-"""Workloads on real stores, for what the simulator lacks: the servers' event loop, and RocksDB."""
+"""Workloads on real stores, for what the simulator lacks: RocksDB."""
 
 from __future__ import annotations
 
 import os
-import re
 import sys
 import tempfile
 from collections.abc import Iterable, Iterator
@@ -11,7 +10,6 @@ from contextlib import contextmanager
 from pathlib import Path
 from random import Random
 from unittest.mock import patch
-from urllib.request import urlopen
 
 from bench.ab.switches import source_without
 from bench.ab.virtual import Figures
@@ -24,8 +22,6 @@ import flaredb
 from flaredb.cli.official_client import connected
 from flaredb.txn.rows import encode_key
 
-_STEPS = re.compile(rb'^tikv_raftstore_raft_process_duration_secs_count\{type="ready"\} (\S+)$', re.MULTILINE)
-
 
 @contextmanager
 def real_cluster(off: Off, stores: int = 1, bounds: Iterable[bytes] = ()) -> Iterator[MoveRig]:
@@ -36,24 +32,6 @@ def real_cluster(off: Off, stores: int = 1, bounds: Iterable[bytes] = ()) -> Ite
         with patch.dict(os.environ, PYTHONPATH=str(source)), MoveRig(stores, split_keys) as cluster:
             cluster.set(**{"merge-schedule-limit": 0})
             yield cluster
-
-
-def _steps(cluster: MoveRig) -> float:
-    total = 0.0
-    for store in cluster.stores:
-        with urlopen(f"http://{store.ports.status_address}/metrics", timeout=60) as page:
-            total += float(_STEPS.findall(page.read())[0])
-    return total
-
-
-def lone_puts(off: Off, _seed: int, puts: int = 1_000) -> Figures:
-    """A client puts one key after the other, on three stores."""
-    with real_cluster(off, stores=3) as cluster, flaredb.open(cluster.url, timeout=60) as db:
-        db.put(key(0), VALUE)
-        before = _steps(cluster)
-        for number in range(puts):
-            db.put(key(number), VALUE)
-        return {"steps": (_steps(cluster) - before) / puts}
 
 
 def raw_queue(off: Off, _seed: int, jobs: int = 20_000, at_once: int = 10) -> Figures:

@@ -159,8 +159,7 @@ class VirtualCluster(SimCluster):
         def counted(method: Callable[..., object]) -> Any:
             return lambda *arguments: profile.runcall(method, *arguments)
 
-        entry_points = {name: counted(getattr(Store, name)) for name in ("step", "take_synced_messages")}
-        with patch.multiple(Store, **entry_points):
+        with patch.object(Store, "step", counted(Store.step)):
             times_ms = self.run(callers, each, pause_ms)
             self.sleep(CLEAN_UP_MS)
         totals = {name: total - before[name] for name, total in self._totals().items()}

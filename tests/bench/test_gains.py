@@ -19,7 +19,7 @@ from bench.harness.flare_cluster import FlareCluster
 from flaredb.sim.optimisations import OPTIMISATIONS
 from tests.sim.test_optimisations import DRAWN, used  # noqa: F401 - a fixture
 
-ON_REAL_STORES = ("early_acks", "empty_ranges", "bulk_loads", "survey")
+ON_REAL_STORES = ("empty_ranges", "bulk_loads", "survey")
 """Their figures depend on the machine, so they are not judged."""
 
 
@@ -63,6 +63,11 @@ def test_bad_options_are_refused(words: str, error: str, capsys: pytest.CaptureF
     with pytest.raises(SystemExit):
         ab.main(words.split())
     assert error in capsys.readouterr().err
+
+
+def test_the_switch_of_a_removed_optimisation_is_accepted(capsys: pytest.CaptureFixture[str]) -> None:
+    ab.main(["--off", "early_acks"])
+    assert "early_acks has been removed" in capsys.readouterr().err
 
 
 @pytest.mark.thorough

@@ -23,7 +23,6 @@ class FakeStore:
         self.waiting_requests = 0
         self.unsynced_bytes = 0
         self.works_left = 0
-        self.promises: list[Effect] = []
         self.deadline_ms = 10**9
         self.needs_followers = False
 
@@ -34,10 +33,6 @@ class FakeStore:
         self.steps.append((now_ms, list(inputs)))
         self.works_left = max(self.works_left - 1, 0)
         return self.answer(list(inputs))
-
-    def take_synced_messages(self, sequence: int) -> list[Effect]:
-        promises, self.promises = self.promises, []
-        return promises
 
     def has_work(self) -> bool:
         return self.works_left > 0

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from random import Random
 from typing import Any
 from unittest.mock import patch
 
@@ -48,7 +47,6 @@ class Mutant:
         varied = {
             "lease_reads": seed % 4 > 0,
             "hibernation": seed % 5 > 0,
-            "early_acks": Random(f"{seed}/promises").random() < 0.5,
         }
         options = draw_plans(seed, self.seconds, dict.fromkeys(OPTIMISATIONS, True) | varied)
         options.faults.fill_ms, options.disk_spread = 0, 1

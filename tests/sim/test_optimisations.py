@@ -34,7 +34,6 @@ from flaredb.store.replication import incoming, steady
 from flaredb.store.replication.early_messages import EarlyMessages
 from flaredb.store.replication.outbox import Outbox
 from flaredb.store.replication.raft_storage import RaftStorage
-from flaredb.store.store import Store
 from flaredb.store.txn import hot_keys
 from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.store.txn.single_gets import SingleGets
@@ -68,7 +67,6 @@ USES: dict[str, tuple[Any, str, Callable[..., Any]]] = {
         lambda is_taken, _, peer, flat: is_taken and peer.node.committed < min(flat.commit, flat.index),
     ),
     "unsynced_apply": (RaftLog, "_applicable_to", lambda index, log: index > log.persisted),
-    "early_acks": (Store, "take_synced_messages", succeeded),
     "early_messages": (EarlyMessages, "take", succeeded),
     "log_cache": (RaftStorage, "written", lambda _, storage: len(storage._cache) > 1),
     "bulk_loads": (MemoryEngine, "bulk_load", called),
@@ -163,6 +161,10 @@ def test_seeds_mix_them_and_some_have_all() -> None:
     seeds = [draw_plans(seed).optimisations for seed in range(200)]
     assert 30 < sum(all(is_on.values()) for is_on in seeds) < 70
     assert all(120 < sum(is_on[name] for is_on in seeds) < 180 for name in DRAWN)
+
+
+def test_the_switches_of_removed_ones_change_nothing() -> None:
+    assert drawn(1, 10, ["optimisations.early_acks=false", "promises_early=true"]) == drawn(1, 10)
 
 
 def test_a_run_names_those_that_are_off() -> None:

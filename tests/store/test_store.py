@@ -334,37 +334,11 @@ def acknowledgements(effects: list[Effect]) -> list[tuple[StoreId, int]]:
     ]
 
 
-def test_promises_leave_with_their_sync_and_once(cluster: Cluster) -> None:
-    leader, follower, sync = append_unsynced(cluster)
-    assert follower.store.take_synced_messages(sync.sequence - 1) == []
-    follower.engine.sync()
-    effects = follower.store.take_synced_messages(sync.sequence)
-    assert [type(effect) for effect in effects] == [SendRaft]
-    index = follower.store.peers[LEFT.id].node.raft.raft_log.tail_index
-    assert acknowledgements(effects) == [(leader.id, index)]
-    assert follower.store.take_synced_messages(sync.sequence) == []
-    raft_log = follower.store.peers[LEFT.id].node.raft.raft_log
-    assert raft_log.persisted == index - 1, "what follows for the replica itself is the step's"
-    assert cluster.step_node(follower, [SyncDone(sync.sequence)]) == []
-    assert raft_log.persisted == index
-
-
-def test_promises_that_nobody_took_leave_in_the_step(cluster: Cluster) -> None:
+def test_promises_leave_with_their_sync(cluster: Cluster) -> None:
     leader, follower, sync = append_unsynced(cluster)
     follower.engine.sync()
     index = follower.store.peers[LEFT.id].node.raft.raft_log.tail_index
     assert acknowledgements(cluster.step_node(follower, [SyncDone(sync.sequence)])) == [(leader.id, index)]
-
-
-def test_leader_has_no_promises_to_give_for_its_own_entries(cluster: Cluster) -> None:
-    leader = cluster.await_leader(1)
-    cluster.run_for(100)
-    leader.sync_at_once = False
-    cluster.send(leader, LEFT, put(b"k", b"v"))
-    inputs, leader.inbox = leader.inbox, []
-    syncs = [effect for effect in cluster.step_node(leader, inputs) if isinstance(effect, Sync)]
-    assert len(syncs) == 1
-    assert leader.store.take_synced_messages(syncs[0].sequence) == []
 
 
 def test_log_is_compacted_but_not_past_a_slow_replica(cluster: Cluster) -> None:

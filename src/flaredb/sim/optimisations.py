@@ -27,7 +27,6 @@ from flaredb.store.reads.moment import DELETED_MAX
 from flaredb.store.reads.sparse_ranges import SparseFamily
 from flaredb.store.replication import incoming
 from flaredb.store.replication.early_messages import EarlyMessages
-from flaredb.store.store import Store
 from flaredb.store.txn import deciding, hot_keys
 from flaredb.store.writes import batching
 
@@ -71,7 +70,6 @@ OPTIMISATIONS = {
     "fewer_heartbeats": Switch(store={"beatless_regions_min": sys.maxsize}),
     "batched_apply": Switch(store={"applied_together_max": 0}),
     "unsynced_apply": Switch(store={"apply_unsynced_max": 0}),
-    "early_acks": Switch((Store, "take_synced_messages", lambda *_: [])),
     "early_messages": Switch((EarlyMessages, "keep", _decline)),
     "log_cache": Switch(store={"log_cache_bytes_max": 0}),
     "bulk_loads": Switch(store={"bulk_load_bytes_min": sys.maxsize}),
@@ -108,6 +106,9 @@ OPTIMISATIONS = {
     "one_phase_commit": Switch(client=_with_options(one_phase_commit=False)),
     "async_commit": Switch(client=_with_options(async_commit=False)),
 }
+
+REMOVED = ("early_acks",)
+"""Optimisations of earlier releases. Their switches are accepted, and change nothing."""
 
 
 def draw_optimisations(seed: int) -> dict[str, bool]:

@@ -16,6 +16,7 @@ from msgspec import structs
 from flaredb.model.errors import ConfigError
 from flaredb.model.sections import Section
 from flaredb.pd.cluster.settings import ReplicationConfig
+from flaredb.sim.optimisations import REMOVED
 from flaredb.sim.options import Sickness, SimOptions, draw, split_keys
 
 ALIASES = {"promises_early": "optimisations.early_acks"}
@@ -41,6 +42,9 @@ def with_setting(options: SimOptions, setting: str) -> SimOptions:
     if not equals:
         raise ConfigError(f'--set "{setting}": write name=value, such as faults.crash_ms=0')
     name = ALIASES.get(name, name)
+    if name in (f"optimisations.{each}" for each in REMOVED):
+        _parsed(setting, False, text)
+        return options
     known = dict(_values(options, towards=name))
     if name not in known:
         near = difflib.get_close_matches(name, dict(_values(options)), 1, 0.4)

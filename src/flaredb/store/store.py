@@ -240,21 +240,6 @@ class Store(StoreState):
             return [Fatal(f"stored data is damaged: {error}", error.exit_status)]
         return self.take_effects()
 
-    def take_synced_messages(self, sequence: int) -> list[Effect]:
-        """Messages that may be sent now that sync ``sequence`` is done, without a whole step. SyncDone must still
-        follow.
-
-        It saves other stores the wait for the next step if this one has nothing else to do.
-        """
-        for region_id in sorted(self.syncs.waiting_regions):
-            peer = self.awake[region_id]
-            for waiting in peer.unsynced:
-                if waiting.sequence > sequence:
-                    break
-                self.outbox.release(peer, waiting)
-        send_outbox(self)
-        return self.take_effects()
-
     def awaits_followers(self) -> bool:
         """True if only leaders wait for a sync, and each needs a follower's acknowledgement as well."""
         peers, here = [self.awake[region_id] for region_id in self.syncs.waiting_regions], (self.store_id,)

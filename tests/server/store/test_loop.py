@@ -221,21 +221,6 @@ async def test_sync_is_told_whether_anything_else_waits(
     assert rig.syncer.sizes == [77]
 
 
-@pytest.mark.parametrize("is_alone", [True, False])
-async def test_promises_leave_right_after_a_sync_that_nothing_else_waits_for(rig: Rig, is_alone: bool) -> None:
-    rig.store.answer = sync_once
-    rig.store.promises = [SendRaft(StoreId(3), [])]
-    rig.syncer.is_inline = True
-    rig.store.waiting_requests = 0 if is_alone else 7
-    rig.loop.submit(reached(1))
-    await turn(1)
-    assert rig.server.left == ([("send", 3)] if is_alone else [])
-    await rig.time.passes(SYNC_DONE_DELAY_SECONDS)
-    await turn()
-    assert rig.store.inputs == [reached(1), SyncDone(4)]
-    assert rig.server.left == ([("send", 3)] if is_alone else []), "in a step the store itself sends them"
-
-
 async def test_after_a_crowd_nothing_counts_as_alone_for_a_while(rig: Rig) -> None:
     """Between two frames of many requests nothing may wait for a moment."""
     rig.store.answer = sync_once
@@ -250,32 +235,10 @@ async def test_after_a_crowd_nothing_counts_as_alone_for_a_while(rig: Rig) -> No
     assert rig.syncer.were_alone == [False, False, True]
 
 
-async def test_news_of_a_sync_shares_the_next_step_once_its_promises_have_left(rig: Rig) -> None:
+@pytest.mark.parametrize("is_soon", [True, False])
+async def test_news_of_a_sync_is_late_only_if_followers_are_awaited(rig: Rig, is_soon: bool) -> None:
     rig.store.answer = sync_once
-    rig.store.promises = [SendRaft(StoreId(3), [])]
-    rig.syncer.is_inline = True
-    rig.loop.submit(reached(1))
-    await turn()
-    assert [inputs for _, inputs in rig.store.steps] == [[reached(1)]]
-    rig.loop.submit(reached(2))
-    await turn()
-    assert [inputs for _, inputs in rig.store.steps] == [[reached(1)], [SyncDone(4), reached(2)]]
-
-
-LATE = [
-    ("others waited for it, and nobody here does", True, 0, False),
-    ("a request here waits", True, 1, True),
-    ("it is this store's own entry", False, 0, True),
-]
-
-
-@pytest.mark.parametrize(("sentence", "has_promises", "waiting", "is_soon"), LATE, ids=[row[0] for row in LATE])
-async def test_news_of_a_sync_is_late_only_where_nobody_waits_for_it(
-    rig: Rig, sentence: str, has_promises: bool, waiting: int, is_soon: bool
-) -> None:
-    rig.store.answer = sync_once
-    rig.store.promises = [SendRaft(StoreId(3), [])] if has_promises else []
-    rig.store.waiting_requests = waiting
+    rig.store.needs_followers = not is_soon
     rig.syncer.is_inline = True
     rig.loop.submit(reached(1))
     await turn()
@@ -301,7 +264,7 @@ async def test_a_leader_takes_its_sync_with_the_acknowledgement_unless_that_may_
 
 async def test_a_delayed_sync_done_is_dropped_by_a_stop(rig: Rig) -> None:
     rig.store.answer = sync_once
-    rig.store.promises = [SendRaft(StoreId(3), [])]
+    rig.store.needs_followers = True
     rig.syncer.is_inline = True
     rig.loop.submit(reached(1))
     await turn()
@@ -312,7 +275,7 @@ async def test_a_delayed_sync_done_is_dropped_by_a_stop(rig: Rig) -> None:
 
 async def test_no_promise_leaves_after_a_sync_that_failed_in_line(rig: Rig) -> None:
     rig.store.answer = lambda inputs: [Sync(1)]
-    rig.store.promises = [SendRaft(StoreId(3), [])]
+    rig.store.needs_followers = True
     rig.syncer.error = OSError("input/output error")
     rig.loop.submit(reached(1))
     await turn()

@@ -52,7 +52,7 @@ def test_the_acknowledgement_waits_for_the_sync():
     assert isinstance(sync, Sync)
     assert cluster.step_node(follower, [SyncDone(sync.sequence - 1)]) == []
     follower.engine.sync()
-    [send] = follower.store.take_synced_messages(sync.sequence)
+    [send] = cluster.step_node(follower, [SyncDone(sync.sequence)])
     [ack] = send.envelopes
     assert (type(ack), ack.msg_type, ack.index) == (Flat, MessageType.MsgAppendResponse, append.index + 1)
     assert not any(isinstance(each, SendRaft) for each in cluster.step_node(follower, [SyncDone(sync.sequence)]))

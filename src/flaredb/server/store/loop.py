@@ -38,7 +38,7 @@ CONCURRENT_SECONDS = 0.02
 """After seeing concurrent requests, assume for this long that more are coming."""
 
 SYNC_DONE_DELAY_SECONDS = 0.01
-"""If no client is waiting, delay a SyncDone by up to this long so that it can join another step."""
+"""A leader delays a SyncDone by up to this long, so that it can share a step with an acknowledgement."""
 
 
 class Sink(Protocol):
@@ -255,16 +255,8 @@ class StoreLoop:
             self._server.fatal(effect.reason, effect.exit_status)
 
     def _on_synced(self, sequence: int) -> None:
-        promises = self.store.take_synced_messages(sequence) if self._is_alone else []
-        for effect in promises:
-            self._perform(effect)
-        # A follower has sent its acknowledgement, and has only bookkeeping left. A leader that has synced within its
-        # step can commit nothing before an acknowledgement comes. Neither is worth a step of its own.
-        if promises:
-            can_wait = not self.store.waiting_requests
-        else:
-            can_wait = self._is_alone and self.store.awaits_followers()
-        if not can_wait:
+        # A leader that has synced within its step can commit nothing before an acknowledgement comes.
+        if not (self._is_alone and self.store.awaits_followers()):
             self.submit(SyncDone(sequence))
             return
         self._late_inputs.append(SyncDone(sequence))

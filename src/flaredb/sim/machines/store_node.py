@@ -175,11 +175,6 @@ class _Core(Store):
         node.charge_step(inputs, effects)
         return effects
 
-    def take_synced_messages(self, sequence: int) -> list[Effect]:
-        effects = super().take_synced_messages(sequence)
-        self._node.check(self._node.cluster.invariants.check_promises, self._node, effects)
-        return effects
-
     def _check_txns(self, txns: list[Pending]) -> None:
         decide_again(self._node.disk.engine, txns)
         self._node.cluster.indexes.before_apply(self, txns)

@@ -51,9 +51,6 @@ class _AfterRecovery(Invariants):
     def after_step(self, *_: object) -> None:
         pass
 
-    def check_promises(self, *_: object) -> None:
-        pass
-
 
 class _Unheard:
     """Implements loop.Sink for an order whose effect is looked at instead of its result."""

@@ -75,13 +75,12 @@ class Outbox:
                 self.by_store[there].append(beat)
 
     def release(self, peer: Peer, waiting: Unsynced) -> None:
-        """Take out and add the messages that have waited for a sync. Pre: it is done."""
+        """Add the messages that have waited for a sync. Pre: it is done."""
         if waiting.messages:
-            messages, waiting.messages = waiting.messages, []
-            self.add(peer, messages)
+            self.add(peer, waiting.messages)
         if waiting.ack is None:
             return
-        (to, term, index, commit), waiting.ack = waiting.ack, None
+        to, term, index, commit = waiting.ack
         there = peer.contacts.store_of.get(to)
         if there is not None:
             region, meta = peer.region, peer.meta
