@@ -162,10 +162,11 @@ def test_a_watch_delivers_the_rest_of_a_transaction(db, items, bad, way):
             events = [watch.next(60)] if errors and way != "whole" else watch.next_transaction(60).events
             keys += [event.key for event in events]
         except CodecError as error:
-            errors.add(error.key)
+            errors.add(str(error))
         if way == "restarted":
             watch = picky.watch(after=watch.revision)
     assert (keys, len(errors)) == (sorted({0, 1, 2, 3, 9} - bad), len(bad))
+    assert not [text for text in errors if "a view cannot" in text]
 
 
 @pytest.mark.parametrize("kind", [pydantic.Base64Bytes, pydantic.Base64Str])

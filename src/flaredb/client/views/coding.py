@@ -220,7 +220,7 @@ class Coding(Generic[K, V]):
 
 def _undecoded(name: bytes, data: bytes, error: Exception) -> CodecError:
     text = f"the pair of key {shown(name)} does not decode: {error}"
-    if b"\x02table\x00" in name:
+    if b"\x02table\x00" in name and not isinstance(error, CodecError):  # which a table's own watch raises
         text += "; a view cannot read the keys of a table, so give the pairs that you scan a prefix of their own"
     return _codec_error(text, name, data)
 

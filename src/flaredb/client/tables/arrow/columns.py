@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from contextlib import suppress
-from datetime import UTC
+from datetime import MAXYEAR, MINYEAR, UTC, datetime
 from itertools import chain
 from operator import attrgetter
 from typing import Any
 
 import msgspec
 import pyarrow as pa
-import pyarrow.compute as pc
 
 from flaredb.client.tables.exact_values import kind_of
 from flaredb.client.tables.stored import Field
@@ -35,8 +34,7 @@ _TYPES = {
     "timedelta": pa.duration("us"),
 }
 _AWARE = pa.timestamp("us", "UTC")
-_UTC_RANGE_US = range(-62_135_596_800_000_000, 253_402_300_800_000_000)
-"""Python's years 1 to 9999."""
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 _FAMILIES = {
     "str": ("string", "large_string", "string_view"),
@@ -93,8 +91,11 @@ class ColumnEncoder:
             self._item_type = pa.string()
         return pa.array(_texts(msgspec.to_builtins(values)), self.type)
 
+    def _items(self, values: list[Any]) -> Iterable[Any]:
+        return chain.from_iterable(filter(None, values)) if self.field.each else values
+
     def _typed(self, values: list[Any]) -> Any:
-        items = chain.from_iterable(filter(None, values)) if self.field.each else values
+        items = self._items(values)
         if self.kind == "decimal":
             self._fit_decimals(items)
         elif self.kind in ("datetime", "time"):
@@ -127,12 +128,16 @@ class ColumnEncoder:
             raise _UntypedError("it has both naive and aware datetimes")
         if zones:
             self._item_type = _TYPES[self.kind] if None in zones else _AWARE
-        array = pa.array(values, self.type)
-        if zones - {None, UTC}:
-            ends = pc.min_max(pc.list_flatten(array) if self.field.each else array)
-            if any(end.value not in _UTC_RANGE_US for end in ends.values()):
-                raise OverflowError
-        return array
+        if not zones or None in zones:
+            return pa.array(values, self.type)
+        if zones != {UTC}:
+            for moment in filter(None, self._items(values)):
+                if moment.year in (MINYEAR, MAXYEAR):
+                    moment.astimezone(UTC)  # OverflowError if Python could not read it back
+        if self.field.each:
+            return pa.array(values, self.type)
+        # pyarrow takes ten times as long for an aware datetime as for a duration.
+        return pa.array([each and each - _EPOCH for each in values], _TYPES["timedelta"]).view(_AWARE)
 
 
 class _UntypedError(Exception):
