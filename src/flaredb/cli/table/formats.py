@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import importlib
-
 import click
 
 from flaredb.cli.kv.formats import FORMATS
 from flaredb.cli.table.pgcsv import PGCSV
+from flaredb.client.tables.arrow import require_pyarrow
 from flaredb.model.errors import FlareDBError
 
 PARQUET = "parquet"
@@ -25,7 +24,7 @@ def is_parquet(file: str, form: str | None) -> bool:
     if form != PARQUET and (form or not file.lower().endswith((".parquet", ".pq"))):
         return False
     try:
-        importlib.import_module("flaredb.client.tables.arrow")
+        require_pyarrow()
     except ImportError as error:
         raise FlareDBError(str(error)) from error
     return True

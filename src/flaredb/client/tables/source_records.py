@@ -13,6 +13,7 @@ import msgspec
 from msgspec import NODEFAULT, UNSET, inspect
 
 from flaredb.client.core.errors import CodecError
+from flaredb.client.tables.arrow import require_pyarrow
 from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.exact_values import ExactValues, Unreadable, kind_of
 from flaredb.client.tables.fields import other_names
@@ -73,6 +74,7 @@ class SourceRecords(Generic[R]):
                 size_bytes = 0
             yield item, size_bytes
         elif type(item) is not dict and _is_columnar(item):
+            require_pyarrow()
             from flaredb.client.tables.arrow.sources import slices
 
             for columns in slices(item):

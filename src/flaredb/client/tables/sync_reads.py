@@ -11,6 +11,7 @@ from flaredb.client.core.errors import CodecError
 from flaredb.client.core.limits import Timeout
 from flaredb.client.core.scan_spec import ScanSpec, check_scan
 from flaredb.client.pages import Page, PageQuery
+from flaredb.client.tables.arrow import require_pyarrow
 from flaredb.client.tables.bounds import Selection
 from flaredb.client.tables.declaration import Declaration, as_tuple
 from flaredb.client.tables.merging import Merge, together
@@ -258,6 +259,7 @@ class Query(Generic[R]):
 
         Each field of the class is a column, and nested objects are JSON text. Errors: ImportError without pyarrow.
         """
+        require_pyarrow()
         from flaredb.client.tables.arrow.results import RECORDS_AT_ONCE, ArrowResult
 
         result, records = ArrowResult(self._declared, keys_only), []

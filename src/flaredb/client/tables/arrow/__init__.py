@@ -1,9 +1,11 @@
-"""Tables to and from Apache Arrow. This package needs the optional pyarrow, so it is imported only when it is used."""
+"""Tables to and from Apache Arrow. Its modules need the optional pyarrow, so they are imported only when used."""
 
-try:
-    import pyarrow
-except ModuleNotFoundError as error:
-    raise ImportError("Arrow and Parquet need pyarrow: pip install pyarrow", name="pyarrow") from error
 
-if int(pyarrow.__version__.partition(".")[0]) < 21:
-    raise ImportError(f"Arrow and Parquet need pyarrow 21 or later, not {pyarrow.__version__}", name="pyarrow")
+def require_pyarrow() -> None:
+    """Call this before a module of the package is imported. Errors: ImportError that says what to install."""
+    try:
+        import pyarrow
+    except ModuleNotFoundError as error:
+        raise ImportError("Arrow and Parquet need pyarrow: pip install pyarrow", name="pyarrow") from error
+    if int(pyarrow.__version__.partition(".")[0]) < 21:
+        raise ImportError(f"Arrow and Parquet need pyarrow 21 or later, not {pyarrow.__version__}", name="pyarrow")

@@ -38,10 +38,17 @@ def slices(source: Any) -> Iterator[Slice]:
     else:
         batches = source.iter_batches(SLICE_ROWS) if hasattr(source, "iter_batches") else source.to_batches()
     for batch in batches:
-        size = rows_per_slice(batch.num_rows, batch.nbytes)
+        size = rows_per_slice(batch.num_rows, _size_bytes(batch))
         for at in range(0, batch.num_rows, size):
             columns = zip(batch.schema, batch.slice(at, size).columns, strict=True)
             yield [(c.name, python_values(c, array)) for c, array in columns if not UNNAMED_INDEX.fullmatch(c.name)]
+
+
+def _size_bytes(batch: Any) -> int:
+    try:
+        return int(batch.nbytes)
+    except pa.ArrowTypeError:  # pyarrow 21 cannot measure the string views of Polars
+        return int(batch.get_total_buffer_size())
 
 
 def _reader(source: Any) -> Any:
