@@ -131,7 +131,7 @@ def _git(*words: str) -> str:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--repeat", nargs="*", choices=names_of(STAGES), help="after a fix: the parts that it touches")
+    parser.add_argument("--repeat", nargs="+", choices=names_of(STAGES), help="after a fix: the parts that it touches")
     parser.add_argument("--without-ci", action="store_true", help="if CI has passed elsewhere for this commit")
     given, results = parser.parse_args(), ROOT / "build" / "release-check"
     if changed := _git("status", "--porcelain"):
