@@ -174,17 +174,32 @@ def test_commits_in_doubt_are_settled_one_at_a_time_until_there_is_room(monkeypa
         assert (len(at_once), rig.locks()) == (20, [])
 
 
-def test_a_ttl_does_not_run_out_while_its_write_waits_at_the_store():
+@pytest.mark.parametrize(("sides", "per_s"), [([b"a"], 600), ([b"a", b"z"], 200)], ids=["one region", "two"])
+def test_a_ttl_does_not_run_out_while_its_write_waits_at_the_store(sides, per_s):
     async def put(db, timeout):
-        await db.put(key := b"%d" % rig.rng.getrandbits(60), b"", ttl=2, timeout=timeout)
+        keys = [b"%b%d" % (side, rig.rng.getrandbits(60)) for side in sides]
+        await db.put_many(dict.fromkeys(keys, b""), ttl=2, timeout=timeout)
         if rig.now_s - began_s > 3 and not left_s:
             left_s.append(None)
             with BegunWork():  # the read must not wait too
-                left_s[0] = await db.ttl(key)
+                left_s[0] = await db.ttl(keys[0])
 
     with Overload(30) as rig:
         began_s, left_s = rig.now_s, []
-        ended = rig.offer(put, 600, 1.5, limit_s=30)
+        ended = rig.offer(put, per_s, 1.5, limit_s=30)
         rig.wait(20)
-        assert (len(ended), failures(ended)) == (900, [])
+        assert (len(ended), failures(ended)) == (1.5 * per_s, [])
         assert left_s[0] > 1.2
+
+
+def test_writes_that_wait_at_the_store_do_not_fill_it_with_heartbeats():
+    """They read nothing, so their first request takes a lock. It is work for two thirds of the time."""
+
+    async def call(db, timeout):
+        async with db.transaction(timeout=timeout) as txn:
+            await txn.put_many({b"%b%d" % (side, rig.rng.getrandbits(60)): b"" for side in (b"a", b"z")})
+
+    with Overload(30) as rig:
+        ended = rig.offer(call, 300, 1.5, limit_s=30)
+        rig.wait(14)
+        assert (len(ended), failures(ended)) == (450, [])

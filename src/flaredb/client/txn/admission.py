@@ -14,6 +14,7 @@ from flaredb.client.plan_driver import PlanDriver, PlanRun, closed_error
 from flaredb.client.txn.first_requests import FirstRequest
 from flaredb.model.outcomes import BEHIND_MS
 from flaredb.rpc.kv import KvLinks
+from flaredb.txn.commands import Prewrite
 
 TICK_MS = 20
 SEARCHED_PER_MS = 200
@@ -99,15 +100,21 @@ class Admission:
         lane.stores.add(store_id)
         is_new, ticket.requests = not ticket.requests, ticket.requests + 1
         if is_new and (lane.is_strained or self._core.now_ms() < self._behind_until_ms) and not run.step.is_limited:
-            on_end = partial(self._first_requests.pop, ticket, None)
-            first = FirstRequest(ticket, lane, run, self._links, on_end)
+            start_ts = run.step.command.start_ts if type(run.step.command) is Prewrite else 0
+            first = FirstRequest(ticket, lane, run, self._links, partial(self._end_first_request, ticket, start_ts))
             if self._links.delay_ms(store_id) >= BEHIND_MS:
                 self._first_requests[ticket] = first
+                if start_ts:
+                    self._core.unadmitted.add(start_ts)
             first.send()
         elif run.method.name == "KvPrewrite" and ticket in self._first_requests:
             self._first_requests[ticket].followers.append(run)
         else:
             self._links.send(store_id, run, run.step.is_limited)
+
+    def _end_first_request(self, ticket: Ticket, start_ts: int) -> None:
+        self._first_requests.pop(ticket, None)
+        self._core.unadmitted.discard(start_ts)
 
     def _wake(self) -> None:
         if not self._is_woken:
@@ -126,7 +133,9 @@ class Admission:
         now_ms, driver, delay_of = self._core.now_ms(), self._driver, self._links.delay_ms
         busy = [lane for lane in self._lanes.values() if lane.running or lane.waiting]
         self._lanes = {
-            name: lane for name, lane in self._lanes.items() if now_ms - lane.used_ms < ADMITTING_MS or lane in busy
+            name: lane
+            for name, lane in self._lanes.items()
+            if lane.running or lane.waiting or now_ms - lane.used_ms < ADMITTING_MS
         }
         self._is_ticking = bool(busy)
         if busy:

@@ -9,12 +9,13 @@ from typing import Any
 
 from flaredb.client.core.txn.expiry import TOLERANCE_MS_MIN
 from flaredb.client.core.txn.lanes import Lane, Ticket
-from flaredb.client.core.txn.protocol import MAYBE_DONE
+from flaredb.client.core.txn.protocol import MAYBE_DONE, NO_CHOICE_TS
 from flaredb.client.plan_driver import PlanRun
 from flaredb.client.rescue import RoutedCall
 from flaredb.model.outcomes import FAILURES, OVERLOADED, Cause, NotSent, Refusal
 from flaredb.rpc.kv import KvLinks
-from flaredb.txn.commands import ConditionalWrite
+from flaredb.txn.commands import ConditionalWrite, Prewrite
+from flaredb.txn.times import physical_ms
 from flaredb.wire.load_notes import MS_MAX
 
 RESERVE_MS = 500
@@ -25,6 +26,16 @@ TTL_PARTS = 10
 
 _OUTDATED = Refusal(Cause.SERVER_IS_BUSY, message="it is overloaded")
 """Unlike the store's own refusal, this lets the plan retry, with a new timestamp."""
+
+
+def _running_ttl_ms(command: object) -> int:
+    """The shortest ttl of a write that may be committed at a timestamp from before its wait; 0: none."""
+    if type(command) is ConditionalWrite:
+        return min(command.terms.ttls_ms.values(), default=0)
+    if type(command) is not Prewrite or command.max_commit_ts in (0, NO_CHOICE_TS):
+        return 0
+    sent_ms = physical_ms(command.min_commit_ts)
+    return min((each.expires_ms - sent_ms for each in command.mutations if each.expires_ms > sent_ms), default=0)
 
 
 class FirstRequest(RoutedCall):
@@ -39,8 +50,7 @@ class FirstRequest(RoutedCall):
         self._retry_ms: int | None = None
         """When to send it again after a refusal; None: never."""
 
-        command: object = run.step.command
-        self._ttl_ms = min(command.terms.ttls_ms.values(), default=0) if type(command) is ConditionalWrite else 0
+        self._ttl_ms = _running_ttl_ms(run.step.command)
 
     def send(self) -> None:
         """Send the request, with the time that it may wait."""

@@ -109,6 +109,8 @@ def _tend_transactions(core: TxnCore) -> Plan[None]:
             if txn.phase is Phase.OPEN and (steps := release_all(core, txn.attempt)):
                 txn.enter(Phase.ROLLED_BACK)  # an interruption prevented its rollback
                 yield from steps
+        elif txn.attempt.start_ts in core.unadmitted and txn.commit_bytes <= SMALL_BYTES:
+            continue
         elif txn.attempt.primaries and now_ms - txn.began_ms <= LIFE_MS_MAX:
             ttl_ms = txn.attempt.prewrite_ttl_ms or LOCK_TTL_MS
             if txn.phase is Phase.COMMITTING and not (txn.is_pessimistic or txn.attempt.prewrite_ttl_ms):

@@ -59,6 +59,8 @@ class TxnCore(Core):
         """``core`` is the same client's core for raw calls."""
         super().__init__(core.options, core.now_ms, core.rng, lambda store_id: core.on_drop_store(store_id))
         self._finished: dict[int, int] = {}
+        self.unadmitted: set[int] = set()
+        """The start_ts of commits whose first prewrite may wait at a store. They have no locks to keep alive."""
         self.kept: dict[str, TxnState] = {}
         """Transactions with heartbeats, by id: see keeping.py."""
 
