@@ -75,6 +75,11 @@ def test_a_member_of_this_release_shows_all_its_features():
     assert all(map(MemberRecord(1, token=new_member_token(Random(1))).release.has, rows(Sign.MEMBER_RELEASE)))
 
 
+def test_a_version_is_not_asked_for_what_it_cannot_show():
+    with pytest.raises(AssertionError, match="PD_RIGHTS"):
+        Features(STORE_VERSION).has(Feature.PD_RIGHTS)
+
+
 def test_features_go_when_a_store_goes_back():
     features = Features(STORE_VERSION)
     features.learn("6.5.0")

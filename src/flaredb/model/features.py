@@ -191,7 +191,8 @@ class Features:
         self.version, self._release = version, max(reached, default=Feature.BASE.release)
 
     def has(self, feature: Feature) -> bool:
-        """True if the feature may be used. Pre: its sign is CLUSTER_VERSION."""
+        """True if the feature may be used."""
+        assert feature.sign is Sign.CLUSTER_VERSION, f"a store's version does not show {feature.name}"
         return feature.release <= self._release
 
 

@@ -65,6 +65,14 @@ def test_every_message_has_a_handler_and_one_encoding():
     assert len(set(TAGS.values())) == len(TAGS)
 
 
+@pytest.mark.parametrize("base", [m.ExtraMessage, m.ReplicaNotice])
+def test_the_fields_of_a_new_message_follow_its_address(base):
+    class New(base):
+        added: int = 0
+
+    assert New.__struct_fields__ == (*base.__struct_fields__, "added")
+
+
 @pytest.mark.parametrize("region_id", [0, 1])
 @pytest.mark.parametrize("context", ["text", (3, []), (2, []), (2, WAITS[:1]), (1, [], {3: -1})])
 def test_an_unreadable_message_is_refused_by_the_store(region_id, context):

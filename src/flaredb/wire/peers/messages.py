@@ -140,7 +140,7 @@ class DeadlockFound(ExtraMessage):
 # ------------------------------------------------ between the replicas of a region
 
 
-class ReplicaNotice(ExtraMessage, kw_only=True):
+class ReplicaNotice(ExtraMessage):
     """A message for one replica. It never creates its receiver."""
 
     region_id: RegionId
