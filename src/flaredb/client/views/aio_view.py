@@ -111,7 +111,7 @@ class View(TypedWrites[K, V]):
         low, high = self._coding.range(start, end, prefix)
         after = after.raw if isinstance(after, TypedSnapshot) else after
         watch = await self._calls.watch(low, high, after=after, old_values=old_values, timeout=timeout)
-        return TypedWatch(watch, self._coding)
+        return TypedWatch(watch, self._coding, after)
 
     def table(
         self,

@@ -21,7 +21,7 @@ V = TypeVar("V")
 class TypedWatch(AsyncIterator[TypedEvent[K, V]]):
     """Iterator over the changes of a view. After a CodecError it continues after the event that failed."""
 
-    def __init__(self, raw: Any, coding: Coding[K, V]) -> None:
+    def __init__(self, raw: Any, coding: Coding[K, V], after: object = None) -> None:
         self.raw = raw
         """The underlying watch, which works with bytes."""
         self._coding = coding
@@ -31,12 +31,15 @@ class TypedWatch(AsyncIterator[TypedEvent[K, V]]):
         """So many of the first of those are known to decode."""
         self._before_rest = ""
         self._interrupted: Any = None
+        self._reported = after.partition(".")[2] if isinstance(after, str) else ""
+        """The revision of the last event whose error was raised ahead of the events before it. It is a part of
+        ``revision``, or a program that opens a new watch after each error would meet the same one for ever."""
 
     @property
     def revision(self) -> str:
         """The position to resume from: ``watch(..., after=revision)`` returns what follows the last event."""
         revision: str = self._before_rest if self._rest else self.raw.revision
-        return revision
+        return f"{revision}.{self._reported}" if self._rest and self._reported else revision
 
     def close(self) -> None:
         """Release the old versions kept for this watch, as the end of ``with`` does. A raw watch keeps none."""
@@ -66,7 +69,7 @@ class TypedWatch(AsyncIterator[TypedEvent[K, V]]):
         """All events of the next transaction; None after ``timeout`` seconds.
 
         Errors: NotSupportedError on raw data. CodecError once for each event that cannot be read; the next call then
-        returns the transaction's other events, and ``revision`` stays before them until it has.
+        returns the transaction's other events. So does a watch that resumes from ``revision``.
         """
         if not isinstance(self.raw, DatabaseWatch):
             raise NotSupportedError("raw data has no transactions to watch: use a database from flaredb.open()")
@@ -83,11 +86,20 @@ class TypedWatch(AsyncIterator[TypedEvent[K, V]]):
             try:
                 TypedEvent(self._rest[self._readable], self._coding)
             except CodecError:
+                event = self._rest[self._readable]
                 del self._rest[self._readable]
-                raise
-            self._readable += 1
+                if not (self._rest and self._was_reported(event)):
+                    self._reported = event.revision
+                    raise
+            else:
+                self._readable += 1
         rest, self._rest = list(self._rest), deque()
         return TypedCommitted(replace(self._interrupted, events=rest), self._coding)
+
+    def _was_reported(self, event: Any) -> bool:
+        from flaredb.client.core.txn.events import position_of  # programs that do not watch start without it
+
+        return bool(self._reported) and event.position <= position_of(self._reported)[1]
 
     def _pop(self) -> Any:
         event = self._rest.popleft()

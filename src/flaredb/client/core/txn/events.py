@@ -84,7 +84,7 @@ def position_of(after: object) -> tuple[int, Position]:
     if not isinstance(after, str):
         raise TypeError(f"after must be a revision (a str), a snapshot or its ts, or None, not {type(after).__name__}")
     try:
-        form, cluster_id, position = _decode(from_text(after))
+        form, cluster_id, position = _decode(from_text(after.partition(".")[0]))  # see TypedWatch.revision
         if form == _FORM:
             return cluster_id, position
     except (ValueError, msgspec.MsgspecError):
