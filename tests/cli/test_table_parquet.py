@@ -88,7 +88,7 @@ def test_every_type_comes_back(db, tmp_path, name, monkeypatch):
         done("export", "it", files[0], "--force")
         pq.write_table(table.to_arrow(), files[1])
         for file in files:
-            for read in (lambda file: done("import", "it", file), lambda file: table.load(pq.ParquetFile(file))):
+            for read in (lambda file: done("import", "it", file), table.load):
                 table.delete_range(everything=True)
                 read(file)
                 assert list(table.scan()) == records
@@ -168,6 +168,26 @@ def test_a_pipe_is_read_and_a_damaged_file_is_refused(rig, db, file, monkeypatch
     assert rows_of("copy") == rows_of("it")
 
 
+def test_an_index_that_pandas_keeps_in_the_metadata_is_a_column(db, file):
+    pd.DataFrame({"a": list("xyz")}, pd.RangeIndex(10, 16, 2, name="n")).to_parquet(file, row_group_size=2)
+    done("import", "it", file, "--key-column", "n", "--skip", 1)
+    assert rows_of("it") == [{"n": 12, "a": "y"}, {"n": 14, "a": "z"}]
+    table = db.table("copy", make_dataclass("It", [("a", str), ("n", int, 0)]), key="a")
+    assert (table.load(file), [it.n for it in table.scan()]) == (3, [10, 12, 14])
+    with pytest.raises(ValueError, match="reset_index"):
+        table.load(pq.read_table(file).take([2, 1, 0]))
+
+
+def test_a_serializer_is_applied_once(db, file):
+    kind = pydantic.create_model("It", id=int, text=pydantic.Base64Str)
+    table = db.table("it", kind, key="id")
+    table.put(it := kind(id=1, text="YWJjZA=="))
+    done("export", "it", file)
+    table.load(file)
+    pq.write_table(table.to_arrow(), file)
+    assert ("use its load()" in run("table", "import", "it", file).err, table.get(1)) == (True, it)
+
+
 def test_row_groups_are_bounded_and_an_empty_table_has_its_columns(books, file, monkeypatch):
     done("export", "books", file)
     assert pq.read_table(file).schema == books.to_arrow().schema
@@ -180,9 +200,12 @@ def test_row_groups_are_bounded_and_an_empty_table_has_its_columns(books, file, 
 
 def test_rows_of_an_older_version_must_be_rewritten_first(db, books, file):
     books.put(Book("1", "a"))
+    done("export", "books", f"{file}.pq")
     newer = db.table("books", Book, key="isbn", version=2, upgrades={2: {"copies": lambda _: 7}})
     newer.put(Book("2", "b"))
     assert ("rewrite" in run("table", "export", "books", file).err, os.path.exists(file)) == (True, False)
+    with pytest.raises(ValueError, match="has version 1"):
+        newer.load(f"{file}.pq")
     newer.rewrite("save")
     done("export", "books", file)
     for read in (lambda: done("import", "books", file), lambda: newer.load(pq.read_table(file))):

@@ -12,7 +12,7 @@ import pytest
 
 import flaredb
 from flaredb import tuples
-from flaredb.errors import CodecError, TableWarning
+from flaredb.errors import CodecError, ConversionWarning, TableWarning
 from flaredb.testing import AsyncMemoryDatabase
 from tests.client.tables.issues import declare, issue
 from tests.client.tables.test_load import Note, table_of
@@ -92,6 +92,7 @@ def test_it_shows_one_moment_with_defaults_and_upgrades(db):
         lambda data, sql: sql.from_arrow(data).order("id"),
     ],
 )
+@pytest.mark.filterwarnings("ignore:the column .more. is read as JSON")
 def test_records_come_back_from_other_libraries(db, orders, through):
     copy = db.table("copy", Order, key="id")
     with duck() as sql:
@@ -101,8 +102,28 @@ def test_records_come_back_from_other_libraries(db, orders, through):
 
 def test_an_id_that_pandas_has_rounded_is_refused(orders):
     with pytest.raises(CodecError, match=r"row 1 .* column 'parent'.* rounded"):
-        orders.load(orders.to_arrow().to_pandas())
+        orders.load(orders.to_arrow().to_pandas().drop(columns="more"))
     assert list(orders.scan()) == ORDERS
+
+
+def test_a_guess_and_a_field_without_a_column_warn(db):
+    with pytest.warns(ConversionWarning, match="read as JSON"):
+        table_of(db, int | str).load(pa.table({"id": [1], "a": ["12"]}))
+    kind = pydantic.create_model("It", id=int, __config__={"extra": "allow"})
+    with pytest.warns(TableWarning, match="such as a,"):
+        db.table("it", kind, key="id").to_arrow()
+
+
+def test_types_that_arrow_lacks_are_refused(db):
+    periods = pd.Categorical(pd.period_range("2020", periods=1, freq="M"))
+    with duck() as sql:
+        for kind, source in (
+            (bytes, pl.DataFrame({"id": [1], "a": pl.Series([b"a"], dtype=pl.Object)})),
+            (time, sql.sql("select 1 id, '10:00:00+02'::timetz a")),
+            (int, pd.DataFrame({"id": [1], "a": periods})),
+        ):
+            with pytest.raises((TypeError, CodecError), match=r"'a'.* has the type"):
+                table_of(db, kind).load(source)
 
 
 def test_dicts_in_pandas_keep_their_own_keys(db):
@@ -121,7 +142,8 @@ def test_dicts_in_pandas_keep_their_own_keys(db):
         (date, lambda: pa.array([0, 0, 0, 2**30], pa.date32()), "no equal"),
         (timedelta, lambda: pa.array([(0, 1, 0)] * 3 + [(1, 0, 0)], pa.month_day_nano_interval()), "months"),
         (dict, lambda: pa.array([[]] * 3 + [[("a", 1), ("a", 2)]], pa.map_(pa.string(), pa.int8())), "duplicate"),
-        (Any, lambda: pa.array([None] * 3 + ["12"]), "may be text or JSON"),
+        (Any, lambda: pa.array(["[draft]", None, None, "12"]), "mixes JSON and plain text"),
+        (time, lambda: pa.array([0, 0, 0, 86_400], pa.time32("s")), "24:00"),
     ],
 )
 def test_what_python_would_change_is_refused(db, kind, column, cause):

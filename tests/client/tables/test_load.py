@@ -10,6 +10,7 @@ from typing import Any, Literal
 from uuid import UUID, uuid4
 
 import msgspec
+import pydantic
 import pytest
 
 import flaredb
@@ -58,6 +59,11 @@ def test_a_refused_row_is_named_and_the_load_can_be_repeated(db):
         (list[int], "[1]", [1]),
         (Note, '{"id": 1}', Note(1)),
         (Any, "12", "12"),
+        (Any, [Decimal("1.5"), Decimal(2)], [1.5, 2]),
+        (Note, {"id": 3.0, "text": b"a"}, Note(3, "a")),
+        (str | None, math.nan, None),
+        (date, "2020-01-02 00:00", date(2020, 1, 2)),
+        (datetime, "2020-01-02 00:00:00+00", datetime(2020, 1, 2, tzinfo=UTC)),
     ],
 )
 def test_an_equal_value_of_another_type_is_converted(db, kind, given, read):
@@ -82,6 +88,11 @@ def test_an_equal_value_of_another_type_is_converted(db, kind, given, read):
         (list[int], [2.0**60]),
         (list[Note], [{"id": 1, "txet": "lost"}]),
         (Note, {"id": "x"}),
+        (list[pydantic.create_model("Inner", n=int | None)], [{"n": 2.0**60}]),
+        (dict[str, float], {"b": 2**53 + 1}),
+        (dict[str, bytes], {"b": "abcd"}),
+        (tuple[int, datetime], [1, "2020-01-02T03:04:05.1234567"]),
+        (Any, b"a"),
     ],
 )
 def test_a_value_that_would_change_is_refused(db, kind, given):
@@ -95,9 +106,14 @@ def test_columns_must_be_fields_and_include_the_key(db):
     for row, cause in (({"text": ""}, "lacks this column of the key"), ({"txet": ""}, "did you mean 'text'")):
         with pytest.raises(CodecError, match=cause):
             table.load([row])
-    for source in ("file.parquet", {"id": [1]}, [(1, "")], None):
+    for source in ({"id": [1]}, [(1, "")], None):
         with pytest.raises(TypeError, match=r"load (takes|needs)"):
             table.load(source)
+
+
+def test_a_source_may_reuse_its_record(db):
+    notes, note = db.table("notes", Note, key="id"), Note(0)
+    assert notes.load(setattr(note, "id", n) or note for n in range(3)) == notes.count() == 3
 
 
 def test_null_stands_for_unset(db):

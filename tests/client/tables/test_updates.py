@@ -105,11 +105,22 @@ def test_a_failure_says_how_far_it_came_and_a_transaction_changes_nothing(db, it
                 items.within(txn).update_range(change)
             assert items.within(txn).update_range(counted, 0) == 1
     assert counts(items) == [2, 0, 0, 0, 0, 0]
-    with pytest.raises(TypeError, match="had changed 4 rows"):
+    with pytest.raises(TypeError, match="had changed at least 4 rows"):
         items.update_range(change)
     assert counts(items) == [3, 1, 1, 1, 0, 0]
     with pytest.raises(TypeError, match="first takes a function"):
         items.update_range(1, counted)
+
+
+def test_a_row_that_moves_to_the_key_of_a_deleted_one_moves_once(items):
+    deletes = [5]
+
+    def change(item):
+        if deletes:
+            items.delete(deletes.pop())
+        return replace(item, id=item.id + 5)
+
+    assert (items.update_range(change), list(items.scan(keys_only=True))) == (5, [5, 6, 7, 8, 9])
 
 
 def test_unique_indexes_hold(db):
@@ -151,19 +162,21 @@ def test_unreadable_rows_can_be_left_out(db, items):
 
 
 @pytest.mark.parametrize("bad", [{0}, {3}, {1, 2}, {0, 1, 2, 3}])
-@pytest.mark.parametrize("way", ["whole", "single", "restarted"])
+@pytest.mark.parametrize("way", ["whole", "single", "whole, restarted", "single, restarted"])
 def test_a_watch_delivers_the_rest_of_a_transaction(db, items, bad, way):
     picky = db.table("items", Picky, key="id")
     watch, keys, errors = picky.watch(), [], set()
     items.put_many(Item(n, "odd" if n in bad else "fine") for n in range(4))
     items.put(Item(9))
-    while 9 not in keys:
+    for _ in range(10):
+        if 9 in keys:
+            break
         try:
-            events = [watch.next(60)] if errors and way != "whole" else watch.next_transaction(60).events
+            events = [watch.next(60)] if errors and "single" in way else watch.next_transaction(60).events
             keys += [event.key for event in events]
         except CodecError as error:
             errors.add(str(error))
-        if way == "restarted":
+        if "restarted" in way:
             watch = picky.watch(after=watch.revision)
     assert (keys, len(errors)) == (sorted({0, 1, 2, 3, 9} - bad), len(bad))
     assert not [text for text in errors if "a view cannot" in text]

@@ -15,7 +15,7 @@ from msgspec import UNSET
 from flaredb.cli.kv.csv_layout import EXPIRES
 from flaredb.cli.table.cells import AS_JSON, JSON
 from flaredb.cli.table.opening import VERSION
-from flaredb.client.tables.arrow.columns import ColumnEncoder
+from flaredb.client.tables.arrow.columns import ColumnEncoder, Origin
 from flaredb.client.tables.exact_values import typed_values
 from flaredb.client.tables.stored import Field, Row
 from flaredb.client.tables.untyped import StoredTable, column_names, fields_of
@@ -55,7 +55,8 @@ class ParquetExport:
     async def write(self, batches: AsyncIterator[list[Row]], target: BinaryIO) -> None:
         """Write the rows that were examined."""
         columns = [self._typed.get(name) or ColumnEncoder(name + AS_JSON, Field(name, JSON)) for name in self._names]
-        schema, group, size_bytes = pa.schema([column.arrow_field() for column in columns]), [], 0
+        schema = Origin(self._table.layout.name, self._table.stored.version, True).schema(columns)
+        group, size_bytes = [], 0
         with pq.ParquetWriter(target, schema, compression="zstd", write_page_checksum=True) as writer:
             async for rows in batches:
                 group.append(pa.table([column.array(self._values(column, rows)) for column in columns], schema=schema))

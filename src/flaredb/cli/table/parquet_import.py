@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import tempfile
 from collections.abc import Iterator
@@ -11,7 +12,6 @@ from datetime import datetime
 from typing import Any, BinaryIO
 
 import pyarrow as pa
-import pyarrow.parquet as pq
 from msgspec import UNSET
 from msgspec.structs import replace
 
@@ -21,14 +21,18 @@ from flaredb.cli.kv.lines import BadFile, BadLine
 from flaredb.cli.table.cells import AS_JSON, JSON
 from flaredb.cli.table.file_rows import FileRows
 from flaredb.cli.table.opening import VERSION
-from flaredb.client.tables.arrow.columns import field_of
-from flaredb.client.tables.arrow.sources import UNNAMED_INDEX, python_values, rows_per_slice
-from flaredb.client.tables.exact_values import ExactValues, JsonText, Unreadable
+from flaredb.client.tables.arrow.columns import field_of, origin_of
+from flaredb.client.tables.arrow.sources import (
+    UNNAMED_INDEX,
+    group_batches,
+    index_values,
+    open_parquet,
+    python_values,
+    range_index,
+)
+from flaredb.client.tables.exact_values import GUESSED_JSON, ExactValues, JsonText, Unreadable
 from flaredb.client.tables.fields import folded
 from flaredb.client.tables.stored import Field
-
-_BUFFER_BYTES = 64 * 1024
-"""For each column. Without a buffer, pyarrow reads a whole row group."""
 
 
 class ParquetSource:
@@ -49,13 +53,7 @@ class ParquetSource:
     def open(self) -> None:
         """Read the schema. Errors: BadFile."""
         try:
-            self.parquet = pq.ParquetFile(
-                self._file,
-                buffer_size=_BUFFER_BYTES,
-                pre_buffer=False,
-                coerce_int96_timestamp_unit="us",  # nanoseconds would overflow silently after 2262
-                page_checksum_verification=True,
-            )
+            self.parquet = open_parquet(self._file)
             self.schema = self.parquet.schema_arrow
         except (pa.ArrowException, OSError, ValueError) as error:
             raise BadFile(0, f"this file cannot be read as Parquet: {error}") from None
@@ -69,17 +67,16 @@ class ParquetSource:
             if end <= skip:
                 self.lines_read = end
                 continue
-            size = rows_per_slice(group.num_rows, group.total_byte_size)
             try:
-                for batch in self.parquet.iter_batches(size, [number], use_threads=False):
+                for batch in group_batches(self.parquet, number):
                     before, self.lines_read = self.lines_read, self.lines_read + batch.num_rows
                     self.bytes_read = self._size_bytes * self.lines_read // max(metadata.num_rows, end)
                     if self.lines_read > skip:
                         yield max(before, skip) + 1, batch.slice(max(skip - before, 0))
-                if self.lines_read != end:
-                    raise OSError(f"its row group should end at row {end:,}")
             except (pa.ArrowException, OSError) as error:
-                raise OSError(f"the file cannot be read after row {self.lines_read:,}: {error}") from None
+                raise OSError(
+                    f"the file seems damaged, and cannot be read after row {self.lines_read:,}: {error}"
+                ) from None
 
 
 class ParquetRows(FileRows):
@@ -100,12 +97,15 @@ class ParquetRows(FileRows):
         fields = [each.field.name for each in converters.values()]
         if as_stored and not self.is_new:
             note("unfit", 0, f"not verified: {', '.join(as_stored):.200}, which are stored as they are")
+        if self.is_new and not self._file_rows:
+            note("empty", 0, "the file has no rows, so no table is created")
         for first, batch in source.batches(skip):
             columns = [self._column(name, each, first, batch, name in as_stored) for name, each in converters.items()]
             for line, values in enumerate(zip(*columns, strict=True), first):
                 if Unreadable in (types := list(map(type, values))):
                     at = types.index(Unreadable)
-                    raise BadLine(line, values[at].why, list(converters)[at])
+                    advice = ", as --null NaN does" * values[at].why.startswith("nan cannot")
+                    raise BadLine(line, values[at].why + advice, list(converters)[at])
                 row = {name: value for name, value in zip(fields, values, strict=True) if value is not UNSET}
                 version = self._version(line, row.pop(VERSION, None), True)
                 if as_stored:
@@ -116,6 +116,8 @@ class ParquetRows(FileRows):
         field = converter.field
         if name == self.choices.line_column:
             return converter.column([first + at + self.choices.line_offset for at in range(batch.num_rows)])
+        if name in self._index:
+            return converter.column(index_values(self._index[name], self._file_rows, first - 1, batch.num_rows))
         values = python_values(batch.schema.field(name), batch.column(name))
         if is_as_stored:
             texts = (JsonText(each) if isinstance(each, str) else each for each in values)
@@ -124,7 +126,12 @@ class ParquetRows(FileRows):
             values[:] = (None if self.cells.is_null(field, "NaN" if v != v else str(v)) else v for v in values)
         if field.type == "datetime" and self.cells.zone_of(field):
             values = self._with_zone(field, values)
-        return converter.column(values)
+        if self.choices.types.get(name) == "str":
+            values = [str(each) if type(each) is int else each for each in values]
+        has_warned, values = converter.guesses_json, converter.column(values)
+        if converter.guesses_json and not has_warned:
+            self.note("json", 0, f'the column "{name}" {GUESSED_JSON}')
+        return values
 
     def _with_zone(self, field: Field, value: Any) -> Any:
         if isinstance(value, list):
@@ -138,8 +145,10 @@ class ParquetRows(FileRows):
 
     def _match_schema(self, source: ParquetSource) -> None:
         """Errors: BadFile."""
-        names, asked = source.schema.names, {*self.choices.key, *self.choices.types, *self._fields}
+        self._index, self._file_rows = range_index(source.schema), source.parquet.metadata.num_rows
+        names, asked = [*self._index, *source.schema.names], {*self.choices.key, *self.choices.types, *self._fields}
         self._given = {column.name: field_of(column) for column in source.schema}
+        self._given |= {name: Field(name, "int") for name in self._index}
         if len(self._given) < len(names):
             raise BadFile(0, f'there are two columns "{next(name for name in names if names.count(name) > 1)}"')
         self._left_out |= set(filter(UNNAMED_INDEX.fullmatch, names)) - asked
@@ -148,6 +157,19 @@ class ParquetRows(FileRows):
         for column in self.table.key:
             if all(field.name != column.name for field in self._columns.values()):
                 raise BadFile(0, f'there is no column "{column.name}" for the key, only {", ".join(names):.200}')
+        self._check_types(source)
+
+    def _check_types(self, source: ParquetSource) -> None:
+        """Errors: BadFile for a column whose values would all be misread."""
+        origin = origin_of(source.schema)
+        for column in (each for each in source.schema if each.name in self._columns):
+            field = self._columns[column.name]
+            if field.type == JSON:
+                if re.search(r"decimal\d|binary", str(column.type)):
+                    self.note("nested", 0, f'decimals and bytes within "{column.name}" are stored as text in its JSON')
+            elif origin and not origin.is_stored and not self.is_new:
+                if field.encodings.get("") == "" or (field.type == "str" and field.encodings):
+                    raise BadFile(0, "only the class can serialize what to_arrow() gave: use its load()", column.name)
         for leaf in source.parquet.schema:
             if leaf.path in self._columns or leaf.path.partition(".")[0] in self._columns:
                 if leaf.converted_type == "INTERVAL":

@@ -11,7 +11,7 @@ from typing import Any, Generic, TypeVar
 
 import msgspec
 
-from flaredb.client.core.errors import TableError, TransactionTooLargeError
+from flaredb.client.core.errors import KeyExistsError, TableError, TransactionTooLargeError, UniqueError
 from flaredb.client.core.limits import Timeout
 from flaredb.client.tables.aio_deletes import RangeDeletes
 from flaredb.client.tables.aio_matches import Reader
@@ -19,11 +19,12 @@ from flaredb.client.tables.aio_reads import Index, OnInvalid, Query
 from flaredb.client.tables.aio_rows import Rows
 from flaredb.client.tables.aio_source import Source
 from flaredb.client.tables.bounds import PREFIXES_MAX, Selection
-from flaredb.client.tables.quick_json import quick_encoder
 from flaredb.client.tables.results import noting_stop
-from flaredb.client.tables.stored import Row, span
+from flaredb.client.tables.stored import Row, shown_key, span
 from flaredb.client.txn.aio_transaction import Transaction
 from flaredb.model.limits import MIB
+from flaredb.values.formats import to_builtin
+from flaredb.values.models import is_model, model_of
 
 R = TypeVar("R")
 
@@ -80,7 +81,10 @@ class _Update(Generic[R]):
     ) -> None:
         self._query, self._change, self._wanted, self._scan, self._timeout = query, change, wanted, scan, timeout
         self._declared, self._layout = query._declared, query._declared.layout
-        self._encode = quick_encoder(self._declared.records.kind)
+        kind: Any = self._declared.records.kind
+        self._encode: Any = model_of(kind)._dump if is_model(kind) else msgspec.json.Encoder(enc_hook=to_builtin).encode
+        self._moved: set[bytes] = set()
+        """The keys to which it has moved records. The snapshot may show rows there that have been deleted since."""
         self._table_id: int | None = None
         self._batch_rows = BATCH_ROWS
         self._changed = 0
@@ -88,10 +92,10 @@ class _Update(Generic[R]):
     async def at_once(self, txn: Transaction) -> int:
         await self._follow_abandoned(txn)
         keys = [key async for batch in self._candidates(txn, None) for key in batch]
-        return await self._write(txn, keys) if keys else 0
+        return len(await self._write(txn, keys)) if keys else 0
 
     async def in_batches(self, db: Source) -> int:
-        with noting_stop(lambda: f"the update stopped after it had changed {self._changed:,} rows"):
+        with noting_stop(lambda: f"the update stopped after it had changed at least {self._changed:,} rows"):
             await self._query._transact(self._follow_abandoned, self._timeout)
             async with db.snapshot(timeout=self._timeout) as moment:
                 self._table_id = await self._id_of(moment)
@@ -116,7 +120,12 @@ class _Update(Generic[R]):
         keyed.decode = lambda key, data: (key, data, decode(key, data))  # a class may show another key than its row has
         keys, size_bytes = [], 0
         async for key, data, record in self._scan(Query(reader, keyed, self._query._index), timeout=timeout):
-            if self._if_changed(record):
+            try:
+                result = self._if_changed(record)
+            except Exception as error:
+                error.add_note(f"in row {shown_key(key)} of table {self._layout.name!r}")
+                raise
+            if result:
                 keys.append(key)
                 if len(keys) == BATCH_ROWS or (size_bytes := size_bytes + len(data)) >= BATCH_BYTES:
                     yield keys
@@ -139,24 +148,30 @@ class _Update(Generic[R]):
         """Update the first keys in a transaction, and return the rest."""
         some: list[bytes] = []
 
-        async def attempt(txn: Transaction) -> int:
+        async def attempt(txn: Transaction) -> set[bytes]:
             nonlocal some
             some = keys[: max(1, len(some) // 2) if some else self._batch_rows]  # fewer rows meet fewer writers
             return await self._write(txn, some)
 
         while True:
             try:
-                self._changed += await self._query._transact(attempt, self._timeout)
+                made = await self._query._transact(attempt, self._timeout)
             except TransactionTooLargeError:
                 if len(some) <= 1:
                     raise
+            except (KeyExistsError, UniqueError) as error:
+                error.args = (f"{error}; if rows take each other's values, update them together by within(txn)",)
+                raise
             else:
+                self._changed += len(made)
+                self._moved |= made.difference(some)
                 self._batch_rows = BATCH_ROWS if len(some) == len(keys) else 2 * len(some)
                 return keys[len(some) :]
 
-    async def _write(self, txn: Transaction, keys: list[bytes]) -> int:
+    async def _write(self, txn: Transaction, keys: list[bytes]) -> set[bytes]:
+        """Returns the new keys of the records that it has changed."""
         declared, layout, rows = self._declared, self._layout, Rows(txn, self._declared)
-        await rows.read(keys)
+        await rows.read(key for key in keys if key not in self._moved)
         if self._table_id is not None and rows.definition.id not in (0, self._table_id):  # release 0.4 stores no id
             raise TableError(f"table {layout.name!r} was dropped during the update")
         index = None if self._query._index is None else declared.ready_index(rows.definition, self._query._index)
@@ -172,7 +187,7 @@ class _Update(Generic[R]):
         made = await rows.update(convert)
         rows.changes = {key: each for key, each in rows.changes.items() if each.new is not each.old}
         await rows.write()
-        return len(made)
+        return set(made)
 
 
 _sorted_json = msgspec.json.Encoder(order="sorted").encode

@@ -15,6 +15,7 @@ from typing import Any
 
 import msgspec
 
+from flaredb.client.tables.shapes import Shape
 from flaredb.client.tables.stored import TYPES, Field
 from flaredb.numpy_scalars import python_scalar
 from flaredb.values.formats import encode_json, real_time
@@ -22,8 +23,14 @@ from flaredb.values.formats import encode_json, real_time
 PYTHON_TYPES: dict[str, Any] = {**TYPES, "time": time, "timedelta": timedelta}
 
 _AS_IN_ROWS = {"str": str, "int": int, "bool": bool}
-_NANOSECONDS = re.compile(r"\.\d{6}0*[1-9]")
-_JSON_SCALAR = re.compile(r"true|false|null|-?(0|[1-9]\d*)(\.\d+)?([eE][-+]?\d+)?")
+_NANOSECONDS = re.compile(r"[.,]\d{6}0*[1-9]")
+_ISO = re.compile(r"\d{4}-\d\d-\d\d([T ]\d\d:\d\d(:\d\d([.,]\d+)?)?([Z+-].*)?)?|\d\d:\d\d(:\d\d([.,]\d+)?)?([Z+-].*)?")
+_MISSING = ("NAType", "NaTType", "MaskedConstant")
+"""The classes of what pandas and NumPy have for null."""
+
+_UNKNOWN = Shape()
+
+GUESSED_JSON = "is read as JSON, as FlareDB writes it, although its field could also hold this very text"
 
 
 class JsonText(str):
@@ -55,14 +62,16 @@ def kind_of(field: Field) -> str:
 class ExactValues:
     """Makes the values of one field of rows."""
 
-    def __init__(self, field: Field, may_be_text: bool = True) -> None:
-        """``may_be_text``: False if the class shows that a field of several types cannot hold text."""
+    def __init__(self, field: Field, shape: Shape = _UNKNOWN) -> None:
+        """``shape``: what the class declares, if it is at hand."""
+        may_be_text = shape.scalars is None or not set(shape.scalars) <= {"int", "float", "bool"}
+        self._shape = shape
         self.field = field
         self._kind = kind_of(field)
         self._own_type = None if field.each or field.choices else _AS_IN_ROWS.get(self._kind)
         self._takes_json = field.each or (self._kind == "json" and bool(field.detail or not may_be_text))
-        self._has_json: bool | None = None
-        """What a TextColumn has shown so far."""
+        self.guesses_json: bool | None = None
+        """Whether the texts of a TextColumn are taken for JSON, of which the caller warns. None before the first."""
 
     def column(self, values: list[Any]) -> list[Any]:
         """The values for a part of a column, with an Unreadable for each that is refused."""
@@ -70,18 +79,20 @@ class ExactValues:
         if types <= {self._own_type}:
             return values
         if isinstance(values, TextColumn) and self._kind == "json" and not self._takes_json:
-            values = self._json_or_text(values)
+            values = [self._json_or_text(each) if type(each) is str else each for each in values]
         return list(map(self.value, values))
 
-    def _json_or_text(self, values: list[Any]) -> list[Any]:
+    def _json_or_text(self, text: str) -> Any:
         """A field of any type has JSON in a column that ``to_arrow`` has made, but data frames drop that mark."""
-        if self._has_json is None:
-            if telling := [each for each in values if type(each) is str and not _JSON_SCALAR.fullmatch(each)]:
-                self._has_json = all(each.startswith(("{", "[", '"')) for each in telling)
-        if self._has_json is None:
-            why = "may be text or JSON: give the column a type of numbers or pyarrow.json_(), or put the text in quotes"
-            return [Unreadable(f"{each!r:.60} {why}") if type(each) is str else each for each in values]
-        return [JsonText(each) if self._has_json and type(each) is str else each for each in values]
+        try:
+            is_json = bool(msgspec.json.decode(text, type=msgspec.Raw))
+        except (ValueError, RecursionError):
+            is_json = False
+        if self.guesses_json is None:
+            self.guesses_json = is_json
+        if is_json != self.guesses_json:
+            return Unreadable(f"with {text!r:.60}, the column mixes JSON and plain text: put all text in JSON's quotes")
+        return JsonText(text) if is_json else text
 
     def value(self, given: Any) -> Any:
         """The value in a row, or else an Unreadable."""
@@ -93,17 +104,18 @@ class ExactValues:
             return Unreadable(f"{'null' if given is None else repr(given):.80} {error}")
 
     def _value(self, value: Any) -> Any:
+        shape = self._shape
         if isinstance(value, str) and (self._takes_json or (type(value) is JsonText and self._kind != "str")):
             try:
-                value = _DECODE(value.encode())
+                value, shape = _DECODE(value.encode()), _UNKNOWN  # it has the stored form
             except msgspec.DecodeError as error:
                 raise ValueError(f"is not valid JSON ({error})") from None
-        if value is None:
+        if self._is_null(value):
             if not self.field.nullable:
                 raise ValueError("is not allowed, because the field cannot be None")
             return None
         if self._kind == "json":
-            value = self._json(value, "")
+            value = self._json(value, "", shape)
             if self.field.strict and not isinstance(value, dict if self.field.detail == "object" else list):
                 raise ValueError(f"is no {self.field.detail}")
             return value
@@ -111,7 +123,12 @@ class ExactValues:
             return self._item(value)
         if not _is_list(value):
             raise ValueError("is not a list")
-        return [None if item is None else self._item(item) for item in value]
+        return [None if self._is_null(item) else self._item(item) for item in value]
+
+    def _is_null(self, value: Any) -> bool:
+        if isinstance(value, float):  # pandas has NaN also for missing text
+            return value != value and self._kind not in ("float", "decimal", "json")
+        return value is None or type(value).__name__ in _MISSING
 
     def _item(self, given: Any) -> Any:
         value = _plain(given)
@@ -122,24 +139,41 @@ class ExactValues:
             raise ValueError(f"is none of {', '.join(map(repr, self.field.choices))}")
         return value
 
-    def _json(self, value: Any, path: str) -> Any:
-        if value is None or type(value) in (str, int, bool):
-            return value
+    def _json(self, value: Any, path: str, shape: Shape) -> Any:
+        if self._is_null(value):
+            return None
         if isinstance(value, Mapping):
-            stem = path and path + "."
+            stem, made = path and path + ".", {}
             is_map = any(each.startswith(stem + "*") for each in self.field.encodings)
-            made = {
-                str(self._json(name, "")): self._json(each, f"{stem}{'*' if is_map else name}")
-                for name, each in value.items()
-            }
-            if len(made) < len(value):
-                raise ValueError("has keys that are the same in JSON")
+            for key, each in value.items():
+                if key is None or isinstance(key, bool) or (name := str(self._json(key, "", _UNKNOWN))) in made:
+                    raise ValueError(f"has the key {key!r:.40}, which JSON cannot keep")
+                made[name] = self._json(each, stem + ("*" if is_map else name), shape.part(name))
             return made
         if _is_list(value):
-            return [self._json(each, path) for each in value]
-        if type(value := _plain(value)) is bytes:
+            return [self._json(each, path, shape.part(at)) for at, each in enumerate(value)]
+        if type(value := _fitted(_plain(value), shape.scalars)) is bytes:
             return text_of_bytes(self.field, value, path)
-        return float(value) if isinstance(value, float) else msgspec.json.decode(encode_json(None, value))
+        return value if type(value) in (str, int, float, bool) else msgspec.json.decode(encode_json(None, value))
+
+
+def _fitted(value: Any, kinds: list[str] | None) -> Any:
+    """A nested value in the first of these types that holds it, or in its own if that is one. Errors: ValueError."""
+    own = next((name for name, kind in PYTHON_TYPES.items() if type(value) is kind), None)
+    if type(value) is NarrowFloat:
+        own = "float"
+    if kinds and "any" in kinds:  # it would read these two back as text
+        kinds = {"decimal": ["int", "float"], "bytes": ["any"]}.get(own or "")
+    if not kinds or own is None or own in kinds:
+        return float(value) if own == "float" else value
+    errors = []
+    for kind in kinds:
+        try:
+            return _converted(value, kind)
+        except ValueError as error:
+            errors.append(error)
+    why = "needs a declared type" if kinds == ["any"] else errors[0]
+    raise ValueError(f"has {value!r:.60}, which {why}")
 
 
 def _is_list(value: Any) -> bool:
@@ -157,8 +191,8 @@ def _plain(given: Any) -> Any:
         exact_below = {4: 2**24, 2: 2**11}.get(getattr(given, "itemsize", 8), math.inf)
         return NarrowFloat(value) if abs(value) >= exact_below else value
     if isinstance(value, datetime | timedelta):
-        if value != value or any(getattr(value, name, 0) for name in ("nanosecond", "nanoseconds")):
-            raise ValueError("has no equal in Python: round nanoseconds, and make NaT null")
+        if any(getattr(value, name, 0) for name in ("nanosecond", "nanoseconds")):
+            raise ValueError("has nanoseconds, which Python's times lack: round it")
         if isinstance(value, timedelta):
             return timedelta(value.days, value.seconds, value.microseconds)
         offset = value.utcoffset()
@@ -174,6 +208,9 @@ def _converted(value: Any, kind: str) -> Any:
         return _number(value, kind)
     if kind == "bool" and type(value) in (int, float) and value in (0, 1):
         return bool(value)
+    if kind in ("date", "datetime", "time", "timedelta") and type(value) is str:
+        if type(value := _time_of(value, kind)) is PYTHON_TYPES[kind]:
+            return value
     if kind == "date" and isinstance(value, datetime):
         if value.timetz() != time():
             raise ValueError("has a time or a zone, but the field takes only a date")
@@ -187,9 +224,17 @@ def _converted(value: Any, kind: str) -> Any:
             return int(value)
         if kind in ("uuid", "decimal") and type(value) in (str, bytes):
             return msgspec.convert(value, PYTHON_TYPES[kind])
-        if kind in ("date", "datetime", "time", "timedelta") and type(value) is str and not _NANOSECONDS.search(value):
-            return msgspec.convert(value, PYTHON_TYPES[kind])
-    raise ValueError(f"does not have the type {kind}")
+    raise ValueError(f"does not have the type {kind}: convert it first")
+
+
+def _time_of(text: str, kind: str) -> Any:
+    """A date is returned as a datetime. Errors: ValueError."""
+    with suppress(ValueError):
+        if kind == "timedelta" and not _NANOSECONDS.search(text):
+            return msgspec.convert(text, timedelta)
+        if _ISO.fullmatch(text) and not _NANOSECONDS.search(text) and not text.startswith("24:"):
+            return _plain((time if kind == "time" else datetime).fromisoformat(text))
+    raise ValueError(f"is no {kind} in the form of ISO 8601, with at most six digits after the seconds")
 
 
 def _number(value: int | float | Decimal, kind: str) -> int | float | Decimal:
@@ -209,7 +254,7 @@ def _number(value: int | float | Decimal, kind: str) -> int | float | Decimal:
             raise ValueError("is not a whole number")
         return int(value)
     if isinstance(value, float) and float(f"{value:.15g}") != value:
-        raise ValueError("is a float with more than 15 digits, so its decimal is uncertain: round it")
+        raise ValueError("is a float with more than 15 digits, so its decimal is uncertain: round it as a float64")
     return Decimal(repr(value))
 
 

@@ -1,12 +1,11 @@
-"""Makes records of what ``load`` is given: records, dicts, and Arrow data."""
+"""Makes rows of what ``load`` is given: records, dicts, and Arrow data."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
 from functools import lru_cache
-from os import PathLike
+from pathlib import Path
 from typing import Any, Generic, TypeVar
 
 import msgspec
@@ -15,28 +14,29 @@ from msgspec import NODEFAULT, UNSET, inspect
 from flaredb.client.core.errors import CodecError
 from flaredb.client.tables.arrow import require_pyarrow
 from flaredb.client.tables.declaration import Declaration
-from flaredb.client.tables.exact_values import ExactValues, Unreadable, kind_of
+from flaredb.client.tables.exact_values import GUESSED_JSON, ExactValues, Unreadable, kind_of
 from flaredb.client.tables.fields import other_names
-from flaredb.client.tables.quick_json import quick_encoder
-from flaredb.client.tables.records import _alternatives, record_type, suggestion
+from flaredb.client.tables.records import record_type, suggestion
+from flaredb.client.tables.shapes import Shape
 from flaredb.client.tables.stored import VERSION, Row
+from flaredb.values.errors import ConversionWarning, warn_caller
 from flaredb.values.models import is_model, model_of
 
 R = TypeVar("R")
 
-_COLUMNAR = ("__arrow_c_stream__", "__arrow_c_array__", "iter_batches", "to_batches")
-_SOURCES = "Arrow data such as a data frame, or an iterable of records, dicts or Arrow batches"
-_NO_TEXT = (inspect.IntType, inspect.FloatType, inspect.BoolType, inspect.CollectionType, inspect.DictType)
+_COLUMNAR = ("__arrow_c_stream__", "__arrow_c_array__", "iter_batches", "to_batches", "__fspath__")
+_SOURCES = "Arrow data such as a data frame, the path of a Parquet file, or an iterable of records, dicts or Arrow data"
+_ADVICE = {"LazyFrame": ": call its collect()", "DuckDBPyConnection": ": pass the result of its sql()"}
 
 
-def items_of(source: Any) -> Any:
+def items_of(source: Any, kind: type) -> Any:
     """An iterable of what SourceRecords takes, which may be asynchronous. Errors: TypeError."""
+    if isinstance(source, str):
+        return [Path(source)]
     if _is_columnar(source):
         return [source]
-    if isinstance(source, str | bytes | PathLike):
-        raise TypeError(f"load takes {_SOURCES}; for a Parquet file, pass pyarrow.parquet.ParquetFile(path)")
-    if isinstance(source, Mapping) or not (hasattr(source, "__iter__") or hasattr(source, "__aiter__")):
-        raise TypeError(f"load takes {_SOURCES}, not {type(source).__name__}")
+    if isinstance(source, Mapping | bytes | kind) or not (hasattr(source, "__iter__") or hasattr(source, "__aiter__")):
+        raise TypeError(f"load takes {_SOURCES}, not {(name := type(source).__name__)}{_ADVICE.get(name, '')}")
     return source
 
 
@@ -51,10 +51,11 @@ class SourceRecords(Generic[R]):
         self._declared = declared
         records = self._records = declared.records
         self._rows = 0
-        self._encode = quick_encoder(records.kind)
+        self._known = other_names(records) | {field.name: field.name for field in declared.fields}
+        self._known |= {name: field.stored_name for name, field in records._fields.items()}
         self._attributes = {field.stored_name: name for name, field in records._fields.items()}
         self._converters = {
-            field.name: ExactValues(field, _may_be_text(own.type))
+            field.name: ExactValues(field, Shape(own.type))
             for field, own in zip(declared.fields, records._fields.values(), strict=True)
         }
         self._nested = [field.name for field in declared.fields if kind_of(field) == "json"]
@@ -64,55 +65,75 @@ class SourceRecords(Generic[R]):
         self._columns: dict[str, str] = {}
         """The source's current names, by the stored names of their fields."""
 
-    def of(self, item: Any) -> Iterator[tuple[R, int]]:
-        """The records of an item, each with its approximate size in bytes. Errors: CodecError, TypeError."""
+    def of(self, item: Any) -> Iterator[Row]:
+        """The rows of an item, which its source may change afterwards. Errors: CodecError, TypeError."""
         if isinstance(item, self._records.kind):
-            self._rows += 1
-            try:
-                size_bytes = len(self._encode(item))
-            except Exception:  # the write explains that
-                size_bytes = 0
-            yield item, size_bytes
+            yield self._row(item)
         elif type(item) is not dict and _is_columnar(item):
             require_pyarrow()
             from flaredb.client.tables.arrow.sources import slices
 
-            for columns in slices(item):
-                yield from self._of_columns(columns)
+            for columns, origin in slices(item, self._known):
+                if origin and origin.table == self._declared.layout.name:
+                    self._check_version(origin.version)
+                yield from self._of_columns(columns, bool(origin and origin.is_stored))
         elif hasattr(item, "keys"):
             yield from self._of_columns([(name, [item[name]]) for name in item.keys()])  # noqa: SIM118 - sqlite3.Row
         else:
             wanted = f"a record of {self._records.kind.__name__}, a dict or Arrow data"
-            raise TypeError(f"{place(self._rows)} is {type(item).__name__}, but load needs {wanted}")
+            advice = ": give a cursor a row_factory with names, or pass a frame itself" * isinstance(item, tuple)
+            raise TypeError(f"{place(self._rows)} is {type(item).__name__}, but load needs {wanted}{advice}")
 
-    def _of_columns(self, columns: list[tuple[str, list[Any]]]) -> Iterator[tuple[R, int]]:
+    def _row(self, record: R) -> Row:
+        try:
+            row = self._declared.row(record)
+        except (CodecError, TypeError) as error:
+            for name, attribute in self._attributes.items():
+                if isinstance(value := getattr(record, attribute, None), float) and value != value:
+                    raise self._refusal(name, "NaN cannot be stored: make it None, or pass a frame itself") from error
+            error.args = (f"cannot load {place(self._rows)}: {error}",)
+            raise
+        self._rows += 1
+        return row
+
+    def _check_version(self, version: object) -> None:
+        if version != self._declared.versions.current:
+            advice = "load it with the class of that version into another table, and copy the upgraded records"
+            raise self._refusal(None, f"it has version {version}, and load applies no upgrades: {advice}")
+
+    def _of_columns(self, columns: list[tuple[str, list[Any]]], is_stored: bool = False) -> Iterator[Row]:
         if (versions := dict(columns).get(VERSION)) is not None and VERSION not in self._attributes:
-            if others := set(versions) - {self._declared.versions.current}:
-                raise self._refusal(VERSION, f"the source has rows of version {others.pop()}, unlike the class")
+            for version in set(versions):
+                self._check_version(version)
             columns = [each for each in columns if each[0] != VERSION]
         if (names := [name for name, _ in columns]) != self._names:
             self._match(names)
-        converted = [self._converted(name, values) for name, (_, values) in zip(self._columns, columns, strict=True)]
+        converted = [
+            self._converted(name, values, is_stored) for name, (_, values) in zip(self._columns, columns, strict=True)
+        ]
         for values in zip(*converted, strict=True):
             row = dict(zip(self._columns, values, strict=True))
             if Unreadable in map(type, values):
                 raise next(self._refusal(name, each.why) for name, each in row.items() if type(each) is Unreadable)
-            yield self._record({name: each for name, each in row.items() if each is not UNSET} if self._unset else row)
-            self._rows += 1
+            if self._unset:
+                row = {name: each for name, each in row.items() if each is not UNSET}
+            yield self._row(self._record(row))
 
-    def _converted(self, name: str, given: list[Any]) -> list[Any]:
-        values = self._converters[name].column(given)
+    def _converted(self, name: str, given: list[Any], is_stored: bool) -> list[Any]:
+        converter = self._converters[name]
+        has_warned, values = converter.guesses_json, converter.column(given)
+        if converter.guesses_json and not has_warned:
+            warn_caller(f"the column {name!r} {GUESSED_JSON}: if it is plain text, load dicts", ConversionWarning)
         if name in self._unset:
             return [UNSET if own is None else value for own, value in zip(given, values, strict=True)]
-        if name in self._serialized and name not in self._nested:
+        if name in self._serialized and name not in self._nested and not is_stored:
             kind: Any = self._records.kind
             stored = (model_of(kind).stored(name, each) for each in given)
             return [value if own is UNSET else own for own, value in zip(stored, values, strict=True)]
         return values
 
     def _match(self, names: list[str]) -> None:
-        known = other_names(self._records) | {name: name for name in self._attributes}
-        known |= {attribute: name for name, attribute in self._attributes.items()}
+        known = self._known
         self._names, self._columns = names, {}
         for name in names:
             if name == "flaredb_expires" and name not in known:
@@ -125,12 +146,12 @@ class SourceRecords(Generic[R]):
                 raise self._refusal(name, "the source has two columns for this field")
             self._columns[known[name]] = name
         for column in self._declared.key:
-            if column.name not in self._columns and (column.default is UNSET or len(self._declared.key) == 1):
+            if column.name not in self._columns:
                 raise self._refusal(column.name, "the source lacks this column of the key")
 
-    def _record(self, row: Row) -> tuple[R, int]:
+    def _record(self, row: Row) -> R:
         try:
-            record = self._records.decode(data := msgspec.json.encode(row))
+            record = self._records.decode(msgspec.json.encode(row))
         except Exception as error:
             found = re.search(r"(?:at `\$\.|required field `|^\d+ validation error.*\n)([^.\[`\n]+)", str(error))
             why = f"this is not a valid {self._records.kind.__name__}: {error}"
@@ -138,7 +159,7 @@ class SourceRecords(Generic[R]):
         for name in self._nested:
             if lost := _unknown_field(row.get(name), getattr(record, self._attributes[name], None)):
                 raise self._refusal(name, f"its class has no field {lost!r}, whose value would be lost")
-        return record, len(data)
+        return record
 
     def _refusal(self, name: str | None, why: str) -> CodecError:
         column = "" if name is None else f", column {self._columns.get(name, name)!r}"
@@ -148,13 +169,6 @@ class SourceRecords(Generic[R]):
 def place(row: int) -> str:
     """A row of a source, for errors."""
     return f"row {row} (counted from 0)"
-
-
-def _may_be_text(annotation: Any) -> bool:
-    with suppress(Exception):  # a type that only Pydantic understands
-        info = annotation if isinstance(annotation, inspect.Type) else inspect.type_info(annotation)
-        return not all(isinstance(each, _NO_TEXT) for each in _alternatives(info))
-    return True
 
 
 def _unset_fields(kind: Any) -> set[str]:

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from typing import Any, Generic, TypeVar
 
+import msgspec
+
 from flaredb.client.core.errors import CodecError, LimitError, TransactionTooLargeError, UniqueError
 from flaredb.client.core.limits import Timeout, check_exact_ttl
 from flaredb.client.tables.results import noting_stop
 from flaredb.client.tables.source_records import SourceRecords, items_of, place
+from flaredb.client.tables.stored import Row
 from flaredb.client.tables.sync_writes import TableWrites, Ttl
 from flaredb.model.limits import MIB
 
@@ -25,14 +28,14 @@ class Loading(Generic[R]):
         check_exact_ttl(ttl)
         self._table, self._ttl, self._timeout = table, ttl, timeout
         self._records = SourceRecords(table._declared)
-        self._batch: list[R] = []
+        self._batch: list[Row] = []
         self._batch_bytes = 0
         self._written = 0
 
     def run(self, source: Any) -> int:
         """Write all rows of the source, and return their number."""
-        items = items_of(source)
-        with noting_stop(lambda: f"the load stopped after {self._written:,} rows, and is safe to repeat"):
+        items = items_of(source, self._table._declared.records.kind)
+        with noting_stop(lambda: f"the load stopped after {self._written:,} rows: repeat it from the source's start"):
             if hasattr(items, "__iter__"):
                 for item in items:
                     self._add(item)
@@ -43,23 +46,23 @@ class Loading(Generic[R]):
         return self._written
 
     def _add(self, item: Any) -> None:
-        for record, size_bytes in self._records.of(item):
-            self._batch.append(record)
-            self._batch_bytes += size_bytes
+        for row in self._records.of(item):
+            self._batch.append(row)
+            self._batch_bytes += len(msgspec.json.encode(row))
             if len(self._batch) >= BATCH_ROWS or self._batch_bytes >= BATCH_BYTES:
                 self._write(self._batch)
                 self._batch, self._batch_bytes = [], 0
 
-    def _write(self, records: list[R]) -> None:
+    def _write(self, rows: list[Row]) -> None:
         """Halves a batch that is too large or is refused, which leads to the row that is the cause."""
         try:
-            if records:
-                self._table.put_many(records, ttl=self._ttl, timeout=self._timeout)
-                self._written += len(records)
+            if rows:
+                self._table._put_rows(rows, self._ttl, self._timeout, is_insert=False)
+                self._written += len(rows)
             return
         except (TransactionTooLargeError, CodecError, LimitError, UniqueError, TypeError) as error:
-            if len(records) == 1:
+            if len(rows) == 1:
                 error.args = (f"cannot load {place(self._written)}: {error}",)
                 raise
-        self._write(records[: len(records) // 2])
-        self._write(records[len(records) // 2 :])
+        self._write(rows[: len(rows) // 2])
+        self._write(rows[len(rows) // 2 :])

@@ -92,16 +92,17 @@ class Table(TableWrites[R]):
         codec = Codec(
             declared.packed_key, declared.unpacked_key, declared.records.encode, partial(declared.decode, None)
         )
-        return TypedWatch(watch, Coding(codec, rows))
+        return TypedWatch(watch, Coding(codec, rows), after)
 
     def load(self, source: Any, *, ttl: Ttl | None = None, timeout: Timeout = None) -> int:
         """Write any number of rows as ``put`` does, in batches, and return how many there were.
 
-        ``source``: Arrow data, such as a frame of pandas or Polars, a result of DuckDB or a ``ParquetFile``; or an
-        iterable of records, dicts or Arrow batches. The asyncio client also takes an asynchronous iterable.
+        ``source``: Arrow data, such as a frame of pandas or Polars or a result of DuckDB; the path of a Parquet file;
+        or an iterable of records, dicts or Arrow data. The asyncio client also takes an asynchronous iterable.
 
-        A load is not atomic, but it is safe to repeat. ``timeout``: seconds for each batch. Errors: as put_many;
-        CodecError with the row and the column for a value that does not fit its field, or would change.
+        A load is not atomic, but it is safe to repeat, with a new cursor or generator. In a transaction, use
+        ``put_many``. ``timeout``: seconds for each batch. Errors: as put_many; CodecError with the row and the column
+        for a value that does not fit its field, or would change.
         """
         from flaredb.client.tables.sync_loading import Loading
 

@@ -110,12 +110,15 @@ class TableWrites(TableReads[R], RangeUpdates[R]):
         return self._write([self._declared.packed_key(key)], work, timeout)
 
     def _put(self, records: Iterable[R], ttl: Ttl | None, timeout: Timeout, is_insert: bool) -> None:
+        self._put_rows(map(self._declared.row, records), ttl, timeout, is_insert)
+
+    def _put_rows(self, new: Iterable[Row], ttl: Ttl | None, timeout: Timeout, is_insert: bool) -> None:
         check_exact_ttl(ttl)
         declared = self._declared
         given: dict[bytes, Row] = {}
 
         def pairs() -> Iterator[tuple[bytes, bytes]]:
-            for row in map(declared.row, records):
+            for row in new:
                 given[key := declared.key_of(row)] = row
                 yield declared.layout.rows + key, msgspec.json.encode(row)
 

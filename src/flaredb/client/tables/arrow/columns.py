@@ -16,7 +16,7 @@ from flaredb.client.tables.exact_values import kind_of
 from flaredb.client.tables.stored import Field
 
 METADATA = b"flaredb"
-"""In the metadata of a column: its Field, because text may stand for JSON or a UUID."""
+"""In the metadata of a column: its Field, because text may stand for JSON or a UUID. Of a schema: its Origin."""
 
 DIGITS_MAX = 38
 """Polars has no wider decimals, and DuckDB reads them as floats."""
@@ -50,6 +50,26 @@ _FAMILIES = {
     "array": ("list", "large_list", "fixed_size_list", "list_view", "large_list_view"),
     "object": ("struct", "map"),
 }
+
+
+class Origin(msgspec.Struct):
+    """The table whose rows FlareDB has made Arrow data of."""
+
+    table: str
+    version: int
+    is_stored: bool
+    """The values are those of rows, after any serializer, and not those of attributes."""
+
+    def schema(self, columns: Iterable[ColumnEncoder]) -> Any:
+        """The schema for these columns."""
+        return pa.schema([each.arrow_field() for each in columns], {METADATA: msgspec.json.encode(self)})
+
+
+def origin_of(schema: Any) -> Origin | None:
+    """None for the data of another program."""
+    with suppress(KeyError, ValueError):
+        return msgspec.json.decode((schema.metadata or {})[METADATA], type=Origin)
+    return None
 
 
 class ColumnEncoder:

@@ -12,7 +12,7 @@ import pyarrow as pa
 from msgspec import UNSET
 
 from flaredb.client.core.errors import CodecError, TableWarning
-from flaredb.client.tables.arrow.columns import ColumnEncoder
+from flaredb.client.tables.arrow.columns import ColumnEncoder, Origin
 from flaredb.client.tables.declaration import Declaration, as_tuple
 from flaredb.client.tables.exact_values import PYTHON_TYPES, typed_values
 from flaredb.client.tables.stored import Row
@@ -32,6 +32,7 @@ class ArrowResult:
     def __init__(self, declared: Declaration[Any], keys_only: bool) -> None:
         self._declared = declared
         self._keys_only = keys_only
+        self._extra = ""
         fields = dict(zip(declared.records._fields, declared.fields, strict=True))
         names = declared._key_attributes if keys_only else fields
         self._arrays: dict[ColumnEncoder, list[Any]] = {ColumnEncoder(name, fields[name]): [] for name in names}
@@ -39,6 +40,8 @@ class ArrowResult:
     def add(self, found: list[Any]) -> None:
         """Append records, or keys. Errors: CodecError for a value that does not have the type of its field."""
         rows: list[Row] = []
+        if found and getattr(found[0], "__pydantic_extra__", None) is not None:
+            self._extra = next((name for each in found for name in each.__pydantic_extra__), self._extra)
         for at, (column, arrays) in enumerate(self._arrays.items()):
             if self._keys_only:
                 parts = [as_tuple(key)[at] for key in found]
@@ -84,4 +87,8 @@ class ArrowResult:
             same = (each if each.type == column.type else column.array(each.to_pylist()) for each in arrays)
             chunks = [chunk for each in same for chunk in getattr(each, "chunks", [each])]
             columns.append(pa.chunked_array(chunks, column.type))
-        return pa.table(columns, schema=pa.schema([column.arrow_field() for column in self._arrays]))
+        name = self._declared.layout.name
+        if self._extra:
+            text = f"records of table {name!r} have extra fields, such as {self._extra}, which get no column"
+            warn_caller(f"{text}: declare them in the class", TableWarning)
+        return pa.table(columns, schema=Origin(name, self._declared.versions.current, False).schema(self._arrays))

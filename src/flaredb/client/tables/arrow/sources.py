@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import re
 import sys
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
+from contextlib import suppress
 from datetime import timedelta
+from os import PathLike
 from typing import Any
 
 import pyarrow as pa
+import pyarrow.parquet as pq
 
-from flaredb.client.tables.arrow.columns import family_of, field_of
+from flaredb.client.tables.arrow.columns import Origin, family_of, field_of, origin_of
 from flaredb.client.tables.exact_values import JsonText, NarrowFloat, TextColumn, Unreadable, kind_of
 from flaredb.model.limits import MIB
 
@@ -24,24 +27,76 @@ Slice = list[tuple[str, list[Any]]]
 """The name and the values of each column."""
 
 _ERRORS = (ValueError, OverflowError, KeyError, TypeError, pa.ArrowNotImplementedError)
+_INEXACT_TYPES = re.compile(r"(Object|U?Int128|UHUGEINT|BIGNUM|BIT|TIME WITH TIME ZONE)(\[\d*\])*")
+"""Polars and DuckDB hand these over as other values."""
 
 
-def slices(source: Any) -> Iterator[Slice]:
-    """The rows of a data frame, a dataset, a ParquetFile, or anything with Arrow's PyCapsule interface."""
+def open_parquet(file: Any) -> Any:
+    """A ParquetFile that verifies checksums, and does not read a whole row group at once."""
+    return pq.ParquetFile(
+        file,
+        buffer_size=64 * 1024,
+        pre_buffer=False,
+        coerce_int96_timestamp_unit="us",  # nanoseconds would overflow silently after 2262
+        page_checksum_verification=True,
+    )
+
+
+def range_index(schema: Any) -> dict[str, range]:
+    """A named index of evenly spaced integers, which pandas keeps only in the metadata."""
+    with suppress(TypeError, ValueError, KeyError):
+        (index,) = schema.pandas_metadata["index_columns"]
+        if isinstance(index["name"], str) and index["name"] not in schema.names:
+            return {index["name"]: range(index["start"], index["stop"], index["step"])}
+    return {}
+
+
+def index_values(index: range, file_rows: int | None, at: int, count: int) -> list[Any]:
+    """Some values of a ``range_index``. It is trusted only in a whole file, since it outlives filters and sorts."""
+    if len(index) == file_rows:
+        return list(index[at : at + count])
+    return [Unreadable("pandas has kept this index only in the metadata: call reset_index() on the frame")] * count
+
+
+def slices(source: Any, fields: Container[str]) -> Iterator[tuple[Slice, Origin | None]]:
+    """The rows of a data frame, a dataset, a Parquet file, or anything with Arrow's PyCapsule interface."""
     if isinstance(source, getattr(sys.modules.get("pandas"), "DataFrame", ())):
-        yield from _frame_slices(source)
-        return
-    if hasattr(source, "__arrow_c_stream__"):
-        batches = source if isinstance(source, pa.RecordBatchReader) else _reader(source)
-    elif hasattr(source, "__arrow_c_array__"):
-        batches = [pa.record_batch(source)]
+        yield from ((columns, None) for columns in _frame_slices(source))
+    elif isinstance(source, str | PathLike):
+        with open(source, "rb") as file:
+            yield from slices(open_parquet(file), fields)
     else:
-        batches = source.iter_batches(SLICE_ROWS) if hasattr(source, "iter_batches") else source.to_batches()
-    for batch in batches:
-        size = rows_per_slice(batch.num_rows, _size_bytes(batch))
-        for at in range(0, batch.num_rows, size):
-            columns = zip(batch.schema, batch.slice(at, size).columns, strict=True)
-            yield [(c.name, python_values(c, array)) for c, array in columns if not UNNAMED_INDEX.fullmatch(c.name)]
+        done, file_rows = 0, source.metadata.num_rows if isinstance(source, pq.ParquetFile) else None
+        for batch in _batches(source):
+            size = rows_per_slice(batch.num_rows, _size_bytes(batch))
+            indexes = [each for each in range_index(batch.schema).items() if each[0] in fields or file_rows]
+            for part in (batch.slice(at, size) for at in range(0, batch.num_rows, size)):
+                arrays = zip(part.schema, part.columns, strict=True)
+                columns = [(c.name, python_values(c, array)) for c, array in arrays if not UNNAMED_INDEX.match(c.name)]
+                columns += [(name, index_values(index, file_rows, done, len(part))) for name, index in indexes]
+                yield columns, origin_of(batch.schema)
+                done += len(part)
+
+
+def _batches(source: Any) -> Iterator[Any]:
+    if isinstance(source, pq.ParquetFile):
+        for number in range(source.num_row_groups):
+            yield from group_batches(source, number)
+    elif hasattr(source, "__arrow_c_stream__"):
+        yield from source if isinstance(source, pa.RecordBatchReader) else _reader(source)
+    else:
+        yield from [pa.record_batch(source)] if hasattr(source, "__arrow_c_array__") else source.to_batches()
+
+
+def group_batches(parquet: Any, number: int) -> Iterator[Any]:
+    """The record batches of one row group of a ParquetFile. Errors: OSError, and those of pyarrow."""
+    group, rows = parquet.metadata.row_group(number), 0
+    size = rows_per_slice(group.num_rows, group.total_byte_size)
+    for batch in parquet.iter_batches(size, [number], use_threads=False):
+        rows += batch.num_rows
+        yield batch
+    if rows != group.num_rows:
+        raise OSError(f"a row group has {rows:,} of its {group.num_rows:,} rows")
 
 
 def _size_bytes(batch: Any) -> int:
@@ -52,6 +107,10 @@ def _size_bytes(batch: Any) -> int:
 
 
 def _reader(source: Any) -> Any:
+    if isinstance(types := getattr(source, "dtypes", None), list):
+        for name, kind in zip(source.columns, types, strict=True):
+            if _INEXACT_TYPES.fullmatch(str(kind)):
+                raise TypeError(f"the column {name!r} has the type {kind}, which Arrow lacks: convert it to text")
     try:
         return pa.RecordBatchReader.from_stream(source)
     except pa.ArrowInvalid as error:
@@ -90,9 +149,9 @@ def python_values(column: Any, array: Any) -> list[Any]:
         values = _exact_list(array)
     except _ERRORS:
         values = [_exact_item(array.slice(at, 1)) for at in range(len(array))]
-    extension = getattr(array.type, "extension_name", "") or (column.metadata or {}).get(b"ARROW:extension:name", b"")
-    if re.search(r"pandas\.|arrow\.opaque", str(extension)):  # their storage alone means something else
-        return [Unreadable(f"the value has the type {extension!r}: convert the column first")] * len(array)
+    unregistered = (column.metadata or {}).get(b"ARROW:extension:name", b"").decode(errors="replace")
+    if found := re.search(r"extension<(pandas\.\w+|arrow\.opaque)", f"{array.type} extension<{unregistered}"):
+        return [Unreadable(f"the value has the type {found[1]}: convert the column first")] * len(array)
     if family_of(array.type) in ("str", "json"):
         if kind_of(field_of(column)) == "json":
             return [JsonText(each) if type(each) is str else each for each in values]
@@ -124,6 +183,8 @@ def _exact_list(array: Any) -> list[Any]:
     if (kind := _in_microseconds(array.type)) != array.type:
         array = array.cast(kind)
     values: list[Any] = array.to_pylist(maps_as_pydicts="strict") if "map<" in str(kind) else array.to_pylist()
+    if pa.types.is_time(kind) and not pa.array(values, kind).equals(array):
+        raise ValueError("it is not before 24:00")
     return list(map(_with_durations, values)) if "interval" in str(kind) else values
 
 
