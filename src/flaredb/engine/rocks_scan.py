@@ -196,10 +196,13 @@ class Reader:
         return self._rows(live, limit)
 
     def _rows(self, live: LiveScan, limit: int | None) -> Iterator[tuple[bytes, bytes]]:
+        return chain.from_iterable(self._chunks(live, limit))
+
+    def _chunks(self, live: LiveScan, limit: int | None) -> Iterator[list[tuple[bytes, bytes]]]:
         left = limit
         while not live.is_over and (left is None or left > 0):
             chunk = self._take(live, _CHUNK_ROWS if left is None else min(left, _CHUNK_ROWS))
-            yield from chunk
+            yield chunk
             if left is not None:
                 left -= len(chunk)
 

@@ -75,15 +75,18 @@ def rows_of_writes(operations: Sequence[Operation], floor_ts: int) -> Iterator[I
     A commit puts the version that it replaces into the history right after its own (effects.py).
     """
     commit_ts = period = b""
-    newest = None
+    newest, last_at = None, len(operations) - 1
     for at, operation in enumerate(operations):
         if operation[1] == TXN_LATEST and operation[0] == PUT and operation[3]:
             _, _, encoded, row = operation
             if row[1:9] != commit_ts:
                 commit_ts = row[1:9]
                 period = period_key(max(int.from_bytes(commit_ts, "big"), floor_ts))
+            if row[0] < DELETE and at < last_at and operations[at + 1][1] != TXN_HISTORY and commit_ts != _NO_TS:
+                yield period + encoded + row[1:17], b""  # the same as below, but faster for loads
+                continue
             # The last operation may be followed by another part of a long write.
-            replaces = at + 1 == len(operations) or _replaces(operation, operations[at + 1])
+            replaces = at == last_at or _replaces(operation, operations[at + 1])
             is_gone = row[0] >= DELETE and not has_value(row, int.from_bytes(commit_ts, "big"))
             if commit_ts != _NO_TS:
                 yield period + encoded + row[1:17], HAS_GARBAGE if replaces or is_gone else b""

@@ -61,7 +61,10 @@ def _check_commit_in_one_step(command: Prewrite) -> Abort | None:
 def check_conditional_write(command: ConditionalWrite, safe_point: int) -> Abort | None:
     """What is wrong with a conditional write."""
     mutations, terms = command.mutations, command.terms
+    is_plain = not terms.ttls_ms and not terms.changes
     for at, mutation in enumerate(mutations):
+        if is_plain and mutation.op in _CONDITIONAL:
+            continue
         if mutation.op not in _CONDITIONAL or terms.ttls_ms.get(at, 0) < 0:
             return Abort(f"{UNKNOWN_OPERATION} or ttl for key {readable_key(mutation.key)}")
         if (change := terms.changes.get(at)) is not None:

@@ -33,6 +33,7 @@ UNCHECKED = "flaredb_unchecked"
 
 _PLAIN = {"str": str, "int": int, "float": float, "bool": bool, "object": dict, "array": list}
 _TEXTS = ("str", "utf8", "bytes")
+_NULL_TEXTS = ("NA", "N/A", "#N/A", "NULL", "\\N")
 _MISSING = frozenset(("na", "n/a", "#n/a", "<na>", "nan", "nat", "null", "none", "\\n"))
 """What R, pandas, spreadsheets and databases write for a missing value, in lower case."""
 
@@ -87,6 +88,11 @@ class Cells:
 
     def of_csv(self, field: Field, cell: str) -> Any:
         """The value for a cell; UNSET if the row is to lack the field."""
+        if cell.isascii() and not (self._nulls or field.each or field.choices):  # the usual cells, without detours
+            if field.type == "str" and cell and cell not in _NULL_TEXTS:
+                return str(cell)
+            if field.type == "int" and cell.isdigit() and len(cell) < 20:
+                return int(cell)
         is_text = field.type in _TEXTS and not field.each
         if self.is_empty(field, cell) or not (is_text or field.type == JSON or cell.strip()):
             return self._empty(field, is_text)
@@ -97,7 +103,7 @@ class Cells:
                 option = f"{field.name}={cell.strip()}"
                 raise Undecided(self._with_null(str(error), option)) from None
             raise
-        if value in ("NA", "N/A", "#N/A", "NULL", "\\N") and not (self._nulls or field.choices or self.marks_null):
+        if value in _NULL_TEXTS and not (self._nulls or field.choices or self.marks_null):
             self.doubt = "kept", self._with_null("is kept as text", value)
         return value
 

@@ -126,7 +126,7 @@ class RowWrites(TablePairs):
         return same
 
     def _new_row(self, table: StoredTable, key: bytes, entry: Entry, change: Change) -> tuple[int, Row]:
-        version, given = super()._new_row(table, key, entry, change)
+        version, given = table.decode(key, entry.value)  # FileRows has made its key and checked its version
         row = given if change.data is None else self._merged(table, key, version, given, change.data)
         if version != table.stored.version:
             return version, row

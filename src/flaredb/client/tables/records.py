@@ -80,6 +80,7 @@ class RecordType(Generic[R]):
         self._fields = {
             each.name: _Field(each.encode_name, each.type, each.default, each.default_factory) for each in info.fields
         }
+        self._stored_names = {each.encode_name for each in info.fields}
         self._codec = codecs.json(kind)
         self.decode = self._codec.decode_value
         self._declared = declared_type(kind)
@@ -165,6 +166,8 @@ class RecordType(Generic[R]):
     def _completed(self, record: R, data: bytes) -> Row:
         """With the defaults that a Struct omits."""
         row: Row = msgspec.json.decode(data)
+        if row.keys() >= self._stored_names:
+            return row
         for name, field in self._fields.items():
             if field.stored_name not in row and (omitted := getattr(record, name, UNSET)) is not UNSET:
                 row[field.stored_name] = self._plain(omitted)

@@ -363,6 +363,8 @@ class Query(Generic[R]):
                 for _, key, data in matches.found(rows_at_once, None, offset, limit, keys_only):
                     if keys_only:
                         yield self._declared.unpacked_key(key)
+                    elif on_invalid is None:
+                        yield self._declared.decode(key, data)
                     elif valid := self._valid(key, data, on_invalid):
                         yield valid[0]
                 return

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
 import msgspec
@@ -29,8 +28,7 @@ R = TypeVar("R")
 Keys = list[bytes]
 
 
-@dataclass(slots=True)
-class Change:
+class Change(msgspec.Struct):
     """A row before and after, in the form of the program's version; None: there is none."""
 
     data: bytes | None

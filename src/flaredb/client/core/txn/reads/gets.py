@@ -175,7 +175,7 @@ def sorted_out(answer: PairsAnswer, key: bytes) -> tuple[list[Row], list[LockInf
         if isinstance(answer.error, Locked):
             return rows, [answer.error.lock]
         raise error_of(answer.error, key)
-    if has_only_values(answer.pairs):
+    if answer.is_packed or has_only_values(answer.pairs):
         return cast("list[Row]", answer.pairs[:]), locks
     for at, value in answer.pairs:
         if isinstance(value, bytes):
