@@ -108,3 +108,16 @@ def test_the_check_of_a_whole_page_accepts_no_row_that_the_check_of_one_refuses(
     assert accepts(b'{"a":1,"b":2.0,"c":[]}')
     others = [b'{"a":%b,"b":2}' % value for value in (b"2", b"true", b"1.0", b'"1"', b"null", b"[1]")]
     assert not any(map(accepts, [*others, b'{"a":1,"b":1}', b'{"a":1}', b"1", b"", None]))
+
+
+def test_a_count_takes_one_timestamp_and_notices_another_index(db, store, index):
+    store.requests.clear()
+    assert index.count("web") == 60
+    assert sum(isinstance(each, AskTimestamp) for each in store.requests) == 1
+    (other := declare(db)).drop_index("by_state")
+    other.put(issue(60))
+    other.build_indexes()
+    assert index.count("web") == 61
+    other.drop_index("by_state")
+    with pytest.raises(flaredb.IndexNotReadyError):
+        index.count("web")

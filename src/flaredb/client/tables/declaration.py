@@ -116,6 +116,8 @@ class Declaration(Generic[R]):
         self.versions = Versions(version, {} if upgrades is None else upgrades, self.key)
         self._head = b"{" if version == 1 else b"[%d,{" % version
         """How ``encode_row`` begins a row of this version."""
+        self._plain_kind: type[R] | None = None
+        """The class, once it is known that such rows need nothing but its decoder."""
         self._complete: Definition | None = None
         self._derives: dict[str, bool] = {}
         self._former_names: dict[str, str] = {}
@@ -126,10 +128,6 @@ class Declaration(Generic[R]):
     def fields(self) -> tuple[Field, ...]:
         """Of the class."""
         return declared_fields(self.records.kind)
-
-    @cached_property
-    def _kind_without_factories(self) -> type[R] | None:
-        return None if has_factories(self.records.kind) else self.records.kind
 
     @cached_property
     def _own_key_type(self) -> type | None:
@@ -184,6 +182,8 @@ class Declaration(Generic[R]):
     def _compare_fields(self, stored: Definition) -> None:
         self._former_names = former_names(stored, self.fields, other_names(self.records))
         self._misread = stored.version, misread_fields(stored, self.fields)
+        needs_care = self._former_names or self._misread[1] or has_factories(self.records.kind)
+        self._plain_kind = None if needs_care else self.records.kind
         self.versions.utf8_fields = [
             field.name for field in self.fields if field.encodings.get("") == field.type == "utf8"
         ]
@@ -400,9 +400,12 @@ class Declaration(Generic[R]):
                 self._check_former_names(msgspec.json.decode(json))
             return (records or self.records).decode(json)
         except Exception as error:
-            unfit = self.layout.unfit(key, f"is not a valid {(records or self.records).kind.__name__}: {error}")
-            unfit.data = json
-            raise unfit from error
+            raise self._invalid(key, json, records or self.records, error) from error
+
+    def _invalid(self, key: bytes | None, json: bytes, records: RecordType[Any], cause: Exception) -> CodecError:
+        error = self.layout.unfit(key, f"is not a valid {records.kind.__name__}: {cause}")
+        error.data = json
+        return error
 
     def _check_former_names(self, row: Row) -> None:
         """Errors: ValueError if the class would ignore a stored value, and take its field's default."""
@@ -415,13 +418,17 @@ class Declaration(Generic[R]):
 
     def decode(self, key: bytes | None, data: bytes) -> R:
         """The record of a stored value. Errors: CodecError; TableError as upgraded."""
+        kind, head = self._plain_kind, self._head
         try:
-            if self._misread[1] or not data.startswith(self._head):
-                json = self._upgraded_json(key, data)
+            if kind is not None and data[: len(head)] == head:
+                json = data if head == b"{" else self.layout.json_of(key, data)
+                try:
+                    record = self.records.decode(json)
+                except Exception as error:
+                    raise self._invalid(key, json, self.records, error) from error
             else:
-                json = data if self._head == b"{" else self.layout.json_of(key, data)
-            record = self.record(key, json)
-            if type(record) is not self._kind_without_factories:
+                record = self.record(key, json := self._upgraded_json(key, data))
+            if type(record) is not kind:
                 self.warn_of_factories(record, json)
             return record
         except CodecError as error:

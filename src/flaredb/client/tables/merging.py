@@ -116,6 +116,12 @@ class Merge:
             part.last = page[-1][0]
 
 
+def first_reads(operations: TxnOperations, plans: Sequence[Plan[T]]) -> Plan[list[T]]:
+    """Like ``together``, for a snapshot that may lack its timestamp. Each read would fetch one."""
+    yield from operations.open_snapshot()
+    return (yield from together(operations, plans))
+
+
 def together(operations: TxnOperations, plans: Sequence[Plan[T]]) -> Plan[list[T]]:
     """Run reads of one transaction in parallel. Errors: the first of theirs, after which no further one starts."""
     errors: list[Exception] = []

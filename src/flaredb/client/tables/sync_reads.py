@@ -14,7 +14,7 @@ from flaredb.client.pages import Page, PageQuery
 from flaredb.client.tables.arrow import require_pyarrow
 from flaredb.client.tables.bounds import Selection
 from flaredb.client.tables.declaration import Declaration, as_tuple
-from flaredb.client.tables.merging import Merge, together
+from flaredb.client.tables.merging import Merge, first_reads, together
 from flaredb.client.tables.stored import StoredIndex, span
 from flaredb.client.tables.sync_matches import Found, Matches, Reader, WrongGuessError
 from flaredb.client.tables.sync_source import Source
@@ -229,7 +229,11 @@ class Query(Generic[R]):
         """The number of records that a scan returns."""
         wanted = Selection(self._declared, self._columns, prefix, prefixes, start, end, startswith, skip_none)
         with self._moment(timeout) as reader:
-            matches = Matches(reader, self._declared, self._open(reader, wanted, timeout), wanted, timeout)
+            assumed, counted = self._known_index(wanted), self._count_ahead(reader, wanted, timeout)
+            index = self._open(reader, wanted, timeout)
+            if counted is not None and index == assumed:
+                return counted
+            matches = Matches(reader, self._declared, index, wanted, timeout)
             if not wanted.repeats:
                 operations, ranges = reader._operations, wanted.ranges(matches.stem)
                 counts = [operations.count(low, high, None, None, timeout) for _, low, high in ranges]
@@ -238,6 +242,22 @@ class Query(Generic[R]):
             for _ in matches.found(partial(self._rows_at_once, reader, None), keys_only=True):
                 rows += 1
             return rows
+
+    def _count_ahead(self, reader: Reader, wanted: Selection, timeout: Timeout) -> int | None:
+        """Let a snapshot count by the last known definition, while it reads the present one."""
+        layout, index, operations = self._declared.layout, self._known_index(wanted), reader._operations
+        if not isinstance(reader, Snapshot) or layout.definition in reader._definitions:
+            return None
+        is_known = self._declared.confirmed is not None if self._index is None else index is not None and index.ready
+        if not is_known or wanted.repeats or wanted.incomparable:
+            return None
+        self._allow_lease(reader)
+        operations.txn.check_open()
+        reads: list[Any] = [operations.get(layout.definition, None, timeout)]
+        reads += [operations.count(*each[1:], None, None, timeout) for each in wanted.ranges(layout.stem_of(index))]
+        stored, *counts = reader._run(first_reads(operations.for_call(None, timeout), reads), timeout)
+        reader._definitions[layout.definition] = stored
+        return int(sum(counts))
 
     def to_arrow(
         self,

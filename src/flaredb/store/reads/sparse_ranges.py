@@ -234,7 +234,7 @@ class SparseRanges:
     def written(self, rows: Mapping[tuple[int, bytes], bytes | None]) -> None:
         """Take the rows that a step has written, by column family and key. None: deleted."""
         for (cf, key), row in rows.items():
-            if cf == TXN_LATEST:
+            if cf == TXN_LATEST and self.latest.ranges:
                 self.latest.note(key, gone_since(row, 0))
             elif cf == TXN_LOCK:
                 self.locks.note(key, 0 if row is None else None)

@@ -51,6 +51,7 @@ class _Segment:
         self.expiries: dict[bytes, int] = {}
         self.error: ClientError | None = None
         self.ends_region = False
+        self.row_bytes = 1
 
 
 class ReadAhead:
@@ -110,7 +111,7 @@ class ReadAhead:
         cursor.low, cursor.high = rest if cursor.reverse else (rest[0], cursor.high)
         cursor.finished = rest[0] >= rest[1]
         if page:
-            self._rows, self.row_bytes = self._rows + len(page), size_of_rows(page) // len(page) or 1
+            self._rows, self.row_bytes = self._rows + len(page), segment.row_bytes
         return page, segment.expiries
 
     def _first(self, low: bytes, high: bytes, reverse: bool) -> _Segment | None:
@@ -200,8 +201,11 @@ class ReadAhead:
             return
         finally:
             segment.is_pending, segment.size_bytes = False, SEGMENT_BYTES_MIN
-        rows: list[Any] = list(takewhile(lambda pair: type(pair[1]) is bytes, answer.pairs))
+        rows: list[Any] = answer.pairs
+        if not answer.is_packed:
+            rows = list(takewhile(lambda pair: type(pair[1]) is bytes, rows))
         size_bytes, is_blocked = size_of_rows(rows), answer.error is not None or len(rows) < len(answer.pairs)
+        segment.row_bytes = size_bytes // max(len(rows), 1) or 1
         received.append(size_bytes)
         core.read_window.note(sum(received), core.now_ms() - began_ms)
         if size_bytes >= BYTES_MIN:  # the request that the scan waits for may have had to wait for this one
