@@ -46,13 +46,14 @@ def test_deleted_and_expired_rows_count_as_absent():
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("known", [Page(1, "/9"), Page(9, "/1")], ids=["a row", "a unique value"])
-def test_after_a_wrong_guess_the_next_load_reads_first_despite_inserts(known):
+def test_after_a_wrong_guess_the_next_two_loads_read_first_despite_inserts(known):
     async def test(rig):
         table = await loading_pages(db := await rig.open())
         await outcome(table.put_many([*many_pages(500), known]))
         for page in many_pages(700)[:5]:
             await table.insert(page)
-        assert (await sent_by(db, table.put_many(many_pages(1000))))[0] is KvBatchGet
+        for first in (1000, 1500):
+            assert (await sent_by(db, table.put_many(many_pages(first))))[0] is KvBatchGet
         assert await sent_by(db, table.put_many(many_pages(2000))) == [ConditionalWrite]
 
     Rig().run(test)

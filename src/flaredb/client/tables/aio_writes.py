@@ -30,7 +30,10 @@ Ttl = float | timedelta
 ASSUMED_ROWS_MAX = 32
 NEW_PUTS_MIN = 4
 """An insert first tries to commit without reading (Rows.assume_new). So does a put of a few rows, after so many that
-replaced none. A put of more rows is a load. It does so if the last load has replaced none, up to WRITTEN_ROWS_MAX."""
+replaced none. A put of more rows is a load. Loads are counted apart, and guess up to WRITTEN_ROWS_MAX rows."""
+
+NEW_LOADS_MAX = 16
+"""Each wrong guess of a load doubles the number of loads that must replace no row before the next, up to this."""
 
 
 class TableWrites(TableReads[R], RangeUpdates[R]):
@@ -126,12 +129,17 @@ class TableWrites(TableReads[R], RangeUpdates[R]):
 
         is_own = not isinstance(self._source, Transaction) and 0 < len(given) <= WRITTEN_ROWS_MAX
         is_load = len(given) > ASSUMED_ROWS_MAX
-        expects_new = declared.loads_new_rows if is_load else is_insert or declared.new_puts >= NEW_PUTS_MIN
+        if is_load:
+            expects_new = declared.new_loads >= declared.new_loads_min
+        else:
+            expects_new = is_insert or declared.new_puts >= NEW_PUTS_MIN
         guesses = [declared.assumed if is_own and expects_new else None]
+        assumed: bytes | None = None
 
         async def work(txn: Transaction) -> None:
-            if is_load and not guesses:  # also if this attempt fails, the next load must not repeat the guess
-                declared.loads_new_rows = False
+            nonlocal assumed
+            if is_load and assumed is not None:  # the attempt before has guessed
+                declared.new_loads, declared.new_loads_min = 0, min(2 * declared.new_loads_min, NEW_LOADS_MAX)
             rows, assumed = Rows(txn, declared), guesses.pop() if guesses else None
             if is_load and not txn.join().may_assume_many:
                 assumed = None
@@ -152,7 +160,7 @@ class TableWrites(TableReads[R], RangeUpdates[R]):
             declared.assumed = rows.settled_definition()
             declared.new_puts = 0 if any(each.data for each in rows.changes.values()) else declared.new_puts + 1
             if is_load:
-                declared.loads_new_rows = declared.new_puts > 0
+                declared.new_loads = declared.new_loads + 1 if declared.new_puts else 0
 
         await self._transact(work, timeout)
 

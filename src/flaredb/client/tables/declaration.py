@@ -82,8 +82,8 @@ class Declaration(Generic[R]):
     new_puts = 0
     """How many puts in a row have replaced no row."""
 
-    loads_new_rows = False
-    """The last put of many rows has replaced none."""
+    new_loads, new_loads_min = 0, 1
+    """The same for puts of many rows, and after how many of those the next one guesses that it replaces none."""
 
     row_bytes = 0
     """The mean size of the rows that a query of an index has last read; 0: none yet."""
