@@ -235,7 +235,7 @@ class Declaration(Generic[R]):
 
     def has_key(self, record: R | None, key: Any) -> bool:
         """True if there is a record, and it has the values that a caller has given as its key."""
-        if type(key) is self._own_key_type:
+        if type(key) is self._own_key_type and self._key_attributes:
             return record is not None and getattr(record, self._key_attributes[0]) == key
         pairs = zip(self._key_attributes, as_tuple(key), strict=False)
         return record is not None and all(getattr(record, name) == value for name, value in pairs)

@@ -26,7 +26,6 @@ class StoredTable(Declaration[VersionedRow]):
     """Declares a table as it is stored. Its records are rows as they are, with their version: nothing upgrades them."""
 
     has_plain_key = False
-    _own_key_type = None
 
     def __init__(self, layout: Layout, stored: Definition) -> None:
         self.layout = layout
@@ -61,6 +60,10 @@ class StoredTable(Declaration[VersionedRow]):
     def with_defaults(self, key: bytes, row: Row, defaults: Row) -> Row:  # noqa: ARG002
         """There is no class that they could mislead."""
         return row | defaults
+
+    def own_type(self, column: Column) -> type | None:
+        """There is no class that could store a value in another form."""
+        return column.own_type
 
     def parts(self, columns: tuple[Column, ...], values: tuple[Any, ...], *_arguments: Any, **_named: Any) -> Key:
         """For values as rows have them. Errors: TypeError."""
