@@ -44,6 +44,12 @@ def expected(model, prefix=None, prefixes=None, reverse=False):
     return [model[key] for key in sorted(model, reverse=reverse) if model[key].author in (prefixes or [prefix])]
 
 
+async def split(rig, key):
+    Admin(rig.cluster).split_at([bound := encode_key(key)])
+    while all(peer.region.start_key != bound for peer in rig.cluster.stores[0].store.peers.values()):
+        await asyncio.sleep(0.1)
+
+
 def become_older(db):
     """Stores before 0.9 see a scan with a limit of 0."""
     encode = db.link._encode
@@ -80,6 +86,33 @@ def test_a_page_takes_one_request_and_one_for_each_other_region_of_its_rows(quer
             assert not sent(db)
 
     Rig((), bounds).run(test)
+
+
+@pytest.mark.parametrize("reverse", [False, True])
+def test_only_a_page_that_reaches_the_end_of_a_region_asks_the_next(reverse):
+    async def test(rig):
+        db, posts, model = await filled(rig)
+        await split(rig, [key async for key in db.scan(prefix=ENTRIES, keys_only=True)][30])
+        await db.count()
+        for limit, lists in ((5, 1), (15, 2)):
+            async with db.transaction() as txn:
+                for table in (posts, posts.within(txn)):
+                    sent(db)
+                    page, requests = await table.index("author").page(1, limit=limit, reverse=reverse), sent(db)
+                    assert page.records == expected(model, 1, reverse=reverse)[:limit]
+                    assert (requests["ListEntries"], requests["KvScan"], requests["KvBatchGet"]) == (lists, 0, 1)
+
+    Rig((), [ROWS]).run(test)
+
+
+def test_a_pessimistic_page_finds_its_range_to_lock_in_the_list():
+    async def test(rig):
+        db, posts, _ = await filled(rig)
+        async with db.transaction(pessimistic=True) as txn:
+            await posts.within(txn).index("author").page(1, limit=5)
+            assert sent(db) == {"ListEntries": 1, "LockRange": 1}
+
+    Rig().run(test)
 
 
 @each_query
@@ -148,9 +181,7 @@ async def disturb(rng, rig, posts, model, kind):
     db, some = rig.other, rng.sample(sorted(model), 6)
     if kind == "split":
         keys = [key async for key in db.scan(prefix=rng.choice([ROWS, ENTRIES]), keys_only=True)]
-        Admin(rig.cluster).split_at([bound := encode_key(rng.choice(keys))])
-        while all(peer.region.start_key != bound for peer in rig.cluster.stores[0].store.peers.values()):
-            await asyncio.sleep(0.1)
+        await split(rig, rng.choice(keys))
     elif kind == "move":
         model.update({key: Post(key, rng.randrange(6), "x" * rng.choice([0, 300, 40_000])) for key in some})
         await posts.put_many(map(model.get, some))

@@ -176,20 +176,21 @@ def protect_scan(core: TxnCore, txn: TxnState, cursor: cursors.TxnCursor, deadli
     if cursor.limit is not None and (yield from can_lock_ranges(core, cursor.low, deadline.ms)):
         view = txn.view or ReadView((yield from core.timestamp(deadline.ms)))
         for _ in range(EXTENSIONS_MAX):
-            needed = yield from _extent(core, cursor, view, deadline)
+            needed = yield from _extent(core, txn, cursor, view, deadline)
             yield from protect_reading(core, txn, needed, deadline.ms)
             if txn.view is not None or needed == whole:
                 return
             view = ReadView(attempt.newest_ts)  # the snapshot that the scan will get
-            if not attempt.shared.outside(*(yield from _extent(core, cursor, view, deadline))):
+            if not attempt.shared.outside(*(yield from _extent(core, txn, cursor, view, deadline))):
                 return
     yield from protect_reading(core, txn, whole, deadline.ms)
 
 
-def _extent(core: TxnCore, scan: cursors.TxnCursor, view: ReadView, deadline: Deadline) -> Plan[Range]:
+def _extent(core: TxnCore, txn: TxnState, scan: cursors.TxnCursor, view: ReadView, deadline: Deadline) -> Plan[Range]:
     """The part of its range that a scan with a limit would pass."""
     cursor = cursors.open_cursor(structs.replace(scan.spec, projection=KEYS_ONLY), scan.own)
     cursor.view, cursor.deleted = view, scan.deleted
+    cursor.cache = txn.cache if view is txn.view else None
     while rows := (yield from cursors.next_page(core, cursor, deadline)):
         if cursor.limit == 0:
             return (rows[-1][0], scan.high) if scan.reverse else (scan.low, rows[-1][0] + b"\x00")

@@ -1,6 +1,6 @@
 """Lists at one timestamp: each region merges its ranges of entries, and follows them to the rows that it has (ADR 111).
 
-A list only saves requests. What it cannot tell, because of a lock, the end of a region or an older store, its caller
+A list only saves requests. What it cannot tell, because of a lock or an older store for example, its caller
 reads by plain scans and gets.
 """
 
@@ -33,6 +33,9 @@ from flaredb.txn.listing import RANGES_MAX, HeadedRange, Listing, Position
 SHARE_MIN = 128
 """Of a longer list, each of several regions is asked for so many entries, or for twice its share."""
 
+_Answers = list[tuple[Listing, PairsAnswer]]
+"""The requests that stores have answered with a list."""
+
 
 class FirstEntries(Struct):
     """The beginning of a list."""
@@ -50,13 +53,9 @@ def can_list(core: TxnCore) -> bool:
 
 
 def read(core: TxnCore, view: ReadView, listing: Listing, extra_key: bytes, deadline: Deadline) -> Plan[FirstEntries]:
-    """The entries that one round of requests tells. Rows in other regions take a second round."""
-    answers = yield from _fetch(core, view, listing, extra_key, deadline)
-    if len(answers) == 1 and answers[0][0].ranges == listing.ranges and has_only_values(answers[0][1].pairs):
-        first = first_in(answers[0][1])
-    else:
-        pages = {page.high if listing.reverse else page.low: page for each in answers for page in _pages(*each)}
-        first = _merged(listing, [pages.get(high if listing.reverse else low) for _, low, high in listing.ranges])
+    """The first entries and their rows. Rows that have not come with their entries take one more round."""
+    listing, answers = yield from _fetch_across(core, view, listing, extra_key, deadline)
+    first = _first_of(listing, answers)
     for _, answer in answers:
         first.values.update(values_in(answer, extra_key))
     if missing := [key for key in listing.row_keys(first.entries) if key not in first.values]:
@@ -75,7 +74,8 @@ def prefetch(
     if known.is_all or len(known.entries) == listing.limit:
         return
     extra_key = extra_key if cache.get(extra_key) is None else b""
-    for part, answer in (yield from _fetch(core, view, listing, extra_key, deadline)):
+    _, answers = yield from _fetch_across(core, view, listing, extra_key, deadline)
+    for part, answer in answers:
         for page in _pages(part, answer):
             cache.add_page(page)
         for key, value in values_in(answer, extra_key).items():
@@ -85,10 +85,28 @@ def prefetch(
 # ---------------------------------------------------------------- requests
 
 
-def _fetch(
+def _fetch_across(
     core: TxnCore, view: ReadView, listing: Listing, extra_key: bytes, deadline: Deadline
-) -> Plan[list[tuple[Listing, PairsAnswer]]]:
-    """Ask all regions at once. Result: the parts that they have listed."""
+) -> Plan[tuple[Listing, _Answers]]:
+    """Fetch a list, and go on once if it has reached the end of a region. The result's ranges are divided there."""
+    answers, reverse = (yield from _fetch(core, view, listing, extra_key, deadline)), listing.reverse
+    ranges, rests = list(listing.ranges), []
+    for part, _ in answers:
+        head, start, end = piece = part.ranges[0 if reverse else -1]
+        _, low, high = listing.ranges[at := listing.range_of(start)]
+        if (low, high) != (start, end):
+            ranges[at] = piece
+            rests.append((head, low, start) if reverse else (head, end, high))
+    if not rests or len(_first_of(listing, answers).entries) == listing.limit:
+        return listing, answers
+    deadline.note_progress()
+    more = structs.replace(listing, ranges=sorted(rests), skipped=0, followed=0)
+    answers += yield from _fetch(core, view, more, extra_key, deadline)
+    return structs.replace(listing, ranges=sorted(ranges + rests)), answers
+
+
+def _fetch(core: TxnCore, view: ReadView, listing: Listing, extra_key: bytes, deadline: Deadline) -> Plan[_Answers]:
+    """Ask all regions at once."""
     if not can_list(core):
         return []
     parts, began_ms = (yield from _divide(core, listing, deadline.ms)), core.now_ms()
@@ -157,6 +175,13 @@ def send(core: TxnCore, command: ListEntries, extra_key: bytes, deadline: Deadli
 
 
 # ---------------------------------------------------------------- answers
+
+
+def _first_of(listing: Listing, answers: _Answers) -> FirstEntries:
+    if len(answers) == 1 and answers[0][0].ranges == listing.ranges and has_only_values(answers[0][1].pairs):
+        return first_in(answers[0][1])
+    pages = {page.high if listing.reverse else page.low: page for each in answers for page in _pages(*each)}
+    return _merged(listing, [pages.get(high if listing.reverse else low) for _, low, high in listing.ranges])
 
 
 def first_in(answer: PairsAnswer) -> FirstEntries:
