@@ -240,4 +240,4 @@ def test_a_long_scan_of_an_index_reads_ever_more_rows_at_a_time(monkeypatch):
     with open_database(Clock()) as db:
         books = db.table("books", Book, key="id", indexes={"shelf": "shelf"})
         books.put_many([Book(number, 1) for number in range(128)])
-        assert requests_of(db, lambda: list(books.index("shelf").scan())).count("KvBatchGet") == 6
+        assert requests_of(db, lambda: list(books.index("shelf").scan())).count("KvBatchGet") == 5

@@ -22,6 +22,8 @@ READS = {
     "get_dict": (lambda db: list(db.get_dict([b"k002", b"none", b"k001"])), [b"k002", b"k001"]),
     "page": (lambda db: db.page(b"k", limit=2).records, [(b"k000", b"v"), (b"k001", b"v")]),
     "reverse": (lambda db: db.page(limit=1, reverse=True).records, [(b"k199", b"v")]),
+    "scan": (lambda db: list(db.scan(b"k1", limit=2, keys_only=True)), [b"k100", b"k101"]),
+    "long get_many": (lambda db: db.get_many(ROWS), [b"v"] * 200),
     "view": (lambda db: db.view(b"k19").page(limit=1).records, [(b"0", b"v")]),
 }
 each_read = pytest.mark.parametrize(("read", "expected"), READS.values(), ids=READS)
@@ -82,12 +84,18 @@ def test_large_values_are_all_returned(db):
         assert db.get_dict(large) == dict(db.page(prefix=b"large").records) == large
 
 
+def test_long_reads_that_fail_leave_the_short_ones_their_shortcut(db):
+    db.put_many(dict.fromkeys(ROWS, bytes(1_000)))
+    db.store.requests.clear()
+    assert (len(db.get_dict(ROWS)), len(db.get_dict([b"k001", b"k002"])), db.store.timestamps()) == (200, 2, 1)
+
+
 def test_a_read_across_regions_or_at_a_lock_takes_a_timestamp():
     client = Stepped()
     client.write({b"a": b"1", b"b": b"2", b"x": b"3"})
 
     def page(limit, reverse=False):
-        client.txns.single_read_credit = 0
+        client.txns.single_read_credit = [0, 0]
         answer = client.do(client.calls.first_rows(ScanSpec(b"a", b"z", limit=limit, reverse=reverse), b"", None))
         return answer and [key for key, _ in answer.pairs]
 
@@ -95,7 +103,7 @@ def test_a_read_across_regions_or_at_a_lock_takes_a_timestamp():
     assert client.do(client.calls.get_many([b"a", b"x"], None, None)) == [b"1", b"3"]
     client.rows.answer(Prewrite([Mutation(Op.PUT, b"b", b"new")], b"b", client.rows.timestamp(), 1, 1))
     assert [page(1), page(2)] == [[b"a"], None]
-    client.txns.single_read_credit = 0
+    client.txns.single_read_credit = [0, 0]
     assert client.do(client.calls.get_many([b"a", b"b"], None, None)) == [b"1", b"2"]
 
 
@@ -129,7 +137,7 @@ def test_a_definition_in_another_region_comes_from_a_lease_only_while_that_lasts
         )
         return answer and (answer.pairs, answer.extra_value)
 
-    assert (page(), client.txns.single_read_credit) == (None, 0)
+    assert (page(), client.txns.single_read_credit) == (None, [0, 0])
     now_ms = client.txns.now_ms()
     client.txns.read_leases[definition] = ReadLease(now_ms, known=KnownValue(b"1", 1, 2, now_ms + 500))
     assert page() == ([(b"x", b"row")], b"1")

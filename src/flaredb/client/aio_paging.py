@@ -57,5 +57,6 @@ async def read_page(
         if (newest := await calls._first_rows(spec, b"", timeout)) is not None:
             return query.page(newest.pairs)
         timeout = timeout and max(in_seconds(timeout) - (now_ms() - began_ms) / 1000, 0.001)
+        calls = calls.snapshot()  # its own scan would try the same again
     rows = calls.scan(query.low, query.high, start_after=last, reverse=reverse, limit=limit + 1, timeout=timeout)
     return query.page([row async for row in rows])

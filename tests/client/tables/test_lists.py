@@ -169,7 +169,7 @@ def test_queries_equal_sorted_lists(seed, monkeypatch):
         posts, store.cuts = filled(rng, db, [12, 40][seed % 2])
     with MemoryDatabase(store) as db:
         compare(rng, db, posts, 12 if seed else 4)
-    assert len({each.end_key for each in store.requests if isinstance(each, KvScan)} & set(store.cuts)) > 3
+    assert len({getattr(each, "end_key", None) for each in store.requests} & set(store.cuts)) > 3
 
 
 @pytest.mark.process

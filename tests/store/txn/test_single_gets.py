@@ -166,3 +166,16 @@ def test_a_batch_that_has_waited_for_its_turn_is_refused_by_a_former_leader(rig)
     rig.order(1, TransferLeader((next(peer for peer in rig.region.peers if peer.store_id != old.id),)))
     rig.run_until(lambda: rig.leader_of(1) not in (None, old))
     assert is_refused(rig.answered(waiting, old))
+
+
+@pytest.mark.parametrize("read", [lambda: page(limit=500), lambda: batch(KEY, *MANY, *MANY)], ids=["scan", "batch"])
+def test_a_long_read_gives_way_to_writers_and_to_short_reads(rig, read, monkeypatch):
+    assert rig.do(read()).is_remembered
+    assert rig.do(prewrite(rig.take_ts(), KEY, try_one_pc=True)).one_pc_commit_ts
+    assert rig.do(page()).is_remembered
+    assert is_refused(rig.do(read()))
+    assert rig.do(read()).is_remembered
+    monkeypatch.setattr(single_gets, "KEYS_BEFORE_ASKING", 1)
+    rig.grants_timestamps = False
+    assert rig.do(batch(KEY, OTHER)).is_remembered
+    assert is_refused(rig.do(read()))

@@ -139,6 +139,9 @@ def _run(store: StoreState, executor: ReadExecutor, peer: Peer, request: Request
                 store.expiring.set_present(command)
                 if type(command.command) is KvGet and not _may_get(store, peer, request, command.command):
                     return
+                if is_single_read(command.command) and not store.single_gets.admits(command.command):
+                    store.answer(request, refuse_read())
+                    return
             elif type(command.command) is KvGet and command.command.lease:
                 if store.space.is_full or not store.features.has(Feature.CONDITIONAL_WRITES):
                     command.command.lease = ASKS_LEASE  # reads must not use up the reserve, and 0.4 ends leases early

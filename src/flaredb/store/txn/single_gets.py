@@ -15,7 +15,7 @@ from typing import Any
 from flaredb.store.txn.pd_time import TimestampRequests
 from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.txn.answers import ConflictReason, GetAnswer, Listed, PairsAnswer, WriteConflict
-from flaredb.txn.commands import MAX_TS, Isolation, KvBatchGet, KvScan, ListEntries
+from flaredb.txn.commands import MAX_TS, SHORT_READ_ROWS, Isolation, KvBatchGet, KvScan, ListEntries
 
 KEYS_BEFORE_ASKING = 8_192
 """With so many keys PD is asked anyway, so that they can be forgotten. A lower number would let busy stores fill PD."""
@@ -40,13 +40,23 @@ def is_single_read(command: Any) -> bool:
 class SingleGets:
     """The keys and ranges that were read, each with the number of the request to PD that makes up for it."""
 
-    __slots__ = ("_keys", "_looks", "_pd_time", "_ranges")
+    __slots__ = ("_has_delayed", "_keys", "_looks", "_pd_time", "_ranges")
 
     def __init__(self, pd_time: TimestampRequests) -> None:
         self._pd_time = pd_time
         self._keys: dict[bytes, int] = {}
         self._ranges: dict[tuple[bytes, bytes], int] = {}
         self._looks = 0
+        self._has_delayed = False
+        """A commit has had to wait since the last long read was refused."""
+
+    def admits(self, read: Any) -> bool:
+        """False for a long read that could delay further commits, or leave no room for short ones. It must not run."""
+        rows = len(read.keys) if type(read) is KvBatchGet else read.limit if type(read) is KvScan else 0
+        if rows <= SHORT_READ_ROWS:
+            return True
+        has_delayed, self._has_delayed = self._has_delayed, False
+        return not has_delayed and len(self._keys) < KEYS_BEFORE_ASKING
 
     def note(self, key: bytes) -> None:
         """Remember a get."""
@@ -93,6 +103,11 @@ class SingleGets:
         if self._looks >= LOOKS_BEFORE_ASKING:
             self._looks = 0
             self._pd_time.request()
+        is_read = self._covers(keys)
+        self._has_delayed |= is_read
+        return is_read
+
+    def _covers(self, keys: Collection[bytes]) -> bool:
         ordered = sorted(keys) if self._ranges else []
         for low, high in self._ranges:
             if (at := bisect_left(ordered, low)) < len(ordered) and (not high or ordered[at] < high):

@@ -275,10 +275,10 @@ class TxnOperations:
         cursor = operations.cursor(spec)
         return cursor, lambda: operations.page(cursor)
 
-    def page(self, cursor: TxnCursor) -> Plan[list[Row]]:
-        """The cursor's next page. Result: [] at the end."""
+    def page(self, cursor: TxnCursor, deadline: Deadline | None = None) -> Plan[list[Row]]:
+        """The cursor's next page. Result: [] at the end. ``deadline``: that of a call which has begun already."""
         self.txn.check_open()
-        deadline = self._deadline()
+        deadline = deadline or self._deadline()
         if self.txn.protects_scans and cursor.passed is None and not cursor.is_over:
             yield from protect_scan(self.core, self.txn, cursor, deadline)
         cursor.view = yield from self._view(deadline.ms)

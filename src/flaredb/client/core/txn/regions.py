@@ -87,8 +87,8 @@ class TxnCore(Core):
         self.stores_limit_pages = False
         """A response was packed, so the stores are new enough to limit a page in bytes."""
 
-        self.single_read_credit = 0
-        """See single_reads.py."""
+        self.single_read_credit = [0, 0]
+        """Of short and of long reads: see single_reads.py."""
 
         self.admits_until_ms = 0
         """Until when new work needs a ticket (tickets.py); 0: it needs none."""

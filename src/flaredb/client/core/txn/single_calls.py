@@ -377,7 +377,12 @@ class _Scanning:
 def _own_page(operations: TxnOperations, cursor: cursors.TxnCursor) -> Plan[list[Row]]:
     if cursor.is_over:
         return []
-    rows = yield from operations.page(cursor)
+    deadline = operations._deadline()
+    if cursor.view is None and cursor.limit == cursor.page_rows:
+        if (newest := (yield from single_reads.scan(operations.core, cursor.spec, deadline))) is not None:
+            cursor.finished = cursor.is_over = True
+            return newest
+    rows = yield from operations.page(cursor, deadline)
     if cursor.is_over:
         operations.abandon()
     return rows

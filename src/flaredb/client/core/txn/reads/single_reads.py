@@ -1,4 +1,4 @@
-"""Small reads of several keys in one region that take no timestamp: a get_many, a page or a list (ADR 53).
+"""Reads of several keys in one region that take no timestamp: a get_many, a page, a scan or a list (ADR 53).
 
 A result counts only if the store says that it has remembered the read, which stores before 0.8 do not. Otherwise the
 plans result in None, and their caller reads with a timestamp.
@@ -24,11 +24,10 @@ from flaredb.model.features import Feature
 from flaredb.model.pages import size_of_rows
 from flaredb.model.region import Region
 from flaredb.txn.answers import PairsAnswer
-from flaredb.txn.commands import MAX_TS, Isolation, KvBatchGet, KvScan, ListEntries
+from flaredb.txn.commands import MAX_TS, SHORT_READ_ROWS, Isolation, KvBatchGet, KvScan, ListEntries
 from flaredb.txn.listing import Listing
 
-ROWS_MAX = 128
-"""A page asks for one more, to learn whether another page follows."""
+ROWS_MAX = 1_024
 
 RANGES_MAX = 32
 """Of a list. The store has to remember each."""
@@ -42,7 +41,11 @@ fifth of the attempts fail, for an older store, contention or large values, as f
 
 def get_many(core: TxnCore, keys: list[bytes], deadline: Deadline) -> Plan[dict[bytes, Any] | None]:
     """Read the pairs that exist."""
-    if not 0 < len(keys) <= ROWS_MAX or not (yield from _may_try(core, keys[0], deadline)):
+    if not 0 < (rows := len(keys)) <= ROWS_MAX:
+        return None
+    if rows > SHORT_READ_ROWS and (rows > core.options.batch_keys_max or sum(map(len, keys)) > PAGE_BYTES // 2):
+        return None
+    if not (yield from _may_try(core, keys[0], rows, deadline)):
         return None
     keys = sorted(set(keys))
     read = KvBatchGet(keys, MAX_TS, isolation=Isolation.RC_CHECK_TS, page_bytes=PAGE_BYTES)
@@ -51,7 +54,7 @@ def get_many(core: TxnCore, keys: list[bytes], deadline: Deadline) -> Plan[dict[
         answer = yield from _answer(ask_region(core, ends, lambda: read, deadline.ms, None, deadline.follows_progress))
     except Moved:
         return None
-    return dict(answer.pairs) if _counts(core, answer, True, deadline) else None
+    return dict(answer.pairs) if _counts(core, rows, answer, True, deadline) else None
 
 
 def first_rows(core: TxnCore, spec: ScanSpec, extra_key: bytes, deadline: Deadline) -> Plan[PairsAnswer | None]:
@@ -61,7 +64,7 @@ def first_rows(core: TxnCore, spec: ScanSpec, extra_key: bytes, deadline: Deadli
     before = _leased(core, extra_key)
     if extra_key and route is not None and not route.region.contains(at) and before is None:
         return None
-    if not 0 < limit <= ROWS_MAX + 1 or low >= high or not (yield from _may_try(core, low, deadline)):
+    if not 0 < limit <= ROWS_MAX or low >= high or not (yield from _may_try(core, low, limit, deadline)):
         return None
     is_whole = False
 
@@ -82,19 +85,30 @@ def first_rows(core: TxnCore, spec: ScanSpec, extra_key: bytes, deadline: Deadli
         yield from read_leases.note_read(core, extra_key, known.first_ts)
     has_rows = len(answer.pairs) == limit or (is_whole and answer.rest is None)
     has_all = has_rows and not (extra_key and answer.extra_value is None)
-    return answer if _counts(core, answer, has_all, deadline) else None
+    return answer if _counts(core, limit, answer, has_all, deadline) else None
+
+
+def scan(core: TxnCore, spec: ScanSpec, deadline: Deadline) -> Plan[list[Any] | None]:
+    """Read the rows of a scan with a limit, if its range lies in one region."""
+    route = core.cache.find(spec.low, core.now_ms())
+    if route is None or not route.region.contains_as_end(spec.high) or core.options.page_bytes < PAGE_BYTES:
+        return None
+    answer = yield from first_rows(core, spec, b"", deadline)
+    return None if answer is None else answer.pairs
 
 
 def first_entries(
     core: TxnCore, listing: Listing, extra_key: bytes, deadline: Deadline
 ) -> Plan[lists.FirstEntries | None]:
     """Read a list up to its limit, with its rows and the value of ``extra_key``, if one region has them all."""
-    if not (0 < len(listing.ranges) <= RANGES_MAX and listing.limit <= ROWS_MAX + 1 and lists.can_list(core)):
+    if not (0 < len(listing.ranges) <= RANGES_MAX and listing.limit <= SHORT_READ_ROWS and lists.can_list(core)):
         return None
     low, high = listing.bounds()
     keys = (high, extra_key, listing.stem, listing.stem + b"\xff") if listing.followed else (high, extra_key)
     route = core.cache.find(low, core.now_ms())
-    if route is None or not all(map(route.region.contains, keys)) or not (yield from _may_try(core, low, deadline)):
+    if route is None or not all(map(route.region.contains, keys)):
+        return None
+    if not (yield from _may_try(core, low, listing.limit, deadline)):
         return None
     command = ListEntries(low, high, MAX_TS, isolation=Isolation.RC_CHECK_TS, listing=listing, page_bytes=PAGE_BYTES)
     answer = yield from lists.send(core, command, extra_key, deadline)
@@ -103,10 +117,10 @@ def first_entries(
         first.values = lists.values_in(answer, extra_key)
         has_entries = first.is_all or len(first.entries) == listing.limit
         if has_entries and first.values.keys() >= {extra_key, *listing.row_keys(first.entries)}:
-            _add_credit(core, SUCCESS)
+            _add_credit(core, listing.limit, SUCCESS)
             return first
         deadline.note_progress()  # it may have been cut for its size
-    _add_credit(core, FAILURE)
+    _add_credit(core, listing.limit, FAILURE)
     return None
 
 
@@ -116,14 +130,14 @@ def _leased(core: TxnCore, key: bytes) -> KnownValue | None:
     return lease.known if lease and lease.known and core.now_ms() < lease.known.until_ms else None
 
 
-def _may_try(core: TxnCore, key: bytes, deadline: Deadline) -> Plan[bool]:
+def _may_try(core: TxnCore, key: bytes, rows: int, deadline: Deadline) -> Plan[bool]:
     if not core.features.has(Feature.SINGLE_GETS):
         yield from probe_features(core, key, deadline.ms)
         return False
-    if core.single_read_credit < 0:
-        core.single_read_credit += 1
+    if core.single_read_credit[is_long := rows > SHORT_READ_ROWS] < 0:
+        _add_credit(core, rows, 1)
         return False
-    return True
+    return not is_long or (core.read_window.size_bytes >= PAGE_BYTES and core.now_ms() >= core.small_pages_until_ms)
 
 
 def _answer(read: Plan[PairsAnswer]) -> Plan[PairsAnswer]:
@@ -134,13 +148,15 @@ def _answer(read: Plan[PairsAnswer]) -> Plan[PairsAnswer]:
         return PairsAnswer([])
 
 
-def _counts(core: TxnCore, answer: PairsAnswer, has_all: bool, deadline: Deadline) -> bool:
+def _counts(core: TxnCore, rows: int, answer: PairsAnswer, has_all: bool, deadline: Deadline) -> bool:
     if is_cut := answer.is_remembered and size_of_rows(answer.pairs) >= PAGE_BYTES:
         deadline.note_progress()
     counts = answer.is_remembered and has_all and not is_cut
-    _add_credit(core, SUCCESS if counts else FAILURE)
+    _add_credit(core, rows, SUCCESS if counts else FAILURE)
     return counts
 
 
-def _add_credit(core: TxnCore, amount: int) -> None:
-    core.single_read_credit = max(FAILURE, min(core.single_read_credit + amount, CREDIT_MAX))
+def _add_credit(core: TxnCore, rows: int, amount: int) -> None:
+    """Long reads fail more often, so they have a credit of their own."""
+    credit, is_long = core.single_read_credit, rows > SHORT_READ_ROWS
+    credit[is_long] = max(FAILURE, min(credit[is_long] + amount, CREDIT_MAX))
