@@ -83,6 +83,7 @@ TIMED: dict[str, list[tuple[str, int]]] = {
     "read_cache": [("wide_orders", 0)],
     "prefetched_keys": [("orders", 0), ("orders", 2)],
     "store_checks": [("wide_orders", 0), ("sums", 0)],
+    "lists": [("feeds", 0)],
     "read_leases": [("inserts", 0)],
 }
 """Those that are timed on real processes: names in LOADS, each with the delay of the client's link in milliseconds."""

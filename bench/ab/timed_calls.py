@@ -104,6 +104,12 @@ def _inserts(db: flaredb.Database, rng: Random) -> Call:
     return lambda: items.insert(Item(next(numbers), rng.randrange(100)))
 
 
+def _feeds(db: flaredb.Database, rng: Random) -> Call:
+    items = db.table("item", Item, key="item", indexes={"price": "price"})
+    items.put_many(Item(number, number % 20) for number in range(400))
+    return lambda: items.index("price").page(prefixes=rng.sample(range(20), 5), reverse=True, limit=20)
+
+
 LOADS = {
     "puts": Load("puts", _puts, 30),
     "busy_puts": Load("puts in 16 regions, 8 clients", _puts, 15, even_bounds(KEYS, 16), clients=8),
@@ -120,6 +126,7 @@ LOADS = {
     "wide_scans": Load("scans of 16,000 rows in 16 regions", _scans, 1, even_bounds(SCANNED_ROWS, 16)),
     "sums": Load("sums of 1,000 rows, written to another region", _sums, 4, [b"sum"]),
     "far_sums": Load("the same sums at 50 Mbit/s", _sums, 2, [b"sum"], mbit_per_s=50),
+    "feeds": Load("feeds of 20 records from 5 prefixes", _feeds, 15),
     "orders": Load("order entry", _orders, 5),
     "wide_orders": Load("order entry, a region per table", _orders, 5, [pack(("table", name)) for name in SCHEMAS]),
     "inserts": Load(

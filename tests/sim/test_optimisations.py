@@ -10,6 +10,7 @@ import pytest
 
 from flaredb.client.core.txn import conditional, read_leases
 from flaredb.client.core.txn.local_latches import LocalLatches
+from flaredb.client.core.txn.reads import lists
 from flaredb.client.core.txn.reads.read_ahead import ReadAhead
 from flaredb.client.core.txn.reads.read_cache import ReadCache
 from flaredb.client.core.txn.regions import TxnCore
@@ -88,6 +89,7 @@ USES: dict[str, tuple[Any, str, Callable[..., Any]]] = {
     "read_cache": (ReadCache, "get", succeeded),
     "prefetched_keys": (TxnDriver, "_ask_store", sent_with("extra_key")),
     "store_checks": (TxnDriver, "_ask_store", sent_with("checks")),
+    "lists": (lists, "send", called),
     "read_leases": (read_leases, "_take", called),
     "local_latches": (LocalLatches, "join", called),
     "outcome_cache": (TxnCore, "outcome_of", succeeded),

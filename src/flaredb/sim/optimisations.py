@@ -14,7 +14,7 @@ from random import Random
 from typing import Any, NamedTuple
 
 from flaredb.client.core.txn import read_leases, store_checks
-from flaredb.client.core.txn.reads import cached_reads, read_ahead
+from flaredb.client.core.txn.reads import cached_reads, lists, read_ahead
 from flaredb.client.core.txn.regions import TxnCore
 from flaredb.model.features import Feature, Features
 from flaredb.raft.steady import SteadyNode
@@ -100,6 +100,7 @@ OPTIMISATIONS = {
     "read_cache": Switch((TxnCore, "has_read_cache", False)),
     "prefetched_keys": Switch((cached_reads, "_can_join", _decline)),
     "store_checks": Switch((store_checks, "can_check", _decline)),
+    "lists": Switch((lists, "can_list", _decline), is_drawn=False),
     "read_leases": Switch((read_leases, "_count_use", read_leases._lease_of), is_drawn=False),
     "local_latches": Switch(client=lambda core: setattr(core, "latches", None)),
     "outcome_cache": Switch((TxnCore, "note_outcome", _decline)),
