@@ -35,7 +35,7 @@ async def compare_whole(reader, rows):
 def test_each_option_is_in_the_spec_and_has_a_case():
     of_range = {"self", "start", "end", "prefix", "start_at", "start_after", "cf", "timeout"}
     assert inspect.signature(aio.Database.scan).parameters.keys() - of_range == OPTIONS.keys()
-    assert {*ScanSpec.__struct_fields__, *Projection.__struct_fields__} - {
+    assert {*ScanSpec._fields, *Projection._fields} - {
         "low",
         "high",
         "projection",

@@ -14,6 +14,9 @@ from msgspec import Struct
 RANGES_MAX, ENTRIES_MAX = 256, 4_096
 """Of one request."""
 
+REMEMBERED_RANGES_MAX = 32
+"""Of one without a timestamp."""
+
 HeadedRange = tuple[bytes, bytes, bytes]
 """The head that all keys of a range begin with, and the range's bounds [low, high)."""
 

@@ -45,7 +45,7 @@ def list_entries(
         if (read_bytes := read_bytes + size_bytes) > READ_BYTES_MAX or merge.passed_rows > PASSED_ROWS_MAX:
             return PairsAnswer([], rest=command.start_key)
 
-    first, passed = [pair for _, _, pair in merge.entries[: listing.limit]], listing.limit - 1
+    first, passed = [pair for _, _, pair in merge.entries[: merge.limit]], merge.limit - 1
     if (room_bytes := command.page_bytes - size_of_rows(first)) <= 0:
         passed = rows_in_page(first, command.page_bytes) - 1
     stops: dict[int, Any] = {}
@@ -88,21 +88,29 @@ class _Merge:
         """All that were read, in the list's order."""
         self.expiries: dict[bytes, int] = {}
         self.passed_rows = 0
+        self.limit = listing.limit
+        """It falls if so many entries would not fit into a page."""
+        self._page_bytes = command.page_bytes
 
     def run(self, scan_each: ScanEach) -> Generator[int, None, None]:
-        listing, share = self._listing, 0
+        least = 0
         while numbers := list(self._open):
-            share = min(max(min(listing.limit // len(numbers) + 2, listing.limit), 2 * share), STEP_ROWS)
-            at_once = min(STEP_ROWS // share, STEP_RANGES)
-            for at in range(0, len(numbers), at_once):
-                yield from self._read(scan_each, numbers[at : at + at_once], share)
-            self.entries.sort(reverse=listing.reverse)
-            for _, number, _ in self.entries[listing.limit - 1 :]:
+            ranges = len(numbers)
+            while numbers:
+                share = min(max(min(self.limit // ranges + 2, self.limit), least), STEP_ROWS)
+                at_once = min(STEP_ROWS // share, STEP_RANGES)
+                yield from self._read(scan_each, numbers[:at_once], share)
+                del numbers[:at_once]
+            least = 2 * share
+            self.entries.sort(reverse=self._listing.reverse)
+            for _, number, _ in self.entries[self.limit - 1 :]:
                 self._open.pop(number, None)
 
     def _read(self, scan_each: ScanEach, numbers: list[int], share: int) -> Generator[int, None, None]:
         found, at = PairsAnswer([], expiries=self.expiries), 0
         rests = yield from scan_each(self._scan, [self._open[number] for number in numbers], share, found)
+        if self.limit > STEP_ROWS and (size_bytes := size_of_rows(found.pairs)):
+            self.limit = min(self.limit, self._page_bytes * len(found.pairs) // size_bytes + 1)
         for number, rest in zip(numbers, rests, strict=True):
             head, _, high = self._listing.ranges[number]
             begin, end = len(head), bisect_left(found.pairs, high, at, key=_KEY)  # the ranges ascend, in reverse too

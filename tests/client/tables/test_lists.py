@@ -319,6 +319,7 @@ def test_keys_are_those_that_get_takes(db):
         ({"prefixes": ["p1", ("p2", "open")]}, ValueError, "same number of values"),
         ({"prefixes": map(str, range(10**12))}, ValueError, "at most 1,000 prefixes"),
         ({"prefixes": OPEN, "end": datetime(2027, 1, 1)}, TypeError, "has aware datetimes"),
+        ({"prefix": OPEN[0], "start": datetime(2027, 1, 1), "end": MONDAY}, TypeError, "has aware datetimes"),
         ({"offset": -1}, ValueError, "offset must be"),
         ({"offset": True}, ValueError, "offset must be"),
         ({"prefixes": OPEN, "limit": -1}, ValueError, "limit"),

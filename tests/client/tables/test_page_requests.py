@@ -121,3 +121,12 @@ def test_a_count_takes_one_timestamp_and_notices_another_index(db, store, index)
     other.drop_index("by_state")
     with pytest.raises(flaredb.IndexNotReadyError):
         index.count("web")
+
+
+@pytest.mark.parametrize("value", [b"null", b""])
+def test_a_value_that_is_no_row_is_an_invalid_record(db, index, value):
+    db.put(pack(("table", "issues", "row", "web", 1)), value)
+    errors = []
+    assert (numbers(index.page("web", limit=3, on_invalid=errors.append).records), len(errors)) == ([0, 2], 1)
+    with pytest.raises(flaredb.CodecError):
+        index.page("web")

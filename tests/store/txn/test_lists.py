@@ -108,6 +108,21 @@ def test_a_list_in_many_steps_sees_one_moment(rig):
     assert is_refused(rig.do(listing(page_bytes=1 << 20, followed=3)))
 
 
+def test_a_merge_reads_little_more_than_fits_into_its_page(rig, monkeypatch):
+    monkeypatch.setattr(lists, "STEP_ROWS", 8)
+    monkeypatch.setattr(lists, "PASSED_ROWS_MAX", 40)
+    rig.put(*[b"e%02d" % number for number in range(90)])
+    assert shown(rig.do(listing(rig.take_ts(), page_bytes=10, limit=100))) == "e00 e01 | e02 a1 c2 | "
+
+
+def test_a_latch_between_the_ranges_is_no_obstacle_but_too_many_ranges_are(rig):
+    rig.drop = lambda _envelope: True
+    rig.ask(prewrite(rig.take_ts(), b"b1", b"d1", try_one_pc=True))
+    rig.round()
+    assert rig.do(listing()).is_remembered
+    assert is_refused(rig.do(listing(ranges=[(b"", b"x%02d" % at, b"x%02dz" % at) for at in range(33)])))
+
+
 def test_a_merge_among_very_many_rows_without_a_value_is_given_up(rig, monkeypatch):
     monkeypatch.setattr(lists, "PASSED_ROWS_MAX", 20)
     ts = rig.take_ts()

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from msgspec import Struct, structs
+from typing import NamedTuple
 
 from flaredb.client.core.limits import ClientOptions, check_range
 from flaredb.client.core.results import Row
 
 
-class Projection(Struct, frozen=True, kw_only=True):
+class Projection(NamedTuple):
     """What a scan returns of each row. The read cache keeps the pages of different projections apart."""
 
     keys_only: bool = False
@@ -25,22 +25,19 @@ class Projection(Struct, frozen=True, kw_only=True):
 WHOLE_ROWS, KEYS_ONLY = Projection(), Projection(keys_only=True)
 
 
-class _Bounds(Struct, frozen=True):
+class ScanSpec(NamedTuple):
+    """A scan of [low, high). Each option needs a case in tests/promises/test_scan_options.py."""
+
     low: bytes
     high: bytes
     """Empty: no bound."""
-
-
-class ScanSpec(_Bounds, frozen=True, kw_only=True):
-    """A scan of [low, high). Each option needs a case in tests/promises/test_scan_options.py."""
-
     limit: int | None = None
     reverse: bool = False
     projection: Projection = WHOLE_ROWS
 
     def over(self, low: bytes, high: bytes, limit: int | None) -> ScanSpec:
         """The same scan of another range."""
-        return structs.replace(self, low=low, high=high, limit=limit)
+        return self._replace(low=low, high=high, limit=limit)
 
 
 def check_scan(

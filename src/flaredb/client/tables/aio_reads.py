@@ -357,7 +357,7 @@ class Query(Generic[R]):
         index = None if self._index is None else self._declared.ready_index(definition, self._index)
         if wanted.incomparable:
             reasons = {layout.stem_of(index) + other: why for other, why in wanted.incomparable.items()}
-            others = Merge(operations, [(stem, *span(stem)) for stem in reasons], False, True, 1)
+            others = Merge(operations, [(stem, *span(stem)) for stem in sorted(reasons)], False, True, 1)
             await reader._run(others.fetch(1), timeout)
             for name, _ in others.take(1):
                 raise TypeError(next(why for stem, why in reasons.items() if name.startswith(stem)))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 
 from flaredb.client.core.results import Row
 from flaredb.client.core.scan_spec import check_scan
@@ -104,7 +105,8 @@ class Merge:
 
     def _prefetch(self, parts: list[_Part], limit: int) -> Plan[None]:
         operations, ranges = self._operations, [(part.head, part.cursor.low, part.cursor.high) for part in parts]
-        if not operations.txn.protects_scans:  # which must lock a range before it reads
+        do_ascend = all(before[2] <= after[1] for before, after in pairwise(ranges))
+        if do_ascend and not operations.txn.protects_scans:  # which must lock a range before it reads
             view = yield from operations._view((deadline := operations._deadline()).ms)
             listing = Listing(ranges, limit, self._reverse, parts[0].cursor.spec.projection.keys_only)
             yield from lists.prefetch(operations.core, view, self._cache, listing, b"", deadline)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Any
 
+from flaredb.client.core.errors import CodecError
 from flaredb.client.core.limits import Timeout, check_range
 from flaredb.client.core.results import Row
 from flaredb.client.core.txn.reads.lists import FirstEntries
@@ -223,7 +224,7 @@ class Matches:
 
     def _matching(self, entries: list[Row], rows: dict[bytes, bytes | None]) -> list[Found]:
         """Pre: the rows are in the order of their entries, and earlier matches are not among them."""
-        layout, index, seen, found = self._declared.layout, self._index, self._seen, []
+        index, seen, found = self._index, self._seen, []
         if index and len(rows) == len(entries) > 1 and have_entries(index, self.stem, entries, list(rows.values())):
             if seen is not None:
                 seen.update(rows)
@@ -231,14 +232,22 @@ class Matches:
         for entry, key in entries:
             if (row := rows.get(key, b"")) is None or (seen is not None and key in seen):
                 continue
-            if index and key in rows and (own := layout.entries_if_any(index, key, layout.row(key, row))) != [entry]:
-                first = self._wanted.first(self.stem, own, self._reverse)
+            if index and key in rows and (own := self._entries_of(index, key, row)) not in ([entry], None):
+                first = self._wanted.first(self.stem, own or [], self._reverse)
                 if first is None or (first != entry and (seen is None or isinstance(self._reader, Snapshot))):
                     continue
             if seen is not None:
                 seen.add(key)
             found.append((entry, key, row))
         return found
+
+    def _entries_of(self, index: StoredIndex, key: bytes, data: bytes) -> list[bytes] | None:
+        """None for a value that is no row. It counts as a match, so that its decoding reports it."""
+        layout = self._declared.layout
+        try:
+            return layout.entries_if_any(index, key, layout.row(key, data))
+        except CodecError:
+            return None
 
     def _confirm_index(self) -> None:
         if self._is_assumed:

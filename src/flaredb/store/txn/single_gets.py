@@ -16,6 +16,7 @@ from flaredb.store.txn.pd_time import TimestampRequests
 from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.txn.answers import ConflictReason, GetAnswer, Listed, PairsAnswer, WriteConflict
 from flaredb.txn.commands import MAX_TS, SHORT_READ_ROWS, Isolation, KvBatchGet, KvScan, ListEntries
+from flaredb.txn.listing import REMEMBERED_RANGES_MAX
 
 KEYS_BEFORE_ASKING = 8_192
 """With so many keys PD is asked anyway, so that they can be forgotten. A lower number would let busy stores fill PD."""
@@ -52,7 +53,9 @@ class SingleGets:
 
     def admits(self, read: Any) -> bool:
         """False for a long read that could delay further commits, or leave no room for short ones. It must not run."""
-        rows = len(read.keys) if type(read) is KvBatchGet else read.limit if type(read) is KvScan else 0
+        if type(read) is ListEntries:
+            return len(read.listing.ranges) <= REMEMBERED_RANGES_MAX and read.listing.limit <= SHORT_READ_ROWS
+        rows = len(read.keys) if type(read) is KvBatchGet else read.limit
         if rows <= SHORT_READ_ROWS:
             return True
         has_delayed, self._has_delayed = self._has_delayed, False
@@ -84,8 +87,9 @@ class SingleGets:
             self._pd_time.request()
         if (keys and self.is_full) or len(self._ranges) + len(ranges) > RANGES_MAX:
             return False
-        if txns is not None and txns.has_latches and _meets_latch(keys, ranges, txns):
-            return False
+        if txns is not None and txns.has_latches:
+            if any(map(txns.is_latched, keys)) or (ranges and txns.has_latch_between(ranges)):
+                return False
         self._ranges.update(dict.fromkeys(ranges, self._pd_time.next_number))
         self._keys.update(dict.fromkeys(keys, self._pd_time.next_number))
         if len(self._keys) >= KEYS_BEFORE_ASKING:
@@ -122,13 +126,6 @@ class SingleGets:
 
 def _followed_keys(pairs: list[Any], listed: Listed) -> list[bytes]:
     return [key for key, _ in pairs[sum(listed) :]]
-
-
-def _meets_latch(keys: list[bytes], ranges: list[tuple[bytes, bytes]], txns: RegionTxns) -> bool:
-    if ranges and txns.has_latch_between(ranges[0][0], ranges[-1][1]):
-        if any(txns.has_latch_between(low, high) for low, high in ranges):
-            return True
-    return any(map(txns.is_latched, keys))
 
 
 def refuse_get(key: bytes) -> GetAnswer:

@@ -8,8 +8,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
-from msgspec import structs
-
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClientError, ConflictError, NotSupportedError, RequestRefusedError
 from flaredb.client.core.retry import is_denial
@@ -188,7 +186,7 @@ def protect_scan(core: TxnCore, txn: TxnState, cursor: cursors.TxnCursor, deadli
 
 def _extent(core: TxnCore, txn: TxnState, scan: cursors.TxnCursor, view: ReadView, deadline: Deadline) -> Plan[Range]:
     """The part of its range that a scan with a limit would pass."""
-    cursor = cursors.open_cursor(structs.replace(scan.spec, projection=KEYS_ONLY), scan.own)
+    cursor = cursors.open_cursor(scan.spec._replace(projection=KEYS_ONLY), scan.own)
     cursor.view, cursor.deleted = view, scan.deleted
     cursor.cache = txn.cache if view is txn.view else None
     while rows := (yield from cursors.next_page(core, cursor, deadline)):

@@ -25,12 +25,9 @@ from flaredb.model.pages import size_of_rows
 from flaredb.model.region import Region
 from flaredb.txn.answers import PairsAnswer
 from flaredb.txn.commands import MAX_TS, SHORT_READ_ROWS, Isolation, KvBatchGet, KvScan, ListEntries
-from flaredb.txn.listing import Listing
+from flaredb.txn.listing import REMEMBERED_RANGES_MAX, Listing
 
 ROWS_MAX = 1_024
-
-RANGES_MAX = 32
-"""Of a list. The store has to remember each."""
 
 PAGE_BYTES = 4 * BYTES_MIN
 
@@ -101,7 +98,9 @@ def first_entries(
     core: TxnCore, listing: Listing, extra_key: bytes, deadline: Deadline
 ) -> Plan[lists.FirstEntries | None]:
     """Read a list up to its limit, with its rows and the value of ``extra_key``, if one region has them all."""
-    if not (0 < len(listing.ranges) <= RANGES_MAX and listing.limit <= SHORT_READ_ROWS and lists.can_list(core)):
+    if not (
+        0 < len(listing.ranges) <= REMEMBERED_RANGES_MAX and listing.limit <= SHORT_READ_ROWS and lists.can_list(core)
+    ):
         return None
     low, high = listing.bounds()
     keys = (high, extra_key, listing.stem, listing.stem + b"\xff") if listing.followed else (high, extra_key)
