@@ -6,6 +6,7 @@ from flaredb.rpc.timestamps import Timestamps
 from flaredb.sim.application import processes
 from flaredb.sim.application.accounts import Accounts
 from flaredb.sim.application.numbers import Numbers
+from flaredb.store.txn import single_gets
 from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.store.txn.single_gets import SingleGets
 from flaredb.txn.commands import KvBatchGet, KvScan
@@ -47,6 +48,7 @@ APPLICATION_MUTANTS = tuple(
     for name, patches, shape in [
         ("a get that is not remembered", lambda: [(SingleGets, "note", lambda *_: None)], ACCOUNTS),
         ("a page that is not remembered", lambda: _forgotten(KvScan), ACCOUNTS),
+        ("a followed row that is not remembered", lambda: [(single_gets, "_followed_keys", lambda *_: [])], ACCOUNTS),
         ("a batch that is not remembered", lambda: _forgotten(KvBatchGet), ACCOUNTS),
         (
             "a page beside a commit under way",
@@ -57,10 +59,19 @@ APPLICATION_MUTANTS = tuple(
 )
 APPLICATION_MUTANTS += (
     Mutant(
+        "a followed row beside a commit under way",
+        lambda: [(RegionTxns, "committing", lambda *_: frozenset())],
+        10,
+        "a snapshot changes|an earlier snapshot has more",
+        with_late_syncs(ACCOUNTS),
+        seconds=8,
+        setup=only_calls(Accounts, "update", "read_twice"),
+    ),
+    Mutant(
         "a late timestamp that serves the next callers",
         _late_response_serves_the_next,
         10,
-        "an id is not new",
+        "was received before",
         application("numbers", {"application_ms": 400}, timestamp_proxies=1, store_heartbeat_ms=100),
         seconds=10,
         setup=(*only_calls(Numbers, "take_ids"), (processes, "FAULTS", ("congestion",))),

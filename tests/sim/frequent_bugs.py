@@ -84,6 +84,8 @@ FREQUENT = {
     "a page that is not remembered": 2,
     "a batch that is not remembered": 2,
     "a list in a transaction that is not validated": 0,
+    "a followed row that is not remembered": 0,
+    "a followed row beside a commit under way": 0,
     "a backup that overlooks spans": 0,
     "an insert that checks nothing": 0,
     "a safe point that is only in memory": 0,

@@ -45,7 +45,7 @@ SCENARIOS = (
 )
 """The options that add a phase on a cluster of its own."""
 
-PARTS = ("accounts", "bookings", "jobs", "locks", "numbers")
+PARTS = ("accounts", "bookings", "catalogue", "jobs", "locks", "numbers")
 """The parts of the application (application/)."""
 
 APPLICATION_SHARE = 2 / 3
@@ -394,8 +394,8 @@ def draw_application(seed: int, seconds: int = 60, optimisations: dict[str, bool
     sound, or hardly any call of several requests would succeed.
     """
     rng, options = Random(f"{seed}/application options"), draw_plans(seed, seconds, optimisations).without_scenarios()
-    faults = Faults(order_ms=300, admin_ms=300, restart_ms_max=400, upgrade_ms=options.faults.upgrade_ms // 10)
-    faults.split_ms, faults.merge_ms = rng.choice((500, 1_000, 5_000)), rng.choice((0, 700))
+    faults = Faults(order_ms=500, admin_ms=500, restart_ms_max=400, upgrade_ms=options.faults.upgrade_ms // 10)
+    faults.split_ms, faults.merge_ms = rng.choice((300, 1_000)), rng.choice((0, 700))
     faults.application_ms = rng.choice((300, 1_000))
     for kind in (rng.choice(("crash", "aimed_crash", "partition", "pause")), rng.choice(options.faults.names())):
         setattr(faults, f"{kind}_ms", getattr(faults, f"{kind}_ms") or 1_500)
@@ -404,7 +404,8 @@ def draw_application(seed: int, seconds: int = 60, optimisations: dict[str, bool
     load.operation_ms, load.collects_garbage = rng.choice((1_000, 4_000)), options.workload.collects_garbage
     options.faults, options.workload = faults, load
     options.pd_members = options.pd_members if faults.pd_crash_ms or faults.pd_transfer_ms or faults.zone_ms else 1
-    options.stores, options.replicas, options.regions, options.regions_max = 4, 3, 1, 8
+    options.stores, options.replicas, options.regions = 4, 3, 1
+    options.regions_max = rng.choice((1, 10, 10))  # several shortcuts need a whole table in one region
     options.pd = replace(options.pd, replication=ReplicationConfig(max_replicas=3), split_keys=(), initial_stores=4)
     options.store = options.store.changed(
         raft_base_tick_interval_ms=50,

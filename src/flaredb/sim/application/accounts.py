@@ -73,7 +73,7 @@ class Accounts(Part):
     def calls(self) -> list[Call]:
         """See Part."""
         frequent: list[Call] = [self.transfer, self.update, self.read, self.read_after_snapshot]
-        return [*frequent * 3, self.outrank, self.outrank, self.read_pages, self.change_index]
+        return [*frequent * 3, self.outrank, self.outrank, self.read_twice, self.read_pages, self.change_index]
 
     async def prepare(self, on: Connection) -> None:
         """See Part."""
@@ -161,6 +161,16 @@ class Accounts(Part):
             for row in await self._checked(query, table.within(snapshot), known):
                 missed = f"an earlier snapshot has more than {query.text}: {row}, not {later[row.key]}"
                 expect(row.version <= later[row.key].version, missed)
+
+    async def read_twice(self, on: Connection) -> None:
+        """A snapshot stays the same when the commits that were under way have ended."""
+        query, known = self._query(), dict(self._newest)
+        async with on.db.snapshot() as snapshot:
+            table = on.declared(_table).within(snapshot)
+            first = await self._checked(query, table, known)
+            await asyncio.sleep(LATE_WRITES_S)
+            second = await self._checked(query, table, known)
+        expect(first == second, f"a snapshot changes: {query.text} gives {first}, and then {second}")
 
     async def read_pages(self, on: Connection) -> None:
         """Follow cursors to the end, and count."""

@@ -6,13 +6,14 @@ import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from flaredb import aio, errors
 from flaredb.client.txn.cores import txn_core
 from flaredb.recipes import LeaseLostError
 from flaredb.sim.application.accounts import Accounts
 from flaredb.sim.application.bookings import Bookings
+from flaredb.sim.application.catalogue import Catalogue
 from flaredb.sim.application.jobs import Jobs
 from flaredb.sim.application.locks import Locks
 from flaredb.sim.application.numbers import Numbers
@@ -52,6 +53,7 @@ class Application:
         parts: dict[str, Part] = {
             "accounts": Accounts(rng),
             "bookings": Bookings(rng),
+            "catalogue": Catalogue(rng),
             "jobs": Jobs(rng),
             "locks": Locks(rng, lambda: cluster.wall_clocks.have_agreed),
             "numbers": Numbers(rng),
@@ -74,6 +76,12 @@ class Application:
         if self._running:
             self._await("end its calls and close its clients", list(self._running.values()))
             self._finish("audit its data", [part.audit for part in self._parts])
+
+    def split(self) -> None:
+        """Split a region at a row, an index entry, a job or the like."""
+        rows = (node.disk.engine.scan("txn-latest", b"", None) for node in self._cluster.stores if node.store)
+        if keys := sorted({key for of_store in rows for key, _ in of_store}):
+            self._cluster.admin.split_at([self._rng.choice(keys)])
 
     def strike(self) -> None:
         """Delay the responses to one process, each server's differently; or pause it, cut it off, or restart it."""
@@ -115,7 +123,7 @@ class Application:
                     on = Connection(db, aio.Client(addresses, timeout=timeout_s))
                     try:
                         await self._insist(process.name, _connect, on)
-                        switch_client(txn_core(db._client._core), self._cluster.options.optimisations)
+                        self._instrument(process.name, db._client)
                         await work(process.name, on)
                     finally:
                         await on.raw.close()
@@ -123,6 +131,13 @@ class Application:
                 loop.fail(error)
 
         return loop.create_task(main())
+
+    def _instrument(self, name: str, client: Any) -> None:
+        """Switch a connected client's optimisations, and check every timestamp that it gets."""
+        switch_client(txn_core(client._core), self._cluster.options.optimisations)
+        timestamps, checking = client._driver.transactional()._timestamps, self._cluster.pd_clients.checking
+        ask = timestamps.ask
+        timestamps.ask = lambda done, *more: ask(checking(name, done), *more)
 
     async def _serve(self, name: str, on: Connection) -> None:
         await asyncio.gather(*(self._keep_calling(name, on) for _ in range(CALLERS)))

@@ -213,7 +213,7 @@ class Convergence:
         core = cluster.pd.core
         assert core is not None
         news = [record.region.start_key or b"a" for record in core.regions]
-        news = [key + b"\0" if key in cluster.expiry.of_key else key for key in news]
+        news = list(dict.fromkeys(key + b"\0" if key in cluster.expiry.of_key else key for key in news))
         waiting = len(keys) + len(news)
         first = len(cluster.history.records)
 

@@ -48,6 +48,7 @@ class Nemesis:
         """Schedule all faults of this run."""
         self.began_us = self.world.now_us
         faults = self.cluster.options.faults
+        split = self.cluster.application.split if self.cluster.options.workload.applications else self._split
         for name, mean_ms, strike in (
             ("crash", faults.crash_ms, self._crash),
             ("power cut", faults.power_cut_ms, self._power_cut),
@@ -61,7 +62,7 @@ class Nemesis:
             ("sync failure", faults.sync_failure_ms, self._fail_sync),
             ("disk full", faults.disk_full_ms, self._fill_disk),
             ("clock", faults.clock_ms, self._change_clock),
-            ("split", faults.split_ms, self._split),
+            ("split", faults.split_ms, split),
             ("order", faults.order_ms, self.cluster.mover.act),
             ("new store", faults.new_store_ms, self._add_store),
             ("admin", faults.admin_ms, self.cluster.admin.act),
@@ -299,7 +300,7 @@ class Nemesis:
         if not leaders or len({region.id for _, region in leaders}) >= self.cluster.options.regions_max:
             return
         node, region = self._rng.choice(leaders)
-        keys = self._split_keys(node, region)
+        keys = self._split_keys(region)
         if keys:
             self.world.trace(node.name, "split", f"r{region.id} at {keys!r}")
             command = Split(keys, region.epoch.conf_ver)
@@ -311,11 +312,8 @@ class Nemesis:
         if len(self.cluster.stores) < self.cluster.options.stores_max:
             self.cluster.add_store()
 
-    def _split_keys(self, node: StoreNode, region: Region) -> tuple[bytes, ...]:
+    def _split_keys(self, region: Region) -> tuple[bytes, ...]:
         rng = self._rng
-        if self.cluster.options.workload.applications:  # at a row, an index entry, a job or the like
-            rows = list(node.disk.engine.scan("txn-latest", region.start_key + b"\x00", region.end_key or None))
-            return tuple(sorted(key for key, _ in rng.sample(rows, min(len(rows), rng.choice((1, 2))))))
         found = {b"k%03d" % rng.randrange(1_000) for _ in range(rng.choice((1, 1, 2, 4)))}
         keys = map(self.cluster.upgrades.split_key, sorted(found))
         return tuple(sorted(key for key in keys if region.contains(key) and key != region.start_key))

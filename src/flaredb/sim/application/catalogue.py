@@ -1,0 +1,45 @@
+"""Plain keys that are replaced all at once, and read in ranges. A read has all keys of its range, of one edition."""
+
+from __future__ import annotations
+
+from flaredb import aio
+from flaredb.sim.application.part import Call, Connection, Part, expect
+
+PREFIX = b"app/catalogue/"
+KEYS = [b"%b%02d" % (PREFIX, number) for number in range(16)]
+
+
+class Catalogue(Part):
+    """Writes are rare, so most reads meet no lock, and take their shortcuts."""
+
+    def calls(self) -> list[Call]:
+        """See Part."""
+        return [self.prepare, *[self.browse] * 9]
+
+    async def prepare(self, on: Connection) -> None:
+        """Write a new edition."""
+
+        async def work(txn: aio.Transaction) -> None:
+            await txn.delete_range(prefix=PREFIX)
+            await txn.put_many(dict.fromkeys(KEYS, b"%x" % self.rng.getrandbits(32)))
+
+        await on.db.run_transaction(work)
+
+    async def audit(self, on: Connection) -> None:
+        """See Part."""
+        expect(len(set(await on.db.get_many(KEYS))) == 1, "the catalogue has several editions")
+
+    async def browse(self, on: Connection) -> None:
+        """Read a page of a random range, and perhaps count that."""
+        rng = self.rng
+        (first, end), limit, reverse = sorted(rng.sample(range(len(KEYS)), 2)), rng.choice((3, 50)), rng.random() < 0.3
+        page = await on.db.page(KEYS[first], KEYS[end], limit=limit, reverse=reverse)
+        rows, cursor = page.records, page.cursor
+        about = f"a page of the catalogue from {first} to {end} ({reverse=}, {limit=}) gives {rows}"
+        wanted = sorted(KEYS[first:end], reverse=reverse)
+        expect([key for key, _ in rows] == wanted[:limit], f"a list has the wrong rows: {about}")
+        expect(bool(cursor) == (len(wanted) > limit), f"a list has the wrong cursor, {cursor}: {about}")
+        expect(len({value for _, value in rows}) == 1, f"a list has several editions: {about}")
+        if rng.random() < 0.3:
+            count = await on.db.count(KEYS[first], KEYS[end])
+            expect(count == len(wanted), f"a count of {len(wanted)} keys gives {count}")
