@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 from flaredb.pd.cluster.settings import ReplicationConfig
+from flaredb.sim.application import processes
 from flaredb.sim.options import PARTS, Faults, SimOptions, Workload, txn_split_keys
 from flaredb.sim.system.disk import DiskSpeed
 from flaredb.sim.system.network import Weather
@@ -142,7 +143,7 @@ def application(part: str, faults: dict[str, int] | None = None, **changes: Any)
 
 def only_calls(part: type, *names: str) -> tuple[tuple[Any, str, Any], ...]:
     """A setup in which a part of the application makes only these calls."""
-    return ((part, "calls", lambda self: [getattr(self, name) for name in names]),)
+    return ((part, "calls", lambda self: [getattr(self, name) for name in names]), (processes, "RACING_SHARE", 0))
 
 
 FAR = Weather(delay_us_min=5 * MS, delay_us_max=20 * MS)

@@ -399,7 +399,7 @@ def draw_application(seed: int, seconds: int = 60, optimisations: dict[str, bool
     faults.application_ms = rng.choice((300, 1_000))
     for kind in (rng.choice(("crash", "aimed_crash", "partition", "pause")), rng.choice(options.faults.names())):
         setattr(faults, f"{kind}_ms", getattr(faults, f"{kind}_ms") or 1_500)
-    load = Workload(writers=0, once=0, pinned=0, applications=4, think_ms=rng.choice((60, 150)))
+    load = Workload(writers=0, once=0, pinned=0, applications=4, think_ms=rng.choice((40, 100)))
     load.parts = {name: rng.choice((0, 1, 1)) for name in PARTS} | {"accounts": rng.choice((1, 4))}
     load.operation_ms, load.collects_garbage = rng.choice((1_000, 4_000)), options.workload.collects_garbage
     options.faults, options.workload = faults, load

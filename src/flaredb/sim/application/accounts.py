@@ -75,6 +75,11 @@ class Accounts(Part):
         frequent: list[Call] = [self.transfer, self.update, self.read, self.read_after_snapshot]
         return [*frequent * 3, self.outrank, self.outrank, self.read_twice, self.read_pages, self.change_index]
 
+    def races(self) -> list[list[Call]]:
+        """See Part."""
+        overtaking: list[Call] = [self.update, self.read_after_snapshot]
+        return [*[overtaking] * 3, [self.update, self.read_twice], [self.transfer, self.read], [self.outrank]]
+
     async def prepare(self, on: Connection) -> None:
         """See Part."""
         await on.declared(_table).put_many(Account(*key) for key in KEYS)

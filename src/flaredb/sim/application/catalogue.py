@@ -33,7 +33,7 @@ class Catalogue(Part):
         """Read a page of a random range, and perhaps count that."""
         rng = self.rng
         (first, end), limit, reverse = sorted(rng.sample(range(len(KEYS)), 2)), rng.choice((3, 50)), rng.random() < 0.3
-        page = await on.db.page(KEYS[first], KEYS[end], limit=limit, reverse=reverse)
+        page = await on.db.page(start=KEYS[first], end=KEYS[end], limit=limit, reverse=reverse)
         rows, cursor = page.records, page.cursor
         about = f"a page of the catalogue from {first} to {end} ({reverse=}, {limit=}) gives {rows}"
         wanted = sorted(KEYS[first:end], reverse=reverse)

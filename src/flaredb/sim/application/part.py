@@ -36,6 +36,10 @@ class Part:
         """The calls among which a caller chooses; frequent ones are repeated."""
         raise NotImplementedError
 
+    def races(self) -> list[list[Call]]:
+        """Sets of calls that all callers make for a while. Other calls would hide their bugs, as by a lock."""
+        return [self.calls()]
+
     async def prepare(self, on: Connection) -> None:
         """Write the first data, before any fault. Called again if it fails."""
 

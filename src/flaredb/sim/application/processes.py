@@ -35,6 +35,9 @@ DISTANCE_US = 15 * MS
 HASTY_SHARE, HASTY_S_MAX = 0.15, 0.05
 """So many calls are cancelled at a random moment within this time."""
 
+RACING_SHARE, RACE_US = 0.7, 600 * MS
+"""For this share of the time, all callers make the same few calls, which change at this interval."""
+
 PATIENCE_SECONDS = 120
 FAULTS = ("congestion",) * 6 + ("pause", "pause", "cut", "death")
 EXPECTED = (
@@ -60,12 +63,14 @@ class Application:
         }
         self._parts = {part: weight for name, part in parts.items() if (weight := self._workload.parts[name])}
         self._running: dict[Process, asyncio.Task[None]] = {}
+        self._race: list[Call] = []
         self.outcomes = Counter[Outcome]()
 
     def start(self) -> None:
         """Write the first data, and start the processes. Errors: Violation."""
         if self._workload.applications and self._parts:
             self._finish("prepare its data", [part.prepare for part in self._parts])
+            self._change_race()
             for number in range(self._workload.applications):
                 process = Process(self._cluster.network, f"app{number}")
                 self._running[process] = self._boot(process, self._serve)
@@ -139,14 +144,20 @@ class Application:
         ask = timestamps.ask
         timestamps.ask = lambda done, *more: ask(checking(name, done), *more)
 
+    def _any_part(self) -> Part:
+        return self._rng.choices(list(self._parts), list(self._parts.values()))[0]
+
+    def _change_race(self) -> None:
+        self._race = self._rng.choice(self._any_part().races()) if self._rng.random() < RACING_SHARE else []
+        self._world.after(RACE_US, self._change_race)
+
     async def _serve(self, name: str, on: Connection) -> None:
         await asyncio.gather(*(self._keep_calling(name, on) for _ in range(CALLERS)))
 
     async def _keep_calling(self, name: str, on: Connection) -> None:
         rng, workload = self._rng, self._workload
         while not self._cluster.is_healing:
-            (part,) = rng.choices(list(self._parts), list(self._parts.values()))
-            call = rng.choice(part.calls())
+            call = rng.choice(self._race or self._any_part().calls())
             limit_s = rng.random() * HASTY_S_MAX if rng.random() < HASTY_SHARE else rng.choice((0.5, 1.5, 3))
             with self._recorded(name, call):
                 async with asyncio.timeout(limit_s):
