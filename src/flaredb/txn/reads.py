@@ -86,6 +86,9 @@ CHUNK_KEYS = 64
 
 FEW_KEYS = 4
 
+ROWS_PER_GET = 3
+"""A key of a batch takes about as long as so many rows of a scan."""
+
 QUICK_ROWS_MIN = 64
 """With fewer rows, the fixed costs of a step matter more than theirs."""
 
@@ -109,6 +112,14 @@ _NOTHING: _Met = (None, 0, 0)
 
 class QuickStep(int):
     """The bytes of a step whose many rows needed no look one by one, so that it took a fraction of the usual time."""
+
+    rows: int
+    """It took as long as a scan of so many such rows."""
+
+    def __new__(cls, size_bytes: int, rows: int) -> QuickStep:
+        step = super().__new__(cls, size_bytes)
+        step.rows = rows
+        return step
 
 
 def refuse_old(command: ReadCommand, safe_point: int) -> GetAnswer | PairsAnswer | None:
@@ -404,7 +415,7 @@ def _count(count: CountKeys, view: View, region: _Bounds) -> Generator[int, None
         others = chunk.rows if needs_keys else _without_lasting(chunk.rows, command.version)
         if lasting := len(chunk.rows) - len(others):
             keys += lasting
-            yield QuickStep(lasting * HEAD_BYTES)
+            yield QuickStep(lasting * HEAD_BYTES, lasting * 3 // 4)
         if others or not lasting:
             encoded_keys, rows = [row[0] for row in others], [row[1] for row in others]
             yield from _add_pairs(command, view, decode_keys(encoded_keys), encoded_keys, rows, chunk.locked, found)
@@ -507,7 +518,11 @@ def _add_pairs(
     if is_plain and max(filter(None, rows), default=b"") < _bound_of(PUT, command.version):
         value = slice(0) if key_only else slice(HEAD_BYTES, None)
         pairs += [(key, row[value]) for key, row in zip(keys, rows, strict=True) if row]
-        yield QuickStep(size_bytes) if len(rows) >= QUICK_ROWS_MIN else size_bytes
+        if len(rows) >= QUICK_ROWS_MIN and isinstance(command, KvScan):
+            size_bytes = QuickStep(size_bytes, len(rows))
+        elif len(rows) >= QUICK_ROWS_MIN and command.version == MAX_TS:  # other batches can go on in a later step
+            size_bytes = QuickStep(size_bytes, len(rows) * ROWS_PER_GET)
+        yield size_bytes
         return
     for key, encoded, row in zip(keys, encoded_keys, rows, strict=True):
         if is_plain and row is not None and row[1:9] <= version:

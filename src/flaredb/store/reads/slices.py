@@ -56,8 +56,8 @@ GET_BYTES = 512
 SCAN_BYTES = 8 * KIB
 """Cost of starting a scan, in bytes."""
 
-QUICK_STEPS = 3
-"""So many of a transactional read's quick steps count as one of its others."""
+QUICK_ROW_BYTES = 128
+"""The cost of a row in a QuickStep, unless half of its size is more."""
 
 KEYS_PER_GET = 8
 """How many keys of a batch are looked up at once, if their values are short. More would not be faster."""
@@ -181,9 +181,11 @@ class ReadJob:
                 return done.value
             if not isinstance(asked, CountKeys | EstimateSize):  # which keep no rows
                 self.size_bytes += size_bytes
-            work_bytes = SLICE_BYTES if view is None else SCAN_BYTES + 4 * size_bytes  # rows can be few and short
-            work_bytes = size_bytes + min(work_bytes, SLICE_BYTES // 2)
-            self.left_bytes -= work_bytes // QUICK_STEPS if type(size_bytes) is QuickStep else work_bytes
+            if type(size_bytes) is QuickStep:
+                self.left_bytes -= max(size_bytes.rows * QUICK_ROW_BYTES, size_bytes // 2)
+            else:
+                work_bytes = SLICE_BYTES if view is None else SCAN_BYTES + 4 * size_bytes  # rows can be few and short
+                self.left_bytes -= size_bytes + min(work_bytes, SLICE_BYTES // 2)
             if self.left_bytes <= 0:
                 self._check_size()
                 if view is not None and scanned is not None:
