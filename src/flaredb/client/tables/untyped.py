@@ -61,7 +61,7 @@ class StoredTable(Declaration[VersionedRow]):
         """There is no class that they could mislead."""
         return row | defaults
 
-    def own_type(self, column: Column) -> type | None:
+    def own_type(self, column: Column) -> Any:
         """There is no class that could store a value in another form."""
         return column.own_type
 
