@@ -117,7 +117,7 @@ class PeerTarget:
         """A MsgSnapshot of any content, its rows already here; refused as the server would ask, or taken."""
         envelope = self.envelope(MessageType.MsgSnapshot)
         (envelope,) = self._through_the_wire([envelope]) or (None,)
-        if envelope is None or self.store.snapshot_refusal(envelope) is not None:
+        if not isinstance(envelope, RaftEnvelope) or self.store.snapshot_refusal(envelope) is not None:
             return
         self.step([SnapshotReceived(envelope, self.files.save([]))])
 
