@@ -125,7 +125,7 @@ LOADS = {
     "scans": Load("scans of 16,000 rows", _scans, 1),
     "wide_scans": Load("scans of 16,000 rows in 16 regions", _scans, 1, even_bounds(SCANNED_ROWS, 16)),
     "sums": Load("sums of 1,000 rows, written to another region", _sums, 4, [b"sum"]),
-    "far_sums": Load("the same sums at 50 Mbit/s", _sums, 2, [b"sum"], mbit_per_s=50),
+    "far_sums": Load("the same sums at 10 Mbit/s", _sums, 2, [b"sum"], mbit_per_s=10),
     "feeds": Load("feeds of 20 records from 5 prefixes", _feeds, 15),
     "orders": Load("order entry", _orders, 5),
     "wide_orders": Load("order entry, a region per table", _orders, 5, [pack(("table", name)) for name in SCHEMAS]),
