@@ -104,7 +104,7 @@ def main(argv: list[str] | None = None) -> None:
     elif arguments.before or arguments.set:
         parser.error("--off with --before or --set needs --works")
     else:
-        groups = [(name,) for name in (*gains.TIMED, *gains.GAINS)] if "each" in off else [off]
+        groups = [(name,) for name in {**gains.TIMED, **gains.GAINS}] if "each" in off else [off]
         print_markdown(gains.timed_table(groups, arguments.seed, arguments.rounds or 40))
         print()
         print_markdown(gains.table(groups, arguments.seed))

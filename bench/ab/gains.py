@@ -82,9 +82,12 @@ TIMED: dict[str, list[tuple[str, int]]] = {
     "parallel_regions": [("wide_scans", 0), ("wide_scans", 2)],
     "read_cache": [("wide_orders", 0)],
     "prefetched_keys": [("orders", 0), ("orders", 2)],
-    "store_checks": [("wide_orders", 0), ("sums", 0)],
+    "store_checks": [("wide_orders", 0), ("sums", 0), ("far_sums", 20)],
     "lists": [("feeds", 0)],
     "read_leases": [("inserts", 0)],
+    "outcome_cache": [("locked_gets", 20)],
+    "batched_apply": [("puts", 0), ("busy_puts", 0)],
+    "fewer_heartbeats": [("spread_puts", 0)],
 }
 """Those that are timed on real processes: names in LOADS, each with the delay of the client's link in milliseconds."""
 

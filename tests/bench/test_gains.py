@@ -28,16 +28,17 @@ def cells(line: str) -> list[str]:
 
 
 def test_every_switch_has_a_workload_and_a_published_gain() -> None:
-    assert sorted([*gains.TIMED, *gains.GAINS]) == sorted(OPTIMISATIONS)
+    assert {*gains.TIMED, *gains.GAINS} == OPTIMISATIONS.keys()
+    only_timed = {name: cases for name, cases in gains.TIMED.items() if name not in gains.GAINS}
     page = (Path(__file__).parents[2] / "bench/README.md").read_text(encoding="utf-8")
     section = page.split("\n## Optimisations\n")[1].split("\n## ")[0]
     rows = [cells(line) for line in section.splitlines() if line.startswith("| `")]
     timed_rows, rows = rows[: -len(gains.GAINS)], rows[-len(gains.GAINS) :]
     assert [row[:3] for row in timed_rows] == [
-        [name, LOADS[load].title, str(delay_ms)] for name, cases in gains.TIMED.items() for load, delay_ms in cases
+        [name, LOADS[load].title, str(delay_ms)] for name, cases in only_timed.items() for load, delay_ms in cases
     ]
     gaining = {row[0] for row in timed_rows if float(row[-1].split("(")[1].split()[0]) > 1}
-    assert gains.TIMED.keys() - gaining <= {"read_cache"}  # prefetched_keys needs it
+    assert only_timed.keys() - gaining <= {"read_cache"}  # prefetched_keys needs it
     assert [row[:3] for row in rows] == [
         [name, workload.title, figures.replace(",", " /")] for name, (workload, figures) in gains.GAINS.items()
     ]
@@ -125,6 +126,6 @@ def test_every_timed_call_crosses_the_delayed_link(load: str) -> None:
 @pytest.mark.timeout(1_800)  # the survey deletes a million keys twice
 @pytest.mark.parametrize("name", gains.GAINS)
 def test_each_still_gains(name: str, capsys: pytest.CaptureFixture[str]) -> None:
-    ab.main(["--off", name])
+    ab.main(["--off", name, "--rounds", "1"])
     row = cells(capsys.readouterr().out.splitlines()[-1])
     assert name in ON_REAL_STORES or shows_gain(row), row
