@@ -71,13 +71,14 @@ def main(argv: list[str]) -> None:
     options = parser.parse_args(argv)
     with FlareCluster(stores=1, has_defaults=True) as cluster, flaredb.open(cluster.url, timeout=60) as db:
 
-        def cost(call: Callable[[], object]) -> float:
-            before = time.process_time() + cpu_seconds(cluster.pids)
+        def cost(call: Callable[[], object]) -> tuple[float, float]:
+            client_s, store_s = time.process_time(), cpu_seconds(cluster.pids)
             call()
-            return time.process_time() + cpu_seconds(cluster.pids) - before
+            client_s = time.process_time() - client_s
+            return client_s + cpu_seconds(cluster.pids) - store_s, client_s
 
         table = db.table("flights", Flight, key="id", indexes={"by_plane": ("tailnum", "time_hour")})
-        print(f"load: {cost(lambda: table.load(map(flight, range(options.rows)))):.2f} s")
+        print(f"load: {cost(lambda: table.load(map(flight, range(options.rows))))[0]:.2f} s")
         table.to_arrow(limit=1)
         calls: dict[str, Callable[[], object]] = {
             "scan": lambda: deque(table.scan(), 0),
@@ -86,7 +87,9 @@ def main(argv: list[str]) -> None:
         }
         runs = in_turns(calls, options.rounds, lambda name: cost(calls[name]))
         for name, took in runs.items():
-            print(f"{name}: {statistics.median(took):.2f} s, {median_ratio(took, runs['scan']):.2f} scans")
+            both, client = (median_ratio(took, runs["scan"], at) for at in (0, 1))
+            seconds = statistics.median(each[0] for each in took)
+            print(f"{name}: {seconds:.2f} s, {both:.2f} scans; in the client alone {client:.2f}")
         with tempfile.TemporaryDirectory() as folder:
             for words in () if options.no_commands else ("export flights", "import --key-column id copy"):
                 command = [sys.executable, "-c", COMMAND, "table", *words.split(), f"{folder}/flights.parquet"]
