@@ -100,7 +100,8 @@ class Admission:
         lane.stores.add(store_id)
         is_new, ticket.requests = not ticket.requests, ticket.requests + 1
         if is_new and (lane.is_strained or self._core.now_ms() < self._behind_until_ms) and not run.step.is_limited:
-            start_ts = run.step.command.start_ts if type(run.step.command) is Prewrite else 0
+            command: object = run.step.command
+            start_ts = command.start_ts if type(command) is Prewrite else 0
             first = FirstRequest(ticket, lane, run, self._links, partial(self._end_first_request, ticket, start_ts))
             if self._links.delay_ms(store_id) >= BEHIND_MS:
                 self._first_requests[ticket] = first
