@@ -159,7 +159,7 @@ FIRST_READS = {
     "scan": (lambda table: listed(table.scan()), 1),
     "reverse scan": (lambda table: listed(table.scan(reverse=True, limit=4)), 1),
     "page": (lambda table: table.page(limit=2), 1),
-    "index": (lambda table: table.index("url").get("/1"), 2),
+    "index": (lambda table: table.index("url").get("/1"), 1),
 }
 
 
@@ -175,7 +175,7 @@ def test_the_definition_comes_with_the_first_read_in_its_region(name, bounds):
         async with db.transaction() as txn:
             assert await read(table.within(txn)) == await read(table.within(txn))
             await table.within(txn).update(1, hit)
-            assert sent(db).total() == requests + bool(bounds)
+            assert sent(db).total() == requests + bool(bounds) * (2 if name == "index" else 1)
 
     Rig((), bounds).run(test)
 
