@@ -10,6 +10,9 @@ import pytest
 from flaredb.sim.options import PARTS, SCENARIOS, SimOptions, Workload, draw, draw_application, draw_plans
 from flaredb.sim.run import Report, run
 from flaredb.sim.scenarios.zone_outage import ZoneOutage
+from flaredb.sim.system.network import Weather
+
+from .shapes import application
 
 
 def passed(options):
@@ -47,6 +50,12 @@ def test_without_faults_most_operations_are_answered(load):
     """The others are reads that ask a follower for a leader's answer, and calls that are cancelled."""
     report = passed(SimOptions(1, seconds=2, splits_min=0, moves_min=0, workload=load))
     assert report.done > max(0.6 * report.operations, 40)
+
+
+@pytest.mark.thorough
+def test_no_increment_is_repeated_on_connections_that_keep_breaking():
+    options = application("numbers", weather=Weather(loss=0.3))(SimOptions(1, seconds=4))
+    assert passed(options).done > 20
 
 
 @pytest.mark.thorough

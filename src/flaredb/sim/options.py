@@ -404,19 +404,23 @@ def draw_application(seed: int, seconds: int = 60, optimisations: dict[str, bool
     load.operation_ms, load.collects_garbage = rng.choice((1_000, 4_000)), options.workload.collects_garbage
     options.faults, options.workload = faults, load
     options.pd_members = options.pd_members if faults.pd_crash_ms or faults.pd_transfer_ms or faults.zone_ms else 1
-    options.stores, options.replicas, options.regions = 4, 3, 1
-    options.regions_max = rng.choice((1, 10, 10))  # several shortcuts need a whole table in one region
+    options.stores, options.replicas, options.regions, options.regions_max = 4, 3, 1, 10
     options.pd = replace(options.pd, replication=ReplicationConfig(max_replicas=3), split_keys=(), initial_stores=4)
     options.store = options.store.changed(
         raft_base_tick_interval_ms=50,
         raft_heartbeat_ticks=2,
-        region_split_size_bytes=20_000,
-        region_max_size_bytes=30_000,
+        region_split_size_bytes=1 << 20,
+        region_max_size_bytes=2 << 20,
     )
     options.weather, options.disk.slow = Weather(loss=rng.choice((0.0, 0.0, 0.05))), 0.0
     options.snapshot_chunk_us, options.step_delay_us = rng.choice((100, 5_000, 20_000)), 50
     options.store_heartbeat_ms = 500
     options.clock_drift_max, options.splits_min, options.moves_min = CLOCK_DRIFT_MAX, 0, 0
+    if rng.random() < 1 / 3:  # the shortcuts of lists need a table in one region, which a store reads in one slice
+        options.regions_max, options.sizes, faults.upgrade_ms = 1, dict.fromkeys(SIZES, 0), 0
+        options.optimisations = optimisations or dict.fromkeys(OPTIMISATIONS, True)
+        options.store = options.store.changed(scan_slice_rows=1_024)
+        load.parts["accounts"], load.think_ms = 12, 40
     return options
 
 
