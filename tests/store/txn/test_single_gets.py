@@ -173,7 +173,7 @@ def test_a_long_read_gives_way_to_writers_and_to_short_reads(rig, read, monkeypa
     assert rig.do(read()).is_remembered
     assert rig.do(prewrite(rig.take_ts(), KEY, try_one_pc=True)).one_pc_commit_ts
     assert rig.do(page()).is_remembered
-    assert is_refused(rig.do(read()))
+    assert all(is_refused(rig.do(read())) for _ in range(single_gets.LONG_READS_REFUSED))
     assert rig.do(read()).is_remembered
     monkeypatch.setattr(single_gets, "KEYS_BEFORE_ASKING", 1)
     rig.grants_timestamps = False

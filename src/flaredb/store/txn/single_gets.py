@@ -30,6 +30,9 @@ RANGES_BEFORE_ASKING, RANGES_MAX = 256, 1_024
 LOOKS_BEFORE_ASKING = 4_096
 """PD is also asked once commits have looked at so many ranges in vain."""
 
+LONG_READS_REFUSED = 16
+"""After a commit has had to wait. That is enough for busy readers to lose their credit, and take timestamps."""
+
 
 def is_single_read(command: Any) -> bool:
     """True for a batch or a page without a timestamp. Only FlareDB's client sends ``page_bytes``."""
@@ -41,15 +44,13 @@ def is_single_read(command: Any) -> bool:
 class SingleGets:
     """The keys and ranges that were read, each with the number of the request to PD that makes up for it."""
 
-    __slots__ = ("_has_delayed", "_keys", "_looks", "_pd_time", "_ranges")
+    __slots__ = ("_keys", "_looks", "_pd_time", "_ranges", "_refusals_left")
 
     def __init__(self, pd_time: TimestampRequests) -> None:
         self._pd_time = pd_time
         self._keys: dict[bytes, int] = {}
         self._ranges: dict[tuple[bytes, bytes], int] = {}
-        self._looks = 0
-        self._has_delayed = False
-        """A commit has had to wait since the last long read was refused."""
+        self._looks = self._refusals_left = 0
 
     def admits(self, read: Any) -> bool:
         """False for a long read that could delay further commits, or leave no room for short ones. It must not run."""
@@ -58,8 +59,10 @@ class SingleGets:
         rows = len(read.keys) if type(read) is KvBatchGet else read.limit
         if rows <= SHORT_READ_ROWS:
             return True
-        has_delayed, self._has_delayed = self._has_delayed, False
-        return not has_delayed and len(self._keys) < KEYS_BEFORE_ASKING
+        if self._refusals_left:
+            self._refusals_left -= 1
+            return False
+        return len(self._keys) < KEYS_BEFORE_ASKING
 
     def note(self, key: bytes) -> None:
         """Remember a get."""
@@ -107,8 +110,8 @@ class SingleGets:
         if self._looks >= LOOKS_BEFORE_ASKING:
             self._looks = 0
             self._pd_time.request()
-        is_read = self._covers(keys)
-        self._has_delayed |= is_read
+        if is_read := self._covers(keys):
+            self._refusals_left = LONG_READS_REFUSED
         return is_read
 
     def _covers(self, keys: Collection[bytes]) -> bool:
