@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from flaredb.client.core.limits import Timeout, in_seconds
-from flaredb.client.core.scan_spec import ScanSpec
+from flaredb.client.core.scan_spec import ScanSpec, check_flag
 
 if TYPE_CHECKING:
     from flaredb.client.core.limits import Buffer
@@ -53,7 +53,7 @@ def read_page(
     last = query.last_key(after)
     if hasattr(calls, "_first_rows") and last != b"":
         began_ms = (now_ms := client_of(calls)._core.now_ms)()
-        spec = ScanSpec(*query.rest(last, reverse), limit=limit + 1, reverse=bool(reverse))
+        spec = ScanSpec(*query.rest(last, reverse), limit=limit + 1, reverse=check_flag("reverse", reverse))
         if (newest := calls._first_rows(spec, b"", timeout)) is not None:
             return query.page(newest.pairs)
         timeout = timeout and max(in_seconds(timeout) - (now_ms() - began_ms) / 1000, 0.001)

@@ -40,6 +40,13 @@ class ScanSpec(NamedTuple):
         return self._replace(low=low, high=high, limit=limit)
 
 
+def check_flag(name: str, value: object) -> bool:
+    """An option of a scan. Errors: TypeError for text, because "false" would count as true."""
+    if value and isinstance(value, str | bytes):
+        raise TypeError(f"{name} must be True or False, not {value!r:.40}")
+    return bool(value)
+
+
 def check_scan(
     start: object,
     end: object,
@@ -54,4 +61,5 @@ def check_scan(
     low, high = check_range(start, end, prefix, options)
     if limit is not None and (isinstance(limit, bool) or not isinstance(limit, int) or limit < 0):
         raise ValueError(f"limit must be an integer of at least 0, or None for all rows, not {limit!r}")
-    return ScanSpec(low, high, limit=limit, reverse=bool(reverse), projection=Projection(keys_only=bool(keys_only)))
+    projection = Projection(keys_only=check_flag("keys_only", keys_only))
+    return ScanSpec(low, high, limit=limit, reverse=check_flag("reverse", reverse), projection=projection)

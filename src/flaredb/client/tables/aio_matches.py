@@ -8,6 +8,7 @@ from typing import Any
 from flaredb.client.core.errors import CodecError
 from flaredb.client.core.limits import Timeout, check_range
 from flaredb.client.core.results import Row
+from flaredb.client.core.scan_spec import check_flag
 from flaredb.client.core.txn.reads.lists import FirstEntries
 from flaredb.client.core.txn.reads.single_reads import PAGE_BYTES
 from flaredb.client.tables import first_entries
@@ -152,7 +153,9 @@ class Matches:
         limit = self._size if self._size and self._size <= ENTRIES_AT_ONCE else FIRST_ENTRIES
         skipped, can_follow = min(offset, limit), self._index is not None and not (offset and self._wanted.repeats)
         followed = min(rows, min(end or limit, limit) - skipped) if can_follow else 0
-        listing = Listing(ranges, limit, bool(self._reverse), self._index is None, layout.rows, skipped, followed)
+        listing = Listing(
+            ranges, limit, check_flag("reverse", self._reverse), self._index is None, layout.rows, skipped, followed
+        )
         if not isinstance(reader, Snapshot):
             stored = await reader._run(first_entries.in_transaction(operations, listing, definition), timeout)
             if definition:  # before any scan, or the transaction could depend on a wrong index

@@ -9,7 +9,7 @@ from typing import Any, Generic, Literal, Never, TypeVar, cast, overload
 
 from flaredb.client.core.errors import CodecError
 from flaredb.client.core.limits import Timeout
-from flaredb.client.core.scan_spec import ScanSpec, check_scan
+from flaredb.client.core.scan_spec import ScanSpec, check_flag, check_scan
 from flaredb.client.pages import Page, PageQuery
 from flaredb.client.tables.aio_matches import Found, Matches, Reader, WrongGuessError
 from flaredb.client.tables.aio_source import Source
@@ -208,7 +208,9 @@ class Query(Generic[R]):
         if wanted.is_merged or wanted.incomparable:
             return None
         query = PageQuery(*wanted.pages(layout.rows)[:2], None, reverse, limit, client_of(source).options)
-        spec = ScanSpec(*query.rest(query.last_key(after), reverse), limit=limit + 1, reverse=bool(reverse))
+        spec = ScanSpec(
+            *query.rest(query.last_key(after), reverse), limit=limit + 1, reverse=check_flag("reverse", reverse)
+        )
         if (answer := await source._first_rows(spec, layout.definition, timeout)) is None:
             return None
         declared.definition(answer.extra_value)
