@@ -13,7 +13,6 @@ from bench.ab.virtual import Figures
 from bench.ab.workloads import (
     Off,
     calls,
-    dead_writer,
     deleted_keys,
     get,
     increment,
@@ -68,7 +67,6 @@ GAINS: dict[str, tuple[Workload, str]] = {
     "write_lock_waits": (CONTENDED, "requests, ms"),
     "read_lock_waits": (CONTENDED, "requests, ms"),
     "local_latches": (TASKS, "requests, ms"),
-    "outcome_cache": (Workload("gets of keys that a dead client has left locked", dead_writer), "requests, ms"),
     "sparse_ranges": (SCANS, "engine reads"),
     "empty_ranges": (Workload("2,000 takes of 10 jobs from a raw queue", raw_queue), "CPU ms"),
     "bulk_loads": (Workload("a new replica of 100 MB", new_replica), "MB written, CPU ms"),

@@ -7,8 +7,7 @@ from functools import partial
 from itertools import count
 from random import Random
 
-from bench.ab.virtual import Figures, VirtualClient, virtual_cluster
-from greenlet import greenlet
+from bench.ab.virtual import Figures, virtual_cluster
 
 import flaredb
 from flaredb.sim.system.disk import DiskSpeed
@@ -102,15 +101,3 @@ def deleted_keys(off: Off, seed: int, scans: int = 10, rows: int = 5_000) -> Fig
             db.put_many(dict.fromkeys(batch, VALUE))
         cluster.run([lambda: db.delete_many(batches.pop(0))], len(batches))
         return cluster.measure([lambda: list(db.scan(limit=1))], scans)
-
-
-def dead_writer(off: Off, seed: int, rows: int = 400) -> Figures:
-    """A client dies between the two phases of a commit. Another gets its keys a minute later."""
-    with virtual_cluster(off, seed, even_bounds(rows, 4)) as cluster:
-        db, writer = cluster.open(), VirtualClient(cluster, "writer")
-        greenlet(flaredb.Database(writer).put_many).switch({key(number): VALUE for number in range(rows)})
-        while not any(list(node.disk.engine.scan("txn-lock", b"", None)) for node in cluster.stores):
-            cluster.sleep(0.1)
-        writer.driver.steps_left = 0
-        cluster.sleep(60_000)
-        return cluster.measure([lambda: db.get(key(cluster.rng.randrange(rows)))], 100)
