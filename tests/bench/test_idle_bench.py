@@ -16,6 +16,7 @@ def test_regions_at_rest_are_measured(capsys: pytest.CaptureFixture[str]) -> Non
 
 @pytest.mark.thorough
 def test_a_sleeping_replica_takes_less_than_a_kilobyte_and_a_half() -> None:
+    idle.object_bytes(3, 3)  # what a process allocates once would count for the few, and hide a part of the rest
     few, many_regions = idle.object_bytes(3, 20), idle.object_bytes(3, 220)
     assert (many_regions - few) / 200 < 1_500
 

@@ -94,6 +94,9 @@ class Readiness:
                 self._behind.add(region_id)
             if self._ticks >= check.next_question and self._ask(replica, check):
                 asking.append(replica)
+        if not self._checks:  # only clear() frees their tables, which had room for every replica after the start
+            self._checks.clear()
+            self._behind.clear()
         return asking
 
     def _ask(self, peer: Peer, check: _Check) -> bool:
