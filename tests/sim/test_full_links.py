@@ -119,7 +119,7 @@ def test_a_leader_with_crippled_links_does_not_wait_for_its_log():
 
 
 def test_followers_that_ignore_probes_get_no_leaders(monkeypatch):
-    monkeypatch.setattr(incoming, "take_probe", lambda *_: False)  # as before 0.7
+    monkeypatch.setitem(incoming.HANDLERS, incoming.ProbeHop, lambda *_: None)  # as before 0.7
     writers = Writers(FAST)
     writers.limit(writers.first, CRIPPLED)
     writers.start(8, 512 * KIB)
