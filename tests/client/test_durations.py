@@ -88,7 +88,7 @@ def test_every_call_works_with_one(place, request):
                 call_all(target, **given)
         table = view.table("items", Item, key="id", indexes={"name": flaredb.Unique("name")})
         table.put(Item(1, "a"))
-        call_all(table, key=1, version=1, record=Item(1, "a"), records=[Item(2, "b")])
+        call_all(table, key=1, version=1, record=Item(1, "a"), records=[Item(2, "b")], source=[Item(3, "c")])
         assert table.index("name").get("a", timeout=LONG) == Item(1, "a")
         table.drop(timeout=LONG)
         view.delete_range(everything=True)
