@@ -8,9 +8,11 @@ from flaredb.backup import follower, outcomes, plan, replay, selection, windows
 from flaredb.sim.options import Workload
 from flaredb.sim.system.disk import DiskSpeed
 from flaredb.sim.system.network import Weather
+from flaredb.sim.workloads import continuous_backup
+from flaredb.sim.workloads.range_clients import RangeClients
 
 from .mutant import Mutant
-from .shapes import with_faults
+from .shapes import lean, with_clients, with_faults
 
 
 def LEFT_LOCKS(options):
@@ -44,10 +46,12 @@ def CONTINUOUS(options):
     return replace(shaped, workload=load)
 
 
-def CONTINUOUS_RANGES(options):
-    """The same with range deletes."""
-    shaped = CONTINUOUS(options)
-    return replace(shaped, workload=replace(shaped.workload, transactional=3, ranges=3))
+CONTINUOUS_RANGES = lean(with_clients(with_faults(order_ms=0), ranges=2, continuous_backup=True), regions_max=2)
+
+
+def _delete_and_fill(clients, txn, record):
+    yield from clients._delete(txn, record)
+    yield from clients._fill(txn, record)
 
 
 def _log_read_from_the_backups_own_timestamp():
@@ -104,6 +108,10 @@ BACKUP_MUTANTS = (
         "the continuous backup restores",
         CONTINUOUS_RANGES,
         seconds=10,
-        first_seed=8,
+        setup=(
+            (RangeClients, "_mix", _delete_and_fill),
+            (continuous_backup, "SNAPSHOT_MS_MAX", 200),
+            (continuous_backup, "BASE_MS_MAX", 1_000),
+        ),
     ),
 )

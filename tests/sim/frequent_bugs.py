@@ -44,7 +44,7 @@ FREQUENT = {
     "a lock over a newer commit": 0,
     "a restore that rolls back all locks": 0,
     "a segment without its last commit": 0,
-    "a replayed range delete that deletes the puts of its transaction": 10,
+    "a replayed range delete that deletes the puts of its transaction": 0,
     "versions expire by a clock that is ahead": 5,
     "long values do not expire": 1,
     "a newest read by an old timestamp": 0,
