@@ -27,6 +27,8 @@ class SyncTxnCore(TxnCore):
     barrier = loop_local("barrier", Barrier)
     settling = loop_local("settling", int)
     locking = loop_local("locking", dict)
+    unadmitted = loop_local("unadmitted", set)
+    single_read_credit = loop_local("single_read_credit", lambda: [0, 0])
     store_delay_ms = loop_local("store_delay_ms", lambda: lambda: 0)
     long_queues = loop_local("long_queues", dict)
     commits = loop_local("commits", int)
