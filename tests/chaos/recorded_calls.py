@@ -19,7 +19,8 @@ VALUE_STEP = 1000
 """Each write has a value of its own, with room for the increments that follow it."""
 IMPATIENT_S, PATIENT_S = 0.4, 20.0
 LOCK_WAIT_S = 1.0
-"""Pessimistic transactions lock in any order, and a fault can keep their deadlocks from being detected."""
+"""Pessimistic transactions lock in any order, and a fault can keep their deadlocks from being detected.
+The wait grows while they fail, because on a slow machine a holder needs longer than this."""
 UNKNOWN_WANTED = 4
 """Two clients give up early until so many outcomes are unknown. Each of those can double Porcupine's search."""
 
@@ -42,7 +43,7 @@ class RecordedCalls(Workload):
         self.calls = []
         self._values = itertools.count(VALUE_STEP, VALUE_STEP)
         self._last_put = {}
-        self._unknown = 0
+        self._unknown = self._lock_failures = 0
 
     def finish(self):
         """The last call reads all keys, so that the loss of a late write shows too."""
@@ -79,8 +80,11 @@ class RecordedCalls(Workload):
         elif kind == "optimistic":
             db.run_transaction(work, timeout=timeout)
         elif kind == "pessimistic":
+            self._lock_failures += 1
+            wait_s = LOCK_WAIT_S * min(self._lock_failures or 1, 10)
             with db.transaction(pessimistic=True, timeout=timeout) as txn:
-                work(txn, timeout=LOCK_WAIT_S)
+                work(txn, timeout=wait_s)
+            self._lock_failures = 0
         else:
             self._step(db, kind, chance, steps, timeout=timeout)
 
