@@ -47,6 +47,7 @@ class Store(Recording):
 def db():
     with MemoryDatabase(Store()) as db:
         db.put_many(ROWS)
+        db.get_many(ROWS)  # the first long one shows whether such rows fit
         db.store.requests.clear()
         yield db
 
@@ -88,6 +89,15 @@ def test_long_reads_that_fail_leave_the_short_ones_their_shortcut(db):
     db.put_many(dict.fromkeys(ROWS, bytes(1_000)))
     db.store.requests.clear()
     assert (len(db.get_dict(ROWS)), len(db.get_dict([b"k001", b"k002"])), db.store.timestamps()) == (200, 2, 1)
+
+
+def test_long_batches_of_large_rows_waste_no_further_attempt(db):
+    db.put_many(dict.fromkeys(ROWS, bytes(1_000)))
+    db.get_many(ROWS)
+    db.store.requests.clear()
+    for _ in range(20):
+        db.get_many(ROWS)
+    assert len(db.store.requests) == 2 * 20
 
 
 def test_a_read_across_regions_or_at_a_lock_takes_a_timestamp():

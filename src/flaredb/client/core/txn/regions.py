@@ -89,6 +89,8 @@ class TxnCore(Core):
 
         self.single_read_credit = [0, 0]
         """Of short and of long reads: see single_reads.py."""
+        self.long_batches_fit = False
+        """True if the rows of the last long get_many were few enough bytes for a read without a timestamp."""
 
         self.admits_until_ms = 0
         """Until when new work needs a ticket (tickets.py); 0: it needs none."""

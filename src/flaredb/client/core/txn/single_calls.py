@@ -239,7 +239,9 @@ def _find(core: TxnCore, keys: list[bytes], timeout: Timeout, deadline: Deadline
     if (found := (yield from single_reads.get_many(core, keys, deadline))) is not None:
         return {key: found[key] for key in keys if key in found}
     operations = TxnOperations(core, False, timeout, deadline, has_cache=False)
-    return (yield from _run(operations, operations._get_dict(keys)))
+    rows: dict[bytes, bytes] = yield from _run(operations, operations._get_dict(keys))
+    single_reads.note_batch(core, keys, rows)
+    return rows
 
 
 def _in_order(keys: list[bytes], find: Plan[dict[bytes, bytes]]) -> Plan[list[bytes | None]]:

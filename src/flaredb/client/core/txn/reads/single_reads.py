@@ -40,7 +40,9 @@ def get_many(core: TxnCore, keys: list[bytes], deadline: Deadline) -> Plan[dict[
     """Read the pairs that exist."""
     if not 0 < (rows := len(keys)) <= ROWS_MAX:
         return None
-    if rows > SHORT_READ_ROWS and (rows > core.options.batch_keys_max or sum(map(len, keys)) > PAGE_BYTES // 2):
+    if rows > SHORT_READ_ROWS and not (
+        core.long_batches_fit and rows <= core.options.batch_keys_max and sum(map(len, keys)) <= PAGE_BYTES // 2
+    ):
         return None
     if not (yield from _may_try(core, keys[0], rows, deadline)):
         return None
@@ -52,6 +54,12 @@ def get_many(core: TxnCore, keys: list[bytes], deadline: Deadline) -> Plan[dict[
     except Moved:
         return None
     return dict(answer.pairs) if _counts(core, rows, answer, True, deadline) else None
+
+
+def note_batch(core: TxnCore, keys: list[bytes], found: dict[bytes, bytes]) -> None:
+    """Learn from a get_many with a timestamp. An attempt whose response is cut has used the link in vain."""
+    if SHORT_READ_ROWS < len(keys) <= ROWS_MAX:
+        core.long_batches_fit = size_of_rows([*found.items()]) < PAGE_BYTES
 
 
 def first_rows(core: TxnCore, spec: ScanSpec, extra_key: bytes, deadline: Deadline) -> Plan[PairsAnswer | None]:
