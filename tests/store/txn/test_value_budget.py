@@ -10,7 +10,7 @@ from flaredb.model.limits import KIB
 from flaredb.model.modify import Action
 from flaredb.server.turns.work import answer_bytes
 from flaredb.store.state import Clients
-from flaredb.txn import versions
+from flaredb.txn import reads, versions
 from flaredb.txn.commands import BatchRollback, PessimisticRollback
 from flaredb.txn.terms import Change, Terms, ValueCondition, mark_of
 from tests.store.harness import CONFIG
@@ -66,7 +66,8 @@ def rig(monkeypatch):
         made.reads[-1] += len(value) >= SIZE
         return value
 
-    monkeypatch.setattr(versions, "long_value", counting)
+    for module in (reads, versions):
+        monkeypatch.setattr(module, "long_value", counting)
     return made
 
 
