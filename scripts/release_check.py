@@ -1,7 +1,7 @@
 """Runs everything that must pass before a release, and resumes where an earlier run of the same commit has ended.
 
 Results and logs are in build/release-check. A new commit starts anew, unless --repeat names the parts that its changes
-touch: those start anew, and the others keep what has passed.
+touch: those start anew, and the others keep what has passed. The logs of failed runs stay, in PART.failures.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 import argparse
 import contextlib
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -55,11 +56,12 @@ def adopt(results: Path, commit: str, repeat: Collection[str] | None) -> None:
     """Forget the results that do not hold for ``commit``."""
     results.mkdir(parents=True, exist_ok=True)
     file = results / "commit"
-    if not file.exists() or file.read_text() != commit:
-        for path in results.iterdir():
-            if repeat is None or path.stem in repeat:
-                path.unlink()
-        file.write_text(commit)
+    is_new = not file.exists() or file.read_text() != commit
+    for began in list(results.glob("*.began")):
+        if began.read_text() != commit and (is_new if repeat is None else began.stem in repeat):
+            for suffix in ".passed", ".tests", ".log", ".began":
+                began.with_suffix(suffix).unlink(missing_ok=True)
+    file.write_text(commit)
 
 
 class Lane:
@@ -84,16 +86,22 @@ class Lane:
         print(f"{name}: running; see {self._results / name}.log", flush=True)
         variables = {"FLAREDB_PASSED_TESTS": f"{self._results / name}.tests", "FLAREDB_SOAK_SECONDS": "60"}
         self._began_s = time.monotonic()
+        if not (began := self._results / f"{name}.began").exists():
+            shutil.copy(self._results / "commit", began)
         with (self._results / f"{name}.log").open("wb") as log:
             streams = {"stdin": subprocess.DEVNULL, "stdout": log, "stderr": log}
             self._process = subprocess.Popen(command, cwd=ROOT, env=os.environ | variables, process_group=0, **streams)
 
     def _record(self, name: str, status: int) -> None:
-        minutes, commit = (time.monotonic() - self._began_s) / 60, (self._results / "commit").read_text()
+        minutes, commit = (time.monotonic() - self._began_s) / 60, (self._results / f"{name}.began").read_text()
+        lines = (self._results / f"{name}.log").read_text(errors="replace").splitlines()
         if status:
-            print(*(self._results / f"{name}.log").read_text(errors="replace").splitlines()[-LINES_SHOWN:], sep="\n")
+            print(*lines[-LINES_SHOWN:], sep="\n")
+            with (self._results / f"{name}.failures").open("a") as failures:  # the next run may draw other seeds
+                print(*lines, sep="\n", file=failures)
         else:
-            (self._results / f"{name}.passed").write_text(f"passed at {commit[:8]} in {minutes:.1f} minutes")
+            skips = "".join(f"\n{'':10} {line}" for line in lines if line.startswith("SKIPPED"))
+            (self._results / f"{name}.passed").write_text(f"passed from {commit[:8]} in {minutes:.1f} minutes{skips}")
         print(f"{name}: {'FAILED' if status else 'passed'} after {minutes:.1f} minutes", flush=True)
 
     def stop(self) -> None:

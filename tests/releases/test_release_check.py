@@ -48,7 +48,15 @@ def test_results_belong_to_a_commit_unless_the_touched_parts_are_named(tmp_path,
     (tmp_path / "fixed").touch()
     assert check(stages, "b", ["z"]) == (True, ["x", "z"])
     assert check(stages, "b", ["z"]) == (True, [])
+    assert check(stages, "b", ["y"]) == (True, ["y"])
     assert check(stages, "c") == (True, ["x", "y", "z"])
+
+
+def test_a_pass_hides_neither_skipped_tests_nor_an_earlier_failure(tmp_path, check, capsys):
+    check([[[part(tmp_path, "x", "echo seed 7; false")]]])
+    assert check([[[part(tmp_path, "x", "echo SKIPPED needs root")]]], "b") == (True, ["x"])
+    assert "SKIPPED needs root" in capsys.readouterr().out
+    assert (tmp_path / "results/x.failures").read_text() == "seed 7\n"
 
 
 def test_an_interrupted_part_is_stopped_and_runs_again(tmp_path, check, monkeypatch):
