@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
 from flaredb import aio, errors
+from flaredb.client.core.txn.key_errors import is_passed_by_gc
 from flaredb.client.txn.cores import txn_core
 from flaredb.recipes import LeaseLostError
 from flaredb.sim.application.accounts import Accounts
@@ -178,8 +179,9 @@ class Application:
             yield
         except Exception as error:
             is_too_new = isinstance(error, errors.NotSupportedError) and cluster.upgrades.is_planned
+            is_too_old = isinstance(error, errors.ClientError) and is_passed_by_gc(error)  # as a snapshot can be
             may_be_stale = isinstance(error, Violation) and cluster.drift.missed_us
-            if not (isinstance(error, EXPECTED) or is_too_new or may_be_stale):
+            if not (isinstance(error, EXPECTED) or is_too_new or is_too_old or may_be_stale):
                 self._world.fail(error)
             outcome = Outcome.UNKNOWN if getattr(error, "undetermined", True) else Outcome.REFUSED
             self._world.explain(name, "because", repr(error))
