@@ -179,7 +179,7 @@ class Application:
             yield
         except Exception as error:
             is_too_new = isinstance(error, errors.NotSupportedError) and cluster.upgrades.is_planned
-            is_too_old = isinstance(error, errors.ClientError) and is_passed_by_gc(error)  # as a snapshot can be
+            is_too_old = is_passed_by_gc(error)  # as a snapshot can be
             may_be_stale = isinstance(error, Violation) and cluster.drift.missed_us
             if not (isinstance(error, EXPECTED) or is_too_new or is_too_old or may_be_stale):
                 self._world.fail(error)

@@ -59,7 +59,7 @@ def get_many(core: TxnCore, keys: list[bytes], deadline: Deadline) -> Plan[dict[
 def note_batch(core: TxnCore, keys: list[bytes], found: dict[bytes, bytes]) -> None:
     """Learn from a get_many with a timestamp. An attempt whose response is cut has used the link in vain."""
     if SHORT_READ_ROWS < len(keys) <= ROWS_MAX:
-        core.long_batches_fit = size_of_rows([*found.items()]) < PAGE_BYTES
+        core.long_batches_fit = size_of_rows(found.items()) < PAGE_BYTES
 
 
 def first_rows(core: TxnCore, spec: ScanSpec, extra_key: bytes, deadline: Deadline) -> Plan[PairsAnswer | None]:
