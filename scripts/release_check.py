@@ -37,13 +37,21 @@ def _tests(marks: str, *options: str) -> list[str]:
     return [sys.executable, "-m", "pytest", "-q", "-p", "tests.resuming", "--dist", "loadgroup", "-m", marks, *options]
 
 
-_LONG, _IDLE = "(nightly or soak) and not timed", ["nice", "-n", "19"]
+def _long_tests(marks: str, *options: str) -> list[str]:
+    return _tests(f"(nightly or soak) and not timed and {marks}", "-n", "2", "--timeout=3600", *options)
+
+
+_IDLE, _PROMISES = ["nice", "-n", "19"], "tests/promises"
+_NO_SLOW_BUGS = "-k", "not (test_mutants.py and soak)"
 STAGES: Sequence[Stage] = [
     [[Part("ci", [".ci/run"])]],
     [
-        [Part("simulated", _IDLE + _tests(f"{_LONG} and simulated", "-n", "2", "--timeout=3600"))],
         [
-            Part("real", _tests(f"{_LONG} and not simulated", "-n", "2", "--timeout=3600")),
+            Part("simulated", _IDLE + _long_tests("simulated", "--ignore", _PROMISES, *_NO_SLOW_BUGS)),
+            Part("promises", _IDLE + _long_tests("nightly", _PROMISES)),
+        ],
+        [
+            Part("real", _long_tests("not simulated", "--ignore", _PROMISES)),
             Part("service", ["make", "service-soak", "SERVICE_SECONDS=300"]),
             Part("newest", ["make", "newest", "JOBS=2"]),
         ],
