@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import argparse
 import contextlib
+import fcntl
 import os
 import shutil
 import signal
 import subprocess
 import sys
 import time
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -60,9 +61,20 @@ STAGES: Sequence[Stage] = [
 ]
 
 
+@contextlib.contextmanager
+def locked(results: Path) -> Iterator[None]:
+    """Refuse a second run, which would write into the same logs and starve the first."""
+    results.mkdir(parents=True, exist_ok=True)
+    with (results / "lock").open("w") as file:
+        try:
+            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            sys.exit(f"another release check is using {results}")
+        yield
+
+
 def adopt(results: Path, commit: str, repeat: Collection[str] | None) -> None:
     """Forget the results that do not hold for ``commit``."""
-    results.mkdir(parents=True, exist_ok=True)
     file = results / "commit"
     is_new = not file.exists() or file.read_text() != commit
     for began in list(results.glob("*.began")):
@@ -152,10 +164,11 @@ def main() -> None:
     given, results = parser.parse_args(), ROOT / "build" / "release-check"
     if changed := _git("status", "--porcelain"):
         sys.exit(f"results belong to a commit, so commit or remove these changes first:\n{changed}")
-    adopt(results, _git("rev-parse", "HEAD"), given.repeat)
     for number in signal.SIGINT, signal.SIGTERM, signal.SIGHUP:
         signal.signal(number, lambda *_: sys.exit("interrupted: run it again to resume"))
-    sys.exit(not run(STAGES[1:] if given.without_ci else STAGES, results))
+    with locked(results):
+        adopt(results, _git("rev-parse", "HEAD"), given.repeat)
+        sys.exit(not run(STAGES[1:] if given.without_ci else STAGES, results))
 
 
 if __name__ == "__main__":

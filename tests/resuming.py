@@ -5,6 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.skips import IDLE_SWITCH
+
 
 def pytest_configure(config):
     config.pluginmanager.register(PassedTests(config, Path(os.environ["FLAREDB_PASSED_TESTS"])))
@@ -27,7 +29,8 @@ class PassedTests:
         items[:] = [item for item in items if item.nodeid not in self._earlier]
 
     def pytest_runtest_logreport(self, report):
-        if self._is_worker or not report.passed:
+        is_idle = report.skipped and IDLE_SWITCH in report.longreprtext  # it took a whole run to find that out
+        if self._is_worker or not (report.passed or is_idle):
             return
         if report.when == "call":
             self._passing.add(report.nodeid)

@@ -4,13 +4,14 @@ import os
 import sys
 
 import pytest
-from scripts.release_check import Part, adopt, run
+from scripts.release_check import Part, adopt, locked, run
 
 from flaredb.local.waiting import pause
 
 pytestmark = pytest.mark.thorough
 TESTS = """
 import pathlib, pytest
+from tests.skips import IDLE_SWITCH
 here = pathlib.Path(__file__).parent
 
 @pytest.fixture
@@ -19,10 +20,12 @@ def checked(name):
     assert name != "teardown" or (here / "fixed").exists()
 
 @pytest.mark.xdist_group("one")
-@pytest.mark.parametrize("name", ["good", "call", "teardown"])
+@pytest.mark.parametrize("name", ["good", "call", "teardown", "idle", "root"])
 def test(name, checked):
     with (here / "ran").open("a") as file:
         print(name, file=file)
+    if name in ("idle", "root"):
+        pytest.skip(IDLE_SWITCH if name == "idle" else "needs root")
     assert name != "call" or (here / "fixed").exists()
 """
 
@@ -31,8 +34,9 @@ def test(name, checked):
 def check(tmp_path):
     def check(stages, commit="a", repeat=None):
         (tmp_path / "ran").write_text("")
-        adopt(tmp_path / "results", commit, repeat)
-        return run(stages, tmp_path / "results"), sorted((tmp_path / "ran").read_text().split())
+        with locked(tmp_path / "results"):
+            adopt(tmp_path / "results", commit, repeat)
+            return run(stages, tmp_path / "results"), sorted((tmp_path / "ran").read_text().split())
 
     return check
 
@@ -59,6 +63,12 @@ def test_a_pass_hides_neither_skipped_tests_nor_an_earlier_failure(tmp_path, che
     assert (tmp_path / "results/x.failures").read_text() == "seed 7\n"
 
 
+def test_a_second_run_at_the_same_time_is_refused(tmp_path, check):
+    with locked(tmp_path / "results"), pytest.raises(SystemExit, match="another release check"):
+        check([[[part(tmp_path, "x")]]])
+    assert check([[[part(tmp_path, "x")]]]) == (True, ["x"])
+
+
 def test_an_interrupted_part_is_stopped_and_runs_again(tmp_path, check, monkeypatch):
     def interrupt(seconds):
         pause(seconds)
@@ -82,6 +92,6 @@ def test_a_part_resumes_with_the_tests_that_have_not_passed(tmp_path, check):
     (tmp_path / "pytest.ini").touch()
     options = "-p", "tests.resuming", "-n", "1", "--dist", "loadgroup", str(tmp_path)
     stages = [[[Part("tests", [sys.executable, "-m", "pytest", *options])]]]
-    assert check(stages) == (False, ["call", "good", "teardown"])
+    assert check(stages) == (False, ["call", "good", "idle", "root", "teardown"])
     (tmp_path / "fixed").touch()
-    assert check(stages) == (True, ["call", "teardown"])
+    assert check(stages) == (True, ["call", "root", "teardown"])
