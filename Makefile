@@ -64,7 +64,7 @@ test-all: $(DEV) ## the quick and the slow tests, also of one folder: make test-
 	@$(PYTEST)
 
 release-check: $(BENCH) ## everything before a release, as root; it resumes if interrupted: ARGS=--help
-	@env -u MAKEFLAGS $(BIN)/python scripts/release_check.py $(ARGS)
+	@$(BIN)/python scripts/release_check.py $(ARGS)
 
 thorough: $(DEV) ## only the slow tests
 	@$(PYTEST) -m '(process or thorough) and not soak and not nightly$(if $(ONLY), and $(ONLY))'

@@ -2,6 +2,7 @@
 
 Results and logs are in build/release-check. A new commit starts anew, unless --repeat names the parts that its changes
 touch: those start anew, and the others keep what has passed. The logs of failed runs stay, in PART.failures.
+To run a part again for the same commit, delete its files.
 """
 
 from __future__ import annotations
@@ -23,6 +24,8 @@ from flaredb.local.waiting import pause
 
 ROOT = Path(__file__).resolve().parents[1]
 POLL_S, STOP_S, LINES_SHOWN = 0.1, 60, 30
+NARROWING = ("MAKEFLAGS", "PYTEST_ADDOPTS", "RUNS", "SEED", "SIM_SECONDS")
+"""Variables that the parts do not inherit, because they could then check less."""
 
 
 class Part(NamedTuple):
@@ -79,9 +82,18 @@ def adopt(results: Path, commit: str, repeat: Collection[str] | None) -> None:
     is_new = not file.exists() or file.read_text() != commit
     for began in list(results.glob("*.began")):
         if began.read_text() != commit and (is_new if repeat is None else began.stem in repeat):
-            for suffix in ".passed", ".tests", ".log", ".began":
-                began.with_suffix(suffix).unlink(missing_ok=True)
+            _forget(results, began.stem)
     file.write_text(commit)
+
+
+def _forget(results: Path, name: str) -> None:
+    for suffix in "passed", "tests", "log", "began":
+        (results / f"{name}.{suffix}").unlink(missing_ok=True)
+
+
+def has_changed(results: Path) -> bool:
+    """True if the checkout is no longer the commit that is being checked."""
+    return bool(_git("status", "--porcelain")) or _git("rev-parse", "HEAD") != (results / "commit").read_text()
 
 
 class Lane:
@@ -96,6 +108,8 @@ class Lane:
     def advance(self) -> bool:
         """False once all have ended."""
         if self._process is not None and (status := self._process.poll()) is not None:
+            if has_changed(self._results):
+                sys.exit("the checkout has changed, so the parts that were running will start anew")
             self._process = None
             self._record(self._left.pop(0).name, status)
         if self._process is None and self._left:
@@ -104,13 +118,14 @@ class Lane:
 
     def _start(self, name: str, command: Sequence[str]) -> None:
         print(f"{name}: running; see {self._results / name}.log", flush=True)
-        variables = {"FLAREDB_PASSED_TESTS": f"{self._results / name}.tests", "FLAREDB_SOAK_SECONDS": "60"}
+        variables = {key: value for key, value in os.environ.items() if key not in NARROWING}
+        variables |= {"FLAREDB_PASSED_TESTS": f"{self._results / name}.tests", "FLAREDB_SOAK_SECONDS": "60"}
         self._began_s = time.monotonic()
         if not (began := self._results / f"{name}.began").exists():
             shutil.copy(self._results / "commit", began)
         with (self._results / f"{name}.log").open("wb") as log:
             streams = {"stdin": subprocess.DEVNULL, "stdout": log, "stderr": log}
-            self._process = subprocess.Popen(command, cwd=ROOT, env=os.environ | variables, process_group=0, **streams)
+            self._process = subprocess.Popen(command, cwd=ROOT, env=variables, process_group=0, **streams)
 
     def _record(self, name: str, status: int) -> None:
         minutes, commit = (time.monotonic() - self._began_s) / 60, (self._results / f"{name}.began").read_text()
@@ -129,10 +144,12 @@ class Lane:
         if self._process is not None:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(self._process.pid, signal.SIGINT)
-                with contextlib.suppress(subprocess.TimeoutExpired):
+                with contextlib.suppress(subprocess.TimeoutExpired, SystemExit):  # a second interrupt ends the wait
                     self._process.wait(STOP_S)
                 os.killpg(self._process.pid, signal.SIGKILL)
             self._process.wait()
+            if has_changed(self._results):
+                _forget(self._results, self._left[0].name)
 
 
 def names_of(stages: Sequence[Stage]) -> list[str]:
@@ -150,6 +167,8 @@ def run(stages: Sequence[Stage], results: Path) -> bool:
                 pause(POLL_S)
     marks = [results / f"{name}.passed" for name in names_of(stages)]
     print("", *(f"{mark.stem:10} {mark.read_text() if mark.exists() else 'FAILED'}" for mark in marks), sep="\n")
+    for failures in sorted(results.glob("*.failures")):
+        print(f"Explain each failure in {failures}, even if another run has passed.")
     return all(mark.exists() for mark in marks)
 
 
@@ -159,7 +178,8 @@ def _git(*words: str) -> str:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--repeat", nargs="+", choices=names_of(STAGES), help="after a fix: the parts that it touches")
+    names = names_of(STAGES)
+    parser.add_argument("--repeat", nargs="+", action="extend", choices=names, help="the parts that a fix touches")
     parser.add_argument("--without-ci", action="store_true", help="if CI has passed elsewhere for this commit")
     given, results = parser.parse_args(), ROOT / "build" / "release-check"
     if changed := _git("status", "--porcelain"):
@@ -168,7 +188,10 @@ def main() -> None:
         signal.signal(number, lambda *_: sys.exit("interrupted: run it again to resume"))
     with locked(results):
         adopt(results, _git("rev-parse", "HEAD"), given.repeat)
-        sys.exit(not run(STAGES[1:] if given.without_ci else STAGES, results))
+        has_passed = run(STAGES[1:] if given.without_ci else STAGES, results)
+    if given.without_ci:
+        print("CI was left out: it must pass elsewhere for this commit.")
+    sys.exit(not has_passed)
 
 
 if __name__ == "__main__":

@@ -31,7 +31,9 @@ def test(name, checked):
 
 
 @pytest.fixture
-def check(tmp_path):
+def check(tmp_path, monkeypatch):
+    monkeypatch.setattr("scripts.release_check.has_changed", lambda _results: (tmp_path / "edited").exists())
+
     def check(stages, commit="a", repeat=None):
         (tmp_path / "ran").write_text("")
         with locked(tmp_path / "results"):
@@ -58,9 +60,23 @@ def test_results_belong_to_a_commit_unless_the_touched_parts_are_named(tmp_path,
 
 def test_a_pass_hides_neither_skipped_tests_nor_an_earlier_failure(tmp_path, check, capsys):
     check([[[part(tmp_path, "x", "echo seed 7; false")]]])
+    capsys.readouterr()
     assert check([[[part(tmp_path, "x", "echo SKIPPED needs root")]]], "b") == (True, ["x"])
-    assert "SKIPPED needs root" in capsys.readouterr().out
+    assert "SKIPPED needs root" in (said := capsys.readouterr().out)
+    assert "x.failures" in said
     assert (tmp_path / "results/x.failures").read_text() == "seed 7\n"
+
+
+def test_a_part_does_not_count_if_the_checkout_has_changed_meanwhile(tmp_path, check):
+    with pytest.raises(SystemExit, match="has changed"):
+        check([[[part(tmp_path, "x"), part(tmp_path, "y", 'touch edited "$FLAREDB_PASSED_TESTS"')]]])
+    (tmp_path / "edited").unlink()
+    assert check([[[part(tmp_path, "x"), part(tmp_path, "y", 'test ! -e "$FLAREDB_PASSED_TESTS"')]]]) == (True, ["y"])
+
+
+def test_the_environment_cannot_narrow_a_part(tmp_path, check, monkeypatch):
+    monkeypatch.setenv("RUNS", "1")
+    assert check([[[part(tmp_path, "x", 'test -z "$RUNS"')]]]) == (True, ["x"])
 
 
 def test_a_second_run_at_the_same_time_is_refused(tmp_path, check):
@@ -81,7 +97,7 @@ def test_an_interrupted_part_is_stopped_and_runs_again(tmp_path, check, monkeypa
     monkeypatch.setattr("scripts.release_check.STOP_S", 1)
     with pytest.raises(KeyboardInterrupt):
         check(stages)
-    monkeypatch.undo()
+    monkeypatch.setattr("scripts.release_check.pause", pause)
     with pytest.raises(ProcessLookupError):
         os.kill(int((tmp_path / "pid").read_text()), 0)
     assert check(stages) == (True, ["y"])
