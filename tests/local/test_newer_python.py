@@ -62,6 +62,10 @@ def test_programs_and_commands_use_a_cluster(python):
         for command in "kv get visits", "ctl store", "table export users users.jsonl", "backup create saved":
             status, said = python("-m", "flaredb", *command.split(), "--db", cluster.url)
             assert status == 0, said
+        for of_server in (), ("--data-dir", "."):
+            _, said = python("-m", "flaredb", "doctor", *of_server, "--db", cluster.url)
+            assert "PD answers" in said
+            assert ("the newest for servers" in said, "rocksdict" in said) == (bool(of_server), False), said
 
 
 def test_a_directory_needs_another_python_for_its_servers(python):

@@ -12,7 +12,8 @@ NEWEST_PYTHON = (3, 14)
 BINDING = "rocksdict"
 _NEWEST = ".".join(map(str, NEWEST_PYTHON))
 OTHER_PYTHON = (
-    f"install FlareDB in an environment with Python {_NEWEST}, as made by `uv venv --seed --python {_NEWEST}`"
+    f"install FlareDB in an environment with Python {_NEWEST}, "
+    f"as made by `pip install uv && uv venv --seed --python {_NEWEST} .venv-{_NEWEST}`"
 )
 
 

@@ -23,6 +23,7 @@ from flaredb.model.backup_advice import failure_remedy, fork_found, fork_remedy
 from flaredb.model.errors import DENIED, ConfigError, FlareDBError
 from flaredb.model.holds import Cause
 from flaredb.model.pd_errors import NO_LEADER
+from flaredb.model.pythons import BINDING, NEWEST_PYTHON
 from flaredb.security.tls import Tls
 from flaredb.status.backups import backup_note, log_note
 from flaredb.status.damage import damage_advice, damage_found
@@ -70,7 +71,7 @@ def examine(config: Path | None, data_dir: Path | None, urls: str, is_directory:
         yield from _backups(facts)
     except (PdUnreachable, PdRefused) as error:
         failure = error
-    yield from _versions()
+    yield from _versions(runs_servers=config is not None or data_dir is not None)
     yield from _machine(subject, data_dir)
     running = False
     if subject is not None:
@@ -137,10 +138,13 @@ def _cluster(facts: ClusterFacts, verdict: Verdict) -> Finding:
     return judged("cluster", verdict.sentence, advice(facts, verdict))
 
 
-def _versions() -> Iterator[Finding]:
-    yield machine.judge_python(sys.version_info[:2])
+def _versions(runs_servers: bool) -> Iterator[Finding]:
+    yield machine.judge_python(sys.version_info[:2], runs_servers=runs_servers)
     yield from machine.judge_platform(sys.platform)
-    yield from machine.judge_packages(*observe.packages())
+    required, installed = observe.packages()
+    if sys.version_info[:2] > NEWEST_PYTHON and BINDING not in installed:
+        del required[BINDING]  # pip could not install it
+    yield from machine.judge_packages(required, installed)
 
 
 def _machine(subject: Subject | None, data_dir: Path | None) -> Iterator[Finding]:
