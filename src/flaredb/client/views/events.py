@@ -29,7 +29,10 @@ class TypedEvent(Generic[K, V]):
 
     @property
     def revision(self) -> str:
-        """The position to resume from after this event: ``watch(..., after=event.revision)``."""
+        """The position to resume from after this event: ``watch(..., after=event.revision)``.
+
+        In a quiet range it is soon too old, so save ``watch.revision`` to resume after a restart.
+        """
         revision: str = self.raw.revision
         return revision
 

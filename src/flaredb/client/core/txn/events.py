@@ -44,7 +44,10 @@ class CommitEvent:
 
     @property
     def revision(self) -> str:
-        """The position to resume from after this event: ``watch(..., after=event.revision)``."""
+        """The position to resume from after this event: ``watch(..., after=event.revision)``.
+
+        In a quiet range it is soon too old, so save ``watch.revision`` to resume after a restart.
+        """
         return encode_position(self.cluster_id, self.position)
 
     def __repr__(self) -> str:
