@@ -100,7 +100,7 @@ def _finish_install(store: StoreState, begun: InstallBegun) -> None:
 def continue_installs(store: StoreState) -> None:
     """Write one slice of a received snapshot. If the file is damaged, the replica asks for another."""
     try:
-        peer = store.installer.run_slice(store.now_ms, store.space.is_full)
+        installed = store.installer.run_slice(store.now_ms, store.space.is_full)
     except StateCorrupted as error:
         peer = store.installer.give_up()
         store.syncs.want()
@@ -108,13 +108,14 @@ def continue_installs(store: StoreState) -> None:
         return
     if store.index.take_sync_due():
         store.syncs.want()
-    if peer is None:
+    if installed is None:
         return
+    peer, keys = installed
     peer.node.advance_apply_to(peer.applied_index)
     confirm_again(peer)
     store.syncs.want()
     store.touched.add(peer.region.id)
-    store.note(INSTALLED, region_id=peer.region.id, keys=peer.stats.keys)
+    store.note(INSTALLED, region_id=peer.region.id, keys=keys)
 
 
 def resume_install(store: StoreState, peer: Peer, name: str) -> None:

@@ -65,6 +65,7 @@ class Install:
     """None: the file was damaged or lost, and the replica waits for another snapshot."""
 
     size_bytes: int = 0
+    keys: int = 0
     has_expiring: bool = False
 
 

@@ -224,8 +224,8 @@ class SnapshotInstaller:
         await_snapshot(peer)
         return peer
 
-    def run_slice(self, now_ms: int, is_disk_full: bool = False) -> Peer | None:
-        """Write one slice. Returns the replica if that was its last.
+    def run_slice(self, now_ms: int, is_disk_full: bool = False) -> tuple[Peer, int] | None:
+        """Write one slice. Returns the replica and the number of its rows if that was its last.
 
         Errors: StateCorrupted for a damaged file; call ``give_up`` then.
         """
@@ -267,7 +267,7 @@ class SnapshotInstaller:
         peer.load_history()
         self.fillings[peer.region.id].until_index = peer.blocked_until
         self.drop(peer)
-        return peer
+        return peer, install.keys
 
     def _ingest(self, load: BulkLoad, size_bytes: int, is_whole: bool, now_ms: int) -> bool:
         """Let the engine take in some table files if that is due. True once it has all rows of the snapshot."""

@@ -107,6 +107,8 @@ class SnapshotRows:
                 batch.put(DATA_CFS[cf], key, value)
         self.install.has_expiring |= cf == EXPIRY
         self.install.size_bytes += size_bytes
+        if cf != EXPIRY:
+            self.install.keys += len(rows)
         self.sample.add_read(cf, rows, None)
         self.sample.trim(self._parts.sample_limits, None)
         self.copy.add(cf, rows)
