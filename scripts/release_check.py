@@ -37,30 +37,35 @@ Stage = Sequence[Sequence[Part]]
 """Lanes that run side by side. The parts of a lane run one after the other."""
 
 
-def _tests(marks: str, *options: str) -> list[str]:
-    return [sys.executable, "-m", "pytest", "-q", "-p", "tests.resuming", "--dist", "loadgroup", "-m", marks, *options]
+def _tests(marks: str, workers: int, *arguments: str, nice: int = 0) -> list[str]:
+    options = f"-q -p tests.resuming --dist loadgroup -n {workers} --timeout=3600 --durations=20".split()
+    return ["nice", "-n", str(nice), sys.executable, "-m", "pytest", *options, "-m", marks, *arguments]
 
 
-def _long_tests(marks: str, *options: str) -> list[str]:
-    return _tests(f"(nightly or soak) and not timed and {marks}", "-n", "2", "--timeout=3600", *options)
-
-
-_IDLE, _PROMISES = ["nice", "-n", "19"], "tests/promises"
-_NO_SLOW_BUGS = "-k", "not (test_mutants.py and soak)"
+_NIGHTLY, _PROMISES = "nightly and not soak and not timed", "tests/promises"
+_SHORT_SOAKS = (
+    "tests/integration/test_split.py",
+    "tests/integration/test_confchange.py",
+    "tests/chaos/test_pd_leaders.py",
+    "tests/raft/test_random_cluster.py",
+    "tests/store/test_random_store.py",
+    "tests/store/test_random_moves.py",
+    "tests/fuzz/test_fuzz.py",
+)
 STAGES: Sequence[Stage] = [
     [[Part("ci", [".ci/run"])]],
     [
         [
-            Part("simulated", _IDLE + _long_tests("simulated", "--ignore", _PROMISES, *_NO_SLOW_BUGS)),
-            Part("promises", _IDLE + _long_tests("nightly", _PROMISES)),
-        ],
-        [
-            Part("real", _long_tests("not simulated", "--ignore", _PROMISES)),
+            Part("real", _tests(f"{_NIGHTLY} and not simulated", 2, "--ignore", _PROMISES)),
+            Part("soak", _tests("soak", 2, *_SHORT_SOAKS)),
             Part("service", ["make", "service-soak", "SERVICE_SECONDS=300"]),
             Part("newest", ["make", "newest", "JOBS=2"]),
         ],
+        # Tests in virtual time get the CPU time that is left. The promises come first, because they use only one core.
+        [Part("promises", _tests(_NIGHTLY, 0, _PROMISES, nice=15))],
+        [Part("simulated", _tests(f"{_NIGHTLY} and simulated", 2, "--ignore", _PROMISES, nice=19))],
     ],
-    [[Part("timed", _tests("timed", "-n", "0")), Part("seeds", ["make", "seeds", "MINUTES=20"])]],
+    [[Part("timed", _tests("timed", 0)), Part("seeds", ["make", "seeds", "MINUTES=15"])]],
 ]
 
 

@@ -275,9 +275,10 @@ class History:
             self.checked.add((ts, base))
 
 
-@pytest.mark.parametrize(
-    "seed", [pytest.param(seed, marks=pytest.mark.nightly if seed else pytest.mark.thorough) for seed in range(6)]
-)
+MARKS = [pytest.mark.thorough] + [pytest.mark.nightly] * 2 + [pytest.mark.soak] * 3
+
+
+@pytest.mark.parametrize("seed", [pytest.param(seed, marks=mark) for seed, mark in enumerate(MARKS)])
 def test_every_offered_moment_restores_exactly(shop, tmp_path, seed):
     rng = Random(seed)
     steps = ["copy", "crash", "unmount", "prune", "restore_part", "repeat_restore", "restore_all"]

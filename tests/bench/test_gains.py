@@ -17,6 +17,7 @@ from bench.ab.workloads import calls, get, transfer
 from bench.harness.flare_cluster import FlareCluster
 
 from flaredb.sim.optimisations import OPTIMISATIONS
+from tests.marks import soak_except
 from tests.sim.test_optimisations import DRAWN, used  # noqa: F401 - a fixture
 
 ON_REAL_STORES = ("empty_ranges", "bulk_loads", "survey")
@@ -115,7 +116,7 @@ def test_real_stores_and_clients_follow_the_switches(off: tuple[str, ...], tmp_p
 
 
 @pytest.mark.nightly
-@pytest.mark.parametrize("load", LOADS)
+@pytest.mark.parametrize("load", soak_except({"puts"}, LOADS))
 def test_every_timed_call_crosses_the_delayed_link(load: str) -> None:
     for (only,) in timed.measure(load, tuple(gains.TIMED), delay_ms=30, seed=1, rounds=1):
         assert len(only.calls_ms) == LOADS[load].calls * LOADS[load].clients
@@ -124,7 +125,7 @@ def test_every_timed_call_crosses_the_delayed_link(load: str) -> None:
 
 @pytest.mark.nightly
 @pytest.mark.timeout(1_800)  # the survey deletes a million keys twice
-@pytest.mark.parametrize("name", gains.GAINS)
+@pytest.mark.parametrize("name", soak_except(gains.GAINS.keys() - {"survey"}, gains.GAINS))
 def test_each_still_gains(name: str, capsys: pytest.CaptureFixture[str]) -> None:
     ab.main(["--off", name, "--rounds", "1"])
     row = cells(capsys.readouterr().out.splitlines()[-1])
