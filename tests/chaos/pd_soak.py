@@ -58,6 +58,7 @@ class Witness:
         """The largest timestamp."""
 
         self._ids: set[int] = set()
+        self._under_way: set[threading.Event] = set()
         self.counts: dict[str, int] = {}
         self.slowest_s = 0.0
         self.wrong: list[str] = []
@@ -81,7 +82,9 @@ class Witness:
     def timed(self, what: str, work: Callable[[], Any]) -> None:
         """Do what a client does; it has ``call_s_max`` seconds."""
         began_s = time.monotonic()
-        errors = []
+        errors, ended = [], threading.Event()
+        with self._lock:
+            self._under_way.add(ended)
         while True:
             try:
                 work()
@@ -99,6 +102,16 @@ class Witness:
             self.slowest_s = max(self.slowest_s, took_s)
             if took_s > self._call_s_max:
                 self.wrong.append(f"{time.strftime('%H:%M:%S')} {what} took {took_s:.1f} s {errors[-1:]}")
+            self._under_way.remove(ended)
+        ended.set()
+
+    def await_calls(self) -> None:
+        """Wait for the calls under way, so that none meets two faults: the limit is that of one failover."""
+        with self._lock:
+            calls = list(self._under_way)
+        for ended in calls:
+            if not ended.wait(PATIENCE_S):
+                self.wrong.append("a call never ended")
 
     def _count(self, what: str) -> None:
         self.counts[what] = self.counts.get(what, 0) + 1
@@ -251,6 +264,7 @@ def main(options: Sequence[str] | None = None) -> int:
             leader.child.wait_ready(PATIENCE_S)
             cluster.pd_leader_number(PATIENCE_S)
             pause(chance.uniform(*REST_S))
+            witness.await_calls()
             print(
                 f"{time.strftime('%H:%M:%S')} {played}/{len(faults)} {fault} {leader.name}, {len(witness.wrong)} wrong",
                 flush=True,
