@@ -71,6 +71,13 @@ def test_a_service_recovers(seed):
     RecoveryRun(seed).run()
 
 
+def test_the_capacity_is_measured_with_the_offered_mix():
+    scenario = RecoveryRun(222137581118)  # its busy callers have most of their transfers refused
+    scenario.run()
+    kinds = [call.kind for call in scenario._service.calls if call.has_succeeded and call.ended_us < 3_500_000]
+    assert kinds.count("get") < 1.5 * kinds.count("transfer")
+
+
 @pytest.mark.parametrize("seed", nightly_after(1, (1003, *range(1004, 1016))))
 def test_ordinary_loads_raise_no_alarm(seed, monkeypatch):
     monkeypatch.setattr(snapshots, "BREAK_CHANCE", 1)  # the scenario must switch this fault off

@@ -211,8 +211,10 @@ class Service:
         end_us, first = self._world.now_us + 2 * half_us, len(self.calls)
 
         async def repeat(worker: Worker) -> None:
+            failed = ""  # is retried, or cheap calls would count in place of the costly ones that are refused
             while self._world.now_us < end_us:
-                await worker.call(self._rng.choice(kinds))
+                call = await worker.call(failed or self._rng.choice(kinds))
+                failed = call.kind if call.error else ""
 
         self.finish([each.spawn(repeat(each)) for each in self.workers for _ in range(callers)], "the busy callers")
         done = (call for call in self.calls[first:] if call.has_succeeded)
