@@ -1,11 +1,14 @@
 """Known bugs that the application on flaredb.aio finds, inserted as mutant.py does it."""
 
+from itertools import cycle
+
+from flaredb import aio
 from flaredb.client.core.txn import protocol
 from flaredb.recipes.aio import Job
 from flaredb.rpc.timestamps import Timestamps
 from flaredb.sim.application import processes
 from flaredb.sim.application.accounts import Accounts
-from flaredb.sim.application.numbers import Numbers
+from flaredb.sim.application.numbers import IN_A_ROW, Numbers
 from flaredb.store.txn import single_gets
 from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.store.txn.single_gets import SingleGets
@@ -41,6 +44,32 @@ def _late_response_serves_the_next():
 def _done_beside_the_transaction():
     true = Job.done
     return [(Job, "done", lambda job, txn: true(job))]
+
+
+def _every_fifth_commit_is_lost():
+    true, turns = aio.Transaction.commit, cycle(range(5))
+    return [(aio.Transaction, "commit", lambda txn: txn.rollback() if next(turns) == 4 else true(txn))]
+
+
+def _run_again_after_the_commit():
+    true = aio.Database.run_transaction
+
+    async def run_transaction(db, work, **options):
+        await true(db, work, **options)
+        return await true(db, work, **options)
+
+    return [(aio.Database, "run_transaction", run_transaction)]
+
+
+def _last_increment_twice():
+    true = aio.Client.increment
+
+    async def increment(client, key):
+        if (value := await true(client, key)) == IN_A_ROW:
+            await true(client, key)
+        return value
+
+    return [(aio.Client, "increment", increment)]
 
 
 APPLICATION_MUTANTS = tuple(
@@ -94,4 +123,18 @@ APPLICATION_MUTANTS += (
         seconds=4,
         setup=only_calls(Accounts, "outrank"),
     ),
+    Mutant(
+        "a transaction that runs again after its commit",
+        _run_again_after_the_commit,
+        10,
+        "a write is repeated",
+        ACCOUNTS,
+        seconds=2,
+        setup=only_calls(Accounts, "transfer"),
+    ),
+    Mutant("a late copy of an increment", _last_increment_twice, 10, "a counter ends", application("numbers"), 2),
+)
+APPLICATION_MUTANTS += tuple(
+    Mutant(f"a lost commit of the {part}", _every_fifth_commit_is_lost, 10, told, application(part), 4)
+    for part, told in [("bookings", "a write is lost"), ("catalogue", "a write is lost"), ("jobs", "a job is done")]
 )

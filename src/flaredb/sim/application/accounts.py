@@ -91,21 +91,25 @@ class Accounts(Part):
 
     # ------------------------------------------------ writes
 
-    def _changed(self, row: Account, cents: int = 0) -> Account:
-        return replace(row, cents=row.cents + cents, version=row.version + 1, mark=self.rng.getrandbits(30))
+    def _changed(self, marks: set[int], row: Account, cents: int = 0) -> Account:
+        """The next version of a row. ``marks`` collects those of one call, whose failed attempts must leave none."""
+        expect(row.mark not in marks, f"a write is repeated: its call tries again, and finds its own {row}")
+        marks.add(mark := self.rng.getrandbits(30))
+        return replace(row, cents=row.cents + cents, version=row.version + 1, mark=mark)
 
     async def update(self, on: Connection) -> None:
         """Change a row, and none of its index entries."""
-        self._note([await on.declared(_table).update(self.rng.choice(KEYS), self._changed)])
+        self._note([await on.declared(_table).update(self.rng.choice(KEYS), partial(self._changed, set()))])
 
     async def transfer(self, on: Connection) -> None:
         """Move money between two accounts of an owner. A list in the transaction must show its own writes."""
         owner, numbers = self.rng.choice(OWNERS), self.rng.sample(NUMBERS, 2)
+        change = partial(self._changed, set())
 
         async def work(txn: aio.Transaction) -> list[Account]:
             table = on.declared(_table).within(txn)
             rows = [
-                await table.update((owner, number), partial(self._changed, cents=cents))
+                await table.update((owner, number), partial(change, cents=cents))
                 for number, cents in zip(numbers, (-1, 1), strict=True)
             ]
             if self.rng.random() < 0.3:
@@ -118,13 +122,13 @@ class Accounts(Part):
 
     async def outrank(self, on: Connection) -> None:
         """Give a row a higher version than all rows that an index lists with it. Only write skew gives two the same."""
-        number = self.rng.choice(NUMBERS[:2])
+        number, change = self.rng.choice(NUMBERS[:2]), partial(self._changed, set())
 
         async def work(txn: aio.Transaction) -> Account:
             table = on.declared(_table).within(txn)
             rows = (await table.index("by_number").page(number)).records
             expect(len(rows) == len(OWNERS), f"a list has the wrong rows: number {number} gives {rows}")
-            row = self._changed(replace(self.rng.choice(rows), version=max(each.version for each in rows)))
+            row = change(replace(self.rng.choice(rows), version=max(each.version for each in rows)))
             await table.put(row)
             return row
 

@@ -22,6 +22,7 @@ class Jobs(Part):
     def __init__(self, rng: Random) -> None:
         super().__init__(rng)
         self._confirmed: list[bytes] = []
+        self._finished: set[bytes] = set()
 
     def calls(self) -> list[Call]:
         """See Part."""
@@ -31,7 +32,7 @@ class Jobs(Part):
         """See Part."""
         while await on.declared(_queue).count():
             if job := await on.declared(_queue).claim(timeout=DEADLINE_S):
-                await _finish(on.db, job)
+                await self._finish(on.db, job)
         done = {key: count async for key, count in on.db.scan(prefix=b"app/done/")}
         for key in (*self._confirmed, *done):
             expect(done.get(key) == b"1", f"a job is done {int(done.get(key, 0))} times: {key!r}")
@@ -52,10 +53,11 @@ class Jobs(Part):
                 await job.retry()
             else:
                 await asyncio.sleep(1.3 * DEADLINE_S if dice < 0.3 else 0)
-                await _finish(on.db, job)
+                await self._finish(on.db, job)
 
-
-async def _finish(db: aio.Database, job: Job[bytes]) -> None:
-    async with db.transaction() as txn:
-        await job.done(txn=txn)
-        await txn.add(job.data, 1)
+    async def _finish(self, db: aio.Database, job: Job[bytes]) -> None:
+        async with db.transaction() as txn:
+            await job.done(txn=txn)
+            await txn.add(job.data, 1)
+        expect(job.data not in self._finished, f"a job is done again after its confirmed end: {job.data!r}")
+        self._finished.add(job.data)
