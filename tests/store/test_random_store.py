@@ -343,7 +343,7 @@ def run_seeds(run_one: Callable[[int], Counter[str]], seeds: Iterable[int]) -> C
 def run_for_long(run_one: Callable[[int], Counter[str]]) -> int:
     """Fresh seeds for FLAREDB_SOAK_SECONDS (60); how many."""
     end = time.monotonic() + float(os.environ.get("FLAREDB_SOAK_SECONDS", "60"))
-    seeds = itertools.takewhile(lambda _: time.monotonic() < end, itertools.count(1_000_000))
+    seeds = itertools.takewhile(lambda _: time.monotonic() < end, itertools.count(time.time_ns() // 1_000_000))
     count = 0
     for seed in seeds:
         run_seeds(run_one, [seed])
