@@ -11,6 +11,7 @@ import argparse
 import contextlib
 import fcntl
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -24,8 +25,10 @@ from flaredb.local.waiting import pause
 
 ROOT = Path(__file__).resolve().parents[1]
 POLL_S, STOP_S, LINES_SHOWN = 0.1, 60, 30
-NARROWING = ("MAKEFLAGS", "PYTEST_ADDOPTS", "RUNS", "SEED", "SIM_SECONDS")
-"""Variables that the parts do not inherit, because they could then check less."""
+NARROWING = ("MAKEFLAGS", "PYTEST_ADDOPTS", "PYTHONPATH", "RUNS", "SEED", "SIM_SECONDS")
+"""Variables that the parts do not inherit, because they could then check less, or other code."""
+
+FAILURE = re.compile(r"\b(FAILED|ERROR)\b")
 
 
 class Part(NamedTuple):
@@ -144,6 +147,12 @@ class Lane:
             (self._results / f"{name}.passed").write_text(f"passed from {commit[:8]} in {minutes:.1f} minutes{skips}")
         print(f"{name}: {'FAILED' if status else 'passed'} after {minutes:.1f} minutes", flush=True)
 
+    def _keep_failures(self, name: str) -> None:
+        """Keep the log of an interrupted part in which a test or a seed has failed already."""
+        if FAILURE.search(log := (self._results / f"{name}.log").read_text(errors="replace")):
+            with (self._results / f"{name}.failures").open("a") as failures:
+                failures.write(log)
+
     def stop(self) -> None:
         """Interrupt the running part, so that its tests can end their servers."""
         if self._process is not None:
@@ -153,8 +162,9 @@ class Lane:
                     self._process.wait(STOP_S)
                 os.killpg(self._process.pid, signal.SIGKILL)
             self._process.wait()
+            self._keep_failures(name := self._left[0].name)
             if has_changed(self._results):
-                _forget(self._results, self._left[0].name)
+                _forget(self._results, name)
 
 
 def names_of(stages: Sequence[Stage]) -> list[str]:

@@ -76,7 +76,8 @@ def test_a_part_does_not_count_if_the_checkout_has_changed_meanwhile(tmp_path, c
 
 def test_the_environment_cannot_narrow_a_part(tmp_path, check, monkeypatch):
     monkeypatch.setenv("RUNS", "1")
-    assert check([[[part(tmp_path, "x", 'test -z "$RUNS"')]]]) == (True, ["x"])
+    monkeypatch.setenv("PYTHONPATH", "/other/src")
+    assert check([[[part(tmp_path, "x", 'test -z "$RUNS$PYTHONPATH"')]]]) == (True, ["x"])
 
 
 def test_a_second_run_at_the_same_time_is_refused(tmp_path, check):
@@ -85,13 +86,14 @@ def test_a_second_run_at_the_same_time_is_refused(tmp_path, check):
     assert check([[[part(tmp_path, "x")]]]) == (True, ["x"])
 
 
-def test_an_interrupted_part_is_stopped_and_runs_again(tmp_path, check, monkeypatch):
+@pytest.mark.parametrize("said", ["ok", "FAILED"])
+def test_an_interrupted_part_is_stopped_and_runs_again(tmp_path, check, monkeypatch, said):
     def interrupt(seconds):
         pause(seconds)
         if (tmp_path / "pid").exists():
             raise KeyboardInterrupt
 
-    waiting = "test -e pid || { echo $$ > new; mv new pid; exec sleep 600; }"
+    waiting = f"test -e pid || {{ echo seed 7 {said}; echo $$ > new; mv new pid; exec sleep 600; }}"
     stages = [[[part(tmp_path, "x"), part(tmp_path, "y", waiting)]]]
     monkeypatch.setattr("scripts.release_check.pause", interrupt)
     monkeypatch.setattr("scripts.release_check.STOP_S", 1)
@@ -101,6 +103,8 @@ def test_an_interrupted_part_is_stopped_and_runs_again(tmp_path, check, monkeypa
     with pytest.raises(ProcessLookupError):
         os.kill(int((tmp_path / "pid").read_text()), 0)
     assert check(stages) == (True, ["y"])
+    kept = [file.read_text() for file in tmp_path.glob("results/*.failures")]
+    assert kept == ["seed 7 FAILED\n"] * (said == "FAILED")
 
 
 def test_a_part_resumes_with_the_tests_that_have_not_passed(tmp_path, check):
