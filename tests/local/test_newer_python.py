@@ -78,3 +78,8 @@ def test_a_directory_needs_another_python_for_its_servers(python):
 def test_a_server_says_which_python_it_needs(python, command):
     status, said = python("-m", "flaredb", *command.split())
     assert (status, NEEDS in said, "Traceback" in said) == (2, True, False), said
+
+
+def test_a_refused_demo_leaves_its_directory_alone(python, tmp_path):
+    _, said = python("-m", "flaredb", "demo", "--data-dir", tmp_path)
+    assert (NEEDS in said, list(tmp_path.iterdir())) == (True, []), said

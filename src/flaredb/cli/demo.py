@@ -23,6 +23,7 @@ from flaredb.local.ports import PortPicker, is_free
 from flaredb.local.processes import Child, ChildFailed, Processes
 from flaredb.local.waiting import pause
 from flaredb.model.errors import ConfigError
+from flaredb.model.pythons import require_binding
 
 DEFAULT_STORES = 3
 TOUR_PDS = 3
@@ -62,6 +63,7 @@ def run_demo(options: DemoOptions) -> int:
     began_s = time.monotonic()
     if options.tour and options.tls:
         raise ConfigError("the tour uses the official Python client too, which knows no TLS: leave out --tour or --tls")
+    require_binding("the demo")  # before it changes the plan in --data-dir
     store_tables = _store_tables(options.config)
     with StopSignals() as signals:
         try:
