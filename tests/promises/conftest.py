@@ -32,15 +32,18 @@ def marks_of_row(name, off, is_costly):
 def cases_of(test):
     """CI runs the sample in all variants of a test, and each other row in one, which its name chooses.
 
-    `make nightly` runs the other variants with all shortcuts and with none, and `make soak` without each single one.
+    `make nightly` runs the other variants with all shortcuts and with none, and a third of CI's without each single
+    one. `make soak` runs the rest without each single one.
     """
     variants = list(product(*test.variants.values()))
     for (setting, off), (name, kind) in product(SETTINGS.items(), KINDS.items()):
         if test.rows(kind):
-            of_others = [pytest.mark.nightly, *[pytest.mark.soak] * (len(off) == 1)]
             chosen = variants if name in SAMPLE else [variants[zlib.crc32(name.encode()) % len(variants)]]
             for variant in variants:
-                marks = marks_of_row(name, off, test.is_costly) if variant in chosen else of_others
+                marks = marks_of_row(name, off, test.is_costly) if variant in chosen else [pytest.mark.nightly]
+                is_kept = variant in chosen and zlib.crc32(f"{test.__name__} {name} {variant}".encode()) % 3 == 0
+                if len(off) == 1 and marks != IN_CI and not is_kept:
+                    marks = [*marks, pytest.mark.soak]
                 yield pytest.param(name, off, *variant, id="-".join(map(str, (setting, name, *variant))), marks=marks)
 
 

@@ -58,14 +58,14 @@ def test_a_known_bug_is_found(mutant: Mutant) -> None:
 
 
 def _one_of_each_shape() -> list[object]:
-    """A bug for each way to change the options of a run, quick ones first: slow ones run only in `make soak`."""
+    """A bug for each way to change the options of a run."""
     by_shape = {}
-    for mutant in sorted(ALL, key=lambda mutant: mutant.is_slow):
+    for mutant in ALL:
         by_shape.setdefault((mutant.shape, mutant.setup), mutant)
     return [_parameter(mutant) for mutant in by_shape.values()]
 
 
-@pytest.mark.nightly
+@pytest.mark.soak
 @pytest.mark.parametrize("mutant", _one_of_each_shape())
 def test_without_the_bug_the_same_options_pass(mutant: Mutant) -> None:
     """This shows that the violation comes from the bug, not from the options of the run."""
