@@ -29,6 +29,7 @@ NARROWING = ("MAKEFLAGS", "PYTEST_ADDOPTS", "PYTHONPATH", "RUNS", "SEED", "SIM_S
 """Variables that the parts do not inherit, because they could then check less, or other code."""
 
 FAILURE = re.compile(r"\b(FAILED|ERROR)\b")
+"""Shows in the log of an interrupted part that a test or a seed has failed already."""
 
 
 class Part(NamedTuple):
@@ -137,21 +138,22 @@ class Lane:
 
     def _record(self, name: str, status: int) -> None:
         minutes, commit = (time.monotonic() - self._began_s) / 60, (self._results / f"{name}.began").read_text()
-        lines = (self._results / f"{name}.log").read_text(errors="replace").splitlines()
+        lines = self._log_of(name)
         if status:
             print(*lines[-LINES_SHOWN:], sep="\n")
-            with (self._results / f"{name}.failures").open("a") as failures:  # the next run may draw other seeds
-                print(*lines, sep="\n", file=failures)
+            self._keep_failure(name, lines)
         else:
             skips = "".join(f"\n{'':10} {line}" for line in lines if line.startswith("SKIPPED"))
             (self._results / f"{name}.passed").write_text(f"passed from {commit[:8]} in {minutes:.1f} minutes{skips}")
         print(f"{name}: {'FAILED' if status else 'passed'} after {minutes:.1f} minutes", flush=True)
 
-    def _keep_failures(self, name: str) -> None:
-        """Keep the log of an interrupted part in which a test or a seed has failed already."""
-        if FAILURE.search(log := (self._results / f"{name}.log").read_text(errors="replace")):
-            with (self._results / f"{name}.failures").open("a") as failures:
-                failures.write(log)
+    def _log_of(self, name: str) -> list[str]:
+        return (self._results / f"{name}.log").read_text(errors="replace").splitlines()
+
+    def _keep_failure(self, name: str, lines: Sequence[str]) -> None:
+        """The next run overwrites the log, and may draw other seeds."""
+        with (self._results / f"{name}.failures").open("a") as failures:
+            print(*lines, sep="\n", file=failures)
 
     def stop(self) -> None:
         """Interrupt the running part, so that its tests can end their servers."""
@@ -162,7 +164,9 @@ class Lane:
                     self._process.wait(STOP_S)
                 os.killpg(self._process.pid, signal.SIGKILL)
             self._process.wait()
-            self._keep_failures(name := self._left[0].name)
+            lines = self._log_of(name := self._left[0].name)
+            if any(map(FAILURE.search, lines)):
+                self._keep_failure(name, lines)
             if has_changed(self._results):
                 _forget(self._results, name)
 
