@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import socket
 import subprocess
 import sys
@@ -20,7 +21,7 @@ import pytest
 from flaredb.local import ports
 from flaredb.local import probe as probing
 from flaredb.local.cluster import LocalCluster
-from flaredb.local.plan import ClusterPlan, load_plan, new_plan, private_plan, renewed_plan
+from flaredb.local.plan import ClusterPlan, load_plan, new_plan, next_ports, private_plan, renewed_plan
 from flaredb.local.ports import PortPicker, is_free
 from flaredb.local.probe import PROBE_KEY_SUFFIX, Probe, ProbeFailed, applied_index
 from flaredb.local.processes import Processes
@@ -74,6 +75,20 @@ def test_what_another_command_has_chosen_is_left_to_it_until_it_ends(monkeypatch
     ended = subprocess.run([sys.executable, "-c", code], stdout=subprocess.PIPE, check=True, timeout=HANG_S)
     monkeypatch.setattr(PortPicker, "_shuffled", staticmethod(lambda: iter([int(ended.stdout)])))
     assert PortPicker().pick() == int(ended.stdout)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="names of Linux")
+def test_demos_that_start_together_do_not_share_the_default_ports(monkeypatch: pytest.MonkeyPatch) -> None:
+    picker = PortPicker()
+    defaults = sorted(picker.pick() for _ in range(5))  # chosen by a demo whose servers do not listen yet
+    for name, port in zip(("PD_PORT", "PD_PEER_PORT", "STORE_PORT", "PEER_PORT", "STATUS_PORT"), defaults, strict=True):
+        monkeypatch.setattr(f"flaredb.local.plan.{name}", port)
+    assert not set(ports_of(new_plan(1, (), PortPicker()))) & set(defaults)
+    assert next_ports(ClusterPlan((), (), ()), PortPicker()).grpc not in defaults
+    assert new_plan(1, (), PortPicker(), defaults[0]).pds[0].client == defaults[0], "--pd-port is not refused"
+    for port in defaults:  # that demo ends
+        os.close(ports._claims.pop(port))
+    assert ports_of(new_plan(1, (), PortPicker())) == defaults
 
 
 def test_a_process_keeps_its_last_choices_only() -> None:

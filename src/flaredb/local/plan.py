@@ -110,7 +110,8 @@ def new_plan(
     store_count: int, split_keys: tuple[str, ...], picker: PortPicker, pd_port: int = 0, pd_count: int = 1
 ) -> ClusterPlan:
     """Plan a cluster on the default ports, or other ones where those are in use. ``pd_port`` 0: PD's default port."""
-    first = PdPorts(picker.pick(pd_port or PD_PORT), picker.pick(PD_PEER_PORT))
+    client = picker.pick(pd_port) if pd_port else picker.pick_default(PD_PORT)
+    first = PdPorts(client, picker.pick_default(PD_PEER_PORT))
     pds = (first, *(_pd_ports(picker) for _ in range(pd_count - 1)))
     return ClusterPlan(pds, tuple(_store_ports(number, picker) for number in range(store_count)), split_keys, pd_count)
 
@@ -176,4 +177,4 @@ def _pd_ports(picker: PortPicker) -> PdPorts:
 def _store_ports(number: int, picker: PortPicker) -> StorePorts:
     if number >= PEER_PORT - STORE_PORT:
         return StorePorts(picker.pick(), picker.pick(), picker.pick())
-    return StorePorts(*(picker.pick(first + number) for first in (STORE_PORT, PEER_PORT, STATUS_PORT)))
+    return StorePorts(*(picker.pick_default(first + number) for first in (STORE_PORT, PEER_PORT, STATUS_PORT)))

@@ -8,6 +8,7 @@ import socket
 import sys
 from collections import OrderedDict
 from collections.abc import Iterator
+from itertools import chain
 
 HOST = "127.0.0.1"
 # Below the range from which systems take the source ports of outgoing connections: a dialler that retries a dead
@@ -65,7 +66,17 @@ class PortPicker:
             claim(preferred)
             self._taken.add(preferred)
             return preferred
-        for port in self._candidates:
+        return self._first_of(self._candidates)
+
+    def pick_default(self, port: int) -> int:
+        """Pick a default port if it is free and no other command has reserved it; otherwise any free one.
+
+        Errors: OSError if no port is free.
+        """
+        return self._first_of(chain((port,), self._candidates))
+
+    def _first_of(self, candidates: Iterator[int]) -> int:
+        for port in candidates:
             if port not in self._taken and is_free(port) and claim(port):
                 self._taken.add(port)
                 return port
