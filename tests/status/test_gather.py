@@ -169,6 +169,42 @@ def test_trouble_of_a_region() -> None:
     assert (found.leader, found.down, found.pending) == (1, frozenset({2}), frozenset({2}))
 
 
+@pytest.mark.parametrize(
+    ("first", "later", "lagging"),
+    [
+        pytest.param([], None, set(), id="no lag, so no second look"),
+        pytest.param([peer(4, "Learner")], None, {4}, id="only a learner"),
+        pytest.param([peer(2), peer(3)], {}, set(), id="a new leader hears its followers"),
+        pytest.param([peer(2), peer(3)], {"pending_peers": [peer(3)]}, {3}, id="one lag lasts"),
+        pytest.param([peer(2)], {"leader": peer(2), "pending_peers": [peer(1), peer(3)]}, set(), id="the next leader"),
+        pytest.param([peer(2)], {"leader": {}}, {2}, id="PD has forgotten the reports"),
+        pytest.param([peer(2)], {"epoch": {"conf_ver": 9}}, {2}, id="other members"),
+        pytest.param([peer(2)], {"id": 8}, {2}, id="merged"),
+    ],
+)
+def test_a_lag_counts_unless_a_later_report_ends_it(monkeypatch, first, later, lagging):
+    region = {"id": 7, "peers": [peer(1), peer(2), peer(3), peer(4, "Learner")], "leader": peer(1)}
+    pd = CannedPd(
+        {
+            "/stores": {"stores": []},
+            "/regions": {"regions": [region | {"pending_peers": first}]},
+            "/operators": [],
+            "/operators/records": [],
+            "/config/schedule": {"max-store-down-time": "30m"},
+            "/config/replicate": {"max-replicas": 3},
+            "/cluster/status": {"is_initialized": True},
+            "/health": [],
+        }
+    )
+
+    def sleep(_seconds):
+        assert later is not None
+        pd.pages["/regions"] = {"regions": [region | later]}
+
+    monkeypatch.setattr("flaredb.status.gather.time.sleep", sleep)
+    assert [each.pending for each in gather(pd).regions] == [lagging]
+
+
 def test_a_replica_that_its_store_does_not_have_is_down() -> None:
     """PD repeats what the leader said before all replicas were lost."""
     told = {"id": 7, "peers": [peer(1), peer(2), peer(3)], "leader": peer(1)}

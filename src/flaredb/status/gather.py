@@ -58,7 +58,7 @@ def gather(pd: Pd) -> ClusterFacts:
     may be a minute old.
     """
     listed = list_stores(pd)
-    regions = list_regions(pd)
+    regions = _without_brief_lags(pd, list_regions(pd))
     addresses = status_addresses(listed, pd.hosts)
     pages = ask_stores(addresses, "/regions?sound", pd.tls)
     held = held_regions(pages)
@@ -95,6 +95,23 @@ def list_regions(pd: Pd) -> list[Region]:
             break
         time.sleep(POLL_AGAIN_S)  # noqa: TID251  # between the polls of a bounded loop
     return regions
+
+
+def _without_brief_lags(pd: Pd, regions: list[Region]) -> list[Region]:
+    """The regions without the lags that end within a moment.
+
+    A new leader reports every replica as lagging until it has answered, so each transfer would look like a fault.
+    """
+    if all(peer.role == "Learner" for region in regions for peer in region.pending):
+        return regions
+    time.sleep(POLL_AGAIN_S)  # noqa: TID251  # the leaders' next reports
+    later = {(each.id, each.version, each.conf_ver): each.pending for each in pd.regions() if each.leader_store_id}
+
+    def lasting(region: Region) -> Region:
+        pending = later.get((region.id, region.version, region.conf_ver), region.pending)
+        return region._replace(pending=tuple(peer for peer in region.pending if peer in pending))
+
+    return list(map(lasting, regions))
 
 
 def unowned_keys(regions: Iterable[Region]) -> str:
