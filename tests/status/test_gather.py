@@ -11,6 +11,7 @@ import threading
 from collections.abc import AsyncIterator, Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -188,7 +189,7 @@ def test_a_lag_counts_unless_a_later_report_ends_it(monkeypatch, first, later, l
         {
             "/stores": {"stores": []},
             "/regions": {"regions": [region | {"pending_peers": first}]},
-            "/operators": [],
+            "/operators": [MOVE],
             "/operators/records": [],
             "/config/schedule": {"max-store-down-time": "30m"},
             "/config/replicate": {"max-replicas": 3},
@@ -200,9 +201,12 @@ def test_a_lag_counts_unless_a_later_report_ends_it(monkeypatch, first, later, l
     def sleep(_seconds):
         assert later is not None
         pd.pages["/regions"] = {"regions": [region | later]}
+        pd.pages["/operators"] = []
 
-    monkeypatch.setattr("flaredb.status.gather.time.sleep", sleep)
-    assert [each.pending for each in gather(pd).regions] == [lagging]
+    monkeypatch.setattr("flaredb.status.gather.time", SimpleNamespace(sleep=sleep))
+    facts = gather(pd)
+    assert [each.pending for each in facts.regions] == [lagging]
+    assert facts.moves, "a move that ends during the wait must still explain the replicas that were listed before"
 
 
 def test_a_replica_that_its_store_does_not_have_is_down() -> None:

@@ -58,13 +58,14 @@ def gather(pd: Pd) -> ClusterFacts:
     may be a minute old.
     """
     listed = list_stores(pd)
-    regions = _without_brief_lags(pd, list_regions(pd))
+    regions = list_regions(pd)
     addresses = status_addresses(listed, pd.hosts)
     pages = ask_stores(addresses, "/regions?sound", pd.tls)
     held = held_regions(pages)
     if not held:
         pages = ask_stores(addresses, "/status", pd.tls)  # TiKV does not list its regions
-    return facts_of(pd, listed, reaches(listed, pages, pd.hosts), regions, held)
+    facts = facts_of(pd, listed, reaches(listed, pages, pd.hosts), regions, held)
+    return _without_brief_lags(pd, facts, regions)
 
 
 def confirmed(pd: Pd, facts: ClusterFacts, began_s: float) -> ClusterFacts:
@@ -97,21 +98,22 @@ def list_regions(pd: Pd) -> list[Region]:
     return regions
 
 
-def _without_brief_lags(pd: Pd, regions: list[Region]) -> list[Region]:
-    """The regions without the lags that end within a moment.
+def _without_brief_lags(pd: Pd, facts: ClusterFacts, regions: Sequence[Region]) -> ClusterFacts:
+    """The facts of ``regions`` without the lags that end within a moment.
 
     A new leader reports every replica as lagging until it has answered, so each transfer would look like a fault.
+    The wait comes after all other facts, because a move that ended between them would seem to have lost a replica.
     """
     if all(peer.role == "Learner" for region in regions for peer in region.pending):
-        return regions
+        return facts
     time.sleep(POLL_AGAIN_S)  # noqa: TID251  # the leaders' next reports
     later = {(each.id, each.version, each.conf_ver): each.pending for each in pd.regions() if each.leader_store_id}
 
-    def lasting(region: Region) -> Region:
+    def lasting(found: RegionFacts, region: Region) -> RegionFacts:
         pending = later.get((region.id, region.version, region.conf_ver), region.pending)
-        return region._replace(pending=tuple(peer for peer in region.pending if peer in pending))
+        return replace(found, pending=found.pending & {peer.store_id for peer in pending})
 
-    return list(map(lasting, regions))
+    return replace(facts, regions=tuple(map(lasting, facts.regions, regions)))
 
 
 def unowned_keys(regions: Iterable[Region]) -> str:
