@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import flaredb
-from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.txn.performer import TxnPerformer
 from flaredb.server.store import node
 from flaredb.sim.optimisations import OPTIMISATIONS, switch_client, switch_store

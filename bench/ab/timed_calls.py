@@ -68,7 +68,7 @@ def _no_steps(*_arguments: object) -> Iterator[None]:
 
 def _leave_locks(db: flaredb.Database) -> None:
     """Commit only the primary's region, like a client that dies then. The writer keeps no outcome of it."""
-    with patch("flaredb.client.core.txn.protocol._commit_rest", _no_steps):
+    with patch("flaredb.client.core.txn.commit.protocol._commit_rest", _no_steps):
         db.put_many({key(number): VALUE for number in range(LOCKED_ROWS)})
 
 

@@ -28,7 +28,7 @@ from bench.scaling.spread_calls import PAGED_ROWS, fill, operation
 from bench.scaling.virtual_cores import PATIENCE_S, PD, Core, VirtualCluster
 
 from flaredb import FlareDBError, aio
-from flaredb.client.core.txn.read_leases import WINDOW_MS, WINDOW_USES
+from flaredb.client.core.txn.reads.read_leases import WINDOW_MS, WINDOW_USES
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.server.settings.toml_file import merge
 from flaredb.sim.world import MS, SECOND

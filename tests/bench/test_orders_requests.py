@@ -33,7 +33,7 @@ def test_requests(layout, monkeypatch):
         return sent.total() - sent["KeepVersions"] - sent["Commit"]
 
     monkeypatch.setattr(Driver, "perform", counting)
-    monkeypatch.setattr("flaredb.client.core.txn.read_leases.RENEWING_USES_PER_S_MIN", 0)
+    monkeypatch.setattr("flaredb.client.core.txn.reads.read_leases.RENEWING_USES_PER_S_MIN", 0)
     with Cluster(stores=1, split_keys=split_keys(layout, SCALE)) as cluster, flaredb.open(cluster.url) as db:
         shop = FlareShop(db, layout, SCALE)
         shop.load()

@@ -145,6 +145,6 @@ def test_ok_comes_after_the_commit(line, rig, monkeypatch):
     def fail(*_arguments):
         raise UndeterminedError("no answer")
 
-    monkeypatch.setattr("flaredb.client.core.txn.commit.commit", fail)
+    monkeypatch.setattr("flaredb.client.core.txn.commit.stages.commit", fail)
     ran = rig.kv(*line.split(), "--txn")
     assert (ran.code, ran.out) == (1, "")

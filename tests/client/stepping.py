@@ -4,8 +4,8 @@ from copy import deepcopy
 
 from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.steps import AskPd, AskTimestamp, KeepVersions
-from flaredb.client.core.txn.local_latches import LocalLatches
 from flaredb.client.core.txn.operations import TxnOperations
+from flaredb.client.core.txn.shared.local_latches import LocalLatches
 from flaredb.client.core.txn.single_calls import SingleCalls, once
 from flaredb.client.txn.cores import txn_core
 from flaredb.testing.memory_txn import MemoryTransactions

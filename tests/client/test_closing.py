@@ -9,7 +9,7 @@ import pytest
 
 import flaredb
 from flaredb import aio
-from flaredb.client.core.txn import keeping
+from flaredb.client.core.txn.locking import keepalive
 from flaredb.client.txn import performer
 from flaredb.errors import ClosedError
 from tests.patience import HANG_S
@@ -22,13 +22,13 @@ def patient_close(monkeypatch):
 
 def record_barriers(monkeypatch):
     """The timestamps at which PD has confirmed a barrier; 0: it is deleted."""
-    confirmed, set_barrier = [], keeping._set_barrier
+    confirmed, set_barrier = [], keepalive._set_barrier
 
     def recording(core, ts, deadline_ms):
         yield from set_barrier(core, ts, deadline_ms)
         confirmed.append(ts)
 
-    monkeypatch.setattr(keeping, "_set_barrier", recording)
+    monkeypatch.setattr(keepalive, "_set_barrier", recording)
     return confirmed
 
 

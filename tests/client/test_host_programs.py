@@ -14,7 +14,7 @@ pytestmark = pytest.mark.process
 PRELUDE = """
 import gc, os, random, signal, socket, sys, time
 import flaredb
-from flaredb.client.core.txn import protocol
+from flaredb.client.core.txn.commit import protocol
 from flaredb.recipes import Lock, Queue
 
 def connect():

@@ -10,7 +10,7 @@ import pytest
 import flaredb
 from flaredb.errors import ClosedError
 from flaredb.testing import AsyncMemoryDatabase, MemoryDatabase, MemoryStore
-from tests.client.test_txn_expiry import Clock
+from tests.client.core.txn.cluster.test_expiry import Clock
 from tests.patience import HANG_S
 from tests.tidy.sources import ROOT
 

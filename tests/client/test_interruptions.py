@@ -15,7 +15,8 @@ import pytest
 import flaredb
 from flaredb import aio
 from flaredb.client import runner
-from flaredb.client.core.txn import protocol, state
+from flaredb.client.core.txn.commit import protocol
+from flaredb.client.core.txn.state import transaction
 from flaredb.client.plan_driver import PlanRun
 from flaredb.client.txn.performer import TxnPerformer
 from flaredb.errors import ClosedError
@@ -171,7 +172,7 @@ def test_an_end_that_never_reaches_the_io_thread_frees_the_locks(end, db, key):
     with mock.patch.object(runner.Runner, "_offer", interrupt), pytest.raises(Interrupt):
         getattr(txn, end)()
     assert is_free(db, key)
-    assert txn._operations.txn.phase is state.Phase.ROLLED_BACK
+    assert txn._operations.txn.phase is transaction.Phase.ROLLED_BACK
 
 
 def test_a_transaction_that_is_dropped_frees_its_locks(db, key):

@@ -7,7 +7,7 @@ import math
 import pytest
 
 from flaredb.client.core.steps import AskStore, Wait
-from flaredb.client.core.txn.key_errors import error_of
+from flaredb.client.core.txn.state.key_errors import error_of
 from flaredb.errors import NotSupportedError, TtlNotEnabledError
 from flaredb.model.commands import COMPARE_AND_SWAP, MODIFY, PUT_EXPIRING, SWAP_EXPIRING, GetTtl, KeyTtl, Write
 from flaredb.model.outcomes import Rejected

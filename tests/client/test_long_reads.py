@@ -8,7 +8,7 @@ import pytest
 from flaredb.client.aio_scan import AsyncScan
 from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.steps import AskStore, KeepVersions
-from flaredb.client.core.txn.retries import PROLONGED_ATTEMPTS
+from flaredb.client.core.txn.commit.retries import PROLONGED_ATTEMPTS
 from flaredb.errors import ClosedError, ConflictError, TimeoutError
 from flaredb.model.outcomes import Cause, Refusal
 from flaredb.testing import MemoryClient, MemoryDatabase

@@ -10,7 +10,7 @@ import pytest
 
 from flaredb import aio
 from flaredb.client.core.steps import Plan
-from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.core.watching import encode_revision
 from flaredb.errors import ConnectionError, NotSupportedError, RequestRefusedError
 from flaredb.model.ids import PeerId, RegionId, StoreId

@@ -17,7 +17,7 @@ import pytest
 import flaredb
 from flaredb.client import collector, io_thread, poll_loop, runner, thread_context
 from flaredb.client.core.steps import Background, Wait
-from flaredb.client.core.txn import keeping
+from flaredb.client.core.txn.locking import keepalive
 from flaredb.errors import ClosedError, ConnectionError, TimeoutError, UndeterminedError, WrongLoopError
 from flaredb.local.waiting import wait_until
 from flaredb.model.timestamps import Offset
@@ -243,12 +243,12 @@ def test_a_transaction_of_the_fallback_has_heartbeats_and_a_barrier_there_and_af
     senders = {"_send_beat": set(), "_set_barrier": set()}
 
     def record(name):
-        send = getattr(keeping, name)
-        monkeypatch.setattr(keeping, name, lambda *a: senders[name].add(thread_context.current.get()) or send(*a))
+        send = getattr(keepalive, name)
+        monkeypatch.setattr(keepalive, name, lambda *a: senders[name].add(thread_context.current.get()) or send(*a))
 
     for name in senders:
         record(name)
-    monkeypatch.setattr(keeping, "RENEWAL_MS", 500)
+    monkeypatch.setattr(keepalive, "RENEWAL_MS", 500)
     thread = thread_of_a_call(db)
     with db.transaction(pessimistic=True) as txn:
         with blocked(db):

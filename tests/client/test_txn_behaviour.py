@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from flaredb.client.core.txn.state import Phase
+from flaredb.client.core.txn.state.transaction import Phase
 from flaredb.testing import AsyncMemoryClient, Cluster, MemoryClient
 from tests.client.as_sync import AsSync
 from tests.client.txn_behaviour import TxnBehaviour

@@ -10,14 +10,14 @@ import pytest
 
 import flaredb
 from flaredb import aio, recipes
-from flaredb.client.core.txn.reads.own_rows import OwnRows
+from flaredb.client.core.txn.state.own_rows import OwnRows
 from flaredb.client.views.coding import TypedSwapResult
 from flaredb.errors import ClosedError, ConflictError, WrongLoopError
 from flaredb.recipes.aio import Queue
 from flaredb.recipes.errors import LeaseLostError
 from flaredb.testing import MemoryDatabase
 from flaredb.txn.commands import KvGet, PessimisticLock
-from tests.client.test_txn_plans import Interrupted
+from tests.client.core.txn.test_plans import Interrupted
 from tests.marks import conflicts_with_itself
 from tests.patience import HANG_S
 

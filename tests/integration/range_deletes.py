@@ -3,7 +3,7 @@
 import asyncio
 
 from flaredb.aio import connect
-from flaredb.client.core.txn.old_locks import finish_all
+from flaredb.client.core.txn.resolving.old_locks import finish_all
 from flaredb.client.txn.cores import txn_core
 from flaredb.txn.commands import Commit, LockRange, Mutation, Op, Prewrite, RangeMode, ResolveLock
 from tests.patience import HANG_S

@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from flaredb.client.core.txn.old_locks import walk_locks
+from flaredb.client.core.txn.resolving.old_locks import walk_locks
 from flaredb.client.database.sync_database import Database
 from flaredb.client.txn.cores import txn_core
 from flaredb.errors import ConflictError, RequestRefusedError, SnapshotTooOldError

@@ -4,12 +4,12 @@ from functools import cache
 
 import pytest
 
-from flaredb.client.core.txn import read_leases, store_checks
-from flaredb.client.core.txn.forms import Candidate, Form
-from flaredb.client.core.txn.local_latches import LocalLatches
-from flaredb.client.core.txn.reads import cached_reads
-from flaredb.client.core.txn.reads.read_cache import ReadCache
-from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.commit import store_checks
+from flaredb.client.core.txn.commit.forms import Candidate, Form
+from flaredb.client.core.txn.reads import cached_reads, read_leases
+from flaredb.client.core.txn.shared.local_latches import LocalLatches
+from flaredb.client.core.txn.shared.txn_core import TxnCore
+from flaredb.client.core.txn.state.read_cache import ReadCache
 from flaredb.model.features import Feature, Features
 from flaredb.store.txn import deciding
 

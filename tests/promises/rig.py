@@ -141,7 +141,8 @@ class Rig:
                     await db.close()
 
         with self.world, patched(self._is_on), pytest.MonkeyPatch.context() as patch:
-            patch.setattr("flaredb.client.core.txn.protocol.LOCK_TTL_MS", 3_000)  # or readers wait 20 s for each test
+            # or readers wait 20 s for each test
+            patch.setattr("flaredb.client.core.txn.commit.protocol.LOCK_TTL_MS", 3_000)
             warnings.simplefilter("ignore", SelfConflictWarning)  # tests make their rivals within transactions
             self.cluster.start()
             self.world.run_until(HANG_S * SECOND, self.cluster.is_formed)

@@ -5,7 +5,7 @@ import cProfile
 
 import pytest
 
-from flaredb.client.core.txn.abandoned import BACKLOG_MAX
+from flaredb.client.core.txn.locking.abandoned import BACKLOG_MAX
 from flaredb.client.core.txn.reads import cursors, gets
 from flaredb.errors import ConflictError, LockTimeoutError, UndeterminedError
 from flaredb.model.outcomes import Rejected

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from flaredb import errors
-from flaredb.client.core.txn import protocol
-from flaredb.client.core.txn.tickets import BegunWork
+from flaredb.client.core.txn.admission.permits import BegunWork
+from flaredb.client.core.txn.commit import protocol
 from flaredb.recipes.aio import Lock
 from flaredb.sim.system.process import Costs
 from flaredb.sim.world import MS, SECOND

@@ -9,8 +9,8 @@ from random import Random
 
 import pytest
 
-from flaredb.client.core.txn import store_checks
-from flaredb.client.core.txn.reads import read_cache
+from flaredb.client.core.txn.commit import store_checks
+from flaredb.client.core.txn.state import read_cache
 from flaredb.errors import ConflictError, IndexNotReadyError
 from flaredb.sim.workloads.admin import Admin
 from flaredb.txn.commands import CheckReads, KvScan

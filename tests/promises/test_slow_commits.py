@@ -95,7 +95,7 @@ def test_a_dead_clients_locks_end_as_soon_after_a_large_commit(kind, monkeypatch
                     await txn.add(b"z")
 
         with monkeypatch.context() as patch:
-            patch.setattr("flaredb.client.core.txn.protocol.LOCK_TTL_MS", 20_000)  # the rig shortens it
+            patch.setattr("flaredb.client.core.txn.commit.protocol.LOCK_TTL_MS", 20_000)  # the rig shortens it
             db = await rig.open(timeout=50)
             if kind == "a new client's put":
                 db.link.core.features.learn("")
@@ -126,7 +126,7 @@ def test_only_a_commit_of_very_many_keys_outlasts_a_gap_in_its_heartbeats(has_ma
         error, _ = await read_beside(rig, outcome(txn.commit()), [b"a", b"z"])
         assert error is None if has_many_keys else isinstance(error, ConflictError)
 
-    monkeypatch.setattr("flaredb.client.core.txn.state.TTL_KEYS", 1 if has_many_keys else 4)
+    monkeypatch.setattr("flaredb.client.core.txn.state.transaction.TTL_KEYS", 1 if has_many_keys else 4)
     Rig().run(test)
 
 

@@ -7,7 +7,7 @@ import pytest
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.retry import Core
 from flaredb.client.core.txn import single_calls
-from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.sim.machines.txn_driver import TxnDriver
 from flaredb.txn.commands import CheckTxnStatus, ConditionalWrite, PessimisticLock
 from tests.promises.kinds import pages, pages_of

@@ -8,8 +8,14 @@ import pytest
 
 from flaredb.recipes import Cache, Counter, Lock, Queue, RateLimiter, Semaphore, database_jobs
 from flaredb.recipes.lease import Lease
-from tests.client.test_conditional_writes import ONE_READ, ONE_WRITE, at_next_write, open_database, requests_of
-from tests.client.test_txn_expiry import Clock
+from tests.client.core.txn.cluster.test_expiry import Clock
+from tests.client.core.txn.commit.test_conditional_writes import (
+    ONE_READ,
+    ONE_WRITE,
+    at_next_write,
+    open_database,
+    requests_of,
+)
 
 LOOK = ["timestamp", "KvScan"]
 

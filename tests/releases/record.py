@@ -47,7 +47,7 @@ with flaredb.open(sys.argv[1]) as db, db.transaction(pessimistic=True) as txn:
 """
 DIE_WITH_A_LEASE = """
 import dataclasses, os, sys, time, flaredb
-from flaredb.client.core.txn import read_leases
+from flaredb.client.core.txn.reads import read_leases
 read_leases.USES_PER_S_MIN = 0
 Price = dataclasses.make_dataclass("Price", [("id", int), ("cents", int)])
 with flaredb.open(sys.argv[1]) as db:

@@ -1,6 +1,6 @@
 """Known bugs of adds to counters and of unchecked reads, inserted as mutant.py does it."""
 
-from flaredb.client.core.txn import sums
+from flaredb.client.core.txn.commit import sums
 from flaredb.client.core.txn.operations import TxnOperations
 
 from .database_mutants import DATABASE

@@ -3,7 +3,7 @@
 from itertools import cycle
 
 from flaredb import aio
-from flaredb.client.core.txn import protocol
+from flaredb.client.core.txn.commit import protocol
 from flaredb.recipes.aio import Job
 from flaredb.rpc.timestamps import Timestamps
 from flaredb.sim.application import processes

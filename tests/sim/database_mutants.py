@@ -4,8 +4,10 @@ from dataclasses import replace
 
 from msgspec import structs
 
-from flaredb.client.core.txn import commit, keeping, operations, protocol, validation
-from flaredb.client.core.txn.reads.read_set import ReadRange, ReadSet
+from flaredb.client.core.txn import operations
+from flaredb.client.core.txn.commit import protocol, stages, validation
+from flaredb.client.core.txn.locking import keepalive
+from flaredb.client.core.txn.state.read_set import ReadRange, ReadSet
 from flaredb.sim.options import Workload
 from flaredb.txn import checking, reads
 from flaredb.txn.terms import Verdict
@@ -24,17 +26,17 @@ def LONG_LIVED(options):
 
 
 def _only_first_looked_after():
-    true = keeping.beat
+    true = keepalive.beat
 
     def beat(core, txn, ttl_ms):
         is_first = txn is next(iter(core.kept.values()), txn)
         return true(core, txn, ttl_ms) if is_first else (step for step in ())
 
-    return [(keeping, "beat", beat)]
+    return [(keepalive, "beat", beat)]
 
 
 def _barrier_at_the_newest():
-    return [(keeping, "_oldest_needed", lambda core: max((txn.start_ts for txn in core.kept.values()), default=0))]
+    return [(keepalive, "_oldest_needed", lambda core: max((txn.start_ts for txn in core.kept.values()), default=0))]
 
 
 def _validated_before_the_locks():
@@ -85,7 +87,7 @@ DATABASE_MUTANTS = tuple(
         "reads validated below the commit timestamp": _validated_before_the_locks,
         "a store that finds every range unchanged": lambda: [(checking, "_judge_range", lambda *_: Verdict.HOLDS)],
         "a stale read of a scan's extra key": _extra_key_read_too_early,
-        "a reader that trusts its lapsed locks": lambda: [(commit, "validate_locked_reads", lambda *_: iter(()))],
+        "a reader that trusts its lapsed locks": lambda: [(stages, "validate_locked_reads", lambda *_: iter(()))],
     }.items()
 ) + tuple(
     Mutant(name, patches, 6, told, LONG_LIVED, seconds=20)

@@ -80,7 +80,7 @@ KEPT_SEEDS = (
         60,
         "a commit that was proposed before a leader was lost was reported as failed, and is there",
         "a276b30",
-        "tests/client/test_txn_plans.py::test_a_commit_without_an_answer_is_undetermined",
+        "tests/client/core/txn/test_plans.py::test_a_commit_without_an_answer_is_undetermined",
     ),
     KeptSeed(
         12263040,
@@ -94,7 +94,7 @@ KEPT_SEEDS = (
         4,
         "a commit that had waited for locks got a timestamp below the one from which its ttls counted",
         "be3163db",
-        "tests/client/test_txn_late_commits.py::test_a_commit_that_waits_for_locks_is_not_earlier_than_the_start_of_its_ttls",
+        "tests/client/core/txn/commit/test_late_commits.py::test_a_commit_that_waits_for_locks_is_not_earlier_than_the_start_of_its_ttls",
     ),
     KeptSeed(
         81025,

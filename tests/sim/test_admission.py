@@ -8,7 +8,7 @@ import pytest
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.retry import Core
 from flaredb.client.core.txn import single_calls
-from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.server.rights import guard
 from flaredb.server.turns.gate import Gate

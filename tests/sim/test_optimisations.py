@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
-from flaredb.client.core.txn import conditional, read_leases
-from flaredb.client.core.txn.local_latches import LocalLatches
-from flaredb.client.core.txn.reads import lists
+from flaredb.client.core.txn.commit import conditional
+from flaredb.client.core.txn.reads import lists, read_leases
 from flaredb.client.core.txn.reads.read_ahead import ReadAhead
-from flaredb.client.core.txn.reads.read_cache import ReadCache
-from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.shared.local_latches import LocalLatches
+from flaredb.client.core.txn.shared.txn_core import TxnCore
+from flaredb.client.core.txn.state.read_cache import ReadCache
 from flaredb.engine.memory import MemoryEngine
 from flaredb.pd_member.member import PdMember
 from flaredb.raft import RawNode

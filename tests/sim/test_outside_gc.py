@@ -12,7 +12,7 @@ from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn import single_calls
-from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.gc import GcSafePoints
 from flaredb.pd.cluster.messages import UpdateGcSafePoint

@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from flaredb.client.core.txn import abandoned
-from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.locking import abandoned
+from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.model.outcomes import NotSent
 from flaredb.rpc.timestamp_proxy import ProxyLink
 from flaredb.server.kv import timestamp_proxy

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from flaredb.client.core.txn import commit
+from flaredb.client.core.txn.commit import stages
 from flaredb.errors import ConflictError
 from flaredb.sim.checks.history import Outcome
 from flaredb.sim.checks.snapshot_isolation import Transaction, Version, violations
@@ -11,10 +11,10 @@ from tests.promises.rig import Rig
 
 
 def test_a_commit_in_a_second_attempt_is_no_violation(monkeypatch):
-    real = commit.try_conditional
+    real = stages.try_conditional
 
     def overtaken(*_arguments):
-        monkeypatch.setattr(commit, "try_conditional", real)
+        monkeypatch.setattr(stages, "try_conditional", real)
         error = ConflictError("overtaken", key=b"k")
         error._is_overtaken = True
         raise error
@@ -24,7 +24,7 @@ def test_a_commit_in_a_second_attempt_is_no_violation(monkeypatch):
         yield from operations.put(b"k", b"1")
 
     async def test(rig):
-        monkeypatch.setattr(commit, "try_conditional", overtaken)
+        monkeypatch.setattr(stages, "try_conditional", overtaken)
         TxnClient(rig.cluster, "t").run(work, False, lambda: None)
         await asyncio.sleep(2)
         (record,) = rig.cluster.transactions

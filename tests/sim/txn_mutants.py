@@ -118,7 +118,7 @@ def _commits_not_awaited() -> Patches:
 def _pushes_forgotten() -> Patches:
     """Reads that wait in the store seldom push a transaction. Here they all do, and commits are slow."""
     from flaredb.client.core.steps import Wait
-    from flaredb.client.core.txn import protocol
+    from flaredb.client.core.txn.commit import protocol
     from flaredb.store.txn import waiting
     from flaredb.txn import finishing
 
@@ -144,13 +144,13 @@ def _own_commit_not_recognised() -> Patches:
 
 
 def _lost_answers_are_failures() -> Patches:
-    from flaredb.client.core.txn import protocol
+    from flaredb.client.core.txn.commit import protocol
 
     return [(protocol, "MAYBE_DONE", ())]
 
 
 def _primary_alone_decides() -> Patches:
-    from flaredb.client.core.txn import locks
+    from flaredb.client.core.txn.resolving import locks
 
     true = locks._decide_async
 
@@ -187,7 +187,7 @@ def _cleanup_ignores_async_commit() -> Patches:
 
 
 def _judged_by_first_lock() -> Patches:
-    from flaredb.client.core.txn import locks, old_locks
+    from flaredb.client.core.txn.resolving import locks, old_locks
 
     def finish_all(core: Any, held: Any, deadline_ms: int) -> Any:
         for alike in locks.by_txn(held):
@@ -198,7 +198,7 @@ def _judged_by_first_lock() -> Patches:
 
 
 def _lost_answer_forgotten_after_split() -> Patches:
-    from flaredb.client.core.txn import protocol
+    from flaredb.client.core.txn.commit import protocol
 
     true = protocol._prewrite
 
@@ -220,7 +220,7 @@ def _witnesses_deleted() -> Patches:
 
 
 def _destroyed_by_leaders_only() -> Patches:
-    from flaredb.client.core.txn.referee import Referee
+    from flaredb.client.core.txn.resolving.store_resolver import Referee
     from flaredb.model.outcomes import Cause
 
     true = Referee._destroy_part

@@ -3,7 +3,8 @@
 from dataclasses import replace
 from unittest.mock import patch
 
-from flaredb.client.core.txn import events, watching
+from flaredb.client.core.txn import events
+from flaredb.client.core.txn.watch import watching
 from flaredb.sim.options import Workload
 from flaredb.store.reads import serving
 from flaredb.store.watches import applying, inheriting, record

@@ -15,6 +15,7 @@ import pytest
 from tests.tidy.sources import PACKAGE, of_rooms, parsed, place
 
 STORE = PACKAGE / "store"
+TXN = PACKAGE / "client" / "core" / "txn"
 
 WRITERS = {
     "admission.py": "arrived_writes busy_counts waiting_requests waiting_write_bytes",
@@ -48,15 +49,15 @@ WRITERS = {
 """module -> the fields that it writes although another module declares them."""
 
 TXN_WRITERS = {
-    "keeping.py": "keeps_versions kept_ms past_ts",
-    "locking.py": "asked has_queued primary",
+    "locking/keepalive.py": "keeps_versions kept_ms past_ts",
+    "locking/pessimistic.py": "asked has_queued primary",
     "operations.py": "reads relies_on",
-    "protocol.py": "async_keys commit_ts is_refused is_unanswered",
+    "commit/protocol.py": "async_keys commit_ts is_refused is_unanswered",
     "range_deletes.py": "read_ranges",
-    "range_locks.py": "asked_ranges exclusive range_primary shared",
-    "state.py": "locks",
-    "sums.py": "sums",
-    "watch_barrier.py": "attempt kept_until_ms",
+    "locking/range_locks.py": "asked_ranges exclusive range_primary shared",
+    "state/transaction.py": "locks",
+    "commit/sums.py": "sums",
+    "watch/barrier.py": "attempt kept_until_ms",
 }
 """The same for TxnState and Attempt in client/core/txn. Nobody writes a field of WriteBuffer."""
 
@@ -169,8 +170,8 @@ def test_fields_are_written_by_their_owners_only():
 
 def test_fields_of_a_transaction_are_written_by_their_owners_only():
     found = {
-        (file.name, written.attr)
-        for file in (PACKAGE / "client" / "core" / "txn").rglob("*.py")
+        (str(file.relative_to(TXN)), written.attr)
+        for file in TXN.rglob("*.py")
         for written in _writes(parsed(file))
         if ast.unparse(written.value).rpartition(".")[2] in ("txn", "reader", "attempt", "buffer")
     }

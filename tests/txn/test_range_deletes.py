@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from flaredb.client.core.txn.old_locks import walk_locks
+from flaredb.client.core.txn.resolving.old_locks import walk_locks
 from flaredb.model.commands import DATA_CFS
 from flaredb.txn import spans as spans_module
 from flaredb.txn.answers import Locked, LockNotFound, WriteConflict

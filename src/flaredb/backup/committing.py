@@ -11,7 +11,7 @@ from typing import Any
 from flaredb.backup.cluster_rows import PATIENCE_S, RETRY_PAUSE_S, ClusterRows
 from flaredb.backup.selection import Write
 from flaredb.client.core.errors import ClientError, DiskFullError
-from flaredb.client.core.txn.reads.view import Expiry
+from flaredb.client.core.txn.state.read_view import Expiry
 from flaredb.client.database.aio_database import Database
 from flaredb.client.txn.aio_transaction import Transaction
 from flaredb.model.commands import TXN_CFS, TXN_HISTORY, TXN_LATEST

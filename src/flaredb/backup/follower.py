@@ -16,9 +16,9 @@ from flaredb.backup.storage import Storage, StorageError
 from flaredb.backup.windows import KnownBases, unbroken, windows_of
 from flaredb.client.core.errors import WatchLostError, shown
 from flaredb.client.core.steps import AnyOf, Group, Plan, Wait
-from flaredb.client.core.txn.regions import TxnCore
-from flaredb.client.core.txn.watch_barrier import WatchBarrier
-from flaredb.client.core.txn.watching import CommitWatching
+from flaredb.client.core.txn.shared.txn_core import TxnCore
+from flaredb.client.core.txn.watch.barrier import WatchBarrier
+from flaredb.client.core.txn.watch.watching import CommitWatching
 from flaredb.model.errors import FlareDBError
 from flaredb.txn.commits import DeletedRange, behind
 from flaredb.txn.times import physical_ms

@@ -6,7 +6,7 @@ A raw call that is given up sends nothing more. But what it has sent could be ov
 from __future__ import annotations
 
 from flaredb.client.core.retry import Core
-from flaredb.client.core.txn.key_ranges import PendingWrites, WriteSet
+from flaredb.client.core.txn.state.key_ranges import PendingWrites, WriteSet
 from flaredb.client.plan_driver import PlanRun
 from flaredb.model.commands import DELETE_RANGE, Write
 from flaredb.model.outcomes import Cause, NotSent

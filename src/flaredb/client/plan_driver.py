@@ -16,7 +16,7 @@ from flaredb.client.core.steps import AnyOf, Background, GivenUp, Group, Plan, S
 from flaredb.client.rescue import RoutedCall
 
 if TYPE_CHECKING:
-    from flaredb.client.core.txn.lanes import Ticket
+    from flaredb.client.core.txn.admission.limiter import Ticket
 
 log = logging.getLogger(__name__)
 

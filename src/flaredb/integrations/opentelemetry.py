@@ -27,9 +27,9 @@ from flaredb import __version__, aio
 from flaredb.client.core.errors import ClientError, ConflictError, shown
 from flaredb.client.core.limits import Timeout
 from flaredb.client.core.steps import Immediate, Plan
-from flaredb.client.core.txn.conditional import Declined
-from flaredb.client.core.txn.retries import RetryPolicy
-from flaredb.client.core.txn.state import TxnState
+from flaredb.client.core.txn.commit.conditional import Declined
+from flaredb.client.core.txn.commit.retries import RetryPolicy
+from flaredb.client.core.txn.state.transaction import TxnState
 from flaredb.client.sync_client import Client
 from flaredb.integrations.call_spans import TRANSACTIONS, CallSpan, TracedPlan
 

@@ -6,10 +6,10 @@ from typing import NamedTuple
 
 from flaredb.client.core.scan_spec import KEYS_ONLY, ScanSpec
 from flaredb.client.core.steps import Plan
-from flaredb.client.core.txn.adds import decimal_sum
 from flaredb.client.core.txn.operations import TxnOperations
-from flaredb.client.core.txn.reads.view import Expiry
-from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.shared.txn_core import TxnCore
+from flaredb.client.core.txn.state.adds import decimal_sum
+from flaredb.client.core.txn.state.read_view import Expiry
 from flaredb.recipes.tokens import least_token_at
 from flaredb.txn.times import physical_ms
 

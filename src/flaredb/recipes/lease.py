@@ -8,8 +8,8 @@ import os
 import secrets
 
 from flaredb.client.core.limits import check_exact_ttl
+from flaredb.client.core.txn.admission.permits import BegunWork
 from flaredb.client.core.txn.single_calls import repeated
-from flaredb.client.core.txn.tickets import BegunWork
 from flaredb.client.database.sync_database import Database
 from flaredb.client.txn.sync_transaction import Transaction
 from flaredb.client.views.joining import client_of

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import AskTimestamp, Plan
-from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.txn.cores import txn_core
 from flaredb.model.timestamps import MICROSECOND_BITS
 

@@ -13,9 +13,9 @@ from dataclasses import replace
 from random import Random
 from typing import Any, NamedTuple
 
-from flaredb.client.core.txn import read_leases, store_checks
-from flaredb.client.core.txn.reads import cached_reads, lists, read_ahead
-from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.commit import store_checks
+from flaredb.client.core.txn.reads import cached_reads, lists, read_ahead, read_leases
+from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.model.features import Feature, Features
 from flaredb.raft.steady import SteadyNode
 from flaredb.sim.world import Patch

@@ -7,8 +7,8 @@ from contextlib import ExitStack, contextmanager
 from random import Random
 
 from flaredb.client.core import scans
-from flaredb.client.core.txn import old_locks
-from flaredb.client.core.txn.reads import own_rows
+from flaredb.client.core.txn.resolving import old_locks
+from flaredb.client.core.txn.state import own_rows
 from flaredb.store.expiry import sweeps
 from flaredb.store.index import change_index, cleanup
 from flaredb.store.replicas import byte_sample, resampling

@@ -16,7 +16,7 @@ import pytest
 import flaredb
 from flaredb.backup import create, restore
 from flaredb.backup.storage import open_storage
-from flaredb.client.core.txn import read_leases
+from flaredb.client.core.txn.reads import read_leases
 from flaredb.model.keys import encode_memcomparable
 from flaredb.rpc.pd import PdClient
 from flaredb.testing import Cluster

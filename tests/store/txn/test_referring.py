@@ -6,8 +6,8 @@ import pytest
 
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.retry import Core
-from flaredb.client.core.txn import referee
-from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.resolving import store_resolver
+from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.model.commands import TxnDelete, TxnRead
 from flaredb.model.errors import StaleCommand
 from flaredb.model.orders import TransferLeader
@@ -113,8 +113,8 @@ def test_an_async_commit_survives_if_its_primary_is_locked_after_the_search(larg
     doubt = rig.do(command)
     locks = rig.do(TxnRead(ScanLock(rig.take_ts(), b"", b"", 10))).locks
     monkeypatch.setattr(TxnCore, "timestamp", lambda *_: ())
-    monkeypatch.setattr(referee, "walk_locks", lambda _core, _ts, _ms, take: take(locks, 0) or ())
-    assert not list(referee.Referee(TxnCore(Core(ClientOptions(), lambda: 0, Random(1)))).hear(doubt))
+    monkeypatch.setattr(store_resolver, "walk_locks", lambda _core, _ts, _ms, take: take(locks, 0) or ())
+    assert not list(store_resolver.Referee(TxnCore(Core(ClientOptions(), lambda: 0, Random(1)))).hear(doubt))
     assert rig.do(prewrite(ts, OTHER, use_async_commit=True, secondaries=[KEY])).min_commit_ts
     assert rig.do(command) is None
     assert [lock.key for lock in rig.do(write(CheckSecondaryLocks([KEY], ts))).locks] == [KEY]

@@ -246,7 +246,7 @@ class Database(DictCalls, DictReads, DictWrites, Paging, Viewing):
         restore or an official client's range delete has removed the versions that they need. The error says where to
         resume.
         """
-        from flaredb.client.core.txn.watching import new_watch  # here, because most programs never watch
+        from flaredb.client.core.txn.watch.watching import new_watch  # here, because most programs never watch
 
         behind = after.ts if isinstance(after, Snapshot) else after
         watching, begin = new_watch(self._operations.core(), start, end, prefix, behind, old_values, timeout)

@@ -12,7 +12,7 @@ from flaredb.client.txn.sync_runner import SyncRunner
 if TYPE_CHECKING:
     # Programs that do not watch start without this code.
     from flaredb.client.core.txn.events import CommitEvent, Committed
-    from flaredb.client.core.txn.watching import CommitWatching
+    from flaredb.client.core.txn.watch.watching import CommitWatching
 
 T = TypeVar("T")
 

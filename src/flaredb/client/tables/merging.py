@@ -12,7 +12,7 @@ from flaredb.client.core.steps import Plan, T, Together
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.reads import lists
 from flaredb.client.core.txn.reads.cursors import TxnCursor
-from flaredb.client.core.txn.reads.read_cache import ReadCache
+from flaredb.client.core.txn.state.read_cache import ReadCache
 from flaredb.txn.listing import ENTRIES_MAX, HeadedRange, Listing, Position
 
 RANGES_AT_ONCE = 64

@@ -11,7 +11,7 @@ import msgspec
 
 from flaredb.client.core.errors import ConflictError
 from flaredb.client.core.limits import Timeout, check_exact_ttl
-from flaredb.client.core.txn.write_buffer import WriteBuffer
+from flaredb.client.core.txn.state.write_buffer import WriteBuffer
 from flaredb.client.tables.stored import Row
 from flaredb.client.tables.sync_deletes import DELETED_AT_ONCE, Deletion
 from flaredb.client.tables.sync_reads import TableReads

@@ -8,8 +8,8 @@ from functools import partial
 
 from flaredb.client.core.retry import overloaded
 from flaredb.client.core.steps import Admit
-from flaredb.client.core.txn.lanes import Lane, Ticket
-from flaredb.client.core.txn.regions import ADMITTING_MS, TxnCore
+from flaredb.client.core.txn.admission.limiter import Lane, Ticket
+from flaredb.client.core.txn.shared.txn_core import ADMITTING_MS, TxnCore
 from flaredb.client.plan_driver import PlanDriver, PlanRun, closed_error
 from flaredb.client.txn.first_requests import FirstRequest
 from flaredb.model.outcomes import BEHIND_MS

@@ -18,10 +18,7 @@ from flaredb.client.core.errors import ClientError, ForkError
 from flaredb.client.core.limits import Buffer, Timeout
 from flaredb.client.core.scan_spec import check_scan
 from flaredb.client.core.steps import Plan
-from flaredb.client.core.txn.operations import TxnOperations
-from flaredb.client.core.txn.outside_writes import OutsideWrites, outside_call
-from flaredb.client.core.txn.retries import RetryPolicy
-from flaredb.client.core.txn.tickets import (
+from flaredb.client.core.txn.admission.permits import (
     SNAPSHOT,
     BegunWork,
     await_admission,
@@ -29,6 +26,9 @@ from flaredb.client.core.txn.tickets import (
     runs_again,
     ticket_for_runs,
 )
+from flaredb.client.core.txn.commit.outside_writes import OutsideWrites, outside_call
+from flaredb.client.core.txn.commit.retries import RetryPolicy
+from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.dict_syntax import AsyncDictReads, AsyncDictWrites
 from flaredb.client.txn.aio_runner import AsyncRunner
 from flaredb.client.txn.call_order import AsyncCallOrder

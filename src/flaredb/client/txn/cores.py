@@ -8,8 +8,8 @@ from flaredb.client import forks
 from flaredb.client.core.region_cache import RegionCache
 from flaredb.client.core.retry import Core
 from flaredb.client.core.txn.reads.past import Moment
-from flaredb.client.core.txn.regions import TxnCore
-from flaredb.client.core.txn.state import Barrier
+from flaredb.client.core.txn.shared.txn_core import TxnCore
+from flaredb.client.core.txn.state.transaction import Barrier
 from flaredb.client.thread_context import SyncCore, loop_local
 from flaredb.model.timestamps import NO_OFFSET
 

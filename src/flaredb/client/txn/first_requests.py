@@ -7,9 +7,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from flaredb.client.core.txn.expiry import TOLERANCE_MS_MIN
-from flaredb.client.core.txn.lanes import Lane, Ticket
-from flaredb.client.core.txn.protocol import MAYBE_DONE, NO_CHOICE_TS
+from flaredb.client.core.txn.admission.limiter import Lane, Ticket
+from flaredb.client.core.txn.cluster.expiry import TOLERANCE_MS_MIN
+from flaredb.client.core.txn.commit.protocol import MAYBE_DONE, NO_CHOICE_TS
 from flaredb.client.plan_driver import PlanRun
 from flaredb.client.rescue import RoutedCall
 from flaredb.model.outcomes import FAILURES, OVERLOADED, Cause, NotSent, Refusal

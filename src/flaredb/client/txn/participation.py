@@ -10,13 +10,13 @@ from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClosedError, ConflictError, shown
 from flaredb.client.core.limits import Timeout, check_timeout
 from flaredb.client.core.scan_spec import KEYS_ONLY, ScanSpec
-from flaredb.client.core.txn.expiry import expiry_of
-from flaredb.client.core.txn.key_errors import AGAIN
-from flaredb.client.core.txn.reads.own_rows import NO_ROWS
-from flaredb.client.core.txn.reads.read_set import ReadRange, ReadSet
-from flaredb.client.core.txn.reads.view import Expiry
-from flaredb.client.core.txn.regions import TxnCore
-from flaredb.client.core.txn.state import Phase, TxnState
+from flaredb.client.core.txn.cluster.expiry import expiry_of
+from flaredb.client.core.txn.shared.txn_core import TxnCore
+from flaredb.client.core.txn.state.key_errors import AGAIN
+from flaredb.client.core.txn.state.own_rows import NO_ROWS
+from flaredb.client.core.txn.state.read_set import ReadRange, ReadSet
+from flaredb.client.core.txn.state.read_view import Expiry
+from flaredb.client.core.txn.state.transaction import Phase, TxnState
 from flaredb.txn.terms import mark_of
 
 

@@ -6,11 +6,11 @@ import asyncio
 from typing import Any
 
 from flaredb.client.core.steps import Admit, AskPd, AskTimestamp, AskTxnPd, AskTxnStore, Background, KeepVersions
-from flaredb.client.core.txn.contention import ContentionReports
-from flaredb.client.core.txn.keeping import keep_all, stop_keeping
-from flaredb.client.core.txn.local_latches import LocalLatches
-from flaredb.client.core.txn.releasing import release_all, withdraw
-from flaredb.client.core.txn.state import Phase
+from flaredb.client.core.txn.locking.keepalive import keep_all, stop_keeping
+from flaredb.client.core.txn.locking.releasing import release_all, withdraw
+from flaredb.client.core.txn.shared.contention import ContentionReports
+from flaredb.client.core.txn.shared.local_latches import LocalLatches
+from flaredb.client.core.txn.state.transaction import Phase
 from flaredb.client.lookups import Lookups
 from flaredb.client.plan_driver import PlanDriver, PlanRun
 from flaredb.client.txn.admission import Admission

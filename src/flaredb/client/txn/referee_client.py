@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.steps import Plan
-from flaredb.client.core.txn.referee import Referee
+from flaredb.client.core.txn.resolving.store_resolver import Referee
 from flaredb.client.driver import Driver, make_core
 from flaredb.client.txn.cores import txn_core
 from flaredb.rpc.pd import PdClient

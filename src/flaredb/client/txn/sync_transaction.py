@@ -14,10 +14,7 @@ from flaredb.client.core.errors import ClientError, ForkError
 from flaredb.client.core.limits import Buffer, Timeout
 from flaredb.client.core.scan_spec import check_scan
 from flaredb.client.core.steps import Plan
-from flaredb.client.core.txn.operations import TxnOperations
-from flaredb.client.core.txn.outside_writes import OutsideWrites, outside_call
-from flaredb.client.core.txn.retries import RetryPolicy
-from flaredb.client.core.txn.tickets import (
+from flaredb.client.core.txn.admission.permits import (
     SNAPSHOT,
     BegunWork,
     await_admission,
@@ -25,6 +22,9 @@ from flaredb.client.core.txn.tickets import (
     runs_again,
     ticket_for_runs,
 )
+from flaredb.client.core.txn.commit.outside_writes import OutsideWrites, outside_call
+from flaredb.client.core.txn.commit.retries import RetryPolicy
+from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.dict_syntax import DictReads, DictWrites
 from flaredb.client.sync_data import SyncReads
 from flaredb.client.sync_dict_calls import DictCalls

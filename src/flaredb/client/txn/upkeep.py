@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from flaredb.client.core.txn import old_locks
+from flaredb.client.core.txn.resolving import old_locks
 from flaredb.client.txn.aio_begin import AsyncBegin
 from flaredb.client.txn.cores import txn_core
 

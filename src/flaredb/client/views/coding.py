@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar
 from flaredb.client.core.errors import CodecError, shown
 from flaredb.client.core.limits import Buffer, Timeout, as_bytes, overlap, prefix_end
 from flaredb.client.core.steps import Plan
-from flaredb.client.core.txn.adds import Summing, cannot_add, decimal_sum
+from flaredb.client.core.txn.state.adds import Summing, cannot_add, decimal_sum
 from flaredb.codecs import Codec, Name, codec_of
 from flaredb.model.modify import INTEGER_MAX, Action
 from flaredb.tuples import pack

@@ -40,7 +40,7 @@ GO_CLIENT_LIFE_MS = 3 * 3_600_000
 """Default life of versions while client-go is in use. JuiceFS relies on three hours, and first says so after one."""
 
 LIFE_MS_MIN = 3_000
-"""Clients need this long to set a barrier for an open transaction (client/core/txn/keeping.py)."""
+"""Clients need this long to set a barrier for an open transaction (client/core/txn/locking/keepalive.py)."""
 
 _NEVER = 0
 _DEFAULT_LIFE_MS = ScheduleConfig().gc_life_time_ms

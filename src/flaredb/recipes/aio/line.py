@@ -12,7 +12,7 @@ from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
 
 from flaredb.client.clock import now_s
-from flaredb.client.core.txn.tickets import BegunWork
+from flaredb.client.core.txn.admission.permits import BegunWork
 from flaredb.client.database.aio_database import Database
 from flaredb.errors import ClientError, ConnectionError, DiskFullError
 from flaredb.recipes.acquisition import LineKeys, count_wait

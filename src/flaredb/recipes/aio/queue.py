@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, cast, overload
 
 from flaredb.client.clock import now_s
 from flaredb.client.core.limits import as_bytes
-from flaredb.client.core.txn.tickets import BegunWork
+from flaredb.client.core.txn.admission.permits import BegunWork
 from flaredb.client.database.aio_database import Database
 from flaredb.client.views.aio_view import View
 from flaredb.client.views.coding import Coding

@@ -1,4 +1,7 @@
-"""Runs the referee's plans (client/core/txn/referee.py) on a client that the store opens when it first needs one."""
+"""Runs the referee's plans on a client that the store opens when it first needs one.
+
+The plans are in client/core/txn/resolving/store_resolver.py.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,7 @@ from flaredb.txn.doubts import InDoubt
 
 if TYPE_CHECKING:
     from flaredb.client.core.steps import Plan
-    from flaredb.client.core.txn.referee import Referee
+    from flaredb.client.core.txn.resolving.store_resolver import Referee
     from flaredb.client.txn.referee_client import RefereeClient
     from flaredb.rpc.pd import PdClient
 

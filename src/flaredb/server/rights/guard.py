@@ -38,7 +38,7 @@ from flaredb.txn.doubts import InDoubt
 
 if TYPE_CHECKING:
     from flaredb.client.core.steps import Plan
-    from flaredb.client.core.txn.referee import Referee
+    from flaredb.client.core.txn.resolving.store_resolver import Referee
 
 Passed = tuple[Any, Any, Caller, Access, Denied | None]
 """A request whose answer comes back here: its own token, its command, who sent it with which rights, and the error

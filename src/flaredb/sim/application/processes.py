@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
 from flaredb import aio, errors
-from flaredb.client.core.txn.key_errors import is_passed_by_gc
+from flaredb.client.core.txn.state.key_errors import is_passed_by_gc
 from flaredb.client.txn.cores import txn_core
 from flaredb.recipes import LeaseLostError
 from flaredb.sim.application.accounts import Accounts

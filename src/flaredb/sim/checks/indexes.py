@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from flaredb.client.core.errors import ClientError
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.retry import Core
-from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.core.txn.single_calls import once
 from flaredb.engine.base import CF_EXPIRY, CF_META, Reader
 from flaredb.model.ids import RegionId

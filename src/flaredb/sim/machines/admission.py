@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from flaredb.client.core.txn.locks import SIBLINGS_MAX
+from flaredb.client.core.txn.resolving.locks import SIBLINGS_MAX
 from flaredb.model.client_limits import CLIENT_LIMITS, ClientLimit, ClientLimits
 from flaredb.model.errors import Denied
 from flaredb.model.grants import RIGHTS, Access, Grant, Rights

@@ -10,7 +10,7 @@ from typing import Any
 
 from flaredb.client.core.limits import Timeout
 from flaredb.client.core.steps import Plan, T
-from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.core.txn.single_calls import Call
 from flaredb.client.plan_driver import closed_error
 from flaredb.client.txn.aio_runner import AsyncRunner

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from flaredb.client.core.steps import AskStore, AskTimestamp, KeepVersions
-from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.plan_driver import PlanRun
 from flaredb.sim.machines.client import Driver, Relay
 from flaredb.sim.optimisations import switch_client

@@ -17,7 +17,8 @@ from flaredb.client.core.operations import Operations
 from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn import single_calls
-from flaredb.client.core.txn.regions import TxnCore, ask_region
+from flaredb.client.core.txn.cluster.regions import ask_region
+from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.model.limits import KIB
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.messages import UpdateServiceSafePoint

@@ -27,7 +27,7 @@ from flaredb.client.core.retry import Core
 from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.core.txn.operations import TxnOperations
-from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.model.commands import PUT
 from flaredb.model.features import Feature, Features
 from flaredb.pd.cluster.backup_log import after_report

@@ -15,7 +15,7 @@ from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.core.txn import single_calls
 from flaredb.client.core.txn.operations import TxnOperations
-from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.model.modify import Action
 from flaredb.sim.checks.history import Outcome
 from flaredb.sim.checks.serializability import Observed, Writers, violations

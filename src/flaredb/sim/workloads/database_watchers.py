@@ -20,8 +20,8 @@ from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.core.txn import single_calls
 from flaredb.client.core.txn.events import CommitEvent, position_of
 from flaredb.client.core.txn.operations import TxnOperations
-from flaredb.client.core.txn.regions import TxnCore
-from flaredb.client.core.txn.watching import CommitWatching, new_watch
+from flaredb.client.core.txn.shared.txn_core import TxnCore
+from flaredb.client.core.txn.watch.watching import CommitWatching, new_watch
 from flaredb.sim.machines.client import raise_error
 from flaredb.sim.machines.txn_driver import TxnDriver
 from flaredb.sim.workloads.long_lived import LongLivedClient

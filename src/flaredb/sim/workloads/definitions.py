@@ -12,11 +12,12 @@ from flaredb.client.core.errors import ClientError
 from flaredb.client.core.limits import prefix_end
 from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.core.txn import single_calls
-from flaredb.client.core.txn.old_locks import finish_all
+from flaredb.client.core.txn.cluster.regions import ask_first_region
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.reads import gets
-from flaredb.client.core.txn.reads.view import ReadView
-from flaredb.client.core.txn.regions import TxnCore, ask_first_region
+from flaredb.client.core.txn.resolving.old_locks import finish_all
+from flaredb.client.core.txn.shared.txn_core import TxnCore
+from flaredb.client.core.txn.state.read_view import ReadView
 from flaredb.client.txn.participation import Participation
 from flaredb.sim.machines.txn_driver import TxnDriver
 from flaredb.sim.world import MS, Violation

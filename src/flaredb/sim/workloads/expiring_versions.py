@@ -13,12 +13,12 @@ from flaredb.client.core.errors import ClientError
 from flaredb.client.core.limits import prefix_end
 from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.steps import Plan
-from flaredb.client.core.txn.expiry import expiry_read
+from flaredb.client.core.txn.cluster.expiry import expiry_read
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.reads import gets
-from flaredb.client.core.txn.reads.view import ReadView
-from flaredb.client.core.txn.regions import TxnCore
-from flaredb.client.core.txn.state import Phase, TxnState
+from flaredb.client.core.txn.shared.txn_core import TxnCore
+from flaredb.client.core.txn.state.read_view import ReadView
+from flaredb.client.core.txn.state.transaction import Phase, TxnState
 from flaredb.model.modify import Action
 from flaredb.sim.machines.txn_driver import NEVER, TxnDriver
 from flaredb.sim.workloads import range_clients

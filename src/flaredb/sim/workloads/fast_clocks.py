@@ -12,7 +12,7 @@ from flaredb.client.core.errors import ClientError
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import Plan, Query, T, Wait
-from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.model.signed_timestamps import sign
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.sim.machines.txn_driver import TxnDriver

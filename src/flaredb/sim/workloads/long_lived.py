@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING, Any
 from flaredb.client.core.errors import ClientError, SnapshotTooOldError
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.steps import AskTxnPd, AskTxnStore, Plan, Wait
-from flaredb.client.core.txn.keeping import RENEWAL_MS, TICK_MS
+from flaredb.client.core.txn.locking.keepalive import RENEWAL_MS, TICK_MS
 from flaredb.client.core.txn.operations import TxnOperations
-from flaredb.client.core.txn.state import Phase
+from flaredb.client.core.txn.state.transaction import Phase
 from flaredb.client.plan_driver import PlanRun
 from flaredb.model.modify import Action
 from flaredb.sim.machines.client import raise_error

@@ -14,10 +14,11 @@ from typing import TYPE_CHECKING, Any
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import AskStore, Plan, Wait
-from flaredb.client.core.txn import old_locks, single_calls
+from flaredb.client.core.txn import single_calls
 from flaredb.client.core.txn.operations import TxnOperations
-from flaredb.client.core.txn.referee import Referee
-from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.resolving import old_locks
+from flaredb.client.core.txn.resolving.store_resolver import Referee
+from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.outcomes import NotSent, ResponseLost
 from flaredb.sim.checks.history import Outcome

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from flaredb.client.core.steps import Plan, Query, T
-from flaredb.client.core.txn.regions import TxnCore, ask_region
+from flaredb.client.core.txn.cluster.regions import ask_region
+from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.model.region import Region
 from flaredb.sim.world import Violation
 from flaredb.txn.answers import LockInfo

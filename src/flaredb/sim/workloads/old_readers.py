@@ -9,7 +9,7 @@ from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import AskStore
 from flaredb.client.core.txn.operations import TxnOperations
-from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.model.outcomes import NotSent, Rejected
 from flaredb.pd.cluster.gc import GC_WORKER
 from flaredb.pd.cluster.messages import (

@@ -14,11 +14,11 @@ from flaredb.client.core.retry import Core
 from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.core.txn import single_calls
-from flaredb.client.core.txn.key_ranges import Range
-from flaredb.client.core.txn.old_locks import finish_old_locks
 from flaredb.client.core.txn.operations import TxnOperations
-from flaredb.client.core.txn.regions import TxnCore
-from flaredb.client.core.txn.state import Phase, TxnState
+from flaredb.client.core.txn.resolving.old_locks import finish_old_locks
+from flaredb.client.core.txn.shared.txn_core import TxnCore
+from flaredb.client.core.txn.state.key_ranges import Range
+from flaredb.client.core.txn.state.transaction import Phase, TxnState
 from flaredb.sim.checks.history import Outcome
 from flaredb.sim.checks.replay import Add, Attempt, Clear, Put, Replay, Seen
 from flaredb.sim.machines.reruns import run_transaction

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from flaredb import aio
 from flaredb.client.core.errors import ClientError
-from flaredb.client.core.txn.key_ranges import WriteSet
+from flaredb.client.core.txn.state.key_ranges import WriteSet
 from flaredb.recipes.aio import Counter, Queue, RateLimiter
 from flaredb.sim.system.process import Costs, Process
 from flaredb.sim.system.threads import running_loop

@@ -1,4 +1,7 @@
-"""What a watch on transactional data returns, and its positions as text."""
+"""What a watch on transactional data returns, and its positions as text.
+
+These classes are public, and pickles name this module, so it stays outside watch/.
+"""
 
 from __future__ import annotations
 

@@ -27,28 +27,30 @@ from flaredb.client.core.results import Row, SwapResult
 from flaredb.client.core.retry import refused
 from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.steps import Immediate, Plan, T
-from flaredb.client.core.txn import abandoned, commit, range_deletes
-from flaredb.client.core.txn.adds import ScannedAdds, Summing, decimal_sum
-from flaredb.client.core.txn.expiry import expiry_of, expiry_read, require_expiry, seconds_left
-from flaredb.client.core.txn.keeping import keep_alive, keep_versions
-from flaredb.client.core.txn.key_errors import key_exists
-from flaredb.client.core.txn.key_ranges import Range
-from flaredb.client.core.txn.lanes import Ticket
-from flaredb.client.core.txn.locking import leave_long_queue, lock_keys
-from flaredb.client.core.txn.outside_writes import outside_call
-from flaredb.client.core.txn.range_locks import protect_reading, protect_scan
+from flaredb.client.core.txn import range_deletes
+from flaredb.client.core.txn.admission.limiter import Ticket
+from flaredb.client.core.txn.admission.permits import admit_part
+from flaredb.client.core.txn.cluster.expiry import expiry_of, expiry_read, require_expiry, seconds_left
+from flaredb.client.core.txn.commit import stages
+from flaredb.client.core.txn.commit.outside_writes import outside_call
+from flaredb.client.core.txn.commit.retries import RetryPolicy
+from flaredb.client.core.txn.locking import abandoned
+from flaredb.client.core.txn.locking.keepalive import keep_alive, keep_versions
+from flaredb.client.core.txn.locking.pessimistic import leave_long_queue, lock_keys
+from flaredb.client.core.txn.locking.range_locks import protect_reading, protect_scan
 from flaredb.client.core.txn.reads import cached_reads, cursors, tallies
 from flaredb.client.core.txn.reads.cursors import TxnCursor, open_cursor
 from flaredb.client.core.txn.reads.past import Moment, past_timestamp
-from flaredb.client.core.txn.reads.read_cache import ReadCache
-from flaredb.client.core.txn.reads.read_set import ReadRange, ReadSet
 from flaredb.client.core.txn.reads.unchecked import UncheckedState
-from flaredb.client.core.txn.reads.view import Expiry, ReadView
-from flaredb.client.core.txn.regions import TxnCore
-from flaredb.client.core.txn.retries import RetryPolicy
-from flaredb.client.core.txn.state import Phase, TxnState
-from flaredb.client.core.txn.tickets import admit_part
-from flaredb.client.core.txn.write_buffer import WriteBuffer
+from flaredb.client.core.txn.shared.txn_core import TxnCore
+from flaredb.client.core.txn.state.adds import ScannedAdds, Summing, decimal_sum
+from flaredb.client.core.txn.state.key_errors import key_exists
+from flaredb.client.core.txn.state.key_ranges import Range
+from flaredb.client.core.txn.state.read_cache import ReadCache
+from flaredb.client.core.txn.state.read_set import ReadRange, ReadSet
+from flaredb.client.core.txn.state.read_view import Expiry, ReadView
+from flaredb.client.core.txn.state.transaction import Phase, TxnState
+from flaredb.client.core.txn.state.write_buffer import WriteBuffer
 from flaredb.model.features import Feature
 from flaredb.model.modify import KEEPING_EXPIRY, Action, modify
 
@@ -605,16 +607,16 @@ class TxnOperations:
         txn.fix_view(ReadView(past_timestamp(at, txn.attempt.start_ts, self.core.offset())))
         yield from keep_versions(self.core, txn, deadline_ms)
 
-    def commit(self, rerun: commit.Rerun | None = None) -> Plan[None]:
-        """Errors: see commit.commit."""
+    def commit(self, rerun: stages.Rerun | None = None) -> Plan[None]:
+        """Errors: see stages.commit."""
         txn = self.txn
         # One that run_transaction repeats has until its end: there is no call behind it that needs time.
-        yield from commit.commit(self.core, txn, self._retries, txn.limit or self._deadline(), rerun)
+        yield from stages.commit(self.core, txn, self._retries, txn.limit or self._deadline(), rerun)
 
     def roll_back(self) -> Plan[None]:
         """Give all writes and locks up."""
         self.leave()  # in case the caller is interrupted before the plan runs
-        plan = commit.roll_back(self.core, self.txn, self._retries)
+        plan = stages.roll_back(self.core, self.txn, self._retries)
         return self.admitted(plan) if self.ticket is not None and self.ticket.is_admitted else plan
 
     def withdraw(self) -> Plan[None]:

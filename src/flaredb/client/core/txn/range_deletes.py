@@ -10,18 +10,18 @@ from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.results import Row
 from flaredb.client.core.scan_spec import KEYS_ONLY, ScanSpec
 from flaredb.client.core.steps import Plan
-from flaredb.client.core.txn import abandoned
-from flaredb.client.core.txn.features import ask_features
-from flaredb.client.core.txn.keeping import keep_alive
-from flaredb.client.core.txn.key_ranges import NO_RANGES, Range, holds
-from flaredb.client.core.txn.locking import every_key, lock_keys
-from flaredb.client.core.txn.range_locks import can_lock_ranges, protect
+from flaredb.client.core.txn.cluster.features import ask_features
+from flaredb.client.core.txn.locking import abandoned
+from flaredb.client.core.txn.locking.keepalive import keep_alive
+from flaredb.client.core.txn.locking.pessimistic import every_key, lock_keys
+from flaredb.client.core.txn.locking.range_locks import can_lock_ranges, protect
 from flaredb.client.core.txn.reads import cursors
-from flaredb.client.core.txn.reads.read_set import ReadRange
-from flaredb.client.core.txn.reads.view import ReadView
-from flaredb.client.core.txn.regions import TxnCore
-from flaredb.client.core.txn.state import TxnState
-from flaredb.client.core.txn.write_buffer import PAIR_OVERHEAD_BYTES
+from flaredb.client.core.txn.shared.txn_core import TxnCore
+from flaredb.client.core.txn.state.key_ranges import NO_RANGES, Range, holds
+from flaredb.client.core.txn.state.read_set import ReadRange
+from flaredb.client.core.txn.state.read_view import ReadView
+from flaredb.client.core.txn.state.transaction import TxnState
+from flaredb.client.core.txn.state.write_buffer import PAIR_OVERHEAD_BYTES
 from flaredb.model.features import Feature
 from flaredb.txn.commands import RangeMode
 

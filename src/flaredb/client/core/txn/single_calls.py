@@ -24,19 +24,19 @@ from flaredb.client.core.results import RangeSize, Row, SwapResult
 from flaredb.client.core.scan_spec import KEYS_ONLY, ScanSpec
 from flaredb.client.core.scans import Cursor
 from flaredb.client.core.steps import Plan, T
-from flaredb.client.core.txn import commit
-from flaredb.client.core.txn.adds import Summing, decimal_sum
-from flaredb.client.core.txn.attempt import TTL_MS_MIN
-from flaredb.client.core.txn.features import probe_features
+from flaredb.client.core.txn.admission.permits import SCAN, admit_call, kind_of, new_ticket
+from flaredb.client.core.txn.cluster.features import probe_features
+from flaredb.client.core.txn.commit import stages
+from flaredb.client.core.txn.commit.outside_writes import outside_call
+from flaredb.client.core.txn.commit.retries import RetryPolicy
 from flaredb.client.core.txn.operations import TxnOperations, from_commit
-from flaredb.client.core.txn.outside_writes import outside_call
 from flaredb.client.core.txn.reads import cursors, gets, single_reads, tallies
-from flaredb.client.core.txn.reads.view import Expiry, ReadView
-from flaredb.client.core.txn.regions import TxnCore
-from flaredb.client.core.txn.retries import RetryPolicy
-from flaredb.client.core.txn.state import TxnState
-from flaredb.client.core.txn.tickets import SCAN, admit_call, kind_of, new_ticket
-from flaredb.client.core.txn.write_buffer import PAIR_OVERHEAD_BYTES, WriteBuffer
+from flaredb.client.core.txn.shared.txn_core import TxnCore
+from flaredb.client.core.txn.state.adds import Summing, decimal_sum
+from flaredb.client.core.txn.state.attempt import TTL_MS_MIN
+from flaredb.client.core.txn.state.read_view import Expiry, ReadView
+from flaredb.client.core.txn.state.transaction import TxnState
+from flaredb.client.core.txn.state.write_buffer import PAIR_OVERHEAD_BYTES, WriteBuffer
 from flaredb.model.features import Feature
 from flaredb.model.modify import Action
 from flaredb.txn.answers import GetAnswer, PairsAnswer
@@ -311,7 +311,7 @@ class _Call(Generic[T]):
         core, expected = self._core, (change.expected and change.expected[0]) or b""
         size_bytes = len(mutation.key) + len(mutation.value) + len(expected) + PAIR_OVERHEAD_BYTES
         txn = TxnState(WriteBuffer(core.options, change=(mutation, change, expiry), size_bytes=size_bytes), False, 0)
-        yield from commit.commit(core, txn, self._retries, self._retries.deadline, self._rerun)
+        yield from stages.commit(core, txn, self._retries, self._retries.deadline, self._rerun)
         return self._results[0] if self._results else result_of(txn.attempt.result)
 
     def _begin(self) -> tuple[TxnOperations, Plan[None]]:
@@ -335,11 +335,11 @@ class _Call(Generic[T]):
         except ConflictError as error:
             if self._results:  # the retry loop has given up
                 raise
-            yield from commit.retry_work(self._core, operations.txn, self._retries, self._rerun, error)
+            yield from stages.retry_work(self._core, operations.txn, self._retries, self._rerun, error)
         return self._results[0]
 
 
-def _run(operations: TxnOperations, plan: Plan[T], rerun: commit.Rerun | None = None) -> Plan[T]:
+def _run(operations: TxnOperations, plan: Plan[T], rerun: stages.Rerun | None = None) -> Plan[T]:
     try:
         try:
             result = yield from plan

@@ -9,10 +9,10 @@ from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.reads import cursors, gets
-from flaredb.client.core.txn.reads.read_cache import ReadCache
-from flaredb.client.core.txn.reads.view import Changes, ReadView
-from flaredb.client.core.txn.regions import TxnCore
-from flaredb.client.core.txn.state import TxnState
+from flaredb.client.core.txn.shared.txn_core import TxnCore
+from flaredb.client.core.txn.state.read_cache import ReadCache
+from flaredb.client.core.txn.state.read_view import Changes, ReadView
+from flaredb.client.core.txn.state.transaction import TxnState
 
 
 def get(core: TxnCore, cache: ReadCache | None, view: ReadView, key: bytes, deadline_ms: int) -> Plan[bytes | None]:

@@ -25,17 +25,17 @@ from flaredb.client.core.scans import (
     resize,
 )
 from flaredb.client.core.steps import Plan
-from flaredb.client.core.txn.adds import ScannedAdds
-from flaredb.client.core.txn.attempt import HeldLock
-from flaredb.client.core.txn.key_ranges import NO_RANGES, KeyRanges
-from flaredb.client.core.txn.locks import LockWait, look_past
 from flaredb.client.core.txn.reads.gets import sorted_out
-from flaredb.client.core.txn.reads.own_rows import NO_ROWS, Entry, OwnKeys, OwnRows, ReplacedRanges
 from flaredb.client.core.txn.reads.read_ahead import ReadAhead
-from flaredb.client.core.txn.reads.read_cache import CachedPage, ReadCache
-from flaredb.client.core.txn.reads.read_set import ReadRange
-from flaredb.client.core.txn.reads.view import ReadView
-from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.resolving.locks import LockWait, look_past
+from flaredb.client.core.txn.shared.txn_core import TxnCore
+from flaredb.client.core.txn.state.adds import ScannedAdds
+from flaredb.client.core.txn.state.attempt import HeldLock
+from flaredb.client.core.txn.state.key_ranges import NO_RANGES, KeyRanges
+from flaredb.client.core.txn.state.own_rows import NO_ROWS, Entry, OwnKeys, OwnRows, ReplacedRanges
+from flaredb.client.core.txn.state.read_cache import CachedPage, ReadCache
+from flaredb.client.core.txn.state.read_set import ReadRange
+from flaredb.client.core.txn.state.read_view import ReadView
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.pages import size_of_rows
 from flaredb.txn.answers import PairsAnswer

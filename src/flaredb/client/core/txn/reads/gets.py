@@ -16,11 +16,12 @@ from flaredb.client.core.scans import (
     GROWTH,
 )
 from flaredb.client.core.steps import Plan
-from flaredb.client.core.txn.key_errors import error_of
-from flaredb.client.core.txn.locks import LockWait, look_past
-from flaredb.client.core.txn.reads.view import ReadView
-from flaredb.client.core.txn.regions import Items, TxnCore, ask_region, run_by_region, run_parts
-from flaredb.client.core.txn.state import KnownValue
+from flaredb.client.core.txn.cluster.regions import Items, ask_region, run_by_region, run_parts
+from flaredb.client.core.txn.resolving.locks import LockWait, look_past
+from flaredb.client.core.txn.shared.txn_core import TxnCore
+from flaredb.client.core.txn.state.key_errors import error_of
+from flaredb.client.core.txn.state.read_view import ReadView
+from flaredb.client.core.txn.state.transaction import KnownValue
 from flaredb.model.pages import has_only_values, size_of_rows
 from flaredb.model.region import Region
 from flaredb.txn.answers import GetAnswer, Locked, LockInfo, PairsAnswer
@@ -31,7 +32,7 @@ def get(core: TxnCore, view: ReadView, key: bytes, deadline_ms: int, extended: b
     """Read a value."""
     lease = asked_ms = 0
     if key in core.stable_keys or key in core.read_leases:
-        from flaredb.client.core.txn import read_leases  # here, because only tables need it
+        from flaredb.client.core.txn.reads import read_leases  # here, because only tables need it
 
         lease, asked_ms = (yield from read_leases.note_read(core, key, view.ts)), core.now_ms()
         if (known := leased(core, key, view.ts)) is not None:
@@ -69,7 +70,7 @@ def get_many(
         return {}
     for key in [key for key in keys if key in core.read_leases] if core.read_leases else ():
         if (known := leased(core, key, view.ts)) is not None:
-            from flaredb.client.core.txn import read_leases  # here, because only tables need it
+            from flaredb.client.core.txn.reads import read_leases  # here, because only tables need it
 
             yield from read_leases.note_read(core, key, view.ts)
             others = yield from get_many(core, view, [each for each in keys if each != key], deadline, enough_bytes)

@@ -19,11 +19,12 @@ from flaredb.client.core.results import Row
 from flaredb.client.core.retry import AnswerTooLarge, Moved
 from flaredb.client.core.scan_spec import Projection, ScanSpec
 from flaredb.client.core.steps import Plan
-from flaredb.client.core.txn.features import PROBE_AGAIN_MS
+from flaredb.client.core.txn.cluster.features import PROBE_AGAIN_MS
+from flaredb.client.core.txn.cluster.regions import run_together
 from flaredb.client.core.txn.reads import gets
-from flaredb.client.core.txn.reads.read_cache import CachedPage, ReadCache
-from flaredb.client.core.txn.reads.view import ReadView
-from flaredb.client.core.txn.regions import TxnCore, run_together
+from flaredb.client.core.txn.shared.txn_core import TxnCore
+from flaredb.client.core.txn.state.read_cache import CachedPage, ReadCache
+from flaredb.client.core.txn.state.read_view import ReadView
 from flaredb.model.pages import has_only_values, size_of_rows
 from flaredb.model.region import Region
 from flaredb.txn.answers import PairsAnswer

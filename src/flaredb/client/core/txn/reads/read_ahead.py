@@ -22,8 +22,8 @@ from flaredb.client.core.results import Row
 from flaredb.client.core.retry import AnswerTooLarge, Moved
 from flaredb.client.core.scans import BEYOND_ALL_KEYS, Cursor, PageRequest, advance
 from flaredb.client.core.steps import AnyOf, Group, Plan
-from flaredb.client.core.txn.key_ranges import Range
-from flaredb.client.core.txn.regions import TxnCore
+from flaredb.client.core.txn.shared.txn_core import TxnCore
+from flaredb.client.core.txn.state.key_ranges import Range
 from flaredb.model.limits import KIB
 from flaredb.model.pages import size_of_rows
 

@@ -15,11 +15,12 @@ from flaredb.client.core.retry import AnswerTooLarge, Moved
 from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.scans import BEYOND_ALL_KEYS
 from flaredb.client.core.steps import Plan
-from flaredb.client.core.txn.features import probe_features
+from flaredb.client.core.txn.cluster.features import probe_features
+from flaredb.client.core.txn.cluster.regions import ask_region
 from flaredb.client.core.txn.reads import lists
 from flaredb.client.core.txn.reads.cursors import scan_command
-from flaredb.client.core.txn.regions import TxnCore, ask_region
-from flaredb.client.core.txn.state import KnownValue
+from flaredb.client.core.txn.shared.txn_core import TxnCore
+from flaredb.client.core.txn.state.transaction import KnownValue
 from flaredb.model.features import Feature
 from flaredb.model.pages import size_of_rows
 from flaredb.model.region import Region
@@ -84,7 +85,7 @@ def first_rows(core: TxnCore, spec: ScanSpec, extra_key: bytes, deadline: Deadli
     extended = deadline.follows_progress
     answer = yield from _answer(core.call_with_retry(at, make, deadline.ms, below=reverse, extended=extended))
     if before and answer.extra_value is None and (known := _leased(core, extra_key)) and known.value == before.value:
-        from flaredb.client.core.txn import read_leases  # here, because only tables need it
+        from flaredb.client.core.txn.reads import read_leases  # here, because only tables need it
 
         answer.extra_value = known.value
         yield from read_leases.note_read(core, extra_key, known.first_ts)

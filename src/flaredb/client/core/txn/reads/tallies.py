@@ -8,16 +8,17 @@ from flaredb.client.core.results import RangeSize
 from flaredb.client.core.scan_spec import KEYS_ONLY, ScanSpec
 from flaredb.client.core.scans import PageRequest, advance
 from flaredb.client.core.steps import Plan, Together
-from flaredb.client.core.txn.attempt import HeldLock
-from flaredb.client.core.txn.features import ask_features, has_feature
-from flaredb.client.core.txn.key_ranges import NO_RANGES, Range
-from flaredb.client.core.txn.locks import LockWait, look_past
+from flaredb.client.core.txn.cluster.features import ask_features, has_feature
+from flaredb.client.core.txn.cluster.regions import cut_range
 from flaredb.client.core.txn.reads import cursors, gets
-from flaredb.client.core.txn.reads.own_rows import OwnRows
-from flaredb.client.core.txn.reads.read_set import ReadPage, ReadRange
-from flaredb.client.core.txn.reads.view import ReadView
-from flaredb.client.core.txn.regions import TxnCore, cut_range
-from flaredb.client.core.txn.state import TxnState
+from flaredb.client.core.txn.resolving.locks import LockWait, look_past
+from flaredb.client.core.txn.shared.txn_core import TxnCore
+from flaredb.client.core.txn.state.attempt import HeldLock
+from flaredb.client.core.txn.state.key_ranges import NO_RANGES, Range
+from flaredb.client.core.txn.state.own_rows import OwnRows
+from flaredb.client.core.txn.state.read_set import ReadPage, ReadRange
+from flaredb.client.core.txn.state.read_view import ReadView
+from flaredb.client.core.txn.state.transaction import TxnState
 from flaredb.model.features import Feature
 from flaredb.model.region import Region
 from flaredb.txn.answers import PairsAnswer

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from flaredb.client.core.txn.state import TxnState
+from flaredb.client.core.txn.state.transaction import TxnState
 
 
 class UncheckedState:

@@ -1,0 +1,37 @@
+"""Asks a store which features the cluster has. TiKV has none of them."""
+
+from __future__ import annotations
+
+from flaredb.client.core.steps import Background, Plan
+from flaredb.client.core.txn.shared.txn_core import TxnCore
+from flaredb.model.features import Feature
+from flaredb.txn.answers import GetAnswer
+from flaredb.txn.commands import MAX_TS, KvGet
+
+PROBE_AGAIN_MS = 10_000
+
+
+def ask_features(core: TxnCore, key: bytes, deadline_ms: int) -> Plan[None]:
+    """Update ``core.features`` from the store that leads the key's region."""
+    question = KvGet(key, MAX_TS, asks_version=True)
+    answer = yield from core.call_with_retry(key, lambda _region: question, deadline_ms)
+    core.features.learn(answer.cluster_version if isinstance(answer, GetAnswer) else "")
+    core.features_until_ms = core.now_ms() + PROBE_AGAIN_MS
+
+
+def probe_features(core: TxnCore, key: bytes, deadline_ms: int) -> Plan[None]:
+    """Ask in the background now and then, for a call that lacks only a shortcut."""
+    if core.now_ms() >= core.next_probe_ms:
+        core.next_probe_ms = core.now_ms() + PROBE_AGAIN_MS
+        yield Background(ask_features(core, key, deadline_ms), is_finished=False)
+
+
+def has_feature(core: TxnCore, feature: Feature, key: bytes, deadline_ms: int) -> Plan[bool]:
+    """Whether all stores have a feature, for a call that has another way without it. Errors: ClientError.
+
+    A yes is remembered, and a no for PROBE_AGAIN_MS. A caller that then meets a store which has gone back to an older
+    release calls ask_features.
+    """
+    if not core.features.has(feature) and core.now_ms() >= core.features_until_ms:
+        yield from ask_features(core, key, deadline_ms)
+    return core.features.has(feature)

@@ -1,0 +1,1 @@
+"""The commit: its stages, its forms, the check of its reads, and the retry policy. Begin with stages.py."""

@@ -1,0 +1,189 @@
+"""One try to commit an attempt by a request that the leader decides (ADR 87). retries.py decides what follows it.
+
+A request that got no response may still arrive. So unless its retry commits, it is cancelled before anything else is
+done or reported.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+
+from flaredb.client.core.errors import ConflictError, RequestRefusedError
+from flaredb.client.core.history import History
+from flaredb.client.core.retry import AnswerTooLarge, Moved
+from flaredb.client.core.steps import Plan
+from flaredb.client.core.txn.cluster.expiry import TOLERANCE_MS_MIN
+from flaredb.client.core.txn.cluster.features import probe_features
+from flaredb.client.core.txn.commit.forms import Candidate, Form, max_commit_ts, valid_until_ms
+from flaredb.client.core.txn.commit.protocol import MAYBE_DONE, WAITING_LEFT_MS
+from flaredb.client.core.txn.commit.validation import inserted_keys, keys_to_check, range_changed, value_changed
+from flaredb.client.core.txn.shared.txn_core import TxnCore
+from flaredb.client.core.txn.state.key_errors import changed_since_start, counted, error_of
+from flaredb.client.core.txn.state.read_set import ReadSet
+from flaredb.client.core.txn.state.transaction import TxnState
+from flaredb.client.core.txn.state.write_buffer import KeyChange, WriteBuffer
+from flaredb.model.modify import Action
+from flaredb.model.region import Region
+from flaredb.txn.answers import Abort, ConflictReason, Locked, LockInfo, PrewriteAnswer, WriteConflict
+from flaredb.txn.commands import UNKNOWN_OPERATION, ConditionalWrite, Mutation, Op
+from flaredb.txn.terms import CHECKED_ROWS_MAX, Change, Terms
+
+INSERTS_AGAIN_MS = 60_000
+"""Stores before 0.9 refuse a conditional write with inserts. The client then sends none for so long."""
+
+_ADD = Change(Action.INCREMENT)
+_PUT, _INSERT = Op.PUT, Op.INSERT  # looked up here, because the enum takes its time for it
+
+
+class Declined(Exception):
+    """The try has neither committed nor found a conflict, and the attempt cannot go straight on to its prewrites."""
+
+    def __init__(self, locks: Sequence[LockInfo] = (), cancelled_at: bytes | None = None) -> None:
+        super().__init__()
+        self.locks = locks
+        """Those of other transactions that were in the way."""
+        self.cancelled_at = cancelled_at
+        """The key at which the attempt's ``start_ts`` can no longer commit."""
+
+
+def try_conditional(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[bool]:
+    """Result: True if it is committed, or is a single call that changes nothing; False if the attempt can go on.
+
+    Errors: Declined; ClientError, and then the attempt says whether it may be committed nevertheless.
+    """
+    attempt, buffer = txn.attempt, txn.buffer
+    keys = {*buffer.writes, *buffer.checked, *buffer.adds} if buffer.change is None else {buffer.change[0].key}
+    inserted = _inserts_of_load(core, txn)
+    if not Candidate(core, txn, keys, inserted=inserted).allows(Form.CONDITIONAL):
+        return False
+    command, history = _write_for(txn, keys, inserted), History(core.now_ms())
+    try:
+        answer = yield from _send(core, txn, command, history, deadline_ms)
+        if not answer.one_pc_commit_ts and history.has(*MAYBE_DONE):
+            final = yield from _cancel(core, command, deadline_ms)
+            answer = final if final.one_pc_commit_ts else replace(answer, is_cancelled=True)
+    except Exception:
+        if history.has(*MAYBE_DONE):
+            attempt.note_unanswered_write(command.primary)
+        raise
+    if answer.one_pc_commit_ts or answer.is_unchanged:
+        attempt.note_conditional_write(keys, answer.one_pc_commit_ts, answer.result)
+        return True
+    refusal = answer.errors[0] if answer.errors else None
+    if isinstance(refusal, WriteConflict):
+        raise _conflict(txn.reads, command.terms, refusal)
+    if isinstance(refusal, Abort):  # a store may have gone back to an older release
+        if inserted and refusal.text.startswith(UNKNOWN_OPERATION):
+            core.inserts_refused_until_ms = core.now_ms() + INSERTS_AGAIN_MS
+        yield from probe_features(core, command.primary, deadline_ms)
+    locks = [error.lock for error in answer.errors if isinstance(error, Locked)]
+    # A load does not try again: it is costly to send, and its keys may never be free together, unlike its batches.
+    if answer.is_cancelled or (locks and len(keys) <= core.options.batch_keys_max):
+        raise Declined(locks, command.primary if answer.is_cancelled else None)
+    return False
+
+
+def _conflict(reads: ReadSet | None, terms: Terms, conflict: WriteConflict) -> ConflictError:
+    if conflict.reason != ConflictReason.RC_CHECK_TS or reads is None:
+        return counted(changed_since_start(conflict.key))
+    scan = next((each for each in terms.ranges if each.low == conflict.key), None)
+    return value_changed(reads, conflict.key) if scan is None else range_changed(reads, scan.low, scan.high)
+
+
+# ---------------------------------------------------------------- the command
+
+
+def _inserts_of_load(core: TxnCore, txn: TxnState) -> Collection[bytes]:
+    """The keys to write by Op.INSERT. None are, as long as conditions can serve, which older stores know too."""
+    if txn.reads is None or len(txn.reads.required) <= CHECKED_ROWS_MAX:
+        return ()
+    return inserted_keys(txn) if core.now_ms() >= core.inserts_refused_until_ms else ()
+
+
+def _write_for(txn: TxnState, keys: Collection[bytes], inserted: Collection[bytes]) -> ConditionalWrite:
+    """The command, without its timestamps."""
+    buffer, mutations = txn.buffer, []
+    terms = Terms() if txn.reads is None else _conditions(txn.reads, keys, {*txn.attempt.leased, *inserted})
+    for at, key in enumerate(sorted(keys)):
+        if (value := buffer.writes.get(key)) is not None:
+            mutation, expiry = Mutation(_INSERT if key in inserted else _PUT, key, value), buffer.expiries.get(key)
+        else:
+            mutation, change, expiry = buffer.change or _change_of(buffer, key)
+            if change is not None:
+                terms.changes[at], terms.wants_result = change, buffer.change is not None and change.reads
+        mutations.append(mutation)
+        if expiry is None or mutation.op not in (_PUT, _INSERT):
+            continue
+        if expiry.is_from_commit:
+            terms.ttls_ms[at] = expiry.ms
+        else:
+            mutation.expires_ms = expiry.ms
+    primary = mutations[0].key
+    return ConditionalWrite(mutations, primary, 0, 0, try_one_pc=True, may_use_reserve=txn.may_use_reserve, terms=terms)
+
+
+def _change_of(buffer: WriteBuffer, key: bytes) -> KeyChange:
+    """The write of a key that the transaction does not put."""
+    if key in buffer.writes:
+        return Mutation(Op.DELETE, key), None, None
+    if (add := buffer.adds.get(key)) is None:
+        return Mutation(Op.LOCK, key), None, None
+    return Mutation(Op.PUT, key, b"%d" % add.amount), _ADD, add.expiry
+
+
+def _conditions(reads: ReadSet, written: Collection[bytes], assured: Collection[bytes]) -> Terms:
+    keys = keys_to_check(reads, written)
+    terms = Terms(values=reads.conditions([key for key in keys if key not in assured])) if keys else Terms()
+    for scan in list(reads.ranges):
+        rows = scan.digest
+        terms.ranges.append(scan.condition(*scan.passed(), rows.rows, rows.value()))
+    return terms
+
+
+# ---------------------------------------------------------------- requests
+
+
+def _send(
+    core: TxnCore, txn: TxnState, command: ConditionalWrite, history: History, deadline_ms: int
+) -> Plan[PrewriteAnswer]:
+    """Result: the leader's response, or an empty one if no leader can decide the command."""
+    attempt, terms, (low, high) = txn.attempt, command.terms, command.bounds()
+    now_ts, taken_ms = attempt.start_ts if txn.is_one_call else 0, attempt.began_ms
+
+    def holds_all(region: Region) -> bool:
+        return not region.end_key or b"" < high <= region.end_key
+
+    def take_timestamp() -> Plan[None]:
+        """A store's idea of the present may be old. So where expiry matters, a late retry takes a new timestamp."""
+        nonlocal now_ts, taken_ms
+        if not now_ts or ((terms.ttls_ms or terms.values) and core.now_ms() - taken_ms > TOLERANCE_MS_MIN):
+            now_ts, taken_ms = (yield from core.timestamp(deadline_ms)), core.now_ms()
+            attempt.begin(now_ts, taken_ms)
+
+    def make(_region: Region) -> ConditionalWrite:
+        command.start_ts, command.min_commit_ts = attempt.start_ts, now_ts + 1
+        now_ms = core.now_ms()
+        left_ms = valid_until_ms(txn, now_ms, deadline_ms) - taken_ms
+        command.max_commit_ts = attempt.allow_until(max_commit_ts(txn, now_ts, left_ms))
+        command.may_wait = deadline_ms - now_ms >= WAITING_LEFT_MS
+        return command
+
+    try:
+        sending = core.call_with_retry(low, make, deadline_ms, fits=holds_all, history=history, prepare=take_timestamp)
+        return (yield from sending)
+    except (AnswerTooLarge, Moved):  # the batches of a standard commit may fit into log entries
+        return PrewriteAnswer()
+
+
+def _cancel(core: TxnCore, command: ConditionalWrite, deadline_ms: int) -> Plan[PrewriteAnswer]:
+    """Result: the response of its commit, or that there will never be one. Errors: ClientError if that is unknown."""
+    key, terms = command.primary, command.terms
+    if terms.wants_result:
+        last = replace(command, terms=Terms(terms.changes, wants_result=True, cancels=True))
+    else:
+        last = replace(command, mutations=[Mutation(Op.LOCK, key)], terms=Terms(cancels=True))
+    answer = yield from core.call_with_retry(key, lambda _region: last, deadline_ms)
+    if answer.one_pc_commit_ts or answer.is_cancelled:
+        return answer
+    raise error_of(answer.errors[0], key) if answer.errors else RequestRefusedError("it cannot be cancelled", key=key)

@@ -1,0 +1,140 @@
+"""Leases on keys that many calls depend on, and that rarely change, such as a table's definition (ADR 93).
+
+While a lease holds, reads of its key need no request, and a commit need not check it. A client learns of a lease only
+from a get of the key, whoever has taken it. It takes the next one for all clients if that response offers it.
+
+A lease only saves requests: nobody waits for one, and a read or commit outside its timestamps asks the store.
+"""
+
+from __future__ import annotations
+
+from flaredb.client.core.retry import Moved
+from flaredb.client.core.steps import Background, Plan, Wait
+from flaredb.client.core.txn.cluster.regions import ask_region
+from flaredb.client.core.txn.resolving.locks import CLEANUP_MS, finish, status_of
+from flaredb.client.core.txn.shared.txn_core import STABLE_KEYS_MAX, TxnCore
+from flaredb.client.core.txn.state.transaction import KnownValue, ReadLease, TxnState
+from flaredb.txn.answers import GetAnswer, Locked, LockInfo
+from flaredb.txn.commands import ASKS_LEASE, WANTS_LEASE, KvGet, Op
+from flaredb.txn.read_leases import LEASE_MS, OFFER_MS, PRIMARY_SUFFIX, last_ts_of, lease_request
+from flaredb.txn.terms import mark_of
+from flaredb.txn.times import physical_ms
+
+USES_PER_S_MIN = 2
+"""A client that needs the key less often would save nothing, so it takes no lease."""
+
+RENEWING_USES_PER_S_MIN = 10
+"""Asking in the background costs a timestamp and a get. A quieter client does so only to spare its commits a phase."""
+
+WINDOW_MS = 2_000
+WINDOW_USES = 32
+"""The rate is measured over this time, or over so many uses if they come sooner."""
+
+RENEWAL_MS_MIN, RENEWAL_MS_MAX = 100, 300
+"""How long before the end of a lease a busy client asks for the next. It is random, so that most find a new one."""
+
+
+def note_read(core: TxnCore, key: bytes, ts: int) -> Plan[int]:
+    """Count a read of a stable key. Result: the ``lease`` of its get, in case it needs one."""
+    route = core.cache.find(key, core.now_ms())
+    if route is not None and not route.region.contains(core.stable_keys.get(key, key)):
+        known = (lease := _count_use(core, key)).known
+        if known is not None and known.covers(ts):
+            yield from _renew_if_due(core, key, lease, RENEWING_USES_PER_S_MIN)
+        return WANTS_LEASE if lease.uses_per_s >= USES_PER_S_MIN else ASKS_LEASE
+    return ASKS_LEASE
+
+
+def rely_on_leases(core: TxnCore, txn: TxnState) -> Plan[None]:
+    """Tell the attempt which conditions leases cover, and ask for the leases that later commits will need."""
+    attempt, buffer, now_ms = txn.attempt, txn.buffer, core.now_ms()
+    assert txn.reads is not None
+    low, high = min(buffer.writes), max(buffer.writes)
+    for key in txn.reads.stable:
+        route = core.cache.find(key, now_ms)
+        if route is None or (route.region.contains(low) and route.region.contains(high)):
+            continue  # the leader checks it with the writes
+        known = (lease := _count_use(core, key)).known
+        if known is not None and mark_of(known.value) == txn.reads.keys[key] and key not in txn.reads.expiries:
+            if now_ms < known.until_ms and known.covers(attempt.start_ts or known.first_ts):
+                attempt.rely_on_lease(key, known.last_ts)
+        if now_ms >= lease.renews_ms:
+            checks_more = txn.reads.ranges or txn.reads.keys.keys() - txn.reads.required - buffer.writes.keys()
+            spares_phase = not checks_more and len(txn.reads.stable) == 1  # a quiet client seldom has several leases
+            yield from _renew_if_due(core, key, lease, USES_PER_S_MIN if spares_phase else RENEWING_USES_PER_S_MIN)
+
+
+def learn(core: TxnCore, key: bytes, ts: int, answer: GetAnswer, asked_ms: int) -> Plan[None]:
+    """Take the response to a get at ``ts`` that has asked for the lease."""
+    lease, now_ms = _lease_of(core, key), core.now_ms()
+    earlier, last_ts = lease.known, last_ts_of(answer.lease_ts)
+    if answer.lease_ts and answer.value is not None:
+        is_same = earlier is not None and earlier.value == answer.value and ts <= earlier.last_ts
+        first_ts = min(ts, earlier.first_ts) if earlier and is_same else ts
+        if earlier is None or last_ts > earlier.last_ts:
+            end_ms, trip_ms = asked_ms + min(physical_ms(last_ts) - physical_ms(ts), LEASE_MS), now_ms - asked_ms
+            # A commit takes two round trips, and is sent twice if it comes too late. Taking a lease takes four more.
+            lease.known = KnownValue(answer.value, first_ts, last_ts, end_ms - 2 * trip_ms)
+            taking_ms = min(4 * trip_ms, RENEWAL_MS_MAX) if answer.lease_ts == lease.taken_ts else 0
+            lease.renews_ms = end_ms - taking_ms - core.rng.randrange(RENEWAL_MS_MIN, RENEWAL_MS_MAX)
+        elif last_ts == earlier.last_ts:
+            lease.known = KnownValue(answer.value, first_ts, last_ts, earlier.until_ms)
+            lease.renews_ms = max(earlier.until_ms - RENEWAL_MS_MIN, now_ms + RENEWAL_MS_MIN)
+    if answer.offers_lease:
+        lease.renews_ms = now_ms + OFFER_MS
+        yield Background(_take(core, key, lease), is_finished=False)
+
+
+def _lease_of(core: TxnCore, key: bytes) -> ReadLease:
+    if key not in core.read_leases:
+        if len(core.read_leases) >= STABLE_KEYS_MAX:
+            core.read_leases.clear()
+        core.read_leases[key] = ReadLease(core.now_ms())
+    return core.read_leases[key]
+
+
+def _count_use(core: TxnCore, key: bytes) -> ReadLease:
+    lease, now_ms = _lease_of(core, key), core.now_ms()
+    lease.uses += 1
+    if (elapsed_ms := now_ms - lease.counted_from_ms) >= WINDOW_MS or lease.uses >= WINDOW_USES:
+        if len(key + PRIMARY_SUFFIX) < core.options.key_size_bytes_max:
+            lease.uses_per_s = lease.uses * 1000 / max(elapsed_ms, 1)
+        lease.uses, lease.counted_from_ms = 0, now_ms
+    return lease
+
+
+def _renew_if_due(core: TxnCore, key: bytes, lease: ReadLease, uses_per_s_min: int) -> Plan[None]:
+    if lease.uses_per_s >= uses_per_s_min and core.now_ms() >= lease.renews_ms:
+        lease.renews_ms = core.now_ms() + OFFER_MS
+        yield Background(_ask(core, key, WANTS_LEASE), is_finished=False)
+
+
+def _ask(core: TxnCore, key: bytes, wish: int) -> Plan[None]:
+    """Get the key only for the sake of its lease."""
+    deadline_ms = core.now_ms() + LEASE_MS
+    get, asked_ms = KvGet(key, (yield from core.timestamp(deadline_ms)), lease=wish), core.now_ms()
+    answer = yield from core.call_with_retry(key, lambda _region: get, deadline_ms)
+    if isinstance(answer, GetAnswer):
+        yield from learn(core, key, get.version, answer, asked_ms)
+
+
+def _take(core: TxnCore, key: bytes, lease: ReadLease) -> Plan[None]:
+    """Take a lease, and remove its lock when it is over, unless there is a newer one, whose end will do that."""
+    deadline_ms = core.now_ms() + LEASE_MS
+    ts = lease.taken_ts = yield from core.timestamp(deadline_ms)
+    command = lease_request(key, ts)
+    try:
+        answer = yield from ask_region(core, [(key,), (command.primary,)], lambda: command, deadline_ms)
+    except Moved:  # a region ends right after the key, which leaves no room for the lease's primary
+        return
+    if answer.errors:
+        # Reads pass over a lock that changes nothing yet, so nobody else may remove that of a dead client.
+        if isinstance(error := answer.errors[0], Locked) and error.lock.start_ts != ts:
+            if not (status := (yield from status_of(core, error.lock, 0, deadline_ms))).ttl_ms:
+                yield from finish(core, [error.lock], status.commit_ts, deadline_ms)
+        return
+    yield Background(_ask(core, key, ASKS_LEASE), is_finished=False)
+    yield Wait(LEASE_MS + OFFER_MS)
+    if lease.known is None or lease.known.last_ts <= last_ts_of(ts):
+        lock = LockInfo(key, command.primary, ts, LEASE_MS, 0, Op.PESSIMISTIC_LOCK)
+        yield from status_of(core, lock, 0, core.now_ms() + CLEANUP_MS)

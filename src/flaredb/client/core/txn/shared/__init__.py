@@ -1,0 +1,1 @@
+"""What all transactions of a client share: TxnCore, and its parts, each of which has one owner (ADR 52)."""

@@ -1,0 +1,123 @@
+"""What a serializable transaction has read, in a form that its commit can compare with a second read (ADR 53)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from dataclasses import field
+from hashlib import blake2b
+
+from msgspec import Struct
+
+from flaredb.client.core.results import Row
+from flaredb.client.core.scan_spec import ScanSpec
+from flaredb.client.core.txn.state.key_ranges import NO_RANGES, KeyRanges
+from flaredb.client.core.txn.state.own_rows import OwnKeys, OwnRows
+from flaredb.lazy_dataclasses import dataclass
+from flaredb.txn.terms import ROW_OVERHEAD_BYTES, Mark, RangeCondition, RowsDigest, ValueCondition, mark_of
+
+
+class ReadPage(Struct, frozen=True):
+    """The snapshot's rows in a part of a scanned range. They came from one region, so one store can check them."""
+
+    low: bytes
+    high: bytes
+    rows: int = 0
+    size_bytes: int = 0
+    digest: bytes = b""
+    ends: tuple[bytes, ...] = ()
+    """The first and the last key. A count knows neither these nor a digest."""
+
+
+@dataclass(slots=True, eq=False)
+class ReadRange:
+    """A scan, and the rows that it has found."""
+
+    spec: ScanSpec
+    own_keys: OwnKeys
+    """Where the scan saw the transaction's writes and locks in place of the snapshot's rows."""
+
+    pages: list[ReadPage] = field(default_factory=list)
+    """Together they cover ``passed()``."""
+
+    digest: RowsDigest = field(default_factory=RowsDigest)
+    last: bytes | None = None
+    """The last key that it has returned; None: it has reached the end."""
+
+    counted_beside: OwnRows | None = None
+    """Of a count: the own rows that it left out. Of the others only the number is known, ``digest.rows``."""
+
+    deleted: KeyRanges = NO_RANGES
+    """Ranges that the scan left out, because the transaction had deleted them."""
+
+    only: Callable[[bytes], bool] | None = None
+    """Only the rows with such a value count. No store can check that."""
+
+    def add_page(self, rows: list[Row], is_last: bool) -> None:
+        """Take the next rows. ``is_last``: there are no more."""
+        own, before = self.own_keys, self.passed()
+        others = [row for row in rows if row[0] not in own] if own else rows
+        data = self.digest.add(others, ())
+        self.last = None if is_last else rows[-1][0]
+        low, high = self.passed()
+        if self.pages:
+            low, high = (low, before[0]) if self.spec.reverse else (before[1], high)
+        ends = (others[0][0], others[-1][0]) if others else ()
+        self.pages.append(ReadPage(low, high, len(others), len(data), blake2b(data).digest(), ends))
+
+    def condition(self, low: bytes, high: bytes, rows: int, digest: bytes) -> RangeCondition:
+        """That the same scan finds these rows in a part of its range, for a store to check."""
+        return RangeCondition(low, high, self.spec.reverse, self.spec.projection.keys_only, rows, digest)
+
+    def passed(self) -> tuple[bytes, bytes]:
+        """The part of the range on which its rows depend."""
+        if self.last is None:
+            return self.spec.low, self.spec.high
+        return (self.last, self.spec.high) if self.spec.reverse else (self.spec.low, self.last + b"\x00")
+
+
+@dataclass(slots=True)
+class ReadSet:
+    """All that a transaction has read from its snapshot."""
+
+    keys: dict[bytes, Mark] = field(default_factory=dict)
+    ranges: dict[ReadRange, None] = field(default_factory=dict)
+    expiries: dict[bytes, int] = field(default_factory=dict)
+    """Of the keys whose ttl was read: the Unix time in milliseconds at which they expire; 0: never."""
+
+    required: set[bytes] = field(default_factory=set)
+    """Keys whose values count even if the commit locks them, because their expiry is not known."""
+
+    stable: set[bytes] = field(default_factory=set)
+    """Those of them that rarely change, and so are worth a lease (reads/read_leases.py)."""
+
+    has_guesses: bool = False
+    """The ``required`` values were assumed instead of read, and nothing has confirmed them yet."""
+
+    key_bytes: int = 0
+    is_outdated: bool = False
+    """A validation has found a change, so another one would too."""
+
+    def note(self, key: bytes, value: bytes | None) -> None:
+        """Remember the value of a key."""
+        if key not in self.keys:
+            self.keys[key] = mark_of(value)
+            self.key_bytes += len(key) + len(value or b"") + ROW_OVERHEAD_BYTES
+
+    def note_absent(self, keys: Collection[bytes]) -> None:
+        """Remember that many keys have no value. Pre: they are distinct, and were not read."""
+        self.keys.update(dict.fromkeys(keys))
+        self.key_bytes += sum(map(len, keys)) + len(keys) * ROW_OVERHEAD_BYTES
+
+    def conditions(self, keys: list[bytes]) -> list[ValueCondition]:
+        """That these keys are as they were read."""
+        return [ValueCondition(key, self.keys[key], self.expiries.get(key)) for key in keys]
+
+    def note_page(self, scan: ReadRange, rows: list[Row], is_last: bool) -> None:
+        """Remember the next rows of a scan. ``is_last``: it has found that there are no more."""
+        self.ranges[scan] = None
+        scan.add_page(rows, is_last)
+
+    @property
+    def size_bytes(self) -> int:
+        """About how much it takes to read all of it again."""
+        return self.key_bytes + (sum(each.digest.size_bytes for each in self.ranges) if self.ranges else 0)

@@ -1,0 +1,82 @@
+"""The commits that a client has under way, and which of them their callers have given up."""
+
+from __future__ import annotations
+
+from functools import cached_property
+
+from flaredb.client.core.deadlines import Deadline
+from flaredb.client.core.errors import ClientError
+from flaredb.client.core.retry import Core
+from flaredb.client.core.steps import Group, Shield
+from flaredb.client.core.txn.state.key_ranges import PendingWrites, WriteSet
+from flaredb.client.core.txn.state.write_buffer import WriteBuffer
+
+
+class RunningCommit:
+    """All attempts of one commit."""
+
+    is_queued = False
+    """It waits behind a backlog, and is dropped if its caller gives up. So no other write needs to wait for it."""
+    has_waited = False
+    """It has waited for a cancelled commit, whose waiters wake together."""
+    ended_at = 0
+    """Once it has ended: the value of RunningCommits.ends then."""
+    commit_ts = 0
+    """Once it has ended: 0 if nothing was applied, MAX_TS if that is unknown."""
+
+    def __init__(self, buffer: WriteBuffer, deadline: Deadline, driver: object) -> None:
+        self._buffer, self.deadline, self.driver = buffer, deadline, driver
+        self.shield = Shield()
+        self.waiters: list[Group] = []
+
+    def set_queued(self, is_queued: bool) -> None:
+        """Say after a wait whether it is still behind a backlog. Errors: ClientError if it is dropped."""
+        was_queued, self.is_queued = self.is_queued, is_queued
+        if was_queued and self.shield.is_given_up():  # last, because another thread may have seen it as queued
+            raise ClientError("its caller has left while it was queued")
+
+    @cached_property
+    def writes(self) -> WriteSet:
+        """What any of its attempts may write."""
+        buffer = self._buffer
+        if buffer.change is not None:
+            return WriteSet([buffer.change[0].key])
+        return WriteSet([*buffer.writes, *buffer.adds, *buffer.checked], buffer.cleared)
+
+
+class RunningCommits:
+    """Those of one client. Its event loops share them, so each table is changed or copied in a single step."""
+
+    def __init__(self, client: Core) -> None:
+        self._client = client
+        self.last_given_up = client.last_given_up
+        self._awaited: dict[RunningCommit, None] = {}
+        self._abandoned: PendingWrites[RunningCommit] = PendingWrites()
+        self.ends = 0
+
+    def add(self, commit: RunningCommit) -> None:
+        """Note that a commit begins."""
+        self._awaited[commit] = None
+
+    def abandon(self, commit: RunningCommit) -> None:
+        """Note that its caller does not wait for it any more."""
+        if commit in self._awaited and not commit.is_queued:
+            self._abandoned.add(commit, commit.writes)
+        self._awaited.pop(commit, None)
+        if commit.ended_at:
+            self._abandoned.discard(commit)
+
+    def end(self, commit: RunningCommit) -> None:
+        """Note that it cannot come after a later write any more."""
+        commit.ended_at = self.ends = self.ends + 1
+        self._awaited.pop(commit, None)
+        self._abandoned.discard(commit)
+
+    def abandoned(self) -> PendingWrites[RunningCommit]:
+        """Those that are abandoned and have not ended."""
+        if self.last_given_up is not (last := self._client.last_given_up):
+            for commit in self._awaited.copy():
+                if commit.shield.is_given_up():
+                    self.abandon(commit)
+            self.last_given_up = last
+        return self._abandoned

@@ -1,0 +1,1 @@
+"""Watches of a database. What they return is in ../events.py."""
