@@ -19,7 +19,7 @@ from bench.harness.machine import cpu_seconds
 from flaredb.wire.pb import metapb_pb2, pdpb_pb2
 
 STORES = (1, 2, 3)
-LOOK_SECONDS = 0.05
+POLL_SECONDS = 0.05
 
 
 def register(members: Members) -> None:
@@ -58,7 +58,7 @@ async def report(members: Members, address: str, encoded: dict[int, list[bytes]]
         stream.send(beats)
         streams.append(stream)
     while not all([await asyncio.to_thread(knows_last, members, address, beats) for beats in encoded.values()]):
-        await asyncio.sleep(LOOK_SECONDS)
+        await asyncio.sleep(POLL_SECONDS)
     known_s = time.monotonic()
     assert all(found.leader.id for found in await asyncio.to_thread(scan, members, address))
     for stream in streams:

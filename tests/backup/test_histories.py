@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from flaredb.backup import create
-from flaredb.backup.choice import Moment, choose
+from flaredb.backup.choice import RestorePoint, choose
 from flaredb.backup.histories import UNKNOWN_BRANCH, ForkCheck
 from flaredb.backup.log_upkeep import LogUpkeep, Pace
 from flaredb.backup.manifest import BackupDamaged, find_backup
@@ -41,7 +41,7 @@ def add_later(storage, log="7-2", branch=FORK):
     return add_base(storage, ts(11), log, branch=branch)
 
 
-@pytest.mark.parametrize("moment", [None, Moment("latest"), Moment("timestamp", ts(12))])
+@pytest.mark.parametrize("moment", [None, RestorePoint("latest"), RestorePoint("timestamp", ts(12))])
 @pytest.mark.parametrize(("log", "branch", "options"), [("8-1", 0, "8"), ("7-2", FORK, f"7 --branch {FORK}")])
 def test_a_restore_lists_the_histories_and_asks(storage, moment, log, branch, options):
     later = add_later(storage, log, branch)
@@ -53,7 +53,7 @@ def test_a_restore_lists_the_histories_and_asks(storage, moment, log, branch, op
     assert choose(storage, moment, later.id).manifest == later
     with pytest.raises(CannotRestore, match="no such backup"):
         choose(storage, moment, later.id, 7, 0)
-    first = choose(storage, Moment("latest"), "", 7, 0)
+    first = choose(storage, RestorePoint("latest"), "", 7, 0)
     assert (first.replay.ts, first.raw.timestamp) == (ts(3), ts(1))
 
 
@@ -70,8 +70,8 @@ def test_damage_does_not_choose_the_other_branch(storage, cluster_id):
     later = add_later(storage)
     storage.put(f"backups/{ts(1):020d}.json", b"")
     with pytest.raises(CannotRestore, match=f"damaged.*confirm --cluster 7 --branch {FORK}"):
-        choose(storage, Moment("latest"), "", cluster_id)
-    assert choose(storage, Moment("latest"), "", cluster_id, FORK).manifest == later
+        choose(storage, RestorePoint("latest"), "", cluster_id)
+    assert choose(storage, RestorePoint("latest"), "", cluster_id, FORK).manifest == later
 
 
 def test_a_branch_keeps_its_log_while_its_backups_are_archived():
@@ -94,7 +94,7 @@ async def test_a_branch_takes_no_region_from_another(tmp_path, monkeypatch):
             yield RowsChunk(0, 1, 2, encode_chunk(0, [(b"k", value)]))
 
         part = create._Part(Mock(read=read), Led(b"", 5, 9), empty_region(1), Read(b"", b""), process=3)
-        monkeypatch.setattr(create, "_catch_moment", AsyncMock(return_value=create._Moment([part])))
+        monkeypatch.setattr(create, "_catch_cut", AsyncMock(return_value=create._Cut([part])))
         return (await create.create_backup(pd, storage, create.Options(claim=lambda *_: branch))).regions
 
     original, resumed = await back_up(b"1", 0), await back_up(b"2", FORK)
@@ -155,7 +155,7 @@ def test_archived_backups_stop_neither_backups_nor_restores():
     add_segments(storage, 11, 13)
     add_base(storage, ts(11))
     assert LogUpkeep(storage, Pace()).run(LOG, ts(13))
-    assert choose(storage, Moment("latest")).replay.ts == ts(13)
+    assert choose(storage, RestorePoint("latest")).replay.ts == ts(13)
     assert keep_newest(storage, find_backup(storage, ""), 1) == ["2"]
     assert [*storage.names("chunks/")], "the archived backup needs them once it is retrieved"
     with pytest.raises(BackupDamaged, match="is archived"):

@@ -50,7 +50,7 @@ async def test_while_the_removal_of_its_marker_waits_for_a_thread(tmp_path, monk
         reached.set()
         raise StorageError("it ends")
 
-    monkeypatch.setattr(create, "_catch_moment", fail)
+    monkeypatch.setattr(create, "_catch_cut", fail)
     assert await interrupt(storage, reached, goes_on) == []
 
 

@@ -11,7 +11,7 @@ import pytest
 
 import flaredb
 from flaredb.backup import last_changes
-from flaredb.backup.choice import Moment, choose, span_of
+from flaredb.backup.choice import RestorePoint, choose, span_of
 from flaredb.backup.cluster_rows import ClusterRows
 from flaredb.backup.last_changes import LastChanges
 from flaredb.backup.manifest import Manifest, find_backup, write_manifest
@@ -102,7 +102,7 @@ def test_a_time_means_the_same_as_for_a_snapshot(shop, db, tmp_path):
     for microseconds in (0, 1, 500, 999):
         moment = began + timedelta(microseconds=microseconds)
         with db.snapshot(at=moment) as snapshot:
-            assert choose(log.storage, Moment("time", timestamp_of(str(moment)))).as_of == snapshot.ts
+            assert choose(log.storage, RestorePoint("time", timestamp_of(str(moment)))).as_of == snapshot.ts
 
 
 @process
@@ -127,7 +127,7 @@ def test_latest_has_the_newest_raw_data_and_verify_reads_all_that_it_needs(shop,
         assert file.name in shop.backup("verify", tmp_path, code=65)
         file.write_bytes(whole)
     damage(max(tmp_path.glob("backups/*")))
-    assert choose(log.storage, Moment("timestamp", ts)).as_of == ts
+    assert choose(log.storage, RestorePoint("timestamp", ts)).as_of == ts
 
 
 @process
@@ -293,15 +293,15 @@ def test_the_base_is_chosen_and_a_gap_is_refused(tmp_path):
     add_window(storage, 7, ["10:00", "11:00"], "12:00")
     add_window(storage, 7, ["13:00"], "14:00")
     for clock, base in (("10:00", "10:00"), ("10:59", "10:00"), ("12:00", "11:00"), ("13:30", "13:00")):
-        assert choose(storage, Moment("time", at(clock))).manifest.id == f"{base}-7"
-    assert choose(storage, Moment("time", at("11:30")), "10:00-7").replay.base.id == "10:00-7"
-    assert choose(storage, Moment("latest")).replay.ts == at("14:00")
+        assert choose(storage, RestorePoint("time", at(clock))).manifest.id == f"{base}-7"
+    assert choose(storage, RestorePoint("time", at("11:30")), "10:00-7").replay.base.id == "10:00-7"
+    assert choose(storage, RestorePoint("latest")).replay.ts == at("14:00")
     for clock, nearest in (("09:00", "10:00:00"), ("12:30", "11:59:59.* and .*13:00:00"), ("15:00", "13:59:59")):
         with pytest.raises(CannotRestore, match=f"The nearest that it has: 2026-12-24T{nearest}"):
-            choose(storage, Moment("time", at(clock)))
+            choose(storage, RestorePoint("time", at(clock)))
     for window in find_windows(storage):
         for shown in span_of(storage, window):
-            assert choose(storage, Moment("time", timestamp_of(shown))).replay.window == window
+            assert choose(storage, RestorePoint("time", timestamp_of(shown))).replay.window == window
 
 
 def test_the_list_shows_the_windows(tmp_path):
@@ -318,7 +318,7 @@ def test_the_cluster_is_not_guessed(tmp_path):
     storage = DirectoryStorage(tmp_path)
     add_window(storage, 7, ["10:00"], "12:00")
     add_window(storage, 8, ["11:30"], "14:00")
-    for moment in (Moment("latest"), Moment("time", at("11:00")), Moment("time", at("11:45"))):
+    for moment in (RestorePoint("latest"), RestorePoint("time", at("11:00")), RestorePoint("time", at("11:45"))):
         with pytest.raises(CannotRestore, match="--cluster 7 or --cluster 8"):
             choose(storage, moment)
         assert choose(storage, moment, cluster_id=7).replay.window.cluster_id == 7
@@ -327,8 +327,8 @@ def test_the_cluster_is_not_guessed(tmp_path):
 def test_a_time_is_converted_by_the_offset_that_it_had(tmp_path):
     storage = DirectoryStorage(tmp_path)
     add_window(storage, 7, ["10:00"], "14:00", Offset(3_600_000, at("12:00") >> LOGICAL_BITS))
-    assert choose(storage, Moment("time", at("11:00"))).as_of == at("11:00")
-    assert choose(storage, Moment("time", at("12:00"))).as_of == at("13:00")
+    assert choose(storage, RestorePoint("time", at("11:00"))).as_of == at("11:00")
+    assert choose(storage, RestorePoint("time", at("12:00"))).as_of == at("13:00")
 
 
 @pytest.mark.parametrize("last", [NO_OFFSET, Offset(5_000, at("17:30") >> LOGICAL_BITS)])
@@ -339,15 +339,15 @@ def test_an_offset_that_is_gone_still_converts_its_times(tmp_path, last):
     for since, until, then in (("11:00", "14:00", offset), ("14:00", "17:00", NO_OFFSET), ("17:00", "18:00", last)):
         write_segment(storage, Segment("7-1000", at(since), at(until), 0), [], then)
     for clock, ahead_ms in (("11:30", 0), ("12:00", 10_000), ("13:00", 6_400), ("16:00", 0)):
-        assert choose(storage, Moment("time", at(clock))).as_of == at(clock) + (ahead_ms << LOGICAL_BITS)
+        assert choose(storage, RestorePoint("time", at(clock))).as_of == at(clock) + (ahead_ms << LOGICAL_BITS)
 
 
 def test_a_cluster_is_not_confused_with_its_copy(tmp_path):
     storage = DirectoryStorage(tmp_path)
     add_window(storage, 7, ["10:00"], "13:00")
     add_window(storage, 7, ["12:00"], "14:00")
-    assert choose(storage, Moment("time", at("11:00"))).manifest.id == "10:00-7"
-    for moment in (Moment("latest"), Moment("time", at("12:30"))):
+    assert choose(storage, RestorePoint("time", at("11:00"))).manifest.id == "10:00-7"
+    for moment in (RestorePoint("latest"), RestorePoint("time", at("12:30"))):
         with pytest.raises(CannotRestore, match=r"a copy of it.*10:00-7 or 12:00-7"):
             choose(storage, moment)
         assert choose(storage, moment, "10:00-7").replay.window.log == "7-1000"
@@ -359,12 +359,12 @@ def test_latest_without_a_window_is_the_last_backup_of_all_data_of_one_cluster(t
 
     storage = DirectoryStorage(tmp_path)
     add("11:00", 7, "61")
-    assert choose(storage, Moment("latest")).manifest.id == "11:00"
+    assert choose(storage, RestorePoint("latest")).manifest.id == "11:00"
     add("10:00", 7)
-    assert choose(storage, Moment("latest")).manifest.id == "10:00"
+    assert choose(storage, RestorePoint("latest")).manifest.id == "10:00"
     add("12:00", 8)
     with pytest.raises(CannotRestore, match="--cluster 7 or --cluster 8"):
-        choose(storage, Moment("latest"))
+        choose(storage, RestorePoint("latest"))
 
 
 @pytest.mark.thorough

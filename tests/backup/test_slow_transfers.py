@@ -36,7 +36,7 @@ def transfer(monkeypatch, channel):
 
 
 def test_a_write_is_awaited_while_its_store_responds(monkeypatch):
-    assert transfer(monkeypatch, Channel(3 * admin.LOOKS, is_alive=True))
+    assert transfer(monkeypatch, Channel(3 * admin.POLLS, is_alive=True))
 
 
 def test_a_frozen_store_is_given_up_although_its_machine_takes_the_health_check(monkeypatch):

@@ -1,4 +1,4 @@
-"""A restore follows a line of successors, and never chooses between rivals."""
+"""A restore follows a line of successors, and never chooses between competitors."""
 
 from functools import partial
 from pathlib import Path
@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from flaredb.backup.choice import Choice, Moment, choose
+from flaredb.backup.choice import Choice, RestorePoint, choose
 from flaredb.backup.gaps import gaps_after_restore
 from flaredb.backup.histories import History
 from flaredb.backup.manifest import Chunk, RegionBackup, find_backup, write_manifest
@@ -21,7 +21,7 @@ from tests.backup.bucket import Bucket
 from tests.backup.logs import LOG, add_base, add_segments, changes_of, ts
 from tests.backup.test_restore import PREFIX, cluster, rewrite, shop  # noqa: F401
 
-LATEST = Moment("latest")
+LATEST = RestorePoint("latest")
 
 
 @pytest.fixture(params=["directory", "bucket"])
@@ -41,7 +41,7 @@ def back_up(storage, cluster_id, second, *restored, until=0, branch=0, keys=None
     return made
 
 
-def assert_rivals(storage, first, second, moments=(None, LATEST)):
+def assert_competitors(storage, first, second, moments=(None, LATEST)):
     for moment in moments:
         with pytest.raises(CannotRestore, match=f"choose --cluster {first} or --cluster {second}, or"):
             choose(storage, moment)
@@ -67,67 +67,67 @@ def test_a_line_may_be_longer_than_a_manifest_tells():
     assert (choose(storage, None).manifest, len(last.ancestors)) == (last, ANCESTORS_MAX)
 
 
-def test_two_successors_are_rivals_until_one_is_restored_from_the_other(storage):
+def test_two_successors_are_competitors_until_one_is_restored_from_the_other(storage):
     parent = back_up(storage, 7, 1)
     first = back_up(storage, 8, 2, parent)
     back_up(storage, 9, 3, parent)
-    assert_rivals(storage, 8, 9)
+    assert_competitors(storage, 8, 9)
     assert back_up(storage, 9, 4, parent, first) == choose(storage, None).manifest
 
 
 @pytest.mark.parametrize("second", [2, 4])
 @pytest.mark.parametrize("keys", [None, ("61", "62")])
-def test_a_parent_with_a_later_backup_is_a_rival(storage, second, keys):
+def test_a_parent_with_a_later_backup_is_a_competitor(storage, second, keys):
     back_up(storage, 8, 3, back_up(storage, 7, 1))
     back_up(storage, 7, second, keys=keys)
-    assert_rivals(storage, 7, 8)
+    assert_competitors(storage, 7, 8)
 
 
-def test_a_parents_log_makes_it_a_rival_only_by_later_changes(storage):
+def test_a_parents_log_makes_it_a_competitor_only_by_later_changes(storage):
     child = back_up(storage, 8, 5, back_up(storage, 7, 1), until=ts(3))
     write_segment(storage, Segment(LOG, ts(1), ts(8), 2), changes_of(1, 3))
     assert choose(storage, LATEST).manifest == child
-    assert_rivals(storage, 7, 8, [Moment("timestamp", ts(5))])
+    assert_competitors(storage, 7, 8, [RestorePoint("timestamp", ts(5))])
     add_segments(storage, 8, 9)
-    assert_rivals(storage, 7, 8)
+    assert_competitors(storage, 7, 8)
 
 
 def test_a_moment_is_taken_from_the_cluster_of_its_time(storage):
     back_up(storage, 8, 5, back_up(storage, 7, 1), until=ts(3))
     add_segments(storage, 1, 3)
     add_segments(storage, 5, 7, log="8-1")
-    moments = Moment("timestamp", ts(2)), Moment("timestamp", ts(6)), LATEST
+    moments = RestorePoint("timestamp", ts(2)), RestorePoint("timestamp", ts(6)), LATEST
     assert [choose(storage, each).manifest.cluster_id for each in moments] == [7, 8, 8]
     with pytest.raises(CannotRestore, match="does not have"):
-        choose(storage, Moment("timestamp", ts(4)))
+        choose(storage, RestorePoint("timestamp", ts(4)))
 
 
 def test_a_restore_replaces_the_ancestors(storage):
     parent = back_up(storage, 6, 1)
     child = back_up(storage, 7, 2, parent)
     back_up(storage, 8, 3, child, parent)
-    assert_rivals(storage, 7, 8)
+    assert_competitors(storage, 7, 8)
     back_up(storage, 8, 5, child, back_up(storage, 9, 4))
-    assert_rivals(storage, 7, 8)
+    assert_competitors(storage, 7, 8)
 
 
 def test_going_back_to_an_own_backup_undoes_only_later_restores(storage):
     own = back_up(storage, 8, 2, parent := back_up(storage, 6, 1))
     assert back_up(storage, 8, 3, parent, own) == choose(storage, None).manifest
     back_up(storage, 8, 5, back_up(storage, 7, 4), own)
-    assert_rivals(storage, 7, 8)
+    assert_competitors(storage, 7, 8)
 
 
 def test_trying_both_branches_continues_only_the_last(storage):
     back_up(storage, 8, 4, back_up(storage, 7, 1), back_up(storage, 7, 3, branch=ts(2)))
-    assert_rivals(storage, "7 --branch 0", 8)
+    assert_competitors(storage, "7 --branch 0", 8)
 
 
 def test_a_commit_during_the_restored_backup_may_be_only_in_the_log(storage):
     parent = back_up(storage, 7, 1, timestamp=ts(3))
     write_segment(storage, Segment(LOG, ts(1), ts(4), 1), changes_of(1, 2))
     back_up(storage, 8, 5, parent)
-    assert_rivals(storage, 7, 8)
+    assert_competitors(storage, 7, 8)
     assert back_up(storage, 8, 6, parent, until=ts(4)) == choose(storage, None).manifest
 
 
@@ -144,9 +144,9 @@ def test_a_range_continues_only_a_history_without_other_keys(storage):
     keys = "61", "62"
     assert back_up(storage, 8, 3, back_up(storage, 7, 2, keys=keys), keys=keys) == choose(storage, None).manifest
     back_up(storage, 7, 1)
-    assert_rivals(storage, 7, 8)
+    assert_competitors(storage, 7, 8)
     back_up(storage, 8, 5, back_up(storage, 7, 4), keys=keys)
-    assert_rivals(storage, 7, 8)
+    assert_competitors(storage, 7, 8)
 
 
 def test_a_restore_that_leaves_raw_data_out_is_partial(tmp_path):
@@ -159,7 +159,7 @@ def test_a_restore_that_leaves_raw_data_out_is_partial(tmp_path):
 def test_the_gap_of_a_whole_restore_shows_the_parent_of_an_old_backup(storage):
     parent = back_up(storage, 7, 1, versions_since=0)
     back_up(storage, 8, 3, version_gaps=gaps_after_restore(parent, b"a", b"b", 0, ts(2)))
-    assert_rivals(storage, 7, 8)
+    assert_competitors(storage, 7, 8)
     child = back_up(storage, 8, 3, version_gaps=gaps_after_restore(parent, b"", b"", 0, ts(2)))
     assert choose(storage, None).manifest == child
 
@@ -167,11 +167,11 @@ def test_the_gap_of_a_whole_restore_shows_the_parent_of_an_old_backup(storage):
 @pytest.mark.parametrize("other", [0, ts(5)])
 def test_an_acknowledged_fork_is_chosen_until_another_branch_goes_on(storage, other):
     former, fork = back_up(storage, 7, 1), back_up(storage, 7, 3, branch=ts(2))
-    assert_rivals(storage, "7 --branch 0", f"7 --branch {ts(2)}")
+    assert_competitors(storage, "7 --branch 0", f"7 --branch {ts(2)}")
     acknowledge(storage, History(7, ts(2)), ts(4))
     assert (choose(storage, None).manifest, choose(storage, None, branch=0).manifest) == (fork, former)
     back_up(storage, 7, 6, branch=other)
-    assert_rivals(storage, *(f"7 --branch {each}" for each in sorted((other, ts(2)))))
+    assert_competitors(storage, *(f"7 --branch {each}" for each in sorted((other, ts(2)))))
 
 
 def test_nothing_is_acknowledged_in_a_location_that_the_cluster_has_not_used(storage):
@@ -193,7 +193,7 @@ def test_only_a_whole_restore_makes_a_cluster_the_successor(shop, tmp_path):  # 
     assert parent not in shop.backup("restore", tmp_path, "--replace")
 
 
-@pytest.mark.parametrize("moment", [None, LATEST, Moment("timestamp", ts(6))])
+@pytest.mark.parametrize("moment", [None, LATEST, RestorePoint("timestamp", ts(6))])
 def test_a_living_cluster_gets_its_successors_data_only_by_name(storage, moment):
     trial = back_up(storage, 8, 5, back_up(storage, 7, 1))
     add_segments(storage, 5, 7, log="8-1")
@@ -208,10 +208,10 @@ def test_a_living_cluster_gets_its_successors_data_only_by_name(storage, moment)
 def test_a_moment_of_the_targets_own_past_needs_no_option(storage, target):
     back_up(storage, 8, 5, parent := back_up(storage, 7, 1), until=ts(3))
     add_segments(storage, 1, 3)
-    assert choose(storage, Moment("timestamp", ts(2)), target=lambda: History(target, 0)).manifest == parent
+    assert choose(storage, RestorePoint("timestamp", ts(2)), target=lambda: History(target, 0)).manifest == parent
 
 
-def test_a_living_cluster_is_a_rival_of_its_acknowledged_copy(storage):
+def test_a_living_cluster_is_a_competitor_of_its_acknowledged_copy(storage):
     back_up(storage, 7, 1)
     fork = back_up(storage, 7, 3, branch=ts(2))
     acknowledge(storage, History(7, ts(2)), ts(4))

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-import bench.__main__ as door
+import bench.__main__ as entry
 import pytest
 from bench.ab import ab
 from bench.comparison import compare
@@ -142,7 +142,7 @@ def test_the_comparison_is_measured_and_told(
     monkeypatch.setattr(compare, "CACHE_ROW", compare.row(compare.CACHE_ROW.name, "batch", 8, 100, KEYS))
     monkeypatch.setattr(compare, "READ_INDEX_ROW", compare.row(compare.READ_INDEX_ROW.name, "batch", 8, 100, KEYS))
     results = tmp_path / "results"
-    door.main(["--rounds", "1", "--seconds", "0.2", "--warm-up", "0.1", "--results", str(results)])
+    entry.main(["--rounds", "1", "--seconds", "0.2", "--warm-up", "0.1", "--results", str(results)])
     found = json.loads((results / "results.json").read_text())
     assert sum(run["errors"] + run["missing"] for row in found["rows"] for run in row["ours"] + row["theirs"]) == 0
     assert all(run["operations"] for row in found["rows"] for run in row["ours"] + row["theirs"])
@@ -180,10 +180,10 @@ def test_the_report_gives_medians_of_ratios(tmp_path: Path) -> None:
     assert f"| ratio | 2.0 (0.9 to 3.0) | {even} | 0.7 (0.5 to 9.0) | {even} |" in table
 
 
-@pytest.mark.parametrize("name", door.MEASUREMENTS)
+@pytest.mark.parametrize("name", entry.MEASUREMENTS)
 def test_every_benchmark_starts_from_the_one_command(name, capsys):
     with pytest.raises(SystemExit, match=r"^0$"):
-        door.main([name, "--help"])
+        entry.main([name, "--help"])
     assert "usage:" in capsys.readouterr().out
 
 

@@ -48,7 +48,7 @@ REST_S = (1.5, 3.0)
 """Between two faults: the official client looks for a new leader once a second at most."""
 
 
-class Witness:
+class Judge:
     """What all who ask have seen, and what must not be."""
 
     def __init__(self, call_s_max: float) -> None:
@@ -120,10 +120,10 @@ class Witness:
 class Askers:
     """Threads that use PD until ``stop``."""
 
-    def __init__(self, cluster: LocalCluster, cluster_id: int, witness: Witness) -> None:
+    def __init__(self, cluster: LocalCluster, cluster_id: int, judge: Judge) -> None:
         self._addresses = [member.ports.address for member in cluster.pds]
         self._header = pdpb_pb2.RequestHeader(cluster_id=cluster_id)
-        self._witness = witness
+        self._judge = judge
         self._is_over = threading.Event()
         self._chance = random.Random(cluster_id)
         works = [lambda address=address: self._take_timestamps(address) for address in self._addresses]
@@ -153,7 +153,7 @@ class Askers:
         def requests() -> Any:
             nonlocal floor
             while not self._is_over.is_set():
-                floor = self._witness.newest
+                floor = self._judge.newest
                 yield pdpb_pb2.TsoRequest(header=self._header, count=1)
                 answered.wait(PATIENCE_S)
                 answered.clear()
@@ -164,7 +164,7 @@ class Askers:
             try:
                 for response in call(requests(), timeout=PATIENCE_S):
                     stamp = response.timestamp
-                    self._witness.timestamp((stamp.physical << 18) + stamp.logical, floor, address)
+                    self._judge.timestamp((stamp.physical << 18) + stamp.logical, floor, address)
                     pause()
                     answered.set()
             except grpc.RpcError:
@@ -174,22 +174,22 @@ class Askers:
         def take() -> None:
             with grpc.insecure_channel(self._chance.choice(self._addresses)) as channel:
                 call = channel.unary_unary(method.path, method.request.SerializeToString, method.response.FromString)
-                self._witness.allocated(call(pdpb_pb2.AllocIDRequest(header=self._header), timeout=ID_S_MAX).id)
+                self._judge.allocated(call(pdpb_pb2.AllocIDRequest(header=self._header), timeout=ID_S_MAX).id)
 
         method = PD_METHODS["AllocID"]
-        self._witness.timed("taking an id", take)
+        self._judge.timed("taking an id", take)
 
     def _use_new_client(self) -> None:
         def use() -> None:
             with connected(",".join(self._addresses)) as client:
                 client.put(b"new", b"value")
 
-        self._witness.timed("a new client", use)
+        self._judge.timed("a new client", use)
 
     def _use_old_client(self) -> None:
         with connected(",".join(self._addresses)) as client:
             while not self._is_over.wait(0.02):
-                self._witness.timed("a client that knows its region", lambda: client.get(b"old"))
+                self._judge.timed("a client that knows its region", lambda: client.get(b"old"))
 
     def _use_transactions(self) -> None:
         def use() -> None:
@@ -199,7 +199,7 @@ class Askers:
 
         with connected(",".join(self._addresses), "TransactionClient") as client:
             while not self._is_over.wait(0.02):
-                self._witness.timed("a transaction", use)
+                self._judge.timed("a transaction", use)
 
 
 def lead_through_links(cluster: LocalCluster, stack: ExitStack) -> Links:
@@ -243,7 +243,7 @@ def main(options: Sequence[str] | None = None) -> int:
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--call-seconds", type=float, default=CALL_S_MAX)
     arguments = parser.parse_args(options)
-    chance, witness = random.Random(arguments.seed), Witness(arguments.call_seconds)
+    chance, judge = random.Random(arguments.seed), Judge(arguments.call_seconds)
     faults = ["kill"] * arguments.kills + ["cut"] * arguments.cuts + ["pause"] * arguments.pauses
     chance.shuffle(faults)
     with ExitStack() as stack:
@@ -254,7 +254,7 @@ def main(options: Sequence[str] | None = None) -> int:
         cluster.start()
         cluster.wait_serving(PATIENCE_S)
         with Probe(cluster.plan.pd_address) as probe:
-            askers = Askers(cluster, probe._header().cluster_id, witness)
+            askers = Askers(cluster, probe._header().cluster_id, judge)
         askers.start()
         stack.callback(askers.stop)
         for played, fault in enumerate(faults, 1):
@@ -264,16 +264,16 @@ def main(options: Sequence[str] | None = None) -> int:
             leader.child.wait_ready(PATIENCE_S)
             cluster.pd_leader_number(PATIENCE_S)
             pause(chance.uniform(*REST_S))
-            witness.await_calls()
+            judge.await_calls()
             print(
-                f"{time.strftime('%H:%M:%S')} {played}/{len(faults)} {fault} {leader.name}, {len(witness.wrong)} wrong",
+                f"{time.strftime('%H:%M:%S')} {played}/{len(faults)} {fault} {leader.name}, {len(judge.wrong)} wrong",
                 flush=True,
             )
         askers.stop()
-    print(", ".join(f"{count:,} x {what}" for what, count in sorted(witness.counts.items())))
-    print(f"the slowest client waited {witness.slowest_s:.1f} s")
-    print("\n".join(witness.wrong) or "nothing went wrong")
-    return 1 if witness.wrong else 0
+    print(", ".join(f"{count:,} x {what}" for what, count in sorted(judge.counts.items())))
+    print(f"the slowest client waited {judge.slowest_s:.1f} s")
+    print("\n".join(judge.wrong) or "nothing went wrong")
+    return 1 if judge.wrong else 0
 
 
 if __name__ == "__main__":

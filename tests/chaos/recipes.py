@@ -18,7 +18,7 @@ QUEUE, ORDERED, FINISHED = b"k-queue/", b"c-ordered/", b"t-finished/"
 COUNTER = b"k-counter"
 TTL_S = 2.0
 """Shorter than the longest faults, so that leases and claims are lost."""
-LOOK_S = 0.05
+POLL_S = 0.05
 
 
 class Locking(Workload):
@@ -57,7 +57,7 @@ class Locking(Workload):
             sure_s = time.monotonic() - self.setting.clock_error_s
             later = [other for other, taken_s in self.taken_s.copy().items() if other > token and taken_s <= sure_s]
             assert not (later and lock.is_held), f"two holders: {token} and {later}"
-            if self._stop.wait(LOOK_S) or time.monotonic() > end_s:
+            if self._stop.wait(POLL_S) or time.monotonic() > end_s:
                 return
 
 

@@ -166,7 +166,7 @@ async def test_a_route_to_a_former_store_at_the_same_address_does_not_end_writes
 
 @pytest.mark.thorough
 async def test_a_store_remembers_a_connected_client_however_many_others_come_and_go(rig, monkeypatch):
-    monkeypatch.setattr("flaredb.server.kv.fences.CLIENTS_MAX", 1)
+    monkeypatch.setattr("flaredb.server.kv.newest_streams.CLIENTS_MAX", 1)
     for _ in range(3):
         async with flaredb.aio.connect(rig.pd.address, timeout=HANG_S) as other:
             await other.get(b"k")

@@ -153,15 +153,15 @@ def test_the_reserve_follows_the_disk_and_the_data(capacity_bytes, table_bytes, 
 def test_a_roomy_disk_is_looked_at_seldom_and_the_ballast_still_covers_the_writes_in_between(disk, monkeypatch):
     disk.capacity_bytes = 8 * GIB
     engine = open_rocks(disk.directory)
-    covered, look = [], engine.room.look
+    covered, poll = [], engine.room.poll
 
-    def checked_look():
+    def checked_poll():
         covered.append(ballast_bytes(disk) - START_BYTES - 2 * engine.room._unflushed_bytes())
-        return look()
+        return poll()
 
     try:
         space = StoreSpace(engine, heeds=True)
-        monkeypatch.setattr(engine.room, "look", checked_look)
+        monkeypatch.setattr(engine.room, "poll", checked_poll)
         for number in range(1_000):
             assert space.is_roomy_for_write(8 * KIB, 0)
             write(engine, 8 * KIB, b"entry %d" % number)

@@ -35,8 +35,8 @@ from tests.store.kept_snapshots import KeptSnapshots
 
 CLUSTER_ID = ClusterId(5)
 STORE_ID = StoreId(1)
-WITNESS_ID = 7_000_001
-WITNESS_ROWS = [(b"w%03d" % i, b"kept %d" % i) for i in range(50)]
+BYSTANDER_ID = 7_000_001
+BYSTANDER_ROWS = [(b"w%03d" % i, b"kept %d" % i) for i in range(50)]
 """Rows of a region whose ids no message is told: nothing may change them."""
 
 ROUNDS_MAX = 400
@@ -105,10 +105,10 @@ class KvTarget:
         regions = (
             region(1, b"", b"m", (1,)),
             region(2, b"m", b"t", (1,)),
-            region(WITNESS_ID, b"t", b"", (1,)),
+            region(BYSTANDER_ID, b"t", b"", (1,)),
         )
         batch = self.engine.batch()
-        for key, value in WITNESS_ROWS:
+        for key, value in BYSTANDER_ROWS:
             batch.put("default", key, value)
         self.engine.write(batch)
         self.submit(RegionsListed(regions))
@@ -234,7 +234,7 @@ class KvTarget:
     def check(self) -> None:
         """Nothing waits, nothing is broken, and what no message was told of is as it was."""
         check_store(self.store)
-        assert list(self.engine.scan("default", b"t", None)) == WITNESS_ROWS
+        assert list(self.engine.scan("default", b"t", None)) == BYSTANDER_ROWS
         assert not list(self.engine.scan("lock", b"t", None))
         assert not list(self.engine.scan("write", b"t", None))
         assert self.store.waiting_requests == 0, "requests wait for ever"

@@ -32,7 +32,7 @@ from flaredb.wire.peers.envelopes import Beat, RaftEnvelope
 from flaredb.wire.peers.frames import FrameError, decode_envelopes, encode_envelopes
 from flaredb.wire.records import StateCorrupted
 from flaredb.wire.states import encode_region
-from tests.fuzz.kv_target import WITNESS_ID, WITNESS_ROWS
+from tests.fuzz.kv_target import BYSTANDER_ID, BYSTANDER_ROWS
 from tests.fuzz.mutate import Hints, Mutator
 from tests.store.harness import CONFIG, region
 from tests.store.kept_snapshots import KeptSnapshots
@@ -61,10 +61,10 @@ class PeerTarget:
         self.inbox: list[Input] = []
         self.store = Store(CONFIG, STORE_ID, self.engine, Random(seed), self.now_ms, self.files)
         batch = self.engine.batch()
-        for key, value in WITNESS_ROWS:
+        for key, value in BYSTANDER_ROWS:
             batch.put("default", key, value)
         self.engine.write(batch)
-        regions = (region(1, b"", b"m"), region(2, b"m", b"t"), region(WITNESS_ID, b"t", b"", (1,)))
+        regions = (region(1, b"", b"m"), region(2, b"m", b"t"), region(BYSTANDER_ID, b"t", b"", (1,)))
         self.step([RegionsListed(regions)])
         for _ in range(100):
             self.step([])
@@ -152,7 +152,7 @@ class PeerTarget:
             name = rng.choice(("region_id", "from_peer", "from_store", "to_peer", "to_store", "conf_ver", "version"))
             if name != "region_id" or rng.random() < 0.2:
                 setattr(envelope, name, self._number(1, 2, 11, 12, 21, 93))
-        if envelope.region_id == WITNESS_ID:
+        if envelope.region_id == BYSTANDER_ID:
             envelope.region_id = RegionId(9)
         return envelope
 
@@ -238,8 +238,8 @@ class PeerTarget:
 
     def check(self) -> None:
         """What no message was about is as it was, led and served by this store alone."""
-        assert list(self.engine.scan("default", b"t", None)) == WITNESS_ROWS
-        assert self.store.peers[RegionId(WITNESS_ID)].is_leader
+        assert list(self.engine.scan("default", b"t", None)) == BYSTANDER_ROWS
+        assert self.store.peers[RegionId(BYSTANDER_ID)].is_leader
 
 
 def _pack(value: object) -> bytes:

@@ -5,8 +5,8 @@ import pytest
 import flaredb
 from flaredb.cli.official_client import connected
 from flaredb.local.waiting import wait_until
+from flaredb.txn.evidence_keys import SMALL_ROWS_MAX
 from flaredb.txn.rows import encode_key
-from flaredb.txn.witnesses import SMALL_ROWS_MAX
 from flaredb.wire.pb import kvrpcpb_pb2 as pb
 from tests.integration.calls import Calls, context_for
 from tests.integration.cluster import CALM, Cluster

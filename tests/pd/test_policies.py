@@ -47,7 +47,7 @@ def test_neither_side_of_a_fork_replaces_the_other(time_ms):
         change(restarted, 40)
     settled = change(restarted, 5, settles=True)
     assert after_exchanges(restarted, held) == after_exchanges(restarted, forked) == settled
-    assert not PdPolicies(copied).rivals
+    assert not PdPolicies(copied).conflicting
 
 
 @pytest.mark.parametrize("changes", [1, ANCESTORS_MAX + 5])

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from flaredb.server.turns.work import answer_bytes
+from flaredb.server.fair_queue.work import answer_bytes
 
 
 class SlowLink:

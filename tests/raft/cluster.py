@@ -107,7 +107,7 @@ class Cluster:
         host.node = RawNode(config, host.disk.view, self.rng, trace)
         host.incarnation += 1
         host.seen.term, host.seen.commit = 0, host.node.raft.raft_log.committed
-        self.oracle.look(host)
+        self.oracle.check(host)
 
     def note(self, text: str) -> None:
         """Remember what happened, when somebody wants to read it."""
@@ -196,7 +196,7 @@ class Cluster:
                 self._report(m, SnapshotStatus.Finish)
             with suppress(ProposalDropped, StepPeerNotFound):
                 host.node.step(m)
-        self.oracle.look(host)
+        self.oracle.check(host)
 
     def do_cut(self) -> None:
         """Often a leader with a few others from the rest; or one node from all others, or one way between two."""
@@ -243,7 +243,7 @@ class Cluster:
         host.to_apply += rd.committed_entries
         for read in rd.read_states:
             self.oracle.answered_read(host, read)
-        self.oracle.look(host)
+        self.oracle.check(host)
 
     def _installed(self, snap: Snapshot) -> Applied:
         meta = snap.metadata
@@ -272,7 +272,7 @@ class Cluster:
             node.on_persist_ready(number)
             if snap_index > node.raft.raft_log.applied:
                 node.advance_apply_to(snap_index)
-        self.oracle.look(host)
+        self.oracle.check(host)
 
     def _sync_oldest(self, host: Host) -> Write:
         before = host.disk.durable.hard_state()
@@ -300,9 +300,9 @@ class Cluster:
                 self.done["joint" if cs.voters_outgoing else "change"] += 1
             host.disk.write(Write(applied=Applied(e.index, cs.copy(), digest)))
             if e.entry_type != EntryType.EntryNormal:
-                self.oracle.look(host)
+                self.oracle.check(host)
         node.advance_apply_to(host.disk.applied.index)
-        self.oracle.look(host)
+        self.oracle.check(host)
 
     def do_tick(self) -> None:
         """Ticks come in rounds; where leases count on clocks of one speed, always in the same order."""
@@ -315,7 +315,7 @@ class Cluster:
             found = (host, host.node) if host is not None and host.node is not None else None
         if found is not None:
             found[1].tick()
-            self.oracle.look(found[0])
+            self.oracle.check(found[0])
 
     def do_crash(self) -> None:
         """Power loss: of what was not synced, only a part that was written first may have survived."""
@@ -347,7 +347,7 @@ class Cluster:
             host, _ = found
             index = self.rng.randint(host.disk.view.first_index(), host.disk.applied.index)
             host.disk.write(Write(compact_index=index))
-            self.oracle.look(host)
+            self.oracle.check(host)
 
     def do_bury(self) -> None:
         """Destroy a removed replica, once every member knows of its removal for good."""
@@ -381,7 +381,7 @@ class Cluster:
             node.propose(b"", data)
         except ProposalDropped:
             self.done["dropped"] += 1
-        self.oracle.look(host)
+        self.oracle.check(host)
         return data
 
     def do_read(self) -> None:
@@ -394,7 +394,7 @@ class Cluster:
         rctx = b"read %d" % next(self.serial)
         self.oracle.asked(rctx)
         node.read_index(rctx)
-        self.oracle.look(host)
+        self.oracle.check(host)
 
     def do_change(self) -> None:
         found = self._leader()
@@ -407,7 +407,7 @@ class Cluster:
             node.propose_conf_change(b"", change)
         except (ProposalDropped, ConfChangeError):
             self.done["refused"] += 1
-        self.oracle.look(host)
+        self.oracle.check(host)
 
     def _draw_change(self, node: RawNode) -> ConfChange | ConfChangeV2:
         conf = node.raft.prs.conf
@@ -433,7 +433,7 @@ class Cluster:
         if found is not None:
             host, node = found
             node.transfer_leader(self.rng.choice(list(self.hosts)))
-            self.oracle.look(host)
+            self.oracle.check(host)
 
     def do_campaign(self) -> None:
         self._poke(lambda n: n.campaign())
@@ -451,7 +451,7 @@ class Cluster:
         found = self._pick(lambda _, __: True)
         if found is not None:
             poke(found[1])
-            self.oracle.look(found[0])
+            self.oracle.check(found[0])
 
     # The end.
 

@@ -108,7 +108,7 @@ class Oracle:
         """Whose disks to look at when something is decided."""
         self.hosts = hosts
 
-    def look(self, host: Host) -> None:
+    def check(self, host: Host) -> None:
         """Check a node that did something."""
         node = host.node
         if node is None:

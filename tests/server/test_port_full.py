@@ -11,8 +11,8 @@ from flaredb.rpc.channels import open_channel
 from flaredb.rpc.errors import RpcError
 from flaredb.rpc.pd_errors import error_of_status
 from flaredb.security.rights import Right
-from flaredb.server.door import Security
 from flaredb.server.grpc.server import Http2Server
+from flaredb.server.listener_access import Security
 from flaredb.server.listening import ConnectionLimits
 from tests.rpc.test_foreign_servers import NO_TLS, certificates
 from tests.server.fake_pd import eventually
@@ -26,7 +26,9 @@ def patience(monkeypatch):
 
 
 async def full_port(stack, tls):
-    server = Http2Server({}, connections=ConnectionLimits(1, "max-connections", door=Security(tls).door(Right.ALL)))
+    server = Http2Server(
+        {}, connections=ConnectionLimits(1, "max-connections", access=Security(tls).listener_access(Right.ALL))
+    )
     port = server.start("127.0.0.1", 0)
     stack.push_async_callback(server.stop, 0)
     await (await stack.enter_async_context(open_channel(f"127.0.0.1:{port}", tls))).connect()

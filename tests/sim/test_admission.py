@@ -10,9 +10,9 @@ from flaredb.client.core.retry import Core
 from flaredb.client.core.txn import single_calls
 from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.pd.cluster.config import PdConfig
+from flaredb.server.fair_queue.gate import Gate
+from flaredb.server.fair_queue.limiter import Limiter
 from flaredb.server.rights import guard
-from flaredb.server.turns.gate import Gate
-from flaredb.server.turns.limiter import Limiter
 from flaredb.sim.machines import admission
 from flaredb.sim.machines.cluster import SimCluster
 from flaredb.sim.machines.txn_driver import TxnDriver

@@ -213,7 +213,7 @@ def _lost_answer_forgotten_after_split() -> Patches:
     return [(protocol, "_prewrite", prewrite)]
 
 
-def _witnesses_deleted() -> Patches:
+def _evidence_keys_deleted() -> Patches:
     from flaredb.store.txn import deciding
 
     return [(deciding, "rows_to_keep", lambda *_: [])]
@@ -250,7 +250,7 @@ MEETING_MUTANTS = (
     _met("a rollback without a record", _no_rollback_records, "gc"),
     _met("GC judges all locks by the first", _judged_by_first_lock, "gc"),
     _met("a split makes a commit forget its lost answer", _lost_answer_forgotten_after_split, "reader", "as failed"),
-    _met("a range delete takes a primary's record along", _witnesses_deleted, "destroy"),
+    _met("a range delete takes a primary's record along", _evidence_keys_deleted, "destroy"),
     _met(
         "a range without a leader counts as destroyed",
         _destroyed_by_leaders_only,

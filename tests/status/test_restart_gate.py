@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from flaredb.cli.status.command import look
+from flaredb.cli.status.command import assess
 from flaredb.status import gather, store_pages
 from flaredb.status.facts import PdMemberFacts
 from flaredb.status.store_pages import Page
@@ -69,7 +69,7 @@ def test_pd_decides_whether_a_silent_process_has_stopped_or_is_out_of_reach(monk
 
     monkeypatch.setattr(gather, "time", SimpleNamespace(sleep=let_pd_notice, monotonic=lambda: 0))
     monkeypatch.setattr(store_pages, "ask_store", lambda at, *_: Page("[9]", answered=at != silent))
-    assert look(SimpleNamespace(pd=CannedPd(pages)))[1].level == has_stopped
+    assert assess(SimpleNamespace(pd=CannedPd(pages)))[1].level == has_stopped
     assert len(waits) == bool(silent)
 
 

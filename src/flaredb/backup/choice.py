@@ -15,7 +15,7 @@ from flaredb.backup.replay import Replay
 from flaredb.backup.restore import CannotRestore
 from flaredb.backup.segments import list_segments, read_content
 from flaredb.backup.storage import OWNERS, FileMissing, Storage
-from flaredb.backup.succession import rivals_among
+from flaredb.backup.succession import competitors_among
 from flaredb.backup.windows import Window, offset_of, unbroken
 from flaredb.model.timestamps import LOGICAL_BITS, NO_OFFSET, SMALL_OFFSET_MS, Offset
 
@@ -23,7 +23,7 @@ OVERLAP_MS_MAX = 60_000
 """Windows of one cluster can overlap for a moment, while two followers run. A longer overlap shows a copy of it."""
 
 
-class Moment(NamedTuple):
+class RestorePoint(NamedTuple):
     """What --as-of names."""
 
     kind: Literal["time", "timestamp", "latest"]
@@ -46,15 +46,15 @@ class Choice(NamedTuple):
 
 def choose(
     storage: Storage,
-    moment: Moment | None,
+    moment: RestorePoint | None,
     backup_id: str = "",
     cluster_id: int = 0,
     branch: int | None = None,
     target: Callable[[], History] = lambda: History(0, 0),
 ) -> Choice:
-    """Without a moment, the newest backup. The other arguments limit the choice, and must leave no rivals.
+    """Without a moment, the newest backup. The other arguments limit the choice, and must leave no competitors.
 
-    ``target`` asks for the history of the cluster that gets the rows. It is alive, so its successors are its rivals.
+    ``target`` asks for the history of the cluster that gets the rows. It is alive, so its successors compete with it.
 
     Errors: CannotRestore, BackupDamaged, StorageError.
     """
@@ -137,7 +137,7 @@ def _options(plan: RestorePlan, history: History) -> str:
 def _one_history(
     storage: Storage,
     plan: RestorePlan,
-    moment: Moment | None,
+    moment: RestorePoint | None,
     backup_id: str,
     cluster_id: int,
     branch: int | None,
@@ -152,7 +152,7 @@ def _one_history(
         for each_id, each in plan.histories.items()
         if backup_id in ("", each_id) and cluster_id in (0, each.cluster_id) and branch in (None, each.branch)
     }
-    found, hint = rivals_among(storage, plan, named), ""
+    found, hint = competitors_among(storage, plan, named), ""
     if len(found) == 1 < len(named):
         last, living = min(found), target()
         if moment and moment.kind != "latest":
@@ -186,7 +186,7 @@ def _one_history(
 
 
 def _histories_at(
-    storage: Storage, plan: RestorePlan, moment: Moment, line: set[History], last: History
+    storage: Storage, plan: RestorePlan, moment: RestorePoint, line: set[History], last: History
 ) -> set[History]:
     """Which of a line of histories may be meant. An ancestor's log may have gone on beside its successor."""
     found: set[History] = set()
@@ -212,7 +212,7 @@ def _latest(storage: Storage, plan: RestorePlan, windows: Sequence[Window], newe
     return Choice(plan.backups[replay.base.id], 0, replay, last)
 
 
-def _in_window(storage: Storage, window: Window, moment: Moment) -> Choice | None:
+def _in_window(storage: Storage, window: Window, moment: RestorePoint) -> Choice | None:
     with suppress(ValueError):
         offset = _offset_at(storage, window, moment)
         if window.since <= (ts := moment.timestamp(offset)) <= window.until:
@@ -221,7 +221,7 @@ def _in_window(storage: Storage, window: Window, moment: Moment) -> Choice | Non
     return None
 
 
-def _offset_at(storage: Storage, window: Window, moment: Moment) -> Offset:
+def _offset_at(storage: Storage, window: Window, moment: RestorePoint) -> Offset:
     """The offset that timestamps had at a time; the newest, if the clock has shown it twice. Errors: ValueError."""
 
     def has_arisen(offset: Offset) -> bool:
@@ -274,7 +274,7 @@ def _check_no_copy(windows: Sequence[Window]) -> None:
             )
 
 
-def _outside(storage: Storage, plan: RestorePlan, windows: Sequence[Window], moment: Moment) -> str:
+def _outside(storage: Storage, plan: RestorePlan, windows: Sequence[Window], moment: RestorePoint) -> str:
     """Names the nearest moments that can be restored."""
     wanted = exact_time(moment.ts, NO_OFFSET)
     spans = [span_of(storage, window) for window in windows]

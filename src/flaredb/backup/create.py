@@ -132,7 +132,9 @@ class _Part:
 
 
 @dataclass(slots=True)
-class _Moment:
+class _Cut:
+    """A consistent cut: the views of all regions at one moment."""
+
     parts: list[_Part] = field(default_factory=list)
     views: list[tuple[StoreBackup, Region]] = field(default_factory=list)
     """All regions, also those outside the backup's range."""
@@ -163,10 +165,10 @@ async def create_backup(pd: PdClient, storage: Storage, options: Options) -> Man
         for attempt in range(1, ATTEMPTS_MAX + 1):
             async with AsyncExitStack() as open_streams:
                 log_since = await asyncio.to_thread(end_of_log, storage, options.log)
-                moment = await _catch_moment(pd, options, open_streams)
-                moment.log_since = log_since
+                cut = await _catch_cut(pd, options, open_streams)
+                cut.log_since = log_since
                 try:
-                    manifest = await _copy_moment(pd, copy, moment, marker.backup_id, options)
+                    manifest = await _copy_cut(pd, copy, cut, marker.backup_id, options)
                     may_be_published = True
                     await _uninterrupted(_publish, storage, manifest, marker)
                     return manifest
@@ -193,39 +195,39 @@ async def _uninterrupted(work: Callable[..., _T], *arguments: object) -> _T:
         await asyncio.gather(done, return_exceptions=True)
 
 
-async def _copy_moment(pd: PdClient, copy: _Copy, moment: _Moment, backup_id: str, options: Options) -> Manifest:
+async def _copy_cut(pd: PdClient, copy: _Copy, cut: _Cut, backup_id: str, options: Options) -> Manifest:
     await pd.min_ts()  # finds PD's current leader
     gaps = await asyncio.to_thread(options.read_gaps, await pd.leader())  # first: PD drops those below its safe point
-    versions_since = max(await pd.gc_safe_point(), moment.safe_point)
-    regions, outcomes = await copy.run(moment, pd.cluster_id)
-    is_base = moment.log_since >= max(versions_since, 1)  # unless the log has stopped long ago
+    versions_since = max(await pd.gc_safe_point(), cut.safe_point)
+    regions, outcomes = await copy.run(cut, pd.cluster_id)
+    is_base = cut.log_since >= max(versions_since, 1)  # unless the log has stopped long ago
     await pd.min_ts()
-    branch = await asyncio.to_thread(options.claim, await pd.leader(), moment.timestamp)
+    branch = await asyncio.to_thread(options.claim, await pd.leader(), cut.timestamp)
     copy.check_branch(branch or 0)
     if branch and began_before(options.log, branch):  # that log stays with the former branch
         is_base = False
     return Manifest(
         backup_id,
         pd.cluster_id,
-        moment.created_at,
+        cut.created_at,
         options.version,
         options.start.hex(),
         options.end.hex(),
-        moment.timestamp,
-        moment.held_ms,
+        cut.timestamp,
+        cut.held_ms,
         [*DATA_CFS],
         regions,
         FORMAT_EXPIRING if any(chunk.expires for region in regions for chunk in region.chunks) else FORMAT,
         versions_since=versions_since,
-        versions_until=moment.versions_until,
+        versions_until=cut.versions_until,
         outcomes=outcomes,
-        timestamp_offset=moment.offset,
+        timestamp_offset=cut.offset,
         log=options.log if is_base else "",
-        log_since=moment.log_since if is_base else 0,
+        log_since=cut.log_since if is_base else 0,
         is_extra=options.is_extra,
         branch=branch,
         ancestors=options.ancestors,
-        version_gaps=gaps_of_backup(gaps_in(gaps, options.start, options.end), versions_since, moment.versions_until),
+        version_gaps=gaps_of_backup(gaps_in(gaps, options.start, options.end), versions_since, cut.versions_until),
     )
 
 
@@ -242,10 +244,10 @@ def _publish(storage: Storage, manifest: Manifest, marker: BackupMarker) -> None
         )
 
 
-# ------------------------------------------------------------ the moment
+# ------------------------------------------------------------ the cut
 
 
-async def _catch_moment(pd: PdClient, options: Options, open_streams: AsyncExitStack) -> _Moment:
+async def _catch_cut(pd: PdClient, options: Options, open_streams: AsyncExitStack) -> _Cut:
     """Open a view of one moment on all stores. The streams stay open, and ``open_streams`` closes them."""
     deadline_s = time.monotonic() + MOMENT_S_MAX
     hold_ms = HOLD_MS
@@ -259,7 +261,7 @@ async def _catch_moment(pd: PdClient, options: Options, open_streams: AsyncExitS
         for stream in streams.values():
             closing.push_async_callback(stream.close)
         try:
-            moment = await _try_moment(pd, [*streams.values()], options, hold_ms)
+            cut = await _try_cut(pd, [*streams.values()], options, hold_ms)
         except FlareDBError as error:
             await closing.aclose()
             if not error.retryable or time.monotonic() > deadline_s:
@@ -271,21 +273,21 @@ async def _catch_moment(pd: PdClient, options: Options, open_streams: AsyncExitS
             raise
         else:
             open_streams.push_async_callback(closing.aclose)
-            return moment
+            return cut
 
 
 def _may_lead(store: StoreMeta) -> bool:
     return bool(store.address) and not store.replaced_by
 
 
-async def _try_moment(pd: PdClient, streams: Sequence[StoreBackup], options: Options, hold_ms: int) -> _Moment:
+async def _try_cut(pd: PdClient, streams: Sequence[StoreBackup], options: Options, hold_ms: int) -> _Cut:
     """Try once to open the views. Errors: BackupFailed; PdError."""
     # A store that is down leads nothing. Whether one is missing shows in the regions. To find out that a machine is
     # gone may take longer than writes can be held, so that comes first.
     connected = await asyncio.gather(*(stream.connect() for stream in streams), return_exceptions=True)
     streams = [stream for stream, error in zip(streams, connected, strict=True) if error is None]
     created_at = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
-    moment = _Moment(versions_until=await pd.min_ts(), created_at=created_at, offset=pd.offset)
+    cut = _Cut(versions_until=await pd.min_ts(), created_at=created_at, offset=pd.offset)
     answers = await asyncio.gather(*(stream.ask(Hold(hold_ms)) for stream in streams), return_exceptions=True)
     held = [(stream, answer) for stream, answer in zip(streams, answers, strict=True) if isinstance(answer, Held)]
     # This is the moment: all views are open, and no write was answered since the first of them. PD gives its timestamp
@@ -298,23 +300,23 @@ async def _try_moment(pd: PdClient, streams: Sequence[StoreBackup], options: Opt
         if isinstance(denial, BackupDenied):
             raise denial
     for stream, answer in held:
-        moment.safe_point = max(moment.safe_point, answer.safe_point)
+        cut.safe_point = max(cut.safe_point, answer.safe_point)
         for led in answer.led:
             region = decode_region(led.region)
-            moment.views.append((stream, region))
+            cut.views.append((stream, region))
             part = _part_of(stream, led, region, answer.process, options)
             if part is not None:
-                moment.parts.append(part)
-    moment.parts.sort(key=lambda part: part.wanted.start)
-    _check_cover(moment.parts, options, [str(each) for each in (*connected, *answers) if isinstance(each, Exception)])
+                cut.parts.append(part)
+    cut.parts.sort(key=lambda part: part.wanted.start)
+    _check_cover(cut.parts, options, [str(each) for each in (*connected, *answers) if isinstance(each, Exception)])
     for result in (timestamp, *released):
         if isinstance(result, BaseException):
             raise result
         if isinstance(result, Released):
-            moment.held_ms = max(moment.held_ms, result.held_ms)
+            cut.held_ms = max(cut.held_ms, result.held_ms)
         else:
-            moment.timestamp = result
-    return moment
+            cut.timestamp = result
+    return cut
 
 
 def _part_of(stream: StoreBackup, led: Led, region: Region, process: int, options: Options) -> _Part | None:
@@ -374,10 +376,10 @@ class _Copy:
             self._may_reuse, self._reused_branches, self._copied = False, set(), {}
             raise BackupFailed("the previous backup is of another branch, so its regions cannot be reused")
 
-    async def run(self, moment: _Moment, cluster_id: int) -> tuple[list[RegionBackup], list[tuple[int, str, int]]]:
+    async def run(self, cut: _Cut, cluster_id: int) -> tuple[list[RegionBackup], list[tuple[int, str, int]]]:
         """Returns the regions in key order, and Manifest.outcomes."""
-        self._told = Told(regions_total=len(moment.parts))
-        self._timestamp = moment.timestamp
+        self._told = Told(regions_total=len(cut.parts))
+        self._timestamp = cut.timestamp
         self._read_bytes = 0
         self._began_s = time.monotonic()
         self._spooled: list[Region] = []
@@ -385,11 +387,11 @@ class _Copy:
             earlier = await asyncio.to_thread(EarlierBackups, self._storage, self._options.warn, self._doomed)
             earlier.written = self._written
             regions = await asyncio.to_thread(earlier.regions, cluster_id) if self._may_reuse else {}
-            if any(part.empty_backup().state in regions for part in moment.parts):
+            if any(part.empty_backup().state in regions for part in cut.parts):
                 self._reused_branches.add(earlier.branch)
             regions |= self._copied
             by_stream: dict[StoreBackup, list[_Part]] = {}
-            for part in moment.parts:
+            for part in cut.parts:
                 by_stream.setdefault(part.stream, []).append(part)
             try:
                 async with asyncio.TaskGroup() as tasks:
@@ -401,20 +403,20 @@ class _Copy:
                     raise group.exceptions[0] from None
                 raise
             done = [region for task in running for region in task.result()]
-            outcomes = await self._outcomes(moment, done) if self._options.start or self._options.end else []
+            outcomes = await self._outcomes(cut, done) if self._options.start or self._options.end else []
         if earlier.damaged:
             count = len(earlier.damaged)
             chunks = "1 chunk of earlier backups was" if count == 1 else f"{count} chunks of earlier backups were"
             self._options.warn(f"{chunks} damaged, and rewritten: check the disk of the backups")
         return sorted(done, key=lambda region: bytes.fromhex(region.start_key)), outcomes
 
-    async def _outcomes(self, moment: _Moment, regions: Sequence[RegionBackup]) -> list[tuple[int, str, int]]:
+    async def _outcomes(self, cut: _Cut, regions: Sequence[RegionBackup]) -> list[tuple[int, str, int]]:
         """Decide the transactions with locks in the range, by the views of whichever regions have their other keys."""
         stored = stored_sections(self._storage, regions, self._options.start)
         inquiry = await asyncio.to_thread(Inquiry, Selection(stored, b"", b"").locks())
         sections = [*stored, *map(self._spool.section, self._spooled)]
         while missing := await asyncio.to_thread(inquiry.search, sections):
-            views = [view for view in moment.views if view[1].contains(missing[0])]
+            views = [view for view in cut.views if view[1].contains(missing[0])]
             if len(views) != 1:
                 raise BackupFailed(
                     f"no store leads the region from {readable_range(missing[0], b'', bound=True)} on, or two do"

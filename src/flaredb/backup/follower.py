@@ -30,7 +30,7 @@ IDLE_REGIONS = 150
 IDLE_SEGMENTS_MAX = 10
 """An idle cluster with n times IDLE_REGIONS is asked n times less often, up to this. A commit ends the wait."""
 
-FLUSH_LOOK_MS = 100
+FLUSH_POLL_MS = 100
 """While an idle follower waits for a commit, it looks this often whether it is to flush."""
 
 STALLED_MS = 10_000
@@ -226,7 +226,7 @@ class Follower:
         longer = min(watching.regions / IDLE_REGIONS, IDLE_SEGMENTS_MAX)
         due_ms = began_ms + max(int(pace.segment_ms * longer), pace.idle_ms if has_base else 0)
         while pending.empty and not (pending.size_bytes or flushes) and now_ms() < due_ms:
-            yield from watching.fetch(min(due_ms, now_ms() + FLUSH_LOOK_MS))
+            yield from watching.fetch(min(due_ms, now_ms() + FLUSH_POLL_MS))
             pending.take(watching)
         flushes.clear()
 

@@ -25,7 +25,7 @@ from flaredb.backup.windows import Base, KnownBases, Window, windows_of
 from flaredb.model.limits import MIB
 from flaredb.model.timestamps import LOGICAL_BITS, NO_OFFSET, Offset
 
-DELETES_PER_LOOK = 100
+DELETES_PER_POLL = 100
 FIRST_PERIODS = 12
 """Unless it is told otherwise, a new process joins the segments of so many periods before its start."""
 
@@ -168,7 +168,7 @@ class LogUpkeep:
         self._storage.put(marker, b"")
         try:
             for number, name in enumerate(doomed):
-                if number % DELETES_PER_LOOK == 0 and running_backups(self._storage, marker):
+                if number % DELETES_PER_POLL == 0 and running_backups(self._storage, marker):
                     return
                 self._storage.delete(name)
         finally:

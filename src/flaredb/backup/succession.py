@@ -44,7 +44,7 @@ def acknowledge(storage: Storage, history: History, ts: int) -> None:
         storage.put(name, b"")
 
 
-def rivals_among(storage: Storage, plan: RestorePlan, histories: set[History]) -> set[History]:
+def competitors_among(storage: Storage, plan: RestorePlan, histories: set[History]) -> set[History]:
     """Those that none of the others continues; at least one, if there are any. Errors: StorageError."""
     if len(histories) < 2:
         return histories
@@ -55,12 +55,12 @@ def rivals_among(storage: Storage, plan: RestorePlan, histories: set[History]) -
     for window in plan.windows:
         for history in {plan.histories[base.id] for base in window.bases} & histories:
             windows[history].append(window)
-    rivals = set(histories)
+    competitors = set(histories)
     for ancestor in set(_ancestors(storage, backups)):
         history = History(ancestor.cluster_id, ancestor.branch)
-        if history in rivals and _is_all(storage, ancestor, backups[history], windows[history]):
-            rivals.remove(history)
-    return rivals or histories
+        if history in competitors and _is_all(storage, ancestor, backups[history], windows[history]):
+            competitors.remove(history)
+    return competitors or histories
 
 
 def _ancestors(storage: Storage, backups: dict[History, list[Manifest]]) -> Iterator[Ancestor]:

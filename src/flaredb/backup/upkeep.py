@@ -29,7 +29,7 @@ from flaredb.backup.storage import FileMissing, Storage, StorageError
 from flaredb.backup.windows import base_of, unbroken
 
 READ_AT_ONCE = 4
-DELETES_PER_LOOK = 100
+DELETES_PER_POLL = 100
 """Pruning looks for new backups this often, because those of version 0.2 do not read its marker."""
 
 
@@ -174,7 +174,7 @@ def _delete_chunks(storage: Storage, unused: set[str], seen_ids: set[str]) -> st
             if obstacles:
                 return obstacles[0]
             is_deleting = True
-            for _ in range(min(len(unused), DELETES_PER_LOOK)):
+            for _ in range(min(len(unused), DELETES_PER_POLL)):
                 storage.delete(chunk_name(unused.pop()))
             is_deleting = False
         return ""

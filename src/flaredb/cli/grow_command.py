@@ -12,7 +12,7 @@ from flaredb.cli.server_command import processes_option
 from flaredb.cli.terminal import echo
 from flaredb.model.errors import ConfigError
 
-LOOK_S = 0.5
+POLL_S = 0.5
 
 
 def _checked_labels(_context: click.Context, _option: click.Parameter, text: str | None) -> str:
@@ -110,15 +110,15 @@ def _serve(path: str, labels: str, processes: int | str | None = None) -> int:
 def _report_until_healthy(root: Path) -> None:
     """Print the verdict of ``flaredb status`` whenever it changes, until the cluster is whole."""
     from flaredb.cli.grammar import Session
-    from flaredb.cli.status.command import look
+    from flaredb.cli.status.command import assess
     from flaredb.client.directory.use import Directory
     from flaredb.local.growing import NODES
     from flaredb.local.waiting import pause
 
     said = ""
     while True:
-        pause(LOOK_S)
-        facts, verdict = look(Session(Directory(str(root), create=False).url))
+        pause(POLL_S)
+        facts, verdict = assess(Session(Directory(str(root), create=False).url))
         if facts is None:
             continue
         if not verdict.level and sum(not member.is_learner for member in facts.pd_members) >= len(NODES):

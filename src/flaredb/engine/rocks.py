@@ -95,7 +95,7 @@ _EDGE_DELETED_MAX = 16_384
 _COUNTED_ROWS_MAX = 1_000
 _COUNTED_BYTES_MAX = 4 * 1024 * 1024
 _COUNTED_ROWS_MIN = 16
-"""A look at a range ends at either maximum, but reads this many rows however large they are."""
+"""A probe of a range ends at either maximum, but reads this many rows however large they are."""
 
 _FLUSHED_ROWS_MIN = 20_000
 """Memtables with fewer rows are not flushed before a range is deleted: scans skip that many in some milliseconds."""
@@ -519,7 +519,7 @@ class RocksEngine(Reader):
     def space(self) -> DiskSpace:
         self._check_usable()
         try:
-            return self.room.look()
+            return self.room.poll()
         except Exception as error:
             self._fail("flush", error)
 

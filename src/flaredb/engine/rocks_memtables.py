@@ -13,7 +13,7 @@ from typing import Any
 from flaredb.engine.rocks_options import RocksOptions
 from flaredb.model.commands import DATA_CFS
 
-_LOOKS = 32
+_POLLS = 32
 """How often sizes are looked up while the smallest memtables fill."""
 
 _LOGS_MAX = 32
@@ -27,12 +27,12 @@ class Memtables:
 
     __slots__ = (
         "_counted_bytes",
-        "_look_bytes",
+        "_poll_bytes",
         "_ranges",
         "_ranges_max",
         "_size_bytes_max",
         "_size_bytes_min",
-        "_unlooked_bytes",
+        "_unpolled_bytes",
     )
 
     def __init__(self, options: RocksOptions) -> None:
@@ -40,8 +40,8 @@ class Memtables:
         # From seven eighths on RocksDB flushes one column family at a time.
         self._size_bytes_max = options.write_buffers_size_bytes * 3 // 4
         self._counted_bytes = max(self._size_bytes_min // 2, self._size_bytes_max // 4)
-        self._look_bytes = self._size_bytes_min // _LOOKS
-        self._unlooked_bytes = 0
+        self._poll_bytes = self._size_bytes_min // _POLLS
+        self._unpolled_bytes = 0
         self._ranges = 0
         self._ranges_max = _LOGS_MAX * options.memtable_ranges_max
 
@@ -58,10 +58,10 @@ class Memtables:
 
         Errors: those of the library.
         """
-        self._unlooked_bytes += size_bytes
-        if self._unlooked_bytes < self._look_bytes or self._size_bytes_max <= self._size_bytes_min:
+        self._unpolled_bytes += size_bytes
+        if self._unpolled_bytes < self._poll_bytes or self._size_bytes_max <= self._size_bytes_min:
             return
-        self._unlooked_bytes = 0
+        self._unpolled_bytes = 0
         filled_bytes = _total(families.values(), _FILLING)
         if filled_bytes < self._size_bytes_min:
             return

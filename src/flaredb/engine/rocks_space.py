@@ -62,13 +62,13 @@ class RocksSpace:
         """When the file system was last asked to show what is freed."""
         self._memtable_bytes = 0
         self._work_bytes = 0
-        """As of the last look; 0 before the first."""
+        """As of the last poll; 0 before the first."""
         self._flushed_bytes = 0
         self.written_bytes = 0
         self.synced_bytes = 0
         """These three count the bytes of all batches."""
 
-    def look(self) -> DiskSpace:
+    def poll(self) -> DiskSpace:
         """Measure, and adapt ballast, log and compactions to what is found. Errors: those of the library."""
         disk = file_system(self._path)
         if not disk.capacity:

@@ -31,9 +31,9 @@ FAILING_S = 1.2
 """How long a stop waits for a log that does not get on, and for one that reports an error: enough for one retry."""
 
 FULL_RATE_BYTES = 1 << 40
-LOOK_S = 0.01
-BARRIER_LOOK_S = 0.25
-TROUBLE_LOOK_S = 1.0
+POLL_S = 0.01
+BARRIER_POLL_S = 0.25
+TROUBLE_POLL_S = 1.0
 LATE_MS = 10_000
 """Programs are warned of a failing log once it is so far behind, or when the servers stop."""
 
@@ -119,7 +119,7 @@ class DirectoryBackups:
                 self._worker.tell_follower("flush")
             if time.monotonic() > min(end_s, moved_s + (FAILING_S if schedule.log.error else SILENT_S)):
                 return False
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
         return True
 
     async def _back_up_and_prune(self) -> None:
@@ -129,11 +129,11 @@ class DirectoryBackups:
             await self._flush(BACKUP_S)  # a base counts once the log has passed it
         self._worker.tell_follower("finish")
         while self._worker.is_following:
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
 
     async def _watch_trouble(self) -> None:
         while True:
-            await asyncio.sleep(TROUBLE_LOOK_S)
+            await asyncio.sleep(TROUBLE_POLL_S)
             self._publish_trouble()
 
     def _publish_trouble(self, is_stopping: bool = False) -> None:
@@ -161,7 +161,7 @@ class DirectoryBackups:
 
     async def _watch_barrier(self) -> None:
         while self._has_barrier:
-            await asyncio.sleep(BARRIER_LOOK_S)
+            await asyncio.sleep(BARRIER_POLL_S)
             await self._release_barrier()
 
     async def _release_barrier(self) -> None:

@@ -29,7 +29,7 @@ from flaredb.client.directory import layout
 from flaredb.client.directory.launch import ASKING_SIGNALS, BUSY, IGNORED_SIGNALS
 from flaredb.client.directory.locks import ADDRESS, SERVERS, USERS, Locks
 
-LOOK_S = 0.25
+POLL_S = 0.25
 LINGER_S = 30.0
 """A service manager signals a program and its servers together, and the program still has its last writes to make."""
 
@@ -95,10 +95,10 @@ class Lifetime:
         self._end_in_order("")
 
     def _watch(self) -> None:
-        """A missing file counts at the second look: if all are being deleted, a stop in order would write new ones."""
+        """A missing file counts at the second poll: if all are being deleted, a stop in order would write new ones."""
         missed, lacks_log = "", False
         while time.monotonic() < self._stop_at_s:
-            _pause(LOOK_S)
+            _pause(POLL_S)
             self._check(self._data)
             missed_before, missed = missed, self._missing()
             if missed and missed_before:
@@ -126,8 +126,8 @@ class Lifetime:
         self._stop()
         waited_s = 0.0
         while waited_s < self.stop_s:
-            _pause(LOOK_S)
-            waited_s += LOOK_S
+            _pause(POLL_S)
+            waited_s += POLL_S
             self._check(self._data)
         os._exit(1)
 

@@ -34,7 +34,7 @@ COMPACT_S = 5.0
 """For so long a stop waits for garbage collection, and for compactions. The next run goes on."""
 
 WAIT_S = 0.25
-LOOK_S = 0.002
+POLL_S = 0.002
 
 ROUNDS_PER_LIFE_MAX = 10
 
@@ -80,7 +80,7 @@ class DirectoryUpkeep:
             await self._is_ending.wait()
         await self._keep_up()
         while self._engine.stats()["running_compactions"]:  # closing the engine would discard their work
-            await asyncio.sleep(5 * LOOK_S)
+            await asyncio.sleep(5 * POLL_S)
 
     async def _keep_up(self) -> None:
         has_collected = await self._collect()
@@ -133,7 +133,7 @@ class DirectoryUpkeep:
         for is_due in (is_large, False):
             if is_due or any(is_compactable(store.config, peer) for peer in store.awake.values()):
                 submit(LogCompactionWanted())
-                await asyncio.sleep(LOOK_S)
+                await asyncio.sleep(POLL_S)
                 await _wait_for(lambda: _is_applied(store))
 
 
@@ -145,4 +145,4 @@ async def _wait_for(is_done: Callable[[], bool]) -> None:
     """Wait for at most WAIT_S."""
     end_s = time.monotonic() + WAIT_S
     while not is_done() and time.monotonic() < end_s:
-        await asyncio.sleep(LOOK_S)
+        await asyncio.sleep(POLL_S)

@@ -12,8 +12,8 @@ from flaredb.local.directory_backups import DirectoryBackups
 from flaredb.local.directory_lifetime import Lifetime
 from flaredb.local.directory_upkeep import DirectoryUpkeep
 from flaredb.local.ports import HOST
-from flaredb.server.door import know_owner
 from flaredb.server.kept_code import import_libraries_later, keep_code
+from flaredb.server.listener_access import know_owner
 from flaredb.server.observe.logs import setup_logging
 from flaredb.server.pd.node import PdNode
 from flaredb.server.process import run_until_told
@@ -23,7 +23,7 @@ from flaredb.server.settings.settings import PdSettings, StoreSettings, load_pd_
 from flaredb.server.store.node import StoreNode
 
 ANY_PORT = f"{HOST}:0"
-LOOK_S = 0.002
+POLL_S = 0.002
 GRACE_S = 0.3
 """Users that remain at a stop have no other store to turn to, and wait for the next start."""
 
@@ -59,7 +59,7 @@ async def _serve(settings: PdSettings, lifetime: Lifetime) -> int:
         started.push_async_callback(store.stop)
         await store.start()
         while not all(store.ready().values()):
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
         if not layout.read_marker(Path()).has_served:
             layout.write_marker(Path())
         upkeep = DirectoryUpkeep(pd, store)

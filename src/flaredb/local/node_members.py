@@ -13,7 +13,7 @@ from flaredb.model.errors import ConfigError
 from flaredb.server.store.pd_members import members_in
 from flaredb.status.pd_http import Pd, PdRefused, PdUnreachable
 
-LOOK_S, ASK_S = 1.0, 30.0
+POLL_S, ASK_S = 1.0, 30.0
 ADDRESSES_MIN = 3
 """While PD has fewer members, earlier addresses are kept too: the first nodes may not all have joined yet."""
 
@@ -43,4 +43,4 @@ def follow_members(root: Path) -> None:
                 if set(members) != set((marker := layout.read_marker(root)).cluster):
                     layout.write_marker(root, members, marker.nodes)
                 seen, due_s = of_stores, time.monotonic() + ASK_S
-        pause(LOOK_S)
+        pause(POLL_S)

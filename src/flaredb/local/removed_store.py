@@ -44,8 +44,8 @@ async def removed_status_port(settings: StoreSettings, count: int, address: str)
     hosts = [Address.given(text).host for text in (address, settings.server.advertise_status_addr)]
     port = None
     try:
-        door = settings.security.load(hosts[:1]).door(Right.CLIENT)
-        port = PortMux(load, connections=ConnectionLimits(CONNECTIONS_MAX, "a fixed limit", door=door))
+        access = settings.security.load(hosts[:1]).listener_access(Right.CLIENT)
+        port = PortMux(load, connections=ConnectionLimits(CONNECTIONS_MAX, "a fixed limit", access=access))
         port.bind(read_address(address, SETTING), SETTING)
         port.serve()
     except ConfigError as error:  # the other stores must run nevertheless

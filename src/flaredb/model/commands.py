@@ -249,11 +249,11 @@ class TxnDelete:
     """b"": the end of the region."""
 
     is_guarded: bool = False
-    """What decides the fate of locks outside the range is kept (txn/witnesses.py)."""
+    """What decides the fate of locks outside the range is kept (txn/evidence_keys.py)."""
 
     referrals: int = 0
-    witnesses: Any = None
-    """Set by the store for a large range: the flaredb.txn.witnesses.Witnesses that the referee is to complete."""
+    evidence_search: Any = None
+    """Set by the store for a large range: the EvidenceSearch that the referee is to complete."""
 
 
 Admin = Split | ChangeMembers

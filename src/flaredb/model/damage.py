@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 REPORT_DAMAGE = "/flaredb.PdDamage/Report"
-"""The request is a DamageReport as a record. The response is what the store has to wait for; "": it has the turn."""
+"""The request is a DamageReport as a record. The response is what the store must wait for; "": it has clearance."""
 
 SOUND = "a check has found no damage"
 """The obstacle in the report of a repair that ends all damage of the store."""
@@ -18,7 +18,7 @@ class DamageReport(NamedTuple):
     store_id: int
     reason: str
     obstacle: str
-    """Why the store cannot be replaced now; "": it asks for the turn."""
+    """Why the store cannot be replaced now; "": it asks for the clearance."""
     is_repaired: bool = False
     """A replica was rebuilt, and nothing else is to be done."""
 
@@ -31,5 +31,5 @@ class Damage(NamedTuple):
     reason: str
     found_ms: int
     obstacle: str
-    """Why the store is not being replaced; "": it has the turn."""
+    """Why the store is not being replaced; "": it has the clearance."""
     healed_ms: int = 0

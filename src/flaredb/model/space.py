@@ -32,7 +32,7 @@ class DiskSpace:
     """The data directory, for messages."""
 
     surplus_bytes: int = 0
-    """Ballast that is not needed yet, on a disk that is not short. Writes may use it up without a look at the disk."""
+    """Ballast that is not needed yet, on a disk that is not short. Writes may use it up without a poll of the disk."""
 
     @property
     def is_short(self) -> bool:

@@ -28,6 +28,6 @@ def failures_survived(sound: Sequence[str], voters: int) -> int:
 def failures_survived_at_best(domains: Iterable[str], voters: int) -> int:
     """How many domains the widest placement of ``voters`` may lose, given the domain of each store."""
     sizes = Counter(domains)
-    turns = zip_longest(*([domain] * size for domain, size in sizes.items() if domain))
-    widest = [domain for turn in turns for domain in turn if domain] + [""] * sizes[""]
+    rounds = zip_longest(*([domain] * size for domain, size in sizes.items() if domain))
+    widest = [domain for each in rounds for domain in each if domain] + [""] * sizes[""]
     return max(0, failures_survived(widest[:voters], voters))

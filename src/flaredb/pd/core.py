@@ -41,7 +41,7 @@ from flaredb.pd.schedule.scheduling import Scheduling
 from flaredb.pd.schedule.splitter import Job
 from flaredb.pd.waiting_calls import WaitingCalls
 from flaredb.wire.pd_states import PdIdent
-from flaredb.wire.policies import Policies, Rival
+from flaredb.wire.policies import ConflictingPolicy, Policies
 
 if TYPE_CHECKING:
     from flaredb.model.holds import Hold
@@ -140,9 +140,9 @@ class PdCore:
         return list(self._handlers.damage.records.values())
 
     @property
-    def rivals(self) -> list[Rival]:
+    def conflicting_policies(self) -> list[ConflictingPolicy]:
         """The policies of stores that conflict with these."""
-        return self._handlers.policies.rivals
+        return self._handlers.policies.conflicting
 
     @property
     def gc(self) -> GcSafePoints:
@@ -257,7 +257,7 @@ class PdCore:
                 self._call(called)
         if handlers.regions_changed:
             handlers.regions_changed = False
-            self._look_again()
+            self._poll_again()
         for called in self._waiting.take_due(self._now_ms):
             result = handlers.handle(called.call)
             self._effects.append(Answer(called.token, result.best if isinstance(result, NotYet) else result))
@@ -315,7 +315,7 @@ class PdCore:
         else:
             self._effects.append(Answer(called.token, result))
 
-    def _look_again(self) -> None:
+    def _poll_again(self) -> None:
         for deadline_ms, called in self._waiting.take_all():
             result = self._handlers.handle(called.call)
             if isinstance(result, NotYet):

@@ -21,8 +21,8 @@ def spread(stores: Iterable[StoreMeta], labels: Sequence[str]) -> list[StoreId]:
     places: dict[str, list[StoreMeta]] = {}
     for store in stores:
         places.setdefault(label(store, labels[0]), []).append(store)
-    turns = zip_longest(*(spread(place, labels[1:]) for place in places.values()))
-    return [store_id for turn in turns for store_id in turn if store_id is not None]
+    rounds = zip_longest(*(spread(place, labels[1:]) for place in places.values()))
+    return [store_id for each in rounds for store_id in each if store_id is not None]
 
 
 def initial_regions(
@@ -43,12 +43,12 @@ def initial_regions(
     regions = []
     for index in range(len(borders) - 1):
         region_id = RegionId(take_id())
-        turn = [store_ids[(index + offset) % len(store_ids)] for offset in range(len(store_ids))]
-        stores = turn[:max_replicas]
+        rotated = [store_ids[(index + offset) % len(store_ids)] for offset in range(len(store_ids))]
+        stores = rotated[:max_replicas]
         if locations is not None:
             if not locations.is_ideal(stores):
-                stores = locations.choose(stores, turn)
-            stores.sort(key=lambda store_id: (locations.is_remote(store_id), turn.index(store_id)))
+                stores = locations.choose(stores, rotated)
+            stores.sort(key=lambda store_id: (locations.is_remote(store_id), rotated.index(store_id)))
         peers = tuple(Peer(PeerId(take_id()), store_id) for store_id in stores)
         regions.append(Region(region_id, borders[index], borders[index + 1], INITIAL_EPOCH, peers))
     validate_layout(regions, store_ids)

@@ -238,7 +238,7 @@ class PdMember:
             return []
         inputs: list[store.Input] = []
         if self.core is not None:
-            self._membership.look(peer, now_ms, self.core.scheduling.view.config.leader_zones)
+            self._membership.poll(peer, now_ms, self.core.scheduling.view.config.leader_zones)
             inputs, self._membership.inputs = self._membership.inputs, inputs
         request = self._writer.take_request(peer, now_ms)
         if request is not None:

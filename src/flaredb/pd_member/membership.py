@@ -40,7 +40,7 @@ from flaredb.store.replication.transfer_leader import refusal
 from flaredb.wire.pd_members import MemberRecord
 from flaredb.wire.records import dump_record
 
-LOOK_MS = 500
+POLL_MS = 500
 """How often to check whether a member with a higher priority could lead."""
 
 PROMOTE_MS = 20
@@ -69,7 +69,7 @@ class Membership:
         self._writer = writer
         self._rng = rng
         self._speed = speed
-        self._next_look_ms = self._next_promotion_ms = 0
+        self._next_poll_ms = self._next_promotion_ms = 0
         self._zone_return = zone_return
         zone_return.begin_leadership()
 
@@ -94,7 +94,7 @@ class Membership:
         if record != known:
             self._writer.stage([_put(record)])
 
-    def look(self, peer: Peer, now_ms: int, leader_zones: Sequence[str]) -> None:
+    def poll(self, peer: Peer, now_ms: int, leader_zones: Sequence[str]) -> None:
         """Promote a learner that has caught up, or let a member lead that has a higher priority or a better zone."""
         if now_ms < self._next_promotion_ms:
             return
@@ -103,9 +103,9 @@ class Membership:
                 self._next_promotion_ms = now_ms + PROMOTE_MS
                 self._change(peer, ChangeKind.ADD_NODE, meta.id, lambda _result: None)
                 return
-        if now_ms < self._next_look_ms:
+        if now_ms < self._next_poll_ms:
             return
-        self._next_look_ms = now_ms + LOOK_MS
+        self._next_poll_ms = now_ms + POLL_MS
         records = read_members(self._engine)
         own = next((record.priority for record in records if record.id == self._own_id), 0)
         for record in sorted(records, key=lambda record: -record.priority):

@@ -25,7 +25,7 @@ FREE = b""
 """TiKV cannot delete by compare-and-swap. There a key that nobody has may have this value instead of none."""
 
 POLL_S = 0.1
-"""The pause between two looks where there are no watches."""
+"""The pause between two polls where there are no watches."""
 
 
 def locate(db: DbOrView, key: Key, what: str) -> tuple[Db, bytes]:

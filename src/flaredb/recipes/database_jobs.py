@@ -46,13 +46,13 @@ SLOW_COMMIT_BYTES = 256 * 1024
 """A larger commit may take longer than LAG_S. It holds the head back by a place without a job: a pin."""
 
 CHECK_PAUSES = 50
-"""A look behind the head passes deleted keys, so the pause after it is this many times as long as it took."""
+"""A poll behind the head passes deleted keys, so the pause after it is this many times as long as it took."""
 
 SLOW_CHECK_S = 0.2
 """After a longer one all workers pause, until the key ``checked`` expires."""
 
 CHECK_S = 60
-"""Workers that are too short-lived for such a look take one when the head enters another period of this length."""
+"""Workers that are too short-lived for such a poll take one when the head enters another period of this length."""
 
 MISSING_S = 3600
 """How long a place waits for its job, which a copy in key order brings later."""
@@ -136,7 +136,7 @@ class _Search:
         self.start = start
         """Where to look next; None: at the head."""
         self.ts = 0
-        """Timestamp of the last look."""
+        """Timestamp of the last poll."""
         self.next_ts = 0
         """When the next job will be due, as far as known."""
 
@@ -412,7 +412,7 @@ class DatabaseJobs:
                 search.start = None
             is_from_head = search.start is None
             try:
-                if self._look(claims, search, alarm.is_set):
+                if self._poll(claims, search, alarm.is_set):
                     return
             except LockTimeoutError:  # a large commit of jobs is under way
                 if seconds_until(due_s, 1) <= 0:
@@ -430,7 +430,7 @@ class DatabaseJobs:
                 if alarm.is_blind:
                     search.start = None
 
-    def _look(self, claims: list[Claim], search: _Search, looks_ahead: bool) -> bool:
+    def _poll(self, claims: list[Claim], search: _Search, looks_ahead: bool) -> bool:
         """Claim a job that is due, from ``search.start`` on. False if there is none."""
         while True:
             limit = PAGE_JOBS * (self._run_jobs if self._is_crowded else 1)
@@ -486,7 +486,7 @@ class DatabaseJobs:
         return False
 
     def _take_one(self, claims: list[Claim], due: list[bytes], fresh_ts: int, is_sweep: bool) -> bool:
-        """``fresh_ts``: that of the look, if the first try can begin with it."""
+        """``fresh_ts``: that of the poll, if the first try can begin with it."""
         places = [place for place in due if place[ID_AT:]]
         pins = {_place(_ts_of(place)) for place in places}.intersection(due) if len(places) < len(due) else ()
         if pins:  # their jobs have come

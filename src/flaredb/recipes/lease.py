@@ -31,7 +31,7 @@ RENEWAL_S_MIN = 1.5
 """A renewal may take at least so long while the lease lasts: it needs three round trips."""
 
 LOOK_S = 1.0
-"""Longest pause between two looks at the clocks. Timers stop while the machine sleeps."""
+"""Longest pause between two polls of the clocks. Timers stop while the machine sleeps."""
 
 
 class Lease:

@@ -37,18 +37,18 @@ class Lock:
         self._lease = Lease(self._db, self._key, self._ttl, self._name)
         self._user: object = None
         """The caller that has asked for ``_lease``."""
-        self._turns_by_pid: dict[int, dict[Lease, Event]] = {}
+        self._callers_by_pid: dict[int, dict[Lease, Event]] = {}
         """A forked child neither has nor frees the lock of its parent."""
         self.token = 0
         """The token from the last time that this object acquired the lock."""
 
     @property
-    def _turns(self) -> dict[Lease, Event]:
+    def _callers(self) -> dict[Lease, Event]:
         """The callers of this object in the order of asking, each from the beginning of ``acquire`` to ``release``.
 
         The first has the turn. There is no mutex, which an interrupted caller could leave locked.
         """
-        return self._turns_by_pid.setdefault(os.getpid(), {})
+        return self._callers_by_pid.setdefault(os.getpid(), {})
 
     @property
     def is_held(self) -> bool:
@@ -82,7 +82,7 @@ class Lock:
 
     def _acquire(self, timeout: float | None, stop: Event | None) -> int | None:
         due_s = None if timeout is None else now_s() + timeout
-        if self._user == caller_id() and self._lease in self._turns:
+        if self._user == caller_id() and self._lease in self._callers:
             if self.is_held:
                 raise RuntimeError("this thread or task already holds the lock")
             self.release()  # the lock was lost
@@ -97,12 +97,12 @@ class Lock:
         token, since_s = None, now_s()
         line = Line(self._db, self._key, [self._key], self._ttl)
         try:
-            self._turns[lease] = called = Event()
-            if not (has_turn := next(iter(self._turns.copy())) is lease):
-                has_turn = is_set_within(called, timeout)
+            self._callers[lease] = called = Event()
+            if not (is_first := next(iter(self._callers.copy())) is lease):
+                is_first = is_set_within(called, timeout)
                 if timeout != 0:
                     line.note_wait(since_s)
-            if has_turn:
+            if is_first:
                 self._lease, self._user = lease, caller_id()
                 token = line.wait(attempt, None if due_s is None else due_s - now_s(), stop)
         finally:
@@ -140,13 +140,13 @@ class Lock:
 
     def _leave(self, lease: Lease) -> None:
         """Give up a caller's lease, and its turn or its wait for one."""
-        turns = self._turns
+        callers = self._callers
         try:
-            if lease in turns:
+            if lease in callers:
                 lease.release()
         finally:
-            turns.pop(lease, None)
-            for called in list(turns.values())[:1]:
+            callers.pop(lease, None)
+            for called in list(callers.values())[:1]:
                 called.set()
 
     def __enter__(self) -> int:

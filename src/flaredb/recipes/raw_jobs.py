@@ -13,7 +13,7 @@ from flaredb.recipes.calls import Alarm, occupy, seconds_until, vacate
 from flaredb.recipes.claims import Claim
 from flaredb.recipes.threads import whole
 
-LOOK_S = 1.0
+POLL_S = 1.0
 """How often a waiting worker looks for jobs whose claim has expired. New jobs wake it at once, except on TiKV."""
 
 PAGE_JOBS = 32
@@ -104,14 +104,14 @@ class RawJobs:
                 told.append(key.rpartition(b"/")[2])
             return may_be_free
 
-        while not self._look(claims, told) and (left_s := seconds_until(due_s, LOOK_S)) > 0:
+        while not self._poll(claims, told) and (left_s := seconds_until(due_s, POLL_S)) > 0:
             told.clear()
             if alarm.is_set:
                 alarm.wait(left_s, matters)
             else:
                 alarm.set()
 
-    def _look(self, claims: list[Claim], told: list[bytes]) -> bool:
+    def _poll(self, claims: list[Claim], told: list[bytes]) -> bool:
         ids = self._ids(b"", PAGE_JOBS)
         if self._take_one(claims, ids, is_hinted=False):
             return True
@@ -121,7 +121,7 @@ class RawJobs:
             return True
         ways = [self._take_new, self._take_swept]
         if now_s() >= self._sweep_s:  # so that new jobs cannot keep old ones waiting for ever
-            self._sweep_s = now_s() + LOOK_S
+            self._sweep_s = now_s() + POLL_S
             ways.reverse()
         return ways[0](claims, ids[-1]) or ways[1](claims, ids[-1])
 

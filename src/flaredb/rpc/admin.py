@@ -16,7 +16,7 @@ from flaredb.wire.admin import CALL_PATH, CHECK_PATH, Check, Command, decode_res
 from flaredb.wire.http2 import Status
 
 TIMEOUT_S = 10.0
-LOOKS = 10
+POLLS = 10
 """How often in that time a transfer looks for signs of life."""
 
 
@@ -78,14 +78,14 @@ class StoreAdmin:
         The store itself ends a write whose replication makes no progress.
         """
         call, check = asyncio.ensure_future(self.call(command, None)), None
-        traffic, silent_looks = self._channel.traffic(), 0
+        traffic, silent_polls = self._channel.traffic(), 0
         try:
-            while not (await asyncio.wait([call], timeout=TIMEOUT_S / LOOKS))[0]:
+            while not (await asyncio.wait([call], timeout=TIMEOUT_S / POLLS))[0]:
                 before, traffic = traffic, self._channel.traffic()
-                silent_looks = silent_looks + 1 if traffic == before else 0
-                if silent_looks >= LOOKS:
+                silent_polls = silent_polls + 1 if traffic == before else 0
+                if silent_polls >= POLLS:
                     raise StoreUnreachable(f"the store at {self._address} does not answer: silent for {TIMEOUT_S:g} s")
-                if silent_looks and (check is None or check.stream.has_ended):
+                if silent_polls and (check is None or check.stream.has_ended):
                     check = self._channel.unary_unary(HEALTH_CHECK)(b"", wait_for_ready=True)
             return call.result()
         finally:

@@ -90,13 +90,13 @@ class _Patience:
 
     async def __aenter__(self) -> None:
         await self._timeout.__aenter__()
-        self._look(self._stream.arriving())
+        self._poll(self._stream.arriving())
 
-    def _look(self, before: tuple[int, int] | None) -> None:
+    def _poll(self, before: tuple[int, int] | None) -> None:
         loop, arrived = asyncio.get_running_loop(), self._stream.arriving()
         if arrived != before and not self._timeout.expired():
             self._timeout.reschedule(loop.time() + ANSWER_TIMEOUT_S)
-        self._timer = loop.call_later(ANSWER_TIMEOUT_S / 10, self._look, arrived)
+        self._timer = loop.call_later(ANSWER_TIMEOUT_S / 10, self._poll, arrived)
 
     async def __aexit__(self, kind: Any, error: BaseException | None, trace: Any) -> None:
         self._timer.cancel()

@@ -74,14 +74,14 @@ class Handshakes:
         self._evicted.discard(task)
         return True
 
-    async def turn(self, address: str) -> None:
+    async def wait_for_budget(self, address: str) -> None:
         """Wait until a connection from ``address`` may begin its handshake."""
         future = asyncio.get_running_loop().create_future()
         self._waiting.setdefault(address, deque()).append(future)
-        self._give_turns()
+        self._admit_waiting()
         await future
 
-    def _give_turns(self) -> None:
+    def _admit_waiting(self) -> None:
         now_s = self._now_s()
         self._budget = min(self._burst, self._budget + (now_s - self._refilled_s) * self._per_second)
         self._refilled_s = now_s
@@ -98,4 +98,4 @@ class Handshakes:
 
     def _on_time(self) -> None:
         self._timer = None
-        self._give_turns()
+        self._admit_waiting()

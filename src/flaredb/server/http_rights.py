@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from aiohttp import web
     from aiohttp.typedefs import Middleware
 
-    from flaredb.server.door import Security
+    from flaredb.server.listener_access import Security
 
 REFUSAL = (
     "this connection may read, but not make changes: use an operator's certificate "

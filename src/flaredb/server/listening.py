@@ -18,7 +18,7 @@ from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.address import Address
 from flaredb.model.errors import PORT_IN_USE, ConfigError
 from flaredb.rpc.background import Background
-from flaredb.server.door import OPEN, Door, MakeProtocol, Refused
+from flaredb.server.listener_access import OPEN, ListenerAccess, MakeProtocol, Refused
 from flaredb.server.observe.logs import once_per
 from flaredb.server.port_full import PortFull
 
@@ -85,7 +85,7 @@ class ConnectionLimits:
     """Connections whose descriptor is not below this are refused (descriptors.py)."""
 
     on_refused: Callable[[], None] = lambda: None
-    door: Door = OPEN
+    access: ListenerAccess = OPEN
     """Who may connect, and whether with TLS."""
 
 
@@ -195,7 +195,7 @@ class Listener:
         protocol = PortFull(reason)
         try:
             async with asyncio.timeout(TELL_SECONDS):
-                await self._limits.door.let_in(connection, peername, lambda _rights: protocol)
+                await self._limits.access.let_in(connection, peername, lambda _rights: protocol)
                 await protocol.closed.wait()
         except (Refused, OSError):
             pass
@@ -209,7 +209,7 @@ class Listener:
         connection.setblocking(False)
         try:
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            await self._limits.door.let_in(connection, peername, self._make_protocol)
+            await self._limits.access.let_in(connection, peername, self._make_protocol)
         except Refused as refused:
             self._limits.on_refused()
             address = str(peername[0])

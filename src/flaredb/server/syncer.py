@@ -53,7 +53,7 @@ STALL_SECONDS = 0.1
 DISTRUST_SECONDS = 30.0
 """After a sync on the event loop took STALL_SECONDS, the thread syncs until none has taken as long for this time."""
 
-LOOK_SECONDS = 0.25
+POLL_SECONDS = 0.25
 """How often the idle thread looks whether the event loop hangs in a sync."""
 
 NO_ROOM_SECONDS = 0.05
@@ -223,16 +223,16 @@ class Syncer:
                     rocks.mark_synced()
 
     def _next_order(self) -> tuple[int, Done] | None:
-        """Wait for an order, and watch the event loop meanwhile. It counts looks, so a pause is no hang."""
-        seen = looks = 0
+        """Wait for an order, and watch the event loop meanwhile. It counts polls, so a pause is no hang."""
+        seen = polls = 0
         while True:
             try:
-                return self._orders.get(timeout=LOOK_SECONDS)
+                return self._orders.get(timeout=POLL_SECONDS)
             except Empty:
                 running = self._inline_sequence
-                seen, looks = running, looks + 1 if running and running == seen else 0
-            if looks:
-                self.on_blocked(looks * LOOK_SECONDS)
+                seen, polls = running, polls + 1 if running and running == seen else 0
+            if polls:
+                self.on_blocked(polls * POLL_SECONDS)
 
     def _finish(self, error: Exception | None, sequence: int, done: Done) -> None:
         self.is_busy = False

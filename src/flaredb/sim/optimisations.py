@@ -23,7 +23,7 @@ from flaredb.store.config import StoreConfig
 from flaredb.store.reads import serving, skipping, survey
 from flaredb.store.reads.empty_ranges import EmptyRanges
 from flaredb.store.reads.executor import ReadExecutor
-from flaredb.store.reads.moment import DELETED_MAX
+from flaredb.store.reads.read_view import DELETED_MAX
 from flaredb.store.reads.sparse_ranges import SparseFamily
 from flaredb.store.replication import incoming
 from flaredb.store.replication.early_messages import EarlyMessages
@@ -91,7 +91,7 @@ OPTIMISATIONS = {
     "sparse_ranges": Switch((SparseFamily, "insert", _decline), if_on=((skipping, "GONE_MIN", 1),)),
     "survey": Switch(
         (survey.Survey, "note", _decline),
-        if_on=((survey, "DELETES_PER_LOOK", 4), (survey, "EXPIRING_PER_LOOK", 4), (survey, "CHUNK_ROWS", 2)),
+        if_on=((survey, "DELETES_PER_PROBE", 4), (survey, "EXPIRING_PER_PROBE", 4), (survey, "CHUNK_ROWS", 2)),
     ),
     "read_ahead": Switch((TxnCore, "reads_ahead", False), if_on=((read_ahead, "OWN_REQUESTS", 1),)),
     "parallel_regions": Switch((TxnCore, "regions_at_once", lambda _core: 1)),

@@ -88,8 +88,8 @@ class World:
         "_failure",
         "_hash",
         "_heap",
+        "_last_order",
         "_lines",
-        "_moments",
         "_planned",
         "_sink",
         "closers",
@@ -104,7 +104,7 @@ class World:
         self._events = 0
         self._events_max = events_max
         self._planned = 0
-        self._moments = 0
+        self._last_order = 0
         self._heap: list[tuple[int, int, Action, Owner | None, int]] = []
         self._hash = hashlib.blake2b(digest_size=16)
         self._lines: list[str] = []
@@ -156,10 +156,10 @@ class World:
         """A new random stream, the same for the same seed and name."""
         return Random(f"{self.seed}/{name}")
 
-    def moment(self) -> int:
+    def next_order(self) -> int:
         """The next number of a counter that orders the calls and returns of clients."""
-        self._moments += 1
-        return self._moments
+        self._last_order += 1
+        return self._last_order
 
     def at(self, when_us: int, action: Action) -> None:
         """Run ``action`` at ``when_us``, or now if that has passed."""

@@ -30,12 +30,12 @@ def unheard_stores(stores: Collection[StoreFacts]) -> frozenset[int]:
     )
 
 
-def _misses(witness: StoreFacts, store: StoreFacts) -> bool:
+def _misses(observer: StoreFacts, store: StoreFacts) -> bool:
     """If each misses the other, both run and the network between them is at fault."""
     return (
-        store.id in witness.unheard_stores
-        and witness.id not in store.unheard_stores
-        and witness.silent_s < store.silent_s
+        store.id in observer.unheard_stores
+        and observer.id not in store.unheard_stores
+        and observer.silent_s < store.silent_s
     )
 
 

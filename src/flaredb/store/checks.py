@@ -130,9 +130,9 @@ def check_keys(region: Region, request: Request) -> None:
     """Raise KeyNotInRegion for the first key of the command outside the region."""
     command = request.command
     asked = command.command if type(command) is TxnRead else command
-    look = _KEY_CHECKS.get(type(asked))
-    if look is not None:
-        look(region, asked)
+    check_keys = _KEY_CHECKS.get(type(asked))
+    if check_keys is not None:
+        check_keys(region, asked)
     elif region.start_key or region.end_key:
         _check_footprint(region, footprint_of(request))
 

@@ -117,7 +117,7 @@ class LinksMeasured:
     sending: tuple[tuple[StoreId, RegionId], ...]
     """Stores whose connection is delivering bytes, with each region whose entries wait for it."""
     congested: tuple[tuple[StoreId, int], ...] = ()
-    """Stores whose appends wait or get lost, now or at the previous look, with the bytes sent to each since then."""
+    """Stores whose appends wait or get lost, now or at the previous poll, with the bytes sent to each since then."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,7 +16,7 @@ from flaredb.model.ids import RegionId
 from flaredb.store.health.damage import report_damage
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.messages import PurgeRange
-from flaredb.store.reads.moment import DELETED_MAX, Moment
+from flaredb.store.reads.read_view import DELETED_MAX, ReadView
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.scan_queue import S, ScanQueue
 from flaredb.store.state import StoreState
@@ -166,14 +166,14 @@ def _can_run(store: StoreState, job: Job) -> bool:
 class RegionJob(Job, Generic[S]):
     """A job that reads one region after the other. A subclass says which ranges are due, and reads a slice."""
 
-    def __init__(self, engine: Engine, next_look_ms: int) -> None:
+    def __init__(self, engine: Engine, next_poll_ms: int) -> None:
         self.queue: ScanQueue[S] = ScanQueue()
-        self._view = Moment(engine, DELETED_MAX)
-        self._next_look_ms = next_look_ms
+        self._view = ReadView(engine, DELETED_MAX)
+        self._next_poll_ms = next_poll_ms
         self._purging: tuple[RegionId, str] | None = None
         self._purges = 0
 
-    def _look(self, store: StoreState) -> None:
+    def _queue_due(self, store: StoreState) -> None:
         """Queue the scans that are due. It is called at intervals of StoreConfig.sweep_interval_ms."""
 
     @abstractmethod
@@ -188,9 +188,9 @@ class RegionJob(Job, Generic[S]):
 
     def poll(self, store: StoreState) -> bool:
         """See Job."""
-        if store.now_ms >= self._next_look_ms:
-            self._next_look_ms = store.now_ms + store.config.sweep_interval_ms
-            self._look(store)
+        if store.now_ms >= self._next_poll_ms:
+            self._next_poll_ms = store.now_ms + store.config.sweep_interval_ms
+            self._queue_due(store)
         return bool(self.queue)
 
     def is_blocked(self, _store: StoreState, /) -> bool:

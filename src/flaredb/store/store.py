@@ -250,13 +250,13 @@ class Store(StoreState):
         if self.has_work():
             return self.now_ms - self._lost_ms
         due_ms = self._next_tick_ms if self.upkeep.due_ms is None else min(self._next_tick_ms, self.upkeep.due_ms)
-        look_ms = self._executor.next_look_ms()
-        if look_ms is not None:
-            due_ms = min(due_ms, look_ms)
+        poll_ms = self._executor.next_poll_ms()
+        if poll_ms is not None:
+            due_ms = min(due_ms, poll_ms)
         if self.waiting_requests:
             due_ms = min(due_ms, self._next_expiry_ms)
             if self.value_budget.waiters:
-                due_ms = min(due_ms, self.now_ms + self.value_budget.look_after_ms)
+                due_ms = min(due_ms, self.now_ms + self.value_budget.poll_after_ms)
             if self.delays.delayed:
                 due_ms = min(due_ms, *self.delays.delayed.values())
         return due_ms - self._lost_ms

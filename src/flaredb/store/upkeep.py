@@ -26,18 +26,18 @@ class Upkeep(Runner):
     """The runner with its jobs."""
 
     def __init__(self, store: StoreState, known: EmptyRanges) -> None:
-        engine, next_look_ms = store.engine, store.now_ms + store.config.sweep_interval_ms
+        engine, next_poll_ms = store.engine, store.now_ms + store.config.sweep_interval_ms
         self.survey = Survey(engine, known)
         self.garbage = GarbageCollection(engine)
         self.cleanup = Cleanup(engine)
-        self.resampling = Resampling(engine, next_look_ms)
+        self.resampling = Resampling(engine, next_poll_ms)
         self._region_jobs = (
             _SplitCheckJob(store),
             self.garbage,
             self.resampling,
-            Backfill(engine, next_look_ms),
+            Backfill(engine, next_poll_ms),
         )
-        super().__init__([*self._region_jobs, Sweeps(engine, next_look_ms), self.survey, FeedScans(), self.cleanup])
+        super().__init__([*self._region_jobs, Sweeps(engine, next_poll_ms), self.survey, FeedScans(), self.cleanup])
 
     def check_sizes(self, store: StoreState) -> None:
         """Queue the awake regions that have outgrown their limits, or that need a better sample."""

@@ -53,10 +53,10 @@ from flaredb.testing.memory_raw import MemoryRaw
 from flaredb.testing.memory_txn import MemoryTransactions
 from flaredb.txn.commits import AwaitCommits, Commits
 
-WATCH_LOOK_MS = 5
+WATCH_POLL_MS = 5
 """How often a watch looks for changes."""
 
-CLOCK_LOOK_MS = 50
+CLOCK_POLL_MS = 50
 """How often a watch of a database reads although nothing was written: a test may have set the clock."""
 
 ROUND_TRIP_S = 0.0001
@@ -253,12 +253,12 @@ class MemoryStore:
             if core.now_ms() >= end_ms:
                 assert watch.after is not None, "a watch that begins is answered at once"
                 return Changes([], watch.after)
-            yield WATCH_LOOK_MS
+            yield WATCH_POLL_MS
 
     def _await_commits(self, core: Core, command: AwaitCommits, due_ms: int | None) -> Generator[int, None, Commits]:
-        end_ms = core.now_ms() + min(command.wait_ms, CLOCK_LOOK_MS)
+        end_ms = core.now_ms() + min(command.wait_ms, CLOCK_POLL_MS)
         while not self._txns.has_news(command) and core.now_ms() < (end_ms if due_ms is None else min(end_ms, due_ms)):
-            yield WATCH_LOOK_MS
+            yield WATCH_POLL_MS
         return Commits()
 
     def _outcome(self, core: Core, step: Any) -> Any:

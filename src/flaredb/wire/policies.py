@@ -36,7 +36,7 @@ class Policy(msgspec.Struct, array_like=True, frozen=True):
         return version in history or version < history[0]
 
 
-class Rival(msgspec.Struct, array_like=True, frozen=True):
+class ConflictingPolicy(msgspec.Struct, array_like=True, frozen=True):
     """A policy that some stores have in the place of PD's, while neither descends from the other."""
 
     name: str

@@ -13,7 +13,7 @@ from flaredb.server.admin.backup import BackupSession
 from flaredb.store.messages import AdminReceived, RequestsReceived
 from flaredb.store.txn.read_times import ReadTimes
 from flaredb.store.txn.safe_point import stage_safe_point
-from flaredb.store.writes.hold import HoldState, HoldWrites, LedRegion, LookAtHold, ReleaseWrites
+from flaredb.store.writes.hold import CheckHold, HoldState, HoldWrites, LedRegion, ReleaseWrites
 from flaredb.wire.backup_stream import Failed, Held, Hold, Release, Released
 from tests.store.harness import region
 
@@ -36,7 +36,7 @@ class Core:
                 self._answer(request.token, "a read", None)
             return
         assert isinstance(item, AdminReceived)
-        if isinstance(item.command, LookAtHold):
+        if isinstance(item.command, CheckHold):
             led = LedRegion(REGION, self._terms.pop(0), 7)
             self._answer(item.token, "look", HoldState(True, (), (led,)))
         else:

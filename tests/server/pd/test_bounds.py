@@ -10,8 +10,8 @@ from flaredb.model.keys import encode_memcomparable
 from flaredb.server.grpc.coroutines import CallFailed
 from flaredb.server.pd import bounds as module
 from flaredb.server.pd.bounds import FORWARDED, ClientBounds, Form
+from flaredb.server.pd.data_kinds_query import Findings
 from flaredb.server.pd.kind_urls import KIND
-from flaredb.server.pd.store_survey import Findings
 from flaredb.wire.encoded_bounds import BOUNDS_KEY, ENCODED, PLAIN, ROUNDED_IDS
 from tests.pd.helpers import region
 

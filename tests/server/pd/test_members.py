@@ -132,7 +132,7 @@ async def test_a_member_that_leads_no_longer_frees_what_it_knew(
     async def back_up_if_due(_worker: backup_worker.BackupWorker) -> None:
         looked.set()
 
-    monkeypatch.setattr(backup_worker, "SETTLED_LOOKS", 1)
+    monkeypatch.setattr(backup_worker, "SETTLED_POLLS", 1)
     monkeypatch.setattr(backup_worker.BackupWorker, "back_up_if_due", back_up_if_due)
     async with calling(await members.await_leader()) as rig:
         await rig.bootstrap()

@@ -18,7 +18,7 @@ NO_LIMIT = 1 << 60
 
 
 class Rig(Net):
-    """``allowed``: how many more bytes the newest connection of each kind may carry. The test takes the looks."""
+    """``allowed``: how many more bytes the newest connection of each kind may carry. The test takes the polls."""
 
     async def start(self):
         self.port, self.tasks, self.hellos, self.allowed = (await self.server()).port, [], [], {}
@@ -75,7 +75,7 @@ class Rig(Net):
         self.out.send(TWO, [envelope])
         await eventually(lambda: self.has(envelope.region_id))
 
-    async def look(self, echo=0):
+    async def poll(self, echo=0):
         """One look. The timer of the next one is hours away, so round trips add nothing to the patience."""
         self.out.watch(lambda _store_id: echo, 100_000_000, self.measured.append)
         for _ in range(5):
@@ -112,7 +112,7 @@ async def test_a_connection_that_trickles_is_kept_and_its_regions_are_reported(r
     for _ in range(30):
         rig.allow(1)
         await eventually(lambda: rig.allowed[FrameKind.DATA_HELLO][0] <= 0)
-        await rig.look()
+        await rig.poll()
     assert (len(rig.hellos), rig.unreached) == (2, [])
     assert ((TWO, 2),) in [each.sending for each in rig.measured]
     assert list(rig.out.round_trips_ms()) == [TWO]
@@ -122,7 +122,7 @@ async def test_a_dead_data_connection_is_replaced_within_an_election_timeout_and
     await rig.start()
     rig.allow(0)
     for _ in range(6):
-        await rig.look()
+        await rig.poll()
     assert rig.unreached == [TWO]
     await rig.deliver(message(2, b"again"))
     assert rig.hellos == [FrameKind.HELLO, FrameKind.DATA_HELLO, FrameKind.DATA_HELLO]
@@ -133,16 +133,16 @@ async def test_a_link_to_a_quiet_store_is_pinged_only_after_it_was_used(rig):
     await rig.start()
     async with asyncio.timeout(HANG_S):
         while rig.out.in_use:
-            await rig.look(None)
+            await rig.poll(None)
     before = [left for (left,) in rig.allowed.values()]
     for _ in range(10):
-        await rig.look(None)
+        await rig.poll(None)
     assert [left for (left,) in rig.allowed.values()] == before
     assert list(rig.measured[-1].round_trips_ms) == [TWO]
     rig.allow(0)
     rig.out.send(TWO, [message(2, b"lost")])
     for _ in range(6):
-        await rig.look(None)
+        await rig.poll(None)
     assert rig.unreached == [TWO]
 
 
@@ -150,7 +150,7 @@ async def test_a_dead_control_connection_is_replaced_without_a_loss_of_appends(r
     await rig.start()
     rig.allow(0, FrameKind.HELLO)
     for _ in range(10):
-        await rig.look()
+        await rig.poll()
     assert not rig.out.connected()
     await rig.deliver(message(2, b"meanwhile"))
     await rig.deliver(message(3, kind=MessageType.MsgHeartbeat))
@@ -162,16 +162,16 @@ async def test_a_dead_control_connection_is_replaced_without_a_loss_of_appends(r
 async def test_appends_take_the_control_connection_only_while_no_data_connection_works(rig, new_data_bytes):
     await rig.start()
     rig.allow(0)
-    rig.new_data_bytes, looks = new_data_bytes, 0
+    rig.new_data_bytes, polls = new_data_bytes, 0
     while not rig.has(2):
-        assert (looks := looks + 1) < 1_000
+        assert (polls := polls + 1) < 1_000
         rig.out.send(TWO, [message(2, bytes(100 * KIB))])
-        await rig.look()
+        await rig.poll()
     rig.new_data_bytes = NO_LIMIT
     rig.allow(NO_LIMIT)
     while NO_LIMIT - rig.allowed[FrameKind.DATA_HELLO][0] < 100 * KIB:
         await rig.deliver(message(3, bytes(100 * KIB)))
-        await rig.look()
+        await rig.poll()
     assert rig.hellos.count(FrameKind.HELLO) == 1
 
 
@@ -179,18 +179,18 @@ async def test_appends_take_the_control_connection_only_while_no_data_connection
 async def test_data_connections_that_carry_only_a_few_bytes_get_neither_the_appends_nor_more_patience(rig):
     await rig.start()
     rig.allow(0)
-    rig.new_data_bytes, looks = KIB, 0
+    rig.new_data_bytes, polls = KIB, 0
     while not rig.has(2):
-        assert (looks := looks + 1) < 1_000
+        assert (polls := polls + 1) < 1_000
         rig.out.send(TWO, [message(2, bytes(100 * KIB))])
-        await rig.look()
+        await rig.poll()
     for reconnects in (2, 3):
         while rig.out.counters.reconnects < reconnects:
             await rig.deliver(message(3, kind=MessageType.MsgHeartbeat))
-            assert (looks := looks + 1) < 1_000
+            assert (polls := polls + 1) < 1_000
             await asyncio.sleep(0.005)
         for _ in range(20):
-            await rig.look()
+            await rig.poll()
         await rig.deliver(message(4, bytes(100 * KIB)))
 
 
@@ -199,7 +199,7 @@ async def test_an_older_store_gets_one_connection_with_whole_frames(rig, monkeyp
     monkeypatch.delattr("flaredb.wire.peers.peer_stream.PieceJoiner.add")
     monkeypatch.delattr("flaredb.server.peers.server._Inbound._confirm")
     await rig.start()
-    await rig.look()
+    await rig.poll()
     await rig.deliver(message(2, LARGE))
     assert (rig.hellos, rig.out.round_trips_ms()) == ([FrameKind.HELLO], {})
 
@@ -207,14 +207,14 @@ async def test_an_older_store_gets_one_connection_with_whole_frames(rig, monkeyp
 async def test_appends_follow_the_control_connection_to_a_store_that_went_back_to_an_older_release(rig, monkeypatch):
     await rig.start()
     for _ in range(12):
-        await rig.look()
+        await rig.poll()
     rig.allow(0)
     monkeypatch.setattr("flaredb.server.peers.server.EXTENDED_WELCOME", b"")
     rig.tasks[0].cancel()
     await eventually(lambda: not rig.out.connected())
     await rig.deliver(message(2, kind=MessageType.MsgHeartbeat))
     for _ in range(6):
-        await rig.look()
+        await rig.poll()
     await rig.deliver(message(3, b"to the older process"))
 
 

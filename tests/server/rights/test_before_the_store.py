@@ -11,12 +11,12 @@ import pytest
 from flaredb.model.client_limits import ClientLimit
 from flaredb.model.grants import Grant, Rights
 from flaredb.security.rights import Caller
-from flaredb.server.door import Security
+from flaredb.server.fair_queue import accounts, gate, limiter
 from flaredb.server.grpc.server import Http2Server
 from flaredb.server.kv.health import HealthService
 from flaredb.server.kv.service import KvService
+from flaredb.server.listener_access import Security
 from flaredb.server.rights.table import RightsTable
-from flaredb.server.turns import accounts, gate, limiter
 from flaredb.wire.pb import tikvpb_pb2
 from flaredb.wire.records import dump_record
 from tests.server.kv.test_split_scan import KEYS, OLD_CLIENT, SplitRegions, scanned

@@ -6,14 +6,14 @@ from flaredb.server.store.disk_waits import DiskWaits
 
 
 class Load:
-    """A thousand keys between two looks, and always some under way."""
+    """A thousand keys between two polls, and always some under way."""
 
     def __init__(self):
         self.waits, self.own_pages = DiskWaits(0), 0
 
-    def share_with_threads(self, pages, page_s, looks=200):
+    def share_with_threads(self, pages, page_s, polls=200):
         used = 0
-        for _ in range(looks):
+        for _ in range(polls):
             self.waits.note_keys(1_000)
             is_on = self.waits.are_long
             if is_on:
@@ -21,9 +21,9 @@ class Load:
                 self.waits.note_job(pages // 2, pages // 2 * page_s + 0.5)
             else:
                 self.own_pages += pages
-            self.waits.look(self.own_pages, is_on)
+            self.waits.poll(self.own_pages, is_on)
             used += is_on
-        return used / looks
+        return used / polls
 
 
 @pytest.mark.parametrize(
@@ -50,5 +50,5 @@ def test_threads_stay_while_the_disk_has_not_answered():
     load = Load()
     load.share_with_threads(1_000, 1e-3)
     load.waits.note_keys(1_000)
-    load.waits.look(load.own_pages, True)
+    load.waits.poll(load.own_pages, True)
     assert load.waits.are_long

@@ -59,7 +59,7 @@ async def test_the_store_serves_until_it_leads_nothing() -> None:
 async def test_the_store_serves_until_it_knows_the_results_of_its_writes(
     led: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("flaredb.server.store.node.HAND_OVER_LOOK_SECONDS", 0)
+    monkeypatch.setattr("flaredb.server.store.node.HAND_OVER_POLL_SECONDS", 0)
     parts = FakeParts(led)
     parts.awake[1] = SimpleNamespace(is_leader=False, proposals=SimpleNamespace(has_requests=lambda: True))
     handing = asyncio.ensure_future(node_with(parts, "10m").hand_over())
@@ -74,7 +74,7 @@ async def test_the_store_serves_until_it_knows_the_results_of_its_writes(
 
 @pytest.mark.parametrize("stalls", [False, True])
 async def test_the_store_sends_its_snapshots_while_they_progress(stalls: bool, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("flaredb.server.store.node.HAND_OVER_LOOK_SECONDS", 0)
+    monkeypatch.setattr("flaredb.server.store.node.HAND_OVER_POLL_SECONDS", 0)
     monkeypatch.setattr("flaredb.server.store.node.SNAPSHOT_STALL_SECONDS", 0)
     parts = FakeParts(0)
     parts.outgoing_snapshots.count = 1

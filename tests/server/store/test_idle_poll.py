@@ -19,21 +19,21 @@ from flaredb.store.messages import Effect, Reply, SendRaft, Sync
 from tests.server.loop_rig import Rig, reached, started_rig, turn
 
 WINDOW = 0.002
-LOOK_SECONDS = 0.00001
+POLL_SECONDS = 0.00001
 
 
 class Clockwork:
-    """A loop with a clock of its own; each look takes a hundredth of a millisecond, or what ``yielded_s`` says."""
+    """A loop with a clock of its own; each poll takes a hundredth of a millisecond, or what ``yielded_s`` says."""
 
     def __init__(self, window_s: float = WINDOW) -> None:
         self.now_s = 50.0
-        self.yielded_s = LOOK_SECONDS
-        self.looks = 0
+        self.yielded_s = POLL_SECONDS
+        self.polls = 0
         self._soon: list[Callable[[], None]] = []
         self.poll = IdlePoll(self._soon.append, window_s, lambda: self.now_s, self._yield_cpu)
 
     def _yield_cpu(self) -> None:
-        self.looks += 1
+        self.polls += 1
         self.now_s += self.yielded_s
 
     @property
@@ -67,9 +67,9 @@ class Clockwork:
 def test_a_caller_whose_next_request_comes_soon_finds_the_loop_awake() -> None:
     rig = Clockwork()
     rig.caller(SCORE_ENOUGH + 1, 0.0004)
-    looks = rig.looks
+    polls = rig.polls
     assert not rig.sleeps_after(WINDOW - 0.0002)
-    assert rig.looks - looks > 100
+    assert rig.polls - polls > 100
     assert rig.sleeps_after(0.001)
 
 
@@ -77,14 +77,14 @@ def test_the_first_calls_let_it_sleep() -> None:
     rig = Clockwork()
     rig.caller(SCORE_ENOUGH - 1, 0.0004)
     assert not rig.is_awake
-    assert rig.looks == 0
+    assert rig.polls == 0
     assert rig.poll.polled_s == 0.0
 
 
 def test_a_slow_caller_lets_it_sleep_between_requests_and_keeps_it_awake_for_the_answer() -> None:
     rig = Clockwork()
     rig.caller(3 * SCORE_MAX, 0.05)
-    assert rig.sleeps_after(2 * LOOK_SECONDS), "after an answer"
+    assert rig.sleeps_after(2 * POLL_SECONDS), "after an answer"
     rig.work(0.05, is_owed=True)
     assert rig.is_awake, "while the followers are asked"
 
@@ -105,9 +105,9 @@ def test_the_time_is_told() -> None:
     rig.caller(SCORE_MAX, 0.0004)
     before_s = rig.poll.polled_s
     rig.work(0.0005)
-    assert abs(rig.poll.polled_s - before_s - 0.0005) < 2 * LOOK_SECONDS
+    assert abs(rig.poll.polled_s - before_s - 0.0005) < 2 * POLL_SECONDS
     rig.work(1.0)
-    assert abs(rig.poll.polled_s - before_s - 0.0005 - WINDOW) < 2 * LOOK_SECONDS
+    assert abs(rig.poll.polled_s - before_s - 0.0005 - WINDOW) < 2 * POLL_SECONDS
 
 
 def test_a_core_that_others_keep_is_theirs_for_a_while_and_twice_as_long_each_time() -> None:
@@ -119,7 +119,7 @@ def test_a_core_that_others_keep_is_theirs_for_a_while_and_twice_as_long_each_ti
         assert rig.is_awake
         rig.sleeps_after(YIELD_SECONDS_MAX)
         assert not rig.is_awake
-        rested_s, rig.yielded_s = 0.0, LOOK_SECONDS
+        rested_s, rig.yielded_s = 0.0, POLL_SECONDS
         while not rig.is_awake:
             began_s = rig.now_s
             rig.work(0.001)
@@ -134,13 +134,13 @@ def test_waits_that_end_in_time_shorten_the_next_rest() -> None:
     for _ in range(8):
         rig.yielded_s = 2 * YIELD_SECONDS_MAX
         rig.sleeps_after(YIELD_SECONDS_MAX)
-        rig.yielded_s = LOOK_SECONDS
+        rig.yielded_s = POLL_SECONDS
         while not rig.is_awake:
             rig.work(0.001)
     rig.caller(10, 0.0004)
     rig.yielded_s = 2 * YIELD_SECONDS_MAX
     rig.sleeps_after(YIELD_SECONDS_MAX)
-    rig.yielded_s = LOOK_SECONDS
+    rig.yielded_s = POLL_SECONDS
     began_s = rig.now_s
     while not rig.is_awake:
         rig.work(0.001)
@@ -156,7 +156,7 @@ def test_what_many_bring_is_not_learnt_from() -> None:
     rig.caller(SCORE_MAX, 0.0004)
     assert rig.is_awake
     rig.poll.forget()
-    rig.sleeps_after(LOOK_SECONDS)
+    rig.sleeps_after(POLL_SECONDS)
     assert not rig.is_awake
 
 
@@ -164,7 +164,7 @@ def test_no_window_no_polling() -> None:
     rig = Clockwork(window_s=0.0)
     rig.caller(100, 0.0)
     assert not rig.is_awake
-    assert rig.looks == 0
+    assert rig.polls == 0
 
 
 @pytest.fixture

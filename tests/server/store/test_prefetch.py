@@ -68,7 +68,7 @@ class Rig:
 
 @pytest.fixture
 async def rig(monkeypatch):
-    monkeypatch.setattr(prefetch, "LOOK_SECONDS", 0)
+    monkeypatch.setattr(prefetch, "POLL_SECONDS", 0)
     monkeypatch.setattr(disk_waits, "WAIT_SECONDS_MIN", 0)
     made = Rig()
     yield made

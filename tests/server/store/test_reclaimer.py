@@ -24,7 +24,7 @@ from tests.engine.small_disk import SmallDisk
 from tests.server.pd_rig import until
 
 KEYS = [b"%04d" % number for number in range(400)]
-LOOK_S = 0.007
+POLL_S = 0.007
 OPTIONS = RocksOptions(sst_file_size_bytes=MIB)
 
 
@@ -55,7 +55,7 @@ def delete(engine, keys=(), span=None):
 @asynccontextmanager
 async def running(engine):
     failures = []
-    reclaimer = Reclaimer(engine, failures.append, look_seconds=LOOK_S)
+    reclaimer = Reclaimer(engine, failures.append, poll_seconds=POLL_S)
     reclaimer.start()
     try:
         async with asyncio.timeout(60):
@@ -103,12 +103,12 @@ async def test_files_that_are_mostly_alive_are_rewritten_only_on_request(engine)
 
 
 @pytest.fixture
-def looks(monkeypatch):
-    """The number of looks so far, and after which of them the files were examined."""
+def polls(monkeypatch):
+    """The number of polls so far, and after which of them the files were examined."""
     seen, sleep, reclaim = SimpleNamespace(count=0, examined=[]), asyncio.sleep, Reclaimer._reclaim
 
     async def counted(seconds):
-        seen.count += seconds == LOOK_S
+        seen.count += seconds == POLL_S
         await sleep(seconds)
 
     async def noted(self, is_calm):
@@ -122,33 +122,33 @@ def looks(monkeypatch):
 
 
 @pytest.mark.thorough
-async def test_rows_that_a_snapshot_holds_are_tried_ever_more_rarely_and_go_after_it(engine, looks):
+async def test_rows_that_a_snapshot_holds_are_tried_ever_more_rarely_and_go_after_it(engine, polls):
     async with running(engine):
         with engine.snapshot() as snapshot:
             delete(engine, span=(b"", None))
-            await until(lambda: len(looks.examined) >= 4)
-            assert [later - earlier for earlier, later in pairwise(looks.examined[:4])] == [2, 4, 8]
+            await until(lambda: len(polls.examined) >= 4)
+            assert [later - earlier for earlier, later in pairwise(polls.examined[:4])] == [2, 4, 8]
             assert snapshot.get(CF_DEFAULT, KEYS[0])
         await shrunk(engine, MIB)
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("how", ["as a range", "one by one", "while files are examined"])
-async def test_a_long_pause_ends_when_many_rows_are_deleted(engine, looks, monkeypatch, how):
+async def test_a_long_pause_ends_when_many_rows_are_deleted(engine, polls, monkeypatch, how):
     """A large store that has given replicas away reads for seconds, finds too little, and pauses for minutes."""
     monkeypatch.setattr(reclaimer_module, "PAUSE_PER_READING", 1e9)
     reclaim = Reclaimer._reclaim
 
     async def overtaken(self, is_calm):
         outcome = await reclaim(self, is_calm)
-        if len(looks.examined) == 1:
+        if len(polls.examined) == 1:
             delete(engine, KEYS[20:380])
         return outcome
 
     if how == "while files are examined":
         monkeypatch.setattr(Reclaimer, "_reclaim", overtaken)
     async with running(engine):
-        await until(lambda: looks.examined)
+        await until(lambda: polls.examined)
         if how == "as a range":
             delete(engine, span=(KEYS[20], KEYS[380]))
         elif how == "one by one":
@@ -156,10 +156,10 @@ async def test_a_long_pause_ends_when_many_rows_are_deleted(engine, looks, monke
         await shrunk(engine, 2 * MIB)
 
 
-async def test_what_a_busy_store_has_put_off_is_compacted_once_it_is_calm(engine, looks, monkeypatch):
+async def test_what_a_busy_store_has_put_off_is_compacted_once_it_is_calm(engine, polls, monkeypatch):
     monkeypatch.setattr(reclaimer_module, "PAUSE_PER_READING", 1e9)
     async with running(engine):
-        await until(lambda: looks.examined)
+        await until(lambda: polls.examined)
         batch = engine.batch()
         batch.put(CF_DEFAULT, b"large", bytes(2 * MIB))
         engine.write(batch)
@@ -168,15 +168,15 @@ async def test_what_a_busy_store_has_put_off_is_compacted_once_it_is_calm(engine
 
 
 @pytest.mark.thorough
-async def test_a_long_pause_goes_on_through_a_few_deletes(engine, looks, monkeypatch):
+async def test_a_long_pause_goes_on_through_a_few_deletes(engine, polls, monkeypatch):
     monkeypatch.setattr(reclaimer_module, "PAUSE_PER_READING", 1e9)
     tables = engine.tables(CF_DEFAULT)
     delete(engine, [table.first_key for table in tables])
     async with running(engine):
-        await until(lambda: looks.examined)
+        await until(lambda: polls.examined)
         delete(engine, [tables[0].last_key])
-        await until(lambda: looks.count > 20)
-    assert looks.examined == [1]
+        await until(lambda: polls.count > 20)
+    assert polls.examined == [1]
 
 
 @pytest.fixture
@@ -273,10 +273,10 @@ async def test_a_forced_compaction_goes_file_by_file_on_a_nearly_full_disk(engin
 
 async def test_a_forced_compaction_without_room_ends_if_files_begin_with_the_same_key(tmp_path, monkeypatch):
     """Files on level 0 do, if a row is written again and again."""
-    engine, looks = open_rocks(tmp_path, RocksOptions(level0_compaction_trigger_files=8)), iter(range(200))
+    engine, polls = open_rocks(tmp_path, RocksOptions(level0_compaction_trigger_files=8)), iter(range(200))
 
     def room_bytes(_self):
-        assert next(looks, None) is not None, "it goes on for ever, and the store does nothing else"
+        assert next(polls, None) is not None, "it goes on for ever, and the store does nothing else"
         return MIB // 8
 
     try:
@@ -287,7 +287,7 @@ async def test_a_forced_compaction_without_room_ends_if_files_begin_with_the_sam
             engine.flush()
         monkeypatch.setattr(Reclaimer, "_room_bytes", room_bytes)
         assert (await forced(engine)).lacking_bytes
-        assert next(looks, None) is not None
+        assert next(polls, None) is not None
     finally:
         engine.close()
 

@@ -85,8 +85,8 @@ def test_a_late_message_that_wakes_a_follower_leaves_it_with_a_leader(is_leader_
     assert MessageType.MsgRequestPreVote not in {each.message.msg_type for each in cluster.sent}
 
 
-def report_backlog(cluster, leader, looks):
-    for _ in range(looks):
+def report_backlog(cluster, leader, polls):
+    for _ in range(polls):
         leader.inbox.append(LinksMeasured({}, tuple((each, FOUND.id) for each in cluster.nodes.keys() - {leader.id})))
         cluster.run_for(200)
 

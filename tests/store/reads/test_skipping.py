@@ -10,7 +10,7 @@ from flaredb.engine.rocks_scan import Reader
 from flaredb.model.commands import DATA_CFS, PUT, TXN_LATEST, TxnRead
 from flaredb.store.reads import skipping, sparse_ranges, survey
 from flaredb.store.reads.empty_ranges import EmptyRanges
-from flaredb.store.reads.moment import DELETED_MAX, Moment
+from flaredb.store.reads.read_view import DELETED_MAX, ReadView
 from flaredb.store.reads.skipping import SkippingView
 from flaredb.txn import reads
 from flaredb.txn.commands import CollectGarbage, Commit, KvScan, Mutation, Op, Prewrite
@@ -60,19 +60,19 @@ class Table:
 
     def scan(self, command, between=lambda: None):
         """Reads the first chunk in the engine, and the others in a snapshot."""
-        moment = Moment(self.engine, DELETED_MAX)
-        view = SkippingView(self.engine, moment, self.sparse, command.version, lambda: None)
+        read_view = ReadView(self.engine, DELETED_MAX)
+        view = SkippingView(self.engine, read_view, self.sparse, command.version, lambda: None)
         slices = reads.read_slices(command, view)
         try:
             while True:
                 next(slices)
                 view.keep(*reads.encoded_bounds(command.start_key, command.end_key, (b"", b"")))
-                moment.keep()
+                read_view.keep()
                 between()
         except StopIteration as end:
             return end.value
         finally:
-            moment.close()
+            read_view.close()
 
 
 @pytest.fixture
@@ -87,7 +87,7 @@ def table(tmp_path):
 @pytest.mark.parametrize("seed", nightly_after(1, range(3)))
 def test_scans_find_the_same_whatever_happens_to_the_rows(table, monkeypatch, seed, surveys):
     table.surveys = surveys
-    for name, value in {"DELETES_PER_LOOK": 3, "EXPIRING_PER_LOOK": 3, "CHUNK_ROWS": 4, "LOOK_ROWS": 12}.items():
+    for name, value in {"DELETES_PER_PROBE": 3, "EXPIRING_PER_PROBE": 3, "CHUNK_ROWS": 4, "PROBE_ROWS": 12}.items():
         monkeypatch.setattr(survey, name, value)
     monkeypatch.setattr(sparse_ranges, "SIZE_BYTES_MAX", 20_000 if surveys else sparse_ranges.SIZE_BYTES_MAX)
     for name, value in {"LIVE_MAX": 12, "END_KEYS": 2, "GONE_MAX": 30, "RANGES_MAX": 8}.items():

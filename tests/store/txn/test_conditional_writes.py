@@ -7,7 +7,7 @@ import pytest
 from flaredb.model.commands import TxnRead
 from flaredb.model.features import STORE_VERSION
 from flaredb.model.modify import Action
-from flaredb.store.reads.moment import Moment
+from flaredb.store.reads.read_view import ReadView
 from flaredb.txn.answers import Abort, ConflictReason, PrewriteAnswer
 from flaredb.txn.commands import ConditionalWrite, KvScan, Mutation, Op, PessimisticRollback
 from flaredb.txn.terms import Change, RangeCondition, RowsDigest, Terms, ValueCondition
@@ -129,9 +129,9 @@ def test_a_condition_skips_deleted_rows_but_none_that_came_back(rig, monkeypatch
     rig.do(write(ConditionalWrite(deletes, deletes[0].key, *timestamps(rig, 1), 0, try_one_pc=True)))
     first, second, third = timestamps(rig, 3)
     assert not rig.do(TxnRead(KvScan(b"task/", b"task/z", 1, first))).pairs
-    terms, passed, scan = empty(b"task/"), [], Moment.scan
+    terms, passed, scan = empty(b"task/"), [], ReadView.scan
     terms.ranges[0].reverse = reverse
-    monkeypatch.setattr(Moment, "scan", lambda *a, **k: (passed.append(row) or row for row in scan(*a, **k)))
+    monkeypatch.setattr(ReadView, "scan", lambda *a, **k: (passed.append(row) or row for row in scan(*a, **k)))
     assert rig.do(conditional(first, KEY, b"v", terms)).one_pc_commit_ts
     assert len(passed) < 10
 

@@ -13,7 +13,7 @@ from flaredb.model.errors import StaleCommand
 from flaredb.model.orders import TransferLeader
 from flaredb.store.messages import RequestsReceived
 from flaredb.store.txn import referring
-from flaredb.txn import witnesses
+from flaredb.txn import evidence_keys
 from flaredb.txn.commands import BatchRollback, CheckSecondaryLocks, CheckTxnStatus, CollectGarbage, ScanLock
 from flaredb.txn.doubts import InDoubt
 from flaredb.txn.rows import encode_key
@@ -27,7 +27,7 @@ def deletion():
 @pytest.fixture
 def large(monkeypatch):
     """A rig, and the deletion of a large range that is with the referee."""
-    monkeypatch.setattr(witnesses, "SMALL_ROWS_MAX", 1)
+    monkeypatch.setattr(evidence_keys, "SMALL_ROWS_MAX", 1)
     rig, command = Rig(), deletion()
     rig.put(b"b", b"c")
     assert isinstance(rig.do(command), InDoubt)
@@ -51,7 +51,7 @@ def test_records_outlive_their_values_until_garbage_collection():
 
 
 def test_a_range_of_a_few_long_values_is_large_too(monkeypatch):
-    monkeypatch.setattr(witnesses, "SMALL_VALUES_BYTES_MAX", 1_000)
+    monkeypatch.setattr(evidence_keys, "SMALL_VALUES_BYTES_MAX", 1_000)
     rig, command = Rig(), deletion()
     rig.put(b"b", b"c", value=bytes(600))
     assert isinstance(rig.do(command), InDoubt)
@@ -123,7 +123,7 @@ def test_an_async_commit_survives_if_its_primary_is_locked_after_the_search(larg
 @pytest.mark.parametrize("is_large", [False, True])
 @pytest.mark.parametrize("elsewhere", [False, True])
 def test_an_attempt_that_its_retry_has_overtaken_deletes_nothing(is_large, elsewhere, monkeypatch):
-    monkeypatch.setattr(witnesses, "SMALL_ROWS_MAX", 1 if is_large else 100)
+    monkeypatch.setattr(evidence_keys, "SMALL_ROWS_MAX", 1 if is_large else 100)
     rig, retry = Rig(), deletion()
     first = rig.leader
 

@@ -147,7 +147,7 @@ def test_the_ranges_are_bounded(rig, monkeypatch):
 
 
 def test_commits_elsewhere_do_not_look_through_the_ranges_for_ever(rig, monkeypatch):
-    monkeypatch.setattr(single_gets, "LOOKS_BEFORE_ASKING", 10)
+    monkeypatch.setattr(single_gets, "CHECKS_BEFORE_ASKING", 10)
     assert all(rig.do(page(b"a%d" % n, b"b")).is_remembered for n in range(5))
     for _ in range(3):
         assert rig.do(prewrite(rig.take_ts(), KEY, try_one_pc=True)).one_pc_commit_ts

@@ -8,7 +8,7 @@ from flaredb.model.errors import AnswerTooLarge, ServerIsBusy
 from flaredb.model.features import STORE_VERSION
 from flaredb.model.limits import KIB
 from flaredb.model.modify import Action
-from flaredb.server.turns.work import answer_bytes
+from flaredb.server.fair_queue.work import answer_bytes
 from flaredb.store.state import Clients
 from flaredb.txn import reads, versions
 from flaredb.txn.commands import BatchRollback, PessimisticRollback

@@ -222,7 +222,7 @@ def test_a_command_does_not_wait_for_the_entry_under_way(cause: str) -> None:
     assert last_index(rig) == before + 1
 
 
-@pytest.mark.parametrize("reason", ["TURN", "TIMESTAMP", "COMMIT", "EMPTY_LOG", "PARTS"])
+@pytest.mark.parametrize("reason", ["LATCHES", "TIMESTAMP", "COMMIT", "EMPTY_LOG", "PARTS"])
 def test_every_wait_expires_with_its_reason(reason: str) -> None:
     rig = Rig(CONFIG.changed(read_timeout_ms=100))
     ts, _ = locked_async(rig, OTHER)
@@ -233,7 +233,7 @@ def test_every_wait_expires_with_its_reason(reason: str) -> None:
     rig.ask(write(BatchRollback([OTHER], ts)))
     rig.round()
     command = {
-        "TURN": prewrite(rig.take_ts(), KEY),
+        "LATCHES": prewrite(rig.take_ts(), KEY),
         "TIMESTAMP": prewrite(rig.take_ts(), b"got", try_one_pc=True),
         "COMMIT": TxnRead(KvGet(KEY, rig.take_ts())),
         "EMPTY_LOG": TxnDelete(b"", b""),

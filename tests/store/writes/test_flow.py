@@ -14,7 +14,7 @@ from flaredb.model.ids import RegionId, StoreId
 from flaredb.raft import MessageType
 from flaredb.store.messages import SyncDone
 from flaredb.store.settings import FlowControlConfig
-from flaredb.store.writes.flow import IDLE_LOOK_MS, LOOK_INTERVAL_MS, FlowControl, admitted_share
+from flaredb.store.writes.flow import IDLE_POLL_MS, POLL_INTERVAL_MS, FlowControl, admitted_share
 from tests.store.harness import CONFIG, Cluster, Node, put, region
 
 REGION = region(1)
@@ -73,7 +73,7 @@ def test_large_writes_do_not_get_small_ones_refused_unless_all_are() -> None:
     assert any(flow.refuses(0, 100) for _ in range(1000))
     assert not all(flow.refuses(0, 1 << 20) for _ in range(10))
     engine.backlog = Pressure(10)
-    assert flow.refuses(LOOK_INTERVAL_MS, 100)
+    assert flow.refuses(POLL_INTERVAL_MS, 100)
 
 
 def test_the_engine_is_asked_now_and_then_and_only_for_writes() -> None:
@@ -81,11 +81,11 @@ def test_the_engine_is_asked_now_and_then_and_only_for_writes() -> None:
     flow = FlowControl(LIMITS, engine, 0)
     assert not flow.refuses(0)
     engine.backlog = Pressure(10)
-    assert not flow.refuses(LOOK_INTERVAL_MS - 1)
-    assert flow.refuses(LOOK_INTERVAL_MS)
+    assert not flow.refuses(POLL_INTERVAL_MS - 1)
+    assert flow.refuses(POLL_INTERVAL_MS)
     assert (flow.share, flow.backoff_ms) == (0.0, 1_000)
     engine.backlog = Pressure()
-    assert not flow.refuses(2 * LOOK_INTERVAL_MS)
+    assert not flow.refuses(2 * POLL_INTERVAL_MS)
     assert (flow.share, flow.backoff_ms) == (1.0, 100)
 
 
@@ -101,7 +101,7 @@ def make_cluster(**settings: Any) -> tuple[Cluster, Node]:
 def test_an_engine_that_is_behind_gets_no_writes_and_serves_reads() -> None:
     cluster, leader = make_cluster()
     leader.engine.backlog = Pressure(unflushed_memtables=10)
-    cluster.run_for(LOOK_INTERVAL_MS)
+    cluster.run_for(POLL_INTERVAL_MS)
     answer = cluster.put(REGION, b"a", b"2")
     assert isinstance(answer, ServerIsBusy)
     assert answer.backoff_ms == 1_000
@@ -110,7 +110,7 @@ def test_an_engine_that_is_behind_gets_no_writes_and_serves_reads() -> None:
     assert leader.store.is_busy, "PD is told"
     assert cluster.get(REGION, b"a") == b"1"
     leader.engine.backlog = Pressure()
-    cluster.run_for(LOOK_INTERVAL_MS)
+    cluster.run_for(POLL_INTERVAL_MS)
     assert cluster.put(REGION, b"a", b"2") is None
 
 
@@ -241,9 +241,9 @@ def test_a_store_without_writes_is_busy_only_while_its_engine_is_behind() -> Non
     made = Cluster([REGION])
     leader = made.await_leader(1)
     leader.engine.backlog = Pressure(level0_files=1_000)
-    made.run_for(LOOK_INTERVAL_MS)
+    made.run_for(POLL_INTERVAL_MS)
     assert isinstance(made.put(REGION, b"k", b"v"), ServerIsBusy)
-    made.run_for(2 * IDLE_LOOK_MS)
+    made.run_for(2 * IDLE_POLL_MS)
     assert leader.store.is_busy
     leader.engine.backlog = Pressure()
-    made.run_until(lambda: not leader.store.is_busy, 2 * IDLE_LOOK_MS)
+    made.run_until(lambda: not leader.store.is_busy, 2 * IDLE_POLL_MS)

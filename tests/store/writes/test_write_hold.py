@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from flaredb.store.writes.hold import HOLD_MS_MAX, HoldState, HoldWrites, LookAtHold, ReleaseWrites
+from flaredb.store.writes.hold import HOLD_MS_MAX, CheckHold, HoldState, HoldWrites, ReleaseWrites
 from tests.store.harness import Cluster, put, region
 from tests.store.replicas.test_recovery import ask
 from tests.store.txn.rig import KEY, Rig, commit, prewrite
@@ -26,7 +26,7 @@ def test_writes_wait_and_reads_go_on_until_the_hold_is_released() -> None:
     assert token not in leader.answers
     assert made.get(R1, b"a") == b"1"
     assert made.get(R1, b"b") is None
-    state: HoldState = ask(made, leader, LookAtHold())
+    state: HoldState = ask(made, leader, CheckHold())
     assert (state.is_held, state.busy, [led.region.id for led in state.led]) == (True, (), [1])
     assert ask(made, leader, ReleaseWrites()) is True
     made.run_until(lambda: token in leader.answers, limit_ms=100)
@@ -55,9 +55,9 @@ def test_a_region_whose_log_is_not_applied_is_busy() -> None:
     made.send(leader, R1, put(b"b", b"2"))
     made.round()
     assert ask(made, leader, HoldWrites(1_000))
-    assert ask(made, leader, LookAtHold()).busy == (1,)
+    assert ask(made, leader, CheckHold()).busy == (1,)
     made.drop = lambda envelope: False
-    made.run_until(lambda: not ask(made, leader, LookAtHold()).busy)
+    made.run_until(lambda: not ask(made, leader, CheckHold()).busy)
 
 
 def test_transactions_wait_too() -> None:
@@ -67,7 +67,7 @@ def test_transactions_wait_too() -> None:
     token = made.ask(prewrite(start, KEY))
     made.run_for(200)
     assert token not in made.leader.answers
-    assert not ask(made, made.leader, LookAtHold()).busy
+    assert not ask(made, made.leader, CheckHold()).busy
     assert ask(made, made.leader, ReleaseWrites()) is True
     made.run_until(lambda: token in made.leader.answers, limit_ms=100)
     later = made.take_ts()

@@ -15,9 +15,9 @@ _HERE = "flaredb.cli.backup"
     context_settings={"help_option_names": ["-h", "--help"]},
     places={
         "create": (f"{_HERE}.create:create", "back up all data, as of one moment"),
-        "list": (f"{_HERE}.look:list_backups", "list the backups in a location"),
-        "show": (f"{_HERE}.look:show", "show the time, range and size of a backup"),
-        "verify": (f"{_HERE}.look:verify", "read a backup and verify its checksums"),
+        "list": (f"{_HERE}.inspecting:list_backups", "list the backups in a location"),
+        "show": (f"{_HERE}.inspecting:show", "show the time, range and size of a backup"),
+        "verify": (f"{_HERE}.inspecting:verify", "read a backup and verify its checksums"),
         "restore": (f"{_HERE}.restore:restore", "write a backup into a cluster"),
         "abandon": (f"{_HERE}.abandon:abandon", "give up a restore that was interrupted"),
     },

@@ -10,7 +10,7 @@ from typing import Any, Literal
 
 import click
 
-from flaredb.backup.choice import Choice, Moment, choose, exact_time, has_hole_after, span_of
+from flaredb.backup.choice import Choice, RestorePoint, choose, exact_time, has_hole_after, span_of
 from flaredb.backup.live_rows import KINDS, other_backup
 from flaredb.backup.manifest import BackupDamaged, Manifest, all_chunks
 from flaredb.backup.new_prefix import NewPrefix
@@ -36,18 +36,18 @@ from flaredb.status.damage import damage_troubles
 from flaredb.status.pd_http import PdRefused, PdUnreachable
 
 
-class _Moment(click.ParamType[Moment]):
+class _RestorePointType(click.ParamType[RestorePoint]):
     """A time, a timestamp of PD, or "latest"."""
 
     name = "time"
 
-    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Moment:
-        if isinstance(value, Moment):
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> RestorePoint:
+        if isinstance(value, RestorePoint):
             return value
         if value == "latest":
-            return Moment("latest")
+            return RestorePoint("latest")
         if re.fullmatch("[1-9][0-9]{17}", value):
-            return Moment("timestamp", int(value))
+            return RestorePoint("timestamp", int(value))
         try:
             ts = timestamp_of(value)
             if not 0 < ts < 2**63:
@@ -58,7 +58,7 @@ class _Moment(click.ParamType[Moment]):
                 param,
                 ctx,
             )
-        return Moment("time", ts)
+        return RestorePoint("time", ts)
 
 
 @click.command("restore", cls=CommonCommand)
@@ -68,7 +68,7 @@ class _Moment(click.ParamType[Moment]):
 @click.option(
     "--as-of",
     metavar="TIME",
-    type=_Moment(),
+    type=_RestorePointType(),
     help='restore the database as it was at this time, such as "2026-12-24 18:30 UTC", "3h ago" or a timestamp; '
     "latest: the newest state of the database and of raw data",
 )
@@ -91,7 +91,7 @@ def restore(
     place: str,
     backup_id: str,
     bounds: Bounds,
-    as_of: Moment | None,
+    as_of: RestorePoint | None,
     into_prefix: bytes | None,
     cluster: int | None,
     branch: int | None,

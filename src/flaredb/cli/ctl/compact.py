@@ -16,7 +16,7 @@ from flaredb.security.tls import Tls
 from flaredb.status.pd_answers import Store
 from flaredb.wire.admin import NO_COMMAND, Compact
 
-LOOK_SECONDS = 0.2
+POLL_SECONDS = 0.2
 
 
 @click.command(cls=CommonCommand, short_help="give back the disk space of deleted rows now")
@@ -51,7 +51,7 @@ async def _compact(store: Store, tls: Tls) -> tuple[int, int, str]:
         async with StoreAdmin(store.address, tls) as admin:
             first = last = await admin.call(Compact(begin=True))
             while last.is_running:
-                await asyncio.sleep(LOOK_SECONDS)
+                await asyncio.sleep(POLL_SECONDS)
                 last = await admin.call(Compact(begin=False))
     except FlareDBError as error:
         return (

@@ -58,7 +58,7 @@ def order_and_wait(pd: Pd, body: dict[str, Any], timeout_s: float, clock: Clock 
     if isinstance(accepted, dict) and "warning" in accepted:
         echo(f"flaredb: warning: {accepted['warning']}", err=True)
 
-    def look() -> tuple[str, str, list[int]]:
+    def poll() -> tuple[str, str, list[int]]:
         # During an upgrade, the member that leads now may be older than the one that took the order.
         if isinstance(accepted, dict) and (order := _if_known(lambda: pd.get(f"/orders/{accepted['id']}"))):
             return order["status"], order["reason"], order["unfinished_regions"] or [region_id]
@@ -67,7 +67,7 @@ def order_and_wait(pd: Pd, body: dict[str, Any], timeout_s: float, clock: Clock 
         return *find_outcome(pd, body, before, earlier), [region_id]
 
     name, end_s = body["name"], clock.now_s() + timeout_s
-    while (outcome := asked_again(look, clock))[0] == OrderStatus.RUNNING and clock.now_s() < end_s:
+    while (outcome := asked_again(poll, clock))[0] == OrderStatus.RUNNING and clock.now_s() < end_s:
         clock.pause(POLL_S / 5)
     status, reason, left = outcome
     match status:
@@ -122,7 +122,7 @@ def wait_for_tombstone(
     found: dict[str, Any] = {}
     left = 0
 
-    def look() -> dict[int, int]:
+    def poll() -> dict[int, int]:
         nonlocal found, left
         answer = _if_known(lambda: pd.store(store_id))
         if answer is None or answer.state == "Tombstone":
@@ -133,7 +133,7 @@ def wait_for_tombstone(
             raise CtlFailed(f"store {store_id} is {state} again with {count(left, 'region')}: the drain was cancelled")
         return {store_id: left}
 
-    if not follow_drain(pd, look, timeout_s, tell, clock or Clock()):
+    if not follow_drain(pd, poll, timeout_s, tell, clock or Clock()):
         raise CtlFailed(
             f"store {store_id} still has {count(left, 'region')} after {duration_text(timeout_s)}; the drain "
             f"continues: check it with store {store_id} or why store {store_id}"
@@ -142,13 +142,13 @@ def wait_for_tombstone(
 
 
 def follow_drain(
-    pd: Pd, look: Callable[[], dict[int, int]], timeout_s: float, tell: Callable[[DrainProgress], None], clock: Clock
+    pd: Pd, poll: Callable[[], dict[int, int]], timeout_s: float, tell: Callable[[DrainProgress], None], clock: Clock
 ) -> bool:
-    """Wait until ``look``, which counts the regions by store, finds no store. False if that takes too long."""
+    """Wait until ``poll``, which counts the regions by store, finds no store. False if that takes too long."""
     began_s = changed_s = clock.now_s()
     samples: deque[tuple[float, int]] = deque()
     most, why = 0, ""
-    while stores := asked_again(look, clock):
+    while stores := asked_again(poll, clock):
         now_s, left = clock.now_s(), sum(stores.values())
         most = max(most, left)
         if samples and samples[-1][1] != left:

@@ -194,14 +194,14 @@ def _advertised(subject: Subject, stores: list[Store], pd: Pd, running: bool) ->
     hosts = {_host(item.address) for item in stores} | {*pd.hosts}
     others = {host for host in hosts if not Address(host, 0).is_wildcard and not is_own_host(host)}
     own = observe.own_address_towards(min(others)) if others else ""
-    looks = [_look(setting, address, running) for setting, address in subject.advertised.items()]
-    findings = [addresses.judge_advertised(look, others, own, running) for look in looks]
-    alone = all(look.is_loopback for look in looks)
+    examined = [_examine_address(setting, address, running) for setting, address in subject.advertised.items()]
+    findings = [addresses.judge_advertised(each, others, own, running) for each in examined]
+    alone = all(each.is_loopback for each in examined)
     summary = "local to this machine, like all processes that use it" if alone else "can be reached"
     yield from _bad_or_summary(findings, "advertise", f"{', '.join(subject.advertised.values())}: {summary}")
 
 
-def _look(name: str, address: str, dial: bool) -> Advertised:
+def _examine_address(name: str, address: str, dial: bool) -> Advertised:
     host, is_wildcard = _host(address), Address.given(address).is_wildcard
     dialled = observe.dial(address) if dial and not is_wildcard else Dialled.NOT_TRIED
     return Advertised(name, address, dialled, is_loopback(host), is_own_host(host))
@@ -223,9 +223,9 @@ def _members(stores: list[Store], pd: Pd, majority_lost: bool, silent: frozenset
     spread = len(hosts) > 1 and not all(map(is_loopback, hosts))
     findings = []
     for item in stores:
-        looks = [_look(name, address, True) for name, address in _addresses(item)]
-        findings += addresses.judge_store(item.id, looks, afar, spread, majority_lost)
-        if item.id in silent and all(look.dialled == Dialled.CONNECTED for look in looks):
+        examined = [_examine_address(name, address, True) for name, address in _addresses(item)]
+        findings += addresses.judge_store(item.id, examined, afar, spread, majority_lost)
+        if item.id in silent and all(each.dialled == Dialled.CONNECTED for each in examined):
             findings.append(problem("reach", f"store {item.id} accepts connections but does not respond", CHECK_SILENT))
         findings += _store_disk(item)
     yield from _bad_or_summary(

@@ -24,8 +24,8 @@ NOUNS = {PLAIN: "raw key", TXN: "database key"}
 COUNTED_MAX = 10_000
 """For a question or a note, keys are counted up to this number; beyond it the text says "more than"."""
 
-LOOK_S = 2.0
-"""Default deadline of a look at the other kind, which locks can delay."""
+PROBE_S = 2.0
+"""Default deadline of a probe of the other kind, which locks can delay."""
 
 
 def kind_options(function: Callable[..., Any]) -> Callable[..., Any]:
@@ -89,7 +89,7 @@ async def report_left_out(call: Call, kind: str, verb: str, bounds: Bounds, keys
     """Say on standard error if the range, or ``keys``, has data of a ``kind`` that was not ``verb`` ("counted")."""
     if call.is_in_transaction or call.cf not in (None, "default"):
         return
-    brief = Call(call.client, call.session, None, call.timeout_s or LOOK_S)
+    brief = Call(call.client, call.session, None, call.timeout_s or PROBE_S)
     advice = f"use --data {'database' if kind == TXN else 'raw'} or --all-kinds"
     try:
         found = len(await _present(brief, kind, keys)) if keys else await count_some(brief, kind, bounds)
@@ -110,8 +110,8 @@ async def _present(call: Call, kind: str, keys: Sequence[bytes]) -> list[bytes]:
 
 
 def _other_kind(call: Call, is_txn: bool) -> tuple[Call, str, str]:
-    """For a look at the kind that a command does not use: a call, that kind, and how a user gets at it."""
-    brief = Call(call.client, call.session, None, call.timeout_s or LOOK_S)
+    """For a probe of the kind that a command does not use: a call, that kind, and how a user gets at it."""
+    brief = Call(call.client, call.session, None, call.timeout_s or PROBE_S)
     if not is_txn:
         return brief, TXN, f"use --data database, or set {DATA_VARIABLE}=database"
     if call.is_in_transaction:

@@ -11,7 +11,7 @@ import click
 
 from flaredb.cli.grammar import DATA_VARIABLE
 from flaredb.cli.kv.calls import Bounds, Call
-from flaredb.cli.kv.kinds import LOOK_S, warn_of_directories
+from flaredb.cli.kv.kinds import PROBE_S, warn_of_directories
 from flaredb.cli.terminal import warn
 from flaredb.model.errors import FlareDBError
 
@@ -65,9 +65,9 @@ async def _is_database_used(call: Call, keys: Sequence[bytes]) -> bool:
     db = call.database
     with suppress(FlareDBError):
         # The key comes first, because the client may have no right to scan.
-        if keys and await db.get(keys[0], timeout=_look_s(call)) is not None:
+        if keys and await db.get(keys[0], timeout=_probe_s(call)) is not None:
             return True
-        timeout_s = min(SEARCH_S, _look_s(call)) if keys else _look_s(call)
+        timeout_s = min(SEARCH_S, _probe_s(call)) if keys else _probe_s(call)
         return bool([key async for key in db.scan(keys_only=True, limit=1, timeout=timeout_s)])
     return False
 
@@ -77,7 +77,7 @@ async def _ends(call: Call, bounds: Bounds) -> list[bytes]:
     keys = [bound for name, bound in bounds.items() if bound and name != "end"]
     with suppress(FlareDBError):
         for reverse in (False, True):
-            found = call.database.scan(**bounds, reverse=reverse, keys_only=True, limit=1, timeout=_look_s(call))
+            found = call.database.scan(**bounds, reverse=reverse, keys_only=True, limit=1, timeout=_probe_s(call))
             keys += [key async for key in found]
     return keys
 
@@ -94,9 +94,9 @@ async def _tables_of(call: Call, keys: Sequence[bytes], view: bytes | None) -> l
         if layout is not None and layout.prefix != view
     }
     with suppress(FlareDBError):  # without an answer, the form of the keys decides
-        names = {key: names[key] for key in await call.database.get_dict(names, timeout=_look_s(call))}
+        names = {key: names[key] for key in await call.database.get_dict(names, timeout=_probe_s(call))}
     return sorted(set(names.values()))
 
 
-def _look_s(call: Call) -> float:
-    return min(call.timeout_s or LOOK_S, LOOK_S)
+def _probe_s(call: Call) -> float:
+    return min(call.timeout_s or PROBE_S, PROBE_S)

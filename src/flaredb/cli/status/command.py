@@ -31,13 +31,13 @@ def status(session: Session, watch: bool) -> int:
     """
     session.pd  # noqa: B018  # refuse an invalid address before anything else
     if not watch:
-        facts, verdict = look(session)
+        facts, verdict = assess(session)
         _print(session, facts, verdict)
         return int(verdict.level)
     return _watch(session)
 
 
-def look(session: Session) -> tuple[ClusterFacts | None, Verdict]:
+def assess(session: Session) -> tuple[ClusterFacts | None, Verdict]:
     """Collect the facts and judge them. The facts are None if PD does not answer."""
     from flaredb.status.gather import check_health
     from flaredb.status.pd_http import PdRefused, PdUnreachable
@@ -84,7 +84,7 @@ def _watch(session: Session) -> int:
 
     said = ""
     while True:
-        facts, verdict = look(session)
+        facts, verdict = assess(session)
         if sys.stdout.isatty() and session.form in ("", "table"):
             click.clear()
             echo(f"{time.strftime('%H:%M:%S')}  every {WATCH_S:g} s, Ctrl-C quits\n")

@@ -88,8 +88,8 @@ class BackupSchedule:
             max(0, self._tso().offset.physical_ms(wall_ms - self.window_ms)) << LOGICAL_BITS if self.window_ms else 0
         )
         log = record.log, record.claimed_ts, since, own.is_copy
-        is_rival = own.forked_place or own.left_place
-        acknowledged_ts = 0 if is_rival else max(own.acknowledged_ts, own.branch)  # 0.6 has saved no time
+        is_competitor = own.forked_place or own.left_place
+        acknowledged_ts = 0 if is_competitor else max(own.acknowledged_ts, own.branch)  # 0.6 has saved no time
         history = own.branch, own.claims, acknowledged_ts, own.ancestors
         return BackupWriter(cluster_id, own.timeline, self.has_used_place, *(log + history))
 

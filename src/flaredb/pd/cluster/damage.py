@@ -1,6 +1,6 @@
 """Records damaged stores, and lets one at a time be replaced (ADR 103).
 
-The turn is durable before a store hears of it. It lasts until no region has a replica on that store, or the store
+The clearance is durable before a store hears of it. It lasts until no region has a replica on that store, or the store
 itself gives it back.
 """
 
@@ -82,8 +82,8 @@ class DamagedStores:
         """A store that has come back with an empty disk counts too."""
         for store in self._stores:
             store_id, damage = store.meta.id, self.records.get(store.meta.id)
-            has_turn = damage is not None and not damage.obstacle and not damage.healed_ms
-            if store_id != asking and (has_turn or store.is_replaced) and self._has_replicas(store_id):
+            has_clearance = damage is not None and not damage.obstacle and not damage.healed_ms
+            if store_id != asking and (has_clearance or store.is_replaced) and self._has_replicas(store_id):
                 return f"store {store_id} is being replaced first"
         return ""
 

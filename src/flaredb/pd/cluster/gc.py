@@ -33,7 +33,7 @@ INTERVAL_MS_MAX = 10 * 60_000
 RENEWAL_S = 60
 """Time for the owners of barriers to renew them after PD was away or the time has leapt."""
 
-CLIENT_TURN_MS = 25 * 3_600_000
+CLIENT_TAKEOVER_MS = 25 * 3_600_000
 """After a client has moved a safe point, PD begins no round for this long. It covers a daily job."""
 
 GO_CLIENT_LIFE_MS = 3 * 3_600_000
@@ -150,7 +150,7 @@ class GcSafePoints:
         life_ms = self.life_ms(life_ms, now_ms)
         interval_ms = min(life_ms, INTERVAL_MS_MAX)
         if 0 < self._client_until_ms <= wall_ms:
-            self._end_turn_of_client()
+            self._end_client_takeover()
         is_paused = _is_within(self._paused_ms, interval_ms, now_ms) or _is_within(self._leapt_ms, life_ms, now_ms)
         if life_ms == 0 or is_paused or self._client_until_ms or newest_ms << LOGICAL_BITS <= self._gc:
             return None
@@ -166,14 +166,14 @@ class GcSafePoints:
             raise _invalid(f"safe point {target} lies in the future; take it from PD's timestamps")
         if target:
             self.holders[GC_WORKER] = holder
-        if target and self._client_until_ms != wall_ms + CLIENT_TURN_MS:
-            self._client_until_ms = wall_ms + CLIENT_TURN_MS
+        if target and self._client_until_ms != wall_ms + CLIENT_TAKEOVER_MS:
+            self._client_until_ms = wall_ms + CLIENT_TAKEOVER_MS
             self._write()
 
     def _is_future(self, ts: int, wall_ms: int) -> bool:
         return ts >> LOGICAL_BITS > max(self._tso.physical_ms, self.offset.physical_ms(wall_ms))
 
-    def _end_turn_of_client(self) -> None:
+    def _end_client_takeover(self) -> None:
         self._client_until_ms = 0
         self._write()
 
@@ -250,9 +250,9 @@ class GcSafePoints:
         return _shown(name, barriers[name], now_s)
 
     def delete_barrier(self, name: bytes, wall_ms: int) -> GcBarrier | None:
-        """Remove a barrier. Returns it; None if there was none. The name gc_worker ends a client's turn."""
+        """Remove a barrier. Returns it; None if there was none. The name gc_worker ends a client's takeover."""
         if name == GC_WORKER and self._client_until_ms:
-            self._end_turn_of_client()
+            self._end_client_takeover()
             return GcBarrier(GC_WORKER, self._txn, FOREVER_S)
         now_s = wall_ms // 1_000
         barriers = self._in_force(now_s)

@@ -322,7 +322,7 @@ class ChangePolicy:
     author: str
     description: str
     settles: bool = False
-    """The result also replaces the policy's rivals."""
+    """The result also replaces the conflicting policies."""
 
 
 @dataclass(frozen=True, slots=True)

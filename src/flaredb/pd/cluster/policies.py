@@ -6,8 +6,16 @@ from flaredb.model.cluster import StoreMeta
 from flaredb.model.features import Feature, Features
 from flaredb.model.grants import RIGHTS, Rights
 from flaredb.pd.cluster.messages import ChangePolicy, PdBusy, PdError, PdErrorKind
-from flaredb.pd.cluster.state import POLICIES_KEY, POLICIES_UNSURE_KEY, RIVALS_KEY, PdState
-from flaredb.wire.policies import ANCESTORS_MAX, NO_POLICY, POLICY_BYTES_MAX, Exchange, Policies, Policy, Rival
+from flaredb.pd.cluster.state import CONFLICTING_POLICIES_KEY, POLICIES_KEY, POLICIES_UNSURE_KEY, PdState
+from flaredb.wire.policies import (
+    ANCESTORS_MAX,
+    NO_POLICY,
+    POLICY_BYTES_MAX,
+    ConflictingPolicy,
+    Exchange,
+    Policies,
+    Policy,
+)
 from flaredb.wire.records import load_record
 
 SURE_AFTER_MS = 10_000
@@ -20,13 +28,13 @@ UNSETTLED = "PD and some stores have conflicting rights or limits: `flaredb stat
 class PdPolicies:
     """Invariant: a policy is replaced only by one that descends from it.
 
-    Nothing is changed while it has rivals, or before a rebuilt PD has heard the stores.
+    Nothing is changed while conflicting policies exist, or before a rebuilt PD has heard the stores.
     """
 
     def __init__(self, state: PdState) -> None:
         self._state = state
         self.all: Policies = state.read(POLICIES_KEY, Policies) or {}
-        self.rivals: list[Rival] = state.read(RIVALS_KEY, list[Rival]) or []
+        self.conflicting: list[ConflictingPolicy] = state.read(CONFLICTING_POLICIES_KEY, list[ConflictingPolicy]) or []
         self._is_unsure = bool(state.read(POLICIES_UNSURE_KEY, bool))
         self._first_heard_ms: int | None = None
 
@@ -35,15 +43,15 @@ class PdPolicies:
         if self._is_unsure:
             raise PdBusy(PdErrorKind.UNKNOWN, UNSURE)
         known = self.all.get(call.name, NO_POLICY)
-        rivals = self._rivals_of(call.name)
-        if rivals and not call.settles:
+        conflicting = self._conflicting_with(call.name)
+        if conflicting and not call.settles:
             raise PdError(PdErrorKind.INVALID_VALUE, UNSETTLED)
         data = call.change(known.data)
         if len(data) > POLICY_BYTES_MAX:
             text = f"the {call.name} would take more than {POLICY_BYTES_MAX} bytes: remove some"
             raise PdError(PdErrorKind.INVALID_VALUE, text)
-        if data != known.data or rivals:
-            past = sorted({version for each in (known, *rivals) for version in (*each.ancestors, each.version)})
+        if data != known.data or conflicting:
+            past = sorted({version for each in (known, *conflicting) for version in (*each.ancestors, each.version)})
             version = max(past[-1] + 1, time_ms)
             self._save(call.name, Policy(version, data, tuple(past[-ANCESTORS_MAX:]), call.author, call.description))
         return self.all.get(call.name, NO_POLICY)
@@ -53,9 +61,9 @@ class PdPolicies:
         for name, policy in said.newer.items():
             self._take(name, policy, said.store_id)
         versions = {
-            rival.name: rival.policy.version
-            for rival in self.rivals
-            if said.store_id in rival.store_ids and rival.policy.version == said.versions.get(rival.name)
+            each.name: each.policy.version
+            for each in self.conflicting
+            if said.store_id in each.store_ids and each.policy.version == said.versions.get(each.name)
         }
         newer = {}
         for name, policy in self.all.items():
@@ -74,16 +82,21 @@ class PdPolicies:
         if policy.includes(known.version):
             self._save(name, policy)
             return
-        same = [each for each in self.rivals if (each.name, each.policy.version) == (name, policy.version)]
+        same = [each for each in self.conflicting if (each.name, each.policy.version) == (name, policy.version)]
         store_ids = sorted({store_id}.union(*(each.store_ids for each in same)))
-        self._save_rivals([*(each for each in self.rivals if each not in same), Rival(name, policy, tuple(store_ids))])
+        self._save_conflicting(
+            [
+                *(each for each in self.conflicting if each not in same),
+                ConflictingPolicy(name, policy, tuple(store_ids)),
+            ]
+        )
 
-    def _rivals_of(self, name: str) -> list[Policy]:
-        return [rival.policy for rival in self.rivals if rival.name == name]
+    def _conflicting_with(self, name: str) -> list[Policy]:
+        return [each.policy for each in self.conflicting if each.name == name]
 
     def check_store(self, store: StoreMeta) -> None:
         """Errors: PdError for a store that would not enforce the rights. Its kind ends that process."""
-        policies = (self.all.get(RIGHTS, NO_POLICY), *self._rivals_of(RIGHTS))
+        policies = (self.all.get(RIGHTS, NO_POLICY), *self._conflicting_with(RIGHTS))
         is_on = any(each.data and load_record(each.data, Rights).is_on for each in policies)
         if is_on and not Features(store.version).has(Feature.POLICIES):
             text = f"store {store.id} is too old for this cluster, which enforces rights: start FlareDB 0.4 or newer"
@@ -100,9 +113,9 @@ class PdPolicies:
     def _save(self, name: str, policy: Policy) -> None:
         self.all = self.all | {name: policy}
         self._state.put(POLICIES_KEY, self.all)
-        self._save_rivals([r for r in self.rivals if r.name != name or not policy.includes(r.policy.version)])
+        self._save_conflicting([r for r in self.conflicting if r.name != name or not policy.includes(r.policy.version)])
 
-    def _save_rivals(self, rivals: list[Rival]) -> None:
-        if rivals != self.rivals:
-            self.rivals = rivals
-            self._state.put(RIVALS_KEY, rivals)
+    def _save_conflicting(self, conflicting: list[ConflictingPolicy]) -> None:
+        if conflicting != self.conflicting:
+            self.conflicting = conflicting
+            self._state.put(CONFLICTING_POLICIES_KEY, conflicting)

@@ -212,7 +212,7 @@ class OperatorController:
         self._wake_at(operator, self._now_ms)
         self._count(operator, "create")
         self._note(operator, "operator created", "")
-        self._look(operator)
+        self._poll(operator)
         return ""
 
     def cancel(self, region_id: RegionId, reason: str) -> Operator | None:
@@ -251,7 +251,7 @@ class OperatorController:
         """Advance the region's operator after the region was reported, changed or removed."""
         operator = self._running.get(region_id)
         if operator is not None:
-            self._look(operator)
+            self._poll(operator)
             self._wake_in_time(operator)
         self._review_move(region_id)
 
@@ -273,7 +273,7 @@ class OperatorController:
             if operator is None or operator.serial != serial or operator.wake_ms != at_ms:
                 continue
             operator.wake_ms = 0
-            self._look(operator)
+            self._poll(operator)
             self._wake_in_time(operator)
 
     def _wake_in_time(self, operator: Operator) -> None:
@@ -287,7 +287,7 @@ class OperatorController:
         operator.wake_ms = wake_ms
         heapq.heappush(self._timers, (wake_ms, operator.serial, operator.region_id))
 
-    def _look(self, operator: Operator) -> None:
+    def _poll(self, operator: Operator) -> None:
         record = self._regions.by_id(operator.region_id)
         if record is None:
             if isinstance(operator.step, MergeRegion) and operator.step.has_merged():

@@ -139,7 +139,7 @@ class Splitter:
     def on_region(self, record: RegionRecord) -> None:
         """Handle a new or changed region: it may begin at an open key, or contain further ones to split at."""
         for job in self._jobs:
-            self._look(job, record)
+            self._poll(job, record)
 
     def run(self) -> None:
         """Answer callers whose splits are done or whose time is up, and repeat orders that had no effect."""
@@ -176,7 +176,7 @@ class Splitter:
         record = self._view.regions.by_key(key)
         return record is not None and record.region.start_key == key
 
-    def _look(self, job: Job, record: RegionRecord) -> None:
+    def _poll(self, job: Job, record: RegionRecord) -> None:
         start, end = record.region.start_key, record.region.end_key
         low = bisect_left(job.open_keys, start)
         if low < len(job.open_keys) and job.open_keys[low] == start:

@@ -21,7 +21,7 @@ from flaredb.recipes.aio.calls import Alarm, occupy, seconds_until, vacate
 from flaredb.recipes.aio.tasks import whole
 from flaredb.recipes.claims import Claim
 
-LOOK_S = 1.0
+POLL_S = 1.0
 """How often a waiting worker looks for jobs whose claim has expired. New jobs wake it at once, except on TiKV."""
 
 PAGE_JOBS = 32
@@ -112,14 +112,14 @@ class RawJobs:
                 told.append(key.rpartition(b"/")[2])
             return may_be_free
 
-        while not await self._look(claims, told) and (left_s := seconds_until(due_s, LOOK_S)) > 0:
+        while not await self._poll(claims, told) and (left_s := seconds_until(due_s, POLL_S)) > 0:
             told.clear()
             if alarm.is_set:
                 await alarm.wait(left_s, matters)
             else:
                 await alarm.set()
 
-    async def _look(self, claims: list[Claim], told: list[bytes]) -> bool:
+    async def _poll(self, claims: list[Claim], told: list[bytes]) -> bool:
         ids = await self._ids(b"", PAGE_JOBS)
         if await self._take_one(claims, ids, is_hinted=False):
             return True
@@ -129,7 +129,7 @@ class RawJobs:
             return True
         ways = [self._take_new, self._take_swept]
         if now_s() >= self._sweep_s:  # so that new jobs cannot keep old ones waiting for ever
-            self._sweep_s = now_s() + LOOK_S
+            self._sweep_s = now_s() + POLL_S
             ways.reverse()
         return await ways[0](claims, ids[-1]) or await ways[1](claims, ids[-1])
 

@@ -20,7 +20,7 @@ from flaredb.model.limits import MIB
 from flaredb.store.messages import AdminReceived, Input, ReadFailed, RequestsReceived
 from flaredb.store.txn.copied_rows import open_rows
 from flaredb.store.txn.safe_point import load_safe_point
-from flaredb.store.writes.hold import HoldCommand, HoldState, HoldWrites, LedRegion, LookAtHold, ReleaseWrites
+from flaredb.store.writes.hold import CheckHold, HoldCommand, HoldState, HoldWrites, LedRegion, ReleaseWrites
 from flaredb.wire.backup_stream import (
     Answer,
     Done,
@@ -107,18 +107,18 @@ class BackupSession:
         Until they are released the rows do not change, so it does not matter at which moment a view is opened.
         """
         self._held_since_s = asyncio.get_running_loop().time()
-        is_mine, first_look = self._ask(HoldWrites(duration_ms)), self._ask(LookAtHold())  # in the same step
+        is_mine, first_state = self._ask(HoldWrites(duration_ms)), self._ask(CheckHold())  # in the same step
         if not await is_mine:
             return Failed("another backup holds the writes")
         self._holds = True
-        state: HoldState = await first_look
+        state: HoldState = await first_state
         while True:
             if not state.is_held:
                 return Failed(f"region {state.busy[0]} did not apply its log in time" if state.busy else "too late")
             if not state.busy:
                 break
             await asyncio.sleep(QUIET_POLL_S)
-            state = await self._ask(LookAtHold())
+            state = await self._ask(CheckHold())
         self._close_readers()
         for led in state.led:
             self._readers[led.region.start_key] = open_rows(self._engine, led.region)
@@ -151,7 +151,7 @@ class BackupSession:
         for result in await asyncio.gather(*answers):
             if isinstance(result, RegionError):
                 return Failed(str(result))
-        state: HoldState = await self._ask(LookAtHold())
+        state: HoldState = await self._ask(CheckHold())
         now = {led.region.id: led for led in state.led}
         for region_id, led in self._led.items():
             if region_id not in now or now[region_id].term != led.term:

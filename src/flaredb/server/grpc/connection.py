@@ -21,7 +21,7 @@ from flaredb.server.grpc.inflating import InflatingStream
 from flaredb.server.grpc.limits import Budget, Held, Limits
 from flaredb.server.grpc.sender import Sender
 from flaredb.server.grpc.stream import BadMessage, Stream
-from flaredb.server.grpc.upload_turns import UploadTurns
+from flaredb.server.grpc.upload_queue import UploadQueue
 
 _SETTINGS_ENTRIES_MAX = 64
 _EARNED_MAX = 16_384
@@ -64,7 +64,7 @@ class Connection(Sender):
     ) -> None:
         """``on_output`` is called when output appears after there was none; ``held`` counts the bytes of all
         connections of the process."""
-        super().__init__(limits.turn_bytes_max, on_output, held or Held())
+        super().__init__(limits.quantum_bytes, on_output, held or Held())
         self.limits = limits
         self.caller = NOBODY
         self.description = ""
@@ -104,7 +104,7 @@ class Connection(Sender):
         self._sent_at_reset = 0
         self._seen_before_id = 0
         """``_seen_id`` before the bytes that are being processed."""
-        self._turns = UploadTurns(limits.stream_window_bytes, self._emit)
+        self._uploads = UploadQueue(limits.stream_window_bytes, self._emit)
         self._emit(
             f.settings(
                 {
@@ -127,8 +127,8 @@ class Connection(Sender):
         self._seen_before_id = self._seen_id
         try:
             self._receive(self._rest + data if self._rest else data)
-            if self._turns.is_on or self.part_bytes > self.limits.crowded_bytes:
-                self._turns.review(self.streams.values())
+            if self._uploads.is_on or self.part_bytes > self.limits.crowded_bytes:
+                self._uploads.review(self.streams.values())
         except ConnectionFault as fault:
             self.close(fault.code, fault.text)
 
@@ -146,8 +146,8 @@ class Connection(Sender):
             else:
                 earliest_s = min(earliest_s, deadline_s)
         self.earliest_s = earliest_s
-        if self._turns.is_on and not self.is_closed:
-            self._turns.review(self.streams.values())
+        if self._uploads.is_on and not self.is_closed:
+            self._uploads.review(self.streams.values())
 
     def ping(self) -> None:
         """Ask whether the client is there."""

@@ -44,7 +44,7 @@ class Limits:
     unread_buffer_bytes_max: int = 2 * MIB
     """Bytes in that buffer above which reading stops too."""
 
-    turn_bytes_max: int = 128 * KIB
+    quantum_bytes: int = 128 * KIB
     """About how much a connection writes before others get a turn: producing and sending it takes 0.2 ms."""
 
     handshake_seconds: float = 10.0
@@ -72,7 +72,7 @@ class Limits:
     within 16 s, and with every response."""
 
     crowded_bytes: int = 16 * MIB
-    """Partly received messages from which on large requests take turns (upload_turns.py)."""
+    """Partly received messages from which on large requests queue (upload_queue.py)."""
 
 
 class Held:

@@ -115,7 +115,7 @@ class PortMux:
             transport.abort()
             return
         self.forget(transport)
-        _adopt(transport, Http2Protocol(self._grpc, connection.rights, self._connection_limits.door.security), start)
+        _adopt(transport, Http2Protocol(self._grpc, connection.rights, self._connection_limits.access.security), start)
 
     async def _serve_http(self, start: bytes, transport: asyncio.Transport, connection: _NewConnection) -> None:
         if self._http is None:

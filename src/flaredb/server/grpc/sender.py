@@ -40,7 +40,7 @@ class Sender:
         self.unsent_bytes = 0
         self.sent_frames = 0
         self.uncounted_bytes = 0
-        """Output that is not yet in the client's account (server/turns/)."""
+        """Output that is not yet in the client's account (server/fair_queue/)."""
         self._waiting: deque[Stream] = deque()
         """Streams with unsent bytes. They take turns, one frame each."""
         self._table_update = b""

@@ -18,12 +18,12 @@ from functools import partial
 from flaredb.model.address import Address
 from flaredb.rpc.tcp import limit_unsent, round_trip_us
 from flaredb.security.rights import Right
-from flaredb.server.door import NO_SECURITY, Security
 from flaredb.server.grpc.call import Route
 from flaredb.server.grpc.connection import Connection
 from flaredb.server.grpc.dispatch import Dispatcher
 from flaredb.server.grpc.frames import ErrorCode
 from flaredb.server.grpc.limits import Held, Limits
+from flaredb.server.listener_access import NO_SECURITY, Security
 from flaredb.server.listening import ANY_CONNECTIONS, ConnectionLimits, Listener
 
 _ABORT_SECONDS = 5.0
@@ -242,7 +242,7 @@ class Http2Server:
     def start(self, host: str, port: int, setting: str = "the port") -> int:
         """Listen, and return the port. Errors: ConfigError that names ``setting`` if the address cannot be bound."""
         self._listener = listener = Listener(Address(host, port), self._connection_limits, setting)
-        security = self._connection_limits.door.security
+        security = self._connection_limits.access.security
         listener.accept(lambda rights: Http2Protocol(self, rights, security), lambda: len(self.protocols), is_http=True)
         self.watch()
         return listener.port

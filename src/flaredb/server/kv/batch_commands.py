@@ -89,7 +89,7 @@ class BatchStream:
 
     Invariants: every request id is answered at most once, and exactly once while the stream is open. No frame is taken
     while a limit is reached, so unanswered requests are bounded by the limits plus one frame, and those that a client's
-    limit delays (server/turns/). After each flush the store's results are counted and ``_answered`` is empty.
+    limit delays (server/fair_queue/). After each flush the store's results are counted and ``_answered`` is empty.
     """
 
     def __init__(

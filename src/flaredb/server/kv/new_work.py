@@ -15,7 +15,7 @@ from weakref import WeakKeyDictionary
 from flaredb.model.commands import Request
 from flaredb.model.errors import ServerIsBusy
 from flaredb.model.outcomes import BEHIND_MS, OVERLOADED
-from flaredb.server.turns.work import rolls_back, transaction_of
+from flaredb.server.fair_queue.work import rolls_back, transaction_of
 from flaredb.store.messages import Input, RequestsReceived
 
 ROUND_SECONDS = 0.03

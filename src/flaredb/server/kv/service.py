@@ -21,9 +21,9 @@ from flaredb.server.grpc.call import Reply, Route, RouteKind, Status
 from flaredb.server.kv.batch_commands import BatchStream
 from flaredb.server.kv.context import ServiceContext
 from flaredb.server.kv.destroy_range import destroy_range
-from flaredb.server.kv.fences import Fences
 from flaredb.server.kv.limits import KvServiceSettings
 from flaredb.server.kv.long_requests import RefuseWrite, refuse_none
+from flaredb.server.kv.newest_streams import NewestStreams
 from flaredb.server.kv.not_built import not_built_text
 from flaredb.server.kv.referrals import Referrals
 from flaredb.server.kv.rounded_routes import RegionsIn, no_regions
@@ -93,7 +93,7 @@ class KvService:
         """All routes by path, for Http2Server. Unary calls reach the store by ``submit_gathered``."""
         routes = {method.path: self._route(method) for method in TIKV_METHODS.values()}
         serve = partial(BatchStream, self._context, submit_unary=self._unary.submit_gathered)
-        routes[TIKV_METHODS["BatchCommands"].path] = Route("stream", Fences(serve))
+        routes[TIKV_METHODS["BatchCommands"].path] = Route("stream", NewestStreams(serve))
         return routes
 
     def routes_for_pd(self, engine: Engine) -> dict[str, Route]:

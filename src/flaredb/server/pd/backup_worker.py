@@ -31,16 +31,16 @@ from flaredb.server.pd.loop import LeadershipLost, PdLoop
 from flaredb.server.store.loop import monotonic_ms
 from flaredb.wire.pd_states import BackupWriter, LogReport
 
-LOOK_SECONDS = 1.0
-"""Between two looks whether a backup is due, or whether the one under way is still wanted."""
+POLL_SECONDS = 1.0
+"""How often to check whether a backup is due, or whether the one under way is still wanted."""
 
-SETTLED_LOOKS = 5
+SETTLED_POLLS = 5
 """A new leader begins no backup before it has looked so often: the process of the former leader ends meanwhile."""
 
-LOG_LOOKS = 15
+LOG_POLLS = 15
 """A backup that is due waits so long for the continuous backup to run, so that it can be its base."""
 
-FOLLOW_LOOK_SECONDS = 0.25
+FOLLOW_POLL_SECONDS = 0.25
 FOLLOW_AGAIN_SECONDS = 2.0
 
 STOP_SECONDS_MAX = 2.0
@@ -68,7 +68,7 @@ class BackupWorker:
         """When the backup under way began, in unix seconds; 0: there is none."""
 
     def start(self) -> None:
-        """Begin to look."""
+        """Begin to poll."""
         self._background.keep_up("backups", self._run)
         self._background.keep_up("continuous backup", self._follow)
 
@@ -129,17 +129,17 @@ class BackupWorker:
                 await self._back_up(schedule.place, schedule.running_log, is_extra, rate_bytes)
 
     async def _run(self) -> None:
-        looks = log_looks = 0
+        polls = log_polls = 0
         forked_place = ""
         while True:
-            await asyncio.sleep(LOOK_SECONDS)
-            looks = looks + 1 if self._loop.serves else 0
-            if looks and forked_place != self._loop.core.backups.forked_place:
+            await asyncio.sleep(POLL_SECONDS)
+            polls = polls + 1 if self._loop.serves else 0
+            if polls and forked_place != self._loop.core.backups.forked_place:
                 if forked_place := self._loop.core.backups.forked_place:
                     log_event(log, logging.WARNING, "the history of backups has forked", reason=forked_place)
-            if looks >= SETTLED_LOOKS and self._loop.core.bootstrapped_at_ms is not None:
-                log_looks = log_looks + 1 if self._lacks_log() else 0
-                if not 0 < log_looks < LOG_LOOKS:
+            if polls >= SETTLED_POLLS and self._loop.core.bootstrapped_at_ms is not None:
+                log_polls = log_polls + 1 if self._lacks_log() else 0
+                if not 0 < log_polls < LOG_POLLS:
                     await self.back_up_if_due()
 
     def _lacks_log(self) -> bool:
@@ -152,7 +152,7 @@ class BackupWorker:
         while True:
             if wanted := self._wanted_log():
                 await self._run_follower(*wanted)
-            await asyncio.sleep(FOLLOW_LOOK_SECONDS)
+            await asyncio.sleep(FOLLOW_POLL_SECONDS)
 
     def _wanted_log(self) -> tuple[str, int, bool] | None:
         """The place, the window, and whether range deletes are stored as ranges."""
@@ -252,7 +252,7 @@ class BackupWorker:
             ending = asyncio.ensure_future(_output_of(process))
             try:
                 while not ending.done() and is_wanted():
-                    await asyncio.wait([ending], timeout=LOOK_SECONDS)
+                    await asyncio.wait([ending], timeout=POLL_SECONDS)
                 if not ending.done():
                     return None
             finally:

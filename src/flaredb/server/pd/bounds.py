@@ -19,8 +19,8 @@ from flaredb.server.grpc.call import Status
 from flaredb.server.grpc.coroutines import CallFailed
 from flaredb.server.grpc.stream import Stream
 from flaredb.server.observe.logs import log_event
+from flaredb.server.pd.data_kinds_query import DataKindsQuery
 from flaredb.server.pd.kind_urls import RAW, TXN, kind_of
-from flaredb.server.pd.store_survey import StoreSurvey
 from flaredb.wire.encoded_bounds import (
     BOUNDS_KEY,
     ENCODED,
@@ -104,8 +104,8 @@ class _Caller:
 class ClientBounds:
     """Use it on the event loop's thread only."""
 
-    def __init__(self, survey: StoreSurvey) -> None:
-        self._survey = survey
+    def __init__(self, data_kinds: DataKindsQuery) -> None:
+        self._data_kinds = data_kinds
         self._callers: WeakKeyDictionary[object, _Caller] = WeakKeyDictionary()
         self._forwarded: dict[str, _Caller] = {}
         self._next_advice_s = 0.0
@@ -138,7 +138,7 @@ class ClientBounds:
             return Form.PLAIN
         if all(encoded_region(region) is region for region in regions):
             return Form.PLAIN
-        if not self._survey.knows_rounded_ids():
+        if not self._data_kinds.knows_rounded_ids():
             return Form.UNMARKED if is_txn or caller.is_only_txn else Form.PLAIN
         return Form.ROUNDED if is_txn else await self._guess(caller, "grpc-go" in stream.user_agent, regions, keys)
 
@@ -172,7 +172,7 @@ class ClientBounds:
     async def _is_raw(self, caller: _Caller, earlier: Sequence[_Guess], is_go: bool, is_at_bound: bool) -> bool:
         if caller.is_timestamp_last and not earlier:
             return False  # also the first transaction in a cluster with raw data
-        found = await self._survey.ask()
+        found = await self._data_kinds.ask()
         now_s = time.monotonic()
         if found.has_raw and found.has_txn and caller.has_timestamps == caller.has_raw_keys:
             self._advise(now_s)

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-LOOK_SECONDS = 0.1
+POLL_SECONDS = 0.1
 
 
 class Deposed(Exception):
@@ -24,7 +24,7 @@ async def unless_deposed(loop: PdLoop, leader: MemberRecord, answer: Awaitable[T
     waiting = asyncio.ensure_future(answer)
     try:
         while not waiting.done() and (loop.leader() or leader).id == leader.id:
-            await asyncio.wait((waiting,), timeout=LOOK_SECONDS)
+            await asyncio.wait((waiting,), timeout=POLL_SECONDS)
         if not waiting.done():
             await asyncio.wait((waiting,), timeout=grace_s)
         if not waiting.done():

@@ -22,7 +22,7 @@ from flaredb.server.grpc.coroutines import CallFailed
 from flaredb.server.observe.logs import log_event
 from flaredb.server.pd.loop import LeadershipLost, PdLoop
 
-LOOK_SECONDS = 10.0
+POLL_SECONDS = 10.0
 """How often to check whether a round is due."""
 
 CLIENT_WAIT_SECONDS = 0.5
@@ -83,7 +83,7 @@ class GcWorker:
 
     async def _run(self) -> None:
         while True:
-            await _wait(self._requested, LOOK_SECONDS)
+            await _wait(self._requested, POLL_SECONDS)
             self._requested.clear()
             ended, self._next_round_ended = self._next_round_ended, asyncio.Event()
             if self._loop.serves:

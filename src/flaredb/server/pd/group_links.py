@@ -16,7 +16,7 @@ from flaredb.pd_member.member import PdMember
 from flaredb.pd_member.start import OUTDATED, outdated
 from flaredb.rpc.channels import address_of_url
 from flaredb.security.rights import Right
-from flaredb.server.door import NO_SECURITY, Security
+from flaredb.server.listener_access import NO_SECURITY, Security
 from flaredb.server.listening import ConnectionLimits
 from flaredb.server.observe.peer_counters import PeerCounters
 from flaredb.server.peers.link import PeerLinks
@@ -121,7 +121,9 @@ class GroupLinks:
             on_address=self._heard.__setitem__,
             counters=self._counters,
             judge=self._judge,
-            connections=ConnectionLimits(CONNECTIONS_MAX, "a fixed limit", door=self._security.door(Right.PD)),
+            connections=ConnectionLimits(
+                CONNECTIONS_MAX, "a fixed limit", access=self._security.listener_access(Right.PD)
+            ),
             needed=Right.PD,
             setting=setting,
         )

@@ -21,7 +21,7 @@ from flaredb.wire.states import decode_region
 
 CALL_SECONDS_MAX = 5.0
 RETRY_SECONDS = 0.2
-LOOK_SECONDS = 1.0
+POLL_SECONDS = 1.0
 REMIND_SECONDS = 30.0
 
 log = logging.getLogger(__name__)
@@ -61,7 +61,7 @@ async def is_replacement(addresses: Sequence[str], name: str, initial_id: int, t
         if told_s is None or time.monotonic() > told_s + REMIND_SECONDS:
             told_s, advice = time.monotonic(), f"flaredb ctl member delete name {name}"
             log_event(log, logging.ERROR, "this member has lost its data, and joins once it is removed", advice=advice)
-        await asyncio.sleep(LOOK_SECONDS)
+        await asyncio.sleep(POLL_SECONDS)
 
 
 async def _group_at(address: str, tls: Tls) -> tuple[set[str], set[int]] | None:

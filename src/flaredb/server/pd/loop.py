@@ -30,9 +30,9 @@ from flaredb.wire.peers.messages import (
     PeerMessage,
 )
 
-FIRST_LOOK_SECONDS = 0.001
-LOOK_SECONDS = 0.02
-"""While somebody waits for a leader, between two looks whether it is known."""
+FIRST_POLL_SECONDS = 0.001
+POLL_SECONDS = 0.02
+"""The longest time between two polls while somebody waits for a leader."""
 
 COLLECT_AFTER_SECONDS = 1.0
 """A former core is freed this much later, when its calls have ended. Its parts refer to each other, and by itself the
@@ -131,15 +131,15 @@ class PdLoop:
 
         This member counts as leader once it serves.
         """
-        look_s = FIRST_LOOK_SECONDS
+        poll_s = FIRST_POLL_SECONDS
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 while True:
                     leader = self.leader() if self.cluster_id else None
                     if leader is not None and (self.serves or not self.leads):
                         return leader
-                    await asyncio.sleep(look_s)
-                    look_s = min(1.2 * look_s, LOOK_SECONDS)
+                    await asyncio.sleep(poll_s)
+                    poll_s = min(1.2 * poll_s, POLL_SECONDS)
         return None
 
     # ------------------------------------------------ the loop

@@ -32,7 +32,7 @@ PUT_MEMBER = "/flaredb.PdMembers/Put"
 GET_REGION = "/flaredb.PdMembers/Region"
 """Returns the region of the members as its leader has it (wire/states.encode_region)."""
 
-LOOK_SECONDS = 0.2
+POLL_SECONDS = 0.2
 CALL_SECONDS_MAX = 2.0
 
 log = logging.getLogger(__name__)
@@ -98,7 +98,7 @@ class MembersService:
 
     async def _keep_telling(self) -> None:
         while True:
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(POLL_SECONDS)
             me, leader = self._loop.member.me, self._loop.leader()
             known = next((record for record in self._loop.member.members() if record.id == me.id), None)
             if leader is None or (known and replace(known, priority=me.priority) == me):

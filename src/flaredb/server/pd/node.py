@@ -59,7 +59,7 @@ from flaredb.server.pd.group_links import GroupLinks
 from flaredb.server.pd.joining import is_replacement, join
 from flaredb.server.pd.keyspace_service import keyspace_routes
 from flaredb.server.pd.kind_urls import RAW, TXN, routes_for_kind
-from flaredb.server.pd.loop import LOOK_SECONDS, PdLoop
+from flaredb.server.pd.loop import POLL_SECONDS, PdLoop
 from flaredb.server.pd.member_generation import MemberGeneration
 from flaredb.server.pd.members_service import MembersService
 from flaredb.server.pd.meta_storage_service import meta_storage_routes
@@ -97,7 +97,7 @@ _ROCKS = RocksOptions(
 )
 """PD holds little: a few hundred bytes per region."""
 
-LEADER_LOOK_SECONDS = 10.0
+LEADER_POLL_SECONDS = 10.0
 """While PD has no leader at the start, between two log lines about it."""
 
 NO_LEADER = (
@@ -204,7 +204,7 @@ class PdNode:
         reclaimer.start()
         self._closers.append(reclaimer.stop)
         self._closers += [self.gc_worker.stop, self.backup_worker.stop]
-        while await self.loop.wait_for_leader(LEADER_LOOK_SECONDS) is None:
+        while await self.loop.wait_for_leader(LEADER_POLL_SECONDS) is None:
             log_event(log, logging.WARNING, NO_LEADER)
         write_ready_file(settings.ready_file, address=self.address)
         log_event(log, logging.INFO, "PD is serving", address=self.address, cluster_id=self.loop.cluster_id)
@@ -236,7 +236,7 @@ class PdNode:
         self._members = MembersService(self.loop, generation, security.outgoing)
         self.loop.check_membership = self._members.check_membership
         self._closers += [
-            service.survey.stop,
+            service.data_kinds.stop,
             coroutines.stop,
             forwarding.stop,
             self._members.stop,
@@ -272,7 +272,7 @@ class PdNode:
             f"max-connections = {self.settings.max_connections}",
             self._descriptors.clients_below,
             self._on_refused,
-            self._security.door(Right.ALL),
+            self._security.listener_access(Right.ALL),
         )
         mux = PortMux(self._load_pages, connections=limits)
         self._closers.append(mux.stop)
@@ -307,7 +307,7 @@ class PdNode:
         with suppress(TimeoutError):
             async with asyncio.timeout(HAND_OVER_SECONDS_MAX):
                 while self.loop.leads:
-                    await asyncio.sleep(LOOK_SECONDS)
+                    await asyncio.sleep(POLL_SECONDS)
 
     async def stop(self) -> None:
         """Close everything that ``start`` opened, last first."""

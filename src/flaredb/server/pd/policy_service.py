@@ -28,8 +28,8 @@ from flaredb.wire.records import StateCorrupted, dump_record, load_record
 HEARD_SECONDS = 2 * HOLD_SECONDS
 """A store that can reach PD asks within this time."""
 
-LOOK_SECONDS = 0.02
-FORMAT_LOOK_SECONDS = 0.5
+POLL_SECONDS = 0.02
+FORMAT_POLL_SECONDS = 0.5
 DESCRIPTION_CHARACTERS_MAX = 1_000
 
 log = logging.getLogger(__name__)
@@ -55,7 +55,7 @@ class PolicyService:
     async def _raise_format(self, directory: str) -> None:
         rights = PdRights(self._loop)
         while not rights.rights.is_on:
-            await asyncio.sleep(FORMAT_LOOK_SECONDS)
+            await asyncio.sleep(FORMAT_POLL_SECONDS)
         await asyncio.to_thread(claim_format, directory, RIGHTS_FORMAT)
 
     async def stop(self) -> None:
@@ -95,7 +95,7 @@ class PolicyService:
             failing: list[int] = [store.id for store in self.stores() if store.id not in good]
             if not failing or now_s >= until_s:
                 return failing
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(POLL_SECONDS)
 
     def stores(self) -> list[StoreMeta]:
         """The stores that can still serve."""
@@ -130,6 +130,10 @@ class PolicyService:
                 async with asyncio.timeout(HOLD_SECONDS):
                     await changed.wait()
             answer = await self._loop.call(ExchangePolicies(said))
-        if RIGHTS not in said.versions and self._loop.serves and any(r.name == RIGHTS for r in self._loop.core.rivals):
+        if (
+            RIGHTS not in said.versions
+            and self._loop.serves
+            and any(r.name == RIGHTS for r in self._loop.core.conflicting_policies)
+        ):
             raise CallFailed(Status.ABORTED, UNSETTLED)  # a new store must not serve by rights that may be too wide
         return answer

@@ -23,6 +23,7 @@ from flaredb.server.grpc.call import Route, Status
 from flaredb.server.grpc.coroutines import CallFailed, Coroutines, UnaryCoroutine
 from flaredb.server.grpc.stream import Stream
 from flaredb.server.pd.bounds import FORWARDED, ClientBounds
+from flaredb.server.pd.data_kinds_query import DataKindsQuery
 from flaredb.server.pd.foreign_cluster import ForeignCluster
 from flaredb.server.pd.gc_service import GcCalls
 from flaredb.server.pd.kind_urls import as_seen_by, kind_of
@@ -31,7 +32,6 @@ from flaredb.server.pd.loop import PdLoop
 from flaredb.server.pd.method_rights import with_right
 from flaredb.server.pd.order_streams import OrderStream, OrderStreams
 from flaredb.server.pd.scheduling_service import WAIT_MS_MAX, SchedulingCalls, wait_ms_of
-from flaredb.server.pd.store_survey import StoreSurvey
 from flaredb.server.pd.timestamp_proxies import TimestampProxies
 from flaredb.server.pd.timestamp_stream import TimestampStream, put_timestamp
 from flaredb.server.peers.identify import identify
@@ -67,9 +67,9 @@ class PdService:
         self._loop = loop
         self._tls = tls
         self._signing_key = os.urandom(KEY_BYTES)
-        self.survey = StoreSurvey(lambda: (record.meta for record in loop.core.stores), tls)
+        self.data_kinds = DataKindsQuery(lambda: (record.meta for record in loop.core.stores), tls)
         self.proxies = TimestampProxies(self._connected_stores, monotonic_ms)
-        self.bounds = ClientBounds(self.survey)
+        self.bounds = ClientBounds(self.data_kinds)
         self._lookups = LookupCalls(loop, self.bounds)
         self._unary: dict[str, UnaryCoroutine] = {
             "GetClusterInfo": self._get_cluster_info,

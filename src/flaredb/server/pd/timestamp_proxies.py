@@ -67,11 +67,11 @@ class TimestampProxies:
 
     def choose(self) -> str:
         """The address of the next client's proxy; "" if no store is suitable."""
-        turn, place = divmod(self._named, CLIENTS_IN_A_ROW)
+        group, place = divmod(self._named, CLIENTS_IN_A_ROW)
         self._named += 1
         if not place:
             stores = self._suitable()
-            self._address = stores[turn % len(stores)].meta.address if stores else ""
+            self._address = stores[group % len(stores)].meta.address if stores else ""
         return self._address
 
     def _suitable(self) -> list[StoreRecord]:

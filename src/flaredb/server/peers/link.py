@@ -21,10 +21,10 @@ from flaredb.server.peers.connection import PeerConnection
 from flaredb.server.peers.frame_stream import Refused
 from flaredb.server.peers.server import PeerServer
 from flaredb.server.peers.silence import (
-    LOOKS_PER_ELECTION,
-    PATIENCE_LOOKS,
+    PATIENCE_POLLS,
     PATIENCE_ROUND_TRIPS,
-    SHORT_PATIENCE_LOOKS,
+    POLLS_PER_ELECTION,
+    SHORT_PATIENCE_POLLS,
     SilenceWatch,
 )
 from flaredb.server.settings.addresses import read_address
@@ -48,7 +48,7 @@ PROVING_ROUND_TRIPS = 4
 """A data connection works if it has completed so many round trips. After repeated failures its pings are as large as
 pieces, because some faults let small packets pass."""
 
-TURN_BYTES = 2 * 1024 * 1024
+QUANTUM_BYTES = 2 * 1024 * 1024
 """After writing so much of its queue, a link lets the event loop serve others."""
 
 log = logging.getLogger(__name__)
@@ -118,15 +118,15 @@ class PeerLinks:
         self, echo_of: Callable[[StoreId], int | None], election_ms: int, report: Callable[[LinksMeasured], None]
     ) -> None:
         """From now on, replace connections that deliver nothing (silence.py), and report how the others do."""
-        look_ms = election_ms / LOOKS_PER_ELECTION
+        poll_ms = election_ms / POLLS_PER_ELECTION
         loop = asyncio.get_running_loop()
-        self._watch_timer = loop.call_later(look_ms / 1000, self.watch, echo_of, election_ms, report)
+        self._watch_timer = loop.call_later(poll_ms / 1000, self.watch, echo_of, election_ms, report)
         sending: list[tuple[StoreId, RegionId]] = []
         congested: list[tuple[StoreId, int]] = []
         round_trips_ms = dict(self._measured.round_trips_ms)
         for store_id, link in list(self.in_use.items()):
             echo = echo_of(store_id)
-            sending += [(store_id, region_id) for region_id in link.look(echo, look_ms)]
+            sending += [(store_id, region_id) for region_id in link.poll(echo, poll_ms)]
             if (control := link.control.connection) is not None and control.is_extended:
                 round_trips_ms[store_id] = int(min(control.round_trips_ms))
             else:
@@ -212,15 +212,15 @@ class _Link:
         """Where the control connection was last accepted."""
 
         self._unreached_at_s = float("-inf")
-        self._looks = 0
-        self._dialling_looks = 0
+        self._polls = 0
+        self._dialling_polls = 0
         """For how long appends have waited for a data connection to be made."""
         self._had_backlog = False
         """Appends were waiting when their connection last confirmed bytes."""
         self._was_congested = False
         self._written_bytes = 0
         self.congested_bytes: int | None = None
-        """What was sent between the last two looks, if the link was congested at either of them."""
+        """What was sent between the last two polls, if the link was congested at either of them."""
 
     # ------------------------------------------------ sending
 
@@ -265,7 +265,7 @@ class _Link:
             self._next_flush.cancel()
         connection, written_bytes = self._appends.connection, 0
         while connection is not None and connection.is_writable and self._queue.size_bytes:
-            if written_bytes >= TURN_BYTES:
+            if written_bytes >= QUANTUM_BYTES:
                 self._next_flush = asyncio.get_running_loop().call_soon(self._flush)
                 return
             frames = self._queue.take(max(PIECE_BYTES, written_bytes // 4), in_pieces=connection.is_extended)
@@ -320,24 +320,24 @@ class _Link:
             for channel in (self.control, self._data)
         )
 
-    def look(self, echo: int | None, look_ms: float) -> tuple[RegionId, ...]:
+    def poll(self, echo: int | None, poll_ms: float) -> tuple[RegionId, ...]:
         """Close what is silent. Returns the regions that wait for a connection that delivers.
 
         ``echo`` changes whenever the other store confirms a heartbeat; None if it is sent none regularly.
         """
-        self._looks += 1
+        self._polls += 1
         control, data = self.control.connection, self._data.connection
         measured = control or data
         round_trip_ms = min(list(measured.round_trips_ms)[-2:]) if measured else 0  # one may have met a pause
-        more_looks = PATIENCE_ROUND_TRIPS * min(round_trip_ms / look_ms, LOOKS_PER_ELECTION)
-        self._look_at(self.control, echo, PATIENCE_LOOKS + int(more_looks))
-        responds = self.control.connection is not None and not self.control.silence.silent_looks
-        looks = SHORT_PATIENCE_LOOKS if responds and not self._had_backlog else PATIENCE_LOOKS
-        self._look_at(self._data, echo, looks + int(more_looks))
+        more_polls = PATIENCE_ROUND_TRIPS * min(round_trip_ms / poll_ms, POLLS_PER_ELECTION)
+        self._poll_channel(self.control, echo, PATIENCE_POLLS + int(more_polls))
+        responds = self.control.connection is not None and not self.control.silence.silent_polls
+        polls = SHORT_PATIENCE_POLLS if responds and not self._had_backlog else PATIENCE_POLLS
+        self._poll_channel(self._data, echo, polls + int(more_polls))
         data = self._data.connection
         is_missing = data is None and self._appends is self._data and self._data.dialling is not None
-        self._dialling_looks = self._dialling_looks + responds if is_missing else 0
-        if self._dialling_looks > SHORT_PATIENCE_LOOKS + more_looks:
+        self._dialling_polls = self._dialling_polls + responds if is_missing else 0
+        if self._dialling_polls > SHORT_PATIENCE_POLLS + more_polls:
             self._appends = self.control  # nothing of the queue has been sent
             self._flush()
         elif data is not None and len(data.round_trips_ms) >= PROVING_ROUND_TRIPS:
@@ -347,26 +347,26 @@ class _Link:
         waiting = self._queue.region_ids()
         self._queue.readmit()
         is_failing = self._appends is self._data and self._data.failures > 0
-        is_silent = self._appends.silence.silent_looks > 1 + more_looks / PATIENCE_ROUND_TRIPS
+        is_silent = self._appends.silence.silent_polls > 1 + more_polls / PATIENCE_ROUND_TRIPS
         is_congested = self.control.connection is not None and (bool(waiting) or is_failing or is_silent)
         self.congested_bytes = self._written_bytes if is_congested or self._was_congested else None
         self._was_congested, self._written_bytes = is_congested, 0
-        if self._appends.connection is None or self._appends.silence.silent_looks:
+        if self._appends.connection is None or self._appends.silence.silent_polls:
             return ()
         self._had_backlog = bool(waiting)
         return waiting
 
-    def _look_at(self, channel: _Channel, echo: int | None, patience_looks: int) -> None:
+    def _poll_channel(self, channel: _Channel, echo: int | None, patience_polls: int) -> None:
         connection = channel.connection
         if connection is None:
             return
         if connection.is_extended:
             is_wanted = echo is not None or self._queue.size_bytes or connection.is_in_doubt
-            if self._looks % 2 and is_wanted and not connection.awaits_pong:
+            if self._polls % 2 and is_wanted and not connection.awaits_pong:
                 is_on_trial = channel is self._data and channel.failures >= DATA_FAILURES_MAX
                 connection.ping(PIECE_BYTES if is_on_trial else 0)
             echo = connection.receipts if connection.awaits_pong else None
-        if channel.silence.gives_up(echo, patience_looks):
+        if channel.silence.gives_up(echo, patience_polls):
             channel.connection = None
             connection.abort()
             self._failed(channel, "it confirms no heartbeats" if channel is self.control else "it confirms no bytes")

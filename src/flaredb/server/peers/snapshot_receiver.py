@@ -38,7 +38,7 @@ from flaredb.wire.snapshots import RowsCheck, decode_chunk
 from flaredb.wire.states import decode_region
 
 CLOSE_FLUSH_MS = 500
-TURN_LOOK_SECONDS = 0.02
+QUEUE_POLL_SECONDS = 0.02
 REFUSAL_BYTES_MAX = GREETING_SIZE_BYTES_MAX - 1
 
 ATTEMPTS_MAX = 3
@@ -139,7 +139,7 @@ class SnapshotReceiver:
                 running.stream.abort()
                 await running.ended.wait()
             elif running is None and (self._queue.locked() or self._is_full()):
-                await self._wait_for_turn(head)
+                await self._wait_in_queue(head)
             reason = self._reason_to_refuse(head)
             if reason is not None:
                 raise SnapshotRefused(reason)
@@ -187,7 +187,7 @@ class SnapshotReceiver:
     def _is_full(self) -> bool:
         return max(len(self._receiving), self._installing()) >= self._limits.receiving_max
 
-    async def _wait_for_turn(self, head: SnapshotHead) -> None:
+    async def _wait_in_queue(self, head: SnapshotHead) -> None:
         """Errors: SnapshotRefused if it is of no use, or has waited for too long."""
         reason = self._reason_to_refuse(head)
         if reason is not None:
@@ -195,7 +195,7 @@ class SnapshotReceiver:
         try:
             async with asyncio.timeout(self._limits.queue_timeout_ms / 1000), self._queue:
                 while self._is_full():
-                    await asyncio.sleep(TURN_LOOK_SECONDS)
+                    await asyncio.sleep(QUEUE_POLL_SECONDS)
         except TimeoutError:
             raise SnapshotRefused(
                 f"store {self._store_id} is receiving {len(self._receiving)} snapshots and installing "

@@ -8,14 +8,14 @@ from flaredb.engine.base import CF_DEFAULT
 from flaredb.model.grants import RIGHTS, Access, Rights
 from flaredb.pd.cluster.gc import GC_WORKER
 from flaredb.pd.cluster.policies import UNSURE
-from flaredb.pd.cluster.state import POLICIES_KEY, POLICIES_UNSURE_KEY, RIVALS_KEY
+from flaredb.pd.cluster.state import CONFLICTING_POLICIES_KEY, POLICIES_KEY, POLICIES_UNSURE_KEY
 from flaredb.security.rights import Caller
 from flaredb.server.grpc.call import Status
 from flaredb.server.grpc.coroutines import CallFailed
 from flaredb.server.grpc.stream import Stream
 from flaredb.server.pd.loop import PdLoop
 from flaredb.server.rights.table import RightsTable
-from flaredb.wire.policies import NO_POLICY, Policies, Rival
+from flaredb.wire.policies import NO_POLICY, ConflictingPolicy, Policies
 from flaredb.wire.records import load_record
 
 FOR_CLIENT = "flaredb-for-client"
@@ -95,10 +95,10 @@ class PdRights:
 
     def _current(self) -> RightsTable:
         engine = self._loop.member.store.engine
-        own, others = rows = engine.get(CF_DEFAULT, POLICIES_KEY), engine.get(CF_DEFAULT, RIVALS_KEY)
+        own, others = rows = engine.get(CF_DEFAULT, POLICIES_KEY), engine.get(CF_DEFAULT, CONFLICTING_POLICIES_KEY)
         if own is not None and rows != self._rows:
-            rivals = load_record(others, list[Rival]) if others else []
+            conflicting = load_record(others, list[ConflictingPolicy]) if others else []
             data = load_record(own, Policies).get(RIGHTS, NO_POLICY).data
-            self._table.take(data, *(rival.policy.data for rival in rivals if rival.name == RIGHTS))
+            self._table.take(data, *(each.policy.data for each in conflicting if each.name == RIGHTS))
             self._rows = rows
         return self._table

@@ -11,7 +11,7 @@ from flaredb.model.errors import ConfigError
 from flaredb.model.sections import Section
 from flaredb.security.rights import AllowLists
 from flaredb.security.tls import NO_TLS, Tls, TlsFiles
-from flaredb.server.door import Networks, Security
+from flaredb.server.listener_access import Networks, Security
 from flaredb.server.observe.log_format import Redaction
 
 

@@ -11,7 +11,7 @@ PAGE_SECONDS_MAX = 0.001
 """Assumed of a disk that was not measured."""
 
 DOUBT = 1.05
-"""Only threads measure the disk. Without them it is taken to be slower at each look, until they measure it again."""
+"""Only threads measure the disk. Without them it is taken to be slower at each poll, until they measure it again."""
 
 _BLOCKS_PER_PAGE = 8
 
@@ -23,7 +23,7 @@ def pages_read() -> int:
 
 
 class DiskWaits:
-    """What was read since the last look."""
+    """What was read since the last poll."""
 
     def __init__(self, own_pages: int) -> None:
         """``own_pages``: ``pages_read`` of the event loop's thread."""
@@ -41,7 +41,7 @@ class DiskWaits:
         """Count what a thread has done."""
         self._jobs.append((pages, seconds))
 
-    def look(self, own_pages: int, is_waiting: bool) -> None:
+    def poll(self, own_pages: int, is_waiting: bool) -> None:
         """Set ``are_long``. ``is_waiting``: threads have work.
 
         The fastest job measures the disk, because the others also waited for a core or for the interpreter.

@@ -41,6 +41,8 @@ from flaredb.server.admin.service import AdminService
 from flaredb.server.data_format import FEATURE_FORMATS, RIGHTS_FORMAT, check_format, claim_format
 from flaredb.server.descriptors import Descriptors, share_descriptors
 from flaredb.server.exit_advice import store_advice
+from flaredb.server.fair_queue.gate import Gate
+from flaredb.server.fair_queue.limiter import Limiter
 from flaredb.server.grpc.limits import Limits
 from flaredb.server.grpc.server import Http2Server
 from flaredb.server.kv.health import HealthService
@@ -83,8 +85,6 @@ from flaredb.server.store.status_port import CONNECTIONS_MAX as STATUS_CONNECTIO
 from flaredb.server.store.status_port import open_status_port
 from flaredb.server.store.store_addresses import StoreAddresses
 from flaredb.server.syncer import INLINE_SYNC_SECONDS_MAX, Syncer, measure_sync_seconds
-from flaredb.server.turns.gate import Gate
-from flaredb.server.turns.limiter import Limiter
 from flaredb.store.admission import refusal_of_write
 from flaredb.store.health.damage import forget_damage, stall_replicas, stalled_replicas
 from flaredb.store.health.report import health_of
@@ -123,7 +123,7 @@ EXIT_EXPELLED = 1
 
 SHUTDOWN_GRACE_SECONDS = 2.0
 SNAPSHOT_STALL_SECONDS = 3.0
-HAND_OVER_LOOK_SECONDS = 0.05
+HAND_OVER_POLL_SECONDS = 0.05
 
 log = logging.getLogger(__name__)
 
@@ -417,7 +417,7 @@ class StoreNode:
         below = descriptors.stores_below if port == "peer" else descriptors.clients_below
         needed = Right.STORE | Right.PD if port == "peer" else Right.CLIENT
         on_refused = partial(add, self.counters.connections_refused, port)
-        return ConnectionLimits(connections_max, setting, below, on_refused, self._security.door(needed))
+        return ConnectionLimits(connections_max, setting, below, on_refused, self._security.listener_access(needed))
 
     def _open_status_port(self) -> None:
         bound, advertised = self.settings.server.status_addr, self.settings.server.advertise_status_addr
@@ -443,7 +443,7 @@ class StoreNode:
         with suppress(TimeoutError):
             async with asyncio.timeout(timeout_ms / 1000):
                 while store.led_count or awaits_new_leaders(store):
-                    await asyncio.sleep(HAND_OVER_LOOK_SECONDS)
+                    await asyncio.sleep(HAND_OVER_POLL_SECONDS)
                 await self._finish_snapshots()
         left = self.loop.store.led_count
         if left:
@@ -457,7 +457,7 @@ class StoreNode:
                 sent_bytes, until_s = both_ways, time.monotonic() + SNAPSHOT_STALL_SECONDS
             elif time.monotonic() >= until_s:
                 return
-            await asyncio.sleep(HAND_OVER_LOOK_SECONDS)
+            await asyncio.sleep(HAND_OVER_POLL_SECONDS)
 
     async def stop(self) -> None:
         """Refuse new requests, then close everything that ``start`` opened."""

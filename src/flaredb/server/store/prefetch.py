@@ -42,7 +42,7 @@ HELD_KEYS_MAX = 4096
 HELD_BYTES_MAX = 16 * MIB
 """Beyond these all held requests go on, and meet the limits of the store."""
 
-LOOK_SECONDS = 0.05
+POLL_SECONDS = 0.05
 
 
 @dataclass(slots=True, eq=False)
@@ -94,7 +94,7 @@ class Prefetcher:
         self._held_keys = 0
         self._held_bytes = 0
         self._job_keys = 1
-        self._next_look_s = 0.0
+        self._next_poll_s = 0.0
         self._waits = DiskWaits(count_pages())
 
     def submit(self, item: Input) -> None:
@@ -102,9 +102,9 @@ class Prefetcher:
         if type(item) is not RequestsReceived or self._is_closed:
             self._submit(item)
             return
-        if (now_s := self._loop.time()) >= self._next_look_s:
-            self._next_look_s = now_s + LOOK_SECONDS
-            self._waits.look(self._count_pages(), self._held_keys > 0)
+        if (now_s := self._loop.time()) >= self._next_poll_s:
+            self._next_poll_s = now_s + POLL_SECONDS
+            self._waits.poll(self._count_pages(), self._held_keys > 0)
         is_alone = len(item.requests) == 1 and not self._reads
         if self._writes or (self._waits.are_long and not (is_alone and _has_one_key(item.requests[0]))):
             self._sort(item.requests)

@@ -33,7 +33,7 @@ from flaredb.store.replication.compact_log import drop_log
 from flaredb.store.state import StoreState
 from flaredb.wire.admin import Compaction
 
-LOOK_SECONDS = 5.0
+POLL_SECONDS = 5.0
 PAUSE_SECONDS_MAX = 600.0
 PAUSE_PER_READING = 50
 """An examination that finds nothing is followed by a pause so many times as long as its reads took."""
@@ -46,7 +46,7 @@ RECOUNT_SECONDS = 120.0
 """A file that is mostly alive is not counted again sooner, unless another of its ends is deleted."""
 
 CALM_BYTES = MIB
-"""A store is calm while it writes less than this between two looks."""
+"""A store is calm while it writes less than this between two polls."""
 
 CALM_WASTE_BYTES_MIN = MIB
 BUSY_WASTE_BYTES_MIN = 64 * MIB
@@ -79,14 +79,14 @@ class Reclaimer:
         self,
         engine: RocksEngine,
         submit: Callable[[ReadFailed], None],
-        look_seconds: float = LOOK_SECONDS,
+        poll_seconds: float = POLL_SECONDS,
         store: StoreState | None = None,
     ) -> None:
         """``store``: its Raft logs are dropped before an administrator's compaction."""
         self._store = store
         self._engine = engine
         self._submit = submit
-        self._look_s = look_seconds
+        self._poll_s = poll_seconds
         self._background = Background(log)
         self._thread = ThreadPoolExecutor(1, "flaredb-reclaim")
         self._alive: dict[str, tuple[int, float]] = {}
@@ -96,7 +96,7 @@ class Reclaimer:
         self._put_off_bytes = 0
         """The wasteful files that it found, if they were too few."""
         self._written_s = 0.0
-        """When a look last found that something was written."""
+        """When a poll last found that something was written."""
         self._reading_s = 0.0
         self._hurry = 1
         self._complaints = once_per(60)
@@ -105,8 +105,8 @@ class Reclaimer:
         """Room that the last forced compaction lacked."""
 
     def start(self) -> None:
-        """Begin to look for wasted space."""
-        self._background.keep_up("reclaiming space", self._keep_looking)
+        """Begin to poll for wasted space."""
+        self._background.keep_up("reclaiming space", self._keep_polling)
 
     async def stop(self) -> None:
         """Wait for the running compaction, and begin no other."""
@@ -123,35 +123,35 @@ class Reclaimer:
 
     # ------------------------------------------------ by itself
 
-    async def _keep_looking(self) -> None:
+    async def _keep_polling(self) -> None:
         seen_bytes, calm_s, is_due = -1, 0.0, True
-        looks_left, held_looks, looks_max = 0, 1, int(PAUSE_SECONDS_MAX / self._look_s)
+        polls_left, held_polls, polls_max = 0, 1, int(PAUSE_SECONDS_MAX / self._poll_s)
         while True:
-            look_s = self._look_s / self._hurry
-            await asyncio.sleep(look_s)
-            looks_left -= 1
+            poll_s = self._poll_s / self._hurry
+            await asyncio.sleep(poll_s)
+            polls_left -= 1
             hurry = HURRY if self._engine.space().is_short else 1
             if hurry != self._hurry:
-                is_due, looks_left, held_looks = True, 0, 1
+                is_due, polls_left, held_polls = True, 0, 1
             self._hurry = hurry
             log_bytes = self._engine.stats()["wal_bytes"]
-            calm_s = calm_s + look_s if seen_bytes < 0 or abs(log_bytes - seen_bytes) < CALM_BYTES else 0.0
+            calm_s = calm_s + poll_s if seen_bytes < 0 or abs(log_bytes - seen_bytes) < CALM_BYTES else 0.0
             if log_bytes != seen_bytes:
                 is_due, seen_bytes, self._written_s = True, log_bytes, time.monotonic()
             if self._is_forced:
                 continue
             if calm_s >= LOG_CALM_SECONDS and log_bytes >= LOG_BYTES_MIN and self._make_room(0):
                 await self._flush()
-            if not is_due or (looks_left > 0 and (held_looks > 1 or not await self._has_work(calm_s > 0))):
+            if not is_due or (polls_left > 0 and (held_polls > 1 or not await self._has_work(calm_s > 0))):
                 continue
             self._reading_s = 0.0
             worked_bytes, freed_bytes = await self._reclaim(is_calm=calm_s > 0)
             is_outdated = any(counted_s < self._written_s for _, counted_s in self._alive.values())
             is_due = bool(worked_bytes) or is_outdated or not calm_s
             is_held = freed_bytes * 10 < worked_bytes  # a snapshot, such as a backup's, still needs the rows
-            held_looks = min(2 * held_looks, looks_max // self._hurry) if is_held else 1
-            reading_looks = int(PAUSE_PER_READING * self._reading_s / self._look_s)
-            looks_left = held_looks if worked_bytes else min(reading_looks, looks_max)
+            held_polls = min(2 * held_polls, polls_max // self._hurry) if is_held else 1
+            reading_polls = int(PAUSE_PER_READING * self._reading_s / self._poll_s)
+            polls_left = held_polls if worked_bytes else min(reading_polls, polls_max)
 
     async def _has_work(self, is_calm: bool) -> bool:
         """True if what was put off can be done now, or a sample says that many rows were deleted meanwhile."""

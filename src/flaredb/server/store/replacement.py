@@ -218,7 +218,7 @@ class Replacement:
             while not self._may_replace and self._is_damaged.is_set():
                 await self._driver.sleep(PAUSE_MS_MAX)
             async with aclosing(_Calls(pd, self._tls, self.health)) as calls:
-                if await self._decision.await_turn(calls, StoreId(self.health.store_id), self._is_damaged.is_set):
+                if await self._decision.await_clearance(calls, StoreId(self.health.store_id), self._is_damaged.is_set):
                     await leave(self.health.damage[0])
                     return
 

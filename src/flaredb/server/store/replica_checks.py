@@ -39,7 +39,7 @@ READ_BYTES_PER_SECOND = 16 * MIB
 """Pace of the reading, on all stores: some percent of a core."""
 
 PAGE_ROWS = 256
-LOOK_S = 0.25
+POLL_S = 0.25
 SUM_PATIENCE_S = 600.0
 """How long to wait for the sums of the other replicas, beyond what it takes to read this region and others."""
 
@@ -85,7 +85,7 @@ class ReplicaChecks:
         """Begin to sum what other stores ask for, and to check the regions led here unless the period is 0."""
         self._background.keep_up("summing replicas", self._sum_views)
         if self._period_s:
-            self._background.keep_up("comparing replicas", self._compare_in_turn)
+            self._background.keep_up("comparing replicas", self._compare_periodically)
 
     async def stop(self) -> None:
         """End all checks."""
@@ -142,7 +142,7 @@ class ReplicaChecks:
         while True:
             view = self._store.region_views.take()
             if view is None:
-                await asyncio.sleep(LOOK_S)
+                await asyncio.sleep(POLL_S)
                 continue
             self._summing = view
             try:
@@ -181,7 +181,7 @@ class ReplicaChecks:
         add(self._counts, result)
         return result
 
-    async def _compare_in_turn(self) -> None:
+    async def _compare_periodically(self) -> None:
         loop = asyncio.get_running_loop()
         while True:
             region = self._next_due(loop.time())
@@ -247,7 +247,7 @@ class ReplicaChecks:
         try:
             async with asyncio.timeout(SUM_PATIENCE_S + RegionViews.KEPT_MAX * reading_s):
                 while (found := await self._sum_at(peer.store_id, question)) is None:
-                    await asyncio.sleep(LOOK_S)
+                    await asyncio.sleep(POLL_S)
                 sums[peer.store_id] = found
         except (FlareDBError, TimeoutError) as error:
             log_event(log, logging.INFO, "a replica was not compared", store_id=peer.store_id, error=str(error))

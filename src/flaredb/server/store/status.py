@@ -15,8 +15,8 @@ from flaredb.model.keys import format_key
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.security.tls import NO_TLS, Tls
 from flaredb.server.browser_guard import guard
-from flaredb.server.door import NO_SECURITY, Security
 from flaredb.server.http_rights import PageRefusal, check_rights, refuse_no_page
+from flaredb.server.listener_access import NO_SECURITY, Security
 from flaredb.server.observe import logs
 from flaredb.server.observe.prometheus import CONTENT_TYPE
 from flaredb.server.store.metrics import render_store_metrics

@@ -74,7 +74,7 @@ def open_status_port(
         from flaredb.server.store.status import make_app
 
         own_hosts = [Address.given(text).host for text in (address, advertised)]
-        return make_app(sources, own_hosts, connections.door.security, refusal_of_page)
+        return make_app(sources, own_hosts, connections.access.security, refusal_of_page)
 
     port = PortMux(load, connections=connections)
     port.bind(read_address(address, SETTING), SETTING)

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from flaredb.sim.machines.cluster import SimCluster
     from flaredb.sim.machines.store_node import StoreNode
 
-LOOK_EVERY_US = SECOND // 5
+POLL_EVERY_US = SECOND // 5
 READERS = 8
 WATCH_SECONDS = 30
 EXPIRY_SECONDS = 60
@@ -59,7 +59,7 @@ class Convergence:
         while problem := self.problem():
             if self.world.now_us >= limit_us:
                 raise Violation(f"not healed within {self.cluster.options.heal_seconds} s: {problem}")
-            self.world.run_until(self.world.now_us + LOOK_EVERY_US)
+            self.world.run_until(self.world.now_us + POLL_EVERY_US)
 
     def _await_watchers(self) -> None:
         """Wait until every watcher has seen the last value of each key that it knows."""
@@ -67,7 +67,7 @@ class Convergence:
         while problem := self._missing_event():
             if self.world.now_us >= limit_us:
                 raise Violation(f"an event is missing after {WATCH_SECONDS} s: {problem}")
-            self.world.run_until(self.world.now_us + LOOK_EVERY_US)
+            self.world.run_until(self.world.now_us + POLL_EVERY_US)
 
     def _missing_event(self) -> str:
         """A difference between a watcher and the rows as they are now: a write whose client gave up may still come."""
@@ -86,7 +86,7 @@ class Convergence:
                 if self.cluster.wall_clocks.used_error_ms > EXPIRY_SECONDS * 1000:
                     break  # clocks without a majority keep values longer, by their difference (ADR 49)
                 raise Violation(f"a row that expires is still there after {EXPIRY_SECONDS} s: {problem}")
-            self.world.run_until(self.world.now_us + LOOK_EVERY_US)
+            self.world.run_until(self.world.now_us + POLL_EVERY_US)
         waiting = list(self.cluster.expiry.of_key)
         reader = ExpiringClient(self.cluster, "e-end")
         for key in list(waiting):

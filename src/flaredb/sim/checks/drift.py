@@ -34,7 +34,7 @@ class Drift:
         self.missed_us = 0
         """When a store last used leases although another store's clock was too fast."""
 
-    def look(self, node: StoreNode, store: Store) -> None:
+    def check(self, node: StoreNode, store: Store) -> None:
         """Check the clocks before and after a step of a store."""
         if self._is_possible and store.lease_clock.is_trusted and self._is_slow(node, store):
             self.missed_us = self._cluster.world.now_us

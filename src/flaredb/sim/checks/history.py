@@ -67,18 +67,18 @@ class History:
 
     def begin(self, client: str, kind: Kind, key: bytes, value: Value = None, expected: Value = None) -> Record:
         """Record an operation that is about to be sent."""
-        record = Record(client, kind, key, value, expected, self._world.moment(), invoked_us=self._world.now_us)
+        record = Record(client, kind, key, value, expected, self._world.next_order(), invoked_us=self._world.now_us)
         self.records.append(record)
         return record
 
     def end(self, record: Record, outcome: Outcome) -> None:
         """Record the outcome of an operation."""
         record.outcome = outcome
-        record.returned = self._world.moment()
+        record.returned = self._world.next_order()
 
     def end_scan(self, client: str, start: bytes, end: bytes, rows: list[tuple[bytes, bytes]], invoked: int) -> None:
         """Record a scan and its rows."""
-        self.scans.append(ScanRecord(client, start, end, rows, invoked, self._world.moment()))
+        self.scans.append(ScanRecord(client, start, end, rows, invoked, self._world.next_order()))
 
     def count(self, outcome: Outcome) -> int:
         """Number of operations with this outcome."""

@@ -43,10 +43,10 @@ class Transaction:
     client: str
     start_ts: int
     invoked: int
-    """Moment before the transaction asked for its ``start_ts`` (World.moment)."""
+    """World.next_order before the transaction asked for its ``start_ts``."""
 
     returned: int = 0
-    """Moment at which its client learned the outcome."""
+    """World.next_order at which its client learned the outcome."""
 
     outcome: Outcome = Outcome.OPEN
     commit_ts: int = 0

@@ -11,7 +11,7 @@ from flaredb.model.errors import Denied
 from flaredb.model.grants import RIGHTS, Access, Grant, Rights
 from flaredb.pd.cluster.messages import ChangePolicy
 from flaredb.security.rights import Caller
-from flaredb.server.door import Security
+from flaredb.server.listener_access import Security
 from flaredb.server.rights import guard
 from flaredb.server.rights.commands import check
 from flaredb.server.rights.table import RightsTable

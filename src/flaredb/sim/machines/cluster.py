@@ -174,7 +174,7 @@ class SimCluster:
         if workload.long_ttls:
             LongTtlClient(self).start()
         if workload.collects_garbage:
-            OldReader(self).take_turn()
+            OldReader(self).run_round()
         self.watchers += [SimWatcher(self, f"w{number}") for number in range(workload.watchers)]
         for watcher in self.watchers:
             watcher.start()

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from flaredb.sim.machines.pd_group import PdGroup
 
 PORT = 2379
-GC_LOOK_SECONDS = 0.5
+GC_POLL_SECONDS = 0.5
 
 
 class PdNode(ServerProcess):
@@ -136,7 +136,7 @@ def patches(options: SimOptions) -> list[Patch]:
     """What PD's server gets in a run. Versions may live for seconds only, and a few clients may count as a crowd."""
     result: list[Patch] = [(real, "PdMember", _Member), (real, "PdLoop", _Loop)]
     if options.pd.schedule.gc_life_time_ms < gc_worker.LIFE_MS_MIN:  # type: ignore[attr-defined]
-        result += [(gc_worker, "LIFE_MS_MIN", 0), (gc_worker, "LOOK_SECONDS", GC_LOOK_SECONDS)]
+        result += [(gc_worker, "LIFE_MS_MIN", 0), (gc_worker, "POLL_SECONDS", GC_POLL_SECONDS)]
     if options.timestamp_proxies:
         in_a_row = timestamp_proxies.CLIENTS_IN_A_ROW // options.timestamp_proxies
         result += [(timestamp_proxies, "EXCESS_MAX", 0), (timestamp_proxies, "CLIENTS_IN_A_ROW", in_a_row)]

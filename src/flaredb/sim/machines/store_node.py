@@ -167,9 +167,9 @@ class _Core(Store):
         for item in inputs:
             if type(item) is RequestsReceived:
                 self._requests.update((id(request.token), request) for request in item.requests)
-        node.cluster.drift.look(node, self)
+        node.cluster.drift.check(node, self)
         effects = super().step(now_ms, inputs, *more)
-        node.cluster.drift.look(node, self)
+        node.cluster.drift.check(node, self)
         if not (effects and isinstance(effects[0], Fatal)):
             node.check(self._check_step, effects)
         node.charge_step(inputs, effects)

@@ -243,7 +243,7 @@ class DamagedRun(Scenario):
         """Write new rows and read old ones, while the stores check their replicas in the background."""
         world, rng = self._world, self._rng
         for _ in range(seconds * CALLS_PER_SECOND):
-            key = b"k%03d/%d" % (rng.randrange(1_000), world.moment())
+            key = b"k%03d/%d" % (rng.randrange(1_000), world.next_order())
             self._client.write(key, _value(key), lambda: None)
             self._client.read(rng.choice(self._written() or [key]), lambda: None)
             if (node := rng.choice(self._cluster.stores)).store is not None:

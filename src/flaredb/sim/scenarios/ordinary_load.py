@@ -138,7 +138,7 @@ class OrdinaryLoad(Scenario):
     # ------------------------------------------------ the loads
 
     async def _call_small(self, worker: Worker) -> None:
-        key = b"k%03d/small/%d" % (self._rng.randrange(1_000 // REGIONS, 1_000), self._world.moment())
+        key = b"k%03d/small/%d" % (self._rng.randrange(1_000 // REGIONS, 1_000), self._world.next_order())
         if size_bytes := self._rng.choice((0, 100, ROW_BYTES)):
             await worker.call("small put", None, partial(worker.db.put, key, bytes(size_bytes)))
         else:
@@ -157,7 +157,7 @@ class OrdinaryLoad(Scenario):
     async def _write_large(self, worker: Worker, rows: int, size_bytes: int) -> None:
         """Large writes have a time limit to match, and the faster the links are, the sooner they end."""
         end_us = self._world.now_us + LOAD_SECONDS * SECOND * 10 * MBIT // self._bytes_per_s
-        prefix = b"k000/large/%d" % self._world.moment()
+        prefix = b"k000/large/%d" % self._world.next_order()
         left_bytes = LOAD_SECONDS * 10 * MBIT  # also if the leader moves to faster links
         while self._world.now_us < end_us and left_bytes > 0:
             left_bytes -= rows * size_bytes

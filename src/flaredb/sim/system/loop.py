@@ -1,7 +1,7 @@
 """The event loop of a simulated process, which runs on a virtual core.
 
-The world gives the loops short turns. Work advances a loop's own time, ``now_us``, ahead of the world's, and its
-next turn begins only when the world has caught up. So a busy process answers late, and its inputs queue.
+The world gives the loops short time slices. Work advances a loop's own time, ``now_us``, ahead of the world's, and its
+next slice begins only when the world has caught up. So a busy process answers late, and its inputs queue.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from flaredb.sim.system.process import Process
 
 NEVER_US = 1 << 62
-ROUNDS_AT_ONCE, TURN_US = 8, 150
+ROUNDS_AT_ONCE, SLICE_US = 8, 150
 CLOSING_ROUNDS_MAX = 100
 
 
@@ -80,15 +80,15 @@ class Loop(asyncio.AbstractEventLoop):
         self._timers: list[tuple[float, int, Handle]] = []
         self._tasks: dict[_Task, None] = {}
         self._wakes_us = NEVER_US
-        """The time of the next turn; -1 during a turn."""
+        """The time of the next slice; -1 during a slice."""
         self._planned_us: set[int] = set()
-        """The times at which the world will call ``_turn``."""
+        """The times at which the world will call ``_run_slice``."""
         self._read_s = 0.0
         self._count = 0
         self._is_blocked = False
         self._pool = Pool()
         self._dialled: dict[object, tuple[str, int]] = {}
-        self.rng = self.world.rng(f"{process.name}/{self.world.moment()}")
+        self.rng = self.world.rng(f"{process.name}/{self.world.next_order()}")
 
     def open(self) -> None:
         """Let it run."""
@@ -161,20 +161,20 @@ class Loop(asyncio.AbstractEventLoop):
             self._wakes_us = when_us
             if when_us not in self._planned_us:
                 self._planned_us.add(when_us)
-                self.world.at(when_us, self._turn)
+                self.world.at(when_us, self._run_slice)
 
-    def _turn(self) -> None:
+    def _run_slice(self) -> None:
         """Run a round, and the next ones too while no message from elsewhere could have arrived."""
         now_us, process = self.world.now_us, self.process
         self._planned_us.discard(now_us)
         if not 0 <= self._wakes_us <= now_us or not self.is_alive:
-            return  # an earlier turn has taken its place, or the running one lets the world run
+            return  # an earlier slice has taken its place, or the running one lets the world run
         if self.now_us <= now_us >= process.paused_until_us:
             before, self.now_us, self._wakes_us = _get_running_loop(), now_us, -1
             _set_running_loop(self)
             for _ in range(ROUNDS_AT_ONCE):
                 self._run_round()
-                if not self._ready or self.now_us > now_us + TURN_US or not self.is_alive:
+                if not self._ready or self.now_us > now_us + SLICE_US or not self.is_alive:
                     break
             _set_running_loop(before)
         timers, self._wakes_us = self._timers, NEVER_US

@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from flaredb.sim.machines.store_node import StoreNode
 
 CALL_TIMEOUT_MS = 2_000
-LOOK_US = 500 * MS
+POLL_US = 500 * MS
 EVICT = "evict-leader-scheduler"
 
 
@@ -156,9 +156,9 @@ class Admin:
                     self._cluster.add_store()
 
         self._call(RemoveStore(node.store_id), answered)
-        self._look(node)
+        self._poll(node)
 
-    def _look(self, node: StoreNode) -> None:
+    def _poll(self, node: StoreNode) -> None:
         """Ask PD until the drained store has been removed, then retire it."""
 
         def answered(answer: Any) -> None:
@@ -166,7 +166,7 @@ class Admin:
                 self._cluster.retire(node)
                 self._call(RemoveTombstones())
             else:
-                self._cluster.world.after(LOOK_US, lambda: self._look(node))
+                self._cluster.world.after(POLL_US, lambda: self._poll(node))
 
         if node.is_draining:
             self._call(GetStoreStatus(node.store_id), answered)
@@ -183,7 +183,7 @@ class Admin:
             elif isinstance(answer, PdError) or hasattr(answer, "state"):
                 node.is_draining = False
             elif self.is_settling:
-                self._cluster.world.after(LOOK_US, lambda: self._call_back(node))
+                self._cluster.world.after(POLL_US, lambda: self._call_back(node))
 
         self._call(CancelRemoveStore(node.store_id), answered)
 

@@ -41,7 +41,7 @@ class SimBackups:
         self._cluster = cluster
         self._world = cluster.world
         self._backups: list[tuple[int, list[Section]]] = []
-        """Each with its World.moment."""
+        """Each with its World.next_order."""
 
     def start(self) -> None:
         """Make a backup if all regions have leaders, and again later."""
@@ -49,7 +49,7 @@ class SimBackups:
         if not (workload.transactional or workload.ranges) or self._cluster.is_healing:
             return
         if sections := self.copy():
-            self._backups.append((self._world.moment(), sections))
+            self._backups.append((self._world.next_order(), sections))
         if len(self._backups) < BACKUPS_MAX:
             self._world.after(INTERVAL_MS * MS, self.start)
 

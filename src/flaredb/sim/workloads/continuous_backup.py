@@ -12,7 +12,7 @@ from contextlib import closing, suppress
 from itertools import pairwise
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
-from flaredb.backup.choice import Moment, choose
+from flaredb.backup.choice import RestorePoint, choose
 from flaredb.backup.follower import Follower
 from flaredb.backup.last_changes import LastChanges
 from flaredb.backup.log_upkeep import Pace
@@ -279,7 +279,7 @@ class ContinuousBackup:
 
     def _restore(self, ts: int) -> dict[bytes, _Row]:
         """What a restore writes, whole or range by range."""
-        replay = choose(self._files, Moment("timestamp", ts)).replay
+        replay = choose(self._files, RestorePoint("timestamp", ts)).replay
         assert replay is not None
         sections, view = self._bases[replay.base.id], MemoryRows()
         for start, end in pairwise([b"", *self._rng.sample(CUTS, self._rng.randrange(2)), b""]):

@@ -97,7 +97,7 @@ class DatabaseClients:
         def ended(result: Any) -> None:
             if isinstance(result, Exception) and not isinstance(result, ClientError):
                 raise result
-            record.returned, record.outcome = self._world.moment(), Outcome.DONE
+            record.returned, record.outcome = self._world.next_order(), Outcome.DONE
             if isinstance(result, ClientError):
                 record.outcome = Outcome.UNKNOWN if result.undetermined else Outcome.REFUSED
             self._world.trace(name, "database", str(record))
@@ -159,7 +159,7 @@ class DatabaseClients:
                 raise
 
     def _observe(self) -> Observed:
-        self.observed.append(record := Observed(len(self.observed), self._world.moment()))
+        self.observed.append(record := Observed(len(self.observed), self._world.next_order()))
         return record
 
     def _read_newest(
@@ -222,7 +222,7 @@ class DatabaseClients:
         record = self._observe()
         for _ in range(2):
             yield from self._read(txn.unchecked(), record, stems, keys, may_lock=False)
-        record.returned, record.outcome = self._world.moment(), Outcome.DONE
+        record.returned, record.outcome = self._world.next_order(), Outcome.DONE
 
     def _outlast_locks(self, core: TxnCore, record: Observed, keys: list[bytes]) -> Plan[None]:
         """A pessimistic transaction that is slower than its locks last."""

@@ -124,7 +124,7 @@ class _Watcher:
             try:
                 yield from self._begin(ts)
                 while not self.has_ended:
-                    yield from self._turn()
+                    yield from self._round()
             except WatchLostError as error:
                 self._cluster.world.trace(self._name, "lost", str(error))
                 if self._bounds != RANGES[0] and needed_from(self._position) >= self._cluster.pd.collected_ts:
@@ -166,7 +166,7 @@ class _Watcher:
                     raise
             yield Wait(100)
 
-    def _turn(self) -> Plan[None]:
+    def _round(self) -> Plan[None]:
         """Follow for a while, perhaps pause, and compare with a snapshot. Errors: WatchLostError."""
         due_ms = self._core.now_ms() + self._rng.randrange(FOLLOW_MS_MAX)
         while self._core.now_ms() < due_ms:

@@ -52,7 +52,7 @@ class Written:
     before_ms: int = 0
     """The expiry of the value that it has read."""
     returned: int = NEVER
-    """World.moment at which its client learned of the commit."""
+    """World.next_order at which its client learned of the commit."""
 
     def expiry_bounds(self) -> tuple[int, int]:
         """The earliest and the latest time at which it may expire."""
@@ -72,7 +72,7 @@ class Seen:
     first_ts: int
     last_ts: int
     invoked: int = NEVER
-    """World.moment of a read of the newest value, which need not see a commit that is still under way."""
+    """World.next_order of a read of the newest value, which need not see a commit that is still under way."""
 
 
 class ExpiringVersions:
@@ -144,7 +144,7 @@ class ExpiringVersions:
         """As TiKV's clients may."""
         deadline_ms, view = core.now_ms() + core.options.timeout_ms, ReadView(MAX_TS)
         first_ts = yield from core.timestamp(deadline_ms)
-        invoked = self._world.moment()
+        invoked = self._world.next_order()
         value = yield from gets.get(core, view, key, deadline_ms)
         last_ts = yield from core.timestamp(deadline_ms)
         if not self._cluster.options.faults.pd_copy_ms:  # a recovery skips an hour, which no store foresees
@@ -191,7 +191,7 @@ class ExpiringVersions:
             yield from operations.roll_back()
             raise
         for write in writes:
-            write.returned = self._world.moment()
+            write.returned = self._world.next_order()
 
     def _judge(self, seen: Seen, writes: list[Written]) -> str:
         """What is wrong with a read; "" if nothing."""

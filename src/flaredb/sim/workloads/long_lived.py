@@ -60,18 +60,18 @@ class LongLivedClient(OldReader):
 
     def _repeat(self, use: Callable[..., Plan[None]], *arguments: Any) -> Plan[None]:
         while not self._cluster.is_healing:
-            yield Wait(self._turns.randrange(1, PAUSE_MS_MAX))
+            yield Wait(self._reader_rng.randrange(1, PAUSE_MS_MAX))
             with suppress(ClientError):
                 yield from use(*arguments)
 
     def _stay_idle(self) -> Plan[None]:
-        end_ms = self.core.now_ms() + self._turns.choice(OPEN_MS)
+        end_ms = self.core.now_ms() + self._reader_rng.choice(OPEN_MS)
         while self.core.now_ms() < end_ms and not self._cluster.is_healing:
             yield Wait(min(TICK_MS, end_ms - self.core.now_ms()))
 
     def _snapshot(self) -> Plan[None]:
         core = self.txn_core
-        is_past = self._turns.random() < 0.5
+        is_past = self._reader_rng.random() < 0.5
         at = (yield from core.timestamp(core.now_ms() + core.options.timeout_ms)) if is_past else None
         snapshot = TxnOperations(core, False, None, past_ts=at)
         try:

@@ -44,17 +44,19 @@ class OldReader(TxnDriver):
 
     def __init__(self, cluster: SimCluster, name: str = "old", options: ClientOptions | None = None) -> None:
         world = cluster.world
-        self._turns = world.rng(f"{name} reader")
-        self.txn_core = TxnCore(Core(options or ClientOptions(), lambda: world.now_us // MS, self._turns))
+        self._reader_rng = world.rng(f"{name} reader")
+        self.txn_core = TxnCore(Core(options or ClientOptions(), lambda: world.now_us // MS, self._reader_rng))
         super().__init__(cluster, name, self.txn_core)
         self._life_ms = cluster.options.pd.schedule.gc_life_time_ms
         self._was_hindered = False
 
-    def take_turn(self) -> None:
-        """Take one turn. Garbage is collected as usual before and after it."""
+    def run_round(self) -> None:
+        """Run one round. Garbage is collected as usual before and after it."""
         if not self._cluster.options.faults.pd_copy_ms:  # an old copy of PD has forgotten this client
-            is_idle = self._life_ms >= LIFE_MS_MIN and self._turns.random() < 0.7
-            self._cluster.world.after(self._turns.randrange(6_000) * MS, self._idle if is_idle else self._take_over)
+            is_idle = self._life_ms >= LIFE_MS_MIN and self._reader_rng.random() < 0.7
+            self._cluster.world.after(
+                self._reader_rng.randrange(6_000) * MS, self._idle if is_idle else self._take_over
+            )
 
     def _idle(self) -> None:
         snapshot = TxnOperations(self.txn_core, False, None)
@@ -79,7 +81,7 @@ class OldReader(TxnDriver):
 
         def resolve(advanced: Any) -> None:
             ts = advanced.new if isinstance(advanced, AdvancedSafePoint) else 1
-            limit, by_keys = self._turns.choice((1, 3, 1_024)), self._turns.random() < 0.5
+            limit, by_keys = self._reader_rng.choice((1, 3, 1_024)), self._reader_rng.random() < 0.5
             plan = resolve_old_locks(self.txn_core, ts, limit, by_keys, self.core.now_ms() + CALL_TIMEOUT_MS)
             self.start(plan, lambda _: self._ask(UpdateGcSafePoint(ts), lambda _: self._hand_back()))
 
@@ -90,7 +92,7 @@ class OldReader(TxnDriver):
         def again(answer: Any) -> None:
             if isinstance(answer, str):
                 self._hand_back()
-            elif self._was_hindered:  # a request that begins the turn may still arrive
+            elif self._was_hindered:  # a request that begins the round may still arrive
                 self._cluster.world.after(5_000 * MS, self._hand_back)
 
         self._ask(DeleteGcBarrier(GC_WORKER), again)

@@ -41,7 +41,7 @@ STEPS_TO_DEATH = 50
 THINK_MS_MAX = 150
 SLOW_MS_MAX = 300
 SPLIT_MS = 1_500
-LOOK_US = SECOND // 4
+POLL_US = SECOND // 4
 
 
 class RangeClients:
@@ -87,7 +87,7 @@ class RangeClients:
                 raise Violation(f"{left} stays for {SETTLE_SECONDS} s after all clients have ended")
             if cluster.spans.left(locks_only=True):
                 self._settle("unlocked", _finish_others)
-            world.run_until(world.now_us + LOOK_US)
+            world.run_until(world.now_us + POLL_US)
         self.check()
 
     def _settle(self, what: str, plan_of: Any) -> None:
@@ -111,10 +111,10 @@ class RangeClients:
             yield from _scan(txn, record, (FIRST_KEY, END_KEY))
             self._attempts.append((record, txn.txn, b""))
 
-        record = Attempt(len(self._attempts), self._world.moment())
+        record = Attempt(len(self._attempts), self._world.next_order())
         yield from _finish_others(core)
         yield from single_calls.once(core, read, None)
-        record.returned, record.outcome = self._world.moment(), Outcome.DONE
+        record.returned, record.outcome = self._world.next_order(), Outcome.DONE
 
     def _completed(self, record: Attempt, txn: TxnState, receipt: bytes) -> Attempt:
         """Add the timestamps, and what the receipt tells."""
@@ -171,7 +171,7 @@ class RangeClients:
         def call(txn: TxnOperations) -> Plan[None]:
             if records:
                 records[-1][0].outcome = Outcome.REFUSED
-            record = Attempt(len(self._attempts), world.moment() if not records else records[0][0].invoked)
+            record = Attempt(len(self._attempts), world.next_order() if not records else records[0][0].invoked)
             receipt = rng.choice(RECEIPTS) % record.number if dies or rng.random() < 0.25 else b""
             self._attempts.append((record, txn.txn, receipt))
             records.append((record, txn.txn))
@@ -181,7 +181,7 @@ class RangeClients:
             if isinstance(result, Exception) and not isinstance(result, ClientError):
                 raise result
             record, txn = records[-1]
-            record.returned, record.outcome = world.moment(), Outcome.DONE
+            record.returned, record.outcome = world.next_order(), Outcome.DONE
             if isinstance(result, ClientError):
                 record.outcome = Outcome.UNKNOWN if result.undetermined else Outcome.REFUSED
             else:

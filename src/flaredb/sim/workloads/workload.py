@@ -268,7 +268,7 @@ class SimClient:
         self._next_page(cursor)
 
     def _next_page(self, cursor: Cursor) -> None:
-        low, high, invoked, invoked_us = cursor.low, cursor.high, self.world.moment(), self.world.now_us
+        low, high, invoked, invoked_us = cursor.low, cursor.high, self.world.next_order(), self.world.now_us
 
         def finish(rows: Any) -> None:
             if isinstance(rows, ClientError) or self.is_stopped:

@@ -19,7 +19,7 @@ from flaredb.store.admission import take_request
 from flaredb.store.expiry.rows import encode_expiry
 from flaredb.store.health.damage import report_damage
 from flaredb.store.index.change_index import raw_key_of
-from flaredb.store.reads.moment import DELETED_MAX
+from flaredb.store.reads.read_view import DELETED_MAX
 from flaredb.store.scans import Job, Work, has_rows, is_congested
 from flaredb.store.state import StoreState
 
@@ -38,9 +38,9 @@ class Sweeps(Job):
 
     grows_with = EXPIRY
 
-    def __init__(self, engine: Engine, next_look_ms: int) -> None:
+    def __init__(self, engine: Engine, next_poll_ms: int) -> None:
         self._engine = engine
-        self._next_look_ms, self._next_watched_look_ms = next_look_ms, 0
+        self._next_poll_ms, self._next_watched_poll_ms = next_poll_ms, 0
         self._until_ms = 0
         """Up to which time the sweep under way reads the index; 0: there is none."""
         self._kept_until = b""
@@ -53,14 +53,14 @@ class Sweeps(Job):
 
     def poll(self, store: StoreState) -> bool:
         """See Job."""
-        if not self._until_ms and store.now_ms >= self._next_watched_look_ms:
+        if not self._until_ms and store.now_ms >= self._next_watched_poll_ms:
             interval_ms = store.config.sweep_interval_ms
-            self._next_watched_look_ms = store.now_ms + interval_ms // WATCHED_HASTE
+            self._next_watched_poll_ms = store.now_ms + interval_ms // WATCHED_HASTE
             self._is_watched = any(
                 peer.history is not None and peer.stats.has_expiring and peer.is_leader for peer in store.peers.values()
             )
-            if (self._is_watched or store.now_ms >= self._next_look_ms) and store.time.is_known:
-                self._next_look_ms = store.now_ms + interval_ms
+            if (self._is_watched or store.now_ms >= self._next_poll_ms) and store.time.is_known:
+                self._next_poll_ms = store.now_ms + interval_ms
                 try:
                     self._until_ms = store.wall_ms if store.index.due_expiries(store.wall_ms, 1) else 0
                 except BadBlock as error:

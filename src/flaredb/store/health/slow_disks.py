@@ -90,10 +90,10 @@ class SlowDisks:
                 # They take turns: one may install a snapshot, or be demoted by an entry that cannot be applied here.
                 begun = self._transfers.get(peer.region.id, 0)
                 first = begun % max(len(successors), 1)
-                in_turn = successors[first:] + successors[:first]
+                rotated = successors[first:] + successors[:first]
                 # A neighbour on this side of the slow links has the longest log, but would be just as slow.
-                beyond = [meta for meta in in_turn if meta.store_id in store.speed.slow_links]
-                choices = filter(None, (beyond, in_turn))
+                beyond = [meta for meta in rotated if meta.store_id in store.speed.slow_links]
+                choices = filter(None, (beyond, rotated))
                 if any(transfer_leader(peer, each, is_hurried=store.speed.has_slow_links) is None for each in choices):
                     self._transfers[peer.region.id] = begun + 1
                     store.touched.add(peer.region.id)

@@ -58,18 +58,18 @@ class StoreSpace:
         """Entries of other leaders that this step has taken, and not written yet."""
         self.muted: dict[RegionId, int] = {}
         """Regions whose entries are not taken, and until when their leaders get no responses to heartbeats."""
-        self.look()
+        self.poll()
 
     def tick(self) -> None:
         """Errors: EngineFailed."""
         self._lacking_ticks = max(self._lacking_ticks - 1, 0)
-        self.look()
+        self.poll()
 
     def note_lack(self) -> None:
         """Entries did not fit. The store counts as full for a while, or their leader would send them for ever."""
         self._lacking_ticks, self.is_full = LACKING_TICKS, True
 
-    def look(self) -> None:
+    def poll(self) -> None:
         """Ask the engine. Errors: EngineFailed."""
         disk = self._engine.space()
         self.disk = disk if self._heeds else DiskSpace()
@@ -86,22 +86,22 @@ class StoreSpace:
         """Count a write, before it is judged. Errors: EngineFailed."""
         self._credit_bytes -= size_bytes
         if self._credit_bytes < 0:
-            self.look()
+            self.poll()
 
     def is_roomy_for_write(self, size_bytes: int, waiting_bytes: int) -> bool:
-        """Count a client's write. True if it can be taken without a closer look. Errors: EngineFailed.
+        """Count a client's write. True if it can be taken without a poll. Errors: EngineFailed.
 
         It is ``expect``, ``is_any_full`` and ``fits`` in one call, because every write asks.
         """
         self._credit_bytes -= size_bytes
         if self._credit_bytes < 0:
-            self.look()
+            self.poll()
         if self.is_full or self._full_stores:
             return False
         return WRITE_FACTOR * (waiting_bytes + size_bytes) + self.disk.floor_bytes <= self.disk.room_bytes
 
     def is_roomy_for(self, size_bytes: int) -> bool:
-        """Count entries of another leader. True if they can be taken without a closer look."""
+        """Count entries of another leader. True if they can be taken without a poll."""
         self.expect(size_bytes)
         self.taken_bytes += size_bytes
         return self.fits(self.taken_bytes, self.disk.floor_bytes)

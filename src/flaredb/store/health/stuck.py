@@ -35,9 +35,9 @@ class StuckReplicas:
         """Ascending."""
         self._election_ticks = election_ticks
         self._ticks = 0
-        self._looked_ms = 0
+        self._polled_ms = 0
         self._waiting: dict[RegionId, tuple[int, int, int]] = {}
-        """(applied index, the looks that count towards being stuck, all looks since it has changed)"""
+        """(applied index, the polls that count towards being stuck, all polls since it has changed)"""
 
     def tick(self, awake: Iterable[Peer], links: Links, now_ms: int) -> list[Effect]:
         """Count a tick. Returns questions to PD, and log lines about what has changed."""
@@ -46,17 +46,17 @@ class StuckReplicas:
             return []
         effects: list[Effect] = []
         before, self._waiting = self._waiting, {}
-        since_ms, self._looked_ms = self._looked_ms, now_ms
+        since_ms, self._polled_ms = self._polled_ms, now_ms
         for peer in filter(_is_waiting, awake):
-            index, looks, age = before.get(peer.region.id, (0, 0, 0))
-            looks, age = (looks + 1, age + 1) if index == peer.applied_index else (1, 1)
+            index, polls, age = before.get(peer.region.id, (0, 0, 0))
+            polls, age = (polls + 1, age + 1) if index == peer.applied_index else (1, 1)
             if age < SENDING_MAX and links.has_progressed(peer.region.id, since_ms):
-                looks = min(looks, 2)  # it has waited, but is not stuck
-            self._waiting[peer.region.id] = (peer.applied_index, looks, age)
-            is_due = looks % ASK_AFTER == 0 or (looks == LEARNER_ASKS_AFTER and peer.meta.role is PeerRole.LEARNER)
+                polls = min(polls, 2)  # it has waited, but is not stuck
+            self._waiting[peer.region.id] = (peer.applied_index, polls, age)
+            is_due = polls % ASK_AFTER == 0 or (polls == LEARNER_ASKS_AFTER and peer.meta.role is PeerRole.LEARNER)
             if is_due and not peer.is_leader and len(effects) < QUESTIONS_MAX:
                 effects.append(CheckRegion(peer.region.id, peer.region.start_key))
-        stuck = tuple(sorted(region_id for region_id, (_, looks, _) in self._waiting.items() if looks >= STUCK_AFTER))
+        stuck = tuple(sorted(region_id for region_id, (_, polls, _) in self._waiting.items() if polls >= STUCK_AFTER))
         if stuck and not self.region_ids:
             effects.append(Note(STUCK, (("count", len(stuck)), ("region_id", stuck[0])), "WARNING"))
         elif self.region_ids and not stuck:
@@ -66,8 +66,8 @@ class StuckReplicas:
 
     def has_waited(self, peer: Peer) -> bool:
         """True if the replica has got nowhere for an election timeout or more."""
-        index, looks, _ = self._waiting.get(peer.region.id, (0, 0, 0))
-        return looks > 1 and index == peer.applied_index
+        index, polls, _ = self._waiting.get(peer.region.id, (0, 0, 0))
+        return polls > 1 and index == peer.applied_index
 
 
 def _is_waiting(peer: Peer) -> bool:

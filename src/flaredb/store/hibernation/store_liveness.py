@@ -101,12 +101,12 @@ class StoreLiveness:
         self._start_id = start_id
         self._started_ms = now_ms
         self._delay_ms = delay_ms
-        self._tick = self._next_turn_tick = 0
+        self._tick = self._next_rotation_tick = 0
         self._known: dict[StoreId, _Partner] = {}
         self._monitored: dict[StoreId, _Partner] = {}
         self._preferred: list[StoreId] = []
         """All partners. The first that are not silent are this store's monitors."""
-        self._turns: deque[StoreId] = deque()
+        self._rotation: deque[StoreId] = deque()
         self._strangers: dict[StoreId, _Partner] = {}
         """Other stores that ask for heartbeats. They are answered until they are silent."""
         self._changes: list[StoreId] = []
@@ -133,7 +133,7 @@ class StoreLiveness:
             shuffled = Random(self._start_id).sample(list(self._known), len(self._known))
             chosen = max(regions, key=lambda each: (len(each.peers) > MONITORS, hash((self._start_id, each.id, 0))))
             self._preferred = sorted(shuffled, key=lambda store_id: chosen.peer_on(store_id) is None)
-            self._turns = deque(each for each in dict.fromkeys((*self._turns, *shuffled)) if each in self._known)
+            self._rotation = deque(each for each in dict.fromkeys((*self._rotation, *shuffled)) if each in self._known)
         for store_id in self._monitored:
             self._ask(store_id, self._patience_ticks if store_id not in known else 0)
 
@@ -245,10 +245,10 @@ class StoreLiveness:
             self.monitor_all()  # older stores pass no suspects on
         for store_id in islice(filterfalse(self.is_silent, self._preferred), MONITORS):
             self._ask(store_id, self._beat_ticks)
-        if self._tick >= self._next_turn_tick:
-            self._next_turn_tick = self._tick + self._patience_ticks
-            self._turns.rotate()
-            self._ask(self._turns[0], 0)
+        if self._tick >= self._next_rotation_tick:
+            self._next_rotation_tick = self._tick + self._patience_ticks
+            self._rotation.rotate()
+            self._ask(self._rotation[0], 0)
 
     def tick(self) -> None:
         """Count one tick of silence for every monitored store."""

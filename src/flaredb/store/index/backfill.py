@@ -28,7 +28,7 @@ def find_unindexed(store: StoreState) -> None:
 class Backfill(RegionJob[Scan]):
     """The job that completes the index on every replica. A watch does not wait for it, but completes its own range."""
 
-    def _look(self, store: StoreState) -> None:
+    def _queue_due(self, store: StoreState) -> None:
         if store.index.missing:
             regions = [peer.region for peer in store.peers.values() if peer.is_initialised]
             missing = {region.id: store.index.missing_in(region.start_key, region.end_key) for region in regions}

@@ -22,7 +22,7 @@ from flaredb.store.expiry.rows import is_expired, read_ttl
 from flaredb.store.messages import Note, PurgeRange
 from flaredb.store.reads.empty_ranges import EmptyRanges
 from flaredb.store.reads.lease_offers import LeaseOffers
-from flaredb.store.reads.slices import DELETED_MAX, GET_BYTES, ROOM_LOOK_MS, SLICE_BYTES, STEP_BYTES, ReadJob, clip
+from flaredb.store.reads.slices import DELETED_MAX, GET_BYTES, ROOM_POLL_MS, SLICE_BYTES, STEP_BYTES, ReadJob, clip
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.txn.single_gets import is_single_read, refuse_read
 from flaredb.txn.answers import GetAnswer, Locked, PairsAnswer
@@ -61,7 +61,7 @@ class ReadExecutor:
         "_late",
         "_lease_offers",
         "_left_bytes",
-        "_next_look_ms",
+        "_next_poll_ms",
         "_now_ms",
         "_purged",
         "_room_bytes",
@@ -102,7 +102,7 @@ class ReadExecutor:
         self._wall_ms = 0
         """Unix time of the step, by which rows are found to be expired."""
         self._now_ms = 0
-        self._next_look_ms = 0
+        self._next_poll_ms = 0
         self._jobs_wait = False
         """All long reads wait for their clients."""
         self._jobs_begun = 0
@@ -128,9 +128,9 @@ class ReadExecutor:
             return False
         return bool(self._late or self._finished) or (bool(self._jobs) and not self._jobs_wait)
 
-    def next_look_ms(self) -> int | None:
+    def next_poll_ms(self) -> int | None:
         """When to check whether clients have read their answers. None: no read waits for that."""
-        return self._next_look_ms if self._held or self._jobs or self._late or self._finished else None
+        return self._next_poll_ms if self._held or self._jobs or self._late or self._finished else None
 
     # ------------------------------------------------ reads
 
@@ -140,8 +140,8 @@ class ReadExecutor:
         self._now_ms = now_ms
         self._left_bytes = STEP_BYTES
         self._room_bytes = self._config.answers_bytes_max - self._unsent_bytes()
-        if now_ms >= self._next_look_ms:
-            self._next_look_ms = now_ms + ROOM_LOOK_MS
+        if now_ms >= self._next_poll_ms:
+            self._next_poll_ms = now_ms + ROOM_POLL_MS
             self._jobs_wait = False
             if self._held:
                 self._late += self._held
@@ -286,7 +286,7 @@ class ReadExecutor:
                     return False
                 self._jobs.append(job)
             elif self._held:
-                self._next_look_ms = 0  # for what waited until this client has fewer of them
+                self._next_poll_ms = 0  # for what waited until this client has fewer of them
         return not self._jobs_wait
 
     def _first_large(self) -> dict[int, ReadJob]:
@@ -313,7 +313,7 @@ class ReadExecutor:
             self._jobs_begun += 1
             job.number = self._jobs_begun
             if not job.is_single_scan:
-                job.moment.keep()
+                job.read_view.keep()
             self._jobs.append(job)
 
     def _go_on(self, job: ReadJob) -> bool:
@@ -344,10 +344,10 @@ class ReadExecutor:
             self.met_errors.append((job.request, error))
         except TooManyDeleted as error:
             job.close()
-            if job.moment.deleted_max < DELETED_MAX:
+            if job.read_view.deleted_max < DELETED_MAX:
                 self._begin(job.peer, job.request, DELETED_MAX)
             else:
-                self._await_purge(job.region, job.request, DATA_CFS.index(job.moment.scanned_cf), error.place)
+                self._await_purge(job.region, job.request, DATA_CFS.index(job.read_view.scanned_cf), error.place)
         finally:
             self._left_bytes -= SLICE_BYTES - job.left_bytes
         return False
@@ -386,7 +386,7 @@ class ReadExecutor:
         Pre: nothing was written since the scan began.
         """
         scan = job.request.command
-        if job.moment.deleted_max == DELETED_UNNOTED or job.has_expired or not isinstance(scan, Scan):
+        if job.read_view.deleted_max == DELETED_UNNOTED or job.has_expired or not isinstance(scan, Scan):
             return
         start, end = clip(job.region, scan.start, scan.end)
         if scan.reverse:

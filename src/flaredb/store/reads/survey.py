@@ -13,7 +13,7 @@ from flaredb.engine.base import KEY_SIZE_BYTES_MAX, Engine, TooManyDeleted
 from flaredb.model.commands import TXN_LATEST
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.store.reads.empty_ranges import EmptyRanges
-from flaredb.store.reads.moment import DELETED_MAX
+from flaredb.store.reads.read_view import DELETED_MAX
 from flaredb.store.reads.sparse_ranges import LIVE_MAX, SparseRange
 from flaredb.store.scans import Job, Work
 from flaredb.store.state import StoreState
@@ -21,22 +21,22 @@ from flaredb.txn.rows import DELETE, expiry_of, gone_since
 
 Rows = list[tuple[bytes, bytes]]
 
-DELETES_PER_LOOK = 32
-EXPIRING_PER_LOOK = 128
-LOOKS_MAX = 4_096
+DELETES_PER_PROBE = 32
+EXPIRING_PER_PROBE = 128
+PROBES_MAX = 4_096
 """Of each kind, so many keys wait at most: the newest deleted ones, and those that expire first."""
 
 CHUNK_ROWS = 32
 """Rows that are judged together. A new range needs nearly all of them gone, and its continuation half."""
 
-LOOK_ROWS = 512
-"""Rows that one look reads in each direction."""
+PROBE_ROWS = 512
+"""Rows that one probe reads in each direction."""
 
 SLICE_ROWS = 512
 """Rows that a slice reads."""
 
 TRACES_MAX = 256
-"""A look ends at so many removed rows in a row. They are left to scans."""
+"""A probe ends at so many removed rows in a row. They are left to scans."""
 
 _ABOVE_EVERY_KEY = b"\xff" * (KEY_SIZE_BYTES_MAX + 1)
 
@@ -48,7 +48,7 @@ class Survey(Job):
 
     def __init__(self, engine: Engine, known: EmptyRanges) -> None:
         self._engine, self._known = engine, known
-        self._due: deque[bytes] = deque(maxlen=LOOKS_MAX)
+        self._due: deque[bytes] = deque(maxlen=PROBES_MAX)
         self._expiring: list[tuple[int, bytes]] = []
         """A heap of times of expiry with their keys."""
         self._deletes = self._expiries = 0
@@ -59,14 +59,14 @@ class Survey(Job):
         for key, row in rows:
             if row[0] == DELETE:
                 self._deletes += 1
-                if self._deletes % DELETES_PER_LOOK == 0:
+                if self._deletes % DELETES_PER_PROBE == 0:
                     self._due.append(key)
             else:
                 self._expiries += 1
-                if self._expiries % EXPIRING_PER_LOOK == 0:
+                if self._expiries % EXPIRING_PER_PROBE == 0:
                     heappush(self._expiring, (expiry_of(row), key))
-        if len(self._expiring) > LOOKS_MAX:
-            self._expiring = sorted(self._expiring)[: LOOKS_MAX * 3 // 4]
+        if len(self._expiring) > PROBES_MAX:
+            self._expiring = sorted(self._expiring)[: PROBES_MAX * 3 // 4]
 
     def poll(self, store: StoreState) -> bool:
         """See Job."""
@@ -81,10 +81,10 @@ class Survey(Job):
             key = self._due.popleft()
             for reverse in (False, True):
                 with suppress(TooManyDeleted):
-                    self._look(key, reverse, store.wall_ms << LOGICAL_BITS)
+                    self._probe(key, reverse, store.wall_ms << LOGICAL_BITS)
         return Work(SLICE_ROWS - self._left_rows)
 
-    def _look(self, key: bytes, reverse: bool, ts: int) -> None:
+    def _probe(self, key: bytes, reverse: bool, ts: int) -> None:
         """Note the sparse rows that follow the key, or the known ranges in which it is."""
         sparse, start, end = self._known.sparse, *((b"", key) if reverse else (key, _ABOVE_EVERY_KEY))
         is_continued = reverse and sparse.latest.covers(key)
@@ -105,7 +105,7 @@ class Survey(Job):
         rows: Rows = []
         start, end = low, high
         with suppress(TooManyDeleted):
-            while start < end and len(rows) < LOOK_ROWS:
+            while start < end and len(rows) < PROBE_ROWS:
                 self._left_rows -= CHUNK_ROWS
                 chunk = list(
                     self._engine.scan(

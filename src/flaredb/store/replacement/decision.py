@@ -37,10 +37,10 @@ class Decision:
         self.obstacle = CHECKING
         """Why the store must stay, as of the last check."""
 
-    async def await_turn(self, cluster: Cluster, store_id: StoreId, is_damaged: Callable[[], bool]) -> bool:
+    async def await_clearance(self, cluster: Cluster, store_id: StoreId, is_damaged: Callable[[], bool]) -> bool:
         """Wait until a running store may stop to be replaced. False if its damage ends first."""
         pause_ms = PAUSE_MS_MIN
-        while is_damaged() and await self._get_turn(cluster, store_id) is None:
+        while is_damaged() and await self._get_clearance(cluster, store_id) is None:
             await self._driver.sleep(pause_ms)
             pause_ms = min(2 * pause_ms, PAUSE_MS_MAX)
         if not is_damaged():
@@ -51,17 +51,17 @@ class Decision:
         self, cluster: Cluster, store_id: StoreId, stored: Callable[[], list[Region] | None]
     ) -> Files:
         """``stored`` reads the regions in the files: [] if it cannot, and None if they are another store's."""
-        checked = await self._get_turn(cluster, store_id)
+        checked = await self._get_clearance(cluster, store_id)
         if checked is None:
             return Files.NEEDED
         self.obstacle, regions = CHECKING, stored()
         is_redundant = regions is not None and is_vouched_for(regions, checked, store_id)
         return Files.REDUNDANT if is_redundant else Files.UNVERIFIED
 
-    async def _get_turn(self, cluster: Cluster, store_id: StoreId) -> list[Region] | None:
+    async def _get_clearance(self, cluster: Cluster, store_id: StoreId) -> list[Region] | None:
         """The regions that other replicas have vouched for; None if the store must stay.
 
-        The first check can take long, and gets the turn. The second is quick, and is made with the turn.
+        The first check can take long, and gets the clearance. The second is quick, and is made with the clearance.
         """
         for _ in range(2):
             try:

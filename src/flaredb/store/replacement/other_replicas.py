@@ -21,7 +21,7 @@ from flaredb.wire.admin import NO_COMMAND, REPLICAS_MAX, ListReplicas, ReadRepli
 from flaredb.wire.states import decode_region
 
 PAGE_REGIONS = 1_024
-LOOK_MS = 50
+POLL_MS = 50
 CATCH_UP_MS = 500
 _DRAIN = "if that lasts, add a store, and then drain this one with flaredb ctl store delete"
 
@@ -171,7 +171,7 @@ async def _check_readable(cluster: Cluster, driver: Driver, question: ReadReplic
     for voter in voters:
         try:
             while (is_readable := await cluster.ask(voter, question)) is None:
-                await driver.sleep(LOOK_MS)
+                await driver.sleep(POLL_MS)
         except FlareDBError as error:
             if NO_COMMAND not in str(error):
                 raise

@@ -25,4 +25,4 @@ class Cluster(Protocol):
         """The response of one of those stores. Errors: FlareDBError, also after ANSWER_MS."""
 
     async def report(self, obstacle: str) -> str:
-        """Tell PD of the damage. Returns what the store has to wait for; "" only if PD has given it the turn."""
+        """Tell PD of the damage. Returns what the store has to wait for; "" only if PD has given it the clearance."""

@@ -80,7 +80,7 @@ def _load_family(store: StoreState, cf: int, samples: dict[RegionId, ByteSample]
 class Resampling(RegionJob[Scan]):
     """The job that keeps samples between too coarse and too large, and tells PD of sizes that have changed much."""
 
-    def _look(self, store: StoreState) -> None:
+    def _queue_due(self, store: StoreState) -> None:
         self.add(store, store.peers.values())
         for peer in store.peers.values():
             if peer.is_leader and 5 * max(peer.stats.size_bytes, 1) < 4 * peer.reports.size_bytes:

@@ -34,7 +34,7 @@ def tell_leaders(store: StoreState) -> None:
         is_filling = peer.install is not None or peer.applied_index < filling.until_index
         if not is_filling:
             del fillings[region_id]
-        elif not filling.take_turn((peer.term, peer.node.leader_id), store.now_ms, interval_ms):
+        elif not filling.claim_notice((peer.term, peer.node.leader_id), store.now_ms, interval_ms):
             continue
         if not peer.is_leader:
             _send_notice(store, peer, is_filling)

@@ -70,7 +70,7 @@ class Filling:
 
     told_ms: int = 0
 
-    def take_turn(self, leadership: tuple[int, int], now_ms: int, interval_ms: int) -> bool:
+    def claim_notice(self, leadership: tuple[int, int], now_ms: int, interval_ms: int) -> bool:
         """True if a notice is due, which then counts as sent."""
         if leadership == self.told and now_ms < self.told_ms + interval_ms:
             return False

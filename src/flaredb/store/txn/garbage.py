@@ -149,7 +149,7 @@ class GarbageCollection(RegionJob[_Collection]):
         if self._unapplied:
             self._follow_entries(store)
         if store.read_times.pd_safe_point > self._safe_point:
-            self._next_look_ms = 0
+            self._next_poll_ms = 0
         if not self._is_running():
             RegionJob.poll(self, store)
         self.grows_with = TXN_HISTORY if self.queue else TXN_LATEST
@@ -201,7 +201,7 @@ class GarbageCollection(RegionJob[_Collection]):
             self._add_due(state, part.keys)
         return False
 
-    def _look(self, store: StoreState) -> None:
+    def _queue_due(self, store: StoreState) -> None:
         """Begin a pass for a new safe point, and queue the regions that an election, split or merge has brought.
 
         A pass is never begun again before its end, or the last regions of a large store would not get their turn.

@@ -6,7 +6,7 @@ from flaredb.engine.base import TooManyDeleted
 from flaredb.model.commands import Operation, Request, TxnDelete, TxnWrite
 from flaredb.model.errors import StaleCommand
 from flaredb.model.region import Region
-from flaredb.store.reads.moment import Moment
+from flaredb.store.reads.read_view import ReadView
 from flaredb.store.reads.slices import DELETED_MAX
 from flaredb.store.state import StoreState
 from flaredb.store.txn.latches import Pending
@@ -14,9 +14,9 @@ from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.txn.answers import LockInfo
 from flaredb.txn.confined import foreign_locks
 from flaredb.txn.doubts import InDoubt, doubted_locks
+from flaredb.txn.evidence_keys import EvidenceSearch, all_evidence, locks_in, restore_evidence
 from flaredb.txn.rows import encode_key
 from flaredb.txn.span_view import with_spans
-from flaredb.txn.witnesses import Witnesses, all_evidence, locks_in, restore_evidence
 
 REFERRALS_MAX = 8
 """How often one request goes to the referee. Then its client must repeat it."""
@@ -46,18 +46,18 @@ def rows_to_keep(store: StoreState, txns: RegionTxns, request: Request) -> list[
         return []
     if command.referrals and not txns.take_back(command):
         return StaleCommand("another attempt may have deleted the range meanwhile; retry the command")
-    witnesses, command.witnesses = command.witnesses, None
-    if txns.end_search(witnesses):
-        return restore_evidence(witnesses.evidence(store.engine), store.read_times.safe_point)
+    search, command.evidence_search = command.evidence_search, None
+    if txns.end_search(search):
+        return restore_evidence(search.evidence(store.engine), store.read_times.safe_point)
     try:
-        evidence = all_evidence(Moment(store.engine, DELETED_MAX), command.start, command.end)
+        evidence = all_evidence(ReadView(store.engine, DELETED_MAX), command.start, command.end)
     except TooManyDeleted:
         evidence = None
     # Locks that come later stay, without their values: waiting for a moment without any could take for ever.
     locks = [] if command.referrals else locks_in(store.engine, command.start, command.end)
     if evidence is None:
-        command.witnesses = Witnesses(command.start, command.end, until_ms=store.now_ms + SEARCH_MS)
-        txns.begin_search(command.witnesses)
+        command.evidence_search = EvidenceSearch(command.start, command.end, until_ms=store.now_ms + SEARCH_MS)
+        txns.begin_search(command.evidence_search)
     elif not locks:
         return restore_evidence(evidence, store.read_times.safe_point)
     txns.note_referred(command, store.now_ms + 2 * SEARCH_MS)

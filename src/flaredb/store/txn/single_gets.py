@@ -27,7 +27,7 @@ KEYS_MAX = 16_384
 RANGES_BEFORE_ASKING, RANGES_MAX = 256, 1_024
 """The same for the ranges of pages, which each commit looks through."""
 
-LOOKS_BEFORE_ASKING = 4_096
+CHECKS_BEFORE_ASKING = 4_096
 """PD is also asked once commits have looked at so many ranges in vain."""
 
 LONG_READS_REFUSED = 16
@@ -44,13 +44,13 @@ def is_single_read(command: Any) -> bool:
 class SingleGets:
     """The keys and ranges that were read, each with the number of the request to PD that makes up for it."""
 
-    __slots__ = ("_keys", "_looks", "_pd_time", "_ranges", "_refusals_left")
+    __slots__ = ("_checks", "_keys", "_pd_time", "_ranges", "_refusals_left")
 
     def __init__(self, pd_time: TimestampRequests) -> None:
         self._pd_time = pd_time
         self._keys: dict[bytes, int] = {}
         self._ranges: dict[tuple[bytes, bytes], int] = {}
-        self._looks = self._refusals_left = 0
+        self._checks = self._refusals_left = 0
 
     def admits(self, read: Any) -> bool:
         """False for a long read that could delay further commits, or leave no room for short ones. It must not run."""
@@ -106,9 +106,9 @@ class SingleGets:
 
     def has_any(self, keys: Collection[bytes]) -> bool:
         """True if ``max_ts`` may be below a read of one of these keys."""
-        self._looks += len(self._ranges)
-        if self._looks >= LOOKS_BEFORE_ASKING:
-            self._looks = 0
+        self._checks += len(self._ranges)
+        if self._checks >= CHECKS_BEFORE_ASKING:
+            self._checks = 0
             self._pd_time.request()
         if is_read := self._covers(keys):
             self._refusals_left = LONG_READS_REFUSED

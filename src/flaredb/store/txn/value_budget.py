@@ -14,7 +14,7 @@ from flaredb.model.errors import AnswerTooLarge
 from flaredb.model.ids import RegionId
 from flaredb.model.limits import KIB
 from flaredb.store.config import StoreConfig
-from flaredb.store.reads.slices import ROOM_LOOK_MS, STEP_BYTES
+from flaredb.store.reads.slices import ROOM_POLL_MS, STEP_BYTES
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.txn.latches import Pending, WaitReason
 from flaredb.store.txn.region_txns import RegionTxns
@@ -49,13 +49,13 @@ class ValueBudget:
         """By client and request, in the order of their turns. A resumed command keeps its place until it is charged."""
         self._first: Pending | None = None
         """The waiter that may read, once it has its latches, whatever others have read. So newcomers starve nobody."""
-        self.look_after_ms = 0
+        self.poll_after_ms = 0
         """How long the next step may be put off while commands wait."""
 
     def start_step(self, awake: Mapping[RegionId, Peer], touched: set[RegionId]) -> None:
         """Reset the step's limit, and resume waiters whose clients have room. They follow the step's new commands."""
-        self._step_bytes, self.look_after_ms = 0, ROOM_LOOK_MS
-        if self._first is not None and not (self._first.reason is WaitReason.TURN and _queue_of(self._first, awake)):
+        self._step_bytes, self.poll_after_ms = 0, ROOM_POLL_MS
+        if self._first is not None and not (self._first.reason is WaitReason.LATCHES and _queue_of(self._first, awake)):
             self._first = None
         if not self.waiters:
             return
@@ -69,8 +69,8 @@ class ValueBudget:
                 if pending.reason is WaitReason.ROOM:
                     txns.resume(pending)
                     touched.add(pending.request.region_id)
-                    resumed, self.look_after_ms = resumed + 1, 0
-                if self._first is None and pending.reason is WaitReason.TURN:
+                    resumed, self.poll_after_ms = resumed + 1, 0
+                if self._first is None and pending.reason is WaitReason.LATCHES:
                     self._first = pending
                     self.waiters[client] = self.waiters.pop(client)
 
@@ -112,7 +112,7 @@ class ValueBudget:
         request = pending.request
         if self.charges.get(id(request)):
             self.release(request)  # an earlier decision was lost with the leadership
-        self.charges[id(request)] = self.look_after_ms = 0
+        self.charges[id(request)] = self.poll_after_ms = 0
         self.waiters.setdefault(id(request.client), {})[id(request)] = pending
 
     def charge(self, request: Request, size_bytes: int) -> None:
@@ -129,7 +129,7 @@ class ValueBudget:
         size_bytes = self.charges.pop(id(request), None)
         if size_bytes is None:
             return
-        client, self.look_after_ms = id(request.client), 0
+        client, self.poll_after_ms = id(request.client), 0
         if size_bytes:
             self.held_bytes -= size_bytes
             self._client_bytes[client] -= size_bytes

@@ -29,7 +29,7 @@ from flaredb.store.watches.history import PARTS, History, drop_outdated, read_en
 from flaredb.store.watches.queue import RegionWatches
 from flaredb.store.watches.record import OFF, ON, WITH_OLD, propose_record
 
-LOOK_BYTES = 1 << 20
+SEARCH_BYTES = 1 << 20
 """How much of the history one request looks through. If that has no change of its range, it is answered with the
 position that it has reached."""
 
@@ -97,12 +97,12 @@ def _start_recording(store: StoreState, peer: Peer, request: Request) -> None:
 def _read(store: StoreState, peer: Peer, watch: Watch, after: Position, now: Position) -> Changes | None:
     """The changes in the history for a watch, from ``after`` on. None if there are none."""
     collector = Collector(watch)
-    looked_bytes = 0
+    searched_bytes = 0
     for version, index, items in read_entries(store.engine, peer.region.id, after):
         if collector.add(version, index, items):
             return collector.result()
-        looked_bytes += sum([len(item[2]) + len(item[3] or b"") + len(item[4] or b"") for item in items])
-        if looked_bytes >= LOOK_BYTES:
+        searched_bytes += sum([len(item[2]) + len(item[3] or b"") + len(item[4] or b"") for item in items])
+        if searched_bytes >= SEARCH_BYTES:
             collector.reach((version, index + 1, 0))
             return collector.result()
     collector.reach(now)

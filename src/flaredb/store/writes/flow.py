@@ -14,10 +14,10 @@ from flaredb.model.limits import KIB, MIB
 from flaredb.store.config import BUSY_BACKOFF_MS
 from flaredb.store.settings import FlowControlConfig
 
-LOOK_INTERVAL_MS = 100
+POLL_INTERVAL_MS = 100
 """How often writes have the engine asked for its state, at most."""
 
-IDLE_LOOK_MS = 5_000
+IDLE_POLL_MS = 5_000
 """Without writes it is asked after this time, if it was behind: PD gives a busy store no replicas, so none may come."""
 
 SMALL_BYTES = 16 * KIB
@@ -68,12 +68,12 @@ class FlowControl:
     Invariant: of n successive writes that are not spared, at a constant share, share * n are admitted, give or take 1.
     """
 
-    __slots__ = ("_credit", "_engine", "_limits", "_look_ms", "_spared_bytes", "reason", "share")
+    __slots__ = ("_credit", "_engine", "_limits", "_poll_ms", "_spared_bytes", "reason", "share")
 
     def __init__(self, limits: FlowControlConfig, engine: Engine, now_ms: int) -> None:
         self._limits = limits
         self._engine = engine
-        self._look_ms = now_ms
+        self._poll_ms = now_ms
         self._credit = 0.0
         self._spared_bytes = 0
         self.share = 1.0
@@ -82,8 +82,8 @@ class FlowControl:
 
     def refuses(self, now_ms: int, size_bytes: int = 0) -> bool:
         """True if the next write is to be refused; ``reason`` says why. Errors: EngineFailed."""
-        if now_ms >= self._look_ms:
-            self._look_ms = now_ms + LOOK_INTERVAL_MS
+        if now_ms >= self._poll_ms:
+            self._poll_ms = now_ms + POLL_INTERVAL_MS
             self.share, self.reason = admitted_share(self._limits, self._engine.pressure())
         if self.share < 1.0:
             if self.share and size_bytes < SMALL_BYTES and size_bytes + WRITE_BYTES <= self._spared_bytes:
@@ -99,7 +99,7 @@ class FlowControl:
 
     def tick(self, now_ms: int) -> None:
         """Notice that the engine has caught up, although no client writes. Errors: EngineFailed."""
-        if self.share < 1.0 and now_ms >= self._look_ms + IDLE_LOOK_MS:
+        if self.share < 1.0 and now_ms >= self._poll_ms + IDLE_POLL_MS:
             self.share, self.reason = admitted_share(self._limits, self._engine.pressure())
 
     @property

@@ -29,7 +29,7 @@ class HoldWrites:
 
 
 @dataclass(frozen=True, slots=True)
-class LookAtHold:
+class CheckHold:
     """Ask how far a hold is. Answer: HoldState."""
 
 
@@ -38,7 +38,7 @@ class ReleaseWrites:
     """Let held writes go on. Answer: True if they were held until now."""
 
 
-HoldCommand = HoldWrites | LookAtHold | ReleaseWrites
+HoldCommand = HoldWrites | CheckHold | ReleaseWrites
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +52,7 @@ class LedRegion:
 
 @dataclass(frozen=True, slots=True)
 class HoldState:
-    """A look at a store whose writes are held."""
+    """The state of a store whose writes are held."""
 
     is_held: bool
     busy: tuple[RegionId, ...]
@@ -71,10 +71,10 @@ def carry_out_hold(store: StoreState, command: HoldCommand) -> bool | HoldState:
     if isinstance(command, ReleaseWrites):
         store.touched.update(store.delays.release())
         return is_held
-    return _look(store, is_held)
+    return _hold_state(store, is_held)
 
 
-def _look(store: StoreState, is_held: bool) -> HoldState:
+def _hold_state(store: StoreState, is_held: bool) -> HoldState:
     busy, led = [], []
     for region_id, peer in store.peers.items():
         if not peer.is_leader:

@@ -27,7 +27,7 @@ from flaredb.model.commands import (
 from flaredb.model.errors import ServerIsBusy
 from flaredb.model.modify import ANSWERING_BEFORE, Action
 from flaredb.store.config import BUSY_BACKOFF_MS
-from flaredb.store.reads.slices import ROOM_LOOK_MS, STEP_BYTES
+from flaredb.store.reads.slices import ROOM_POLL_MS, STEP_BYTES
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.replication.proposals import Growth
 from flaredb.store.state import StoreState
@@ -73,7 +73,7 @@ def take_proposable(store: StoreState, peer: Peer) -> WriteQueue:
             going.add(request, entry_size_bytes(command), peer.term)
     if stopped:
         queue.note_waiting(set(stopped.values()), lacks_room=all(stopped.values()))
-        store.delays.postpone(peer.region.id, store.now_ms + ROOM_LOOK_MS)
+        store.delays.postpone(peer.region.id, store.now_ms + ROOM_POLL_MS)
     return going
 
 

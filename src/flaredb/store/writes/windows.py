@@ -129,8 +129,8 @@ class LinkWindows:
                     if key in awake and awake[key].region.peer_on(store_id)
                 }
                 own_bytes = window.region_bytes.get(region_id, 0) + held.get(region_id, 0) + size_bytes
-                in_turns_bytes = own_bytes * len({region_id, *held, *window.region_bytes})
-                all_bytes = min(window.used_bytes + sum(held.values()) + size_bytes, in_turns_bytes)
+                round_robin_bytes = own_bytes * len({region_id, *held, *window.region_bytes})
+                all_bytes = min(window.used_bytes + sum(held.values()) + size_bytes, round_robin_bytes)
                 if held and all_bytes > links.bytes_per_ms.get(store_id, 0) * LATENCY_MAX * self.horizon_ms:
                     continue
             free.append(store_id)

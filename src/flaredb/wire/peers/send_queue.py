@@ -109,17 +109,17 @@ class SendQueue:
         self.size_bytes += len(frame)
         return True
 
-    def take(self, turn_bytes: int = PIECE_BYTES, *, in_pieces: bool = True) -> bytes:
-        """The next frames: about ``turn_bytes`` of the regions that are new, and as much of the others."""
+    def take(self, quantum_bytes: int = PIECE_BYTES, *, in_pieces: bool = True) -> bytes:
+        """The next frames: about ``quantum_bytes`` of the regions that are new, and as much of the others."""
         parts: list[bytes | bytearray | memoryview] = []
-        for turns in [each for each in (self._new, self._old) if each]:
-            left_bytes = turn_bytes
-            while turns and left_bytes > 0:
-                region_id = turns.popleft()
+        for queue in [each for each in (self._new, self._old) if each]:
+            left_bytes = quantum_bytes
+            while queue and left_bytes > 0:
+                region_id = queue.popleft()
                 backlog = self._backlogs[region_id]
                 own_bytes = 0
-                while backlog.frames and own_bytes < turn_bytes:
-                    for part in self._cut(region_id, backlog, turn_bytes, in_pieces):
+                while backlog.frames and own_bytes < quantum_bytes:
+                    for part in self._cut(region_id, backlog, quantum_bytes, in_pieces):
                         parts.append(part)
                         own_bytes += len(part)
                 left_bytes -= own_bytes

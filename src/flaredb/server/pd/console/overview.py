@@ -15,7 +15,7 @@ INTERVAL_S = 2.0
 IDLE_S = 30.0
 """Stop collecting when no page has asked for this long."""
 
-_FIRST_LOOK_S = 0.02
+_FIRST_POLL_S = 0.02
 
 
 class Overview:
@@ -36,7 +36,7 @@ class Overview:
             asyncio.get_running_loop().call_later(IDLE_S, self._end_if_idle)
         polling = self._polling
         while polling.view is None:
-            await asyncio.sleep(_FIRST_LOOK_S)
+            await asyncio.sleep(_FIRST_POLL_S)
         return json_of_view(polling.view)
 
     def stop(self) -> None:

@@ -11,8 +11,8 @@ from aiohttp import web
 from flaredb.model.pd_errors import NO_LEADER
 from flaredb.pd.cluster.messages import PdError
 from flaredb.server.browser_guard import guard
-from flaredb.server.door import NO_SECURITY, Security
 from flaredb.server.http_rights import check_rights
+from flaredb.server.listener_access import NO_SECURITY, Security
 from flaredb.server.observe.prometheus import CONTENT_TYPE, render_metrics
 from flaredb.server.pd.console.browse.at_pd import PdBrowsing
 from flaredb.server.pd.console.pages import ConsolePages, file_routes

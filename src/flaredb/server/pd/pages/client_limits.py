@@ -14,14 +14,14 @@ from msgspec.structs import asdict
 from flaredb.model.client_limits import CLIENT_LIMITS, ClientLimit, ClientLimits
 from flaredb.pd.cluster.messages import PdError, PdErrorKind
 from flaredb.security.rights import ANONYMOUS
-from flaredb.server.door import Security
+from flaredb.server.fair_queue.accounts import OTHERS
 from flaredb.server.http_rights import author_of
+from flaredb.server.listener_access import Security
 from flaredb.server.pd.loop import PdLoop
 from flaredb.server.pd.pages import bodies
 from flaredb.server.pd.pages.answers import API, json_answer
 from flaredb.server.pd.pages.rights import NAME_CHARACTERS_MAX
 from flaredb.server.pd.policy_service import PolicyService
-from flaredb.server.turns.accounts import OTHERS
 from flaredb.wire.policies import NO_POLICY
 from flaredb.wire.records import dump_record, load_record
 

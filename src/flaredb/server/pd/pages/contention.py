@@ -11,7 +11,7 @@ from aiohttp import web
 from flaredb.model.contention import KeyContention
 from flaredb.pd.cluster.policies import UNSURE
 from flaredb.rpc.channels import address_of_url
-from flaredb.server.door import Security
+from flaredb.server.listener_access import Security
 from flaredb.server.pd.pages.answers import API, json_answer, refusal
 from flaredb.server.pd.pages.api import PdApi
 from flaredb.server.rights.at_pd import PdRights

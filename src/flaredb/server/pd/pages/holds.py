@@ -19,7 +19,7 @@ from flaredb.server.pd.pages.api import PdApi
 from flaredb.status.contention import ask_all_stores, lock_holds
 from flaredb.status.pd_http import Pd
 
-FIRST_SEGMENT_LOOKS, LOOK_S = 100, 0.05
+FIRST_SEGMENT_POLLS, POLL_S = 100, 0.05
 
 
 class HoldPages:
@@ -40,11 +40,11 @@ class HoldPages:
 
         A log is not late because a directory was closed, so its follower gets a moment to begin.
         """
-        for _ in range(FIRST_SEGMENT_LOOKS):
+        for _ in range(FIRST_SEGMENT_POLLS):
             backups = self._api.core.backups
             if not (backups.timeline and backups.window_ms) or backups.running_log or backups.log.error:
                 break
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
         holds = [*self._api.holds()]
         if "locks" in request.query:
             pd = Pd(address_of_url(self._api.client_url), tls=self._tls)
@@ -52,7 +52,7 @@ class HoldPages:
         return json_answer([hold._asdict() for hold in holds])
 
     async def end(self, request: web.Request) -> web.Response:
-        """End a barrier, a client's turn at garbage collection, or a transaction."""
+        """End a barrier, a client's takeover of garbage collection, or a transaction."""
         name = request.match_info["name"]
         if ended := await self._ask(EndGcBarrier(name.encode())):
             return json_answer("PD collects garbage again." if ended.name == GC_WORKER else "The barrier is ended.")

@@ -11,7 +11,7 @@ from flaredb.pd.cluster.messages import PdError
 from flaredb.pd_member.messages import AddMember, RemoveMember, SetPriority, TransferLeadership
 from flaredb.rpc.channels import address_of_url
 from flaredb.security.tls import NO_TLS, Tls
-from flaredb.server.pd.loop import LOOK_SECONDS, PdLoop
+from flaredb.server.pd.loop import POLL_SECONDS, PdLoop
 from flaredb.server.pd.pages import bodies
 from flaredb.server.pd.pages.answers import API, Ask, json_answer, not_found, refusal
 from flaredb.server.pd.pages.relay import relay_to_leader
@@ -72,7 +72,7 @@ class MemberPages:
                 raise
             async with asyncio.timeout(TRANSFER_SECONDS_MAX):
                 while self._loop.leads:
-                    await asyncio.sleep(LOOK_SECONDS)
+                    await asyncio.sleep(POLL_SECONDS)
             answer = await relay_to_leader(self._loop, request, self._tls)
             if answer.status == 400:
                 effect = f"{member.name} has handed over, and keeps the lowest priority (ctl member leader_priority)"

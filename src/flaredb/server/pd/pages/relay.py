@@ -14,8 +14,8 @@ from aiohttp import web
 from flaredb.model.pd_errors import LEADERLESS, NO_LEADER
 from flaredb.rpc.channels import address_of_url
 from flaredb.security.tls import NO_TLS, Tls
-from flaredb.server.door import Security
 from flaredb.server.http_rights import AUTHOR, author_of
+from flaredb.server.listener_access import Security
 from flaredb.server.pd.deposed import Deposed, unless_deposed
 from flaredb.server.pd.pages.answers import API, CONSOLE_DATA, interrupted, refusal
 
@@ -33,7 +33,7 @@ RELAYED = "PD-Redirector"
 
 _NO_LEADER_BODY = f"{NO_LEADER}\n".encode()
 LEADER_WAIT_SECONDS = 3.0
-LOOK_SECONDS = 0.05
+POLL_SECONDS = 0.05
 ANSWER_SECONDS_MAX = 60.0
 ORDER_SECONDS = 2.0
 """How long a former leader has to answer an order, which cannot be repeated and may be the one that replaced it."""
@@ -73,7 +73,7 @@ async def relay_to_leader(loop: PdLoop, request: web.Request, tls: Tls = NO_TLS,
         answer = await _ask_leader(loop, request, tls, author)
         if not _is_refused(answer) or loop.serves or time.monotonic() >= until:
             return answer
-        await asyncio.sleep(LOOK_SECONDS)  # while leadership moves, the member asked may not know yet that it leads
+        await asyncio.sleep(POLL_SECONDS)  # while leadership moves, the member asked may not know yet that it leads
 
 
 def _is_refused(answer: web.Response) -> bool:

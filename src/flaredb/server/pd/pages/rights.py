@@ -17,8 +17,8 @@ from flaredb.model.notation import readable_key, shown
 from flaredb.pd.cluster.messages import PdError, PdErrorKind
 from flaredb.pd.cluster.policies import UNSURE
 from flaredb.security.rights import ANONYMOUS, Owner
-from flaredb.server.door import Security
 from flaredb.server.http_rights import author_of
+from flaredb.server.listener_access import Security
 from flaredb.server.pd.loop import PdLoop
 from flaredb.server.pd.pages import bodies
 from flaredb.server.pd.pages.answers import API, json_answer, refusal
@@ -55,8 +55,12 @@ class RightsPages:
     async def show(self, _request: web.Request) -> web.Response:
         """Whether rights are enforced, the grants, and the stores that have others. Prefixes are hexadecimal."""
         core = self._loop.core
-        rivals = [{"stores": each.store_ids, **_shown(each.policy)} for each in core.rivals if each.name == RIGHTS]
-        others = {"unconfirmed_stores": self._policies.unconfirmed(RIGHTS), "conflicts": rivals}
+        conflicting = [
+            {"stores": each.store_ids, **_shown(each.policy)}
+            for each in core.conflicting_policies
+            if each.name == RIGHTS
+        ]
+        others = {"unconfirmed_stores": self._policies.unconfirmed(RIGHTS), "conflicts": conflicting}
         return json_answer(_shown(core.policies.get(RIGHTS, NO_POLICY)) | others)
 
     async def own(self, request: web.Request) -> web.Response:
@@ -71,25 +75,27 @@ class RightsPages:
 
     async def conflicts(self, _request: web.Request) -> web.Response:
         """The stores that refuse PD's rights or limits, because those do not descend from theirs."""
-        return json_answer([{"policy": each.name, "stores": each.store_ids} for each in self._loop.core.rivals])
+        return json_answer(
+            [{"policy": each.name, "stores": each.store_ids} for each in self._loop.core.conflicting_policies]
+        )
 
     async def settle(self, request: web.Request) -> web.Response:
         """End all conflicts in favour of one side: {"keep": "pd"}, or {"keep": 4} for a store."""
         author = author_of(request, self._security)
         keep = (await bodies.read_object(request)).get("keep")
-        rivals = self._loop.core.rivals
-        if not rivals:
+        conflicting = self._loop.core.conflicting_policies
+        if not conflicting:
             raise _refused("there is nothing to settle: no store has reported conflicting rights or limits")
-        store_ids = sorted({store_id for each in rivals for store_id in each.store_ids})
+        store_ids = sorted({store_id for each in conflicting for store_id in each.store_ids})
         if keep != "pd" and (type(keep) is not int or keep not in store_ids):
             raise bodies.BadRequest(f"keep must be pd or one of these stores: {', '.join(map(str, store_ids))}")
-        kept = {each.name: each.policy.data for each in rivals if keep in each.store_ids}
+        kept = {each.name: each.policy.data for each in conflicting if keep in each.store_ids}
 
         async def settle(name: str) -> list[int]:
             description = f"settle --keep {keep}"
             return await self._policies.change(name, lambda own: kept.get(name, own), author, description, settles=True)
 
-        changes = map(settle, {each.name for each in rivals})
+        changes = map(settle, {each.name for each in conflicting})
         return json_answer({"unconfirmed_stores": sorted(set().union(*await asyncio.gather(*changes)))})
 
     async def grant(self, request: web.Request) -> web.Response:

@@ -19,9 +19,9 @@ from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.txn.answers import Action, LockInfo, TxnStatusAnswer
 from flaredb.txn.commands import MAX_TS, BatchRollback, DeleteRange, Op, ResolveLock
 from flaredb.txn.doubts import InDoubt
+from flaredb.txn.evidence_keys import EvidenceKey
 from flaredb.txn.fate import deciding_keys
 from flaredb.txn.rows import encode_key
-from flaredb.txn.witnesses import Witness
 
 HEARING_MS = 5_000
 """What it may take to finish the locks of one request, or to list those of one region."""
@@ -40,7 +40,7 @@ class Referee:
         self._core = core
         self._searches = 0
         self._is_searching = False
-        self._found: tuple[int, set[Witness]] = (0, set())
+        self._found: tuple[int, set[EvidenceKey]] = (0, set())
         """The number of the last search that succeeded, and its result."""
 
     def hear(self, doubt: InDoubt) -> Plan[None]:
@@ -56,8 +56,8 @@ class Referee:
         elif isinstance(command, ResolveLock) and not command.keys:
             locks = [replace(alike[0], txn_size=LARGE_TXN_KEYS) for alike in by_txn(locks)]  # the whole region
         yield from finish_all(core, locks, deadline_ms)
-        if isinstance(asked, TxnDelete) and asked.witnesses is not None:
-            asked.witnesses.add((yield from self._search()))
+        if isinstance(asked, TxnDelete) and asked.evidence_search is not None:
+            asked.evidence_search.add((yield from self._search()))
 
     def status(self, lock: LockInfo, caller_start_ts: int) -> Plan[TxnStatusAnswer]:
         """Ask for a client what became of a transaction whose primary it may not write. Only PD's time ends it."""
@@ -85,8 +85,8 @@ class Referee:
             yield from finish(self._core, named, status.commit_version, self._core.now_ms() + HEARING_MS)
         return None
 
-    def _search(self) -> Plan[set[Witness]]:
-        """Result: the witnesses that the cluster's locks name. Callers share a search that begins after their calls."""
+    def _search(self) -> Plan[set[EvidenceKey]]:
+        """Result: the keys that the cluster's locks name. Callers share a search that begins after their calls."""
         core, wanted = self._core, self._searches + 1
         while self._is_searching and self._searches <= wanted:
             yield Wait(LOOK_MS)
@@ -94,7 +94,7 @@ class Referee:
             if self._found[0] < wanted:
                 raise TimeoutError("the locks of some region cannot be listed")
             return self._found[1]
-        found: set[Witness] = set()
+        found: set[EvidenceKey] = set()
 
         def take(locks: list[LockInfo], _deadline_ms: int) -> None:
             found.update((encode_key(key), lock.start_ts) for lock in locks for key in deciding_keys(lock))

@@ -10,7 +10,7 @@ from aiohttp import web
 from flaredb.model.address import Address
 from flaredb.rpc.channels import address_of_url
 from flaredb.security.rights import Right
-from flaredb.server.door import Security
+from flaredb.server.listener_access import Security
 from flaredb.server.pd.console.browse.route import BROWSE, browse_route
 from flaredb.server.pd.console.browse.worker import Worker
 from flaredb.server.pd.pages.answers import refusal

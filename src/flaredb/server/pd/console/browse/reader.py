@@ -69,7 +69,7 @@ class Reader:
     def __init__(self, client: Client) -> None:
         self._raw = client
         self._database = Database(client)
-        self._turns = asyncio.Semaphore(READS_AT_ONCE)
+        self._read_slots = asyncio.Semaphore(READS_AT_ONCE)
 
     async def answer(self, body: bytes) -> tuple[int, bytes]:
         """The HTTP status for a Request in JSON, with the result in JSON or a sentence."""
@@ -77,7 +77,7 @@ class Reader:
         shows["tables"] = self._tables
         try:
             request = msgspec.json.decode(body, type=Request)
-            async with asyncio.timeout(ANSWER_S), self._turns:
+            async with asyncio.timeout(ANSWER_S), self._read_slots:
                 return 200, msgspec.json.encode(await shows[request.show](request))
         except (ValueError, msgspec.DecodeError) as error:
             status, sentence = 400, str(error)

@@ -18,7 +18,7 @@ CLIENTS_MAX = 10_000
 """Clients that are remembered. Beyond it those are forgotten whose stream has ended, the oldest first."""
 
 
-class Fences:
+class NewestStreams:
     """The newest BatchCommands stream of each client."""
 
     def __init__(self, serve: Callable[[Stream], StreamHandler]) -> None:

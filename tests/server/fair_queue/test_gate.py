@@ -10,9 +10,9 @@ from flaredb.model.commands import PUT, Checksum, Get, Request, Scan, TxnRead, T
 from flaredb.model.errors import ServerIsBusy
 from flaredb.model.limits import KIB, MIB
 from flaredb.security.rights import Caller
-from flaredb.server.turns import accounts
-from flaredb.server.turns.accounts import Accounts
-from flaredb.server.turns.gate import RUNNING_SECONDS, Gate
+from flaredb.server.fair_queue import accounts
+from flaredb.server.fair_queue.accounts import Accounts
+from flaredb.server.fair_queue.gate import RUNNING_SECONDS, Gate
 from flaredb.store.messages import RequestsReceived
 from flaredb.txn.commands import BatchRollback, KvScan, Mutation, Op, Prewrite
 

@@ -18,7 +18,7 @@ SMALL_WINDOW_BYTES = 16 * KIB
 """Smaller requests never wait."""
 
 
-class UploadTurns:
+class UploadQueue:
     """Streams keep counting with the full window, because data may be under way when the client learns of less."""
 
     def __init__(self, window_bytes: int, emit: Callable[[bytes], None]) -> None:
@@ -29,7 +29,7 @@ class UploadTurns:
         self.is_on = False
 
     def review(self, streams: Iterable[Stream]) -> None:
-        """Begin or end taking turns, or give the next calls theirs. ``streams``: the open calls, oldest first."""
+        """Begin or end queueing, or open the next calls' windows. ``streams``: the open calls, oldest first."""
         uploads: list[Stream] = []
         endless: list[Stream] = []
         for stream in streams:

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import Request
 from flaredb.security.rights import Caller
-from flaredb.server.turns.budgets import Budget, Budgets
+from flaredb.server.fair_queue.budgets import Budget, Budgets
 
 IDLE_SECONDS = 10.0
 """A connection without requests for this long is forgotten, and so is a client without connections."""

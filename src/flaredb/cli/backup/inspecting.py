@@ -16,7 +16,7 @@ from flaredb.backup.gaps import shown_gap
 from flaredb.backup.manifest import BackupDamaged, Chunk, Manifest, backup_ids, find_backup
 from flaredb.backup.plan import RestorePlan, read_plan
 from flaredb.backup.storage import DirectoryStorage, Storage, open_storage
-from flaredb.backup.succession import rivals_among
+from flaredb.backup.succession import competitors_among
 from flaredb.backup.upkeep import verify as verify_backup
 from flaredb.backup.upkeep import verify_logs
 from flaredb.backup.windows import base_of
@@ -124,11 +124,11 @@ def show(session: Session, place: str, backup_id: str) -> None:
 
 
 def _newest(storage: Storage, plan: RestorePlan) -> Manifest:
-    rivals = rivals_among(storage, plan, set(plan.histories.values()))
-    if len(rivals) == 1:
-        return plan.of(min(rivals)).newest()
-    if rivals:
-        lines = shown_histories(storage, plan, rivals)
+    competitors = competitors_among(storage, plan, set(plan.histories.values()))
+    if len(competitors) == 1:
+        return plan.of(min(competitors)).newest()
+    if competitors:
+        lines = shown_histories(storage, plan, competitors)
         warn("\n  ".join(["this location has more than one history, and a restore must name one:", *lines]))
     return plan.newest()
 

@@ -10,8 +10,8 @@ from flaredb.model.client_limits import ClientLimit
 from flaredb.model.commands import CasResult, Request, TxnRead, TxnWrite
 from flaredb.model.limits import KIB, MIB
 from flaredb.security.rights import Caller
-from flaredb.server.turns.budgets import Budgets
-from flaredb.server.turns.limiter import DELAYED_BYTES_MAX, Limiter
+from flaredb.server.fair_queue.budgets import Budgets
+from flaredb.server.fair_queue.limiter import DELAYED_BYTES_MAX, Limiter
 from flaredb.store.messages import RequestsReceived
 from flaredb.txn.answers import PrewriteAnswer
 from flaredb.txn.commands import BatchRollback, Commit, KvScan, TxnHeartBeat

@@ -63,9 +63,9 @@ class Security:
 
     handshakes: Handshakes = field(default_factory=Handshakes)
 
-    def door(self, needed: Right) -> Door:
-        """The door of a port that is for clients with any of the rights ``needed``."""
-        return Door(self, needed)
+    def listener_access(self, needed: Right) -> ListenerAccess:
+        """The access rule of a listener that is for clients with any of the rights ``needed``."""
+        return ListenerAccess(self, needed)
 
     def rights_of(self, transport: asyncio.BaseTransport) -> Right:
         """The rights of the client of an accepted connection."""
@@ -98,8 +98,8 @@ class Security:
 
 
 @dataclass(frozen=True, slots=True)
-class Door:
-    """Lets connections into one port."""
+class ListenerAccess:
+    """Decides which connections a listener accepts."""
 
     security: Security
     needed: Right
@@ -120,7 +120,7 @@ class Door:
                 async with asyncio.timeout(HANDSHAKE_SECONDS):
                     has_tls = await _speaks_tls(connection)
                     if has_tls:
-                        await security.handshakes.turn(address)
+                        await security.handshakes.wait_for_budget(address)
                 if has_tls:
                     entering = _Entering(self, make_protocol)
                     await loop.connect_accepted_socket(
@@ -155,22 +155,22 @@ class Door:
 
 
 NO_SECURITY = Security()
-OPEN = Door(NO_SECURITY, Right.ALL)
-"""The door of a process without TLS."""
+OPEN = ListenerAccess(NO_SECURITY, Right.ALL)
+"""The access rule of the listeners of a process without TLS."""
 
 
 class _Entering(asyncio.Protocol):
     """A connection whose handshake has just ended. It gets its real protocol if its certificate has the right names."""
 
-    def __init__(self, door: Door, make_protocol: MakeProtocol) -> None:
+    def __init__(self, access: ListenerAccess, make_protocol: MakeProtocol) -> None:
         self.refused: Refused | None = None
-        self._door = door
+        self._access = access
         self._make_protocol = make_protocol
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        rights = self._door.security.rights_of(transport)
+        rights = self._access.security.rights_of(transport)
         try:
-            self._door.check(rights)
+            self._access.check(rights)
         except Refused as refused:
             self.refused = refused
             # No isinstance: uvloop's transports do not inherit asyncio's.

@@ -21,8 +21,8 @@ from flaredb.model.commands import Get, Request, Write
 from flaredb.model.errors import ServerIsBusy
 from flaredb.model.limits import KIB, MIB
 from flaredb.model.watch import Watch
-from flaredb.server.turns.accounts import IDLE_SECONDS, Account, Accounts, Flow, Running, Waiting
-from flaredb.server.turns.work import REQUEST_WORK, ends_locks, scan_work, transaction_of, work_of
+from flaredb.server.fair_queue.accounts import IDLE_SECONDS, Account, Accounts, Flow, Running, Waiting
+from flaredb.server.fair_queue.work import REQUEST_WORK, ends_locks, scan_work, transaction_of, work_of
 from flaredb.store.footprints import footprint_of
 from flaredb.store.messages import Input, RequestsReceived
 
@@ -36,7 +36,7 @@ RUNNING_SECONDS = 0.1
 then it probably waits for a lock or for other stores."""
 
 LIGHTER = 4
-"""A connection takes turns with another of the same client if it sends this many times the work at once."""
+"""A connection queues beside another of the same client if it sends this many times the work at once."""
 
 TIMER_SECONDS_MIN = 0.002
 SAMPLE_SECONDS = 1.0
@@ -109,7 +109,7 @@ class Gate:
             guessed = max(guessed, len(requests) * flow.mean_answer_bytes)
         self._note_active(flow, work + guessed, now_s)
         account = flow.account
-        if flow in account.waiting or (work + guessed > SMALL_WORK and self._has_rival(flow, now_s)):
+        if flow in account.waiting or (work + guessed > SMALL_WORK and self._is_contended(flow, now_s)):
             self._queue(flow, requests)
         else:
             _count(flow, len(requests), work, size_bytes)
@@ -138,7 +138,7 @@ class Gate:
             if lightest is None or flow.mean_work < lightest.mean_work or not _is_active(lightest, now_s):
                 self._lightest = flow
 
-    def _has_rival(self, flow: Flow, now_s: float) -> bool:
+    def _is_contended(self, flow: Flow, now_s: float) -> bool:
         """True if another client uses the store, or a much lighter connection, which may be another program's."""
         for other in (self._latest, self._latest_other):
             if other is not None and other.account is not flow.account and _is_active(other, now_s):
@@ -175,7 +175,7 @@ class Gate:
             del flow.ordinary[waiting]
             flow.urgent.append(waiting)
 
-    # ------------------------------------------------------------ turns
+    # ------------------------------------------------------------ rounds
 
     def _plan(self, at_s: float) -> None:
         """Have a round at that time or earlier; 0: soon."""
@@ -196,7 +196,7 @@ class Gate:
             for flow in sorted(account.waiting, key=_SERVED):
                 if left <= 0:
                     break
-                work, goes_on_s = self._take_turn(flow, left, passed, now_s)
+                work, goes_on_s = self._serve_flow(flow, left, passed, now_s)
                 left -= work
                 next_s = min(next_s, goes_on_s)
                 if work:
@@ -213,10 +213,10 @@ class Gate:
             self._submit(RequestsReceived(passed))
         self.flush()
 
-    def _take_turn(self, flow: Flow, left: float, passed: list[Request], now_s: float) -> tuple[int, float]:
+    def _serve_flow(self, flow: Flow, left: float, passed: list[Request], now_s: float) -> tuple[int, float]:
         """Add the requests that may go to ``passed``. Returns their work, and when the next one may go."""
         account, work = flow.account, 0
-        is_shared = not self._is_closed and self._has_rival(flow, now_s)
+        is_shared = not self._is_closed and self._is_contended(flow, now_s)
         flow.count_answers()
         if flow.connection.is_closed:
             self._drop_ordinary(flow)

@@ -14,7 +14,7 @@ from flaredb.model.address import Address
 from flaredb.security.dialling import connect
 from flaredb.security.rights import AllowLists, Right
 from flaredb.security.tls import NO_TLS, Tls
-from flaredb.server.door import TLS_HANDSHAKE, Networks, Security
+from flaredb.server.listener_access import TLS_HANDSHAKE, Networks, Security
 from flaredb.server.listening import ConnectionLimits, Listener
 from tests.patience import HANG_S
 from tests.server.tls_rig import foreign, tls_of
@@ -52,7 +52,7 @@ class Heard(asyncio.Protocol):
 
 async def knock(security: Security, needed: Right, tls: Tls) -> Right | None:
     """The rights of a client with these certificates at a port that needs ``needed``; None: it does not get in."""
-    limits = ConnectionLimits(100, "a test", door=security.door(needed))
+    limits = ConnectionLimits(100, "a test", access=security.listener_access(needed))
     listener = Listener(Address("127.0.0.1", 0), limits)
     listener.accept(Greeter, lambda: 0)
     heard = Heard()
@@ -113,7 +113,9 @@ async def test_plain_connections_are_let_in_by_their_network() -> None:
 
 async def test_slow_senders_are_let_in_and_half_messages_are_not(caplog: pytest.LogCaptureFixture) -> None:
     security = Security(tls_of("node"))
-    listener = Listener(Address("127.0.0.1", 0), ConnectionLimits(100, "a test", door=security.door(Right.CLIENT)))
+    listener = Listener(
+        Address("127.0.0.1", 0), ConnectionLimits(100, "a test", access=security.listener_access(Right.CLIENT))
+    )
     listener.accept(Greeter, lambda: 0)
     context = tls_of("client.app").client_context()
     assert context is not None

@@ -36,14 +36,14 @@ class Findings(NamedTuple):
     """By region: when a raw client was last refused for its rounded bounds, by this process's monotonic clock."""
 
 
-class StoreSurvey:
+class DataKindsQuery:
     """Use it on the event loop's thread only, while this member leads."""
 
     def __init__(self, stores: Callable[[], Iterable[StoreMeta]], tls: Tls) -> None:
         self._stores = stores
         self._tls = tls
         self._background = Background(log)
-        self._turn = asyncio.Lock()
+        self._round_lock = asyncio.Lock()
         self._began_s = 0.0
         """Start of the last complete round."""
         self._channels: dict[str, Channel] = {}
@@ -58,7 +58,7 @@ class StoreSurvey:
     async def ask(self) -> Findings:
         """What the stores have now. Callers that wait together share one round of calls."""
         asked_s = time.monotonic()
-        async with self._turn:
+        async with self._round_lock:
             if self._began_s <= asked_s:
                 await self._ask_all()
         heard = self._heard.values()

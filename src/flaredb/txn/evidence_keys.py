@@ -1,7 +1,7 @@
 """What the deletion of a range leaves behind, so that it changes no transaction's fate outside it (ADR 47).
 
-A *witness* is a key whose lock or record may be asked about a transaction. It loses its values, but still shows that it
-was locked, committed or rolled back, in rows that no read sees and that garbage collection removes.
+An *evidence key* is one whose lock or record may be asked about a transaction. It loses its values, but still shows
+that it was locked, committed or rolled back, in rows that no read sees and that garbage collection removes.
 """
 
 from __future__ import annotations
@@ -33,36 +33,36 @@ from flaredb.txn.view import View
 
 SMALL_ROWS_MAX = 1_000
 SMALL_BYTES_MAX = 64 * 1024
-"""Rows of a column family, and the size of their keys, up to which every key of a range is kept as a witness."""
+"""Rows of a column family, and the size of their keys, up to which every key of a range is kept as evidence."""
 
 SMALL_VALUES_BYTES_MAX = 8 * 1024 * 1024
 """Likewise for the size of their values, which the engine reads even for the keys alone."""
 
-Witness = tuple[bytes, int]
+EvidenceKey = tuple[bytes, int]
 """An encoded key, and the start_ts of a transaction."""
 
 
 @dataclass(slots=True, eq=False)
-class Witnesses:
-    """The witnesses in a large range: the keys that the cluster's locks name, and those written during that search."""
+class EvidenceSearch:
+    """Collects a large range's evidence keys: those that the cluster's locks name, and those written meanwhile."""
 
     start: bytes
     end: bytes
-    found: set[Witness] = field(default_factory=set)
+    found: set[EvidenceKey] = field(default_factory=set)
     until_ms: int = 0
     """When the store stops waiting for the search."""
 
-    def add(self, witnesses: Iterable[Witness]) -> None:
+    def add(self, keys: Iterable[EvidenceKey]) -> None:
         """Keep those that are in the range."""
-        self.found.update(each for each in witnesses if self.start <= each[0] and (not self.end or each[0] < self.end))
+        self.found.update(each for each in keys if self.start <= each[0] and (not self.end or each[0] < self.end))
 
     def note(self, operations: list[Operation]) -> None:
         """Keep the keys that a command writes."""
         traces = (_trace(*operation[1:]) for operation in operations if operation[0] == PUT)
         self.add(trace[0] for trace in traces if trace is not None)
 
-    def evidence(self, view: View) -> dict[Witness, Evidence]:
-        """What the witnesses show."""
+    def evidence(self, view: View) -> dict[EvidenceKey, Evidence]:
+        """What the keys show."""
         return {(key, ts): evidence_on(decode_key(key), ts, lambda _key: view) for key, ts in sorted(self.found)}
 
 
@@ -72,9 +72,9 @@ def locks_in(view: View, start: bytes, end: bytes) -> list[LockInfo]:
     return [lock.info(decode_key(key)) for key, lock in locks if not lock.is_pessimistic]
 
 
-def all_evidence(view: View, start: bytes, end: bytes) -> dict[Witness, Evidence] | None:
+def all_evidence(view: View, start: bytes, end: bytes) -> dict[EvidenceKey, Evidence] | None:
     """What the keys of a small range show of any transaction; None if the range is large."""
-    found: dict[Witness, Evidence] = {}
+    found: dict[EvidenceKey, Evidence] = {}
     for cf, name in ((TXN_LATEST, "txn-latest"), (TXN_HISTORY, "txn-history"), (TXN_LOCK, "txn-lock")):
         keys_bytes = values_bytes = 0
         for count, (key, row) in enumerate(view.scan(name, start, end or None, limit=SMALL_ROWS_MAX + 1), 1):
@@ -87,7 +87,7 @@ def all_evidence(view: View, start: bytes, end: bytes) -> dict[Witness, Evidence
     return found
 
 
-def _trace(cf: int, key: bytes, row: bytes) -> tuple[Witness, Evidence] | None:
+def _trace(cf: int, key: bytes, row: bytes) -> tuple[EvidenceKey, Evidence] | None:
     """What one row shows, and of which transaction."""
     if cf == TXN_LOCK:
         lock = decode_lock(row)
@@ -102,7 +102,7 @@ def _trace(cf: int, key: bytes, row: bytes) -> tuple[Witness, Evidence] | None:
     return ((split_key(cf, key), version.start_ts), ended(version.commit_ts)) if version.commit_ts else None
 
 
-def restore_evidence(evidence: dict[Witness, Evidence], safe_point: int) -> list[Operation]:
+def restore_evidence(evidence: dict[EvidenceKey, Evidence], safe_point: int) -> list[Operation]:
     """Operations that write the evidence into an empty range, without values. Below ``safe_point`` none is needed."""
     operations: list[Operation] = []
     newest: dict[bytes, int] = {}

@@ -17,9 +17,8 @@ from flaredb.model.commands import Request
 from flaredb.model.errors import RegionError
 from flaredb.model.limits import MIB
 from flaredb.model.outcomes import reserve_s
-from flaredb.server.kv.watches import is_watch
-from flaredb.server.turns.budgets import BURST_SECONDS, SMALL, Budget, Budgets, Lane
-from flaredb.server.turns.work import (
+from flaredb.server.fair_queue.budgets import BURST_SECONDS, SMALL, Budget, Budgets, Lane
+from flaredb.server.fair_queue.work import (
     answer_bytes,
     ends_locks,
     is_read,
@@ -27,6 +26,7 @@ from flaredb.server.turns.work import (
     rolls_back,
     transaction_of,
 )
+from flaredb.server.kv.watches import is_watch
 from flaredb.store.footprints import footprint_of
 from flaredb.store.messages import Input, RequestsReceived
 from flaredb.txn.doubts import InDoubt
@@ -40,7 +40,7 @@ DELAYED_MAX = 6144
 DELAYED_BYTES_MAX = 128 * MIB
 """More is refused. These are below the limits of unary calls, which all clients share."""
 
-LOOK_SECONDS = 1.0
+POLL_SECONDS = 1.0
 
 
 @dataclass(slots=True, eq=False)
@@ -178,7 +178,7 @@ class Limiter:
         if (timer := self._timers.pop(budget, None)) is not None:
             timer.cancel()
         if budget.lanes:  # a little late, so that several go together
-            at_s = min(min(map(budget.allowed_s, budget.lanes)) + BURST_SECONDS / 10, self._loop.time() + LOOK_SECONDS)
+            at_s = min(min(map(budget.allowed_s, budget.lanes)) + BURST_SECONDS / 10, self._loop.time() + POLL_SECONDS)
             self._timers[budget] = self._loop.call_at(at_s, lambda: self._wake(budget))
 
     def _wake(self, budget: Budget) -> None:

@@ -1,0 +1,1 @@
+"""The fair queue shares a store between its clients, counts what each asks for, and keeps to their limits (ADR 74)."""
