@@ -373,8 +373,8 @@ NOTES: list[tuple[str, ClusterFacts, tuple[str, ...]]] = [
     ),
     (
         "a busy store, and two versions",
-        cluster((store(1, is_busy=True, version="6.5.0"), store(2, version="6.6.0"), store(3))),
-        ("Store 1 asks clients to slow down.", "Stores run different versions: 6.5.0, 6.6.0."),
+        cluster((store(1, is_busy=True, version="6.5.0"), store(2, version="6.10.0"), store(3))),
+        ("Store 1 asks clients to slow down.", "Stores run different versions: 6.5.0, 6.10.0."),
     ),
     (
         "two of three replicas share a machine",

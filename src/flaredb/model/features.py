@@ -187,7 +187,8 @@ class Features:
 
     def learn(self, version: str) -> None:
         """Take the version. It can fall, because a store may go back to the release before."""
-        reached = (release for release, number in VERSIONS.items() if _parts(number) <= _parts(version))
+        numbers = version_numbers(version)
+        reached = (release for release, first in VERSIONS.items() if version_numbers(first) <= numbers)
         self.version, self._release = version, max(reached, default=Feature.BASE.release)
 
     def has(self, feature: Feature) -> bool:
@@ -196,5 +197,6 @@ class Features:
         return feature.release <= self._release
 
 
-def _parts(version: str) -> list[int]:
+def version_numbers(version: str) -> list[int]:
+    """The key by which versions sort: 0.10 comes after 0.9."""
     return [int(number) for number in re.findall(r"[0-9]{1,9}", version)[:3]]

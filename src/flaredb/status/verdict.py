@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 
 from flaredb.model.backup_advice import failure_remedy, fork_note
+from flaredb.model.features import version_numbers
 from flaredb.model.holds import BACKUP
 from flaredb.model.labels import HOST_LABEL, ZONE_LABEL
 from flaredb.model.pd_errors import NO_LEADER
@@ -567,9 +568,9 @@ def _notes(facts: ClusterFacts, gone: Collection[int]) -> Iterable[str]:
         yield f"{named_stores(facts, busy).capitalize()} {verb} clients to slow down."
     if facts.of_first_release:
         yield f"{first_release_trouble(facts)}; {FULL_STOP}."
-    versions = {store.version for store in facts.stores if store.version}
+    versions = sorted({store.version for store in facts.stores if store.version}, key=version_numbers)
     if len(versions) > 1:
-        yield f"Stores run different versions: {', '.join(sorted(versions))}."
+        yield f"Stores run different versions: {', '.join(versions)}."
     of_log = "" if _is_log_held(facts) else log_note(facts.backups)
     failure = facts.backups.error and f"{backup_note(facts.backups)} Remedy: {failure_remedy(facts.backups.place)}"
     yield from filter(None, (fork_note(facts.backups.forked_place, facts.backups.place), failure, of_log))

@@ -317,7 +317,7 @@ def test_interpreter() -> None:
 def test_versions_of_the_cluster() -> None:
     assert judge_cluster_versions("6.5.0", {1: "6.5.0", 2: "6.5.0"}).what == "PD speaks 6.5.0, all stores speak 6.5.0"
     found = judge_cluster_versions("6.10.0", {1: "6.10.0", 2: "6.5.0"})
-    assert found == warning("versions", "stores speak different versions: 6.10.0, 6.5.0", "bring store 2 up to date")
+    assert found == warning("versions", "stores speak different versions: 6.5.0, 6.10.0", "bring store 2 up to date")
 
 
 def test_worst_is_the_exit_status() -> None:

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import errno
-import re
 import statistics
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from flaredb.cli.doctor.findings import Finding, ok, problem, warning
 from flaredb.cli.status.view import size
+from flaredb.model.features import version_numbers
 from flaredb.model.limits import MIB
 from flaredb.model.pythons import NEWEST_PYTHON, OTHER_PYTHON
 from flaredb.status.words import ago
@@ -195,7 +195,7 @@ def judge_packages(required: Mapping[str, str], installed: Mapping[str, str]) ->
         fix = f"pip install --upgrade '{name}{f'>={least}' if least else ''}'"
         if not version:
             findings.append(problem("versions", f"{name} is not installed", fix))
-        elif least and _numbers(version) < _numbers(least):
+        elif least and version_numbers(version) < version_numbers(least):
             findings.append(problem("versions", f"{name} {version} is installed, {least} is needed", fix))
         else:
             shown.append(f"{name} {version}")
@@ -226,17 +226,13 @@ def judge_platform(platform: str) -> list[Finding]:
 
 def judge_cluster_versions(pd: str, stores: Mapping[int, str]) -> Finding:
     """Judge the versions of PD and of the stores, which are given by store id."""
-    found = sorted({version for version in stores.values() if version})
+    found = sorted({version for version in stores.values() if version}, key=version_numbers)
     if len(found) > 1:
-        old = [store_id for store_id, version in stores.items() if version == min(found, key=_numbers)]
+        old = [store_id for store_id, version in stores.items() if version == found[0]]
         which = f"store{'' if len(old) == 1 else 's'} {', '.join(map(str, sorted(old)))}"
         return warning("versions", f"stores speak different versions: {', '.join(found)}", f"bring {which} up to date")
     spoken = f"PD speaks {pd}" + (f", all stores speak {found[0]}" if found else "")
     return ok("versions", spoken)
-
-
-def _numbers(version: str) -> tuple[int, ...]:
-    return tuple(int(number) for number in re.findall(r"\d+", version)[:3])
 
 
 def _ms(seconds: float) -> str:
