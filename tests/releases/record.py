@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import json
+import shutil
 import signal
 import subprocess
 import sys
@@ -14,9 +15,12 @@ from pathlib import Path
 import flaredb
 from flaredb.backup.storage import open_storage
 from flaredb.backup.windows import find_windows
+from flaredb.engine.rocks import open_rocks
 from flaredb.local.waiting import wait_until
 from flaredb.model.keys import encode_memcomparable
 from flaredb.model.restores import Restore
+from flaredb.pd.cluster.state import PdState
+from flaredb.pd_member.rows import ReplicatedRows
 from flaredb.recipes import Queue
 from flaredb.rpc.pd import PdClient
 from flaredb.status.pd_http import Pd
@@ -25,7 +29,7 @@ from flaredb.tuples import pack as pack_tuple
 from tests.cli.rig import run as run_here
 from tests.integration.busy_stores import busy_cluster, read_until_spread
 from tests.patience import HANG_S
-from tests.releases import database, machines, modelled, versioned
+from tests.releases import database, machines, modelled, sampled, versioned
 
 FLAREDB = [sys.executable, "-m", "flaredb"]
 GROWN_HOSTS = ["127.0.0.1:11900", "127.0.0.1:11905", "127.0.0.1:11910"]
@@ -62,6 +66,7 @@ sys.exit("no lease was taken")
 """
 BEFORE_ROWS = "hex:" + encode_memcomparable(pack_tuple(("table", "prices", "row"))).hex()
 """Only a table that spans regions is leased."""
+LAGGING = ("pending_peers", "down_peers")
 UNFINISHED_RESTORE = Restore("61", "62", False, "a backup", "0badcafe")
 
 
@@ -109,6 +114,13 @@ async def sets_barrier(address, name, ts):
         return await pd.update_service_safe_point(name, database.LASTING_S, ts) <= ts
     finally:
         await pd.close()
+
+
+def kept_loads(directory):
+    """The region id and the two shares of a core in each row of load of a stopped PD."""
+    with contextlib.closing(open_rocks(directory)) as engine:
+        loads = PdState(ReplicatedRows(engine, list)).loads()
+        return [[region_id, load.leading, load.following] for region_id, load in loads]
 
 
 def record_cluster(place):
@@ -233,10 +245,13 @@ def record_placement(directory):
 
         ended = order("transfer-leader", to_store_id=min(used - {source}))
         assert wait_until(lambda: pd.get(f"/orders/{ended}")["status"] == "SUCCESS", HANG_S)
+        assert wait_until(lambda: not any(map(pd.get(f"/region/id/{region_id}").get, LAGGING)), HANG_S)
         stores[target].child.kill()
         running = order("transfer-peer", from_store_id=source, to_store_id=target)
         pd.post("/machines/drain", {"name": f"machine-{source}"})
     facts = {"region": region_id, "ended": ended, "running": running, "drained": f"machine-{source}"}
+    facts["loads"] = kept_loads(shutil.copytree(directory / "cluster" / "pd", directory / "copy"))
+    assert facts["loads"]
     (directory / "cluster" / "facts.json").write_text(json.dumps(facts))
     pack(directory / "cluster", "-placement")
 
@@ -265,6 +280,16 @@ def record_machines(directory):
     pack(directory, "-machines")
 
 
+def record_samples(directory):
+    """Byte samples, and the sizes that the release takes from them."""
+    with Cluster(1, split_keys=sampled.SPLIT_KEYS, directory=directory) as cluster, cluster.connect() as raw:
+        for rows in sampled.PARTS:
+            raw.put_many(rows, timeout=HANG_S)
+        sizes = sampled.sizes_in(cluster.address)
+    (directory / "sizes.json").write_text(json.dumps(sizes))
+    pack(directory, "-samples")
+
+
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as temporary, contextlib.chdir("/"):  # PD stores the working directory
         record_cluster(Path(temporary))
@@ -274,3 +299,4 @@ if __name__ == "__main__":
         record_continuous_backup(Path(temporary, "continuous"))
         record_placement(Path(temporary, "placement"))
         record_machines(Path(temporary, "machines"))
+        record_samples(Path(temporary, "samples"))

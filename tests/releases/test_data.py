@@ -30,8 +30,17 @@ from tests.integration.busy_stores import KEYS
 from tests.integration.test_demo import demo
 from tests.marks import nightly_after
 from tests.patience import HANG_S
-from tests.releases import database, machines, modelled, versioned
-from tests.releases.record import BEFORE_ROWS, COMMITTED, RAW_ROWS, UNFINISHED_RESTORE, run, serving, sets_barrier
+from tests.releases import database, machines, modelled, sampled, versioned
+from tests.releases.record import (
+    BEFORE_ROWS,
+    COMMITTED,
+    RAW_ROWS,
+    UNFINISHED_RESTORE,
+    kept_loads,
+    run,
+    serving,
+    sets_barrier,
+)
 from tests.releases.test_surface import HERE, RECORDED
 
 pytestmark = pytest.mark.process
@@ -47,6 +56,8 @@ WITH_PLACEMENT = [release for release in RECORDED if "command flaredb ctl machin
 """From 0.7 on, whose PD stores loads, orders, ended operators and drains."""
 WITH_MACHINES = WITH_PLACEMENT[1:]
 """From 0.8 on, which has the files PD_MEMBERS and REMOVED, and host labels with an address."""
+WITH_SAMPLES = WITH_PLACEMENT[2:]
+"""From 0.9 on, whose stores have byte samples."""
 NEWEST_IN_CI = nightly_after(1, reversed(WITH_DATABASE))
 
 
@@ -244,6 +255,23 @@ def test_the_loads_orders_and_drains_of_a_release_are_kept(tmp_path, release):
         pd.post("/config", {"halt-scheduling": "false"})
         assert wait_until(lambda: pd.get(f"/orders/{facts['running']}")["status"] == "SUCCESS", HANG_S)
         assert dict(db.scan()) == {key: key for key in KEYS}
+
+
+@pytest.mark.parametrize("release", WITH_SAMPLES)
+def test_the_rows_of_load_of_a_release_are_read(tmp_path, release):
+    facts = json.loads((unpack(f"{release}-placement", tmp_path) / "facts.json").read_text())
+    assert kept_loads(tmp_path / "pd") == facts["loads"]
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("release", WITH_SAMPLES)
+def test_the_samples_of_a_release_give_the_sizes_of_its_regions(tmp_path, release):
+    recorded = json.loads((unpack(f"{release}-samples", tmp_path) / "sizes.json").read_text())
+    exact, thinned, _ = map(sampled.size_of, sampled.PARTS)
+    assert recorded[:2] == [exact, pytest.approx(thinned, rel=0.25)]
+    with Cluster(1, split_keys=sampled.SPLIT_KEYS, directory=tmp_path) as cluster, cluster.connect() as raw:
+        assert sampled.sizes_in(cluster.address) == recorded
+        assert dict(raw.scan(limit=None)) == {key: value for rows in sampled.PARTS for key, value in rows.items()}
 
 
 @pytest.mark.thorough

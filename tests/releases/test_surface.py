@@ -10,10 +10,13 @@ import pytest
 
 import flaredb
 from flaredb.client.options import client_options
+from flaredb.pd.cluster.version import parse_version
 from tests.tidy.sources import ROOT
 
 HERE = Path(__file__).parent
-RECORDED = {file.stem: json.loads(file.read_text()) for file in sorted((HERE / "recorded").glob("*.json"))}
+FILES = sorted((HERE / "recorded").glob("*.json"), key=lambda file: parse_version(file.stem))
+RECORDED = {file.stem: json.loads(file.read_text()) for file in FILES}
+"""The oldest release comes first."""
 
 CONTRADICTED = {"0.1.0": {"columns of ctl member", "python flaredb.raft.Config", "python flaredb.ClientOptions"}}
 """Version 0.2 has other positions here, and wins (older-upgrades.md). ClientOptions tells the two apart by type."""

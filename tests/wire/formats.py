@@ -14,6 +14,7 @@ from enum import IntEnum
 from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
+from unittest.mock import patch
 
 import msgspec
 
@@ -41,6 +42,7 @@ from flaredb.txn.spans import TOMBSTONE, Span
 from flaredb.wire import (
     entries,
     history,
+    load_notes,
     pd_members,
     pd_states,
     records,
@@ -48,8 +50,9 @@ from flaredb.wire import (
     snapshots,
     states,
 )
-from flaredb.wire.peers import frames, peer_stream, snapshot_stream
+from flaredb.wire.peers import frames, peer_stream, snapshot_stream, tagged
 from flaredb.wire.peers.envelopes import Beat, RaftEnvelope
+from flaredb.wire.peers.messages import ExtraMessage
 from flaredb.wire.records import dump_record, load_record
 
 KEPT = Path(__file__).parent / "testdata" / "formats.txt"
@@ -153,11 +156,32 @@ def snapshot_transfer() -> dict[str, Sample]:
     }
 
 
+class Greeting(ExtraMessage):
+    """Stands for the messages that have a tag."""
+
+    text: str
+
+
+@patch.dict(tagged.TAGS, {Greeting: 0xFFFF})
+def decode_greeting(frame: bytes) -> object:
+    return tagged.decode_tagged(frame[peer_stream.FRAME_HEAD_BYTES :])
+
+
+@patch.dict(tagged.TAGS, {Greeting: 0xFFFF})
 def data_stream() -> dict[str, Sample]:
     """What is sent only to a store whose welcome is not empty."""
+    greeting = tagged.encode_tagged(Greeting(StoreId(1), StoreId(2), "hello"))
     return {
+        "tagged": (bytes(peer_stream.encode_frame(peer_stream.FrameKind.TAGGED, greeting)), decode_greeting),
         "piece": (peer_stream.encode_piece_head(7, 2, 3, 9), None),
         "numbers": (numbers(peer_stream.FrameKind), None),
+    }
+
+
+def notes_about_load() -> dict[str, Sample]:
+    return {
+        "of a store": (load_notes.store_note(300) + b"frame", load_notes.split_store_note),
+        "of a client": (load_notes.client_note(3, {7: 500, 8: 0}) + b"frame", load_notes.split_client_note),
     }
 
 
@@ -380,6 +404,12 @@ def forms() -> list[Form]:
             peer_stream.EXTENDED_WELCOME[0],
             "add a feature of PEER_WELCOME to src/flaredb/model/features.py and go on sending the old one",
             data_stream(),
+        ),
+        Form(
+            "notes about load",
+            int(load_notes.ACCEPTS_LOAD_NOTES[1]),
+            "raise the value of ACCEPTS_LOAD_NOTES in src/flaredb/wire/load_notes.py and go on sending the old ones",
+            notes_about_load(),
         ),
         Form(
             "log entries",
