@@ -26,7 +26,7 @@ class Stepped(TimedDriver):
         else:
             self.rows, self.script, self.core.now_ms = beside.rows, beside.script, beside.core.now_ms
         self.txns = txn_core(self.core)
-        self.txns.latches, self.txns.small_range_keys = LocalLatches(self.txns.now_ms), 1
+        self.txns.local.latches, self.txns.small_range_keys = LocalLatches(self.txns.now_ms), 1
         self.calls = SingleCalls(self.txns)
 
     def perform(self, step, run):

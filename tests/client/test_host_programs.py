@@ -148,8 +148,8 @@ with db.transaction(pessimistic=True) as txn:
         db._client._run(plan())
     except KeyboardInterrupt:
         use(db)
-    assert txn._operations.txn.id in db._client._core.txn.kept
-    assert db._client._runner._thread.locals[db._client._core.txn]["is_keeping"], "it still has heartbeats"
+    assert txn._operations.txn in db._client._core.txn.kept
+    assert db._client._runner._thread.locals[db._client._core.txn]["local"].keeper.is_running, "it has heartbeats"
 assert db.get(key) == b"1"
 db.close()
 """

@@ -236,7 +236,8 @@ def test_the_fallback_shares_only_what_changes_in_a_single_step(db, key):
     with blocked(db):
         shared = [(name, value) for (name, value), (_, other) in zip(own, state(), strict=True) if value is other]
     names = {name for name, value in shared if not (value is None or isinstance(value, int | tuple) or callable(value))}
-    assert names == {"options", "read_window", "rng", "txn", "kept", "features", "running", "stable_keys"}
+    of_transactions = {"_client", "features", "overload", "kept", "running", "stable_keys"}
+    assert names == {"options", "read_window", "rng", "txn", *of_transactions}
 
 
 def test_a_transaction_of_the_fallback_has_heartbeats_and_a_barrier_there_and_afterwards(db, key, monkeypatch):
@@ -260,12 +261,11 @@ def test_a_transaction_of_the_fallback_has_heartbeats_and_a_barrier_there_and_af
 
 def test_the_fallback_leaves_the_io_thread_its_own_view_of_pd(db, key):
     db.put(key, b"1")
-    attributes = vars(db._client._core.txn)
-    before = {name: each for name, each in attributes.items() if callable(each)}
+    before = dict(vars(db._client._core.txn.local))
     with blocked(db):
         db.put(key, b"2")
-    assert "offset" in before
-    assert {name: attributes[name] for name in before} == before
+    assert "pd_news" in before
+    assert vars(db._client._core.txn.local) == before
 
 
 def test_the_fallback_knows_how_far_timestamps_are_ahead(db, key):

@@ -36,7 +36,7 @@ async def abandon_in_network(db, call):
 async def settled(rig, db):
     db.link.deliver()
     await asyncio.sleep(3)
-    assert not db.link.core.commits
+    assert not db.link.core.local.under_way.commits
     return {key: value for key, (value, _) in (await rig.rows()).items()}
 
 
@@ -265,7 +265,7 @@ def test_the_work_to_begin_a_write_does_not_grow_with_abandoned_ones(key):
         db.link.holds = lambda: True
         await asyncio.gather(*(abandon(db.put(each, b"")) for n in range(abandoned) for each in (b"hot", b"%d" % n)))
         await abandon(db.put(b"first", b""))
-        db.link.core.admits_until_ms, db.link.on_crowd = 0, lambda: None  # a ticket has a fixed cost
+        db.link.core.overload.admits_until_ms, db.link.on_crowd = 0, lambda: None  # a ticket has a fixed cost
         with cProfile.Profile() as profile:
             calls = db.put(key, b""), db.run_transaction(lambda txn: txn.increment(key))
             writes = list(map(asyncio.ensure_future, calls))
@@ -380,9 +380,9 @@ def test_a_write_follows_a_cancelled_call_that_had_a_conflict_at_its_first_read(
         db.link.holds = lambda: True
         await abandon(call(db))
         db.link.holds = lambda: False
-        assert db.link.core.commits == 1
+        assert db.link.core.local.under_way.commits == 1
         await db.put(b"few/new", b"2")
-        assert not db.link.core.commits
+        assert not db.link.core.local.under_way.commits
         assert await settled(rig, db) == {b"few/new": b"2"}
 
     Rig().run(test)

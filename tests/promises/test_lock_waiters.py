@@ -180,7 +180,7 @@ def test_a_cancelled_commit_stays_whole_beside_the_request_of_an_earlier_call():
             assert (await rig.timed(txn.commit(), cancel_s=0)).error
             await asyncio.sleep(0.2)
         assert txn.commit_ts
-        assert txn._operations.core.outcome_of(txn.start_ts) != 0, "it would roll back the locks that it meets"
+        assert txn._operations.core.local.outcomes.of(txn.start_ts) != 0, "it would roll back the locks that it meets"
         assert await db.get_many([b"a", b"z"]) == [b"1", b"1"]
 
     play(test)

@@ -153,7 +153,7 @@ def test_the_wait_counts_towards_the_timeout_of_a_block_and_close_ends_it():
 
 def test_commits_in_doubt_are_settled_one_at_a_time_until_there_is_room(monkeypatch):
     def counted(core, *arguments, settle=protocol._settle):
-        at_once.append(core.settling)
+        at_once.append(core.local.backlog.settling)
         return settle(core, *arguments)
 
     def write(db, timeout):
@@ -163,13 +163,13 @@ def test_commits_in_doubt_are_settled_one_at_a_time_until_there_is_room(monkeypa
     monkeypatch.setattr(protocol, "_settle", counted)
     with Overload(1, Costs()) as rig:
         core = rig.clients[0].db._client._core.txn
-        core.store_delay_ms = lambda: 32
+        core.local.backlog.follow(lambda: 32)
         rig.store.pause(SECOND)
         ended = rig.offer(write, 100, 0.2, 0.3)
         rig.wait(1)
         assert [error.undetermined for error in failures(ended)] == [True] * 20
         assert at_once == [1]
-        core.store_delay_ms = lambda: 0
+        core.local.backlog.follow(lambda: 0)
         rig.wait(1.2)
         assert (len(at_once), rig.locks()) == (20, [])
 

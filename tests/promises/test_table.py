@@ -215,7 +215,7 @@ def test_a_commit_that_has_started_continues_after_a_cancellation(name, off):
         async with rig.locked(usual.keys):
             task = asyncio.create_task(call())
             await asyncio.sleep(0.3)
-            is_committing = db.link.core.commits or ConditionalWrite in map(type, db.link.sent)
+            is_committing = db.link.core.local.under_way.commits or ConditionalWrite in map(type, db.link.sent)
             task.cancel()
             await asyncio.sleep(0.3)
         await asyncio.sleep(1.5)

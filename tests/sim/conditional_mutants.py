@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
+from flaredb.client.core.txn.shared.leased_keys import KnownValue
 from flaredb.client.core.txn.state.attempt import Attempt
-from flaredb.client.core.txn.state.transaction import KnownValue
 from flaredb.sim.options import Workload
 from flaredb.sim.system.network import Weather
 from flaredb.store.txn import hot_keys

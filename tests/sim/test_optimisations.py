@@ -12,7 +12,7 @@ from flaredb.client.core.txn.commit import conditional
 from flaredb.client.core.txn.reads import lists, read_leases
 from flaredb.client.core.txn.reads.read_ahead import ReadAhead
 from flaredb.client.core.txn.shared.local_latches import LocalLatches
-from flaredb.client.core.txn.shared.txn_core import TxnCore
+from flaredb.client.core.txn.shared.outcomes import Outcomes
 from flaredb.client.core.txn.state.read_cache import ReadCache
 from flaredb.engine.memory import MemoryEngine
 from flaredb.pd_member.member import PdMember
@@ -92,7 +92,7 @@ USES: dict[str, tuple[Any, str, Callable[..., Any]]] = {
     "lists": (lists, "send", called),
     "read_leases": (read_leases, "_take", called),
     "local_latches": (LocalLatches, "join", called),
-    "outcome_cache": (TxnCore, "outcome_of", succeeded),
+    "outcome_cache": (Outcomes, "of", succeeded),
     "one_phase_commit": (TxnDriver, "_ask_store", sent_with("try_one_pc")),
     "async_commit": (TxnDriver, "_ask_store", sent_with("use_async_commit")),
 }

@@ -1,4 +1,4 @@
-"""Each part of the state of a store, and of a client's transaction, has one owner (docs/adr/0052 and 0080).
+"""Each part of the state of a store, a client and a transaction has one owner (docs/adr/0052 and 0080).
 
 A write is an assignment, a deletion, or a call of a container's changing method. Fields are recognised by their names;
 a container that is changed through a local variable is not seen.
@@ -61,6 +61,18 @@ TXN_WRITERS = {
 }
 """The same for TxnState and Attempt in client/core/txn. Nobody writes a field of WriteBuffer."""
 
+CORE_WRITERS = {
+    "client/core/txn/locking/keepalive.py": "asking_until_ms is_running kept_from name refused_until_ms renew_ms ts",
+    "client/core/txn/reads/read_leases.py": "counted_from_ms known renews_ms taken_ts uses uses_per_s",
+}
+"""The same for TxnCore and its parts."""
+
+CORE_RECORDS = ["ContentionReports", "LocalLatches", "ReadLease"]
+"""Parts of TxnCore that no constructor of another part makes."""
+
+OTHER_CLIENT_OBJECTS = {"error", "inquiry", "search", "self"}
+"""Names of objects that have fields with the names of those parts' fields. A class may always write its own."""
+
 SHARED = {
     "touched": "the step's work list: whoever gives a region something to do adds it",
     "appended": "a second work list, for followers that only store an entry",
@@ -84,17 +96,17 @@ def _name(file):
 
 
 @cache
-def _classes():
+def _classes(room="store"):
     return {
         node.name: (file, node)
-        for file in of_rooms("store")
+        for file in of_rooms(room)
         for node in parsed(file).body
         if isinstance(node, ast.ClassDef)
     }
 
 
-def _declared(definition):
-    """(field, the class of store/ that is made for it or None) of a class."""
+def _declared(definition, room="store"):
+    """(field, the class of the room that is made for it or None) of a class."""
     for node in definition.body:
         if isinstance(node, ast.AnnAssign):
             yield node.target.id, None
@@ -103,17 +115,17 @@ def _declared(definition):
                 for target in _targets(each):
                     if isinstance(target, ast.Attribute) and ast.unparse(target.value) == "self":
                         made = ast.unparse(each.value.func) if isinstance(each.value, ast.Call) else None
-                        yield target.attr, made if made in _classes() else None
+                        yield target.attr, made if made in _classes(room) else None
 
 
 @cache
-def _fields():
+def _fields(room="store", roots=("StoreState", "Replica", "Peer")):
     """The modules that declare each field of the state and of its parts, and which fields are such parts."""
     homes, parts = defaultdict(set), {"files"}
-    names = ["StoreState", "Replica", "Peer"]
+    names = list(roots)
     for name in names:
-        file, definition = _classes()[name]
-        for field, made in _declared(definition):
+        file, definition = _classes(room)[name]
+        for field, made in _declared(definition, room):
             homes[field].add(file)
             if made and made != "RegionMap":  # a container of the replica table
                 parts.add(field)
@@ -178,7 +190,32 @@ def test_fields_of_a_transaction_are_written_by_their_owners_only():
     assert found == {(module, field) for module, fields in TXN_WRITERS.items() for field in fields.split()}
 
 
-@pytest.mark.parametrize("writers", [WRITERS, TXN_WRITERS], ids=["store", "transaction"])
+def test_the_parts_of_a_client_are_written_by_their_owners_only():
+    homes, parts = _fields("client/core/txn", ("TxnCore", *CORE_RECORDS))
+    inherited = {field for field, _ in _declared(_classes("client/core")["Core"][1])}
+    found = {
+        (_name(file), written.attr): place(file, written.lineno)
+        for file in of_rooms("client", "recipes", "testing", "integrations", "backup")
+        for written in _writes(parsed(file), parts)
+        if written.attr in homes.keys() - inherited and file not in homes[written.attr]
+        if ast.unparse(written.value) not in OTHER_CLIENT_OBJECTS
+    }
+    allowed = {(module, field) for module, fields in CORE_WRITERS.items() for field in fields.split()}
+    strangers = [f"{where} {write[1]}" for write, where in found.items() if write not in allowed]
+    assert not strangers, "\n".join(["call a method of the field's owner instead:", *strangers])
+    assert not allowed - found.keys(), "not written there any more"
+
+
+@pytest.mark.parametrize(
+    ("name", "others"), [("TxnCore", {"_client"}), ("LoopState", {"latches", "contention"})], ids=["shared", "local"]
+)
+def test_the_state_of_a_client_consists_of_parts(name, others):
+    _, definition = _classes("client/core/txn")[name]
+    fields = list(_declared(definition, "client/core/txn"))
+    assert {field for field, made in fields if not made} == others, "put a new field into a part"
+
+
+@pytest.mark.parametrize("writers", [WRITERS, TXN_WRITERS, CORE_WRITERS], ids=["store", "transaction", "client"])
 def test_no_field_has_two_writers_beside_its_class(writers):
     fields = " ".join(writers.values()).split()
     assert not {field for field in fields if fields.count(field) > 1}

@@ -253,7 +253,7 @@ class Follower:
                 self._storage.delete(each.name)
             return self._has_base(log)
 
-        offset = self._core.offset()
+        offset = self._core.local.pd_news.offset
         if log.previous == log.id and not (yield from self._tell(log, until, give_up_ms)):
             return False
         has_base = yield from self._insist(partial(self._host.call, store), give_up_ms)
@@ -302,7 +302,7 @@ class Follower:
     def _keep_up_once(self) -> Plan[None]:
         log = self._log
         if log is not None and log.has_base:
-            work = partial(self._upkeep.run, log.id, log.until, self._core.offset())
+            work = partial(self._upkeep.run, log.id, log.until, self._core.local.pd_news.offset)
             try:
                 if not (yield from self._host.call(work)):
                     self._damaged = log.id

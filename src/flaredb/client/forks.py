@@ -57,7 +57,7 @@ def leave_behind(core: Core, connections: object) -> None:
     if parents is not None:
         # The parent's transactions keep this core. Without a clock and a way to the stores they can do nothing.
         parents.now_ms = parents.ask_store = _refuse
-        parents.latches = None  # leaving one would wake a plan of the parent
+        parents.local.drop_latches()  # leaving one would wake a plan of the parent
 
 
 def fork_error() -> ForkError:

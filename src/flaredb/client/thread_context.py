@@ -50,11 +50,16 @@ def loop_local(name: str, make: Callable[[], object]) -> Any:
     return property(get, lambda core, value: values(core).__setitem__(name, value))
 
 
-class SyncCore(Core):
-    """The core of a synchronous client. Its other attributes are shared, so each must change in a single step."""
+class LoopLocalCaches(Core):
+    """A core whose caches each event loop has for itself."""
 
     cache = loop_local("cache", RegionCache)
     swapped = loop_local("swapped", dict)
+
+
+class SyncCore(LoopLocalCaches):
+    """The core of a synchronous client. Its other attributes are shared, so each must change in a single step."""
+
     on_drop_store = loop_local("on_drop_store", lambda: lambda _store_id: None)
 
 

@@ -17,7 +17,7 @@ def least_token_at(core: TxnCore, ts: int) -> int:
 
     Taking a lock lasts longer than a microsecond, so no counter has ever been ahead of that.
     """
-    return ts >> MICROSECOND_BITS if core.is_restored() else 0
+    return ts >> MICROSECOND_BITS if core.local.pd_news.is_restored else 0
 
 
 def least_raw_token(client: Core) -> Plan[int]:

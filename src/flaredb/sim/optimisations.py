@@ -15,8 +15,10 @@ from typing import Any, NamedTuple
 
 from flaredb.client.core.txn.commit import store_checks
 from flaredb.client.core.txn.reads import cached_reads, lists, read_ahead, read_leases
+from flaredb.client.core.txn.shared.outcomes import Outcomes
+from flaredb.client.core.txn.shared.server_features import ServerFeatures
 from flaredb.client.core.txn.shared.txn_core import TxnCore
-from flaredb.model.features import Feature, Features
+from flaredb.model.features import Feature
 from flaredb.raft.steady import SteadyNode
 from flaredb.sim.world import Patch
 from flaredb.store.config import StoreConfig
@@ -43,7 +45,7 @@ class Switch(NamedTuple):
     """False: every seed has it on, because runs seldom reach it anyway."""
 
 
-class _NoSingleGets(Features):
+class _NoSingleGets(ServerFeatures):
     def has(self, feature: Feature) -> bool:
         return feature is not Feature.SINGLE_GETS and super().has(feature)
 
@@ -102,8 +104,8 @@ OPTIMISATIONS = {
     "store_checks": Switch((store_checks, "can_check", _decline)),
     "lists": Switch((lists, "can_list", _decline), is_drawn=False),
     "read_leases": Switch((read_leases, "_count_use", read_leases._lease_of), is_drawn=False),
-    "local_latches": Switch(client=lambda core: setattr(core, "latches", None)),
-    "outcome_cache": Switch((TxnCore, "note_outcome", _decline)),
+    "local_latches": Switch(client=lambda core: core.local.drop_latches()),
+    "outcome_cache": Switch((Outcomes, "note", _decline)),
     "one_phase_commit": Switch(client=_with_options(one_phase_commit=False)),
     "async_commit": Switch(client=_with_options(async_commit=False)),
 }

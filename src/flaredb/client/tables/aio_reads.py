@@ -320,7 +320,7 @@ class Query(Generic[R]):
 
     def _allow_lease(self, reader: Reader) -> None:
         layout = self._declared.layout
-        reader._operations.core.note_stable(layout.definition, layout.rows_end)
+        reader._operations.core.stable_keys.note(layout.definition, layout.rows_end)
 
     def _known_index(self, wanted: Selection) -> StoredIndex | None:
         """What ``_open`` returns if the definition is as it was last seen."""

@@ -87,7 +87,7 @@ class Rows(Generic[R]):
         wanted = [key for key in keys if key not in self.changes]
         names = [layout.rows + key for key in wanted]
         txn.lock(*names)
-        txn._operations.core.note_stable(layout.definition, layout.rows_end)
+        txn._operations.core.stable_keys.note(layout.definition, layout.rows_end)
         stored, *found = txn.get_many([layout.definition, *names])
         if stored is None:
             is_empty = not txn.count(*span(layout.rows))  # a delete of a range around it may have left rows

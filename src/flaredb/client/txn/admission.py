@@ -9,7 +9,8 @@ from functools import partial
 from flaredb.client.core.retry import overloaded
 from flaredb.client.core.steps import Admit
 from flaredb.client.core.txn.admission.limiter import Lane, Ticket
-from flaredb.client.core.txn.shared.txn_core import ADMITTING_MS, TxnCore
+from flaredb.client.core.txn.shared.overload import ADMITTING_MS
+from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.plan_driver import PlanDriver, PlanRun, closed_error
 from flaredb.client.txn.first_requests import FirstRequest
 from flaredb.model.outcomes import BEHIND_MS
@@ -35,13 +36,13 @@ class Admission:
 
         self._last_given_up = driver.core.last_given_up
         self._next_search_ms = self._behind_until_ms = 0
-        core.store_delay_ms = links.longest_delay_ms
+        core.local.backlog.follow(links.longest_delay_ms)
         links.on_delay = self._note_delay
 
     def _note_delay(self, delay_ms: int) -> None:
         if delay_ms >= BEHIND_MS:
             self._core.start_admitting()
-            self._behind_until_ms = self._core.admits_until_ms
+            self._behind_until_ms = self._core.overload.admits_until_ms
 
     def admit(self, step: Admit, run: PlanRun) -> None:
         """Answer the step, at once if its ticket is admitted already or there is room."""
@@ -56,7 +57,7 @@ class Admission:
             run.answered(closed_error if self._is_closed else driver.busy_error)
         else:
             driver.queued += 1
-            self._core.has_queued_calls = True
+            self._core.overload.note_queue(driver.queued)
             joined = lane or self._lane_for(ticket, step.due_ms)
             ticket.waiters.append(partial(self._end_wait, step, run, joined))
             if lane is None:
@@ -82,7 +83,7 @@ class Admission:
 
     def _end_wait(self, step: Admit, run: PlanRun, lane: Lane, is_admitted: bool) -> None:
         self._driver.queued -= 1
-        self._core.has_queued_calls = self._driver.queued > 0
+        self._core.overload.note_queue(self._driver.queued)
         if is_admitted:
             self._begin(step.ticket, run)
         elif self._is_closed:
@@ -106,7 +107,7 @@ class Admission:
             if self._links.delay_ms(store_id) >= BEHIND_MS:
                 self._first_requests[ticket] = first
                 if start_ts:
-                    self._core.unadmitted.add(start_ts)
+                    self._core.local.backlog.begin_prewrite(start_ts)
             first.send()
         elif run.method.name == "KvPrewrite" and ticket in self._first_requests:
             self._first_requests[ticket].followers.append(run)
@@ -115,7 +116,7 @@ class Admission:
 
     def _end_first_request(self, ticket: Ticket, start_ts: int) -> None:
         self._first_requests.pop(ticket, None)
-        self._core.unadmitted.discard(start_ts)
+        self._core.local.backlog.end_prewrite(start_ts)
 
     def _wake(self) -> None:
         if not self._is_woken:

@@ -297,7 +297,7 @@ async def run(
     core, retries = txn_core(client._core), RetryPolicy(outside_call())
     deadline = Deadline(core.now_ms, RUN_MS, is_fixed=False) if timeout is None else core.deadline(timeout)
     retries.start(core, deadline)
-    if (ticket := ticket_for_runs(core, work)) is not None and core.has_queued_calls:
+    if (ticket := ticket_for_runs(core, work)) is not None and core.overload.has_queued_calls:
         if refusal := await client._run(await_admission(ticket, deadline.ms), (deadline.ms - core.now_ms()) / 1000):
             raise refusal()
     outside = OutsideWrites(core)

@@ -5,37 +5,17 @@ from __future__ import annotations
 from datetime import datetime
 
 from flaredb.client import forks
-from flaredb.client.core.region_cache import RegionCache
 from flaredb.client.core.retry import Core
 from flaredb.client.core.txn.reads.past import Moment
+from flaredb.client.core.txn.shared.loop_state import LoopState
 from flaredb.client.core.txn.shared.txn_core import TxnCore
-from flaredb.client.core.txn.state.transaction import Barrier
-from flaredb.client.thread_context import SyncCore, loop_local
-from flaredb.model.timestamps import NO_OFFSET
+from flaredb.client.thread_context import LoopLocalCaches, SyncCore, loop_local
 
 
-class SyncTxnCore(TxnCore):
-    """Like SyncCore. ``kept`` is shared, so that a transaction has heartbeats wherever it began."""
+class SyncTxnCore(LoopLocalCaches, TxnCore):
+    """The TxnCore of a synchronous client, in which each event loop has its own LoopState."""
 
-    cache = loop_local("cache", RegionCache)
-    swapped = loop_local("swapped", dict)
-    _finished = loop_local("_finished", dict)
-    read_leases = loop_local("read_leases", dict)
-    latches = loop_local("latches", lambda: None)
-    contention = loop_local("contention", lambda: None)
-    is_keeping = loop_local("is_keeping", bool)
-    barrier = loop_local("barrier", Barrier)
-    settling = loop_local("settling", int)
-    locking = loop_local("locking", dict)
-    unadmitted = loop_local("unadmitted", set)
-    single_read_credit = loop_local("single_read_credit", lambda: [0, 0])
-    store_delay_ms = loop_local("store_delay_ms", lambda: lambda: 0)
-    long_queues = loop_local("long_queues", dict)
-    commits = loop_local("commits", int)
-    offset = loop_local("offset", lambda: lambda: NO_OFFSET)
-    is_restored = loop_local("is_restored", lambda: lambda: False)
-    forked_ts = loop_local("forked_ts", lambda: lambda: 0)
-    unguarded_ms = loop_local("unguarded_ms", lambda: lambda: 0)
+    local = loop_local("local", LoopState)
 
 
 def timestamp_at(at: datetime | int | None) -> Moment | int | None:

@@ -17,6 +17,7 @@ from flaredb.client.core.txn.state.own_rows import NO_ROWS
 from flaredb.client.core.txn.state.read_set import ReadRange, ReadSet
 from flaredb.client.core.txn.state.read_view import Expiry
 from flaredb.client.core.txn.state.transaction import Phase, TxnState
+from flaredb.model.features import Feature
 from flaredb.txn.terms import mark_of
 
 
@@ -112,7 +113,11 @@ class Participation(Generic[Order]):
 
     def expiry_at(self, unix_ms: int | None) -> Any:
         """A ``ttl`` for this very Unix time. Pre: the transaction has read, so it knows the offset of timestamps."""
-        return None if unix_ms is None else Expiry(self._core.offset().physical_ms(unix_ms), is_from_commit=False)
+        return (
+            None
+            if unix_ms is None
+            else Expiry(self._core.local.pd_news.offset.physical_ms(unix_ms), is_from_commit=False)
+        )
 
     def require_value(self, key: bytes, value: bytes | None, is_stable: bool = False) -> None:
         """Let the commit fail unless the key has this value then. Errors: ConflictError if it has read another.
@@ -142,7 +147,7 @@ class Participation(Generic[Order]):
     @property
     def may_assume_many(self) -> bool:
         """False while a store is known to refuse the one request that would commit a load of absent keys."""
-        return self._core.now_ms() >= self._core.inserts_refused_until_ms
+        return not self._core.features.is_refused(Feature.CONDITIONAL_INSERTS, self._core.now_ms())
 
     def require_empty(self, low: bytes, high: bytes) -> None:
         """Let the commit fail if [low, high) has a key then."""

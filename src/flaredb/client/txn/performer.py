@@ -10,6 +10,7 @@ from flaredb.client.core.txn.locking.keepalive import keep_all, stop_keeping
 from flaredb.client.core.txn.locking.releasing import release_all, withdraw
 from flaredb.client.core.txn.shared.contention import ContentionReports
 from flaredb.client.core.txn.shared.local_latches import LocalLatches
+from flaredb.client.core.txn.shared.loop_state import PdNews
 from flaredb.client.core.txn.state.transaction import Phase
 from flaredb.client.lookups import Lookups
 from flaredb.client.plan_driver import PlanDriver, PlanRun
@@ -20,6 +21,7 @@ from flaredb.model.errors import FlareDBError
 from flaredb.model.keys import encode_memcomparable, plain_key_from
 from flaredb.model.outcomes import Cause, NotSent, Rejected
 from flaredb.model.pd_errors import PdRefused
+from flaredb.model.timestamps import Offset
 from flaredb.rpc.kv import KvLinks
 from flaredb.rpc.pd import PdClient
 from flaredb.rpc.pd_errors import not_sent
@@ -43,13 +45,9 @@ class TxnPerformer:
         self._core = txn_core(driver.core)
         self._pd = pd
         self._links = links
-        timestamps = self._timestamps = Timestamps(pd, takes_proxy=True)
-        self._core.offset = lambda: pd.offset
-        self._core.is_restored = lambda: pd.is_restored
-        self._core.forked_ts = lambda: pd.forked_ts
-        self._core.unguarded_ms = lambda: timestamps.response.unguarded_ms
-        self._core.latches = LocalLatches(self._core.now_ms)
-        self._core.contention = self._contention = ContentionReports(self._core, driver.begin_background)
+        self._timestamps = Timestamps(pd, takes_proxy=True)
+        self._contention = ContentionReports(self._core, driver.begin_background)
+        self._core.local.connect(_PdNews(pd, self._timestamps), LocalLatches(self._core.now_ms), self._contention)
         self._lookups = _TxnLookups(pd, self._core, self._core.now_ms)
         self._admission = Admission(driver, self._core, links)
         driver.on_crowd = self._core.start_admitting
@@ -81,9 +79,9 @@ class TxnPerformer:
 
     def take_over(self, has_lost_commits: bool) -> None:
         """Look after the transactions that began on another driver. The locks of commits that ended with it expire."""
-        for txn in list(self._core.kept.values()):
+        for txn in self._core.kept.values():
             if has_lost_commits and txn.phase is not Phase.OPEN:
-                self._core.kept.pop(txn.id, None)
+                self._core.kept.discard(txn)
         self._driver.begin_background(Background(keep_all(self._core), is_finished=False))
 
     async def close(self) -> None:
@@ -95,7 +93,7 @@ class TxnPerformer:
         if self._driver.core.is_closing:
             self._give_up_open_ones()
         try:
-            while (self._driver.unfinished or self._core.commits or self._core.locking) and loop.time() < deadline_s:
+            while (self._driver.unfinished or self._core.local.under_way) and loop.time() < deadline_s:
                 if self._driver.core.is_closing and loop.time() >= deadline_s - RELEASE_S:
                     self._withdraw_waiters(Phase.COMMITTING)
                 await asyncio.sleep(0.002)
@@ -108,14 +106,14 @@ class TxnPerformer:
     def _give_up_open_ones(self) -> None:
         """Free their locks and the barrier. They stay open, so that a ``with`` block ends with ClosedError."""
         core, begin = self._core, self._driver.begin_background
-        for txn in list(core.kept.values()):
+        for txn in core.kept.values():
             for step in release_all(core, txn.attempt) if txn.phase is Phase.OPEN else ():
                 begin(step)
         self._withdraw_waiters(Phase.OPEN)
         begin(Background(stop_keeping(core, core.now_ms() + int(CLOSE_WAIT_S * 1000))))
 
     def _withdraw_waiters(self, phase: Phase) -> None:
-        for txn in [txn for txn, _ in self._core.locking if txn.phase is phase]:
+        for txn in [txn for txn, _ in self._core.local.under_way.lock_waits if txn.phase is phase]:
             for step in withdraw(self._core, txn):
                 self._driver.begin_background(step)
 
@@ -132,6 +130,29 @@ class TxnPerformer:
             run.end(error)
             return
         run.answered(outcome)
+
+
+class _PdNews(PdNews):
+    """What a driver's connection has last heard from PD."""
+
+    def __init__(self, pd: PdClient, timestamps: Timestamps) -> None:
+        self._pd, self._timestamps = pd, timestamps
+
+    @property
+    def offset(self) -> Offset:
+        return self._pd.offset
+
+    @property
+    def forked_ts(self) -> int:
+        return self._pd.forked_ts
+
+    @property
+    def is_restored(self) -> bool:
+        return self._pd.is_restored
+
+    @property
+    def unguarded_ms(self) -> int:
+        return self._timestamps.response.unguarded_ms
 
 
 class _TxnLookups(Lookups):

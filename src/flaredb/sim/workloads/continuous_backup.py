@@ -186,8 +186,8 @@ class ContinuousBackup:
 
         def end_barrier(answer: object = None) -> None:
             assert isinstance(driver.core, TxnCore)
-            if driver.core.barrier.name and not isinstance(answer, GcBarrier):
-                call = UpdateServiceSafePoint(driver.core.barrier.name.encode(), 0, 0)
+            if driver.core.local.keeper.barrier.name and not isinstance(answer, GcBarrier):
+                call = UpdateServiceSafePoint(driver.core.local.keeper.barrier.name.encode(), 0, 0)
                 self._world.after(BARRIER_MS * MS, lambda: self._cluster.pd.call("b-end", call, end_barrier, CALL_MS))
 
         if driver.steps_left:

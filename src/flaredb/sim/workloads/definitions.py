@@ -84,7 +84,7 @@ class Definitions:
         timestamp = core.timestamp
 
         def stalled(*arguments: Any, **named: Any) -> Plan[int]:
-            if core.commits and self._rng.random() < 0.03:
+            if core.local.under_way.commits and self._rng.random() < 0.03:
                 yield Wait(self._rng.randrange(1, 2 * SLOW_MS_MAX))
             return (yield from timestamp(*arguments, **named))
 
@@ -101,7 +101,7 @@ class Definitions:
 
     def _read(self, core: TxnCore) -> Plan[None]:
         """Read now, or at the time of an earlier read."""
-        core.note_stable(DEFINITION, ROWS)
+        core.stable_keys.note(DEFINITION, ROWS)
         deadline_ms, is_old = core.now_ms() + core.options.timeout_ms, self._reads and self._rng.random() < 0.3
         ts = self._rng.choice(self._reads[-20:])[1] if is_old else (yield from core.timestamp(deadline_ms))
         self._reads.append((int((yield from gets.get(core, ReadView(ts), DEFINITION, deadline_ms)) or 0), ts))

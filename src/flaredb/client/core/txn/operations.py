@@ -309,7 +309,7 @@ class TxnOperations:
         cursor.expiries = {}
         rows = yield from self.page(cursor)
         times = cursor.expiries
-        unix_ms = self.core.offset().unix_ms
+        unix_ms = self.core.local.pd_news.offset.unix_ms
         return [(key, value, unix_ms(times[key]) / 1000 if key in times else None) for key, value in rows]
 
     def count(self, start: Any, end: Any, prefix: Any, cf: str | None = None, timeout: Timeout = None) -> Plan[int]:
@@ -604,7 +604,7 @@ class TxnOperations:
     def _open_past(self, at: Moment | int, deadline_ms: int) -> Plan[None]:
         txn = self.txn
         yield from self._begin(deadline_ms)
-        txn.fix_view(ReadView(past_timestamp(at, txn.attempt.start_ts, self.core.offset())))
+        txn.fix_view(ReadView(past_timestamp(at, txn.attempt.start_ts, self.core.local.pd_news.offset)))
         yield from keep_versions(self.core, txn, deadline_ms)
 
     def commit(self, rerun: stages.Rerun | None = None) -> Plan[None]:

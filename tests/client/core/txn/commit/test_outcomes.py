@@ -139,7 +139,9 @@ class Case:
         self.client = client = Stepped(**options)
         client.write(BEFORE)
         self.answer = client.run(make(client))
-        client.serve(lambda: self.answer.done() and not client.asked and not client.txns.commits, self.outcome_of)
+        client.serve(
+            lambda: self.answer.done() and not client.asked and not client.txns.local.under_way.commits, self.outcome_of
+        )
         for step in self.late:
             Stepped.apply(client, step)
 
@@ -287,5 +289,5 @@ def test_the_outcome_of_a_transaction_that_is_ended_by_force_needs_no_cache():
     client.do(txn.put_many(BOTH))
     client.serve(client.run(txn.commit()).done)  # the second key stays locked
     operator = Stepped(client)
-    operator.txns.note_outcome = lambda *_: None
+    operator.txns.local.outcomes.note = lambda *_: None
     assert operator.do(finish_locks_of(operator.txns, txn.txn.start_ts, 5_000)) == txn.txn.commit_ts > 0

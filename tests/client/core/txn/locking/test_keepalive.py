@@ -1,5 +1,7 @@
 """Open snapshots and transactions hold garbage collection back, with PD's core and in virtual time."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from flaredb.client.core.steps import AskTimestamp, KeepVersions
@@ -96,7 +98,7 @@ def test_short_transactions_cost_pd_nothing():
     rig = Rig()
     rig.run(rig.open().roll_back())
     rig.idle(10)
-    assert (rig.claims, rig.txns.kept) == (0, {})
+    assert (rig.claims, len(rig.txns.kept)) == (0, 0)
 
 
 def test_all_share_one_barrier_which_follows_the_oldest():
@@ -228,7 +230,7 @@ def test_a_driver_that_has_closed_leaves_the_transactions_to_the_next():
     snapshot.abandon()
     rig.closed = True
     rig.pass_time(TICK_MS)
-    assert list(rig.txns.kept) == [snapshot.txn.id]
+    assert rig.txns.kept.values() == [snapshot.txn]
     assert not rig.txns.is_keeping
 
 
@@ -241,7 +243,7 @@ def test_an_ended_barrier_stays_so_and_younger_snapshots_are_still_protected(is_
     rig.idle(610)
     young = rig.open()
     rig.idle(2)
-    assert rig.pd.ask(EndGcBarrier(rig.txns.barrier.name.encode()))
+    assert rig.pd.ask(EndGcBarrier(rig.txns.local.keeper.barrier.name.encode()))
     rig.pd = rig.pd.restart(power_cut=True)
     rig.idle(15)
     assert rig.barriers() == [young.txn.start_ts - 1] == [rig.collect()]
@@ -262,7 +264,7 @@ def test_the_barrier_says_what_it_is_for(monkeypatch):
 
 def test_a_crowded_pd_gets_no_barriers_of_transactions_that_it_has_slowed_down():
     rig = Rig()
-    rig.txns.unguarded_ms = lambda: 15_000
+    rig.txns.local.pd_news = SimpleNamespace(unguarded_ms=15_000)
     snapshot = rig.open()
     rig.idle(14)
     assert rig.claims == 0

@@ -103,7 +103,7 @@ def test_a_commit_under_a_lapsed_lock_is_noticed_although_it_began_before_the_at
 def test_its_snapshot_is_kept_from_garbage_collection_and_is_not_trusted_after_one():
     waiting = Waiting(serializable=False)
     waiting.client.serve_for(1_000)
-    assert 0 < waiting.client.txns.barrier.ts < waiting.start_ts
+    assert 0 < waiting.client.txns.local.keeper.barrier.ts < waiting.start_ts
 
     def collected(step):
         if getattr(getattr(step, "command", None), "version", 0) == waiting.start_ts:

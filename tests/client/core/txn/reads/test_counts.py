@@ -4,8 +4,8 @@ import pytest
 
 import flaredb
 from flaredb.client.core.txn import single_calls
-from flaredb.client.core.txn.cluster.features import PROBE_AGAIN_MS
 from flaredb.client.core.txn.reads import tallies
+from flaredb.client.core.txn.shared.server_features import PROBE_AGAIN_MS
 from flaredb.errors import NotSupportedError, RequestRefusedError, TransactionTooLargeError
 from flaredb.testing import AsyncMemoryDatabase, MemoryClient, MemoryDatabase, MemoryStore
 from flaredb.txn import reads
@@ -127,7 +127,7 @@ def test_a_store_may_go_back_and_return(db, store):
     with pytest.raises(NotSupportedError, match=r"needs FlareDB 0\.4"):
         db.estimate_size()
     store.is_old, store.rows = False, 0
-    db._operations.core().features_until_ms -= PROBE_AGAIN_MS
+    db._operations.core().features._fresh_until_ms -= PROBE_AGAIN_MS
     assert (db.count(), store.rows) == (100, 0)
 
 

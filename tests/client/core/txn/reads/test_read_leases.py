@@ -104,7 +104,7 @@ def test_an_idle_client_leaves_no_lock(holder):
 
 @pytest.mark.parametrize("is_forced", [False, True])
 def test_a_change_commits_after_the_lease_even_if_its_lock_is_rolled_back(holder, is_forced):
-    other, last_ts = Stepped(holder), holder.txns.read_leases[KEY].known.last_ts
+    other, last_ts = Stepped(holder), holder.txns.local.leases.by_key[KEY].known.last_ts
     if is_forced:
         other.do(finish_old_locks(other.txns, holder.rows.timestamp(), 1_000))
     txn = other.transaction()
@@ -143,7 +143,7 @@ def test_a_snapshot_from_before_the_lease_reads_the_store(client):
     client.do(old.open_snapshot())
     client.write({KEY: b"2"})
     keep_busy(client, LEASE_MS, value=b"2")
-    assert client.txns.read_leases[KEY].known.value == b"2"
+    assert client.txns.local.leases.by_key[KEY].known.value == b"2"
     assert client.do(old.get(KEY)) == b"1"
 
 
@@ -151,7 +151,7 @@ def test_no_lease_is_granted_beside_a_lock_on_the_key(client):
     changer = Stepped(client)
     changer.do(changer.transaction(pessimistic=True).lock([KEY]))
     assert "LockRange" in keep_busy(client, LEASE_MS)
-    assert client.txns.read_leases[KEY].known is None
+    assert client.txns.local.leases.by_key[KEY].known is None
     assert len(client.locks()) == 1
 
 

@@ -8,7 +8,7 @@ import flaredb
 from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.steps import AskTimestamp
 from flaredb.client.core.txn.reads import single_reads
-from flaredb.client.core.txn.state.transaction import KnownValue, ReadLease
+from flaredb.client.core.txn.shared.leased_keys import KnownValue, ReadLease
 from flaredb.testing import MemoryDatabase
 from flaredb.txn.answers import PairsAnswer
 from flaredb.txn.commands import Mutation, Op, Prewrite
@@ -105,7 +105,7 @@ def test_a_read_across_regions_or_at_a_lock_takes_a_timestamp():
     client.write({b"a": b"1", b"b": b"2", b"x": b"3"})
 
     def page(limit, reverse=False):
-        client.txns.single_read_credit = [0, 0]
+        client.txns.local.read_credit.credits = [0, 0]
         answer = client.do(client.calls.first_rows(ScanSpec(b"a", b"z", limit=limit, reverse=reverse), b"", None))
         return answer and [key for key, _ in answer.pairs]
 
@@ -113,7 +113,7 @@ def test_a_read_across_regions_or_at_a_lock_takes_a_timestamp():
     assert client.do(client.calls.get_many([b"a", b"x"], None, None)) == [b"1", b"3"]
     client.rows.answer(Prewrite([Mutation(Op.PUT, b"b", b"new")], b"b", client.rows.timestamp(), 1, 1))
     assert [page(1), page(2)] == [[b"a"], None]
-    client.txns.single_read_credit = [0, 0]
+    client.txns.local.read_credit.credits = [0, 0]
     assert client.do(client.calls.get_many([b"a", b"b"], None, None)) == [b"1", b"2"]
 
 
@@ -147,9 +147,9 @@ def test_a_definition_in_another_region_comes_from_a_lease_only_while_that_lasts
         )
         return answer and (answer.pairs, answer.extra_value)
 
-    assert (page(), client.txns.single_read_credit) == (None, [0, 0])
+    assert (page(), client.txns.local.read_credit.credits) == (None, [0, 0])
     now_ms = client.txns.now_ms()
-    client.txns.read_leases[definition] = ReadLease(now_ms, known=KnownValue(b"1", 1, 2, now_ms + 500))
+    client.txns.local.leases.by_key[definition] = ReadLease(now_ms, known=KnownValue(b"1", 1, 2, now_ms + 500))
     assert page() == ([(b"x", b"row")], b"1")
     assert page(took_ms=500) is None
 
@@ -158,10 +158,10 @@ def test_a_lease_on_a_later_definition_does_not_vouch_for_rows_on_their_way():
     client, definition = Stepped(), b"definition"
     client.write({definition: b"1", b"x": b"row"})
     now_ms = client.txns.now_ms()
-    client.txns.read_leases[definition] = ReadLease(now_ms, known=KnownValue(b"1", 1, 2, now_ms + 500))
+    client.txns.local.leases.by_key[definition] = ReadLease(now_ms, known=KnownValue(b"1", 1, 2, now_ms + 500))
 
     def apply(step):
-        client.txns.read_leases[definition] = ReadLease(now_ms, known=KnownValue(b"2", 3, 4, now_ms + 900))
+        client.txns.local.leases.by_key[definition] = ReadLease(now_ms, known=KnownValue(b"2", 3, 4, now_ms + 900))
         return replace(client.apply(step), extra_value=None)
 
     assert (

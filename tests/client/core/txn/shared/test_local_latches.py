@@ -24,7 +24,7 @@ class Client(TimedDriver):
     def __init__(self):
         super().__init__()
         self.store, self.txn_core, self.prewrites = MemoryStore(), txn_core(self.core), 0
-        self.txn_core.latches = LocalLatches(self.txn_core.now_ms)
+        self.txn_core.local.latches = LocalLatches(self.txn_core.now_ms)
 
     def perform(self, step, run):
         self.asked.append((step, run))
@@ -69,7 +69,7 @@ class Client(TimedDriver):
 def client():
     made = Client()
     yield made
-    assert not made.txn_core.latches._queues
+    assert not made.txn_core.local.latches._queues
 
 
 @pytest.mark.thorough
@@ -92,7 +92,7 @@ def test_a_waiter_commits_if_the_one_before_it_fails(client):
     loser = client.increment(b"a", b"b")
     client.do(client.increment(b"b").commit())
     winner = client.increment(b"a")
-    client.txn_core.latches = LocalLatches(client.txn_core.now_ms)  # as if another client had written b
+    client.txn_core.local.latches = LocalLatches(client.txn_core.now_ms)  # as if another client had written b
     lost, won = client.run(loser.commit()), client.run(winner.commit())
     client.serve()
     assert isinstance(lost.exception(0), ConflictError)

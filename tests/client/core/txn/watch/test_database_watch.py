@@ -10,6 +10,7 @@ import pytest
 
 import flaredb
 from flaredb.client.core.txn.events import encode_position
+from flaredb.client.core.txn.shared.loop_state import PdNews
 from flaredb.client.txn.cores import txn_core
 from flaredb.testing import AsyncMemoryClient, AsyncMemoryDatabase, MemoryClient, MemoryDatabase, MemoryStore
 from flaredb.txn import feed
@@ -258,10 +259,10 @@ def test_a_watch_does_not_begin_after_a_unix_time(per_second):
         db.watch(prefix=b"k", after=1_800_000_000 * per_second)
 
 
-def test_a_watch_is_lost_once_at_a_fork():
+def test_a_watch_is_lost_once_at_a_fork(monkeypatch):
     with MemoryDatabase() as db, db.watch() as running:
         saved, forked_ts = running.revision, commit(db, {b"a": b"1"})
-        txn_core(db._client._core).forked_ts = lambda: forked_ts
+        monkeypatch.setattr(PdNews, "forked_ts", forked_ts)
         with pytest.raises(flaredb.errors.WatchLostError, match="forked"):
             running.next(HANG_S)
         with pytest.raises(flaredb.errors.WatchLostError, match="forked") as lost:

@@ -41,17 +41,14 @@ class BegunWork:
 
 def new_ticket(core: TxnCore, kind: Hashable) -> Ticket | None:
     """The ticket for new work; None if it needs none. Not for plans, which may run in another context."""
-    if not core.admits_until_ms:
-        return None
-    if (now_ms := core.now_ms()) >= core.admits_until_ms:
-        core.admits_until_ms = 0
+    if not (core.overload.admits_until_ms and core.overload.needs_admission(now_ms := core.now_ms())):
         return None
     return None if (outer := _enclosing.get()) is not None and outer.is_open else Ticket(kind, now_ms)
 
 
 def ticket_for_runs(core: TxnCore, work: Callable[..., object]) -> Ticket | None:
     """The same for all attempts of one run_transaction."""
-    ticket = new_ticket(core, kind_of(work)) if core.admits_until_ms else None
+    ticket = new_ticket(core, kind_of(work)) if core.overload.admits_until_ms else None
     if ticket is not None:
         ticket.has_reruns = True
     return ticket
@@ -73,7 +70,7 @@ def kind_of(work: Callable[..., object]) -> Hashable:
 
 def admit_call(core: TxnCore, kind: Hashable, plan: Plan[T], due_ms: int, key: bytes | None = None) -> Plan[T]:
     """The plan of a single call, behind its admission. With a ``key``, it queues with the calls to the same store."""
-    if not core.admits_until_ms or (ticket := new_ticket(core, kind)) is None:
+    if not core.overload.admits_until_ms or (ticket := new_ticket(core, kind)) is None:
         return plan
     ticket.key = key
     return admit_part(core, ticket, plan, due_ms)

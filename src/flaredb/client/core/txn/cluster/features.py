@@ -8,30 +8,26 @@ from flaredb.model.features import Feature
 from flaredb.txn.answers import GetAnswer
 from flaredb.txn.commands import MAX_TS, KvGet
 
-PROBE_AGAIN_MS = 10_000
-
 
 def ask_features(core: TxnCore, key: bytes, deadline_ms: int) -> Plan[None]:
     """Update ``core.features`` from the store that leads the key's region."""
     question = KvGet(key, MAX_TS, asks_version=True)
     answer = yield from core.call_with_retry(key, lambda _region: question, deadline_ms)
-    core.features.learn(answer.cluster_version if isinstance(answer, GetAnswer) else "")
-    core.features_until_ms = core.now_ms() + PROBE_AGAIN_MS
+    core.features.note_version(answer.cluster_version if isinstance(answer, GetAnswer) else "", core.now_ms())
 
 
 def probe_features(core: TxnCore, key: bytes, deadline_ms: int) -> Plan[None]:
     """Ask in the background now and then, for a call that lacks only a shortcut."""
-    if core.now_ms() >= core.next_probe_ms:
-        core.next_probe_ms = core.now_ms() + PROBE_AGAIN_MS
+    if core.features.begin_probe(core.now_ms()):
         yield Background(ask_features(core, key, deadline_ms), is_finished=False)
 
 
 def has_feature(core: TxnCore, feature: Feature, key: bytes, deadline_ms: int) -> Plan[bool]:
     """Whether all stores have a feature, for a call that has another way without it. Errors: ClientError.
 
-    A yes is remembered, and a no for PROBE_AGAIN_MS. A caller that then meets a store which has gone back to an older
+    A yes is remembered, and a no for a while. A caller that then meets a store which has gone back to an older
     release calls ask_features.
     """
-    if not core.features.has(feature) and core.now_ms() >= core.features_until_ms:
+    if not core.features.has(feature) and core.features.is_stale(core.now_ms()):
         yield from ask_features(core, key, deadline_ms)
     return core.features.has(feature)

@@ -23,14 +23,12 @@ from flaredb.client.core.txn.state.key_errors import changed_since_start, counte
 from flaredb.client.core.txn.state.read_set import ReadSet
 from flaredb.client.core.txn.state.transaction import TxnState
 from flaredb.client.core.txn.state.write_buffer import KeyChange, WriteBuffer
+from flaredb.model.features import Feature
 from flaredb.model.modify import Action
 from flaredb.model.region import Region
 from flaredb.txn.answers import Abort, ConflictReason, Locked, LockInfo, PrewriteAnswer, WriteConflict
 from flaredb.txn.commands import UNKNOWN_OPERATION, ConditionalWrite, Mutation, Op
 from flaredb.txn.terms import CHECKED_ROWS_MAX, Change, Terms
-
-INSERTS_AGAIN_MS = 60_000
-"""Stores before 0.9 refuse a conditional write with inserts. The client then sends none for so long."""
 
 _ADD = Change(Action.INCREMENT)
 _PUT, _INSERT = Op.PUT, Op.INSERT  # looked up here, because the enum takes its time for it
@@ -75,7 +73,7 @@ def try_conditional(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[bool
         raise _conflict(txn.reads, command.terms, refusal)
     if isinstance(refusal, Abort):  # a store may have gone back to an older release
         if inserted and refusal.text.startswith(UNKNOWN_OPERATION):
-            core.inserts_refused_until_ms = core.now_ms() + INSERTS_AGAIN_MS
+            core.features.note_refusal(Feature.CONDITIONAL_INSERTS, core.now_ms())
         yield from probe_features(core, command.primary, deadline_ms)
     locks = [error.lock for error in answer.errors if isinstance(error, Locked)]
     # A load does not try again: it is costly to send, and its keys may never be free together, unlike its batches.
@@ -98,7 +96,7 @@ def _inserts_of_load(core: TxnCore, txn: TxnState) -> Collection[bytes]:
     """The keys to write by Op.INSERT. None are, as long as conditions can serve, which older stores know too."""
     if txn.reads is None or len(txn.reads.required) <= CHECKED_ROWS_MAX:
         return ()
-    return inserted_keys(txn) if core.now_ms() >= core.inserts_refused_until_ms else ()
+    return () if core.features.is_refused(Feature.CONDITIONAL_INSERTS, core.now_ms()) else inserted_keys(txn)
 
 
 def _write_for(txn: TxnState, keys: Collection[bytes], inserted: Collection[bytes]) -> ConditionalWrite:

@@ -182,7 +182,7 @@ def clean_up(core: TxnCore, txn: TxnState) -> list[Background]:
     if not attempt.commit_ts and (attempt.prewritten or attempt.locks or deleted):
         steps.append(Background(_settle_with_room(core, txn, attempt, attempt.commit_key)))
     if deleted and (attempt.commit_ts or not attempt.may_be_committed):
-        core.note_outcome(attempt.start_ts, attempt.commit_ts)
+        core.local.outcomes.note(attempt.start_ts, attempt.commit_ts)
         steps.append(Background(finish_deletes(core, txn, attempt.commit_ts)))
     if attempt.asked_ranges:  # the commit of a range delete ends the other range locks in its regions
         steps.append(Background(release_ranges(core, attempt, deleted if attempt.commit_ts else NO_RANGES)))
@@ -345,7 +345,7 @@ def _give_way(core: TxnCore, job: _Job, locks: list[LockInfo]) -> Plan[None]:
     now_ts = attempt.start_ts + ((core.now_ms() - attempt.began_ms) << LOGICAL_BITS)
     for lock, *_ in by_txn(locks):
         may_wait = lock.start_ts <= attempt.start_ts and lock.op != Op.PESSIMISTIC_LOCK
-        if may_wait or core.outcome_of(lock.start_ts) is not None:
+        if may_wait or core.local.outcomes.of(lock.start_ts) is not None:
             continue
         # Heartbeats reach only the primary, so a lock that looks expired may be alive.
         is_in_doubt = is_expired(lock.start_ts, lock.ttl, now_ts) and not protects_range(lock)
@@ -477,16 +477,17 @@ def _settle_with_room(core: TxnCore, txn: TxnState, attempt: Attempt, primary: b
         if core.now_ms() >= until_ms:
             return
         yield Wait(core.rng.randrange(1, SETTLING_PAUSE_MS))
-    core.settling += 1
+    core.local.backlog.begin_settling()
     try:
         yield from _settle(core, txn, attempt, primary)
     finally:
-        core.settling -= 1
+        core.local.backlog.end_settling()
 
 
 def _has_room(core: TxnCore) -> bool:
     """True for any number of clean-ups while no store is behind, and for one at a time unless a store is far behind."""
-    return core.store_delay_ms() < (BEHIND_MS if core.settling else 4 * BEHIND_MS)
+    backlog = core.local.backlog
+    return backlog.delay_ms() < (BEHIND_MS if backlog.settling else 4 * BEHIND_MS)
 
 
 def _settle(core: TxnCore, txn: TxnState, attempt: Attempt, primary: bytes) -> Plan[None]:

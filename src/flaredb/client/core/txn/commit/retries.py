@@ -36,6 +36,7 @@ from flaredb.client.core.txn.state.attempt import LOCK_TTL_MS, TTL_MS_MIN
 from flaredb.client.core.txn.state.key_errors import AGAIN, changed_since_start, is_passed_by_gc
 from flaredb.client.core.txn.state.running_commits import RunningCommit
 from flaredb.client.core.txn.state.transaction import Phase, TxnState
+from flaredb.model.features import Feature
 
 CONFLICTS_BEFORE_TURN = 2
 """One is enough for a transaction that deletes a whole range, or has time for only a few attempts."""
@@ -151,8 +152,8 @@ class RetryPolicy:
         now_ms = core.now_ms()
         if txn.phase is not Phase.COMMITTING or (txn.reads is not None and txn.reads.is_outdated):
             return False
-        if txn.buffer.deleted and now_ms < core.ranges_refused_until_ms:  # only the call can find their keys
-            return False
+        if txn.buffer.deleted and core.features.is_refused(Feature.RANGE_LOCKS, now_ms):
+            return False  # only the call can find their keys
         if not isinstance(error, ConflictError | DeadlockError):
             # No barrier protects it while it waits for a store. One that is too old at once would be so again.
             return not has_read and is_passed_by_gc(error) and now_ms - txn.attempt.began_ms >= SHORT_MS
@@ -248,7 +249,7 @@ class RetryPolicy:
 
     def queue(self, core: TxnCore, txn: TxnState, running: RunningCommit, has_read: bool) -> Plan[None]:
         """The first stage of a commit. Errors: ConflictError if another of this client has won; those of take_turn."""
-        attempt, buffer, latches = txn.attempt, txn.buffer, core.latches
+        attempt, buffer, latches = txn.attempt, txn.buffer, core.local.latches
         if not has_read:
             if buffer.deleted and buffer.size_bytes < LARGE_BYTES:
                 yield from self._expect_writers(core, txn)
@@ -288,8 +289,8 @@ class RetryPolicy:
 
     def unlatch(self, core: TxnCore) -> None:
         """Give the place at the local latches up, if there is one."""
-        if self._place is not None and core.latches is not None:
-            core.latches.leave(self._place)
+        if self._place is not None and (latches := core.local.latches) is not None:
+            latches.leave(self._place)
 
     def note_failure(self, core: TxnCore, error: Exception) -> None:
         """Take the error of a commit."""
@@ -301,7 +302,7 @@ class RetryPolicy:
         attempt, buffer = txn.attempt, txn.buffer
         if self._outside is not None:
             self._outside.note_commit(core, attempt.prewritten, buffer.deleted, attempt.commit_ts)
-        if buffer.change is None and (latches := core.latches) is not None:
+        if buffer.change is None and (latches := core.local.latches) is not None:
             latches.note_commit([*buffer.writes, *attempt.sums], attempt.commit_ts)
             latches.leave(self._place)
 

@@ -127,7 +127,7 @@ class _Commit:
 
     def _retry_loop(self, failure: Exception | None) -> Plan[None]:
         core, retries = self._core, self._retries
-        core.commits += 1
+        core.local.under_way.begin_commit()
         core.running.add(self._running)
         try:
             failure = failure or (yield from self._attempt())
@@ -149,9 +149,9 @@ class _Commit:
             core.running.end(self._running)
             raise
         finally:
-            core.commits -= 1
+            core.local.under_way.end_commit()
         self._txn.enter(Phase.COMMITTED)
-        core.kept.pop(self._txn.id, None)  # which frees its writes now
+        core.kept.discard(self._txn)  # which frees its writes now
         if self._txn.commit_ts:
             retries.note_commit(core, self._txn)
         self._end()

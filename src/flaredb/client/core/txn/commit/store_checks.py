@@ -16,7 +16,6 @@ from flaredb.client.core.errors import ClientError, RequestRefusedError
 from flaredb.client.core.history import History
 from flaredb.client.core.retry import AnswerTooLarge, Moved
 from flaredb.client.core.steps import Plan
-from flaredb.client.core.txn.cluster.features import PROBE_AGAIN_MS
 from flaredb.client.core.txn.cluster.regions import cut_range, run_together
 from flaredb.client.core.txn.reads import gets
 from flaredb.client.core.txn.resolving.locks import LockWait, look_past
@@ -53,7 +52,8 @@ class _Item(Struct):
 
 def can_check(core: TxnCore) -> bool:
     """False for TiKV, and for a while after a store has not understood the request."""
-    return core.features.has(Feature.CONDITIONAL_WRITES) and core.now_ms() >= core.checks_refused_until_ms
+    features = core.features
+    return features.has(Feature.CONDITIONAL_WRITES) and not features.is_refused(Feature.STORE_CHECKS, core.now_ms())
 
 
 class StoreChecks:
@@ -161,7 +161,7 @@ class StoreChecks:
                 raise self._deadline.explain(error) from error.__cause__
             _, locks = gets.sorted_out(answer, items[0].low)
             if len(answer.verdicts) != len(items):
-                core.checks_refused_until_ms = core.now_ms() + PROBE_AGAIN_MS
+                core.features.note_refusal(Feature.STORE_CHECKS, core.now_ms())
                 return self._hand_back(items)
             if Verdict.CHANGED in answer.verdicts:
                 self.changed = items[answer.verdicts.index(Verdict.CHANGED)].read

@@ -49,10 +49,10 @@ POLL_MS = 5
 
 def keep_alive(core: TxnCore, txn: TxnState) -> Plan[None]:
     """Look after ``txn`` in the background until it ends."""
-    if txn.id not in core.kept:
+    if txn not in core.kept:
         txn.kept_ms = core.now_ms()
-        core.kept[txn.id] = txn
-    if not core.is_keeping:
+        core.kept.add(txn)
+    if not core.local.keeper.is_running:
         yield Background(keep_all(core), is_finished=False)
 
 
@@ -67,7 +67,7 @@ def keep_versions(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[None]:
     Errors: SnapshotTooOldError; RequestRefusedError if PD takes no more barriers; TimeoutError, ConnectionError.
     """
     assert txn.view is not None
-    barrier = core.barrier
+    barrier = core.local.keeper.barrier
     ts = txn.past_ts = txn.view.ts
     yield from keep_alive(core, txn)  # from here on the barrier does not move above it
     while not (0 < barrier.ts <= ts and core.now_ms() < barrier.renew_ms):
@@ -86,30 +86,31 @@ def keep_versions(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[None]:
 
 def keep_all(core: TxnCore) -> Plan[None]:
     """The plan in the background. It ends when nothing is left to look after, or at once if another one runs."""
-    if core.is_keeping:
+    keeper = core.local.keeper
+    if keeper.is_running:
         return
-    core.is_keeping = True
+    keeper.is_running = True
     try:
-        while core.kept or core.barrier.ts:
+        while core.kept or keeper.barrier.ts:
             yield Wait(TICK_MS)
             yield from _tend_transactions(core)
             yield from _tend_barrier(core)
     finally:
-        core.is_keeping = False
+        keeper.is_running = False
 
 
 def _tend_transactions(core: TxnCore) -> Plan[None]:
-    now_ms = core.now_ms()
-    for txn in list(core.kept.values()):
-        if txn.keeps_versions and txn.past_ts < core.barrier.kept_from and txn.phase is Phase.OPEN:
+    barrier, now_ms = core.local.keeper.barrier, core.now_ms()
+    for txn in core.kept.values():
+        if txn.keeps_versions and txn.past_ts < barrier.kept_from and txn.phase is Phase.OPEN:
             txn.enter(Phase.TOO_OLD)
         is_left = txn.is_abandoned or (txn.kept_until_ms is not None and now_ms >= txn.kept_until_ms)
         if txn.phase is not Phase.COMMITTING and (txn.phase is not Phase.OPEN or is_left):  # a commit needs no caller
-            core.kept.pop(txn.id, None)
+            core.kept.discard(txn)
             if txn.phase is Phase.OPEN and (steps := release_all(core, txn.attempt)):
                 txn.enter(Phase.ROLLED_BACK)  # an interruption prevented its rollback
                 yield from steps
-        elif txn.attempt.start_ts in core.unadmitted and txn.commit_bytes <= SMALL_BYTES:
+        elif txn.attempt.start_ts in core.local.backlog.waiting_prewrites and txn.commit_bytes <= SMALL_BYTES:
             continue
         elif txn.attempt.primaries and now_ms - txn.began_ms <= LIFE_MS_MAX:
             ttl_ms = txn.attempt.prewrite_ttl_ms or LOCK_TTL_MS
@@ -126,7 +127,7 @@ def beat(core: TxnCore, txn: TxnState, ttl_ms: int) -> Plan[None]:
     if ttl_ms >= TTL_MS_MIN and txn.commit_bytes <= SMALL_BYTES:
         if now_ms < attempt.next_beat_ms:
             return
-        took_ms, ended_ms = core.last_beat
+        took_ms, ended_ms = core.kept.last_beat
         if took_ms >= ttl_ms // 3 and now_ms - ended_ms < LOCK_TTL_MS and ttl_ms < LOCK_TTL_MS:
             ttl_ms = min(SLOW_TTL_FACTOR * took_ms, LOCK_TTL_MS)
             next_ms = now_ms + ttl_ms // 3
@@ -145,7 +146,7 @@ def _send_beat(core: TxnCore, attempt: Attempt, number: int, command: TxnHeartBe
                 command.primary_key, lambda _: command, began_ms + RENEWAL_MS, fits=lambda _: attempt.beats == number
             )
     finally:
-        core.last_beat = core.now_ms() - began_ms, core.now_ms()
+        core.kept.note_beat(began_ms, core.now_ms())
 
 
 def prolong(core: TxnCore, txn: TxnState, ttl_ms: int, is_needed: Callable[[], bool]) -> Background:
@@ -165,11 +166,11 @@ def prolong(core: TxnCore, txn: TxnState, ttl_ms: int, is_needed: Callable[[], b
 
 def _oldest_needed(core: TxnCore) -> int:
     """Where the barrier belongs; 0: nowhere. Those that are too old already must not hinder the others."""
-    now_ms, kept_from = core.now_ms(), core.barrier.kept_from
-    short_ms = max(SHORT_MS, core.unguarded_ms())
+    now_ms, kept_from = core.now_ms(), core.local.keeper.barrier.kept_from
+    short_ms = max(SHORT_MS, core.local.pd_news.unguarded_ms)
     starts = [
         txn.past_ts + 1 if txn.past_ts else txn.start_ts
-        for txn in list(core.kept.values())
+        for txn in core.kept.values()
         if (txn.past_ts >= kept_from if txn.past_ts else now_ms - txn.began_ms >= short_ms)
     ]
     oldest = min((ts for ts in starts if ts and ts >= kept_from), default=0)
@@ -179,7 +180,7 @@ def _oldest_needed(core: TxnCore) -> int:
 
 def _purpose(core: TxnCore, ts: int) -> str:
     """What the barrier at ``ts`` is for."""
-    for txn in list(core.kept.values()):
+    for txn in core.kept.values():
         if ts and (txn.past_ts == ts or txn.start_ts in (ts, ts + 1)):
             return "a watch" if txn.id.startswith(WATCH) else "a snapshot" if txn.is_snapshot else "a transaction"
     return ""
@@ -187,7 +188,7 @@ def _purpose(core: TxnCore, ts: int) -> str:
 
 def _tend_barrier(core: TxnCore) -> Plan[None]:
     """Set, move, renew or delete it if that is due."""
-    barrier, now_ms = core.barrier, core.now_ms()
+    barrier, now_ms = core.local.keeper.barrier, core.now_ms()
     if now_ms >= max(barrier.asking_until_ms, barrier.refused_until_ms):
         ts = _oldest_needed(core)
         if ts < barrier.ts or (ts and (not barrier.ts or now_ms >= barrier.renew_ms)):
@@ -196,7 +197,7 @@ def _tend_barrier(core: TxnCore) -> Plan[None]:
 
 def stop_keeping(core: TxnCore, deadline_ms: int) -> Plan[None]:
     """Delete the barrier of a client that closes. Many short-lived clients would otherwise fill PD's table."""
-    barrier = core.barrier
+    barrier = core.local.keeper.barrier
     core.kept.clear()
     while core.now_ms() < barrier.asking_until_ms:
         yield Wait(POLL_MS)
@@ -205,7 +206,7 @@ def stop_keeping(core: TxnCore, deadline_ms: int) -> Plan[None]:
 
 
 def _set_in_background(core: TxnCore, ts: int, deadline_ms: int) -> Plan[None]:
-    barrier = core.barrier
+    barrier = core.local.keeper.barrier
     try:
         yield from _set_barrier(core, ts, deadline_ms)
     except RequestRefusedError as error:
@@ -218,7 +219,7 @@ def _set_in_background(core: TxnCore, ts: int, deadline_ms: int) -> Plan[None]:
 
 def _set_barrier(core: TxnCore, ts: int, deadline_ms: int) -> Plan[None]:
     """Move the barrier to ``ts``; 0 deletes it. Pre: no other request is under way, which could overtake this one."""
-    barrier, began_ms = core.barrier, core.now_ms()
+    barrier, began_ms = core.local.keeper.barrier, core.now_ms()
     barrier.name = barrier.name or f"flaredb-client-{core.rng.getrandbits(64):016x}"
     barrier.ts, barrier.renew_ms = ts, 0
     barrier.asking_until_ms = deadline_ms = min(deadline_ms, began_ms + RENEWAL_MS)

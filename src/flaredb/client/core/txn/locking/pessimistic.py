@@ -91,24 +91,21 @@ def lock_keys(
 
 def as_waiter(core: TxnCore, txn: TxnState, locking: Plan[T]) -> Plan[T]:
     """Run a plan that takes locks, so that it can be withdrawn meanwhile. Errors: also ClosedError then."""
-    waiters, waiter = core.locking, (txn, txn.phase)
-    waiters[waiter] = waiters.get(waiter, 0) + 1
+    under_way, phase = core.local.under_way, txn.phase
+    under_way.begin_lock_wait(txn, phase)
     try:
         result = yield from locking
     finally:
-        if others := waiters.pop(waiter) - 1:
-            waiters[waiter] = others
+        under_way.end_lock_wait(txn, phase)
     check_wanted(core, txn)
     return result
 
 
 def leave_long_queue(core: TxnCore, txn: TxnState) -> Plan[None]:
     """Drop a commit whose caller has left, if it waits for an overloaded key. Elsewhere it goes on."""
-    for key in sorted(core.long_queues.keys() & txn.attempt.asked):
-        if core.now_ms() < core.long_queues[key]:
-            core.note_long_queue(key)
-            yield from withdraw(core, txn)
-            return
+    if (key := core.local.long_queues.first_among(txn.attempt.asked, core.now_ms())) is not None:
+        core.note_long_queue(key)
+        yield from withdraw(core, txn)
 
 
 def check_wanted(core: TxnCore, txn: TxnState) -> None:

@@ -13,7 +13,7 @@ from flaredb.client.core.errors import ClientError, ConflictError, NotSupportedE
 from flaredb.client.core.retry import is_denial
 from flaredb.client.core.scan_spec import KEYS_ONLY
 from flaredb.client.core.steps import Background, GivenUp, Plan
-from flaredb.client.core.txn.cluster.features import PROBE_AGAIN_MS, has_feature
+from flaredb.client.core.txn.cluster.features import has_feature
 from flaredb.client.core.txn.cluster.regions import ask_first_region, run_by_range
 from flaredb.client.core.txn.locking import abandoned
 from flaredb.client.core.txn.locking.keepalive import keep_alive
@@ -39,7 +39,7 @@ EXTENSIONS_MAX = 2
 
 def can_lock_ranges(core: TxnCore, key: bytes, deadline_ms: int) -> Plan[bool]:
     """Whether all stores have range locks. Errors: ClientError."""
-    if core.now_ms() < core.ranges_refused_until_ms:
+    if core.features.is_refused(Feature.RANGE_LOCKS, core.now_ms()):
         return False
     return (yield from has_feature(core, Feature.RANGE_LOCKS, key, deadline_ms))
 
@@ -64,7 +64,7 @@ def _lock_part(
         except RequestRefusedError as error:
             if is_denial(error):
                 raise
-            core.ranges_refused_until_ms = core.now_ms() + PROBE_AGAIN_MS
+            core.features.note_refusal(Feature.RANGE_LOCKS, core.now_ms())
             raise NotSupportedError(f"a store has refused to lock a range ({error})") from error
         locks = [error.lock for error in answer.errors if isinstance(error, Locked)]
         if on_locks is not None:

@@ -52,7 +52,7 @@ def release_ranges(core: TxnCore, attempt: Attempt, left_out: KeyRanges = NO_RAN
 def release_all(core: TxnCore, attempt: Attempt) -> list[Background]:
     """The steps that remove all locks of a transaction that has prewritten no key."""
     if attempt.asked:  # such a request can arrive after the release
-        core.note_outcome(attempt.start_ts, 0)
+        core.local.outcomes.note(attempt.start_ts, 0)
     keys = [*attempt.locks, *attempt.asked]
     plans = [release(core, attempt, keys, is_final=True)] if keys else []
     return [Background(plan) for plan in plans + ([release_ranges(core, attempt)] if attempt.asked_ranges else [])]
@@ -63,8 +63,8 @@ def withdraw(core: TxnCore, txn: TxnState) -> list[Background]:
 
     A commit counts only if it waits itself. One that goes on beside the request of an earlier call can still succeed.
     """
-    attempt = txn.attempt
-    if attempt.is_withdrawn or attempt.commit_key is not None or (txn, txn.phase) not in core.locking:
+    attempt, is_waiting = txn.attempt, (txn, txn.phase) in core.local.under_way.lock_waits
+    if attempt.is_withdrawn or attempt.commit_key is not None or not is_waiting:
         return []
     attempt.withdraw()
     return release_all(core, attempt)

@@ -37,6 +37,7 @@ from flaredb.client.core.txn.state.read_cache import CachedPage, ReadCache
 from flaredb.client.core.txn.state.read_set import ReadRange
 from flaredb.client.core.txn.state.read_view import ReadView
 from flaredb.lazy_dataclasses import dataclass
+from flaredb.model.features import Feature
 from flaredb.model.pages import size_of_rows
 from flaredb.txn.answers import PairsAnswer
 from flaredb.txn.commands import KvScan
@@ -131,7 +132,8 @@ def open_cursor(spec: ScanSpec, own: OwnRows = NO_ROWS) -> TxnCursor:
 
 def ask_for_whole_limit(core: TxnCore, cursor: TxnCursor) -> None:
     """Let the first page of a new cursor reach the scan's limit, if that is moderate."""
-    if core.stores_limit_pages and core.now_ms() >= core.small_pages_until_ms:
+    # Stores that pack their responses are new enough to limit a page in bytes.
+    if core.features.was_seen(Feature.PACKED_PAIRS) and core.now_ms() >= core.small_pages_until_ms:
         if cursor.page_rows < (limit := cursor.limit or 0) <= min(WHOLE_LIMIT_MAX, core.options.page_rows_max):
             cursor.page_rows = limit
 
@@ -293,7 +295,8 @@ def _next_rows(core: TxnCore, cursor: TxnCursor, deadline: Deadline) -> Plan[lis
         if cursor.cache is not None and answer.extra_value is not None:
             cursor.cache.add(cursor.extra_key, answer.extra_value, 0)
         cursor.extra_key = b""
-        core.stores_limit_pages |= answer.is_packed
+        if answer.is_packed:
+            core.features.note_seen(Feature.PACKED_PAIRS)
         row_bytes = asked.measure(core, rows) // max(len(rows), 1)
         if locks:
             yield from look_past(core, locks, cursor.view.ts, cursor.view.seen, waits, deadline.ms)

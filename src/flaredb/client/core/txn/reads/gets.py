@@ -18,10 +18,10 @@ from flaredb.client.core.scans import (
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.cluster.regions import Items, ask_region, run_by_region, run_parts
 from flaredb.client.core.txn.resolving.locks import LockWait, look_past
+from flaredb.client.core.txn.shared.leased_keys import KnownValue
 from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.core.txn.state.key_errors import error_of
 from flaredb.client.core.txn.state.read_view import ReadView
-from flaredb.client.core.txn.state.transaction import KnownValue
 from flaredb.model.pages import has_only_values, size_of_rows
 from flaredb.model.region import Region
 from flaredb.txn.answers import GetAnswer, Locked, LockInfo, PairsAnswer
@@ -31,7 +31,7 @@ from flaredb.txn.commands import KvBatchGet, KvGet
 def get(core: TxnCore, view: ReadView, key: bytes, deadline_ms: int, extended: bool = False) -> Plan[bytes | None]:
     """Read a value."""
     lease = asked_ms = 0
-    if key in core.stable_keys or key in core.read_leases:
+    if key in core.stable_keys.last_keys or key in core.local.leases.by_key:
         from flaredb.client.core.txn.reads import read_leases  # here, because only tables need it
 
         lease, asked_ms = (yield from read_leases.note_read(core, key, view.ts)), core.now_ms()
@@ -68,7 +68,8 @@ def get_many(
     """
     if not keys:
         return {}
-    for key in [key for key in keys if key in core.read_leases] if core.read_leases else ():
+    leases = core.local.leases.by_key
+    for key in [key for key in keys if key in leases] if leases else ():
         if (known := leased(core, key, view.ts)) is not None:
             from flaredb.client.core.txn.reads import read_leases  # here, because only tables need it
 
@@ -110,7 +111,7 @@ def _get_items(
 
 def leased(core: TxnCore, key: bytes, ts: int) -> KnownValue | None:
     """What a read lease says of the key at ``ts``, if anything."""
-    lease = core.read_leases.get(key)
+    lease = core.local.leases.by_key.get(key)
     known = None if lease is None else lease.known
     return known if known is not None and known.covers(ts) else None
 

@@ -12,8 +12,9 @@ from flaredb.client.core.retry import Moved
 from flaredb.client.core.steps import Background, Plan, Wait
 from flaredb.client.core.txn.cluster.regions import ask_region
 from flaredb.client.core.txn.resolving.locks import CLEANUP_MS, finish, status_of
-from flaredb.client.core.txn.shared.txn_core import STABLE_KEYS_MAX, TxnCore
-from flaredb.client.core.txn.state.transaction import KnownValue, ReadLease, TxnState
+from flaredb.client.core.txn.shared.leased_keys import KnownValue, ReadLease
+from flaredb.client.core.txn.shared.txn_core import TxnCore
+from flaredb.client.core.txn.state.transaction import TxnState
 from flaredb.txn.answers import GetAnswer, Locked, LockInfo
 from flaredb.txn.commands import ASKS_LEASE, WANTS_LEASE, KvGet, Op
 from flaredb.txn.read_leases import LEASE_MS, OFFER_MS, PRIMARY_SUFFIX, last_ts_of, lease_request
@@ -37,7 +38,7 @@ RENEWAL_MS_MIN, RENEWAL_MS_MAX = 100, 300
 def note_read(core: TxnCore, key: bytes, ts: int) -> Plan[int]:
     """Count a read of a stable key. Result: the ``lease`` of its get, in case it needs one."""
     route = core.cache.find(key, core.now_ms())
-    if route is not None and not route.region.contains(core.stable_keys.get(key, key)):
+    if route is not None and not route.region.contains(core.stable_keys.last_keys.get(key, key)):
         known = (lease := _count_use(core, key)).known
         if known is not None and known.covers(ts):
             yield from _renew_if_due(core, key, lease, RENEWING_USES_PER_S_MIN)
@@ -86,11 +87,7 @@ def learn(core: TxnCore, key: bytes, ts: int, answer: GetAnswer, asked_ms: int) 
 
 
 def _lease_of(core: TxnCore, key: bytes) -> ReadLease:
-    if key not in core.read_leases:
-        if len(core.read_leases) >= STABLE_KEYS_MAX:
-            core.read_leases.clear()
-        core.read_leases[key] = ReadLease(core.now_ms())
-    return core.read_leases[key]
+    return core.local.leases.follow(key, core.now_ms())
 
 
 def _count_use(core: TxnCore, key: bytes) -> ReadLease:

@@ -19,8 +19,8 @@ from flaredb.client.core.txn.cluster.features import probe_features
 from flaredb.client.core.txn.cluster.regions import ask_region
 from flaredb.client.core.txn.reads import lists
 from flaredb.client.core.txn.reads.cursors import scan_command
+from flaredb.client.core.txn.shared.leased_keys import KnownValue
 from flaredb.client.core.txn.shared.txn_core import TxnCore
-from flaredb.client.core.txn.state.transaction import KnownValue
 from flaredb.model.features import Feature
 from flaredb.model.pages import size_of_rows
 from flaredb.model.region import Region
@@ -32,18 +32,12 @@ ROWS_MAX = 1_024
 
 PAGE_BYTES = 4 * BYTES_MIN
 
-SUCCESS, FAILURE, CREDIT_MAX = 2, -8, 32
-"""What an attempt adds to the client's credit. Without credit, reads take a timestamp and earn 1. So if more than a
-fifth of the attempts fail, for an older store, contention or large values, as few as one read in nine makes one."""
-
 
 def get_many(core: TxnCore, keys: list[bytes], deadline: Deadline) -> Plan[dict[bytes, Any] | None]:
     """Read the pairs that exist."""
     if not 0 < (rows := len(keys)) <= ROWS_MAX:
         return None
-    if rows > SHORT_READ_ROWS and not (
-        core.long_batches_fit and rows <= core.options.batch_keys_max and sum(map(len, keys)) <= PAGE_BYTES // 2
-    ):
+    if rows > SHORT_READ_ROWS and not _may_fit(core, keys):
         return None
     if not (yield from _may_try(core, keys[0], rows, deadline)):
         return None
@@ -57,10 +51,17 @@ def get_many(core: TxnCore, keys: list[bytes], deadline: Deadline) -> Plan[dict[
     return dict(answer.pairs) if _counts(core, rows, answer, True, deadline) else None
 
 
+def _may_fit(core: TxnCore, keys: list[bytes]) -> bool:
+    """Whether a long get_many will probably fit into one request and one response."""
+    if not core.local.read_credit.long_batches_fit:
+        return False
+    return len(keys) <= core.options.batch_keys_max and sum(map(len, keys)) <= PAGE_BYTES // 2
+
+
 def note_batch(core: TxnCore, keys: list[bytes], found: dict[bytes, bytes]) -> None:
     """Learn from a get_many with a timestamp. An attempt whose response is cut has used the link in vain."""
     if SHORT_READ_ROWS < len(keys) <= ROWS_MAX:
-        core.long_batches_fit = size_of_rows(found.items()) < PAGE_BYTES
+        core.local.read_credit.note_long_batch(fits=size_of_rows(found.items()) < PAGE_BYTES)
 
 
 def first_rows(core: TxnCore, spec: ScanSpec, extra_key: bytes, deadline: Deadline) -> Plan[PairsAnswer | None]:
@@ -125,16 +126,16 @@ def first_entries(
         first.values = lists.values_in(answer, extra_key)
         has_entries = first.is_all or len(first.entries) == listing.limit
         if has_entries and first.values.keys() >= {extra_key, *listing.row_keys(first.entries)}:
-            _add_credit(core, listing.limit, SUCCESS)
+            core.local.read_credit.note_try(listing.limit, has_succeeded=True)
             return first
         deadline.note_progress()  # it may have been cut for its size
-    _add_credit(core, listing.limit, FAILURE)
+    core.local.read_credit.note_try(listing.limit, has_succeeded=False)
     return None
 
 
 def _leased(core: TxnCore, key: bytes) -> KnownValue | None:
     """The value that a read lease promises until after now, by this machine's clock."""
-    lease = core.read_leases.get(key)
+    lease = core.local.leases.by_key.get(key)
     return lease.known if lease and lease.known and core.now_ms() < lease.known.until_ms else None
 
 
@@ -142,9 +143,9 @@ def _may_try(core: TxnCore, key: bytes, rows: int, deadline: Deadline) -> Plan[b
     if not core.features.has(Feature.SINGLE_GETS):
         yield from probe_features(core, key, deadline.ms)
         return False
-    if core.single_read_credit[is_long := rows > SHORT_READ_ROWS] < 0:
-        _add_credit(core, rows, 1)
+    if not core.local.read_credit.may_try(rows):
         return False
+    is_long = rows > SHORT_READ_ROWS
     return not is_long or (core.read_window.size_bytes >= PAGE_BYTES and core.now_ms() >= core.small_pages_until_ms)
 
 
@@ -160,11 +161,5 @@ def _counts(core: TxnCore, rows: int, answer: PairsAnswer, has_all: bool, deadli
     if is_cut := answer.is_remembered and size_of_rows(answer.pairs) >= PAGE_BYTES:
         deadline.note_progress()
     counts = answer.is_remembered and has_all and not is_cut
-    _add_credit(core, rows, SUCCESS if counts else FAILURE)
+    core.local.read_credit.note_try(rows, has_succeeded=counts)
     return counts
-
-
-def _add_credit(core: TxnCore, rows: int, amount: int) -> None:
-    """Long reads fail more often, so they have a credit of their own."""
-    credit, is_long = core.single_read_credit, rows > SHORT_READ_ROWS
-    credit[is_long] = max(FAILURE, min(credit[is_long] + amount, CREDIT_MAX))

@@ -248,7 +248,7 @@ def by_txn(locks: Iterable[LockInfo]) -> Iterable[list[LockInfo]]:
 
 def status_of(core: TxnCore, lock: LockInfo, caller_start_ts: int, deadline_ms: int) -> Plan[Status]:
     """Ask the primary what became of the transaction that holds ``lock``; an expired one is rolled back."""
-    commit_ts = core.outcome_of(lock.start_ts)
+    commit_ts = core.local.outcomes.of(lock.start_ts)
     if commit_ts is not None:
         return Status(commit_ts=commit_ts)
     is_pessimistic = lock.op == Op.PESSIMISTIC_LOCK
@@ -280,7 +280,7 @@ def status_of(core: TxnCore, lock: LockInfo, caller_start_ts: int, deadline_ms: 
         if not answer.lock_ttl:
             # A pessimistic lock may name a primary that the transaction gave up before it committed with another.
             if answer.commit_version or not is_pessimistic:
-                core.note_outcome(lock.start_ts, answer.commit_version)
+                core.local.outcomes.note(lock.start_ts, answer.commit_version)
             elif not protects_range(lock):
                 return Status(has_expired=_ttl_left_ms(lock, lock.ttl, current_ts) <= 0)
             return Status(commit_ts=answer.commit_version)
@@ -327,7 +327,7 @@ def _decide_async(core: TxnCore, primary: LockInfo, deadline_ms: int) -> Plan[in
         return None
     if error is not None:
         raise error_of(error, primary.primary)
-    core.note_outcome(primary.start_ts, fate.commit_ts)
+    core.local.outcomes.note(primary.start_ts, fate.commit_ts)
     if items:
         yield from resolve(core, primary.secondaries, primary.start_ts, fate.commit_ts, deadline_ms)
     return fate.commit_ts

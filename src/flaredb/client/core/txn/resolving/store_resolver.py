@@ -48,11 +48,11 @@ class Referee:
         core, locks, asked = self._core, doubt.locks, doubt.request.command
         deadline_ms = core.now_ms() + HEARING_MS
         command = asked.command if isinstance(asked, TxnWrite) else None
-        if isinstance(command, BatchRollback) and core.outcome_of(command.start_ts) is None:
+        if isinstance(command, BatchRollback) and core.local.outcomes.of(command.start_ts) is None:
             give_up = BatchRollback([locks[0].primary], command.start_ts)
             answer = yield from ask_region(core, [(locks[0].primary,)], lambda: give_up, deadline_ms)
             if answer.error is None:
-                core.note_outcome(command.start_ts, 0)
+                core.local.outcomes.note(command.start_ts, 0)
         elif isinstance(command, ResolveLock) and not command.keys:
             locks = [replace(alike[0], txn_size=LARGE_TXN_KEYS) for alike in by_txn(locks)]  # the whole region
         yield from finish_all(core, locks, deadline_ms)
@@ -66,7 +66,7 @@ class Referee:
         now_ts = yield from core.timestamp(deadline_ms)
         if now_ts < caller_start_ts < MAX_TS:
             caller_start_ts = 0
-        core.forget_outcome(lock.start_ts)  # it may be that of a client which has used the same start_ts
+        core.local.outcomes.forget(lock.start_ts)  # it may be that of a client which has used the same start_ts
         status = yield from status_of(core, lock, caller_start_ts, deadline_ms)
         if status.ttl_ms:
             age_ms = max((now_ts >> LOGICAL_BITS) - (lock.start_ts >> LOGICAL_BITS), 0)

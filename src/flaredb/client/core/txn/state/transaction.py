@@ -19,7 +19,6 @@ from flaredb.client.core.txn.state.read_set import ReadSet
 from flaredb.client.core.txn.state.read_view import Changes, Expiry, ReadView
 from flaredb.client.core.txn.state.running_commits import RunningCommit, RunningCommits
 from flaredb.client.core.txn.state.write_buffer import WriteBuffer
-from flaredb.lazy_dataclasses import dataclass
 
 READ_KEYS_MAX = 100_000
 READ_RANGES_MAX = 10_000
@@ -34,56 +33,6 @@ class Phase(Enum):
     ROLLED_BACK = "has been rolled back"
     UNKNOWN = "has ended with an unknown outcome"
     TOO_OLD = "is too old: versions that it reads may have been removed"
-
-
-@dataclass(slots=True)
-class Barrier:
-    """The GC barrier that all transactions, snapshots and watches of a client share (locking/keepalive.py)."""
-
-    name: str = ""
-    ts: int = 0
-    """Where it was last set, or tried to; 0: it is not set."""
-
-    renew_ms: int = 0
-    """PD has confirmed ``ts``, and need not be asked again before this time; 0: it has not."""
-
-    asking_until_ms: int = 0
-    """The deadline of the request under way; 0: there is none."""
-
-    refused_until_ms: int = 0
-    """PD has refused it: when to try again."""
-
-    kept_from: int = 0
-    """PD's txn safe point at its last response."""
-
-
-class KnownValue(Struct, frozen=True):
-    """What a key holds at all timestamps from the first to the last."""
-
-    value: bytes
-    first_ts: int
-    last_ts: int
-    until_ms: int
-    """About when PD will reach the last one, by this machine's clock."""
-
-    def covers(self, ts: int) -> bool:
-        """Whether a read at ``ts`` finds the value."""
-        return self.first_ts <= ts <= self.last_ts
-
-
-class ReadLease(Struct):
-    """What a client knows of the leases on one key, and how much it needs them (reads/read_leases.py)."""
-
-    counted_from_ms: int
-    uses: int = 0
-    uses_per_s: float = 0
-    """0 while it is unknown, or if the key cannot be leased."""
-    renews_ms: int = 0
-    """When to ask for the next lease."""
-    taken_ts: int = 0
-    """The ``start_ts`` of the last one that this client has taken."""
-
-    known: KnownValue | None = None
 
 
 class TxnState(Struct, eq=False):

@@ -206,7 +206,7 @@ class CommitWatching:
             return None
         position, value, old, is_expiry, expires_ms = self._ready.popleft()
         self._position = position
-        expires_at = self._core.offset().unix_ms(expires_ms) / 1000 if expires_ms else None
+        expires_at = self._core.local.pd_news.offset.unix_ms(expires_ms) / 1000 if expires_ms else None
         return CommitEvent(position[2], value, old, is_expiry, position[0], expires_at, self._core.cluster_id, position)
 
     def pop_all(self) -> deque[Change]:
@@ -476,7 +476,7 @@ class CommitWatching:
         """Errors: WatchLostError."""
         self._newest_ts = done.ts
         self._parts = parts = [new for part in self._parts for new in _renewed(part, done.parts.get(part))]
-        if self._complete[0] < self._core.forked_ts() <= done.ts:
+        if self._complete[0] < self._core.local.pd_news.forked_ts <= done.ts:
             raise self._skip(parts, done.ts, FORKED)
         lost = [part for part in parts if part.last.lost]
         if lost:
