@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from flaredb.client.core.errors import ClosedError
-from flaredb.client.core.scans import Cursor
+from flaredb.client.core.scans import Paged
 from flaredb.client.pending import SyncPending as Pending
 
 __all__ = ["Pending", "SyncScan"]
@@ -15,7 +15,7 @@ __all__ = ["Pending", "SyncScan"]
 class SyncScan(Iterator[Any]):
     """Iterator over the rows of a scan. Fetches the next page while the current one is used."""
 
-    def __init__(self, fetch: Callable[[], Pending[list[Any]]], cursor: Cursor) -> None:
+    def __init__(self, fetch: Callable[[], Pending[list[Any]]], cursor: Paged) -> None:
         self._fetch = fetch
         self._cursor = cursor
         self._pending: Pending[list[Any]] | None = None

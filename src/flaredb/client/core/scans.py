@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Protocol
 
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClientError
@@ -27,6 +27,21 @@ BEYOND_ALL_KEYS = b"\xff" * (KEY_SIZE_BYTES_MAX + 1)
 """Upper bound for reverse scans without one: with an empty bound they would find nothing (wire facts 3.6)."""
 
 
+class Paged(Protocol):
+    """What the iterator of a scan needs of its cursor, whether that is a raw one or a transaction's."""
+
+    spec: ScanSpec
+    finished: bool
+    """No page is left."""
+
+    is_dropped: bool
+    """Nobody will ask for the page that is being fetched."""
+
+    @property
+    def waits_for_reader(self) -> bool:
+        """True if the next page is to be fetched only when the caller asks for its rows."""
+
+
 @dataclass(slots=True)
 class Cursor:
     """What is left of a scan: the rows of [low, high), at most ``rows_left``. An empty ``high`` means no bound."""
@@ -41,7 +56,7 @@ class Cursor:
     page_rows: int = FIRST_PAGE_ROWS
     finished: bool = False
     is_dropped: bool = False
-    """Nobody will ask for the page that is being fetched."""
+    """See Paged."""
 
     page_bytes: int = 0
     """The limit of the page that is being fetched (model/pages.py)."""

@@ -75,7 +75,8 @@ class Merge:
                 yield from self._prefetch(parts, min(horizon, ENTRIES_MAX))
             share = min(horizon, 2 * horizon // len(parts) + PAGE_ROWS_MIN)
             for part in parts:  # with a read-ahead, each range would fetch far more than its share
-                part.cursor.page_rows, part.cursor.ahead, part.cursor.cache = share, None, self._cache
+                snapshot = part.cursor.snapshot
+                snapshot.page_rows, snapshot.ahead, snapshot.cache = share, None, self._cache
             yield from together(self._operations, list(map(self._fetch_page, parts)))
             self._fetched.sort(reverse=self._reverse)
 
@@ -93,18 +94,18 @@ class Merge:
         return [
             part
             for part in self._parts
-            if not part.cursor.is_over
+            if not part.cursor.finished
             and (edge is None or part.last is None or (part.last > edge if self._reverse else part.last < edge))
         ]
 
     def _is_cached(self, part: _Part) -> bool:
         """True if the range has a next page that needs no request."""
-        cursor = part.cursor
-        at = cursor.high if self._reverse else cursor.low
-        return cursor.is_fetched or self._cache.page_at(at, cursor.spec) is not None
+        snapshot = part.cursor.snapshot
+        return snapshot.finished or self._cache.page_at(snapshot.position, snapshot.spec) is not None
 
     def _prefetch(self, parts: list[_Part], limit: int) -> Plan[None]:
-        operations, ranges = self._operations, [(part.head, part.cursor.low, part.cursor.high) for part in parts]
+        operations = self._operations
+        ranges = [(part.head, part.cursor.snapshot.low, part.cursor.snapshot.high) for part in parts]
         do_ascend = all(before[2] <= after[1] for before, after in pairwise(ranges))
         if do_ascend and not operations.txn.protects_scans:  # which must lock a range before it reads
             view = yield from operations._view((deadline := operations._deadline()).ms)

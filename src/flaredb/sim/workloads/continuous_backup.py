@@ -243,7 +243,7 @@ class ContinuousBackup:
             cursor = reading.cursor(ScanSpec(b"", b""))
             rows = {}
             try:
-                while not cursor.is_over:
+                while not cursor.finished:
                     for key, value, expires_s in (yield from reading.page_with_expiry(cursor)):
                         rows[key] = _Row(value, round((expires_s or 0) * 1_000))
             except ClientError:

@@ -143,7 +143,7 @@ class _Watcher:
             cursor = reading.cursor(ScanSpec(*self._bounds))
             rows: dict[bytes, bytes] = {}
             try:
-                while not cursor.is_over:
+                while not cursor.finished:
                     rows.update((yield from reading.page(cursor)))
             except ClientError:
                 yield Wait(100)

@@ -156,7 +156,7 @@ class ExpiringVersions:
         found: dict[bytes, tuple[bytes | None, int]] = {}
         try:
             while page := (yield from snapshot.page_with_expiry(cursor)):
-                times = cursor.expiries or {}  # by timestamps, which may be ahead of the page's Unix times
+                times = cursor.snapshot.expiries or {}  # by timestamps, which may be ahead of the page's Unix times
                 found |= {key: (value, times.get(key, 0)) for key, value, _ in page}
         finally:
             snapshot.abandon()

@@ -11,7 +11,7 @@ import pytest
 
 import flaredb
 from flaredb.client.core.txn.commit import protocol
-from flaredb.client.core.txn.reads import cursors, read_ahead
+from flaredb.client.core.txn.reads import read_ahead, snapshot_cursors
 from flaredb.client.core.txn.resolving.locks import status_of
 from flaredb.model.keys import encode_memcomparable
 from flaredb.testing import Cluster
@@ -187,8 +187,8 @@ def test_a_reader_before_each_try_of_a_commit_does_not_starve_it(db, monkeypatch
 
 @pytest.mark.parametrize("reverse", [False, True])
 def test_a_scan_goes_on_where_the_store_has_stopped(db, reverse, monkeypatch):
-    stops, advance = [], cursors.advance
-    for module in (cursors, read_ahead):
+    stops, advance = [], snapshot_cursors.advance
+    for module in (snapshot_cursors, read_ahead):
         monkeypatch.setattr(module, "advance", lambda *given: stops.append(given[3]) or advance(*given))
     with db.snapshot() as before:
         db.put_many({b"2/100/%05d" % number: b"" for number in range(COUNT_ROWS + 2_000)})

@@ -263,8 +263,7 @@ class TxnOperations:
         txn = self.txn
         txn.check_open()
         txn.note_scan(spec.low, spec.high)
-        cursor = open_cursor(spec, txn.own_rows())
-        cursor.deleted, cursor.cache = txn.buffer.deleted, txn.cache
+        cursor = open_cursor(spec, None, txn.own_rows(), txn.buffer.deleted, txn.cache)
         if txn.reads is None and not txn.is_pessimistic:  # the others depend on each page that they fetch
             cursors.ask_for_whole_limit(self.core, cursor)
         if txn.buffer.adds and (adds := txn.buffer.adds_between(spec.low, spec.high, spec.reverse, spec.limit)):
@@ -281,16 +280,16 @@ class TxnOperations:
         """The cursor's next page. Result: [] at the end. ``deadline``: that of a call which has begun already."""
         self.txn.check_open()
         deadline = deadline or self._deadline()
-        if self.txn.protects_scans and cursor.passed is None and not cursor.is_over:
+        if self.txn.protects_scans and cursor.passed is None and not cursor.finished:
             yield from protect_scan(self.core, self.txn, cursor, deadline)
-        cursor.view = yield from self._view(deadline.ms)
-        if cursor.is_over:
+        cursor.snapshot.view = yield from self._view(deadline.ms)
+        if cursor.finished:
             return []
         if cursor.passed is None:
-            spec = cursor.spec.over(cursor.low, cursor.high, cursor.limit)
+            spec = cursor.spec.over(cursor.snapshot.low, cursor.snapshot.high, cursor.limit)
             cursor.passed = ReadRange(spec, cursor.left_out, deleted=cursor.deleted)
         rows = yield from cursors.next_page(self.core, cursor, deadline)
-        is_last = cursor.is_over and cursor.limit != 0
+        is_last = cursor.finished and cursor.limit != 0
         if self.is_open:  # else the page was fetched ahead, and the transaction has not seen it
             self.txn.note_scanned_locks(cursor.locks_met)
             cursor.locks_met.clear()
@@ -301,14 +300,15 @@ class TxnOperations:
                 self.txn.note_passed(*cursor.passed.passed())
         if cursor.adds is not None:
             rows = cursor.adds.merge(rows, is_last)
-            cursor.finished = cursor.is_over = cursor.is_over or cursor.adds.limit == 0
+            if cursor.adds.limit == 0:
+                cursor.finish()
         return rows
 
     def page_with_expiry(self, cursor: TxnCursor) -> Plan[list[tuple[bytes, bytes, float | None]]]:
         """Like page, for a snapshot. Each row also has the Unix time at which it expires, or None."""
-        cursor.expiries = {}
+        cursor.snapshot.expiries = {}
         rows = yield from self.page(cursor)
-        times = cursor.expiries
+        times = cursor.snapshot.expiries
         unix_ms = self.core.local.pd_news.offset.unix_ms
         return [(key, value, unix_ms(times[key]) / 1000 if key in times else None) for key, value in rows]
 

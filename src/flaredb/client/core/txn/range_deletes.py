@@ -36,10 +36,10 @@ def delete_range(core: TxnCore, txn: TxnState, wanted: Range, deadline: Deadline
     # Until the range proves small this is no read of the transaction: one that has read nothing never conflicts.
     view = txn.view or ReadView(txn.attempt.newest_ts or (yield from core.timestamp(deadline.ms)))
     began_ms = core.now_ms()
-    cursor = _keys_of(txn, wanted, view)
+    cursor = cursors.open_cursor(ScanSpec(*wanted, projection=KEYS_ONLY), view, txn.own_rows(), txn.buffer.deleted)
     rows: list[Row] = []
-    while not cursor.is_over and len(rows) <= core.small_range_keys:
-        cursor.page_rows = core.small_range_keys + 1
+    while not cursor.finished and len(rows) <= core.small_range_keys:
+        cursor.snapshot.page_rows = core.small_range_keys + 1
         rows += yield from cursors.next_page(core, cursor, deadline)
     is_large = len(rows) > core.small_range_keys and (yield from _may_skip_keys(core, txn, wanted, deadline.ms))
     txn.check_open()
@@ -47,7 +47,7 @@ def delete_range(core: TxnCore, txn: TxnState, wanted: Range, deadline: Deadline
         if not (yield from _delete_whole(core, txn, wanted, deadline)):
             yield from delete_range(core, txn, wanted, deadline)
         return
-    if txn.protects_scans and cursor.is_over:
+    if txn.protects_scans and cursor.finished:
         txn.buffer.size_with(dict.fromkeys(key for key, _ in rows))  # what is too large takes no lock
         before = txn.attempt.exclusive
         yield from protect(core, txn, wanted, RangeMode.EXCLUSIVE, deadline.ms)
@@ -62,12 +62,6 @@ def delete_range(core: TxnCore, txn: TxnState, wanted: Range, deadline: Deadline
         yield from _delete_keys(core, txn, wanted, cursor, rows, deadline)
     else:  # a scan has begun the transaction meanwhile
         yield from delete_range(core, txn, wanted, deadline)
-
-
-def _keys_of(txn: TxnState, wanted: Range, view: ReadView) -> cursors.TxnCursor:
-    cursor = cursors.open_cursor(ScanSpec(*wanted, projection=KEYS_ONLY), txn.own_rows())
-    cursor.view, cursor.deleted = view, txn.buffer.deleted
-    return cursor
 
 
 def _may_skip_keys(core: TxnCore, txn: TxnState, wanted: Range, deadline_ms: int) -> Plan[bool]:
@@ -105,7 +99,7 @@ def _delete_keys(
     core: TxnCore, txn: TxnState, wanted: Range, cursor: cursors.TxnCursor, rows: list[Row], deadline: Deadline
 ) -> Plan[None]:
     """``rows``: those that the cursor has returned."""
-    assert cursor.view is not None
+    assert cursor.snapshot.view is not None
     passed = ReadRange(ScanSpec(*wanted, projection=KEYS_ONLY), cursor.left_out, deleted=cursor.deleted)
     keys = dict.fromkeys(txn.buffer.adds_between(*wanted))
     size_bytes = 0
@@ -125,4 +119,4 @@ def _delete_keys(
     if txn.reads is not None:
         txn.reads.note_page(passed, [], is_last=True)
     if keys and not cursor.deleted:
-        cursors.note_replaced(cursor.view, *wanted, txn.own_rows().keys)
+        cursors.note_replaced(cursor.snapshot.view, *wanted, txn.own_rows().keys)

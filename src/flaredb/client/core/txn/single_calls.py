@@ -22,7 +22,7 @@ from flaredb.client.core.limits import (
 from flaredb.client.core.modifying import as_number
 from flaredb.client.core.results import RangeSize, Row, SwapResult
 from flaredb.client.core.scan_spec import KEYS_ONLY, ScanSpec
-from flaredb.client.core.scans import Cursor
+from flaredb.client.core.scans import Paged
 from flaredb.client.core.steps import Plan, T
 from flaredb.client.core.txn.admission.permits import SCAN, admit_call, kind_of, new_ticket
 from flaredb.client.core.txn.cluster.features import probe_features
@@ -105,7 +105,7 @@ class SingleCalls:
         low, high = check_range(start, end, prefix, core.options)
         return tallies.estimate(core, low, high, core.deadline(timeout))
 
-    def scan(self, spec: ScanSpec, cf: str | None, timeout: Timeout) -> tuple[Cursor, Callable[[], Plan[list[Row]]]]:
+    def scan(self, spec: ScanSpec, cf: str | None, timeout: Timeout) -> tuple[Paged, Callable[[], Plan[list[Row]]]]:
         """A cursor, and what makes the plan of its next page."""
         scanning = _Scanning(self.core(cf), timeout, spec)
         scanning.require_admission()
@@ -377,15 +377,15 @@ class _Scanning:
 
 
 def _own_page(operations: TxnOperations, cursor: cursors.TxnCursor) -> Plan[list[Row]]:
-    if cursor.is_over:
+    if cursor.finished:
         return []
     deadline = operations._deadline()
-    if cursor.view is None and cursor.limit == cursor.page_rows:
+    if cursor.snapshot.view is None and cursor.limit == cursor.snapshot.page_rows:
         if (newest := (yield from single_reads.scan(operations.core, cursor.spec, deadline))) is not None:
-            cursor.finished = cursor.is_over = True
+            cursor.finish()
             return newest
     rows = yield from operations.page(cursor, deadline)
-    if cursor.is_over:
+    if cursor.finished:
         operations.abandon()
     return rows
 
@@ -402,7 +402,7 @@ class _BatchedDelete:
 
     def plans(self) -> Iterator[Plan[None]]:
         yield once(self._core, lambda txn: txn.follow_abandoned((), [self._range]), self._timeout)
-        while self._keys or not self._scanning.cursor.is_over:
+        while self._keys or not self._scanning.cursor.finished:
             yield self._step(RetryPolicy(outside_call()))
 
     def _step(self, retries: RetryPolicy) -> Plan[None]:

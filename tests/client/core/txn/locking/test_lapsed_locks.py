@@ -131,7 +131,7 @@ def test_a_page_that_was_fetched_ahead_is_no_conflict():
 
     store.before = let_the_next_page_arrive
     txn.commit()
-    assert cursor.is_over
+    assert cursor.finished
 
 
 @any_isolation

@@ -9,7 +9,7 @@ import pytest
 
 from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.steps import AskPd, AskStore
-from flaredb.client.core.txn.reads import cursors, tallies
+from flaredb.client.core.txn.reads import cursors, snapshot_cursors, tallies
 from flaredb.client.sync_scan import SyncScan
 from flaredb.errors import RequestRefusedError, TimeoutError
 from flaredb.model.outcomes import Cause, Refusal, Rejected, ResponseLost
@@ -202,7 +202,8 @@ def test_a_lock_matters_only_when_the_scan_reaches_it():
 @pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(40))
 def test_results_are_right_while_regions_split_and_merge(monkeypatch, seed):
-    monkeypatch.setattr(cursors, "FIRST_PAGE_ROWS", 2)
+    for module in (cursors, snapshot_cursors):
+        monkeypatch.setattr(module, "FIRST_PAGE_ROWS", 2)
     monkeypatch.setattr(tallies, "ROUND_REGIONS", 5)
     monkeypatch.setattr("flaredb.txn.reads.COUNT_ROWS", 8)
     monkeypatch.setattr("flaredb.txn.reads.CHUNK_ROWS", 4)

@@ -5,7 +5,7 @@ from itertools import islice
 
 import pytest
 
-from flaredb.client.core.txn.reads import cursors
+from flaredb.client.core.txn.reads import cursors, snapshot_cursors
 from flaredb.client.core.txn.state import own_rows
 from flaredb.testing import MemoryDatabase
 from flaredb.txn.answers import PairsAnswer
@@ -34,7 +34,8 @@ def key(number):
 def test_scans_agree_with_a_dict_as_it_was_when_they_began(seed, pessimistic, monkeypatch):
     monkeypatch.setattr(own_rows, "CHUNK_KEYS", 2)
     monkeypatch.setattr(cursors, "OWN_PAGE_ROWS", 2)
-    monkeypatch.setattr(cursors, "FIRST_PAGE_ROWS", 3)
+    for module in (cursors, snapshot_cursors):
+        monkeypatch.setattr(module, "FIRST_PAGE_ROWS", 3)
     rng, begun = random.Random(seed), []
     rows = {key(number): b"old" for number in rng.sample(range(60), 40)}
     with MemoryDatabase() as db:

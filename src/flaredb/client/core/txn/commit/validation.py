@@ -133,8 +133,8 @@ def _check_range(
         has_changed = keys != before.digest.rows
     else:
         only = before.only
-        cursor = cursors.open_cursor(before.spec.over(low, high, None if only else before.digest.rows + 1))
-        cursor.view, cursor.left_out, cursor.deleted = view, before.own_keys, before.deleted
+        cursor = cursors.open_cursor(before.spec.over(low, high, None if only else before.digest.rows + 1), view)
+        cursor.left_out, cursor.deleted = before.own_keys, before.deleted
         now = RowsDigest()
         while rows := (yield from cursors.next_page(core, cursor, deadline)):
             now.add([row for row in rows if only(row[1])] if only else rows, before.own_keys)

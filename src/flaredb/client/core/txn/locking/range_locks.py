@@ -169,10 +169,10 @@ def protect_reading(core: TxnCore, txn: TxnState, wanted: Range, deadline_ms: in
 
 def protect_scan(core: TxnCore, txn: TxnState, cursor: cursors.TxnCursor, deadline: Deadline) -> Plan[None]:
     """The same for a scan that has not begun. One with a limit first finds out how far it will get."""
-    attempt, whole = txn.attempt, (cursor.low, cursor.high)
+    attempt, whole = txn.attempt, (cursor.snapshot.low, cursor.snapshot.high)
     if len(attempt.shared) >= PROTECTED_MAX or not attempt.shared.outside(*whole):
         return
-    if cursor.limit is not None and (yield from can_lock_ranges(core, cursor.low, deadline.ms)):
+    if cursor.limit is not None and (yield from can_lock_ranges(core, whole[0], deadline.ms)):
         view = txn.view or ReadView((yield from core.timestamp(deadline.ms)))
         for _ in range(EXTENSIONS_MAX):
             needed = yield from _extent(core, txn, cursor, view, deadline)
@@ -187,13 +187,12 @@ def protect_scan(core: TxnCore, txn: TxnState, cursor: cursors.TxnCursor, deadli
 
 def _extent(core: TxnCore, txn: TxnState, scan: cursors.TxnCursor, view: ReadView, deadline: Deadline) -> Plan[Range]:
     """The part of its range that a scan with a limit would pass."""
-    cursor = cursors.open_cursor(scan.spec._replace(projection=KEYS_ONLY), scan.own)
-    cursor.view, cursor.deleted = view, scan.deleted
-    cursor.cache = txn.cache if view is txn.view else None
+    low, high, cache = scan.snapshot.low, scan.snapshot.high, txn.cache if view is txn.view else None
+    cursor = cursors.open_cursor(scan.spec._replace(projection=KEYS_ONLY), view, scan.own, scan.deleted, cache)
     while rows := (yield from cursors.next_page(core, cursor, deadline)):
         if cursor.limit == 0:
-            return (rows[-1][0], scan.high) if scan.reverse else (scan.low, rows[-1][0] + b"\x00")
-    return scan.low, scan.high
+            return (rows[-1][0], high) if scan.spec.reverse else (low, rows[-1][0] + b"\x00")
+    return low, high
 
 
 # ---------------------------------------------------------------- range deletes

@@ -75,8 +75,8 @@ def prefetch_scan(
 ) -> Plan[None]:
     """Fetch a key together with the first page of a scan, if one request can have both."""
     if txn.cache is not None and _can_join(core, txn.cache, view, key, scan.high if scan.reverse else scan.low):
-        cursor = cursors.open_cursor(scan, txn.own_rows())
-        cursor.view, cursor.deleted, cursor.cache, cursor.extra_key = view, txn.buffer.deleted, txn.cache, key
+        cursor = cursors.open_cursor(scan, view, txn.own_rows(), txn.buffer.deleted, txn.cache)
+        cursor.snapshot.extra_key = key
         yield from cursors.next_page(core, cursor, deadline)
 
 

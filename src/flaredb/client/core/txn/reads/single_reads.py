@@ -18,7 +18,7 @@ from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.cluster.features import probe_features
 from flaredb.client.core.txn.cluster.regions import ask_region
 from flaredb.client.core.txn.reads import lists
-from flaredb.client.core.txn.reads.cursors import scan_command
+from flaredb.client.core.txn.reads.snapshot_cursors import scan_command
 from flaredb.client.core.txn.shared.leased_keys import KnownValue
 from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.model.features import Feature

@@ -11,6 +11,7 @@ from flaredb.client.core.steps import Plan, Together
 from flaredb.client.core.txn.cluster.features import ask_features, has_feature
 from flaredb.client.core.txn.cluster.regions import cut_range
 from flaredb.client.core.txn.reads import cursors, gets
+from flaredb.client.core.txn.reads.snapshot_cursors import SnapshotCursor
 from flaredb.client.core.txn.resolving.locks import LockWait, look_past
 from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.core.txn.state.attempt import HeldLock
@@ -109,8 +110,9 @@ class _Count:
         return parts
 
     def _cursor(self, part: Range) -> cursors.TxnCursor:
-        cursor = cursors.open_cursor(ScanSpec(*part, projection=KEYS_ONLY))
-        cursor.view, cursor.left_out = self._view, self._own.keys
+        """A scan of the keys, for stores that cannot count."""
+        cursor = cursors.open_cursor(ScanSpec(*part, projection=KEYS_ONLY), self._view)
+        cursor.left_out = self._own.keys
         return cursor
 
     def _count_beside_others(self, part: Range) -> Plan[None]:
@@ -124,7 +126,8 @@ class _Count:
 
     def _count_region(self, part: Range) -> Plan[None]:
         """If the region has split, the rest is left to the next round."""
-        core, deadline, cursor = self._core, self._deadline, self._cursor(part)
+        core, deadline = self._core, self._deadline
+        cursor = SnapshotCursor(ScanSpec(*part, projection=KEYS_ONLY), view=self._view)
         while self._error is None:
             due_ms = deadline.ms
             try:
@@ -147,10 +150,10 @@ class _Count:
 
 
 def _count_part(
-    core: TxnCore, cursor: cursors.TxnCursor, view: ReadView, own: OwnRows, deadline: Deadline
+    core: TxnCore, cursor: SnapshotCursor, view: ReadView, own: OwnRows, deadline: Deadline
 ) -> Plan[int | None]:
     """Count the next keys, and advance the cursor. Result: None if the store has gone back to a release that cannot."""
-    if cursors.pass_replaced(cursor, view):
+    if cursors.pass_replaced(cursor, view, own.keys):
         return 0
     waits, low = LockWait(), cursor.low
     while True:
@@ -169,7 +172,7 @@ def _count_part(
     return answer.tally.keys
 
 
-def _send(core: TxnCore, cursor: cursors.TxnCursor, asked: PageRequest, deadline: Deadline) -> Plan[PairsAnswer]:
+def _send(core: TxnCore, cursor: SnapshotCursor, asked: PageRequest, deadline: Deadline) -> Plan[PairsAnswer]:
     try:
         answer: PairsAnswer = yield from core.call_with_retry(cursor.low, asked.make, deadline.ms)
     except ClientError as error:
@@ -180,7 +183,7 @@ def _send(core: TxnCore, cursor: cursors.TxnCursor, asked: PageRequest, deadline
 class _CountRequest(PageRequest):
     """A count of the rest of a cursor's range, as far as it is in one region and its own keys fit."""
 
-    def __init__(self, cursor: cursors.TxnCursor, own: OwnRows) -> None:
+    def __init__(self, cursor: SnapshotCursor, own: OwnRows) -> None:
         super().__init__(cursor)
         self._own = own
         self.left_out: list[bytes] = []
@@ -208,7 +211,7 @@ class _CountRequest(PageRequest):
 class _EstimateRequest(PageRequest):
     """An estimate of the rest of a cursor's range, as far as it is in one region."""
 
-    def __init__(self, cursor: cursors.TxnCursor, scans: int) -> None:
+    def __init__(self, cursor: SnapshotCursor, scans: int) -> None:
         super().__init__(cursor)
         self._scans = scans
 
@@ -236,8 +239,7 @@ def estimate(core: TxnCore, low: bytes, high: bytes, deadline: Deadline) -> Plan
 def _estimate_part(
     core: TxnCore, view: ReadView, low: bytes, high: bytes, scans: int, deadline: Deadline
 ) -> Plan[RangeSize]:
-    cursor = cursors.open_cursor(ScanSpec(low, high, projection=KEYS_ONLY))
-    cursor.view = view
+    cursor = SnapshotCursor(ScanSpec(low, high, projection=KEYS_ONLY), view=view)
     rows = size_bytes = 0
     while not cursor.finished:  # the region may have split
         asked = _EstimateRequest(cursor, scans)
