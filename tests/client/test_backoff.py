@@ -10,7 +10,7 @@ def test_every_cause_has_a_row() -> None:
     assert set(RULES) == set(Cause)
 
 
-def test_only_two_causes_leave_a_writes_fate_open() -> None:
+def test_only_two_causes_leave_a_writes_outcome_open() -> None:
     assert {cause for cause, rule in RULES.items() if rule.unknown} == {Cause.UNDETERMINED_RESULT, Cause.ANSWER_LOST}
 
 

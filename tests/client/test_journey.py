@@ -189,7 +189,7 @@ def test_a_split_a_move_a_stop_and_the_death_of_a_leader(cluster: Cluster) -> No
     check_all_there(cluster, writers)
 
 
-def test_by_default_a_write_of_unknown_fate_is_told_and_all_else_goes_on(cluster: Cluster, tmp_path: Path) -> None:
+def test_by_default_a_write_of_unknown_outcome_is_told_and_all_else_goes_on(cluster: Cluster, tmp_path: Path) -> None:
     with Writers(cluster.address, flaredb.ClientOptions(endpoints=(cluster.address,), timeout_ms=15_000)) as writers:
         writers.wait_for_progress()
         cluster.kill(leader_of(cluster, b"Z"))

@@ -18,9 +18,9 @@ from flaredb.model.outcomes import Cause, NotSent, Refusal, Rejected, ResponseLo
 from flaredb.txn.answers import Locked, LockInfo, PairsAnswer
 from flaredb.txn.commands import Commit, KvBatchGet, KvGet, Op, Prewrite
 from flaredb.txn.decide import decide
-from flaredb.txn.fate import Fate, evidence_on, fate_of
 from flaredb.txn.reads import read
 from flaredb.txn.rows import encode_key
+from flaredb.txn.status_rule import TxnStatus, evidence_on, stored_status
 from flaredb.txn.view import MemoryRows
 from tests.client.driving import Script, region, route
 
@@ -67,7 +67,9 @@ class Mishap(Script):
         self.rows.apply(decision.operations)
         if decision.operations and isinstance(command, Prewrite | Commit):
             found = evidence_on(b"a", command.start_ts, lambda _: self.rows)
-            self.committed_at = (found if isinstance(found, Fate) else fate_of(found, lambda _: self.rows)).commit_ts
+            self.committed_at = (
+                found if isinstance(found, TxnStatus) else stored_status(found, lambda _: self.rows)
+            ).commit_ts
         if self.trouble or not isinstance(command, self.lost):
             return decision.answer
         self.trouble = self.planned

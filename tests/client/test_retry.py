@@ -123,7 +123,7 @@ def test_a_write_waits_for_its_answer_as_long_as_the_call_may_take() -> None:
     [ResponseLost("broken"), refusal(Cause.UNDETERMINED_RESULT)],
     ids=["answer lost", "the store does not know"],
 )
-def test_a_write_of_unknown_fate_is_never_repeated(outcome: Any) -> None:
+def test_a_write_of_unknown_outcome_is_never_repeated(outcome: Any) -> None:
     script = Script(route(R7))
     write(script)
     with pytest.raises(UndeterminedError) as caught:

@@ -63,7 +63,7 @@ class Rig:
 
 @pytest.fixture
 async def rig(monkeypatch):
-    monkeypatch.setattr(rescue, "LOOK_MS", 10)
+    monkeypatch.setattr(rescue, "POLL_MS", 10)
     monkeypatch.setattr(rescue, "OVERDUE_MS", 200)
     monkeypatch.setattr("flaredb.client.core.successor.ASK_MS", 100)
     async with AsyncExitStack() as stack:

@@ -23,7 +23,7 @@ VALUE = random.Random(0).randbytes(6 * MIB)
 
 @pytest.fixture
 async def rig(request, monkeypatch):
-    monkeypatch.setattr(rescue, "LOOK_MS", 10)
+    monkeypatch.setattr(rescue, "POLL_MS", 10)
     monkeypatch.setattr("flaredb.client.core.successor.ASK_MS", 100)
     if getattr(request, "param", "") == "no chunks":
         monkeypatch.setattr("flaredb.server.kv.batch_commands.ACCEPTS_CHUNKS", None)

@@ -182,7 +182,7 @@ def test_a_lock_on_its_key_does_not_keep_a_lease(shop, kind):
     lock = Lock(shop.db, b"l", ttl=100)
     lock.acquire()
     txn = shop.db.transaction(**kind)
-    txn.lock(b"l")  # as a transaction does that takes its turn
+    txn.lock(b"l")  # as a transaction does that takes retry locks
     lock.require(txn)
     txn.put(b"k", b"v")
     before_commit(txn, lambda: setattr(shop, "now_s", shop.now_s + 101))

@@ -26,7 +26,7 @@ UNKNOWN = Refusal(Cause.UNDETERMINED_RESULT, "the leader changed before the entr
 
 
 def unknown_writes_are_repeated() -> AbstractContextManager[Any]:
-    """A write whose fate is unknown is tried again, like one that had no effect."""
+    """A write whose outcome is unknown is tried again, like one that had no effect."""
     blind = {cause: replace(rule, unknown=False) for cause, rule in RULES.items()}
     return patch.dict(RULES, blind)
 
@@ -72,7 +72,7 @@ def reply_is_lost(trouble: Any) -> None:
 
 
 @pytest.mark.parametrize("trouble", [LOST, UNKNOWN], ids=["the answer is lost", "the store does not know"])
-def test_r12_a_write_of_unknown_fate_is_reported_and_not_repeated(trouble: Any) -> None:
+def test_r12_a_write_of_unknown_outcome_is_reported_and_not_repeated(trouble: Any) -> None:
     reply_is_lost(trouble)
 
 

@@ -220,10 +220,10 @@ def _evidence_keys_deleted() -> Patches:
 
 
 def _destroyed_by_leaders_only() -> Patches:
-    from flaredb.client.core.txn.resolving.store_resolver import Referee
+    from flaredb.client.core.txn.resolving.store_resolver import LockResolver
     from flaredb.model.outcomes import Cause
 
-    true = Referee._destroy_part
+    true = LockResolver._destroy_part
 
     def destroy_part(*arguments: Any) -> Any:
         plan, outcome = true(*arguments), None
@@ -231,7 +231,7 @@ def _destroyed_by_leaders_only() -> Patches:
             while getattr(outcome, "cause", None) not in (Cause.NOT_LEADER, Cause.STORE_UNREACHABLE):
                 outcome = yield plan.send(outcome)
 
-    return [(Referee, "_destroy_part", destroy_part)]
+    return [(LockResolver, "_destroy_part", destroy_part)]
 
 
 def _met(

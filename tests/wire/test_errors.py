@@ -27,7 +27,7 @@ CASES = [
     ("overloaded", errors.ServerIsBusy("the queue is full", 250), "server_is_busy"),
     ("too large", errors.RaftEntryTooLarge(RegionId(7), 9_000_000, 8_388_608), "raft_entry_too_large"),
     ("no read index", errors.ReadIndexNotReady(RegionId(7), "a new leader"), "read_index_not_ready"),
-    ("fate not known", errors.UndeterminedResult(RegionId(7), 900), "undetermined_result"),
+    ("outcome not known", errors.UndeterminedResult(RegionId(7), 900), "undetermined_result"),
     ("closing", errors.StoreClosing(), None),
 ]
 

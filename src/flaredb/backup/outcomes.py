@@ -1,4 +1,4 @@
-"""Finds what had become of the transactions whose locks a backup holds, by the rule of txn/fate.py. No I/O."""
+"""Finds what had become of the transactions whose locks a backup holds, by txn/status_rule.py. No I/O."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ from typing import NamedTuple
 
 from flaredb.model.commands import PUT, TXN_CFS, TXN_HISTORY, TXN_LATEST, TXN_LOCK, Operation
 from flaredb.txn.commands import MAX_TS
-from flaredb.txn.fate import Fate, RowsOf, State, ended, evidence_on, fate_of
 from flaredb.txn.rows import (
     DELETE,
     HEAD_BYTES,
@@ -21,6 +20,7 @@ from flaredb.txn.rows import (
     split_key,
     version_key,
 )
+from flaredb.txn.status_rule import RowsOf, State, TxnStatus, ended, evidence_on, stored_status
 from flaredb.txn.view import MemoryRows, View
 
 Row = tuple[bytes, bytes]
@@ -126,17 +126,17 @@ class Inquiry:
             return self._rows_of(key) or later_rows(key)
 
         for txn, (_, lock) in list(self.open.items()):
-            fate = fate_of(lock, rows_of)
+            status = stored_status(lock, rows_of)
             primary = evidence_on(lock.primary, lock.start_ts, rows_of)
-            is_waiting = not isinstance(primary, Fate) and not primary.use_async_commit
+            is_waiting = not isinstance(primary, TxnStatus) and not primary.use_async_commit
             # A commit timestamp from PD is taken after all prewrites; that of an async commit can be older than they.
             # Its primary lists them, so it is still open only if the backup has all that are in its range.
-            is_whole = self._rows_of(lock.primary) is not None if lock.use_async_commit else fate.commit_ts <= before
-            if 0 < fate.commit_ts <= after and not is_whole:
-                self.maybe_partial[txn] = fate.commit_ts
-            elif fate.commit_ts or is_waiting or (fate.state is State.ROLLED_BACK and lock.start_ts > safe_point):
-                self._close(txn, fate.commit_ts if fate.commit_ts <= after else 0)
-            missing += fate.missing
+            is_whole = self._rows_of(lock.primary) is not None if lock.use_async_commit else status.commit_ts <= before
+            if 0 < status.commit_ts <= after and not is_whole:
+                self.maybe_partial[txn] = status.commit_ts
+            elif status.commit_ts or is_waiting or (status.state is State.ROLLED_BACK and lock.start_ts > safe_point):
+                self._close(txn, status.commit_ts if status.commit_ts <= after else 0)
+            missing += status.missing
         return missing
 
     def compare_keys(self, then: WrittenKeys, now: WrittenKeys, safe_point: int) -> None:
@@ -156,13 +156,13 @@ class Inquiry:
     def _decide(self) -> list[bytes]:
         missing: set[bytes] = set()
         for txn, (_, lock) in list(self.open.items()):
-            fate = fate_of(lock, self._rows_of)
-            if fate.state is State.UNKNOWN and lock.start_ts in self._commits:
-                fate = ended(self._commits[lock.start_ts])
-            if fate.state is State.UNKNOWN:
-                missing.update(map(encode_key, fate.missing))
+            status = stored_status(lock, self._rows_of)
+            if status.state is State.UNKNOWN and lock.start_ts in self._commits:
+                status = ended(self._commits[lock.start_ts])
+            if status.state is State.UNKNOWN:
+                missing.update(map(encode_key, status.missing))
             else:
-                self._close(txn, fate.commit_ts)
+                self._close(txn, status.commit_ts)
         return sorted(missing)
 
     def _close(self, txn: Txn, commit_ts: int) -> None:

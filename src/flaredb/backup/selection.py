@@ -17,8 +17,8 @@ from flaredb.backup.outcomes import Outcomes, Row, Section
 from flaredb.model.commands import CLIENT_CFS, DATA_CFS, EXPIRY, PUT, TXN_CFS, TXN_HISTORY, TXN_LATEST, TXN_LOCK
 from flaredb.model.keys import rows_range
 from flaredb.model.limits import MIB
-from flaredb.txn.fate import ended, settle
 from flaredb.txn.rows import HEAD_BYTES, decode_lock, decode_version, encode_version, expiry_of, has_value, split_key
+from flaredb.txn.status_rule import ended, settle
 from flaredb.txn.view import MemoryRows
 
 Write = list[tuple[int, bytes, bytes]]

@@ -32,10 +32,10 @@ class AsyncScan(AsyncIterator[Any]):
 
     async def __anext__(self) -> Any:
         if not self._rows:
-            await self._turn_page()
+            await self._next_page()
         return self._rows.pop()
 
-    async def _turn_page(self) -> None:
+    async def _next_page(self) -> None:
         """A page moves the cursor, so it must not get lost if the caller is interrupted and asks again."""
         if self._is_beginning:
             raise ClosedError("this scan was interrupted, and may have lost a page: begin another")

@@ -60,7 +60,7 @@ class Driver(PlanDriver):
 
         self.links = KvLinks(self._address_of, now_ms, tls=tls)
         self._rescue = Rescue(core, self.links, self.pd, self.begin)
-        self.links.on_sweep = self._rescue.look
+        self.links.on_sweep = self._rescue.poll
         self._abandoned = AbandonedRequests(core, self.links)
         self.lookups = Lookups(self.pd, core, now_ms)
         self.flaredb_stores: set[int] = set()

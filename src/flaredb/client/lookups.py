@@ -16,7 +16,7 @@ from flaredb.rpc.pd import PdClient
 from flaredb.rpc.pd_errors import not_sent
 
 LOOKUPS_MAX = 4
-"""Lookups that may run at a time. Others wait for their turn, or for an answer that covers their key."""
+"""Lookups that may run at a time. Others wait in a queue, or for an answer that covers their key."""
 
 Callback = Callable[[Any], None]
 

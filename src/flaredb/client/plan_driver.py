@@ -16,7 +16,7 @@ from flaredb.client.core.steps import AnyOf, Background, GivenUp, Group, Plan, S
 from flaredb.client.rescue import RoutedCall
 
 if TYPE_CHECKING:
-    from flaredb.client.core.txn.admission.limiter import Ticket
+    from flaredb.client.core.txn.admission.limiter import Permit
 
 log = logging.getLogger(__name__)
 
@@ -41,13 +41,13 @@ class Answer(Protocol):
 class PlanRun(RoutedCall):
     """One plan that is running. It takes the outcome of each step by ``answered``."""
 
-    __slots__ = ("_driver", "_group", "_plan", "answer", "ticket")
+    __slots__ = ("_driver", "_group", "_plan", "answer", "permit")
 
-    def __init__(self, driver: PlanDriver, plan: Plan[object], answer: Answer, ticket: Ticket | None = None) -> None:
+    def __init__(self, driver: PlanDriver, plan: Plan[object], answer: Answer, permit: Permit | None = None) -> None:
         self._driver = driver
         self._plan = plan
         self.answer = answer
-        self.ticket = ticket
+        self.permit = permit
         """That of the call to which the plan belongs, if it has needed admission."""
 
     def answered(self, outcome: Any) -> None:
@@ -89,7 +89,7 @@ class PlanRun(RoutedCall):
                     step.group.is_given_up = self.answer.done
                     if self.answer.done():  # in another thread, while the plan ran
                         driver.core.last_given_up = object()
-                driver.await_any(step, self.answered, self.ticket)
+                driver.await_any(step, self.answered, self.permit)
             elif type(step) is Together:
                 _ParallelPlans(driver, step, self).go_on()
             else:
@@ -165,7 +165,7 @@ class _ParallelPlans:
         self._is_beginning = True
         while self._begun < min(len(plans), self._ended + self._step.at_once):
             self._begun += 1
-            self._driver.begin(plans[self._begun - 1], _Part(self, self._begun - 1), self.run.ticket)
+            self._driver.begin(plans[self._begun - 1], _Part(self, self._begun - 1), self.run.permit)
         self._is_beginning = False
         if self._ended == len(plans):
             self.run.answered(self._outcomes)
@@ -293,10 +293,10 @@ class PlanDriver:
             "(client option calls_max); await some before you start more"
         )
 
-    def begin(self, plan: Plan[object], answer: Answer, ticket: Ticket | None = None) -> None:
+    def begin(self, plan: Plan[object], answer: Answer, permit: Permit | None = None) -> None:
         """Like start, for a part of a running plan: ``calls_max`` does not apply."""
         self._under_way += 1
-        self.run_type(self, plan, answer, ticket).answered(None)
+        self.run_type(self, plan, answer, permit).answered(None)
 
     def begin_background(self, step: Background) -> None:
         """Begin a plan for which nobody waits."""
@@ -306,12 +306,12 @@ class PlanDriver:
         """Whether ``start`` would run a plan, after ``more`` others."""
         return not self.closed and self._under_way - self.members - self.queued + more < self.core.options.calls_max
 
-    def await_any(self, step: AnyOf, answered: Callable[[None], None], ticket: Ticket | None = None) -> None:
+    def await_any(self, step: AnyOf, answered: Callable[[None], None], permit: Permit | None = None) -> None:
         """Carry out an AnyOf. A plan that waited for the group before has been given up, and ends."""
         group = step.group
         group.wake()
         for plan in step.plans:
-            self.begin(plan, _Member(self, group), ticket)
+            self.begin(plan, _Member(self, group), permit)
         if group.ended:
             answered(None)
             return

@@ -23,7 +23,7 @@ from flaredb.rpc.background import Background
 from flaredb.rpc.kv import KvCall, KvLink, KvLinks
 from flaredb.rpc.pd import PdClient
 
-LOOK_MS = 250
+POLL_MS = 250
 
 OVERDUE_MS = 2_750
 """How long a store that responds to other requests has for this one. A write that cannot be repeated gives a silent
@@ -72,13 +72,13 @@ class Rescue:
         """Stop asking."""
         await self._background.stop()
 
-    def look(self, elapsed_ms: int) -> None:
+    def poll(self, elapsed_ms: int) -> None:
         """Note that requests have waited for ``elapsed_ms`` more, and ask about the regions of those that are stuck."""
         for link in self._links.all():
             if link.pulse.is_silent:
                 _end_tries(link)
         self._elapsed_ms += elapsed_ms
-        if self._elapsed_ms < LOOK_MS:
+        if self._elapsed_ms < POLL_MS:
             return
         elapsed_ms, self._elapsed_ms = self._elapsed_ms, 0
         for link in self._links.all():

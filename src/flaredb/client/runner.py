@@ -44,7 +44,7 @@ MISSED_FOR_FALLBACK = 100
 """After so many a call that has not begun leaves the thread: a finalizer that reference counting runs gives no sign."""
 
 WAIT_S = 1.0
-"""Longest wait without a look at whether the process has forked, or the thread has ended."""
+"""Longest wait without a check of whether the process has forked, or the thread has ended."""
 
 _BLOCKED = "the deadline passed while the client's I/O thread was blocked, probably by a __del__ method that runs there"
 _ENDED = "the program has closed the client's descriptors, or a MemoryError or the like has ended its I/O thread"

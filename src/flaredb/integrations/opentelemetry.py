@@ -259,7 +259,7 @@ def _traced_retry(decide: _Method) -> _Method:
 
 def _traced_lost_swap(note_lost: _Method) -> _Method:
     def lost(attempts: Any) -> None:
-        call, key = None if attempts.needs_turn else _running_call(), attempts._name
+        call, key = None if attempts.needs_transaction else _running_call(), attempts._name
         if call is not None:
             call.note_conflict(ConflictError(f"key {shown(key)} has changed since this call read it", key=key))
         note_lost(attempts)

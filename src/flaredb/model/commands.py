@@ -231,7 +231,7 @@ class TxnWrite:
     """The sender's conclusion about a transaction is checked first (txn/doubts.py)."""
 
     referrals: int = 0
-    """How often the store has handed the command to the referee."""
+    """How often the store has handed the command to the lock resolver."""
 
     access: Access | None = None
     """The rights of its sender, unless that has all (txn/confined.py)."""
@@ -249,11 +249,11 @@ class TxnDelete:
     """b"": the end of the region."""
 
     is_guarded: bool = False
-    """What decides the fate of locks outside the range is kept (txn/evidence_keys.py)."""
+    """What decides the status of transactions with locks outside the range is kept (txn/evidence_keys.py)."""
 
     referrals: int = 0
     evidence_search: Any = None
-    """Set by the store for a large range: the EvidenceSearch that the referee is to complete."""
+    """Set by the store for a large range: the EvidenceSearch that the lock resolver is to complete."""
 
 
 Admin = Split | ChangeMembers

@@ -1,4 +1,4 @@
-"""Commands that would end a lock against the rule of fate.py, unless rows of other regions agree (ADR 47).
+"""Commands that would end a lock against status_rule.py, unless rows of other regions agree (ADR 47).
 
 TiKV's clients draw conclusions of their own. Some know no async commit; some take a stale pessimistic lock for proof
 that the whole transaction is rolled back; some roll back after a commit whose response was lost.
@@ -12,15 +12,15 @@ from flaredb.model.commands import Request
 from flaredb.model.errors import StaleCommand
 from flaredb.txn.answers import LockInfo
 from flaredb.txn.commands import MAX_TS, BatchRollback, CheckTxnStatus, Cleanup, ResolveLock, WriteCommand
-from flaredb.txn.fate import RowsOf, State, fate_of
 from flaredb.txn.rows import decode_lock, encode_key
 from flaredb.txn.span_view import PrewrittenView, SpanView
+from flaredb.txn.status_rule import RowsOf, State, stored_status
 from flaredb.txn.times import is_expired
 from flaredb.txn.view import View
 
 
 class InDoubt(StaleCommand):
-    """A store's answer to its own server: have the referee finish ``locks``, then submit ``request`` again."""
+    """A store's answer to its own server: have the lock resolver finish ``locks``, then submit ``request`` again."""
 
     def __init__(self, request: Request, locks: list[LockInfo], *, is_foreign: bool = False) -> None:
         super().__init__("the command depends on transactions in other regions")
@@ -56,7 +56,7 @@ def doubted_locks(command: WriteCommand, view: View, rows_of: RowsOf) -> list[Lo
     else:
         return []
     samples = {lock.start_ts: lock for lock in locks}
-    proven = {ts for ts, lock in samples.items() if fate_of(lock, rows_of).state is State.ROLLED_BACK}
+    proven = {ts for ts, lock in samples.items() if stored_status(lock, rows_of).state is State.ROLLED_BACK}
     return [lock for lock in locks if lock.start_ts not in proven]
 
 

@@ -1,4 +1,4 @@
-"""What the deletion of a range leaves behind, so that it changes no transaction's fate outside it (ADR 47).
+"""What the deletion of a range leaves behind, so that it changes no transaction's status outside it (ADR 47).
 
 An *evidence key* is one whose lock or record may be asked about a transaction. It loses its values, but still shows
 that it was locked, committed or rolled back, in rows that no read sees and that garbage collection removes.
@@ -16,7 +16,6 @@ from flaredb.model.commands import PUT, TXN_HISTORY, TXN_LATEST, TXN_LOCK, Opera
 from flaredb.txn.answers import LockInfo
 from flaredb.txn.commands import Op
 from flaredb.txn.effects import put_lock, roll_back
-from flaredb.txn.fate import Evidence, Fate, State, ended, evidence_on
 from flaredb.txn.rows import (
     DELETE,
     LOCK,
@@ -29,6 +28,7 @@ from flaredb.txn.rows import (
     split_key,
     version_key,
 )
+from flaredb.txn.status_rule import Evidence, State, TxnStatus, ended, evidence_on
 from flaredb.txn.view import View
 
 SMALL_ROWS_MAX = 1_000
@@ -107,7 +107,7 @@ def restore_evidence(evidence: dict[EvidenceKey, Evidence], safe_point: int) -> 
     operations: list[Operation] = []
     newest: dict[bytes, int] = {}
     for (key, start_ts), found in evidence.items():
-        if not isinstance(found, Fate):
+        if not isinstance(found, TxnStatus):
             assert isinstance(found, Lock)
             operations.append(put_lock(key, replace(found, op=Op.LOCK, value=None, expires_ms=0)))
         elif found.state is State.ROLLED_BACK and start_ts >= safe_point:

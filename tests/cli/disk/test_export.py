@@ -73,7 +73,7 @@ def write(*operations, version=REGION.epoch.version):
 COMMITTED = version(b"p", start_ts=10)
 ASYNC = {"use_async_commit": True, "min_commit_ts": 11}
 LONG = ("txn-history", rows.value_key(encode_key(b"k"), 10), b"long")
-FATES = {
+STATUSES = {
     "committed": ([lock(b"k", b"p"), COMMITTED], "new", ""),
     "a long value": ([lock(b"k", b"p", value=None), LONG, COMMITTED], "long", ""),
     "a delete": ([lock(b"k", b"p", Op.DELETE, None), COMMITTED], None, ""),
@@ -90,7 +90,7 @@ FATES = {
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("stored", "value", "doubt"), FATES.values(), ids=FATES)
+@pytest.mark.parametrize(("stored", "value", "doubt"), STATUSES.values(), ids=STATUSES)
 def test_locks_are_judged(stored, value, doubt, export):
     pairs, said = export([version(b"k"), *stored], "--prefix", "k")
     assert pairs == ({"k": value} if value else {})

@@ -67,7 +67,7 @@ def test_a_command_whose_entry_is_lost_with_the_leader_is_answered_so_that_it_is
     rig.run_until(lambda: old.store.peers[RegionId(1)].txns is None or old.store.peers[RegionId(1)].txns.is_idle())
 
 
-def test_a_command_whose_fate_is_unknown_is_answered_so_that_it_is_repeated() -> None:
+def test_a_command_whose_outcome_is_unknown_is_answered_so_that_it_is_repeated() -> None:
     """The answer 'undetermined' of a raw write would reach the user, though a repetition tells the truth."""
     rig = Rig(CONFIG.changed(write_timeout_ms=300))
     ts = rig.take_ts()

@@ -26,7 +26,7 @@ def deletion():
 
 @pytest.fixture
 def large(monkeypatch):
-    """A rig, and the deletion of a large range that is with the referee."""
+    """A rig, and the deletion of a large range that is with the lock resolver."""
     monkeypatch.setattr(evidence_keys, "SMALL_ROWS_MAX", 1)
     rig, command = Rig(), deletion()
     rig.put(b"b", b"c")
@@ -114,7 +114,7 @@ def test_an_async_commit_survives_if_its_primary_is_locked_after_the_search(larg
     locks = rig.do(TxnRead(ScanLock(rig.take_ts(), b"", b"", 10))).locks
     monkeypatch.setattr(TxnCore, "timestamp", lambda *_: ())
     monkeypatch.setattr(store_resolver, "walk_locks", lambda _core, _ts, _ms, take: take(locks, 0) or ())
-    assert not list(store_resolver.Referee(TxnCore(Core(ClientOptions(), lambda: 0, Random(1)))).hear(doubt))
+    assert not list(store_resolver.LockResolver(TxnCore(Core(ClientOptions(), lambda: 0, Random(1)))).resolve(doubt))
     assert rig.do(prewrite(ts, OTHER, use_async_commit=True, secondaries=[KEY])).min_commit_ts
     assert rig.do(command) is None
     assert [lock.key for lock in rig.do(write(CheckSecondaryLocks([KEY], ts))).locks] == [KEY]

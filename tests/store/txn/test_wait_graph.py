@@ -1,4 +1,4 @@
-"""Circles of transactions that wait for each other."""
+"""Cycles of transactions that wait for each other."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ def wait(txn: int, holder: int) -> Wait:
     return Wait(txn, holder, b"key of %d" % holder)
 
 
-def test_the_wait_that_closes_a_circle_is_told_with_all_of_it() -> None:
+def test_the_wait_that_closes_a_cycle_is_told_with_all_of_it() -> None:
     graph = WaitGraph()
     for txn, holder in ((10, 11), (12, 10), (11, 13), (10, 20)):
         assert not graph.add(wait(txn, holder), 0)
@@ -30,7 +30,7 @@ def test_waits_that_ended_or_are_old_count_no_more() -> None:
     assert len(graph) == 1
 
 
-def test_no_circle_is_ever_remembered() -> None:
+def test_no_cycle_is_ever_remembered() -> None:
     """Against a naive search, with waits that begin and end at random."""
     for seed in range(30):
         rng, graph = Random(seed), WaitGraph()
@@ -44,7 +44,7 @@ def test_no_circle_is_ever_remembered() -> None:
             reached = {holder}
             for _ in range(8):
                 reached |= {to for start, to in edges if start in reached}
-            circle = graph.add(wait(txn, holder), 0)
-            assert bool(circle) == (txn in reached)
-            if not circle:
+            cycle = graph.add(wait(txn, holder), 0)
+            assert bool(cycle) == (txn in reached)
+            if not cycle:
                 edges.add((txn, holder))

@@ -79,7 +79,7 @@ def test_a_prewrite_gets_the_key_when_the_holder_rolls_back() -> None:
 
 
 @pytest.mark.parametrize("why", ["younger holder", "pessimistic holder", "hurried client", "validation"])
-def test_no_request_waits_where_that_could_close_a_circle(why: str) -> None:
+def test_no_request_waits_where_that_could_close_a_cycle(why: str) -> None:
     rig = Rig()
     older, holder, younger = rig.take_ts(), rig.take_ts(), rig.take_ts()
     assert not rig.do(lock(holder, KEY) if why == "pessimistic holder" else prewrite(holder, KEY)).errors

@@ -167,7 +167,7 @@ def test_entries_that_wait_to_be_applied_are_counted() -> None:
 
 
 def test_a_write_whose_answer_was_given_up_still_counts() -> None:
-    """Its entry takes memory until its fate is decided."""
+    """Its entry takes memory until its outcome is decided."""
     cluster, leader = make_cluster(write_timeout_ms=50)
     leader.sync_at_once = False
     for node in cluster.nodes.values():

@@ -155,7 +155,7 @@ class TransactionError(ClientError):
     """That lock protects a whole range, so its holder need not be changing ``key``."""
 
     _is_counted = False
-    """A store has counted this conflict, or will be told of it (txn/contention.py)."""
+    """A store has counted this conflict, or will be told of it (txn/shared/contention.py)."""
 
     _is_leased = False
     """The lock in the way is a read lease."""

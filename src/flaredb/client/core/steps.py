@@ -30,7 +30,7 @@ from flaredb.client.core.region_cache import Route
 from flaredb.model.commands import Command
 
 if TYPE_CHECKING:
-    from flaredb.client.core.txn.admission.limiter import Ticket
+    from flaredb.client.core.txn.admission.limiter import Permit
 
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
@@ -163,9 +163,9 @@ class KeepVersions:
 
 @dataclass(slots=True)
 class Admit:
-    """Wait until a call or transaction may begin, at most until ``due_ms`` (txn/tickets.py)."""
+    """Wait until a call or transaction may begin, at most until ``due_ms`` (txn/admission/permits.py)."""
 
-    ticket: Ticket
+    permit: Permit
     due_ms: int
 
 

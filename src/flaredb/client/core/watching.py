@@ -138,7 +138,8 @@ class Watching:
         self._parts = [_Part(*place, number) for number, place in enumerate(places)] or [_Part(low, high, None)]
         self._places: tuple[_Place, ...] = tuple(places)
         """One for each part, once all have begun."""
-        self._turn = 0
+        self._fetches = 0
+        """Counts the calls of ``fetch``, so that one notices if another has begun."""
         """Number of calls of ``fetch``. Only the last one may wait."""
         self._ready: deque[tuple[_Part, int, int, Item | None]] = deque()
         """(part, version, index, change) of what has come. No change: the part has got that far."""
@@ -195,9 +196,9 @@ class Watching:
         """Wait until ``pop`` has something to return, or until ``due_ms``. A cluster that cannot be reached is waited
         for. Errors: WatchLostError, after which the watch can go on; ClientError.
         """
-        self._turn = turn = self._turn + 1
+        self._fetches = number = self._fetches + 1
         while True:
-            if self._turn != turn:
+            if self._fetches != number:
                 raise WrongLoopError("two threads or tasks wait for the same watch; give each its own")
             self._take_ended()
             if self._ready or (due_ms is not None and self._core.now_ms() >= due_ms):

@@ -84,7 +84,7 @@ class Locks:
     def has_users(self) -> bool:
         """True if any process has the database open."""
         path = self.run / USERS
-        # Servers that end between the first two looks would pass for a user.
+        # Servers that end between the first two checks would pass for a user.
         return not self._is_free(path, fcntl.LOCK_EX) and self._is_free(path) and not self._is_free(path, fcntl.LOCK_EX)
 
     def has_servers(self) -> bool:

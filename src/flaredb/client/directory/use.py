@@ -39,7 +39,7 @@ START_S = 120.0
 NOTICE_S = 10.0
 """Within this time, servers notice that their certificates are gone. Those of FlareDB 0.3 never do."""
 
-BACKUP_LOOK_S = 1.0
+BACKUP_POLL_S = 1.0
 STOP_S = 80.0
 RETRY_S_MIN, RETRY_S_MAX = 1.0, 30.0
 """Pause before servers that could not be started are tried again."""
@@ -74,7 +74,7 @@ class Directory:
         self._group = 0
         self._is_closed = False
         self._failure = ""
-        self._retry_at_s = self._backup_look_s = 0.0
+        self._retry_at_s = self._backup_poll_s = 0.0
         self._retry_s = RETRY_S_MIN
 
     def client_options(self, options: ClientOptions) -> ClientOptions:
@@ -105,8 +105,8 @@ class Directory:
         """
         if self._version is None or self._is_closed:
             return
-        if warns and now_s() > self._backup_look_s:
-            self._backup_look_s = now_s() + BACKUP_LOOK_S
+        if warns and now_s() > self._backup_poll_s:
+            self._backup_poll_s = now_s() + BACKUP_POLL_S
             warn_of_backups(self.path)
         try:
             if layout.version_of(self._identity_path) != self._version or (

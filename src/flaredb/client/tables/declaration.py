@@ -74,7 +74,7 @@ class Declaration(Generic[R]):
     _key_attributes: Sequence[str] = ()
     _confirmed_again = -math.inf
     _trusted = (1, -math.inf)
-    """Rows up to this version can be read, until this time, without a look at the definition."""
+    """Rows up to this version can be read, until this time, without a read of the definition."""
 
     assumed: bytes | None = None
     """The stored definition that the last put has found. The next may assume it, because its commit checks that."""

@@ -130,7 +130,7 @@ def with_class(definition: Definition, own: tuple[Field, ...], replaces: bool) -
 
 
 def _common(stored: Field, own: Field) -> Field:
-    """Each property moves in one direction only, so programs that take turns do not keep changing the definition."""
+    """Each property moves in one direction only, so programs that alternate do not keep changing the definition."""
     differs = (stored.type, stored.each) != (own.type, own.each)
     choices = stored.choices
     if choices and not differs:

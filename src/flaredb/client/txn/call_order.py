@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from flaredb.client.txn.aio_runner import AsyncRunner
     from flaredb.client.txn.sync_runner import SyncRunner
 
-LOOK_S = 1.0
+POLL_S = 1.0
 
 
 class AsyncCallOrder:
@@ -131,8 +131,8 @@ class SyncCallOrder:
     def _acquire(self, timeout: Timeout) -> float:
         """Returns the call's timeout. Errors: TimeoutError; ForkError in a child, which lacks the holder's thread."""
         timeout = left_s = self._operations.seconds_for(timeout)
-        while not self._lock.acquire(timeout=max(0, min(left_s, LOOK_S))):
+        while not self._lock.acquire(timeout=max(0, min(left_s, POLL_S))):
             self._operations.core.now_ms()
-            if (left_s := left_s - LOOK_S) <= 0:
+            if (left_s := left_s - POLL_S) <= 0:
                 raise TimeoutError("the deadline passed while another call of this transaction ran in another thread")
         return timeout

@@ -6,7 +6,7 @@ from datetime import datetime
 
 from flaredb.client import forks
 from flaredb.client.core.retry import Core
-from flaredb.client.core.txn.reads.past import Moment
+from flaredb.client.core.txn.reads.past import UnixTime
 from flaredb.client.core.txn.shared.loop_state import LoopState
 from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.thread_context import LoopLocalCaches, SyncCore, loop_local
@@ -18,10 +18,10 @@ class SyncTxnCore(LoopLocalCaches, TxnCore):
     local = loop_local("local", LoopState)
 
 
-def timestamp_at(at: datetime | int | None) -> Moment | int | None:
+def timestamp_at(at: datetime | int | None) -> UnixTime | int | None:
     """The moment or timestamp that a snapshot is asked for; None for the present. Errors: TypeError."""
     if isinstance(at, datetime):
-        return Moment(round(at.timestamp() * 1_000_000))
+        return UnixTime(round(at.timestamp() * 1_000_000))
     if at is None or (isinstance(at, int) and not isinstance(at, bool)):
         return at
     raise TypeError(

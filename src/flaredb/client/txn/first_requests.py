@@ -7,7 +7,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from flaredb.client.core.txn.admission.limiter import Lane, Ticket
+from flaredb.client.core.txn.admission.limiter import ConcurrencyLimiter, Permit
 from flaredb.client.core.txn.cluster.expiry import TOLERANCE_MS_MIN
 from flaredb.client.core.txn.commit.protocol import MAYBE_DONE, NO_CHOICE_TS
 from flaredb.client.plan_driver import PlanRun
@@ -41,8 +41,10 @@ def _running_ttl_ms(command: object) -> int:
 class FirstRequest(RoutedCall):
     """Stands in for a plan's request until a store accepts it, or the call has no time left."""
 
-    def __init__(self, ticket: Ticket, lane: Lane, run: PlanRun, links: KvLinks, on_end: Callable[[], object]) -> None:
-        self._ticket, self._lane, self._run, self._links, self._on_end = ticket, lane, run, links, on_end
+    def __init__(
+        self, permit: Permit, limiter: ConcurrencyLimiter, run: PlanRun, links: KvLinks, on_end: Callable[[], object]
+    ) -> None:
+        self._permit, self._limiter, self._run, self._links, self._on_end = permit, limiter, run, links, on_end
         self.step, self.method, self.request, self.due_ms = run.step, run.method, run.request, run.due_ms
         self.followers: list[PlanRun] = []
         """The other prewrites of its commit. They wait for it, or a refusal would leave their locks to clean up."""
@@ -54,13 +56,13 @@ class FirstRequest(RoutedCall):
 
     def send(self) -> None:
         """Send the request, with the time that it may wait."""
-        now_ms, arrived_ms = self._lane.now_ms(), self._ticket.arrived_ms
-        shortest_ms, patient_ms = self._lane.cancellations.limits_ms(now_ms)
+        now_ms, arrived_ms = self._limiter.now_ms(), self._permit.arrived_ms
+        shortest_ms, patient_ms = self._limiter.cancellations.limits_ms(now_ms)
         if now_ms < arrived_ms + patient_ms < self.due_ms:  # its caller will probably cancel it
             spare_ms, self._retry_ms = (arrived_ms + shortest_ms - now_ms) // 3, arrived_ms + patient_ms
         else:
             left_ms, self._retry_ms = self.due_ms - now_ms, None
-            is_overloaded = self._lane.patience.limits_ms(now_ms)[0] > 0
+            is_overloaded = self._limiter.timeouts.limits_ms(now_ms)[0] > 0
             spare_ms = left_ms // 3 if is_overloaded else left_ms - min(left_ms // 4, RESERVE_MS)
         self.wait_ms = max(min(spare_ms, MS_MAX), 1)
         if self._ttl_ms:
@@ -80,25 +82,25 @@ class FirstRequest(RoutedCall):
         return not self.wait_ms
 
     def is_unwanted(self) -> bool:
-        """True if the caller has left. Unlike its plan, a commit's ticket knows that."""
-        return self._lane.notice_departure(self._ticket)
+        """True if the caller has left. Unlike its plan, a commit's permit knows that."""
+        return self._limiter.notice_departure(self._permit)
 
     def answered(self, outcome: Any) -> None:
         """See KvCall."""
         if type(outcome) is not Refusal or not outcome.message.startswith(OVERLOADED):
-            self._ticket.is_refused = False
+            self._permit.is_refused = False
             self._end(outcome, NotSent("an earlier request has failed", Cause.STORE_SLOW))
-        elif self._retry_ms is None or self.is_unwanted() or self._lane.is_closed:
+        elif self._retry_ms is None or self.is_unwanted() or self._limiter.is_closed:
             self._refuse(outcome)
         else:
-            pause_s = max(self._retry_ms - self._lane.now_ms(), 0) / 1000
+            pause_s = max(self._retry_ms - self._limiter.now_ms(), 0) / 1000
             asyncio.get_running_loop().call_later(pause_s, self._retry, outcome)
-            self._lane.on_close[self] = partial(self._refuse, outcome)
+            self._limiter.on_close[self] = partial(self._refuse, outcome)
 
     def _retry(self, refusal: Refusal) -> None:
-        if self._lane.on_close.pop(self, None) is None:
+        if self._limiter.on_close.pop(self, None) is None:
             return
-        if self.is_unwanted() or self._lane.now_ms() >= self.due_ms:
+        if self.is_unwanted() or self._limiter.now_ms() >= self.due_ms:
             self._refuse(refusal)
         elif self._ttl_ms:
             self._end(_OUTDATED, _OUTDATED)
@@ -106,11 +108,11 @@ class FirstRequest(RoutedCall):
             self.send()
 
     def _refuse(self, refusal: Refusal) -> None:
-        ticket = self._ticket
-        ticket.is_refused = True
-        ticket.is_deferred = ticket.has_reruns and self.due_ms < ticket.due_ms and not ticket.has_left
-        if not ticket.is_deferred:
-            self._lane.note_refusal(ticket)
+        permit = self._permit
+        permit.is_refused = True
+        permit.is_deferred = permit.has_reruns and self.due_ms < permit.due_ms and not permit.has_left
+        if not permit.is_deferred:
+            self._limiter.note_refusal(permit)
             self._links.count_refusal(self.step.route.store_id)
         self._end(refusal, refusal)
 
@@ -118,7 +120,7 @@ class FirstRequest(RoutedCall):
         """``unsent``: what the followers are told if the outcome is a failure."""
         self._on_end()
         if type(outcome) in (NotSent, Refusal) and outcome.cause not in MAYBE_DONE:
-            self._ticket.requests -= 1 + len(self.followers)
+            self._permit.requests -= 1 + len(self.followers)
         self._run.answered(outcome)
         for run in self.followers:
             if type(outcome) in FAILURES:

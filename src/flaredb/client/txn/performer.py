@@ -61,10 +61,10 @@ class TxnPerformer:
             signed_ts = self._timestamps.response.signed_ts
             run.method, run.request = encode_txn_request(step.command, context, signed_ts=signed_ts)
             run.step, run.due_ms = step, step.due_ms
-            if run.ticket is None:
+            if run.permit is None:
                 self._links.send(route.store_id, run, step.is_limited)
             else:
-                self._admission.send(run.ticket, run)
+                self._admission.send(run.permit, run)
         elif type(step) is AskTimestamp:
             self._timestamps.ask(run.answered, step.due_ms - self._core.now_ms())
         elif type(step) is Admit:

@@ -18,9 +18,9 @@ from flaredb.client.core.txn.admission.permits import (
     SNAPSHOT,
     BegunWork,
     await_admission,
-    new_ticket,
+    new_permit,
+    permit_for_runs,
     runs_again,
-    ticket_for_runs,
 )
 from flaredb.client.core.txn.commit.outside_writes import OutsideWrites, outside_call
 from flaredb.client.core.txn.commit.retries import RetryPolicy
@@ -78,7 +78,7 @@ class Snapshot(_Reads):
         core = txn_core(client._core)
         super().__init__(client, TxnOperations(core, False, timeout, past_ts=timestamp_at(at), has_cache=False))
         self._operations.txn.is_snapshot = True
-        self._operations.ticket = new_ticket(core, SNAPSHOT)
+        self._operations.permit = new_permit(core, SNAPSHOT)
         self._definitions: dict[bytes, bytes | None] = {}
         """The definitions of tables that its queries have read, by their keys."""
 
@@ -158,7 +158,7 @@ class Transaction(_Reads, DictCalls, DictWrites):
             limit = Deadline(core.now_ms, until_ms - core.now_ms(), is_fixed=True)
         super().__init__(client, TxnOperations(core, pessimistic, timeout, limit, None, serializable, _retries))
         if _retries is None:
-            self._operations.ticket = new_ticket(core, ("transaction", pessimistic))
+            self._operations.permit = new_permit(core, ("transaction", pessimistic))
         self._block = BegunWork()
         self._order = SyncCallOrder(client, self._operations)
         self._participation = Participation(core, self._operations.txn, self._order)
@@ -293,25 +293,25 @@ def run(
     core, retries = txn_core(client._core), RetryPolicy(outside_call())
     deadline = Deadline(core.now_ms, RUN_MS, is_fixed=False) if timeout is None else core.deadline(timeout)
     retries.start(core, deadline)
-    if (ticket := ticket_for_runs(core, work)) is not None and core.overload.has_queued_calls:
-        if refusal := client._run(await_admission(ticket, deadline.ms), (deadline.ms - core.now_ms()) / 1000):
+    if (permit := permit_for_runs(core, work)) is not None and core.overload.has_queued_calls:
+        if refusal := client._run(await_admission(permit, deadline.ms), (deadline.ms - core.now_ms()) / 1000):
             raise refusal()
     outside = OutsideWrites(core)
     try:
         while True:
             txn = Transaction(client, pessimistic, None, None, serializable, retries)
             state = txn._operations.txn
-            txn._operations.ticket = ticket
+            txn._operations.permit = permit
             retries.keep_place(True)
             try:
                 with txn:
-                    if retries.needs_turn:  # with all of its time: a waiter that gave up earlier would lose its place
-                        turn = txn._operations.admitted(retries.take_turn(core, state))
-                        client._run(turn, (deadline.ms - core.now_ms()) / 1000)
+                    if retries.needs_locks:  # with all of its time: a waiter that gave up earlier would lose its place
+                        locking = txn._operations.admitted(retries.take_locks(core, state))
+                        client._run(locking, (deadline.ms - core.now_ms()) / 1000)
                     with outside:
                         return _finished(work(txn))
             except (ClientError, ExceptionGroup) as error:
-                if runs_again(ticket, state, error):
+                if runs_again(permit, state, error):
                     continue
                 failure = retries.check_rerun(state, error)
                 outside.warn_if_cause(state, failure)

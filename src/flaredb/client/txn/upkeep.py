@@ -17,7 +17,7 @@ async def finish_old_locks(db: AsyncBegin, max_ts: int, *, timeout: float = 20.0
 
 
 async def finish_dependent_locks(db: AsyncBegin, start: bytes, end: bytes, *, timeout: float = 20.0) -> None:
-    """Commit or roll back every lock whose fate depends on a key in [start, end), so that its rows can be replaced.
+    """Commit or roll back every lock whose outcome depends on a key in [start, end), so that its rows can be replaced.
 
     The bounds are users' keys; empty ones are open. ``timeout`` and errors: as for finish_old_locks.
     """

@@ -205,8 +205,8 @@ class _Attempts:
         return max(min(SWAP_S_MIN, self._timeout), self._began_s + self._timeout + self._function_s - now_s())
 
     @property
-    def needs_turn(self) -> bool:
-        """True if the call is to go on by ``in_turn``."""
+    def needs_transaction(self) -> bool:
+        """True if the call is to go on by ``in_transaction``."""
         return self._is_database and self._lost >= SWAPS_MAX
 
     def call(self, change: Callable[[T], T], old: T) -> T:
@@ -216,7 +216,7 @@ class _Attempts:
         self._function_s = now_s() - began_s
         return new
 
-    async def update_in_turn(self, view: Any, key: Any, change: Callable[[Any], Any], ttl: Ttl | None) -> Any:
+    async def update_in_transaction(self, view: Any, key: Any, change: Callable[[Any], Any], ttl: Ttl | None) -> Any:
         """The program knows of no transaction, so that must not retry its errors, limit its time, or warn it."""
         outside, calls = copy_context(), count()
 
@@ -232,14 +232,14 @@ class _Attempts:
             return new
 
         try:
-            return await self.in_turn(
+            return await self.in_transaction(
                 view, lambda txn: txn.update(key, partial(guarded, txn._calls._operations.txn.limit), ttl=ttl)
             )
         except _FunctionError as carrier:
             error = carrier.args[0]
         raise error
 
-    async def in_turn(self, view: Any, call: Callable[[TypedWrites[Any, Any]], Awaitable[T]]) -> T:
+    async def in_transaction(self, view: Any, call: Callable[[TypedWrites[Any, Any]], Awaitable[T]]) -> T:
         """Make the call by run_transaction, which cannot lose for ever to quicker writers as a swap can."""
         while True:
             with suppress(ConflictError, DeadlockError):
@@ -400,7 +400,7 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
         attempts = _Attempts(self._calls, name, timeout)
         async with self._as_one_call():
             before = await self._read_to_change(name, {"timeout": timeout})
-            while not attempts.needs_turn:
+            while not attempts.needs_transaction:
                 old = coding.value(name, before)
                 value = attempts.call(change, old)
                 if value is None and old and coding.data(name, old) != coding.data(name, coding.value(name, before)):
@@ -413,7 +413,7 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
                     return value
                 attempts.note_lost()
                 before = swapped.previous
-        updated: V | None = await attempts.update_in_turn(self, key, change, ttl)
+        updated: V | None = await attempts.update_in_transaction(self, key, change, ttl)
         return updated
 
     async def increment(
@@ -520,7 +520,7 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
         options.pop("idempotent", None)
         ttl, attempts = options.pop("ttl", None), _Attempts(self._calls, name, options.get("timeout"))
         async with self._as_one_call():
-            while not attempts.needs_turn:
+            while not attempts.needs_transaction:
                 before = await self._read_to_change(name, options)
                 value = operand
                 if before is not None:
@@ -534,7 +534,9 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
                     return data
                 attempts.note_lost()
                 options["timeout"] = attempts.timeout
-        return await attempts.in_turn(self, lambda txn: txn._combine(name, combine, operand, dict(options, ttl=ttl)))
+        return await attempts.in_transaction(
+            self, lambda txn: txn._combine(name, combine, operand, dict(options, ttl=ttl))
+        )
 
     async def _swap_keeping_expiry(
         self, name: bytes, before: bytes | None, data: bytes, ttl: Ttl | None, options: dict[str, Any]

@@ -107,7 +107,9 @@ class AdminService:
     def answer(self, slot: Reply, result: Any) -> None:
         """Send the result of a command."""
         if isinstance(result, InDoubt) and self._referrals is not None:
-            self._referrals.run(lambda referee: referee.hear(result), lambda error: self._resume(slot, result, error))
+            self._referrals.run(
+                lambda resolver: resolver.resolve(result), lambda error: self._resume(slot, result, error)
+            )
         elif isinstance(result, DiskFull) or (isinstance(result, ChangeRefused) and result.is_temporary):
             slot.fail(Status.ABORTED, str(result))
         elif isinstance(result, RegionError):

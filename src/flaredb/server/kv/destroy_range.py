@@ -38,11 +38,11 @@ def destroy_range(context: ServiceContext, data: bytes, reply: Reply) -> None:
         answer("was not deleted: this store is not connected to a cluster")
     else:
         context.referrals.run(
-            lambda referee: referee.destroy(start, end, lambda: reply.is_over),
+            lambda resolver: resolver.destroy(start, end, lambda: reply.is_over),
             lambda error: answer(error and f"may be deleted in part only; retry the call{_reason(context, error)}"),
         )
 
 
 def _reason(context: ServiceContext, error: str) -> str:
-    """The referee's errors can name any key."""
+    """The lock resolver's errors can name any key."""
     return f": {error}" if context.guard is None else ""

@@ -1,4 +1,4 @@
-"""Runs the referee's plans on a client that the store opens when it first needs one.
+"""Runs the lock resolver's plans on a client that the store opens when it first needs one.
 
 The plans are in client/core/txn/resolving/store_resolver.py.
 """
@@ -17,8 +17,8 @@ from flaredb.txn.doubts import InDoubt
 
 if TYPE_CHECKING:
     from flaredb.client.core.steps import Plan
-    from flaredb.client.core.txn.resolving.store_resolver import Referee
-    from flaredb.client.txn.referee_client import RefereeClient
+    from flaredb.client.core.txn.resolving.store_resolver import LockResolver
+    from flaredb.client.txn.resolver_client import LockResolverClient
     from flaredb.rpc.pd import PdClient
 
 log = logging.getLogger(__name__)
@@ -31,9 +31,9 @@ class Referrals:
         self._submit = submit
         self._pd = pd
         self._tls = tls
-        self._client: RefereeClient | None = None
+        self._client: LockResolverClient | None = None
         self.hides_reasons = False
-        """Set while rights by prefix are on: the referee's errors can name any key."""
+        """Set while rights by prefix are on: the lock resolver's errors can name any key."""
         self._background = Background(log)
 
     def take(self, doubt: InDoubt) -> None:
@@ -47,19 +47,20 @@ class Referrals:
             else:
                 self._submit(RequestsReceived([doubt.request]))
 
-        self.run(lambda referee: referee.hear(doubt), done)
+        self.run(lambda resolver: resolver.resolve(doubt), done)
 
-    def run(self, plan: Callable[[Referee], Plan[None]], done: Callable[[str], None]) -> None:
-        """Run a plan of the referee. ``done`` gets the reason of its failure, or ""."""
-        self._background.run("referee", self._run(plan, done))
+    def run(self, plan: Callable[[LockResolver], Plan[None]], done: Callable[[str], None]) -> None:
+        """Run a plan of the lock resolver. ``done`` gets the reason of its failure, or ""."""
+        self._background.run("referee", self._run(plan, done))  # its name in the log
 
-    async def _run(self, plan: Callable[[Referee], Plan[None]], done: Callable[[str], None]) -> None:
+    async def _run(self, plan: Callable[[LockResolver], Plan[None]], done: Callable[[str], None]) -> None:
         reason = "the store was interrupted"
         try:
             if self._client is None:
-                from flaredb.client.txn.referee_client import RefereeClient  # a store starts faster without a client
+                # A store starts faster without a client.
+                from flaredb.client.txn.resolver_client import LockResolverClient
 
-                self._client = RefereeClient(self._pd, self._tls)
+                self._client = LockResolverClient(self._pd, self._tls)
             await self._client.run(plan)
             reason = ""
         except FlareDBError as error:

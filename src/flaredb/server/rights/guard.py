@@ -38,7 +38,7 @@ from flaredb.txn.doubts import InDoubt
 
 if TYPE_CHECKING:
     from flaredb.client.core.steps import Plan
-    from flaredb.client.core.txn.resolving.store_resolver import Referee
+    from flaredb.client.core.txn.resolving.store_resolver import LockResolver
 
 Passed = tuple[Any, Any, Caller, Access, Denied | None]
 """A request whose answer comes back here: its own token, its command, who sent it with which rights, and the error
@@ -121,7 +121,7 @@ class Guard:
         if type(command) in (CheckTxnStatus, Cleanup):
             lock = unseal(*_subject(command), self._table.rights.secret)
             if lock is not None and access.readable.all:
-                self._ask_referee(request, lock)
+                self._ask_resolver(request, lock)
                 return False
         if access.may_collect and type(command) in OF_COLLECTORS:
             return True
@@ -190,11 +190,11 @@ class Guard:
 
     # ------------------------------------------------------------ the transactions of others
 
-    def _ask_referee(self, request: Request, lock: LockInfo) -> None:
+    def _ask_resolver(self, request: Request, lock: LockInfo) -> None:
         """Answer a question about a sealed primary."""
         command = _inner(request.command)
         self._refer(
-            lambda referee: referee.status(lock, getattr(command, "caller_start_ts", 0)),
+            lambda resolver: resolver.status(lock, getattr(command, "caller_start_ts", 0)),
             request.token,
             lambda status: self._give(request.token, _as_answer(command, lock, status)),
         )
@@ -216,13 +216,13 @@ class Guard:
                 denied = access.denied("end a running transaction that has keys which it may not write")
                 self._give(token, self._table.note(caller, denied))
 
-        self._refer(lambda referee: referee.finish_ended(locks, getattr(command, "caller_start_ts", 0)), token, go_on)
+        self._refer(lambda resolver: resolver.finish_ended(locks, getattr(command, "caller_start_ts", 0)), token, go_on)
 
-    def _refer(self, plan: Callable[[Referee], Plan[Any]], token: Any, take: Callable[[Any], None]) -> None:
+    def _refer(self, plan: Callable[[LockResolver], Plan[Any]], token: Any, take: Callable[[Any], None]) -> None:
         found = []
 
-        def run(referee: Referee) -> Plan[None]:
-            found.append((yield from plan(referee)))
+        def run(resolver: LockResolver) -> Plan[None]:
+            found.append((yield from plan(resolver)))
 
         def done(_error: str) -> None:
             if found:
@@ -247,7 +247,7 @@ def _subject(question: CheckTxnStatus | Cleanup) -> tuple[bytes, int]:
 
 
 def _as_answer(question: CheckTxnStatus | Cleanup, lock: LockInfo, status: TxnStatusAnswer) -> Any:
-    """The referee's finding as the answer to a client's question. It names no key but that of the question."""
+    """The lock resolver's finding as the answer to a client's question. It names no key but that of the question."""
     key, start_ts = _subject(question)
     if status.lock_ttl:
         status.lock = LockInfo(key, key, start_ts, status.lock_ttl, 0, lock.op)

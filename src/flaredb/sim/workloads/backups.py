@@ -19,8 +19,8 @@ from flaredb.sim.workloads import range_clients
 from flaredb.sim.world import MS, Violation
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.txn.copied_rows import open_rows
-from flaredb.txn.fate import fate_of, settle
 from flaredb.txn.rows import decode_key, decode_lock, decode_version, encode_key
+from flaredb.txn.status_rule import settle, stored_status
 from flaredb.txn.versions import value_of
 from flaredb.txn.view import MemoryRows, View
 
@@ -105,7 +105,7 @@ class SimBackups:
 
         for encoded, row in view.scan("txn-lock", b"", None):
             lock = decode_lock(row)
-            view.apply(settle(encoded, lock, fate_of(lock, rows_of), view))
+            view.apply(settle(encoded, lock, stored_status(lock, rows_of), view))
         found = {}
         for encoded, row in view.scan("txn-latest", b"", None):
             if (head := decode_version(row)).commit_ts:

@@ -197,7 +197,7 @@ class DatabaseClients:
     ) -> Plan[None]:
         """Only the reads of the last run count. Every run appends to the same keys, so a second commit would show."""
         record.reads, record.scans = [], []
-        if not txn.txn.start_ts and self._rng.random() < 0.2:  # a turn has taken the snapshot earlier
+        if not txn.txn.start_ts and self._rng.random() < 0.2:  # retry locks have taken the snapshot earlier
             yield from self._read_unchecked(txn, stems, keys)
         for _ in range(self._rng.randint(1, 2)):
             yield from self._read(txn, record, stems, keys)

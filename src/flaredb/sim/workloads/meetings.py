@@ -17,7 +17,7 @@ from flaredb.client.core.steps import AskStore, Plan, Wait
 from flaredb.client.core.txn import single_calls
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.resolving import old_locks
-from flaredb.client.core.txn.resolving.store_resolver import Referee
+from flaredb.client.core.txn.resolving.store_resolver import LockResolver
 from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.outcomes import NotSent, ResponseLost
@@ -193,7 +193,7 @@ class _Round:
         if who == "destroy":
             key, was_committed = self._rng.choice(self._keys + self._old_keys), self._told is Outcome.DONE
             self._doomed = [key]
-            yield from Referee(core).destroy(key, key + b"\x00")
+            yield from LockResolver(core).destroy(key, key + b"\x00")
             self._is_gone = was_committed
             return
         if who == "rollback":

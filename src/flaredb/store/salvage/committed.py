@@ -1,4 +1,4 @@
-"""The newest committed value of each transactional key in a stopped store. Locks are judged by txn/fate.py.
+"""The newest committed value of each transactional key in a stopped store. Locks are judged by txn/status_rule.py.
 
 The replicas of one store are not of one moment, because each may lag behind its leader. So a transaction that has not
 committed here may have committed elsewhere: only a commit or a rollback decides.
@@ -17,10 +17,10 @@ from flaredb.model.commands import DATA_CFS, TXN_LATEST, TXN_LOCK
 from flaredb.model.notation import readable_key
 from flaredb.model.region import Region
 from flaredb.txn.commands import Op
-from flaredb.txn.fate import Fate, State, fate_of
 from flaredb.txn.rows import LONG_KINDS, Lock, decode_key, decode_lock, decode_version, encode_key, expiry_of, value_key
 from flaredb.txn.span_rows import changed_families, rows_without_spans
 from flaredb.txn.spans import Spans
+from flaredb.txn.status_rule import State, TxnStatus, stored_status
 from flaredb.txn.versions import latest_version, value_of
 from flaredb.txn.view import View
 
@@ -70,10 +70,10 @@ def committed_values(
         stored = {cf: row for _, cf, row in group}
         found = _latest(rows, encoded, stored.get(TXN_LATEST))
         if TXN_LOCK in stored and (lock := decode_lock(stored[TXN_LOCK])).op != Op.LOCK:
-            fate = fate_of(lock, rows_of)
+            status = stored_status(lock, rows_of)
             # Damage can bring back a lock that was removed long ago.
-            if not 0 < fate.commit_ts <= latest_version(rows, encoded).commit_ts:
-                found = _with_lock(rows, found, lock, fate)
+            if not 0 < status.commit_ts <= latest_version(rows, encoded).commit_ts:
+                found = _with_lock(rows, found, lock, status)
         yield found
 
 
@@ -89,18 +89,18 @@ def _long_value(rows: View, encoded: bytes, start_ts: int) -> bytes | None:
     return rows.get("txn-history", value_key(encoded, start_ts))
 
 
-def _with_lock(rows: View, before: Found, lock: Lock, fate: Fate) -> Found:
-    if fate.state is State.ROLLED_BACK:
+def _with_lock(rows: View, before: Found, lock: Lock, status: TxnStatus) -> Found:
+    if status.state is State.ROLLED_BACK:
         return before
     is_delete, value = lock.op == Op.DELETE, None
     if not is_delete:
         value = _long_value(rows, encode_key(before.key), lock.start_ts) if lock.value is None else lock.value
-    if fate.state is State.COMMITTED:
+    if status.state is State.COMMITTED:
         return Found(
             before.key, value, LOST if value is None and not is_delete else "", expires_ms=lock.expires_ms or None
         )
     why = "had not committed as far as this store knew"
-    if fate.missing:
-        why = f"is decided by {readable_key(fate.missing[0])}, which is not in this directory"
+    if status.missing:
+        why = f"is decided by {readable_key(status.missing[0])}, which is not in this directory"
     doubt = f"transaction {lock.start_ts}, which would {'delete' if is_delete else 'write'} it, {why}"
     return before._replace(doubt=doubt, undecided=value, undecided_expires_ms=lock.expires_ms or None)

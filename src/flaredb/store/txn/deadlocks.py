@@ -1,7 +1,7 @@
 """Detects deadlocks between transactions on all stores.
 
 The store that leads the first region is the detector: it knows every wait for a lock, because the other stores report
-when one begins or ends. It answers only if a wait closes a circle. Messages can be lost, and the detector's memory is
+when one begins or ends. It answers only if a wait closes a cycle. Messages can be lost, and the detector's memory is
 lost when the first region changes its leader. Then the waits in a deadlock end by their time limit, and clients repeat
 them.
 """
@@ -68,10 +68,10 @@ def _detector(store: StoreState) -> StoreId | None:
 
 
 def on_waits_begun(store: StoreState, begun: WaitsBegun) -> None:
-    """As the detector, remember new waits, and answer those that close a circle."""
+    """As the detector, remember new waits, and answer those that close a cycle."""
     for wait in begun.waits:
-        if circle := store.waits.add(wait, store.now_ms):
-            _tell(store, DeadlockFound(store.store_id, begun.from_store, circle), on_deadlock)
+        if cycle := store.waits.add(wait, store.now_ms):
+            _tell(store, DeadlockFound(store.store_id, begun.from_store, cycle), on_deadlock)
 
 
 def on_waits_ended(store: StoreState, ended: WaitsEnded) -> None:
@@ -81,8 +81,8 @@ def on_waits_ended(store: StoreState, ended: WaitsEnded) -> None:
 
 
 def on_deadlock(store: StoreState, found: DeadlockFound) -> None:
-    """Refuse the lock whose wait has closed the circle, if it still waits here."""
-    wait = found.circle[-1]
+    """Refuse the lock whose wait has closed the cycle, if it still waits here."""
+    wait = found.cycle[-1]
     encoded = encode_memcomparable(wait.key)
     region = store.region_map.find(encoded)
     peer = store.awake.get(region.id) if region is not None else None
@@ -92,12 +92,12 @@ def on_deadlock(store: StoreState, found: DeadlockFound) -> None:
         if pending.wait is not None and (pending.wait.txn, pending.wait.key) == (wait.txn, wait.key):
             peer.txns.drop(pending)
             store.contention.note_conflict(wait.key, store.now_ms)
-            store.answer(pending.request, PessimisticLockAnswer([_error(found.circle)]))
+            store.answer(pending.request, PessimisticLockAnswer([_error(found.cycle)]))
 
 
-def _error(circle: list[Wait]) -> Deadlock:
-    wait, held = circle[-1], circle[-2]
-    chain = [WaitForEntry(each.txn, each.holder, each.key, key_hash(each.key)) for each in circle]
+def _error(cycle: list[Wait]) -> Deadlock:
+    wait, held = cycle[-1], cycle[-2]
+    chain = [WaitForEntry(each.txn, each.holder, each.key, key_hash(each.key)) for each in cycle]
     return Deadlock(wait.holder, wait.key, key_hash(held.key), chain)
 
 

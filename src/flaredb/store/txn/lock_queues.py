@@ -1,11 +1,11 @@
 """Chooses who gets a lock next, among the transactions that wait for it (ADR 109).
 
-That is the oldest one, unless waiters give up before their turn: then see model/patience.py.
+That is the oldest one, unless waiters give up before their turn: then see model/observed_timeouts.py.
 """
 
 from __future__ import annotations
 
-from flaredb.model.patience import Patience
+from flaredb.model.observed_timeouts import ObservedTimeouts
 from flaredb.store.txn.latches import Pending
 from flaredb.txn.commands import PessimisticLock
 
@@ -32,12 +32,12 @@ def takes_any_version(pending: Pending) -> bool:
 class LockQueues:
     """What one region knows of the waiters for pessimistic locks, beyond their present requests."""
 
-    __slots__ = ("_patience", "_waiters")
+    __slots__ = ("_timeouts", "_waiters")
 
     def __init__(self) -> None:
         self._waiters: dict[int, tuple[bytes, int]] = {}
         """By start_ts: the encoded key at which a transaction waits, and since when."""
-        self._patience: dict[bytes, Patience] = {}
+        self._timeouts: dict[bytes, ObservedTimeouts] = {}
 
     def join(self, start_ts: int, key: bytes, now_ms: int) -> bool:
         """Note that a transaction waits for a lock. False if it has done so before, with an earlier request."""
@@ -56,13 +56,13 @@ class LockQueues:
         """Learn a time limit, if the transaction has given up in a long queue."""
         key, since_ms = self._waiters.pop(start_ts, (b"", 0))
         if len(queues.get(key, ())) > SHORT_QUEUE:
-            if key not in self._patience:
-                self._patience = {each: kept for each, kept in self._patience.items() if each in queues}
-            self._patience.setdefault(key, Patience()).note_limit(now_ms - since_ms, now_ms)
+            if key not in self._timeouts:
+                self._timeouts = {each: kept for each, kept in self._timeouts.items() if each in queues}
+            self._timeouts.setdefault(key, ObservedTimeouts()).note_limit(now_ms - since_ms, now_ms)
 
     def choose(self, key: bytes, queue: list[Pending], now_ms: int) -> Pending:
         """The waiter that is to get the lock. Pre: the queue is not empty, and begins with the oldest transaction."""
-        shortest_ms, patient_ms = self._patience[key].limits_ms(now_ms) if key in self._patience else (0, 0)
+        shortest_ms, patient_ms = self._timeouts[key].limits_ms(now_ms) if key in self._timeouts else (0, 0)
         for pending in queue:
             _, since_ms = self._waiters.get(pending.command.start_ts, (key, now_ms))
             if not shortest_ms // 3 < now_ms - since_ms < patient_ms:

@@ -1,4 +1,4 @@
-"""Hands requests to the server's referee if they cannot be decided by the rows of one region (ADR 47)."""
+"""Hands requests to the server's lock resolver if they cannot be decided by the rows of one region (ADR 47)."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ from flaredb.txn.rows import encode_key
 from flaredb.txn.span_view import with_spans
 
 REFERRALS_MAX = 8
-"""How often one request goes to the referee. Then its client must repeat it."""
+"""How often one request goes to the lock resolver. Then its client must repeat it."""
 
 SEARCH_MS = 30_000
-"""How long a leader notes the writes to a range while the referee searches the cluster's locks."""
+"""How long a leader notes the writes to a range while the lock resolver searches the cluster's locks."""
 
 
 def referral(store: StoreState, region: Region, pending: Pending, asked: TxnWrite) -> InDoubt | StaleCommand | None:
-    """The response that sends a command, which has its latches, to the referee. None: it can be decided here."""
+    """The response that sends a command, which has its latches, to the lock resolver. None: it can be decided here."""
     engine = store.engine
     view = with_spans(engine, pending.spans)
     locks = foreign = [] if asked.access is None else foreign_locks(pending.command, view, asked.access.writable)

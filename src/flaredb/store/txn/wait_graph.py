@@ -1,4 +1,4 @@
-"""Finds circles of transactions that wait for each other, and so would wait for ever."""
+"""Finds cycles of transactions that wait for each other, and so would wait for ever."""
 
 from __future__ import annotations
 
@@ -26,11 +26,11 @@ class WaitGraph:
         return len(self._until_ms)
 
     def add(self, wait: Wait, now_ms: int) -> list[Wait]:
-        """Remember a wait that begins, unless it would close a circle: then return that, ending with ``wait``."""
+        """Remember a wait that begins, unless it would close a cycle: then return that, ending with ``wait``."""
         self._expire(now_ms)
-        circle = self._path(wait.holder, wait.txn)
-        if circle:
-            return [*circle, wait]
+        cycle = self._path(wait.holder, wait.txn)
+        if cycle:
+            return [*cycle, wait]
         if len(self._until_ms) < EDGES_MAX:
             self.remove(wait)
             self._waits.setdefault(wait.txn, {})[wait.holder] = wait

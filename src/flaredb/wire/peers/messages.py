@@ -132,9 +132,9 @@ class WaitsEnded(ExtraMessage):
 
 
 class DeadlockFound(ExtraMessage):
-    """The detector's answer to a wait that closes a circle. That wait is the last one."""
+    """The detector's answer to a wait that closes a cycle. That wait is the last one."""
 
-    circle: list[Wait]
+    cycle: list[Wait]
 
 
 # ------------------------------------------------ between the replicas of a region

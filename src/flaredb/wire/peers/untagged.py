@@ -119,7 +119,7 @@ ENCODERS: dict[type[ExtraMessage], Callable[[Any], RaftEnvelope]] = {
     ProbeHop: _probe,
     WaitsBegun: lambda it: _for_store(it, MessageType.MsgHup, _BEGUN, it.waits),
     WaitsEnded: lambda it: _for_store(it, MessageType.MsgHup, _ENDED, it.waits),
-    DeadlockFound: lambda it: _for_store(it, MessageType.MsgHup, _DEADLOCK, it.circle),
+    DeadlockFound: lambda it: _for_store(it, MessageType.MsgHup, _DEADLOCK, it.cycle),
     TombstoneNotice: lambda it: _for_replica(it, Message(), is_tombstone=True),
     MergeNotice: lambda it: _for_replica(it, Message(index=it.target_id, commit=it.target_version), is_tombstone=True),
     FillingNotice: lambda it: _for_replica(it, Message(_NOTICE, term=it.term, reject=it.is_filling)),

@@ -1,4 +1,4 @@
-"""Where features of transactions meet: locks, turns, validation, expiry, and requests that arrive late."""
+"""Where features of transactions meet: locks, retry locks, validation, expiry, and requests that arrive late."""
 
 import contextlib
 import time
@@ -87,7 +87,7 @@ def test_a_failed_insert_counts_as_a_read(world, pessimistic):
 
 @pytest.mark.parametrize("pessimistic", [False, True])
 @pytest.mark.parametrize("read", [lambda txn: txn.get(b"hot"), lambda txn: txn.count(prefix=b"hot")])
-def test_a_turn_keeps_no_value_from_expiring(world, pessimistic, read):
+def test_retry_locks_keep_no_value_from_expiring(world, pessimistic, read):
     attempts = []
 
     def work(txn):

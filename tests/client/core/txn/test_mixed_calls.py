@@ -107,7 +107,7 @@ def run_one(seed, isolation, pessimistic):
         results[:] = [[*each[0], *each[1]] if isinstance(each, tuple) else each for each in results]
         txn.put(b"~", b"")
         if losses:
-            raise ConflictError("so that it takes its turn", key=losses.pop())
+            raise ConflictError("so that it takes retry locks", key=losses.pop())
 
     db.run_transaction(work, pessimistic=pessimistic, isolation=isolation)
     assert results == [on_dict(rows, *call) for call in calls], (seed, calls)

@@ -168,7 +168,7 @@ def test_recipes_and_tables_are_told_that_its_keys_are_written():
         assert [txn.join().has_written(key) for key in (b"a", b"r/05")] == [False, True]
 
 
-def test_it_gives_way_to_a_younger_writer_and_then_takes_its_turn():
+def test_it_gives_way_to_a_younger_writer_and_then_takes_retry_locks():
     db = filled()
     modes, younger = [], []
 
@@ -267,8 +267,8 @@ def test_with_snapshot_isolation_a_scan_that_begins_during_the_call_loses_no_upd
     assert not locks_in(db.store)
 
 
-def test_over_many_regions_it_begins_with_its_turn(monkeypatch):
-    monkeypatch.setattr("flaredb.client.core.txn.commit.retries.REGIONS_BEFORE_TURN", 0)
+def test_over_many_regions_it_begins_with_retry_locks(monkeypatch):
+    monkeypatch.setattr("flaredb.client.core.txn.commit.retries.REGIONS_BEFORE_LOCKING", 0)
     db = filled()
     commands = recorded(db)
     db.delete_range(prefix=b"r/")

@@ -1,4 +1,4 @@
-"""Range deletes and turns on real processes: over many regions, beside writers, and in the stores' queues."""
+"""Range deletes and retry locks on real processes: over many regions, beside writers, and in the stores' queues."""
 
 import asyncio
 import threading
@@ -66,9 +66,9 @@ def beside(*calls):
             each.result()
 
 
-@pytest.mark.parametrize("regions_before_turn", [2, 16])
-def test_a_range_delete_is_atomic_beside_writers_over_several_regions(db, monkeypatch, regions_before_turn):
-    monkeypatch.setattr("flaredb.client.core.txn.commit.retries.REGIONS_BEFORE_TURN", regions_before_turn)
+@pytest.mark.parametrize("regions_before_locking", [2, 16])
+def test_a_range_delete_is_atomic_beside_writers_over_several_regions(db, monkeypatch, regions_before_locking):
+    monkeypatch.setattr("flaredb.client.core.txn.commit.retries.REGIONS_BEFORE_LOCKING", regions_before_locking)
 
     def write_pair(number):
         db.put_many({b"1/pair/%06d" % number: b"", b"4/pair/%06d" % number: b""})
@@ -94,7 +94,7 @@ def test_a_range_delete_follows_a_split_that_its_client_has_not_seen(cluster, db
 
 @pytest.mark.parametrize("pessimistic", [False, True])
 @pytest.mark.parametrize("read", ["scan", "get_many"])
-def test_readers_of_many_rows_and_their_writers_all_get_their_turn(db, read, pessimistic):
+def test_readers_of_many_rows_and_their_writers_all_commit(db, read, pessimistic):
     def total(txn):
         values = txn.get_many(KEYS) if read == "get_many" else [value for _, value in txn.scan(b"1", b"5")]
         txn.put(b"total", b"%d" % sum(map(int, values)))
@@ -136,7 +136,7 @@ def test_no_worker_of_a_queue_starves(db, pessimistic):
 
 @pytest.mark.parametrize("isolation", ["serializable", "snapshot"])
 @conflicts_with_itself
-def test_a_turn_on_the_head_of_a_range_leaves_later_regions_alone(db, isolation):
+def test_retry_locks_on_the_head_of_a_range_leave_later_regions_alone(db, isolation):
     attempts = []
 
     def take(txn):

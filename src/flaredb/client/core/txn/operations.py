@@ -28,7 +28,7 @@ from flaredb.client.core.retry import refused
 from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.steps import Immediate, Plan, T
 from flaredb.client.core.txn import range_deletes
-from flaredb.client.core.txn.admission.limiter import Ticket
+from flaredb.client.core.txn.admission.limiter import Permit
 from flaredb.client.core.txn.admission.permits import admit_part
 from flaredb.client.core.txn.cluster.expiry import expiry_of, expiry_read, require_expiry, seconds_left
 from flaredb.client.core.txn.commit import stages
@@ -40,7 +40,7 @@ from flaredb.client.core.txn.locking.pessimistic import leave_long_queue, lock_k
 from flaredb.client.core.txn.locking.range_locks import protect_reading, protect_scan
 from flaredb.client.core.txn.reads import cached_reads, cursors, tallies
 from flaredb.client.core.txn.reads.cursors import TxnCursor, open_cursor
-from flaredb.client.core.txn.reads.past import Moment, past_timestamp
+from flaredb.client.core.txn.reads.past import UnixTime, past_timestamp
 from flaredb.client.core.txn.reads.unchecked import UncheckedState
 from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.core.txn.state.adds import ScannedAdds, Summing, decimal_sum
@@ -64,7 +64,7 @@ class TxnOperations:
     _timeout_ms: int | None = None
     """Of one call that has its own."""
 
-    ticket: Ticket | None = None
+    permit: Permit | None = None
     """Set if the transaction needs admission."""
 
     def __init__(
@@ -73,7 +73,7 @@ class TxnOperations:
         is_pessimistic: bool,
         timeout: Timeout,
         limit: Deadline | None = None,
-        past_ts: Moment | int | None = None,
+        past_ts: UnixTime | int | None = None,
         is_serializable: bool = False,
         retries: RetryPolicy | None = None,
         has_cache: bool = True,
@@ -122,24 +122,24 @@ class TxnOperations:
 
     def admitted(self, plan: Plan[T], timeout: Timeout = None) -> Plan[T]:
         """One of its plans, behind the transaction's admission if it needs that."""
-        ticket, txn = self.ticket, self.txn
-        if ticket is None or ticket.is_over or type(plan) is Immediate or not self.is_open:
+        permit, txn = self.permit, self.txn
+        if permit is None or permit.is_over or type(plan) is Immediate or not self.is_open:
             return plan
-        if ticket.lane is None and txn.limit is None:
-            ticket.arrived_ms = self.core.now_ms()
+        if permit.limiter is None and txn.limit is None:
+            permit.arrived_ms = self.core.now_ms()
         due_ms = txn.limit.ms if txn.limit and timeout is None else self.for_call(None, timeout)._deadline_ms()
-        return admit_part(self.core, ticket, plan, due_ms, txn)
+        return admit_part(self.core, permit, plan, due_ms, txn)
 
     def _deadline_ms(self) -> int:
-        waited_ms = 0 if self.ticket is None else self.ticket.take_wait_ms()
+        waited_ms = 0 if self.permit is None else self.permit.take_wait_ms()
         return self.txn.deadline_ms(self.core.now_ms() - waited_ms, self._timeout_ms)
 
     def _deadline(self) -> Deadline:
         """The same for a call that reads ranges."""
         txn, own_ms = self.txn, self._timeout_ms
         deadline = Deadline(self.core.now_ms, own_ms or txn.timeout_ms, own_ms is not None, txn.limit)
-        if self.ticket is not None:
-            deadline.spend(self.ticket.take_wait_ms())
+        if self.permit is not None:
+            deadline.spend(self.permit.take_wait_ms())
         return deadline
 
     # ------------------------------------------------------------ reads
@@ -601,7 +601,7 @@ class TxnOperations:
         """
         yield from self._view(self._deadline_ms())
 
-    def _open_past(self, at: Moment | int, deadline_ms: int) -> Plan[None]:
+    def _open_past(self, at: UnixTime | int, deadline_ms: int) -> Plan[None]:
         txn = self.txn
         yield from self._begin(deadline_ms)
         txn.fix_view(ReadView(past_timestamp(at, txn.attempt.start_ts, self.core.local.pd_news.offset)))
@@ -617,7 +617,7 @@ class TxnOperations:
         """Give all writes and locks up."""
         self.leave()  # in case the caller is interrupted before the plan runs
         plan = stages.roll_back(self.core, self.txn, self._retries)
-        return self.admitted(plan) if self.ticket is not None and self.ticket.is_admitted else plan
+        return self.admitted(plan) if self.permit is not None and self.permit.is_admitted else plan
 
     def withdraw(self) -> Plan[None]:
         """Let a commit whose caller has left stop waiting for an overloaded key."""

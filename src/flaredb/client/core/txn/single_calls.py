@@ -24,7 +24,7 @@ from flaredb.client.core.results import RangeSize, Row, SwapResult
 from flaredb.client.core.scan_spec import KEYS_ONLY, ScanSpec
 from flaredb.client.core.scans import Paged
 from flaredb.client.core.steps import Plan, T
-from flaredb.client.core.txn.admission.permits import SCAN, admit_call, kind_of, new_ticket
+from flaredb.client.core.txn.admission.permits import SCAN, admit_call, kind_of, new_permit
 from flaredb.client.core.txn.cluster.features import probe_features
 from flaredb.client.core.txn.commit import stages
 from flaredb.client.core.txn.commit.outside_writes import outside_call
@@ -276,7 +276,7 @@ def once(core: TxnCore, call: Call[T], timeout: Timeout, retries: RetryPolicy | 
 def repeated(core: TxnCore, call: Call[T], timeout: Timeout, then_locks: bool = True) -> Plan[T]:
     """Run a call that writes what depends on its reads, again after each conflict.
 
-    ``then_locks``: attempts after the first are pessimistic, so that the callers on a hot key take turns.
+    ``then_locks``: attempts after the first are pessimistic, so that the callers on a hot key queue.
     """
     return _Call(core, call, timeout, then_locks).run()
 
@@ -365,7 +365,7 @@ class _Scanning:
 
     def require_admission(self) -> None:
         """Let the first page wait under overload."""
-        self._operations.ticket = new_ticket(self._operations.core, SCAN)
+        self._operations.permit = new_permit(self._operations.core, SCAN)
 
     def close(self) -> None:
         """Give the snapshot up."""

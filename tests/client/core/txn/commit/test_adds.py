@@ -282,13 +282,13 @@ def test_a_commit_gives_its_counters_up_to_end_a_deadlock(is_own_key):
         counting.add(b"a")
         counting.add(b"b")
 
-        def close_the_circle(command):
+        def close_the_cycle(command):
             if isinstance(command, PessimisticLock) and command.mutations[0].key == b"b" and not is_waiting.is_set():
                 is_waiting.set()
                 pool.submit(lambda: (holder.put(b"a", b"20"), holder.commit()))
                 eventually(lambda: holder.start_ts in store._txns._waits)
 
-        store.before = close_the_circle
+        store.before = close_the_cycle
         if is_own_key:
             with pytest.raises(DeadlockError):
                 counting.commit()

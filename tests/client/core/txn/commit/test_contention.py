@@ -32,12 +32,12 @@ def locks_in(store: MemoryStore) -> list[Any]:
 
 
 @pytest.fixture(autouse=True)
-def long_turns(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("flaredb.client.core.txn.commit.retries.TURN_MS_MIN", 20_000)
+def long_retry_locks(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("flaredb.client.core.txn.commit.retries.RETRY_LOCK_MS_MIN", 20_000)
 
 
 @pytest.mark.parametrize("pessimistic", [False, True])
-def test_a_transaction_that_keeps_losing_takes_its_turn(pessimistic: bool) -> None:
+def test_a_transaction_that_keeps_losing_takes_retry_locks(pessimistic: bool) -> None:
     store = MemoryStore()
     db, other = MemoryClient(store), MemoryClient(store)
     overtaken = []
@@ -53,7 +53,7 @@ def test_a_transaction_that_keeps_losing_takes_its_turn(pessimistic: bool) -> No
     assert not locks_in(store)
 
 
-def test_a_turn_on_one_key_loses_no_update_of_another() -> None:
+def test_a_retry_lock_on_one_key_loses_no_update_of_another() -> None:
     store = MemoryStore()
     db, other = MemoryClient(store), MemoryClient(store)
     victims = [b"a", b"a", b"b"]
@@ -70,7 +70,7 @@ def test_a_turn_on_one_key_loses_no_update_of_another() -> None:
     assert not locks_in(store)
 
 
-def test_a_turn_is_also_on_the_keys_that_each_attempt_writes() -> None:
+def test_retry_locks_are_also_on_the_keys_that_each_attempt_writes() -> None:
     store = MemoryStore()
     db, other = MemoryClient(store), MemoryClient(store)
     overtaken: list[bool] = []
@@ -86,7 +86,7 @@ def test_a_turn_is_also_on_the_keys_that_each_attempt_writes() -> None:
     assert overtaken == [True, True, False]
 
 
-def test_writes_that_depend_on_no_read_take_their_turn() -> None:
+def test_writes_that_depend_on_no_read_take_retry_locks() -> None:
     store = Interrupted()
     db, other = MemoryClient(store), MemoryClient(store)
     overtaken = []

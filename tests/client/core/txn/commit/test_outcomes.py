@@ -115,7 +115,7 @@ KINDS = {
     "pessimistic range delete": (block(PUT, CLEAR, pessimistic=True), BOTH | EMPTIED, {}),
     "renewed ttl": (at_prewrites(1, stall, block(("put_many", BOTH, 100))), BOTH, TWO_PHASES),
     "adds": (block(("add", b"a", 1), ("add", b"z", 1)), BOTH, {}),
-    "turn": (at_prewrites(2, overtake, block(PUT)), BOTH, {}),
+    "retry locks": (at_prewrites(2, overtake, block(PUT)), BOTH, {}),
     "wait for a range lock": (behind_a_count(block(READ, PUT)), BOTH, {}),
     "single call again": (on_older_stores(at_prewrites(1, overtake, increment)), ONE, {}),
     "run_transaction": (
@@ -124,17 +124,17 @@ KINDS = {
         {},
     ),
 }
-FATES = ("answered", "not sent", "lost", "applied", "applied late")
+DELIVERIES = ("answered", "not sent", "lost", "applied", "applied late")
 """What becomes of the requests that are under way when the commit is stopped."""
 
 
 class Case:
     """One commit, stopped at request number ``at``. The response to request ``lost_at`` was lost before that."""
 
-    def __init__(self, kind, stop, fate, at, lost_at):
+    def __init__(self, kind, stop, delivery, at, lost_at):
         make, changes, options = KINDS[kind]
         self.after = {key: value for key, value in (BEFORE | changes).items() if value is not None}
-        self.stop, self.fate, self.at, self.lost_at = stop, fate, at, lost_at
+        self.stop, self.delivery, self.at, self.lost_at = stop, delivery, at, lost_at
         self.served, self.under_way, self.late = [], 0, []
         self.client = client = Stepped(**options)
         client.write(BEFORE)
@@ -154,18 +154,18 @@ class Case:
             client.script.now_ms += 5_000 * (self.stop == "timeout")
             if self.stop == "cancel":
                 self.answer.cancel()
-        fate = "applied" if number == self.lost_at else "answered"
+        delivery = "applied" if number == self.lost_at else "answered"
         if self.at <= number < self.at + self.under_way:
-            fate = self.fate
+            delivery = self.delivery
         elif number > self.at and self.stop == "timeout":
-            fate = "not sent"
-        if fate == "answered":
+            delivery = "not sent"
+        if delivery == "answered":
             return client.apply(step)
-        if fate == "not sent" or not is_command:
+        if delivery == "not sent" or not is_command:
             return NotSent("away") if is_command else NotSent("away", Cause.PD_UNREACHABLE)
-        if fate == "applied":
+        if delivery == "applied":
             client.apply(step)
-        elif fate == "applied late":
+        elif delivery == "applied late":
             self.late.append(deepcopy(step))
         return LOST
 
@@ -177,17 +177,17 @@ class Case:
         return "committed" if error is None else "unknown" if error.undetermined else "failed"
 
 
-def check(kind, stop, fate, at, lost_at=None):
+def check(kind, stop, delivery, at, lost_at=None):
     """Returns what the caller was told."""
-    case = Case(kind, stop, fate, at, lost_at)
+    case = Case(kind, stop, delivery, at, lost_at)
     told, client = case.told(), case.client
-    about = fate, at, lost_at, told, case.answer
-    if stop == "cancel" and fate != "applied late":
+    about = delivery, at, lost_at, told, case.answer
+    if stop == "cancel" and delivery != "applied late":
         client.serve_for(1_500)
         assert not client.locks(), about
     client.script.now_ms += 25_000
     assert client.stored() in {"committed": [case.after], "failed": [BEFORE]}.get(told, [BEFORE, case.after]), about
-    if fate in ("answered", "not sent") and lost_at is None:
+    if delivery in ("answered", "not sent") and lost_at is None:
         assert told != "unknown", f"no response was lost: {about}"
     return told
 
@@ -200,7 +200,7 @@ def requests_of(kind):
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("stop", quick_first(1, ["timeout", "close", "cancel"]))
 def test_a_commit_that_is_stopped_tells_the_truth(kind, stop):
-    told = {check(kind, stop, fate, at) for at in range(len(requests_of(kind)) + 1) for fate in FATES}
+    told = {check(kind, stop, delivery, at) for at in range(len(requests_of(kind)) + 1) for delivery in DELIVERIES}
     assert told == ({"nothing", "committed"} if stop == "cancel" else {"failed", "unknown", "committed"})
 
 
@@ -208,7 +208,10 @@ def test_a_commit_that_is_stopped_tells_the_truth(kind, stop):
 @pytest.mark.parametrize(("kind", "stop"), list(product(KINDS, ["close", "timeout"])))
 def test_a_commit_that_is_stopped_soon_after_a_lost_response_tells_the_truth(kind, stop):
     deciding = [at for at, command in enumerate(requests_of(kind)) if isinstance(command, Prewrite | Commit)]
-    told = {check(kind, stop, fate, at + later, at) for at, later, fate in product(deciding, range(1, 5), FATES)}
+    told = {
+        check(kind, stop, delivery, at + later, at)
+        for at, later, delivery in product(deciding, range(1, 5), DELIVERIES)
+    }
     assert told >= {"unknown", "committed"}
 
 

@@ -104,7 +104,7 @@ def test_the_last_error_names_the_cause(db, pessimistic):
 
 
 @pytest.mark.thorough
-def test_a_write_that_outlasts_the_lock_of_a_turn_is_noticed(db):
+def test_a_write_that_outlasts_a_retry_lock_is_noticed(db):
     runs = []
 
     def work(txn):

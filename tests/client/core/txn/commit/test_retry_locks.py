@@ -1,4 +1,4 @@
-"""Ranges that a transaction protects, when it takes its turn or is pessimistic. The rows are in memory."""
+"""Ranges that a transaction protects, when it takes retry locks or is pessimistic. The rows are in memory."""
 
 import asyncio
 import gc
@@ -26,7 +26,7 @@ KEYS = [b"r/%03d" % number for number in range(100)]
 
 @pytest.fixture
 def db(monkeypatch):
-    monkeypatch.setattr(retries, "TURN_MS_MIN", 20_000)
+    monkeypatch.setattr(retries, "RETRY_LOCK_MS_MIN", 20_000)
     db = MemoryDatabase(Interrupted())
     db.put_many(dict.fromkeys(KEYS, b"0"))
     yield db
@@ -68,7 +68,7 @@ def test_it_protects_what_it_loses_on(db, read):
 
 @pytest.mark.parametrize("isolation", ["serializable", "snapshot"])
 @pytest.mark.parametrize("reverse", [False, True])
-def test_a_turn_follows_the_head_of_a_queue(db, isolation, reverse):
+def test_retry_locks_follow_the_head_of_a_queue(db, isolation, reverse):
     overtaken = []
 
     def take(txn):
@@ -81,7 +81,7 @@ def test_a_turn_follows_the_head_of_a_queue(db, isolation, reverse):
     assert db.count() == 97
 
 
-def test_a_turn_leaves_a_range_alone_that_it_has_not_lost_on(db):
+def test_retry_locks_leave_a_range_alone_that_it_has_not_lost_on(db):
     overtaken = []
 
     def work(txn):
@@ -94,7 +94,7 @@ def test_a_turn_leaves_a_range_alone_that_it_has_not_lost_on(db):
     assert overtaken == [(True, True), (True, True), (False, True)]
 
 
-def test_the_delete_of_a_small_range_takes_its_turn(db):
+def test_the_delete_of_a_small_range_takes_retry_locks(db):
     overtaken = []
 
     def insert(command):
@@ -108,7 +108,7 @@ def test_the_delete_of_a_small_range_takes_its_turn(db):
     assert db.count() == 0
 
 
-def test_a_slow_transaction_takes_its_turn_while_it_has_time_and_keeps_it(monkeypatch):
+def test_a_slow_transaction_takes_retry_locks_while_it_has_time_and_keeps_them(monkeypatch):
     clock = Clock()
     monkeypatch.setattr("flaredb.client.driver.now_ms", lambda: int(clock() * 1000))
     db = MemoryDatabase(MemoryStore(clock))
@@ -125,7 +125,7 @@ def test_a_slow_transaction_takes_its_turn_while_it_has_time_and_keeps_it(monkey
 
 
 @conflicts_with_itself
-def test_a_turn_that_hangs_lapses_and_its_reads_are_still_checked():
+def test_the_locks_of_a_retry_that_hangs_lapse_and_its_reads_are_still_checked():
     clock = Clock()
     db = MemoryDatabase(MemoryStore(clock))
     counts = []
@@ -142,7 +142,7 @@ def test_a_turn_that_hangs_lapses_and_its_reads_are_still_checked():
     assert (counts, db.get(b"count")) == ([0, 1, 2, 3], b"3")
 
 
-def test_without_range_locks_a_turn_is_on_keys(db):
+def test_without_range_locks_retry_locks_are_on_keys(db):
     db.store.before = lambda command: PessimisticLockAnswer([Abort("no")]) if isinstance(command, LockRange) else None
     overtaken = []
 
@@ -158,7 +158,7 @@ def test_without_range_locks_a_turn_is_on_keys(db):
 @pytest.mark.thorough
 @pytest.mark.parametrize("scans", [0, 1, 25, 50])
 @pytest.mark.parametrize("escalates", [False, True])
-def test_a_turn_leaves_the_keys_between_its_own_alone(db, scans, escalates, monkeypatch):
+def test_retry_locks_leave_the_keys_between_them_alone(db, scans, escalates, monkeypatch):
     monkeypatch.setattr(retry_locks, "EXACT_KEYS_MAX", 50 if escalates else 51)
     used, attempts, sent = KEYS[::2], [], []
     db.store.before = sent.append
@@ -178,7 +178,7 @@ def test_a_turn_leaves_the_keys_between_its_own_alone(db, scans, escalates, monk
     assert escalates or [type(each) for each in sent].count(PessimisticLock) <= 6
 
 
-def test_a_turn_on_many_keys_locks_those_that_it_may_write(db):
+def test_a_retry_on_many_keys_locks_those_that_it_may_write(db):
     attempts = []
 
     def deny(command):

@@ -182,7 +182,7 @@ def test_an_insert_across_regions_finds_an_existing_row_without_a_read(holder):
 
 
 @pytest.mark.parametrize("lost_on", [[b"row1", b"row2", b"row3"], [KEY, b"row1"]], ids=["three rows", "key and row"])
-def test_a_writer_that_takes_its_turn_does_not_wait_for_leases(holder, lost_on):
+def test_a_writer_that_takes_retry_locks_does_not_wait_for_leases(holder, lost_on):
     writer, losses = Stepped(holder), list(lost_on)
 
     def work(txn):

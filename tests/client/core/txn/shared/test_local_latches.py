@@ -130,7 +130,7 @@ def test_a_place_that_is_not_used_is_given_up(client, end):
 def test_one_that_waits_for_the_lock_of_a_range_holds_nobody_up(client):
     """Workers at the head of a queue all lose on one key, and each would wait HOLD_MS for the one before it."""
     repeats = client.policy()
-    while not repeats.needs_turn:
+    while not repeats.needs_locks:
         loser = client.increment(b"a", repeats=repeats)
         loser.txn.scanned.append((b"a", b"b"))
         client.do(client.increment(b"a", pessimistic=True).commit())
@@ -138,7 +138,7 @@ def test_one_that_waits_for_the_lock_of_a_range_holds_nobody_up(client):
             client.do(loser.commit())
         client.do(repeats.pause(client.txn_core, loser.txn, caught.value))
     newcomer, again = client.increment(b"a"), client.increment(repeats=repeats)
-    client.run(repeats.take_turn(client.txn_core, again.txn))
+    client.run(repeats.take_locks(client.txn_core, again.txn))
     client.asked.clear()  # the stores let it wait
     client.do(newcomer.commit())
 

@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import Callable, Hashable
 from operator import attrgetter
 
-from flaredb.model.patience import Patience
+from flaredb.model.observed_timeouts import ObservedTimeouts
 
 FIRST_LIMIT = 128
 GROWTH = 1.5
@@ -31,15 +31,15 @@ QUEUED_MS = 2_000
 CANCELLATIONS_MS = 10_000
 
 PAUSE_MS_MAX = 2_000
-"""A lane that is down to one call pauses if stores keep refusing it, because refusals cost them time too."""
+"""A limiter that is down to one call pauses if stores keep refusing it, because refusals cost them time too."""
 
 _DUE = attrgetter("due_ms")
 
 
-class Ticket:
+class Permit:
     """One call or transaction, from its arrival to its end."""
 
-    lane: Lane | None = None
+    limiter: ConcurrencyLimiter | None = None
     key: bytes | None = None
     due_ms = admitted_ms = waited_ms = 0
     is_admitted = is_over = False
@@ -81,19 +81,19 @@ class Ticket:
 
     def end_plan(self, is_last: bool) -> None:
         """Note that a plan has ended."""
-        if (lane := self.lane) is None or not self.running_plans:
+        if (limiter := self.limiter) is None or not self.running_plans:
             return
-        lane.notice_departure(self)
+        limiter.notice_departure(self)
         self.running_plans -= 1
         self.is_given_up = bool
         if not self.running_plans:
-            self.busy_ms += lane.now_ms()
+            self.busy_ms += limiter.now_ms()
         if is_last and not self.is_over:
             self.is_over = True
-            lane.release(self)
+            limiter.release(self)
 
 
-class Lane:
+class ConcurrencyLimiter:
     """The calls of one kind that have similar time limits. Use it on one thread."""
 
     def __init__(
@@ -104,12 +104,12 @@ class Lane:
         self.now_ms, self._limit_ms, self._on_room = now_ms, limit_ms, on_room
         self.owner = owner
         self.limit = float(FIRST_LIMIT)
-        self.patience = Patience()
-        self.cancellations = Patience(CANCELLATIONS_MS)
+        self.timeouts = ObservedTimeouts()
+        self.cancellations = ObservedTimeouts(CANCELLATIONS_MS)
         """Kept for longer, or a client with few calls would let stores serve many of them too late."""
-        self.running: dict[Ticket, None] = {}
-        self._waiting: deque[Ticket] = deque()
-        self._passed: deque[Ticket] = deque()
+        self.running: dict[Permit, None] = {}
+        self._waiting: deque[Permit] = deque()
+        self._passed: deque[Permit] = deque()
         """Those whose callers are probably about to cancel them. Both queues are in the order of the deadlines."""
 
         self.on_close: dict[object, Callable[[], None]] = {}
@@ -130,36 +130,36 @@ class Lane:
     @property
     def is_strained(self) -> bool:
         """True if calls come close to taking too long."""
-        return self._lateness > 0.5 or self.patience.limits_ms(self.now_ms())[0] > 0
+        return self._lateness > 0.5 or self.timeouts.limits_ms(self.now_ms())[0] > 0
 
     def _target_ms(self, now_ms: int, plans: int = 1) -> float:
-        limit_ms = min(self._limit_ms, self.patience.limits_ms(now_ms)[0] or self._limit_ms)
+        limit_ms = min(self._limit_ms, self.timeouts.limits_ms(now_ms)[0] or self._limit_ms)
         return min(max(limit_ms * TIME_SHARE, TARGET_MS_MIN), self._target_ms_max * max(plans / 4, 1))
 
     # ------------------------------------------------------------ the queue
 
-    def join(self, ticket: Ticket, due_ms: int) -> None:
+    def join(self, permit: Permit, due_ms: int) -> None:
         """Admit a call, or queue it."""
         self.used_ms = now_ms = self.now_ms()
-        ticket.lane, ticket.due_ms, ticket.has_left = self, due_ms, False
+        permit.limiter, permit.due_ms, permit.has_left = self, due_ms, False
         if len(self.running) + 1 <= self.limit and not self.waiting and self._paused_until_ms <= now_ms < due_ms:
-            self._admit(ticket, now_ms)
+            self._admit(permit, now_ms)
         else:
-            _insert(self._waiting, ticket)
+            _insert(self._waiting, permit)
 
     def advance(self) -> None:
         """Refuse the calls that cannot finish any more, and admit others while there is room."""
         now_ms, waiting, passed = self.now_ms(), self._waiting, self._passed
-        shortest_ms, patient_ms = self.patience.limits_ms(now_ms)
+        shortest_ms, patient_ms = self.timeouts.limits_ms(now_ms)
         if shortest_ms:
             needed_ms = min(2 * self._duration_ms, shortest_ms * 0.8)
         else:  # it may be a burst that just fits
             needed_ms = min(self._duration_ms, self._target_ms(now_ms)) / 2
         for queue in waiting, passed:
             while queue and queue[0].due_ms - now_ms <= needed_ms:
-                ticket = queue.popleft()
-                self.note_refusal(ticket)
-                _tell(ticket, False)
+                permit = queue.popleft()
+                self.note_refusal(permit)
+                _tell(permit, False)
         while (waiting or passed) and len(self.running) + 1 <= self.limit and now_ms >= self._paused_until_ms:
             if passed and now_ms - passed[0].arrived_ms >= patient_ms:
                 self._admit(passed.popleft(), now_ms)
@@ -170,36 +170,36 @@ class Lane:
             else:
                 self._admit(waiting.popleft(), now_ms)
 
-    def _admit(self, ticket: Ticket, now_ms: int) -> None:
-        if not self.notice_departure(ticket):
-            self.running[ticket] = None
-            ticket.is_admitted, ticket.admitted_ms, ticket.peers = True, now_ms, len(self.running)
-        _tell(ticket, ticket.is_admitted)
+    def _admit(self, permit: Permit, now_ms: int) -> None:
+        if not self.notice_departure(permit):
+            self.running[permit] = None
+            permit.is_admitted, permit.admitted_ms, permit.peers = True, now_ms, len(self.running)
+        _tell(permit, permit.is_admitted)
 
-    def note_refusal(self, ticket: Ticket) -> None:
+    def note_refusal(self, permit: Permit) -> None:
         """Learn from a call whose time is too short."""
-        if not self.notice_departure(ticket):
-            self.patience.note_limit(ticket.due_ms - ticket.arrived_ms, self.now_ms())
+        if not self.notice_departure(permit):
+            self.timeouts.note_limit(permit.due_ms - permit.arrived_ms, self.now_ms())
 
-    def notice_departure(self, ticket: Ticket) -> bool:
+    def notice_departure(self, permit: Permit) -> bool:
         """True if a call's caller has left. The first time, its age counts as a time limit."""
-        if not ticket.has_left and ticket.is_given_up():
-            ticket.has_left, now_ms = True, self.now_ms()
-            self.patience.note_limit(now_ms - ticket.arrived_ms, now_ms)
-            self.cancellations.note_limit(now_ms - ticket.arrived_ms, now_ms)
-        return ticket.has_left
+        if not permit.has_left and permit.is_given_up():
+            permit.has_left, now_ms = True, self.now_ms()
+            self.timeouts.note_limit(now_ms - permit.arrived_ms, now_ms)
+            self.cancellations.note_limit(now_ms - permit.arrived_ms, now_ms)
+        return permit.has_left
 
     def drop_departed(self) -> None:
         """Look for callers that have left."""
-        for ticket in list(self.running):
-            self.notice_departure(ticket)
+        for permit in list(self.running):
+            self.notice_departure(permit)
         for queue in self._waiting, self._passed:
             if gone := [each for each in queue if each.is_given_up() and self.notice_departure(each)]:
                 kept = [each for each in queue if not each.has_left]
                 queue.clear()
                 queue.extend(kept)
-                for ticket in gone:
-                    _tell(ticket, False)
+                for permit in gone:
+                    _tell(permit, False)
 
     def close(self) -> None:
         """Refuse all calls that wait."""
@@ -226,42 +226,42 @@ class Lane:
         while self.running and now_ms - (oldest := next(iter(self.running))).admitted_ms > 8 * target_ms:
             del self.running[oldest]  # it may be waiting for one of those behind it, or may never be ended
 
-    def release(self, ticket: Ticket) -> None:
+    def release(self, permit: Permit) -> None:
         """Learn from a call that has ended, and free its place."""
         self.used_ms = now_ms = self.now_ms()
-        self.running.pop(ticket, None)
-        if ticket.has_queued is not None:
-            self._queued, self._queued_ms = self._queued + 1 if ticket.has_queued else 0, now_ms
-        busy_ms = max(ticket.busy_ms + (now_ms if ticket.running_plans else 0), 1)
-        if self._is_saturated and busy_ms >= ticket.due_ms - ticket.admitted_ms and ticket.has_queued is None:
-            self.note_refusal(ticket)
-        lateness = busy_ms / self._target_ms(now_ms, ticket.plans)
+        self.running.pop(permit, None)
+        if permit.has_queued is not None:
+            self._queued, self._queued_ms = self._queued + 1 if permit.has_queued else 0, now_ms
+        busy_ms = max(permit.busy_ms + (now_ms if permit.running_plans else 0), 1)
+        if self._is_saturated and busy_ms >= permit.due_ms - permit.admitted_ms and permit.has_queued is None:
+            self.note_refusal(permit)
+        lateness = busy_ms / self._target_ms(now_ms, permit.plans)
         self._samples += 1
         weight = 1 / min(self._samples, max(self._peers, 4))
-        self._lateness += (max(lateness, 2 * ticket.is_refused) - self._lateness) * weight
-        self._duration_ms += (now_ms - ticket.admitted_ms - self._duration_ms) * weight
-        self._peers += (ticket.peers - self._peers) * weight
+        self._lateness += (max(lateness, 2 * permit.is_refused) - self._lateness) * weight
+        self._duration_ms += (now_ms - permit.admitted_ms - self._duration_ms) * weight
+        self._peers += (permit.peers - self._peers) * weight
         fitting = max(self._peers / self._lateness + 1, self._floor)
         if self._is_saturated:
             self.limit = min(fitting, max(2 * self._peers, FIRST_LIMIT))
         else:
             self.limit = max(self.limit, min(fitting, FIRST_LIMIT))
-        self._refusals = self._refusals + 1 if ticket.is_refused and ticket.peers <= 1 + ticket.has_left else 0
+        self._refusals = self._refusals + 1 if permit.is_refused and permit.peers <= 1 + permit.has_left else 0
         self._paused_until_ms = now_ms + min(int(2 * self._refusals * self._target_ms(now_ms)), PAUSE_MS_MAX)
         if self.waiting:
             self._on_room()
 
 
-def _insert(queue: deque[Ticket], ticket: Ticket) -> None:
-    if queue and queue[-1].due_ms > ticket.due_ms:
-        insort(queue, ticket, key=_DUE)
+def _insert(queue: deque[Permit], permit: Permit) -> None:
+    if queue and queue[-1].due_ms > permit.due_ms:
+        insort(queue, permit, key=_DUE)
     else:
-        queue.append(ticket)
+        queue.append(permit)
 
 
-def _tell(ticket: Ticket, is_admitted: bool) -> None:
-    waiters, ticket.waiters = ticket.waiters, []
+def _tell(permit: Permit, is_admitted: bool) -> None:
+    waiters, permit.waiters = permit.waiters, []
     if not is_admitted:  # the next call of its transaction may ask again
-        ticket.lane, ticket.is_given_up = None, bool
+        permit.limiter, permit.is_given_up = None, bool
     for waiter in waiters:
         waiter(is_admitted)

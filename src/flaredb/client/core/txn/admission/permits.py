@@ -1,6 +1,6 @@
 """Makes a call or transaction ask for admission before it begins, while its client sees signs of overload (ADR 109).
 
-Without such signs there are no tickets, and plans run as they are.
+Without such signs there are no permits, and plans run as they are.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from contextvars import ContextVar
 
 from flaredb.client.core.errors import ConflictError, DeadlockError
 from flaredb.client.core.steps import Admit, GivenUp, Plan, T
-from flaredb.client.core.txn.admission.limiter import Ticket
+from flaredb.client.core.txn.admission.limiter import Permit
 from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.core.txn.state.transaction import Phase, TxnState
 from flaredb.model.outcomes import OVERLOADED
@@ -39,26 +39,26 @@ class BegunWork:
         self._outer, self.is_open = None, False
 
 
-def new_ticket(core: TxnCore, kind: Hashable) -> Ticket | None:
-    """The ticket for new work; None if it needs none. Not for plans, which may run in another context."""
+def new_permit(core: TxnCore, kind: Hashable) -> Permit | None:
+    """The permit for new work; None if it needs none. Not for plans, which may run in another context."""
     if not (core.overload.admits_until_ms and core.overload.needs_admission(now_ms := core.now_ms())):
         return None
-    return None if (outer := _enclosing.get()) is not None and outer.is_open else Ticket(kind, now_ms)
+    return None if (outer := _enclosing.get()) is not None and outer.is_open else Permit(kind, now_ms)
 
 
-def ticket_for_runs(core: TxnCore, work: Callable[..., object]) -> Ticket | None:
+def permit_for_runs(core: TxnCore, work: Callable[..., object]) -> Permit | None:
     """The same for all attempts of one run_transaction."""
-    ticket = new_ticket(core, kind_of(work)) if core.overload.admits_until_ms else None
-    if ticket is not None:
-        ticket.has_reruns = True
-    return ticket
+    permit = new_permit(core, kind_of(work)) if core.overload.admits_until_ms else None
+    if permit is not None:
+        permit.has_reruns = True
+    return permit
 
 
-def runs_again(ticket: Ticket | None, txn: TxnState, error: Exception) -> bool:
+def runs_again(permit: Permit | None, txn: TxnState, error: Exception) -> bool:
     """True if an attempt of run_transaction was refused before it began, and there is time for another."""
-    if ticket is None or not ticket.is_deferred:
+    if permit is None or not permit.is_deferred:
         return False
-    ticket.is_deferred = False
+    permit.is_deferred = False
     return txn.phase is Phase.ROLLED_BACK and str(error).startswith(OVERLOADED)
 
 
@@ -70,48 +70,48 @@ def kind_of(work: Callable[..., object]) -> Hashable:
 
 def admit_call(core: TxnCore, kind: Hashable, plan: Plan[T], due_ms: int, key: bytes | None = None) -> Plan[T]:
     """The plan of a single call, behind its admission. With a ``key``, it queues with the calls to the same store."""
-    if not core.overload.admits_until_ms or (ticket := new_ticket(core, kind)) is None:
+    if not core.overload.admits_until_ms or (permit := new_permit(core, kind)) is None:
         return plan
-    ticket.key = key
-    return admit_part(core, ticket, plan, due_ms)
+    permit.key = key
+    return admit_part(core, permit, plan, due_ms)
 
 
-def await_admission(ticket: Ticket, due_ms: int) -> Plan[Callable[[], Exception] | None]:
+def await_admission(permit: Permit, due_ms: int) -> Plan[Callable[[], Exception] | None]:
     """Wait for the admission of a transaction before any of its code runs. Result: what makes its error, if any.
 
     The caller raises that itself: an error that passes through the driver leaves work for the garbage collector.
     """
-    outcome = yield Admit(ticket, due_ms)
-    ticket.end_plan(False)
+    outcome = yield Admit(permit, due_ms)
+    permit.end_plan(False)
     return outcome if callable(outcome) else None
 
 
-def admit_part(core: TxnCore, ticket: Ticket, plan: Plan[T], due_ms: int, txn: TxnState | None = None) -> Plan[T]:
+def admit_part(core: TxnCore, permit: Permit, plan: Plan[T], due_ms: int, txn: TxnState | None = None) -> Plan[T]:
     """Run a call's only plan, or one of a transaction's. The first one waits. Errors: also TimeoutError, BusyError."""
     since_ms = core.now_ms()
-    if callable(outcome := (yield Admit(ticket, due_ms))):
+    if callable(outcome := (yield Admit(permit, due_ms))):
         raise outcome()
     if not outcome:
         return (yield from plan)
     if txn is not None and txn.limit is None:
-        ticket.waited_ms = core.now_ms() - since_ms
+        permit.waited_ms = core.now_ms() - since_ms
     try:
         result = yield from plan
     except (Exception, GivenUp) as error:  # not GeneratorExit, which the garbage collector can raise in any thread
-        ticket.may_rerun = ticket.is_deferred or (
-            ticket.has_reruns and isinstance(error, ConflictError | DeadlockError)
+        permit.may_rerun = permit.is_deferred or (
+            permit.has_reruns and isinstance(error, ConflictError | DeadlockError)
         )
-        ticket.end_plan(txn is None or _is_over(core, ticket, txn))
+        permit.end_plan(txn is None or _is_over(core, permit, txn))
         raise
     finally:
-        ticket.waited_ms = 0
+        permit.waited_ms = 0
     if txn is not None and txn.phase is not Phase.ROLLED_BACK:
-        ticket.may_rerun, ticket.has_queued = False, txn.attempt.has_queued if txn.phase is Phase.COMMITTED else None
-    ticket.end_plan(txn is None or _is_over(core, ticket, txn))
+        permit.may_rerun, permit.has_queued = False, txn.attempt.has_queued if txn.phase is Phase.COMMITTED else None
+    permit.end_plan(txn is None or _is_over(core, permit, txn))
     return result
 
 
-def _is_over(core: TxnCore, ticket: Ticket, txn: TxnState) -> bool:
+def _is_over(core: TxnCore, permit: Permit, txn: TxnState) -> bool:
     if txn.phase is Phase.OPEN:
-        return ticket.kind in (SCAN, SNAPSHOT) and ticket.requests > 0
-    return not ticket.may_rerun or ticket.has_left or core.now_ms() >= ticket.due_ms
+        return permit.kind in (SCAN, SNAPSHOT) and permit.requests > 0
+    return not permit.may_rerun or permit.has_left or core.now_ms() >= permit.due_ms

@@ -95,7 +95,7 @@ AWAITED_DELETES = 64
 """A commit waits until the locks of so many deletes are gone, because the next scan would have to pass them all."""
 
 SETTLING_PAUSE_MS = 400
-"""A clean-up that waits looks again within this time, at random, so that they do not all begin together."""
+"""A clean-up that waits polls again within this time, at random, so that they do not all begin together."""
 
 NO_CHOICE_TS = 1
 """As ``max_commit_ts``, it makes servers decline to choose the commit timestamp."""
@@ -338,7 +338,7 @@ def _prewrite(core: TxnCore, job: _Job, items: Items) -> Plan[None]:
 def _give_way(core: TxnCore, job: _Job, locks: list[LockInfo]) -> Plan[None]:
     """Raise ConflictError unless the locks are prewritten ones of older transactions, or are left over.
 
-    A transaction that has prewritten keys waits for no others, so that no waits form a circle. The commit of a key's
+    A transaction that has prewritten keys waits for no others, so that no waits form a cycle. The commit of a key's
     holder would be a conflict anyway. For the lock of a range the next attempt waits (retries.py).
     """
     attempt = job.attempt
@@ -390,7 +390,7 @@ def _second_phase(core: TxnCore, job: _Job) -> Plan[None]:
             attempt.commit_ts = commit_ts
             break
         if attempt.is_unanswered and isinstance(error, LockNotFound):
-            yield from _look_for_record(core, job)
+            yield from _find_record(core, job)
         if not isinstance(error, CommitTsExpired) or core.now_ms() >= job.deadline.ms:
             raise rolled_back(job.primary) if isinstance(error, LockNotFound) else error_of(error, job.primary)
         commit_ts = yield from _commit_timestamp(core, job)
@@ -441,7 +441,7 @@ def _prewrite_expiries(core: TxnCore, job: _Job, items: Items) -> Plan[None]:
         raise error_of(error, items[0][0]) if isinstance(error, Abort) else rolled_back(items[0][0])
 
 
-def _look_for_record(core: TxnCore, job: _Job) -> Plan[None]:
+def _find_record(core: TxnCore, job: _Job) -> Plan[None]:
     """Note what the primary has recorded. A missing lock proves nothing: GC may have removed the commit record."""
     attempt = job.attempt
     question = CheckTxnStatus(job.primary, attempt.start_ts, 0, 0)

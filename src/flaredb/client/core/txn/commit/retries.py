@@ -11,7 +11,7 @@
     has any other error, or no time left                     nothing
 
 The first retries follow at once, and run_transaction keeps its place at the client's latches for them. After two
-conflicts an attempt begins with its turn (retry_locks.py); a call on one key becomes pessimistic after one. A retry
+conflicts an attempt begins with retry locks (retry_locks.py); a call on one key becomes pessimistic after one. A retry
 that has no reason to fare better waits for a random, growing time. resolving/locks.py says when a commit is overtaken.
 """
 
@@ -26,7 +26,7 @@ from flaredb.client.core.txn.cluster.regions import cut_range
 from flaredb.client.core.txn.commit.conditional import Declined
 from flaredb.client.core.txn.commit.forms import LARGE_BYTES
 from flaredb.client.core.txn.commit.outside_writes import OutsideCall
-from flaredb.client.core.txn.commit.retry_locks import TURN_KEYS_MAX, Turn
+from flaredb.client.core.txn.commit.retry_locks import RETRY_KEYS_MAX, RetryLocks
 from flaredb.client.core.txn.commit.validation import confirm_guesses
 from flaredb.client.core.txn.locking.keepalive import SHORT_MS
 from flaredb.client.core.txn.resolving.locks import LockWait, clear_way
@@ -38,20 +38,20 @@ from flaredb.client.core.txn.state.running_commits import RunningCommit
 from flaredb.client.core.txn.state.transaction import Phase, TxnState
 from flaredb.model.features import Feature
 
-CONFLICTS_BEFORE_TURN = 2
+CONFLICTS_BEFORE_LOCKING = 2
 """One is enough for a transaction that deletes a whole range, or has time for only a few attempts."""
 
-REGIONS_BEFORE_TURN = 16
-"""A commit that has read nothing, and deletes ranges in more regions, takes its turn at once."""
+REGIONS_BEFORE_LOCKING = 16
+"""A commit that has read nothing, and deletes ranges in more regions, takes retry locks at once."""
 
 SLOW_ATTEMPTS = 6
 """With time for fewer attempts than this, the next one locks all that the last one has used. It then needs
-time for its locks, and for a rival that does the same: about as much as four attempts."""
+time for its locks, and for a competitor that does the same: about as much as four attempts."""
 
 PROLONGED_ATTEMPTS = 4
 """Only in so many attempts do long reads move the deadline, or a transaction that always loses would never end."""
 
-TURN_MS_MIN = 250
+RETRY_LOCK_MS_MIN = 250
 
 RETRY_MS_MIN = 2
 RETRY_MS_MAX = 500
@@ -78,12 +78,12 @@ class RetryPolicy:
     _first_ms = _began_ms = 0
     """When the first and the present attempt began."""
 
-    _lost = _conflicts = _pauses = _turn_ms = 0
+    _lost = _conflicts = _pauses = _lock_ttl_ms = 0
     _missing_right = ""
     _lock_wait: LockWait | None = None
     """Set while a conditional write waits for locks."""
 
-    _turn: Turn | None = None
+    _locks: RetryLocks | None = None
     _place: Place | None = None
     _keeps_place = _is_started = _is_over = False
 
@@ -210,7 +210,7 @@ class RetryPolicy:
                 error.args = (f"the deadline passed after conflicts (attempts lost: {self._lost:,}); last: {last}",)
             self._name_missing_right(error)
             raise error
-        self._turn_ms = min(max(self._turn_ms, TURN_MS_MIN + 2 * took_ms), LOCK_TTL_MS)
+        self._lock_ttl_ms = min(max(self._lock_ttl_ms, RETRY_LOCK_MS_MIN + 2 * took_ms), LOCK_TTL_MS)
         if not self._learn(core, txn, error, is_slow=left_ms < SLOW_ATTEMPTS * took_ms):
             full_ms = min(RETRY_MS_MIN << min(self._pauses, 10), RETRY_MS_MAX)
             self._pauses += 1
@@ -222,13 +222,13 @@ class RetryPolicy:
         """Note what an attempt has lost on. True if the next one avoids that conflict."""
         if not isinstance(error, ConflictError | DeadlockError) or (key := error.key) is None:
             return False
-        turn = self._turn = self._turn or Turn()
-        had_turn, is_new = self.needs_turn, key not in turn.wanted
-        turn.awaits_leases |= error._is_leased
+        locks = self._locks = self._locks or RetryLocks()
+        had_locks, is_new = self.needs_locks, key not in locks.wanted
+        locks.awaits_leases |= error._is_leased
         is_slow |= error._is_leased
-        turn.learn(core, txn, key, isinstance(error, DeadlockError), wants_all=is_slow or (had_turn and is_new))
-        self._conflicts += CONFLICTS_BEFORE_TURN if is_slow or turn.deletes_ranges else 1
-        return not had_turn or (is_new and self._conflicts <= TURN_KEYS_MAX)
+        locks.learn(core, txn, key, isinstance(error, DeadlockError), wants_all=is_slow or (had_locks and is_new))
+        self._conflicts += CONFLICTS_BEFORE_LOCKING if is_slow or locks.deletes_ranges else 1
+        return not had_locks or (is_new and self._conflicts <= RETRY_KEYS_MAX)
 
     @property
     def is_pessimistic(self) -> bool:
@@ -236,25 +236,25 @@ class RetryPolicy:
         return self._then_locks and self._lost > 0
 
     @property
-    def needs_turn(self) -> bool:
-        """True if the next attempt is to begin with ``take_turn``."""
-        return self._conflicts >= CONFLICTS_BEFORE_TURN
+    def needs_locks(self) -> bool:
+        """True if the next attempt is to begin with ``take_locks``."""
+        return self._conflicts >= CONFLICTS_BEFORE_LOCKING
 
-    def take_turn(self, core: TxnCore, txn: TxnState) -> Plan[None]:
+    def take_locks(self, core: TxnCore, txn: TxnState) -> Plan[None]:
         """Lock what earlier attempts have lost on. Pre: the attempt has not begun. Errors: those of lock_keys."""
-        assert self._turn is not None
-        if self._turn.is_wide:  # it will probably write other keys, and those behind its place would wait in vain
+        assert self._locks is not None
+        if self._locks.is_wide:  # it will probably write other keys, and those behind its place would wait in vain
             self.unlatch(core)
-        yield from self._turn.take(core, txn, self._turn_ms, self.deadline.ms)
+        yield from self._locks.take(core, txn, self._lock_ttl_ms, self.deadline.ms)
 
     def queue(self, core: TxnCore, txn: TxnState, running: RunningCommit, has_read: bool) -> Plan[None]:
-        """The first stage of a commit. Errors: ConflictError if another of this client has won; those of take_turn."""
+        """The first stage of a commit. Errors: ConflictError if another of this client has won; those of take_locks."""
         attempt, buffer, latches = txn.attempt, txn.buffer, core.local.latches
         if not has_read:
             if buffer.deleted and buffer.size_bytes < LARGE_BYTES:
                 yield from self._expect_writers(core, txn)
-            if self.needs_turn:
-                yield from self.take_turn(core, txn)
+            if self.needs_locks:
+                yield from self.take_locks(core, txn)
         if txn.is_pessimistic or attempt.for_update_ts or attempt.asked_ranges:
             return  # the holder of a latch may be waiting for its locks
         if (has_read or running.has_waited) and latches is not None and 0 < len(buffer.writes) <= KEYS_MAX:
@@ -264,19 +264,23 @@ class RetryPolicy:
                 running.is_queued = has_read and length > 2  # one of those ahead will almost certainly win
                 yield from latches.wait(place, self._first_ms, self.deadline.ms, running.is_queued)
                 core.count_wait(busiest, since_ms)
-                own_ms = since_ms - self._began_ms  # its place protects a quick rerun, so only a slow one needs a turn
+                own_ms = since_ms - self._began_ms  # its place protects a quick rerun, so only a slow one needs locks
                 self._began_ms = core.now_ms() - (own_ms if own_ms >= HOLD_MS // 2 else 0)
                 running.set_queued(False)
             if has_read and (key := latches.changed_since(buffer.writes, attempt.start_ts)) is not None:
                 raise changed_since_start(key)
 
     def _expect_writers(self, core: TxnCore, txn: TxnState) -> Plan[None]:
-        """Let a wide range delete begin with its turn: one writer anywhere would undo its work in all regions."""
+        """Let a wide range delete begin with retry locks: one writer anywhere would undo its work in all regions."""
         regions = 1
         for each in txn.buffer.deleted:
             regions += len((yield from cut_range(core, *each, self.deadline.ms))) - 1
-        if regions > REGIONS_BEFORE_TURN and not self.needs_turn:
-            self._conflicts, self._turn, self._turn_ms = CONFLICTS_BEFORE_TURN, Turn(txn.buffer.deleted), TTL_MS_MIN
+        if regions > REGIONS_BEFORE_LOCKING and not self.needs_locks:
+            self._conflicts, self._locks, self._lock_ttl_ms = (
+                CONFLICTS_BEFORE_LOCKING,
+                RetryLocks(txn.buffer.deleted),
+                TTL_MS_MIN,
+            )
 
     # ------------------------------------------------------------ the end of a commit
 
@@ -285,7 +289,7 @@ class RetryPolicy:
         self._keeps_place = is_wanted
         if is_interrupted and (place := self._place) is not None and place.keys:
             now_ms = place.latches.now_ms()
-            place.latches.patience.note_limit(now_ms - self._first_ms, now_ms)
+            place.latches.timeouts.note_limit(now_ms - self._first_ms, now_ms)
 
     def unlatch(self, core: TxnCore) -> None:
         """Give the place at the local latches up, if there is one."""

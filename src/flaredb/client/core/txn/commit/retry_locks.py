@@ -1,9 +1,9 @@
-"""The locks that a transaction takes before a retry, so that it cannot lose for ever: its *turn*.
+"""Retry locks: those that a transaction takes before a retry, so that it cannot lose for ever.
 
 Before it reads anything it queues for the locks of the keys and ranges that it has lost on, and of a few keys that each
 attempt writes. If it then loses on something else, it locks all that it has used. In an optimistic transaction these
 locks last only about as long as an attempt needs. So one that hangs, or waits for another one that it has started, does
-not hold up the others. retries.py decides when a turn is taken.
+not hold up the others. retries.py decides when they are taken.
 """
 
 from __future__ import annotations
@@ -31,15 +31,15 @@ ONE_BY_ONE_MAX = 16
 EXACT_KEYS_MAX = 20_000
 """More keys, or more than PROTECTED_MAX ranges, would take too long to lock. Their locks escalate to a few ranges."""
 
-TURN_KEYS_MAX = 8
-"""Without range locks a turn is on so many keys at most."""
+RETRY_KEYS_MAX = 8
+"""Without range locks a retry locks so many keys at most."""
 
 
-class Turn:
+class RetryLocks:
     """What the next attempt locks, by what the earlier ones have lost on."""
 
     def __init__(self, deleted: KeyRanges = NO_RANGES) -> None:
-        """``deleted``: the ranges of a range delete that takes its turn before it has lost."""
+        """``deleted``: the ranges of a range delete that locks them before it has lost."""
         self.wanted = deleted
         """A range that holds one key only stands for the lock of that key."""
         self.deletes_ranges = bool(deleted)
@@ -61,10 +61,10 @@ class Turn:
         self.deletes_ranges |= bool(txn.buffer.deleted)
         self._has_deadlocked |= is_deadlock
         if key and key not in self._lost_on:
-            self._lost_on = [*self._lost_on, key][-TURN_KEYS_MAX:]
+            self._lost_on = [*self._lost_on, key][-RETRY_KEYS_MAX:]
         used = [_alone(key)] if key else []
         used += [each for each in _ranges_of(core, txn, key) if wants_all or holds(each, key)]
-        written = set(txn.buffer.writes) if len(txn.buffer.writes) <= TURN_KEYS_MAX else set()
+        written = set(txn.buffer.writes) if len(txn.buffer.writes) <= RETRY_KEYS_MAX else set()
         used += map(_alone, _keys_of(txn) if wants_all else written & self._written)
         # A lock on a key that others lease would wait for all of them, and such a key rarely changes.
         stable = set() if txn.reads is None else txn.reads.stable - txn.buffer.writes.keys()
@@ -72,22 +72,22 @@ class Turn:
         self._written = written
         self.wanted = self.wanted.plus(sorted(used))
 
-    def take(self, core: TxnCore, txn: TxnState, turn_ms: int, deadline_ms: int) -> Plan[None]:
-        """Take the locks, for ``turn_ms``. Pre: the attempt has not begun. Errors: those of lock_keys."""
+    def take(self, core: TxnCore, txn: TxnState, ttl_ms: int, deadline_ms: int) -> Plan[None]:
+        """Take the locks, for ``ttl_ms``. Pre: the attempt has not begun. Errors: those of lock_keys."""
         wanted = list(self.wanted)
         if len(wanted) > EXACT_KEYS_MAX or sum(not _is_key(each) for each in wanted) > PROTECTED_MAX:
             wanted = list(_fewer(self.wanted))
         if txn.phase is Phase.COMMITTING:  # no code of the program can hold up its heartbeats
-            turn_ms = min(turn_ms, txn.commit_ttl_ms)
+            ttl_ms = min(ttl_ms, txn.commit_ttl_ms)
         if not txn.is_pessimistic:  # else the work's own locks would lapse with the first of these
-            txn.attempt.limit_locks(turn_ms)
+            txn.attempt.limit_locks(ttl_ms)
         if not all(map(_is_key, wanted)) and not (yield from can_lock_ranges(core, wanted[0][0], deadline_ms)):
             wanted = [_alone(key) for key in sorted(self._lost_on)]
         is_waiting = self.awaits_leases or _is_wide(wanted)
         try:
             if is_waiting and not txn.is_pessimistic:
                 txn.attempt.begin((yield from core.timestamp(deadline_ms)), core.now_ms())
-                yield prolong(core, txn, turn_ms, lambda: is_waiting)
+                yield prolong(core, txn, ttl_ms, lambda: is_waiting)
             yield from self._lock(core, txn, wanted, deadline_ms)
         finally:
             is_waiting = False
@@ -95,7 +95,7 @@ class Turn:
             txn.read_past_locks()
 
     def _lock(self, core: TxnCore, txn: TxnState, wanted: list[Range], deadline_ms: int) -> Plan[None]:
-        """Lock in key order, so that turns cannot deadlock. Where that would take long, only after a deadlock."""
+        """Lock in key order, so that retries cannot deadlock. Where that would take long, only after a deadlock."""
         in_order = self._has_deadlocked or not self.deletes_ranges
 
         def lock(part: list[Range]) -> Plan[None]:

@@ -4,7 +4,7 @@ A commit first waits for its client's abandoned commits of the same keys (lockin
 through the same stages:
 
 1. **Queue.** A small optimistic transaction waits for its client's other commits of the same keys. One that has read
-   nothing does so only after a cancelled commit, whose waiters wake together. After losses it takes its turn.
+   nothing does so only after a cancelled commit, whose waiters wake together. After losses it takes retry locks.
 2. **Conditional write.** One try to let the leader decide all the rest (conditional.py), if forms.py allows that.
    Keys under a read lease need not lie in the same region (reads/read_leases.py).
 3. **Lock.** An attempt that holds any lock, or needs one, locks all of its keys, and then its counters (sums.py).
@@ -189,8 +189,8 @@ class _Commit:
         if not earlier.may_be_conditional:
             txn.rule_out_conditional()
         try:
-            if retries.needs_turn and not txn.is_pessimistic:
-                yield from retries.take_turn(core, txn)
+            if retries.needs_locks and not txn.is_pessimistic:
+                yield from retries.take_locks(core, txn)
             yield from work
             if txn.unprotected is not None or txn.buffer.is_empty:
                 yield from _check_reads(core, txn, retries, retries.deadline)
@@ -246,8 +246,10 @@ def _lock(core: TxnCore, txn: TxnState, has_read: bool, deadline_ms: int) -> Pla
     elif counters or attempt.for_update_ts:
         if not attempt.shared and not attempt.locks:
             attempt.limit_locks(txn.commit_ttl_ms)
-        has_large_turn = attempt.shared or len(attempt.locks) > ONE_BY_ONE_MAX
-        if has_large_turn or (counters and len(buffer.writes) + len(buffer.checked) > 1):  # it may wait with locks
+        has_many_retry_locks = attempt.shared or len(attempt.locks) > ONE_BY_ONE_MAX
+        if has_many_retry_locks or (
+            counters and len(buffer.writes) + len(buffer.checked) > 1
+        ):  # it may wait with locks
             yield _prolong(core, txn)
         if has_read:
             txn.fix_view()

@@ -18,7 +18,7 @@ from flaredb.client.core.retry import AnswerTooLarge, Moved
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.cluster.regions import cut_range, run_together
 from flaredb.client.core.txn.reads import gets
-from flaredb.client.core.txn.resolving.locks import LockWait, look_past
+from flaredb.client.core.txn.resolving.locks import LockWait, resolve_for_read
 from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.core.txn.state.key_ranges import Range, holds
 from flaredb.client.core.txn.state.own_rows import OwnKeys
@@ -169,7 +169,7 @@ class StoreChecks:
             judged = list(zip(items, answer.verdicts, strict=True))
             self._hand_back(item for item, verdict in judged if verdict not in (Verdict.HOLDS, Verdict.LOCKED))
             if items := [item for item, verdict in judged if verdict == Verdict.LOCKED]:
-                yield from look_past(core, locks, view.ts, view.seen, waits, self._deadline.ms)
+                yield from resolve_for_read(core, locks, view.ts, view.seen, waits, self._deadline.ms)
             elif self._is_long:
                 self._deadline.note_progress()
         return None

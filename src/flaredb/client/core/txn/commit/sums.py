@@ -54,7 +54,7 @@ def read_among(txn: TxnState, counters: list[bytes]) -> set[bytes]:
 def _lock_in_order(core: TxnCore, txn: TxnState, keys: list[bytes], check: Check, deadline_ms: int) -> Plan[None]:
     """Lock one region's counters after the other's.
 
-    A transaction that had locked a counter before its commit can still close a circle. Then this one gives its counters
+    A transaction that had locked a counter before its commit can still close a cycle. Then this one gives its counters
     up, and asks for the contested one first. Only a deadlock in which it holds no counter is an error.
     """
     while True:

@@ -18,7 +18,7 @@ from flaredb.client.core.txn.state.transaction import TxnState
 from flaredb.model.errors import TIMEOUT_SENTENCE
 
 POLL_MS = 50
-"""How often a write looks at a commit on its client's other event loop, which cannot wake it."""
+"""How often a write polls a commit on its client's other event loop, which cannot wake it."""
 
 OVERDUE_MS = 1_000
 """So long after its deadline such a commit counts as ended: that loop may be blocked or gone."""

@@ -44,7 +44,7 @@ WATCH = "watch-"
 """What the ids of watches begin with."""
 
 POLL_MS = 5
-"""How often a snapshot of the past looks whether the barrier's request under way has ended."""
+"""How often a snapshot of the past polls whether the barrier's request under way has ended."""
 
 
 def keep_alive(core: TxnCore, txn: TxnState) -> Plan[None]:

@@ -17,7 +17,7 @@ from flaredb.client.core.scans import (
 )
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.cluster.regions import Items, ask_region, run_by_region, run_parts
-from flaredb.client.core.txn.resolving.locks import LockWait, look_past
+from flaredb.client.core.txn.resolving.locks import LockWait, resolve_for_read
 from flaredb.client.core.txn.shared.leased_keys import KnownValue
 from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.core.txn.state.key_errors import error_of
@@ -56,7 +56,7 @@ def get(core: TxnCore, view: ReadView, key: bytes, deadline_ms: int, extended: b
         if not isinstance(answer.error, Locked):
             raise error_of(answer.error, key)
         waits = waits or LockWait()
-        yield from look_past(core, [answer.error.lock], view.ts, view.seen, waits, deadline_ms)
+        yield from resolve_for_read(core, [answer.error.lock], view.ts, view.seen, waits, deadline_ms)
 
 
 def get_many(
@@ -166,7 +166,7 @@ def _get_part(
             count = done * share_bytes() // size_bytes + 1  # further keys would be sent, and partly read, in vain
         keys = sorted(again) + keys
         if locks:
-            yield from look_past(core, locks, view.ts, seen, waits, deadline.ms)
+            yield from resolve_for_read(core, locks, view.ts, seen, waits, deadline.ms)
 
 
 def sorted_out(answer: PairsAnswer, key: bytes) -> tuple[list[Row], list[LockInfo]]:

@@ -15,15 +15,15 @@ _SECONDS_MIN, _SECONDS_MAX = 10**9, 4 * 10**9
 """From 2001 to 2096. As timestamps, these times in any unit would be in 1970 or after 2090."""
 
 
-class Moment(NamedTuple):
+class UnixTime(NamedTuple):
     """A time of the calendar."""
 
     unix_us: int
 
 
-def past_timestamp(at: Moment | int, now_ts: int, offset: Offset) -> int:
+def past_timestamp(at: UnixTime | int, now_ts: int, offset: Offset) -> int:
     """The timestamp at which a snapshot of the past reads. ``now_ts`` is a new one. Errors: ValueError."""
-    if isinstance(at, Moment):
+    if isinstance(at, UnixTime):
         ts = offset.shift(first_timestamp(at.unix_us) + (1 << MICROSECOND_BITS) - 1)
         ahead_ms = physical_ms(ts) - physical_ms(now_ts)
         if ahead_ms > AHEAD_MS_MAX:

@@ -26,7 +26,7 @@ from flaredb.client.core.scans import (
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.reads.gets import sorted_out
 from flaredb.client.core.txn.reads.read_ahead import ReadAhead
-from flaredb.client.core.txn.resolving.locks import LockWait, look_past
+from flaredb.client.core.txn.resolving.locks import LockWait, resolve_for_read
 from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.core.txn.state.key_ranges import Range
 from flaredb.client.core.txn.state.read_cache import CachedPage, ReadCache
@@ -148,7 +148,7 @@ def _from_stores(core: TxnCore, cursor: SnapshotCursor, demand: Demand, deadline
     waits, is_repeated, is_large = LockWait(), False, False
     while True:
         asked = PageRequest(cursor)
-        if is_large:  # the rows behind the lock are not fetched for each look at it
+        if is_large:  # the rows behind the lock are not fetched for each poll of it
             asked.limit = 1
         at = cursor.position
         try:
@@ -166,7 +166,7 @@ def _from_stores(core: TxnCore, cursor: SnapshotCursor, demand: Demand, deadline
             core.features.note_seen(Feature.PACKED_PAIRS)
         row_bytes = asked.measure(core, rows) // max(len(rows), 1)
         if locks:
-            yield from look_past(core, locks, cursor.view.ts, cursor.view.seen, waits, deadline.ms)
+            yield from resolve_for_read(core, locks, cursor.view.ts, cursor.view.seen, waits, deadline.ms)
             # The rows before the first locked key are good; the next page begins behind them.
             good = next((at for at, pair in enumerate(answer.pairs) if not isinstance(pair[1], bytes)), 0)
             if not good:

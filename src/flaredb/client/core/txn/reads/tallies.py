@@ -12,7 +12,7 @@ from flaredb.client.core.txn.cluster.features import ask_features, has_feature
 from flaredb.client.core.txn.cluster.regions import cut_range
 from flaredb.client.core.txn.reads import cursors, gets
 from flaredb.client.core.txn.reads.snapshot_cursors import SnapshotCursor
-from flaredb.client.core.txn.resolving.locks import LockWait, look_past
+from flaredb.client.core.txn.resolving.locks import LockWait, resolve_for_read
 from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.core.txn.state.attempt import HeldLock
 from flaredb.client.core.txn.state.key_ranges import NO_RANGES, Range
@@ -163,7 +163,7 @@ def _count_part(
         if answer.tally is None:
             return None
         if locks:
-            yield from look_past(core, locks, view.ts, view.seen, waits, deadline.ms)
+            yield from resolve_for_read(core, locks, view.ts, view.seen, waits, deadline.ms)
         if answer.tally.rest != low:
             break
     asked.advance(answer.tally.rest)

@@ -1,6 +1,6 @@
 """What to do about another transaction's lock: ask its primary, finish it if its client is gone, or wait.
 
-The rule is that of txn/fate.py. Here its evidence is gathered by requests, which also end an undecided transaction.
+The rule is in txn/status_rule.py. Here requests gather its evidence, and also end an undecided transaction.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ from flaredb.txn.commands import (
     ResolveLock,
     ScanLock,
 )
-from flaredb.txn.fate import Evidence, State, ended, judge
+from flaredb.txn.status_rule import Evidence, State, ended, judge
 from flaredb.txn.times import upload_ms
 
 LARGE_TXN_KEYS = 16
@@ -61,7 +61,7 @@ HOLDERS_MAX = 8
 
 LAST_TRY_MS_MIN = 10
 LAST_TRY_MS_MAX = 400
-"""A write that has waited is sent again only if it has more time left than its look at the lock's holder took, within
+"""A write that has waited is sent again only if it has more time left than its check of the lock's holder took, within
 these limits. Otherwise its outcome would be unknown at the deadline."""
 
 CLEANUP_MS = 20_000
@@ -169,7 +169,7 @@ def lock_timeout(lock: LockInfo) -> ClientError:
     return caused_by(lock, error)
 
 
-def look_past(
+def resolve_for_read(
     core: TxnCore, locks: Iterable[LockInfo], read_ts: int, seen: SeenTxns, waits: LockWait, deadline_ms: int
 ) -> Plan[None]:
     """Deal with locks that a read at ``read_ts`` has met, so that it can be repeated at once with ``seen``.
@@ -200,7 +200,7 @@ def clear_way(
 ) -> Plan[None]:
     """Remove locks that a write has met if their transactions have ended; otherwise wait a moment.
 
-    ``size_bytes``: of the write. A large one is not sent again just to look, unless the holders live for long: they may
+    ``size_bytes``: of the write. A large one is not sent again just to poll, unless the holders live for long: they may
     have given these keys up. Errors: LockTimeoutError if one is held until the deadline; other ClientErrors.
     """
     until_ms = core.now_ms() + upload_ms(size_bytes)
@@ -317,20 +317,20 @@ def _decide_async(core: TxnCore, primary: LockInfo, deadline_ms: int) -> Plan[in
 
     items = [(key,) for key in sorted(set(primary.secondaries))]
     parts = (yield from run_by_region(core, items, ask, deadline_ms)) if items else []
-    fate = judge(primary, (found for part in parts for found in part))
-    if fate.state is State.UNDECIDED:
+    status = judge(primary, (found for part in parts for found in part))
+    if status.state is State.UNDECIDED:
         return None
     # The primary goes first: the transaction's own client may be giving it up there at this moment.
-    command = ResolveLock({primary.start_ts: fate.commit_ts}, [primary.primary])
+    command = ResolveLock({primary.start_ts: status.commit_ts}, [primary.primary])
     error = (yield from _ask_one(core, primary.primary, command, deadline_ms)).error
     if isinstance(error, LockNotFound):
         return None
     if error is not None:
         raise error_of(error, primary.primary)
-    core.local.outcomes.note(primary.start_ts, fate.commit_ts)
+    core.local.outcomes.note(primary.start_ts, status.commit_ts)
     if items:
-        yield from resolve(core, primary.secondaries, primary.start_ts, fate.commit_ts, deadline_ms)
-    return fate.commit_ts
+        yield from resolve(core, primary.secondaries, primary.start_ts, status.commit_ts, deadline_ms)
+    return status.commit_ts
 
 
 # ---------------------------------------------------------------- finishing it

@@ -15,7 +15,7 @@ from flaredb.client.core.txn.state.key_errors import error_of
 from flaredb.model.region import Region
 from flaredb.txn.answers import LockInfo
 from flaredb.txn.commands import MAX_TS, ScanLock
-from flaredb.txn.fate import deciding_keys
+from flaredb.txn.status_rule import deciding_keys
 
 PAGE_LOCKS = 1_024
 
@@ -29,7 +29,7 @@ def finish_old_locks(core: TxnCore, max_ts: int, region_ms: int) -> Plan[int]:
 
 
 def finish_dependent_locks(core: TxnCore, start: bytes, end: bytes, region_ms: int) -> Plan[None]:
-    """Commit or roll back every lock whose fate depends on a key in [start, end). Errors: ClientError."""
+    """Commit or roll back every lock whose outcome depends on a key in [start, end). Errors: ClientError."""
 
     def finish_some(locks: list[LockInfo], deadline_ms: int) -> Plan[None]:
         meant = [lock for lock in locks if any(start <= key and (not end or key < end) for key in deciding_keys(lock))]

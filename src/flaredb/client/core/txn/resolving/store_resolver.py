@@ -1,4 +1,7 @@
-"""What a store does as a client of its own cluster, for requests that concern more than one region (ADR 47)."""
+"""A store's lock resolver: what it does as a client of its own cluster, for requests that concern several regions.
+
+It finishes the locks that a request is in doubt about, and destroys ranges (ADR 47).
+"""
 
 from __future__ import annotations
 
@@ -20,21 +23,21 @@ from flaredb.txn.answers import Action, LockInfo, TxnStatusAnswer
 from flaredb.txn.commands import MAX_TS, BatchRollback, DeleteRange, Op, ResolveLock
 from flaredb.txn.doubts import InDoubt
 from flaredb.txn.evidence_keys import EvidenceKey
-from flaredb.txn.fate import deciding_keys
 from flaredb.txn.rows import encode_key
+from flaredb.txn.status_rule import deciding_keys
 
-HEARING_MS = 5_000
+RESOLVING_MS = 5_000
 """What it may take to finish the locks of one request, or to list those of one region."""
 
 DESTROY_MS = 15_000
 """What it may take to delete a range in one region, elections included."""
 
 DESTROYED_AT_ONCE = 64
-LOOK_MS = 5
+POLL_MS = 5
 
 
-class Referee:
-    """The plans of one store. All of them raise ClientError if a region that they need is unavailable."""
+class LockResolver:
+    """The plans of a store's lock resolver. All raise ClientError if a region that they need is unavailable."""
 
     def __init__(self, core: TxnCore) -> None:
         self._core = core
@@ -43,10 +46,10 @@ class Referee:
         self._found: tuple[int, set[EvidenceKey]] = (0, set())
         """The number of the last search that succeeded, and its result."""
 
-    def hear(self, doubt: InDoubt) -> Plan[None]:
+    def resolve(self, doubt: InDoubt) -> Plan[None]:
         """Do what the store needs before it can decide the request."""
         core, locks, asked = self._core, doubt.locks, doubt.request.command
-        deadline_ms = core.now_ms() + HEARING_MS
+        deadline_ms = core.now_ms() + RESOLVING_MS
         command = asked.command if isinstance(asked, TxnWrite) else None
         if isinstance(command, BatchRollback) and core.local.outcomes.of(command.start_ts) is None:
             give_up = BatchRollback([locks[0].primary], command.start_ts)
@@ -62,7 +65,7 @@ class Referee:
     def status(self, lock: LockInfo, caller_start_ts: int) -> Plan[TxnStatusAnswer]:
         """Ask for a client what became of a transaction whose primary it may not write. Only PD's time ends it."""
         core = self._core
-        deadline_ms = core.now_ms() + HEARING_MS
+        deadline_ms = core.now_ms() + RESOLVING_MS
         now_ts = yield from core.timestamp(deadline_ms)
         if now_ts < caller_start_ts < MAX_TS:
             caller_start_ts = 0
@@ -82,14 +85,14 @@ class Referee:
             if status.lock_ttl:
                 return status
             named = [replace(lock, txn_size=0) for lock in alike]
-            yield from finish(self._core, named, status.commit_version, self._core.now_ms() + HEARING_MS)
+            yield from finish(self._core, named, status.commit_version, self._core.now_ms() + RESOLVING_MS)
         return None
 
     def _search(self) -> Plan[set[EvidenceKey]]:
         """Result: the keys that the cluster's locks name. Callers share a search that begins after their calls."""
         core, wanted = self._core, self._searches + 1
         while self._is_searching and self._searches <= wanted:
-            yield Wait(LOOK_MS)
+            yield Wait(POLL_MS)
         if self._searches >= wanted:
             if self._found[0] < wanted:
                 raise TimeoutError("the locks of some region cannot be listed")
@@ -103,7 +106,7 @@ class Referee:
 
         self._searches, self._is_searching = wanted, True
         try:
-            yield from walk_locks(core, (yield from core.timestamp(core.now_ms() + HEARING_MS)), HEARING_MS, take)
+            yield from walk_locks(core, (yield from core.timestamp(core.now_ms() + RESOLVING_MS)), RESOLVING_MS, take)
         finally:
             self._is_searching = False
         self._found = wanted, found

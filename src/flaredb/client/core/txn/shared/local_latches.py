@@ -14,7 +14,7 @@ from collections import deque
 from collections.abc import Callable, Collection, Iterable, Set
 
 from flaredb.client.core.steps import AnyOf, Group, Plan
-from flaredb.model.patience import Patience
+from flaredb.model.observed_timeouts import ObservedTimeouts
 
 KEYS_MAX = 16
 """Transactions that write more keys take no latches, and are not remembered."""
@@ -41,11 +41,11 @@ class Place:
 
 
 class LocalLatches:
-    """The queues of one driver's transactions. A place joins all of its queues at once, so no waits form a circle."""
+    """The queues of one driver's transactions. A place joins all of its queues at once, so no waits form a cycle."""
 
     def __init__(self, now_ms: Callable[[], int]) -> None:
         self.now_ms = now_ms
-        self.patience = Patience()
+        self.timeouts = ObservedTimeouts()
         self._queues: dict[bytes, list[Place]] = {}
         self._woken: deque[Group] = deque()
         self._is_waking = False
@@ -79,7 +79,7 @@ class LocalLatches:
         growing, each would become the first just too late.
         """
         if is_far_back:
-            limit_ms = self.patience.limits_ms(self.now_ms())[0] or sys.maxsize
+            limit_ms = self.timeouts.limits_ms(self.now_ms())[0] or sys.maxsize
             yield from self._wait(place, began_ms + min(limit_ms, deadline_ms - began_ms) * 2 // 3)
             if keys := place.blocked_at and place.keys:
                 self.leave(place)

@@ -15,7 +15,7 @@ class Overload:
 
     def __init__(self) -> None:
         self.admits_until_ms = 0
-        """Until when new work needs a ticket; 0: it needs none, which a call can tell without reading the clock."""
+        """Until when new work needs a permit; 0: it needs none, which a call can tell without reading the clock."""
         self.has_queued_calls = False
         """Some calls are waiting for their admission."""
 

@@ -198,7 +198,7 @@ class Attempt(Struct, eq=False):
 
     @property
     def may_be_committed(self) -> bool:
-        """False only if it is certain that nobody will ever find it committed (txn/fate.py).
+        """False only if it is certain that nobody will ever find it committed (txn/status_rule.py).
 
         Pre: none of its requests is under way.
         """

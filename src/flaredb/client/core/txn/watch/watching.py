@@ -38,7 +38,7 @@ from flaredb.txn.commits import AwaitCommits, Change, Commits, DeletedRange, Pos
 from flaredb.txn.times import physical_ms
 
 HELD_MS = 20
-"""How often to look again while changes wait behind a lock."""
+"""How often to poll while changes wait behind a lock."""
 
 LOCKED_MS = 250
 """How often to ask about a lock behind which nothing waits."""
@@ -49,7 +49,7 @@ PUSH_MS = 5_000
 FAILED_MS = 50
 """Pause after a round that has failed."""
 
-LATE_LOOKS = 2
+LATE_POLLS = 2
 """How often plans are started, without waiting, once the caller's time is up. So a timeout of 0 makes progress."""
 
 AHEAD_MS_MAX = 10_000
@@ -166,7 +166,8 @@ class CommitWatching:
         self._newest_ts = 0
         self._goal_ts = 0
         """The timestamp of all rounds, which ask only the parts that lack it. 0: each round takes a new one."""
-        self._turn = 0
+        self._fetches = 0
+        """Counts the calls of ``fetch``, so that one notices if another has begun."""
         """Number of calls of ``fetch``. Only the last one may wait."""
         self.failure = ""
         """Why the last round has failed; "": it has not."""
@@ -291,16 +292,16 @@ class CommitWatching:
         if goal_ts and goal_ts != self._goal_ts:
             self._read_at(0)
         self._goal_ts = goal_ts
-        self._turn = turn = self._turn + 1
-        late_looks = 0
+        self._fetches = number = self._fetches + 1
+        late_polls = 0
         while True:
-            if self._turn != turn:
+            if self._fetches != number:
                 raise WrongLoopError("two threads or tasks wait for the same watch; give each its own")
             self._take_ended()
             yield from self._barrier.hold(needed_from(self._complete), is_old=True)
             now_ms = self._core.now_ms()
-            late_looks += due_ms is not None and now_ms >= due_ms
-            if self._has(whole) or self._has_range() or 0 < goal_ts <= self.whole_ts or late_looks > LATE_LOOKS:
+            late_polls += due_ms is not None and now_ms >= due_ms
+            if self._has(whole) or self._has_range() or 0 < goal_ts <= self.whole_ts or late_polls > LATE_POLLS:
                 return
             plans = self._plans(now_ms)
             times = [due_ms, None if self._is_reading else self._round_ms]

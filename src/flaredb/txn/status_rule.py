@@ -6,7 +6,7 @@
    If all are locked for an async commit, the transaction is committed at the largest ``min_commit_ts``.
 4. Otherwise the transaction has not committed so far.
 
-:func:`fate_of` applies it to stored rows. Clients gather the same evidence by requests and call :func:`judge`.
+:func:`stored_status` applies it to stored rows. Clients gather the same evidence by requests and call :func:`judge`.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class State(Enum):
     """The rows that decide are not available. It may be committed: neither commit nor drop the lock."""
 
 
-class Fate(NamedTuple):
+class TxnStatus(NamedTuple):
     """What became of a transaction."""
 
     state: State
@@ -45,35 +45,35 @@ class Fate(NamedTuple):
     """With State.UNKNOWN: the users' keys whose rows are needed next."""
 
 
-Evidence = Fate | Lock | LockInfo
+Evidence = TxnStatus | Lock | LockInfo
 """What one key shows of a transaction: its lock, or else what the key's records say."""
 
 RowsOf = Callable[[bytes], View | None]
 """User's key -> a view with all rows of that key; None: they are not available."""
 
 
-def fate_of(lock: Lock | LockInfo, rows_of: RowsOf) -> Fate:
+def stored_status(lock: Lock | LockInfo, rows_of: RowsOf) -> TxnStatus:
     """What is to become of ``lock``, by the rows of its primary and secondaries.
 
     The result holds for all locks with the same start_ts and primary, except that a pessimistic one is always dropped.
     """
     if lock.op == Op.PESSIMISTIC_LOCK:
-        return Fate(State.ROLLED_BACK)
+        return TxnStatus(State.ROLLED_BACK)
     primary = evidence_on(lock.primary, lock.start_ts, rows_of)
-    if isinstance(primary, Fate):
+    if isinstance(primary, TxnStatus):
         return primary
     return judge(primary, (evidence_on(key, lock.start_ts, rows_of) for key in primary.secondaries))
 
 
-def judge(primary: Lock | LockInfo, secondaries: Iterable[Evidence]) -> Fate:
-    """The fate of a transaction whose primary is still locked, by the evidence of all secondaries that it lists."""
+def judge(primary: Lock | LockInfo, secondaries: Iterable[Evidence]) -> TxnStatus:
+    """The status of a transaction whose primary is still locked, by the evidence of all secondaries that it lists."""
     if not primary.use_async_commit:
-        return Fate(State.UNDECIDED)
+        return TxnStatus(State.UNDECIDED)
     commit_ts = primary.min_commit_ts
     states: set[State] = set()
     missing: list[bytes] = []
     for found in secondaries:
-        if isinstance(found, Fate):
+        if isinstance(found, TxnStatus):
             if found.state is State.COMMITTED:
                 return found
             states.add(found.state)
@@ -84,42 +84,42 @@ def judge(primary: Lock | LockInfo, secondaries: Iterable[Evidence]) -> Fate:
             states.add(State.UNDECIDED)  # not prewritten yet, or the commit has fallen back to two phases
     for state in (State.ROLLED_BACK, State.UNDECIDED):
         if state in states:
-            return Fate(state)
-    return Fate(State.UNKNOWN, missing=tuple(missing)) if states else Fate(State.COMMITTED, commit_ts)
+            return TxnStatus(state)
+    return TxnStatus(State.UNKNOWN, missing=tuple(missing)) if states else TxnStatus(State.COMMITTED, commit_ts)
 
 
 def evidence_on(key: bytes, start_ts: int, rows_of: RowsOf) -> Evidence:
     """What the user's ``key`` shows of transaction ``start_ts``."""
     view = rows_of(key)
     if view is None:
-        return Fate(State.UNKNOWN, missing=(key,))
+        return TxnStatus(State.UNKNOWN, missing=(key,))
     encoded = encode_key(key)
     lock = lock_on(view, encoded)
     if lock is not None and lock.start_ts == start_ts and not lock.is_pessimistic:
         return lock
     found = outcome(view, encoded, latest_version(view, encoded), start_ts)
-    return Fate(State.UNDECIDED) if found == UNKNOWN else ended(0 if found == ROLLED_BACK else found)
+    return TxnStatus(State.UNDECIDED) if found == UNKNOWN else ended(0 if found == ROLLED_BACK else found)
 
 
 def deciding_keys(lock: Lock | LockInfo) -> list[bytes]:
-    """The users' keys named by ``lock`` whose rows decide its fate."""
+    """The users' keys named by ``lock`` whose rows decide its transaction's status."""
     return [] if lock.op == Op.PESSIMISTIC_LOCK else [lock.primary, *lock.secondaries]
 
 
-def ended(commit_ts: int) -> Fate:
-    """The fate of a transaction that committed at ``commit_ts``, or with 0 was rolled back."""
-    return Fate(State.COMMITTED, commit_ts) if commit_ts else Fate(State.ROLLED_BACK)
+def ended(commit_ts: int) -> TxnStatus:
+    """The status of a transaction that committed at ``commit_ts``, or with 0 was rolled back."""
+    return TxnStatus(State.COMMITTED, commit_ts) if commit_ts else TxnStatus(State.ROLLED_BACK)
 
 
-def settle(encoded: bytes, lock: Lock, fate: Fate, view: View) -> list[Operation]:
+def settle(encoded: bytes, lock: Lock, status: TxnStatus, view: View) -> list[Operation]:
     """Operations that replace the lock on a key by its outcome; an undecided transaction is rolled back.
 
     ``view`` has the key's rows. Errors: ValueError for State.UNKNOWN.
     """
     if lock.is_pessimistic:
         return [remove_lock(encoded)]
-    if fate.state is State.UNKNOWN:
-        raise ValueError(f"the outcome of transaction {lock.start_ts} is unknown without the keys {fate.missing}")
-    if fate.state is not State.COMMITTED:
+    if status.state is State.UNKNOWN:
+        raise ValueError(f"the outcome of transaction {lock.start_ts} is unknown without the keys {status.missing}")
+    if status.state is not State.COMMITTED:
         return roll_back(encoded, lock, lock.start_ts)
-    return [*commit(encoded, lock, view.get("txn-latest", encoded), fate.commit_ts), remove_lock(encoded)]
+    return [*commit(encoded, lock, view.get("txn-latest", encoded), status.commit_ts), remove_lock(encoded)]

@@ -18,7 +18,7 @@ pytestmark = pytest.mark.process
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
     with Cluster(
-        tmp_path_factory.mktemp("fate"), split_keys=("hex:" + encode_key(b"m").hex(),), config=CALM
+        tmp_path_factory.mktemp("status"), split_keys=("hex:" + encode_key(b"m").hex(),), config=CALM
     ) as running:
         yield running
 

@@ -9,11 +9,11 @@ LIMIT_MS_MIN = 50
 """A caller who leaves sooner had another reason than a time limit."""
 
 
-class Patience:
+class ObservedTimeouts:
     """The time limits that have run out in one queue lately. While there are any, the queue is overloaded.
 
     An overloaded queue that served its oldest waiter would serve everybody just too late. So it passes over the waiters
-    who are close to such a limit. Those who outlast all these limits are patient, and get their turn back.
+    who are close to such a limit. Those who outlast all these limits are patient, and get their place back.
     """
 
     __slots__ = ("_period_ms", "_periods")

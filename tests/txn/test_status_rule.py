@@ -1,4 +1,4 @@
-"""The rule that decides a transaction's fate from stored rows."""
+"""The rule that decides a transaction's status from stored rows."""
 
 from dataclasses import replace
 
@@ -16,12 +16,12 @@ from flaredb.txn.commands import (
     TxnHeartBeat,
 )
 from flaredb.txn.decide import decide
-from flaredb.txn.fate import Fate, State, ended, fate_of, settle
 from flaredb.txn.rows import encode_key
+from flaredb.txn.status_rule import State, TxnStatus, ended, settle, stored_status
 from flaredb.txn.versions import lock_on, value_of
 from flaredb.txn.view import MemoryRows
 
-UNDECIDED = Fate(State.UNDECIDED)
+UNDECIDED = TxnStatus(State.UNDECIDED)
 
 
 def plain(key, value=b"v", **more):
@@ -50,31 +50,31 @@ def rows_after(commands):
         ([plain(b"s"), plain(b"p")], b"", UNDECIDED),
         ([plain(b"s"), plain(b"p"), Commit([b"p"], 10, 20)], b"", ended(20)),
         ([plain(b"s"), BatchRollback([b"p"], 10)], b"", ended(0)),
-        ([plain(b"s"), plain(b"p")], b"p", Fate(State.UNKNOWN, missing=(b"p",))),
+        ([plain(b"s"), plain(b"p")], b"p", TxnStatus(State.UNKNOWN, missing=(b"p",))),
         ([pessimistic(b"s"), plain(b"p"), Commit([b"p"], 10, 20)], b"p", ended(0)),
         ([early(b"p"), early(b"s"), early(b"t", 30)], b"", ended(30)),
         ([early(b"p"), early(b"s"), early(b"t"), Commit([b"t"], 10, 12)], b"s", ended(12)),
-        ([early(b"p"), early(b"s"), early(b"t")], b"t", Fate(State.UNKNOWN, missing=(b"t",))),
+        ([early(b"p"), early(b"s"), early(b"t")], b"t", TxnStatus(State.UNKNOWN, missing=(b"t",))),
         ([early(b"p"), early(b"s")], b"", UNDECIDED),
         ([early(b"p"), early(b"s"), plain(b"t")], b"", UNDECIDED),
         ([early(b"p"), early(b"s"), pessimistic(b"t")], b"", UNDECIDED),
         ([early(b"p"), early(b"s"), BatchRollback([b"t"], 10)], b"", ended(0)),
     ],
 )
-def test_fate_of_a_secondary_lock(commands, absent, expected):
+def test_status_of_a_secondary_lock(commands, absent, expected):
     rows = rows_after(commands)
-    assert fate_of(lock_on(rows, encode_key(b"s")), lambda key: None if key == absent else rows) == expected
+    assert stored_status(lock_on(rows, encode_key(b"s")), lambda key: None if key == absent else rows) == expected
 
 
 @pytest.mark.parametrize("value", [b"v", b"long" * 100], ids=["short", "long"])
-@pytest.mark.parametrize("fate", [ended(20), ended(0), UNDECIDED])
-def test_a_settled_lock_leaves_its_value_only_if_committed(value, fate):
+@pytest.mark.parametrize("status", [ended(20), ended(0), UNDECIDED])
+def test_a_settled_lock_leaves_its_value_only_if_committed(value, status):
     rows, encoded = rows_after([plain(b"s", value)]), encode_key(b"s")
     with pytest.raises(ValueError, match="unknown"):
-        settle(encoded, lock_on(rows, encoded), Fate(State.UNKNOWN), rows)
-    rows.apply(settle(encoded, lock_on(rows, encoded), fate, rows))
+        settle(encoded, lock_on(rows, encoded), TxnStatus(State.UNKNOWN), rows)
+    rows.apply(settle(encoded, lock_on(rows, encoded), status, rows))
     assert lock_on(rows, encoded) is None
-    assert value_of(rows, encoded, rows.get("txn-latest", encoded)) == (value if fate.commit_ts else None)
+    assert value_of(rows, encoded, rows.get("txn-latest", encoded)) == (value if status.commit_ts else None)
 
 
 def test_a_stale_pessimistic_lock_does_not_hide_the_commit_below_it():
@@ -88,7 +88,7 @@ def test_a_stale_pessimistic_lock_does_not_hide_the_commit_below_it():
 @pytest.mark.parametrize("command", [TxnHeartBeat(b"p", 10, 9_000, 99), Cleanup(b"p", 10)])
 def test_the_primary_alone_cannot_change_an_async_commit(command):
     rows = rows_after([early(b"p"), early(b"s"), early(b"t"), command])
-    assert fate_of(lock_on(rows, encode_key(b"s")), lambda _key: rows) == ended(11)
+    assert stored_status(lock_on(rows, encode_key(b"s")), lambda _key: rows) == ended(11)
 
 
 def test_a_lock_that_is_taken_again_names_the_new_primary():
