@@ -267,10 +267,12 @@ def test_the_rows_of_load_of_a_release_are_read(tmp_path, release):
 @pytest.mark.parametrize("release", WITH_SAMPLES)
 def test_the_samples_of_a_release_give_the_sizes_of_its_regions(tmp_path, release):
     recorded = json.loads((unpack(f"{release}-samples", tmp_path) / "sizes.json").read_text())
-    exact, thinned, _ = map(sampled.size_of, sampled.PARTS)
-    assert recorded[:2] == [exact, pytest.approx(thinned, rel=0.25)]
+    exact, *thinned = map(sampled.size_of, sampled.PARTS)
+    wanted = [exact, *(pytest.approx(size_bytes, rel=0.25) for size_bytes in thinned)]
+    assert recorded[:2] == wanted[:2], "0.9 sees no keys of one CRC"
     with Cluster(1, split_keys=sampled.SPLIT_KEYS, directory=tmp_path) as cluster, cluster.connect() as raw:
-        assert sampled.sizes_in(cluster.address) == recorded
+        assert sampled.sizes_in(cluster.address)[:2] == wanted[:2]
+        assert wait_until(lambda: sampled.sizes_in(cluster.address) == wanted, HANG_S)
         assert dict(raw.scan(limit=None)) == {key: value for rows in sampled.PARTS for key, value in rows.items()}
 
 

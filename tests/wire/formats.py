@@ -266,7 +266,9 @@ def data_directory() -> dict[str, Sample]:
         "address": (dump_record("host:20170"), partial(load_record, kind=str)),
         "hard state": (states.encode_hard_state(full(HardState(4, 11, 8))), states.decode_hard_state),
         "apply state": (
-            dump_record(full(states.ApplyState(8, 6, 3, True, (900, 7, 2.5, -4), (134, (5, b"k"))))),
+            dump_record(
+                full(states.ApplyState(8, 6, 3, True, (900, 7, 2.5, -4), (134, (5, b"k")), (268, (5, b"k"), True)))
+            ),
             partial(load_record, kind=states.ApplyState),
         ),
         "region": (states.encode_region(REGION), states.decode_region),

@@ -66,13 +66,13 @@ class _SplitCheckJob(RegionJob[SplitCheck]):
     def _read(self, store: StoreState, peer: Peer | Hibernated, scan: SplitCheck, _start: bytes, _end: bytes) -> Work:
         sample, epoch = peer.stats.sample, peer.region.epoch
         is_good = sample.is_accurate(store.sample_limits) and (not scan.halves or sample.can_halve())
-        must_read = sample.cursor is not None or not (is_good or scan.has_read)
+        must_read = not sample.is_complete or not (is_good or scan.has_read)
         if epoch.version != scan.version or not peer.is_leader or (must_read and not store.engine.make_room()):
             scan.advance(None)
             peer.stats.allow_check(store.split_checks.limits.region_split_size_bytes)
             return Work()
         if must_read:
-            work = sample_slice(store, self._view, peer)
+            work = sample_slice(store, self._view, peer, refines=True)
             scan.has_read = True
             return work
         scan.advance(None)

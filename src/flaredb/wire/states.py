@@ -29,6 +29,8 @@ class StoreIdent(msgspec.Struct, array_like=True, frozen=True):
 StoredSize = tuple[_Count, _Count, float, int]
 """(bytes, keys, 0.0, 0). Releases 0.5 to 0.8 keep the state of their own estimate in the last two."""
 
+_Step = Annotated[int, msgspec.Meta(gt=0)]
+
 SampleCursor = tuple[Annotated[int, msgspec.Meta(ge=0, lt=len(DATA_CFS))], bytes]
 """A column family and a key."""
 
@@ -48,8 +50,14 @@ class ApplyState(msgspec.Struct, array_like=True):
     size: StoredSize | None = None
     """Of the region's rows at the applied index; None: unknown. Releases before 0.5 drop this field too."""
 
-    sample: tuple[Annotated[int, msgspec.Meta(gt=0)], SampleCursor | None] | None = None
-    """The step and cursor of the byte sample; None: its stored rows are outdated. Releases before 0.9 drop it."""
+    crc_sample: tuple[_Step, SampleCursor | None] | None = None
+    """The step and cursor of a byte sample that only 0.9 has changed. Without it, 0.9 deletes the sampled rows."""
+
+    sample: tuple[_Step, SampleCursor | None, bool] | None = None
+    """The step and cursor of the byte sample, and whether it is complete. Releases before 0.10 drop it.
+
+    Without either field, the sampled rows are outdated.
+    """
 
 
 class _HardState(msgspec.Struct, array_like=True):

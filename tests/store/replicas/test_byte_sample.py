@@ -1,8 +1,13 @@
 """The accuracy, the memory and the cost of a byte sample."""
 
+from binascii import crc_hqx
+from itertools import count, islice
 from random import Random
+from zlib import adler32, crc32
 
 import pytest
+from anycrc import Model
+from xxhash import xxh3_64_digest, xxh3_64_intdigest
 
 from flaredb.engine.memory import MemoryEngine
 from flaredb.model.features import Features
@@ -10,6 +15,7 @@ from flaredb.model.keys import decode_memcomparable, encode_memcomparable
 from flaredb.store.ranges.split_check import SplitChecks
 from flaredb.store.replicas.byte_sample import ENOUGH_ROWS, FINE_STEP, ByteSample, SampleLimits
 from flaredb.store.settings import CoprocessorConfig
+from tests.releases.sampled import with_crc
 from tests.store.harness import CONFIG
 
 LIMITS = SampleLimits(CoprocessorConfig())
@@ -45,6 +51,34 @@ def test_sizes_stay_within_a_quarter(key_of):
     assert (sample.size_bytes, sample.keys) == (0, 0)
 
 
+def ids():
+    return (b"%012d" % at for at in count())
+
+
+CRC32C = Model("CRC32-ISCSI").calc
+PATTERNS = {
+    "own CRC-32": lambda: map(with_crc, ids()),
+    "own CRC-32 within": lambda: (b"log/%b/body" % with_crc(each) for each in ids()),
+    "own CRC-32C": lambda: (each + CRC32C(each).to_bytes(4, "little") for each in ids()),
+    "own CRC-16": lambda: (each + crc_hqx(each, 0).to_bytes(2) for each in ids()),
+    "own Adler-32": lambda: (each + adler32(each).to_bytes(4) for each in ids()),
+    "own XXH3": lambda: (each + xxh3_64_digest(each) for each in ids()),
+    "shard by CRC-32": lambda: (each for each in ids() if crc32(each) % 16 == 15),
+    "shard by XXH3": lambda: (each for each in ids() if xxh3_64_intdigest(each) % 128 == 127),
+    "multiples of the step": lambda: ((at * FINE_STEP).to_bytes(8) for at in count()),
+    "equal halves": lambda: (2 * each for each in ids()),
+    "long and alike": lambda: (bytes(150) + each + bytes(150) for each in ids()),
+}
+
+
+@pytest.mark.parametrize("pattern", PATTERNS)
+def test_no_pattern_of_keys_hides_a_size(pattern):
+    sizes = dict.fromkeys(islice(PATTERNS[pattern](), 2_000), 30)
+    sample = sampled(sizes, ByteSample(8 * 67))
+    assert sample.keys == pytest.approx(2_000, rel=0.25)
+    assert sampled(sizes, ByteSample(128 * 67)).keys > 0
+
+
 @pytest.mark.parametrize(("regions", "key_bytes", "rows_max"), [(1, 20, 8_192), (500, 20, 2_048), (1, 2_000, 768)])
 def test_memory_is_bounded(regions, key_bytes, rows_max):
     limits = SampleLimits(CoprocessorConfig())
@@ -61,6 +95,7 @@ def test_a_merge_takes_the_larger_step():
     target, source = sampled(few), sampled(many)
     assert target.step < source.step
     target.merge(source, MemoryEngine().batch())
+    target.trim(LIMITS, None)
     assert target.weighted() == sampled(few | many, ByteSample(source.step)).weighted()
 
 
@@ -70,7 +105,7 @@ def test_a_busy_queue_soon_has_few_of_its_writes_sampled():
         sample.put(0, b"%d" % at, 30, batch if at >= 19_000 else None)
         sample.delete(0, b"%d" % at, None)
         sample.trim(LIMITS, None)
-    assert len(batch) < 100
+    assert len(batch) < 130, "the step takes 9% of them by then, with a standard error of 1%"
 
 
 @pytest.mark.parametrize("halve", [False, True])

@@ -2,17 +2,21 @@
 
     meta   0f 03 cf:1 key       size:u32be of the row's key and value
 
-A row is in the sample if ``crc32(key) % step < size + ROW_WEIGHT``. That depends on nothing but the row, so a write
+A row is in the sample if ``XXH3(key) % step < size + ROW_WEIGHT``. That depends on nothing but the row, so a write
 keeps the sample current without reading what it replaces, and errors do not add up. The rows of a doubled step are a
 subset, so a sample can always be thinned. Only a finer one needs the region's rows (resampling.py).
+
+Release 0.9 hashed with CRC-32. Its sample stays in use as an *inherited* one: either hash takes a row with the same
+probability, so the estimates hold while writes and a reading of the region judge one row after the other anew.
 """
 
 from __future__ import annotations
 
-from bisect import bisect_left, insort
+from bisect import bisect_left, bisect_right, insort
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Sequence
-from zlib import crc32
+from collections.abc import Sequence
+
+from xxhash import xxh3_64_intdigest
 
 from flaredb.engine.base import CF_META, WriteBatch
 from flaredb.model.commands import EXPIRY
@@ -22,7 +26,10 @@ from flaredb.wire.states import ApplyState, SampleCursor
 
 ROW_WEIGHT = 67
 """What a row weighs beyond its bytes, so that tiny rows are counted too. It is also the first step, which takes every
-row. It is odd because a CRC is linear: its low bits alone could fall in step with a pattern of the keys."""
+row."""
+
+HASH_SEED = 0x1D6F_2B47
+"""An application may choose or shard its keys by XXH3 too, but not with this seed. Stored samples depend on it."""
 
 FINE_STEP = ROW_WEIGHT << 8
 """Up to this step, a quarter of any size, or else 1 MiB, is four standard errors."""
@@ -41,7 +48,9 @@ _KEY_PARTS = 256
 """Keys are counted in fractions, as integers, so that removing a row undoes exactly what adding it did."""
 
 _STEP_MAX = 1 << 32
-"""A larger step would drop no more rows."""
+"""Thinning ends here, even for keys that were chosen to be in every sample."""
+
+_START: SampleCursor = 0, b""
 
 Weighted = tuple[bytes, int, float]
 """A sampled key, and the bytes and keys that it stands for."""
@@ -70,15 +79,19 @@ class SampleLimits:
 class ByteSample:
     """The sample of one region. Its methods stage their changes in the batch, if they get one.
 
-    Invariant: each of its rows exists with that size, and before ``cursor`` it lacks none that its step takes.
+    Invariant: each of its rows exists with that size, and before ``cursor`` it has exactly those that its step takes.
     """
 
-    __slots__ = ("_bytes", "_churn", "_key_parts", "_slots", "_sorted", "_unread", "cursor", "row_sizes", "step")
+    __slots__ = (
+        "_bytes", "_churn", "_key_parts", "_slots", "_sorted", "_unread", "cursor", "is_complete", "row_sizes", "step",
+    )  # fmt: skip
 
-    def __init__(self, step: int = ROW_WEIGHT, cursor: SampleCursor | None = None) -> None:
+    def __init__(self, step: int = ROW_WEIGHT, cursor: SampleCursor | None = None, is_complete: bool = True) -> None:
         self.step = step
         self.cursor = cursor
-        """The column family and key from which the region has yet to be read; None: the sample is complete."""
+        """The column family and key from which the region has yet to be read; None: nothing is left."""
+        self.is_complete = is_complete
+        """False if it lacks rows from the cursor on. A complete sample with a cursor is inherited."""
         self.row_sizes: defaultdict[int, dict[bytes, int]] = defaultdict(dict)
         """By column family and key."""
         self._sorted: defaultdict[int, list[bytes]] = defaultdict(list)
@@ -87,6 +100,16 @@ class ByteSample:
         """How often rows of it were deleted or resized at this step."""
         self._unread = 0, 0
         """A guess of the bytes and key parts that an incomplete sample lacks."""
+
+    @classmethod
+    def stored_in(cls, state: ApplyState) -> ByteSample | None:
+        """The sample that an apply state vouches for, still without its rows."""
+        if state.sample is not None:
+            return cls(*state.sample)
+        if state.crc_sample is None:
+            return None
+        step, cursor = state.crc_sample
+        return cls(step, cursor if step == ROW_WEIGHT else _START, is_complete=cursor is None)
 
     # ------------------------------------------------ estimates
 
@@ -110,7 +133,7 @@ class ByteSample:
 
     def is_accurate(self, limits: SampleLimits) -> bool:
         """False if the size may be wrong by more than is documented."""
-        return self.cursor is None and (self.step <= limits.fine_step or self._is_worth(ENOUGH_ROWS))
+        return self.is_complete and (self.step <= limits.fine_step or self._is_worth(ENOUGH_ROWS))
 
     def is_sparse(self) -> bool:
         """True if the region has shrunk to so few rows that the sample may miss them all."""
@@ -143,15 +166,15 @@ class ByteSample:
 
     def takes(self, key: bytes, size: int) -> bool:
         """True if a row belongs into the sample. The loops over many rows repeat this test."""
-        return crc32(key) % self.step < size + ROW_WEIGHT
+        return xxh3_64_intdigest(key, HASH_SEED) % self.step < size + ROW_WEIGHT
 
     def put(self, cf: int, key: bytes, size: int, batch: WriteBatch | None) -> None:
         """Note that a row has this size now."""
-        sizes = self.row_sizes[cf]
-        if (before := sizes.get(key)) == size:
-            return
         if not self.takes(key, size):
             self.delete(cf, key, batch)
+            return
+        sizes = self.row_sizes[cf]
+        if (before := sizes.get(key)) == size:
             return
         if before is None:
             insort(self._sorted[cf], key)
@@ -198,15 +221,16 @@ class ByteSample:
         """Put into an apply state what it keeps of the sample. The caller stages it with the sample's changes."""
         size_bytes, key_parts = self._unread
         state.size = self._bytes + size_bytes, (self._key_parts + key_parts) // _KEY_PARTS, 0.0, 0
-        state.sample = self.step, self.cursor
+        state.crc_sample, state.sample = None, (self.step, self.cursor, self.is_complete)
 
     def _set_step(self, step: int, batch: WriteBatch | None) -> None:
-        self.step = step
+        """Only the bits of the hash that the new step adds decide, so inherited rows stay as often as the others."""
+        former, self.step = self.step, step
         self._bytes = self._key_parts = self._slots = self._churn = 0
         for cf, sizes in list(self.row_sizes.items()):
             kept = {}
             for key in self._sorted[cf]:
-                if crc32(key) % step < (size := sizes[key]) + ROW_WEIGHT:
+                if xxh3_64_intdigest(key, HASH_SEED) % step < max((size := sizes[key]) + ROW_WEIGHT, former):
                     kept[key] = size
                 elif batch is not None:
                     batch.delete(CF_META, sample_key(cf, key))
@@ -233,7 +257,7 @@ class ByteSample:
 
     def split(self, keys: Sequence[bytes]) -> list[ByteSample]:
         """The samples of the pieces between ascending split keys. The stored rows serve them as they are."""
-        pieces = [ByteSample(self.step, self.cursor) for _ in range(len(keys) + 1)]
+        pieces = [ByteSample(self.step, self.cursor, self.is_complete) for _ in range(len(keys) + 1)]
         for cf, sizes in self.row_sizes.items():
             ordered = self._sorted[cf]
             places = [bisect_left(ordered, key) for key in keys]
@@ -245,11 +269,13 @@ class ByteSample:
         return pieces
 
     def merge(self, source: ByteSample, batch: WriteBatch) -> None:
-        """Add the sample of a neighbouring range. The larger step wins."""
+        """Add the sample of a neighbouring range. The larger step wins, and thins the other sample."""
+        if source.step != self.step:
+            finer = self if self.step < source.step else source
+            finer._set_step(max(self.step, source.step), batch)
         for cf, sizes in source.row_sizes.items():
             self.extend(cf, sizes)
-        if source.step != self.step:
-            self._set_step(max(self.step, source.step), batch)
+        self.is_complete &= source.is_complete
         self.cursor = min(filter(None, (self.cursor, source.cursor)), default=None)
         self._unread = self._unread[0] + source._unread[0], self._unread[1] + source._unread[1]
 
@@ -261,25 +287,33 @@ class ByteSample:
         while step > ROW_WEIGHT and size_bytes + ROW_WEIGHT * keys < 16 * ENOUGH_ROWS * step:
             step //= 2
         self._set_step(step, None)
-        self.cursor = 0, b""
+        self.read_again()
         self.assume(size_bytes, keys)
 
     def assume(self, size_bytes: int, keys: int) -> None:
         """Take a guess of the region's size, if the sample is incomplete."""
-        if self.cursor is not None:
+        if not self.is_complete:
             self._unread = max(size_bytes - self._bytes, 0), max(keys * _KEY_PARTS - self._key_parts, 0)
 
-    def add_read(self, cf: int, rows: Iterable[tuple[bytes, bytes]], batch: WriteBatch | None) -> None:
-        """Add rows that were there before, so they are part of the guess."""
+    def add_read(self, cf: int, rows: Sequence[tuple[bytes, bytes]], batch: WriteBatch | None) -> None:
+        """Take adjacent rows that were there before, so they are part of the guess, or of what is inherited."""
         size_bytes, key_parts, step = self.size_bytes, self._key_parts + self._unread[1], self.step
+        if rows and self.cursor is not None:
+            keys = self._sorted[cf]
+            for key in keys[bisect_left(keys, rows[0][0]) : bisect_right(keys, rows[-1][0])]:
+                self.put(cf, key, self.row_sizes[cf][key], batch)
         for key, value in rows:
-            if crc32(key) % step < len(key) + len(value) + ROW_WEIGHT:
+            if xxh3_64_intdigest(key, HASH_SEED) % step < len(key) + len(value) + ROW_WEIGHT:
                 self.put(cf, key, len(key) + len(value), batch)
-        if self.cursor is not None:
+        if not self.is_complete:
             self._unread = max(size_bytes - self._bytes, 0), max(key_parts - self._key_parts, 0)
 
     def advance(self, cursor: SampleCursor | None) -> None:
         """Note how far the region was read; None: to its end."""
         self.cursor = cursor
         if cursor is None:
-            self._unread = 0, 0
+            self._unread, self.is_complete = (0, 0), True
+
+    def read_again(self) -> None:
+        """Have the whole region read, at the present step."""
+        self.cursor, self.is_complete = _START, False

@@ -1,8 +1,8 @@
-"""Loads the byte samples at a start, and reads the regions whose sample is missing or too coarse (ADR 11).
+"""Loads the byte samples at a start, and reads the regions whose sample is missing, too coarse or inherited.
 
 A sample is missing after an earlier release has changed the region. It is too coarse once the region has only a small
 part of the rows that it was made for. Writes keep it current while the region is read, so that needs no snapshot, and
-goes on after a restart. Leaders and followers do the same, and neither has to be awake.
+goes on after a restart. Leaders and followers do the same, and neither has to be awake (ADR 11).
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ SLICE_ROWS = 512
 def load_samples(store: StoreState) -> None:
     """Give each replica its size, and delete the sampled rows that none vouches for. Pre: they were just loaded."""
     peers, batch = [peer for peer in store.awake.values() if has_rows(peer)], store.engine.batch()
-    samples = {peer.region.id: ByteSample(*state) for peer in peers if (state := peer.storage.apply_state.sample)}
+    samples = {peer.region.id: sample for peer in peers if (sample := ByteSample.stored_in(peer.storage.apply_state))}
     if any(sample.step < ROW_WEIGHT for sample in samples.values()):
         raise StateCorrupted("the sample of a region has an impossible step")
     damage = ""
@@ -43,9 +43,12 @@ def load_samples(store: StoreState) -> None:
         samples, damage = {}, str(error)
         batch.delete_range(CF_META, SAMPLES_PREFIX, SAMPLES_END)
     for peer in peers:
-        peer.stats.load(store.engine, peer.region, peer.storage.apply_state.size, samples.get(peer.region.id))
+        state, sample = peer.storage.apply_state, samples.get(peer.region.id)
+        if sample is not None and state.size and any(state.size[:2]) and not sample.row_sizes:
+            sample = None  # 0.9 has deleted its rows at a start, and has then left the region alone
+        peer.stats.load(store.engine, peer.region, state.size, sample)
         if damage:
-            peer.stats.sample.describe(peer.storage.apply_state)
+            peer.stats.sample.describe(state)
             peer.storage.set_apply_state(batch)
     if damage:
         report_damage(store, damage)
@@ -87,19 +90,21 @@ class Resampling(RegionJob[Scan]):
                 store.report(peer)
 
     def add(self, store: StoreState, peers: Iterable[Peer | Hibernated]) -> None:
-        """Queue the replicas that need it. Leaders come first, because PD merges and balances by their sizes."""
-        limits = store.sample_limits
+        """Queue the replicas that need it. Leaders that doubt their sizes come first, because PD goes by those."""
+        limits, now_ms = store.sample_limits, store.now_ms
         for peer in () if store.space.is_full else peers:
-            is_due = peer.stats.wants_reading(limits, store.now_ms) or peer.stats.sample.is_excessive(limits)
+            is_due = peer.stats.wants_reading(limits, now_ms) or peer.stats.sample.is_excessive(limits)
             if is_due and peer.region.id not in self.queue and has_rows(peer):
                 self.queue[peer.region.id] = Scan()
-                self.queue.move_to_end(peer.region.id, last=not peer.is_leader)
+            if is_due and peer.region.id in self.queue and peer.is_leader and peer.stats.doubts_size(limits, now_ms):
+                self.queue.move_to_end(peer.region.id, last=False)
 
     def _read(self, store: StoreState, peer: Peer | Hibernated, scan: Scan, _start: bytes, _end: bytes) -> Work:
         sample, work = peer.stats.sample, Work()
         if not store.space.is_full:
-            if sample.cursor is not None or peer.stats.wants_reading(store.sample_limits, store.now_ms):
-                work = sample_slice(store, self._view, peer)
+            is_doubted = peer.stats.doubts_size(store.sample_limits, store.now_ms)
+            if is_doubted or sample.cursor is not None:
+                work = sample_slice(store, self._view, peer, refines=is_doubted)
             else:  # the store has more regions now
                 _save(store, peer, _apply_state(store, peer), store.engine.batch())
                 work = Work(store.sample_limits.slots)
@@ -112,10 +117,11 @@ class Resampling(RegionJob[Scan]):
             store.peers[region_id].stats.pause_reading(store.now_ms, has_failed=True)
 
 
-def sample_slice(store: StoreState, view: View, peer: Peer | Hibernated) -> Work:
-    """Read the next rows into a sample. A complete one begins again. Errors: TooManyDeleted, BadBlock."""
+def sample_slice(store: StoreState, view: View, peer: Peer | Hibernated, *, refines: bool) -> Work:
+    """Read the next rows into a sample. ``refines``: a complete one begins again. Errors: TooManyDeleted, BadBlock."""
     sample, region, batch = peer.stats.sample, peer.region, store.engine.batch()
-    cf, start = sample.cursor or (0, b"")
+    begins = refines and sample.is_complete
+    cf, start = (0, b"") if begins or sample.cursor is None else sample.cursor
     while True:
         start = max(start, region.start_key)
         is_behind = not region.contains(start)
@@ -124,7 +130,7 @@ def sample_slice(store: StoreState, view: View, peer: Peer | Hibernated) -> Work
             break
         cf, start = cf + 1, b""
     state = _apply_state(store, peer)  # the last read that can fail
-    if sample.cursor is None:
+    if begins:
         sample.reopen()
     sample.add_read(cf, rows, batch)
     if is_all:

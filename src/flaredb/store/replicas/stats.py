@@ -141,6 +141,11 @@ class RegionStats:
         self.grown_bytes = 0
 
     def wants_reading(self, limits: SampleLimits, now_ms: int) -> bool:
+        """True if the rows should be read: for a better sample, or to replace an inherited one."""
+        is_paused = self.has_failed_reading and now_ms < self.next_reading_ms
+        return (self.sample.cursor is not None and not is_paused) or self.doubts_size(limits, now_ms)
+
+    def doubts_size(self, limits: SampleLimits, now_ms: int) -> bool:
         """True if the rows should be read for a better sample."""
         if now_ms < self.next_reading_ms:
             return not self.has_failed_reading and not self.sample.is_accurate(limits)

@@ -9,7 +9,8 @@ from __future__ import annotations
 
 from contextlib import suppress
 from typing import Protocol
-from zlib import crc32
+
+from xxhash import xxh3_64_intdigest
 
 from flaredb.engine.base import CF_EXPIRY, BadBlock, Engine, WriteBatch
 from flaredb.model.commands import (
@@ -34,7 +35,7 @@ from flaredb.model.modify import Action, Modified, modify
 from flaredb.model.region import Region
 from flaredb.store.expiry.rows import decode_expiry, encode_expiry
 from flaredb.store.index.change_index import ChangeIndex
-from flaredb.store.replicas.byte_sample import ROW_WEIGHT, ByteSample
+from flaredb.store.replicas.byte_sample import HASH_SEED, ROW_WEIGHT, ByteSample
 from flaredb.store.replicas.stats import RegionStats
 from flaredb.store.watches.history import Recorder
 from flaredb.store.writes.pending import PendingWrites, Written
@@ -119,14 +120,14 @@ class RowWriter:
                 except BadBlock as error:
                     if len(target.region.peers) > 1 or operation[0] not in _READING_FIRST:
                         raise  # other replicas apply it, or a part of it is staged
-                    sample.advance((0, b""))  # the reading meets it again, and reports it
+                    sample.read_again()  # the reading meets it again, and reports it
                     outcomes[at] = DataDamaged(target.region.id, target.region.peers[0].store_id, str(error))
                 noted = self._pending.keys
                 has_expiring = stats.has_expiring
                 continue
             _, cf, key, value = operation
             taken_bytes = len(key) + len(value)
-            if crc32(key) % sample.step < taken_bytes + ROW_WEIGHT or key in sampled[cf]:
+            if xxh3_64_intdigest(key, HASH_SEED) % sample.step < taken_bytes + ROW_WEIGHT or key in sampled[cf]:
                 self._sample(sample, cf, key, taken_bytes)
             put(DATA_CFS[cf], key, value)
             noted[cf, key] = value
@@ -228,7 +229,7 @@ class RowWriter:
         """Tell the sample of a put that is about to be staged. An incomplete one must learn what it replaces."""
         if self._index is None:  # these rows belong to no store
             return
-        if sample.cursor is not None and (cf, key) >= sample.cursor and sample.takes(key, size):
+        if not sample.is_complete and sample.cursor and (cf, key) >= sample.cursor and sample.takes(key, size):
             with suppress(BadBlock):  # the reading meets it again, and reports it
                 if (value := self._pending.get(cf, key)) is not None:
                     sample.add_read(cf, [(key, value)], self._batch)
