@@ -11,6 +11,8 @@ from itertools import chain
 from typing import Any
 from zlib import crc32
 
+from xxhash import xxh3_64_intdigest
+
 from flaredb.engine.base import BadBlock, Engine, EngineError, RangeReader
 from flaredb.model.commands import DATA_CFS, Get, Request
 from flaredb.model.errors import RegionError
@@ -18,6 +20,7 @@ from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.keys import rows_range
 from flaredb.model.limits import MIB
 from flaredb.store.messages import AdminReceived, Input, ReadFailed, RequestsReceived
+from flaredb.store.replicas.byte_sample import HASH_SEED
 from flaredb.store.txn.copied_rows import open_rows
 from flaredb.store.txn.safe_point import load_safe_point
 from flaredb.store.writes.hold import CheckHold, HoldCommand, HoldState, HoldWrites, LedRegion, ReleaseWrites
@@ -224,11 +227,22 @@ def region_chunks(reader: RangeReader, request: Read) -> Iterator[RowsChunk]:
             for row in page:
                 rows.append(row)
                 size_bytes += len(row[0]) + len(row[1])
-                if size_bytes >= CHUNK_BYTES_MIN and (size_bytes >= CHUNK_BYTES_MAX or not crc32(row[0]) % CUT_KEYS):
+                if size_bytes >= CHUNK_BYTES_MIN and (size_bytes >= CHUNK_BYTES_MAX or _is_cut(rows)):
                     yield RowsChunk(cf, len(rows), size_bytes, encode_chunk(cf, rows))
                     rows, size_bytes = [], 0
         if rows:
             yield RowsChunk(cf, len(rows), size_bytes, encode_chunk(cf, rows))
+
+
+def _is_cut(rows: list[tuple[bytes, bytes]]) -> bool:
+    """True if the last row ends a chunk. The CRC decides, so that the chunks of earlier releases are found again.
+
+    Keys that contain their own CRC all have the same one, so another hash decides among them.
+    """
+    key = rows[-1][0]
+    crc = crc32(key)
+    is_blind = len(rows) > 1 and crc == crc32(rows[-2][0])
+    return not (xxh3_64_intdigest(key, HASH_SEED) if is_blind else crc) % CUT_KEYS
 
 
 def _pages(reader: RangeReader, cf: str, start: bytes, end: bytes) -> Iterator[list[tuple[bytes, bytes]]]:
