@@ -46,7 +46,10 @@ PD_TIMES = PdClientTimes(
 
 
 class Driver(PlanDriver):
-    """The connections of one client. Everything happens on one event loop."""
+    """Runs a client's plans, and performs their steps on its connections to PD and the stores.
+
+    Everything happens on one event loop.
+    """
 
     def __init__(self, core: Core, loop: asyncio.AbstractEventLoop) -> None:
         """``loop``: the event loop on which all methods will be called. Does not connect yet."""

@@ -69,7 +69,10 @@ class Call:
 
 
 class IoThread:
-    """The state of the I/O thread, or of a fallback. All methods but ``serve`` and ``is_idle`` are safe anywhere."""
+    """Takes the calls of a synchronous client from a queue, and runs their plans on an event loop and a Driver.
+
+    It serves as the client's I/O thread, or as a fallback. All methods but ``serve`` and ``is_idle`` are safe anywhere.
+    """
 
     def __init__(self, core: Core, sibling: IoThread | None, on_end: Any, is_first: bool = False) -> None:
         """``sibling``: the thread that this one stands in for or replaces, and to whose cluster it keeps. ``on_end``: a

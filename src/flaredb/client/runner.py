@@ -52,7 +52,10 @@ _UNKNOWN = "the outcome of this call is unknown"
 
 
 class Runner:
-    """The I/O thread of one synchronous client in one process, and its fallback."""
+    """Hands the plans of a synchronous client to its I/O thread, and lets the caller wait for their results.
+
+    It starts that thread, and a fallback while the thread cannot take calls (ADR 54). It belongs to one process.
+    """
 
     def __init__(self, core: Core) -> None:
         """Errors: ClosedError if the interpreter has begun to free its modules."""

@@ -27,7 +27,7 @@ HPACK_LOGGERS = ("hpack.hpack", "hpack.table")
 
 
 class LoopOwner(Protocol):
-    """The I/O thread, or a fallback."""
+    """What runs an event loop of a synchronous client, and holds that loop's state: the I/O thread, or a fallback."""
 
     locals: dict[Core, dict[str, Any]] | None
 

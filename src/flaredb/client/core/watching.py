@@ -124,7 +124,10 @@ _STANDARD = str.maketrans("-_", "+/")
 
 
 class Watching:
-    """One watch. The caller's thread uses ``pop`` and ``revision``; plans run while it waits for them."""
+    """The state of one watch on raw data: the position of each part of its range, and the events not yet returned.
+
+    The caller's thread uses ``pop`` and ``revision``; plans run while it waits for them.
+    """
 
     def __init__(self, core: Core, low: bytes, high: bytes, after: str | None, with_old: bool) -> None:
         """Errors: ValueError for a revision of another range."""

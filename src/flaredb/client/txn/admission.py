@@ -23,7 +23,10 @@ SEARCHED_PER_MS = 200
 
 
 class Admission:
-    """Decides when the calls with permits begin. Use it on the driver's event loop."""
+    """The concurrency limiters of one driver. It finds each permit's limiter, and ticks them while they have calls.
+
+    Use it on the driver's event loop.
+    """
 
     def __init__(self, driver: PlanDriver, core: TxnCore, links: KvLinks) -> None:
         self._driver, self._core, self._links = driver, core, links

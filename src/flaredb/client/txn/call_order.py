@@ -90,7 +90,7 @@ class AsyncCallOrder:
 
 
 class SyncCallOrder:
-    """The calls of several threads run one after the other."""
+    """A lock that lets the calls which several threads make on one transaction run one after the other."""
 
     __slots__ = ("_client", "_is_running", "_lock", "_operations")
 

@@ -38,7 +38,10 @@ RELEASE_S = 0.25
 
 
 class TxnPerformer:
-    """Performs steps on the driver's connections, on its event loop."""
+    """The part of a Driver that transactions need: their requests, timestamps, admission and GC barrier.
+
+    It uses the driver's connections, on the driver's event loop.
+    """
 
     def __init__(self, driver: PlanDriver, pd: PdClient, links: KvLinks) -> None:
         self._driver = driver

@@ -1,4 +1,4 @@
-"""The adaptive limit and the queue of one kind of call in one client (ADR 109).
+"""The adaptive concurrency limit and the queue of one kind of call in one client (ADR 109).
 
 While something that the calls use is saturated, as many may run as end within TIME_SHARE of their time limit. Otherwise
 the limit grows whenever calls wait. So slow links, slow functions and failed stores alone hold nothing back.
@@ -37,12 +37,23 @@ _DUE = attrgetter("due_ms")
 
 
 class Permit:
-    """One call or transaction, from its arrival to its end."""
+    """The claim of one call or transaction to a place at its limiter, from its arrival to its end."""
 
     limiter: ConcurrencyLimiter | None = None
+    """Where it waits or runs. None before it has joined one, and after that has refused it."""
+
     key: bytes | None = None
-    due_ms = admitted_ms = waited_ms = 0
+    """Of a single call on a key. It shares its limiter only with calls to the same store."""
+
+    due_ms = admitted_ms = 0
+    """Its deadline, and when it was admitted."""
+
+    waited_ms = 0
+    """See take_wait_ms."""
+
     is_admitted = is_over = False
+    """Whether it has got a place; and whether it has given that back."""
+
     requests = 0
     """How many it has sent, without first ones that had no effect."""
 
@@ -58,9 +69,20 @@ class Permit:
     is_deferred = False
     """A store has refused the first call of its attempt, whose own timeout is shorter than that of all attempts."""
 
-    has_left = is_refused = False
-    peers = plans = running_plans = busy_ms = 0
-    """How many ran once it was admitted; how many plans it has begun; how many run; and for how long any has run."""
+    has_left = False
+    """The limiter has noticed that its caller has left."""
+
+    is_refused = False
+    """A store has refused its first request because of overload."""
+
+    peers = 0
+    """How many permits ran once it was admitted, itself included."""
+
+    plans = running_plans = 0
+    """How many plans it has begun, and how many of them run. A transaction has one for each of its calls."""
+
+    busy_ms = 0
+    """For how long any of its plans has run. While one runs, the present time must be added to this."""
 
     def __init__(self, kind: Hashable, arrived_ms: int) -> None:
         self.kind, self.arrived_ms = kind, arrived_ms
@@ -94,33 +116,65 @@ class Permit:
 
 
 class ConcurrencyLimiter:
-    """The calls of one kind that have similar time limits. Use it on one thread."""
+    """Lets up to ``limit`` calls of one kind and with similar time limits run at once, and queues the others.
+
+    A call joins with its permit, and is released at its end. The owner calls ``tick`` regularly, and ``advance`` after
+    that and whenever ``on_room`` asks for it. All of this happens on one event loop.
+    """
 
     def __init__(
         self, owner: object, limit_ms: int, call_ms: int, now_ms: Callable[[], int], on_room: Callable[[], None]
     ) -> None:
-        """``limit_ms``: of its calls. ``call_ms``: of each call in a transaction. ``on_room`` asks for ``advance``."""
+        """``limit_ms``: the time limit of its calls. ``call_ms``: that of each call in a transaction."""
         self._target_ms_max = min(max(2 * call_ms * TIME_SHARE, TARGET_MS_MIN), TARGET_MS_MAX)
+        """The upper bound of the time that a call should take, for every four calls of a transaction."""
         self.now_ms, self._limit_ms, self._on_room = now_ms, limit_ms, on_room
         self.owner = owner
-        self.limit = float(FIRST_LIMIT)
-        self.timeouts = ObservedTimeouts()
-        self.cancellations = ObservedTimeouts(CANCELLATIONS_MS)
-        """Kept for longer, or a client with few calls would let stores serve many of them too late."""
+        """The Admission of the event loop that may use it."""
+        self.used_ms = now_ms()
+        """When a call last joined or ended. The owner drops a limiter that has been idle for long."""
+        self.is_closed = False
+        self.on_close: dict[object, Callable[[], None]] = {}
+        """What ends each first request that waits to be sent again (client/txn/first_requests.py)."""
+
+        # The queue.
         self.running: dict[Permit, None] = {}
+        """The permits that count against the limit, in the order of their admission."""
         self._waiting: deque[Permit] = deque()
         self._passed: deque[Permit] = deque()
         """Those whose callers are probably about to cancel them. Both queues are in the order of the deadlines."""
+        self.timeouts = ObservedTimeouts()
+        """After how long calls have lately been cancelled, or have run out of time."""
+        self.cancellations = ObservedTimeouts(CANCELLATIONS_MS)
+        """Only the former. Kept for longer, or a client with few calls would let stores serve many of them too late."""
 
-        self.on_close: dict[object, Callable[[], None]] = {}
+        # The signs of saturation, which ``tick`` combines.
         self.stores: set[int] = set()
+        """Those to which its calls have sent requests."""
         self.slowest_store = 0
-        self.used_ms = now_ms()
-        self._is_saturated = self.is_closed = False
+        """The one of them with the longest delay at the last tick."""
+        self._queued = self._queued_ms = 0
+        """How many commits in a row have had to queue for a lock, and when the last commit ended."""
+        self._is_saturated = False
+        """A store, a lock or the client's own event loop was saturated at the last tick. Only then the limit falls."""
+
+        # The limit, and what ``release`` computes it from.
+        self.limit = float(FIRST_LIMIT)
+        """How many calls may run at once."""
         self._floor = 1
-        self._queued = self._queued_ms = self._samples = self._refusals = self._paused_until_ms = 0
-        self._peers = self._lateness = self._duration_ms = 0.0
-        """Moving averages of the calls that have ended. The lateness is 1 if they take as long as they should."""
+        """The limit falls no lower. That depends on what is saturated."""
+        self._samples = 0
+        """How many calls have ended. The moving averages below give the first ones more weight."""
+        self._peers = 0.0
+        """The average concurrency: how many calls ran when one was admitted."""
+        self._lateness = 0.0
+        """The average of a call's busy time divided by the time that it should take. So 1 is on target."""
+        self._duration_ms = 0.0
+        """The average time from a call's admission to its end. It tells which waiting calls can still finish."""
+        self._refusals = 0
+        """How many calls in a row stores have refused although each ran alone."""
+        self._paused_until_ms = 0
+        """Because of these, nothing is admitted before this time."""
 
     @property
     def waiting(self) -> int:

@@ -30,7 +30,7 @@ from flaredb.client.core.txn.commit.retry_locks import RETRY_KEYS_MAX, RetryLock
 from flaredb.client.core.txn.commit.validation import confirm_guesses
 from flaredb.client.core.txn.locking.keepalive import SHORT_MS
 from flaredb.client.core.txn.resolving.locks import LockWait, clear_way
-from flaredb.client.core.txn.shared.local_latches import HOLD_MS, KEYS_MAX, Place
+from flaredb.client.core.txn.shared.local_latches import FAR_BACK_LENGTH, HOLD_MS, KEYS_MAX, Place
 from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.core.txn.state.attempt import LOCK_TTL_MS, TTL_MS_MIN
 from flaredb.client.core.txn.state.key_errors import AGAIN, changed_since_start, is_passed_by_gc
@@ -261,8 +261,11 @@ class RetryPolicy:
             self._place = place = latches.join(buffer.writes, self._place)
             if place.blocked_at:
                 (length, busiest), since_ms = latches.longest_queue(place), core.now_ms()
-                running.is_queued = has_read and length > 2  # one of those ahead will almost certainly win
-                yield from latches.wait(place, self._first_ms, self.deadline.ms, running.is_queued)
+                running.is_queued = has_read and length >= FAR_BACK_LENGTH
+                if running.is_queued:
+                    yield from latches.wait_far_back(place, self._first_ms, self.deadline.ms)
+                else:
+                    yield from latches.wait(place, self.deadline.ms)
                 core.count_wait(busiest, since_ms)
                 own_ms = since_ms - self._began_ms  # its place protects a quick rerun, so only a slow one needs locks
                 self._began_ms = core.now_ms() - (own_ms if own_ms >= HOLD_MS // 2 else 0)

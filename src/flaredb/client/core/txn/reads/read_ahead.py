@@ -55,7 +55,10 @@ class _Segment:
 
 
 class ReadAhead:
-    """Of one scan. Invariant: its segments are in order, and do not overlap."""
+    """The requests that one scan has sent ahead of its cursor, and their rows, as segments of its range.
+
+    Invariant: the segments are in order, and do not overlap.
+    """
 
     def __init__(self, core: TxnCore) -> None:
         self._core = core

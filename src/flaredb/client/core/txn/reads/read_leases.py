@@ -3,7 +3,35 @@
 While a lease holds, reads of its key need no request, and a commit need not check it. A client learns of a lease only
 from a get of the key, whoever has taken it. It takes the next one for all clients if that response offers it.
 
-A lease only saves requests: nobody waits for one, and a read or commit outside its timestamps asks the store.
+A lease only saves requests: nobody waits for one, and a read or commit outside its timestamps asks the store. So the
+times below, which are by the client's clock, decide only how many requests are saved.
+
+The timeline of a lease, in milliseconds from its start_ts:
+
+    0       400                     700 to 900         1,000           1,400
+    |========|==========================|===========|====|- - - - - - - -|
+    taken    OFFER_MS: the store        renews_ms:  |    LEASE_MS: the   the taker removes its lock,
+             offers the next lease      a busy      |    promise ends    unless there is a newer lease
+             to one client that asks    client asks |
+                                                    until_ms: commits stop relying on it
+
+    until_ms  = end - 2 round trips                     A commit takes two, and is sent twice if it comes too late.
+    renews_ms = end - random(100, 300) - taking time    The jitter lets one client renew for all, ahead of the others.
+
+The taking time is four round trips, at most RENEWAL_MS_MAX. It counts only for the client that took the last lease.
+
+**Who takes leases.** The signal is the rate at which this client needs the key outside the key's own region: uses
+divided by time, over a window that ends after WINDOW_MS or WINDOW_USES.
+
+    uses a second                 the client
+    below USES_PER_S_MIN          uses the leases that others have taken
+    from USES_PER_S_MIN           also takes the next one, if a get that it makes anyway is offered it
+    from RENEWING_USES_PER_S_MIN  also asks at ``renews_ms`` in the background, so that its leases overlap
+
+The last row is refresh-ahead, as in a cache. It applies from USES_PER_S_MIN on to commits that the lease spares a
+whole phase, because they have nothing else to check.
+
+No measurement is on record for the window or the range of the jitter.
 """
 
 from __future__ import annotations
@@ -22,10 +50,11 @@ from flaredb.txn.terms import mark_of
 from flaredb.txn.times import physical_ms
 
 USES_PER_S_MIN = 2
-"""A client that needs the key less often would save nothing, so it takes no lease."""
+"""A lease lasts a second, so a client that needs the key less often would save nothing."""
 
 RENEWING_USES_PER_S_MIN = 10
-"""Asking in the background costs a timestamp and a get. A quieter client does so only to spare its commits a phase."""
+"""Asking in the background costs a timestamp and a get. For a quieter client, the checks of its commits cost the stores
+less than leases would."""
 
 WINDOW_MS = 2_000
 WINDOW_USES = 32
@@ -74,11 +103,10 @@ def learn(core: TxnCore, key: bytes, ts: int, answer: GetAnswer, asked_ms: int) 
         first_ts = min(ts, earlier.first_ts) if earlier and is_same else ts
         if earlier is None or last_ts > earlier.last_ts:
             end_ms, trip_ms = asked_ms + min(physical_ms(last_ts) - physical_ms(ts), LEASE_MS), now_ms - asked_ms
-            # A commit takes two round trips, and is sent twice if it comes too late. Taking a lease takes four more.
             lease.known = KnownValue(answer.value, first_ts, last_ts, end_ms - 2 * trip_ms)
             taking_ms = min(4 * trip_ms, RENEWAL_MS_MAX) if answer.lease_ts == lease.taken_ts else 0
             lease.renews_ms = end_ms - taking_ms - core.rng.randrange(RENEWAL_MS_MIN, RENEWAL_MS_MAX)
-        elif last_ts == earlier.last_ts:
+        elif last_ts == earlier.last_ts:  # nobody has renewed it yet: ask again shortly before its end
             lease.known = KnownValue(answer.value, first_ts, last_ts, earlier.until_ms)
             lease.renews_ms = max(earlier.until_ms - RENEWAL_MS_MIN, now_ms + RENEWAL_MS_MIN)
     if answer.offers_lease:

@@ -7,7 +7,7 @@ from flaredb.lazy_dataclasses import dataclass
 
 
 class KeptTransactions:
-    """Those that need heartbeats or old versions. All event loops share them, so that any can look after them."""
+    """The transactions that need heartbeats or old versions. All event loops share them, so any can keep them."""
 
     def __init__(self) -> None:
         self._by_id: dict[str, TxnState] = {}

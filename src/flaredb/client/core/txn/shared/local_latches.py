@@ -1,10 +1,28 @@
 """Orders the commits of one client that write the same keys, so that those which must lose send nothing (ADR 55).
 
-A small optimistic transaction queues at all of its keys, and commits when it is the first at each. If another
-transaction of the client has committed one of them since it began, it fails with the conflict that a store would
-report. One that is then repeated keeps its place, so its next attempt cannot lose on these keys within the client.
+**Order.** A small optimistic transaction joins a first-in, first-out queue at each key that it writes, and commits when
+it is the first in all of them. It joins them all at once, so no waits form a cycle. If another transaction of the
+client has committed one of the keys since it began, it fails with the conflict that a store would report. One that is
+then repeated keeps its place, so its next attempt cannot lose on these keys within the client. client-go has such
+local latches too.
 
-This only saves work. Stores check every commit as before, so a latch can be taken from its holder at any time.
+This only saves work. Stores check every commit, so a latch can be taken from its holder at any time.
+
+**Limits of the wait.** The signal is the length of a transaction's longest queue when it joins, itself included:
+
+    it is                                            it waits                        and then
+    near the front (``wait``)                        for half of its remaining time  goes on without latches
+    far back: it has read, and the length            until 2/3 of its time limit     moves to the end of its queues,
+    is FAR_BACK_LENGTH or more (``wait_far_back``)   have passed since it began      and waits until its deadline
+
+Near the front, the other half of the time is left for its commit, which the stores then decide.
+
+The second row is load shedding, a variant of adaptive LIFO. In a queue that keeps growing, each transaction would
+become the first just too late, and none would commit. So one that has only a third of its time left makes way for
+younger ones, which can still finish. It does not go on without latches, because the locks of the stores are slower. Its
+time limit is its deadline's or, if that is shorter, the shortest time after which a caller here has lately cancelled.
+
+No measurement is on record for the two fractions, or for the values of the constants below.
 """
 
 from __future__ import annotations
@@ -22,6 +40,9 @@ KEYS_MAX = 16
 HOLD_MS = 250
 """After this time the others pass a holder: it may hang, or wait for a transaction that it has started."""
 
+FAR_BACK_LENGTH = 3
+"""With two or more ahead of it, one of those will almost certainly win against a transaction that has read."""
+
 COMMITS_MAX = 1_024
 """The last commit of at least so many keys is remembered."""
 
@@ -37,20 +58,24 @@ class Place:
         self.blocked_at = 0
         """Number of keys at which others are ahead."""
         self.held_since_ms = now_ms
+        """When it became the first at all of them."""
         self.waiter: Group | None = None
 
 
 class LocalLatches:
-    """The queues of one driver's transactions. A place joins all of its queues at once, so no waits form a cycle."""
+    """The queues of one driver's transactions by key, and the last commits of these keys."""
 
     def __init__(self, now_ms: Callable[[], int]) -> None:
         self.now_ms = now_ms
         self.timeouts = ObservedTimeouts()
+        """After how long callers with a place have cancelled."""
         self._queues: dict[bytes, list[Place]] = {}
+        """Never an empty one. The first place holds the key's latch."""
         self._woken: deque[Group] = deque()
         self._is_waking = False
         self._commits: dict[bytes, int] = {}
         self._earlier_commits: dict[bytes, int] = {}
+        """Two generations of commit timestamps by key. When the newer one is full, the older one is dropped."""
 
     def join(self, keys: Iterable[bytes], earlier: Place | None) -> Place:
         """Queue at these keys, unless an earlier attempt holds one: a row's rerun often has other index entries."""
@@ -72,19 +97,21 @@ class LocalLatches:
         """The length and the key of the longest queue in which a place waits."""
         return max((len(self._queues[key]), key) for key in place.keys)
 
-    def wait(self, place: Place, began_ms: int, deadline_ms: int, is_far_back: bool) -> Plan[None]:
-        """Wait until ``place`` is the first at its keys. It leaves them after half of the time that the call has left.
+    def wait(self, place: Place, deadline_ms: int) -> Plan[None]:
+        """Wait until ``place`` is the first at its keys. It leaves them after half of the time that is left."""
+        return self._wait_or_leave(place, (self.now_ms() + deadline_ms) // 2)
 
-        One that is far back stays, but goes to the end after two thirds of its caller's time. Or in a queue that keeps
-        growing, each would become the first just too late.
-        """
-        if is_far_back:
-            limit_ms = self.timeouts.limits_ms(self.now_ms())[0] or sys.maxsize
-            yield from self._wait(place, began_ms + min(limit_ms, deadline_ms - began_ms) * 2 // 3)
-            if keys := place.blocked_at and place.keys:
-                self.leave(place)
-                self._append(place, keys)
-        yield from self._wait(place, deadline_ms if is_far_back else (self.now_ms() + deadline_ms) // 2)
+    def wait_far_back(self, place: Place, began_ms: int, deadline_ms: int) -> Plan[None]:
+        """The same in a long queue. It goes to the end after two thirds of its limit, and leaves at its deadline."""
+        cancelled_after_ms = self.timeouts.limits_ms(self.now_ms())[0] or sys.maxsize
+        yield from self._wait(place, began_ms + min(cancelled_after_ms, deadline_ms - began_ms) * 2 // 3)
+        if keys := place.blocked_at and place.keys:
+            self.leave(place)
+            self._append(place, keys)
+        yield from self._wait_or_leave(place, deadline_ms)
+
+    def _wait_or_leave(self, place: Place, until_ms: int) -> Plan[None]:
+        yield from self._wait(place, until_ms)
         if place.blocked_at:
             self.leave(place)
 

@@ -72,7 +72,7 @@ class UnderWay:
 
 
 class LoopState:
-    """What only the plans of one event loop change."""
+    """The caches, counters and queues that each event loop of a client keeps for its own plans."""
 
     def __init__(self) -> None:
         self.outcomes = Outcomes()

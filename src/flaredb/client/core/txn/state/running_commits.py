@@ -45,7 +45,10 @@ class RunningCommit:
 
 
 class RunningCommits:
-    """Those of one client. Its event loops share them, so each table is changed or copied in a single step."""
+    """The commits that one client has under way, and an index by key of those that their callers have abandoned.
+
+    The client's event loops share them, so each table is changed or copied in a single step.
+    """
 
     def __init__(self, client: Core) -> None:
         self._client = client

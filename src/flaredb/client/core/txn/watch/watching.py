@@ -131,7 +131,10 @@ def new_watch(
 
 
 class CommitWatching:
-    """One watch. The caller's thread uses the methods that are no plans; plans run while it waits for them."""
+    """The state of one watch on a database: how far each region has been read, and the changes not yet returned.
+
+    The caller's thread uses the methods that are no plans; plans run while it waits for them.
+    """
 
     def __init__(
         self,
