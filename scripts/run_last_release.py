@@ -1,7 +1,7 @@
 """Runs the last release's own tests against today's source: ``make last-release``.
 
-tests/releases/last_release.toml lists the tests, and those that are expected to fail. Arguments go to pytest; paths
-below tests/ replace the list.
+tests/releases/last_release.toml lists the tests, the internal names that have changed since, and the tests that are
+expected to fail. Arguments go to pytest; paths below tests/ replace the list.
 """
 
 from __future__ import annotations
@@ -92,6 +92,20 @@ def check_out(commit: str, target: Path) -> None:
         conftest.write(CONFTEST_END)
 
 
+def follow_renames(renamed: dict[str, str], target: Path) -> None:
+    """Replace texts in the tests, so that a file is not lost because it imports an internal module that has moved."""
+    unused = set(renamed)
+    for file in (target / "tests").rglob("*.py"):
+        text = original = file.read_text(encoding="utf-8")
+        for old in filter(original.__contains__, renamed):
+            text = text.replace(old, renamed[old])
+            unused.discard(old)
+        if text != original:
+            file.write_text(text, encoding="utf-8")
+    if unused:
+        sys.exit(f"{PLAN} renames what no test has: {sorted(unused)}")
+
+
 def main(arguments: list[str]) -> int:
     """Returns pytest's exit status."""
     plan = tomllib.loads((ROOT / PLAN).read_text(encoding="utf-8"))
@@ -101,6 +115,7 @@ def main(arguments: list[str]) -> int:
     options = ["-q", "-rfE", "--tb=short", "--dist=loadfile", "--continue-on-collection-errors"]
     with tempfile.TemporaryDirectory() as directory, contextlib.chdir(directory):
         check_out(plan["commit"], Path(directory))
+        follow_renames(plan.get("renamed", {}), Path(directory))
         sys.path[0] = os.environ["PYTHONPATH"] = str(ROOT / "src")
         return pytest.main([*options, "-k", plan["keywords"], *paths, *arguments], [plugin])
 

@@ -16,6 +16,7 @@ FILES = {
     "src/product.py": "VALUE = 1",
     "tests/test_a.py": "import product\ndef test_changed(): assert product.VALUE == 1\ndef test_same(): pass",
     "tests/test_b.py": "from product import gone",
+    "tests/test_c.py": "from product import FORMER\ndef test_renamed(): assert FORMER",
 }
 FAILING = ["tests/test_a.py::test_changed", "tests/test_b.py"]
 
@@ -47,7 +48,8 @@ def test_the_run_fails_unless_the_list_is_exact(tmp_path, monkeypatch, listed, w
     run("git", "add", ".")
     tree = run("git", "write-tree").stdout.strip()
     (tmp_path / "src/product.py").write_text("VALUE = 2")
-    (tmp_path / PLAN).write_text(f"commit='{tree}'\nkeywords=''\ntests=['.']\n[[failure]]\nreason='r'\ntests={listed}")
+    plan = f"commit='{tree}'\nkeywords=''\ntests=['.']\nrenamed.FORMER='VALUE'\n[[failure]]\nreason='r'\ntests={listed}"
+    (tmp_path / PLAN).write_text(plan)
     shutil.copy(ROOT / SCRIPT, tmp_path / SCRIPT)
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
     ran = run(sys.executable, SCRIPT, "-p", "xdist", f"-n{workers}", check=False)
