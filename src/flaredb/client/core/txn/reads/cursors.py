@@ -109,7 +109,7 @@ def open_cursor(
 ) -> TxnCursor:
     """A cursor at the beginning of a scan. Without a ``view``, its snapshot must be given one before the first page."""
     low, high, limit = spec.low, spec.high, spec.limit
-    snapshot = SnapshotCursor(spec if limit is None else spec.over(low, high, None), view=view, cache=cache)
+    snapshot = SnapshotCursor(spec if limit is None else spec._replace(limit=None), view=view, cache=cache)
     cursor = TxnCursor(spec, snapshot, limit, deleted=deleted)
     if snapshot.finished or limit == 0:
         cursor.finish()
@@ -176,14 +176,15 @@ def _ask_for_less(cursor: TxnCursor) -> bool:
 def _fetch_and_merge(core: TxnCore, cursor: TxnCursor, deadline: Deadline) -> Plan[list[Row]]:
     """Fetch a page. Result: those of its rows that count. With own rows, ``cursor.merged`` has them too."""
     snapshot, left_out, deleted = cursor.snapshot, cursor.left_out, cursor.deleted
-    view, low, high, reverse = snapshot.view, snapshot.low, snapshot.high, snapshot.reverse
+    view, low, high, reverse = snapshot.view, snapshot.low, snapshot.high, cursor.spec.reverse
     assert view is not None
+    has_own, has_deleted = bool(left_out), bool(deleted)
+    demand = Demand(cursor.limit, has_own or has_deleted, has_deleted or view.replaced is not None)
     rows: list[Row] = []
-    if not pass_replaced(snapshot, view, left_out, deleted):
-        demand = Demand(cursor.limit, bool(left_out or deleted), bool(deleted or view.replaced))
+    if not (demand.skips_ranges and pass_replaced(snapshot, view, left_out, deleted)):
         rows = yield from next_rows(core, snapshot, demand, deadline)
-    if not left_out:
-        return _not_in(deleted, rows)
+    if not has_own:
+        return _not_in(deleted, rows) if has_deleted else rows
     low, high = snapshot.passed_of(low, high)
     kept = [row for row in rows if row[0] not in left_out]
     if rows and not kept:

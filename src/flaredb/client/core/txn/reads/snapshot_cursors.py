@@ -6,7 +6,8 @@ It knows nothing of the transaction's own writes, which cursors.py merges with t
 from __future__ import annotations
 
 from itertools import islice
-from typing import NamedTuple
+
+from msgspec import Struct
 
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClientError
@@ -85,7 +86,7 @@ class SnapshotCursor(Cursor):
         return (self.high, high) if self.reverse else (low, self.low)
 
 
-class Demand(NamedTuple):
+class Demand(Struct, gc=False):
     """What the reader of a SnapshotCursor still needs. It only decides the size of the pages."""
 
     rows: int | None
