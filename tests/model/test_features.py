@@ -17,6 +17,7 @@ from flaredb.wire.txn_replies import encode_get
 
 OF_0_3 = {"BASE", "RAW_BOUNDS", "ROUNDED_IDS", "EXPIRING_VERSIONS", "SINGLE_GETS", "COMMIT_WATCHES", "WATCHED_MERGES"}
 OF_0_4 = OF_0_3 | {"COUNTS", "RANGE_LOCKS", "POLICIES"}
+OF_0_5 = OF_0_4 | {"FRAGMENTS", "LOGGED_RANGES", "CONDITIONAL_WRITES"}
 
 
 def rows(sign):
@@ -36,6 +37,7 @@ def names(features):
         ("6.5.1", OF_0_3),
         ("v6.5.1+dirty", OF_0_3),
         ("6.5.2", OF_0_4),
+        ("6.5.3", OF_0_5),
     ],
 )
 def test_released_versions_keep_their_features(version, expected):

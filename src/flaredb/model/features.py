@@ -159,8 +159,17 @@ class Feature(IntEnum):
     PACKED_PAIRS = "0.9", Sign.FIELD, "kvrpcpb.ScanResponse.packed"
     """A client that asks for it gets the pairs of a response as one field (ADR 98)."""
 
+    AES_SEALS = "0.10", Sign.CLUSTER_VERSION
+    """Stores open the names of primaries that are sealed with AES-SIV (ADR 73)."""
 
-VERSIONS = {Release(0, 2): "6.5.0", Release(0, 3): "6.5.1", Release(0, 4): "6.5.2", Release(0, 5): "6.5.3"}
+
+VERSIONS = {
+    Release(0, 2): "6.5.0",
+    Release(0, 3): "6.5.1",
+    Release(0, 4): "6.5.2",
+    Release(0, 5): "6.5.3",
+    Release(0, 10): "6.5.4",
+}
 """The versions with which stores register, oldest first, for each release that adds a feature of CLUSTER_VERSION.
 
 They are that of the TiKV whose protocol a store speaks (wire facts 4.2), but the last part counts FlareDB's additions.

@@ -19,7 +19,14 @@ from types import CodeType
 
 import flaredb
 
-LIBRARIES = ("aiohttp.web", "cryptography.x509", "cryptography.hazmat.primitives.serialization", "http.client")
+LIBRARIES = (
+    "aiohttp.web",
+    "cryptography.x509",
+    "cryptography.hazmat.primitives.ciphers.aead",
+    "cryptography.hazmat.primitives.kdf.hkdf",
+    "cryptography.hazmat.primitives.serialization",
+    "http.client",
+)
 LIBRARIES_AFTER_S = 5.0
 
 NOT_FOR_SERVERS = frozenset({"__pycache__", "cli", "integrations", "recipes", "sim", "testing"})

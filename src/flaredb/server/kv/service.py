@@ -14,6 +14,7 @@ from typing import Any
 from google.protobuf.message import DecodeError
 
 from flaredb.engine.base import Engine
+from flaredb.model.features import Features
 from flaredb.model.ids import ClusterId, RegionId, StoreId
 from flaredb.model.region import Region
 from flaredb.security.rights import Right
@@ -102,8 +103,8 @@ class KvService:
             DATA_KINDS: Route("unary", partial(self._context.rounded.report, engine), needed=Right.STORE | Right.PD)
         }
 
-    def enforce(self, table: RightsTable, region_of: Callable[[RegionId], Region | None]) -> None:
-        """Go by these rights from now on. Call it after each change of them."""
+    def enforce(self, table: RightsTable, region_of: Callable[[RegionId], Region | None], features: Features) -> None:
+        """Go by these rights from now on. Call it after each change of them. ``features``: the store's own object."""
         context = self._context
         context.guard, context.submit = None, self._submit
         if context.referrals is not None:
@@ -111,7 +112,7 @@ class KvService:
         if table.rights.is_on:
             from flaredb.server.rights.guard import Guard  # a store starts faster without it
 
-            context.guard = Guard(table, self._submit, context.referrals, region_of)
+            context.guard = Guard(table, self._submit, context.referrals, region_of, features)
             context.submit = context.guard.submit
             self._unary.watches.end_denied()
 

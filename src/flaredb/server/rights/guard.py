@@ -10,6 +10,7 @@ from msgspec import structs
 
 from flaredb.model.commands import PUT, Get, Request, Scan, TxnDelete, TxnRead, TxnWrite, Write
 from flaredb.model.errors import Denied, RegionError, StaleCommand
+from flaredb.model.features import Features
 from flaredb.model.grants import Access
 from flaredb.model.ids import RegionId
 from flaredb.model.pages import size_of_rows
@@ -54,12 +55,18 @@ class Guard:
     """
 
     def __init__(
-        self, table: RightsTable, submit: Callable[[Input], None], referrals: Referrals | None, region_of: RegionOf
+        self,
+        table: RightsTable,
+        submit: Callable[[Input], None],
+        referrals: Referrals | None,
+        region_of: RegionOf,
+        features: Features,
     ) -> None:
         self._table = table
         self._submit = submit
         self._referrals = referrals
         self._region_of = region_of
+        self._features = features
         self._answered: dict[Any, None] = {}
         """The sinks that are to be flushed."""
 
@@ -169,7 +176,7 @@ class Guard:
             if if_short is not None and _is_short(result, command):
                 result = self._table.note(caller, if_short)
             elif asked is not command and result is not None and type(result) is not bytes:
-                result = without_foreign_keys(result, access, self._table.rights.secret)
+                result = without_foreign_keys(result, access, self._table.rights.secret, self._features)
         self._give(token, result)
 
     def is_given_up(self, slot: Passed) -> bool:

@@ -371,8 +371,8 @@ class StoreNode:
         self._rights.take(data)
         if self._rights.rights.is_on:
             claim_format(self.settings.storage.data_dir, RIGHTS_FORMAT)
-        peers = self.loop.store.peers
-        service.enforce(self._rights, lambda region_id: peers[region_id].region if region_id in peers else None)
+        peers, features = self.loop.store.peers, self.loop.store.features
+        service.enforce(self._rights, lambda at: peers[at].region if at in peers else None, features)
         limiter.refuse_waiting()
 
     async def _serve_clients(
