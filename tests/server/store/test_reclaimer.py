@@ -16,7 +16,7 @@ from flaredb.engine.rocks_options import RocksOptions
 from flaredb.engine.rocks_space import FILES_BYTES
 from flaredb.engine.rocks_tables import Table, room_to_compact
 from flaredb.model.limits import MIB
-from flaredb.server.store import reclaimer as reclaimer_module
+from flaredb.server.store import reclaim_schedule
 from flaredb.server.store.purger import Purger
 from flaredb.server.store.reclaimer import Reclaimer
 from flaredb.store.messages import PurgeRange, RangePurged
@@ -136,7 +136,7 @@ async def test_rows_that_a_snapshot_holds_are_tried_ever_more_rarely_and_go_afte
 @pytest.mark.parametrize("how", ["as a range", "one by one", "while files are examined"])
 async def test_a_long_pause_ends_when_many_rows_are_deleted(engine, polls, monkeypatch, how):
     """A large store that has given replicas away reads for seconds, finds too little, and pauses for minutes."""
-    monkeypatch.setattr(reclaimer_module, "PAUSE_PER_READING", 1e9)
+    monkeypatch.setattr(reclaim_schedule, "PAUSE_PER_READING", 1e9)
     reclaim = Reclaimer._reclaim
 
     async def overtaken(self, is_calm):
@@ -157,7 +157,7 @@ async def test_a_long_pause_ends_when_many_rows_are_deleted(engine, polls, monke
 
 
 async def test_what_a_busy_store_has_put_off_is_compacted_once_it_is_calm(engine, polls, monkeypatch):
-    monkeypatch.setattr(reclaimer_module, "PAUSE_PER_READING", 1e9)
+    monkeypatch.setattr(reclaim_schedule, "PAUSE_PER_READING", 1e9)
     async with running(engine):
         await until(lambda: polls.examined)
         batch = engine.batch()
@@ -169,7 +169,7 @@ async def test_what_a_busy_store_has_put_off_is_compacted_once_it_is_calm(engine
 
 @pytest.mark.thorough
 async def test_a_long_pause_goes_on_through_a_few_deletes(engine, polls, monkeypatch):
-    monkeypatch.setattr(reclaimer_module, "PAUSE_PER_READING", 1e9)
+    monkeypatch.setattr(reclaim_schedule, "PAUSE_PER_READING", 1e9)
     tables = engine.tables(CF_DEFAULT)
     delete(engine, [table.first_key for table in tables])
     async with running(engine):

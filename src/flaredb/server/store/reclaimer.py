@@ -1,7 +1,12 @@
 """Gives back the disk space of deleted rows: by itself where that pays, and everywhere when an administrator asks.
 
-Files are examined on the loop, in slices (engine/rocks_tables.py), and compacted in a thread, some at a time. Both
-leave most of the time to other work.
+The rule is a compaction that is triggered by space amplification (ADR 62). The signal is a table file whose first or
+last key is deleted. The live rows of its range are then counted, and the file is *wasteful* if less than two thirds are
+left (engine/rocks_tables.py). Wasteful files are compacted once their size reaches a threshold: CALM_WASTE_BYTES_MIN in
+a calm store, and ``max(BUSY_WASTE_BYTES_MIN, BUSY_WASTE_SHARE_MIN * all files)`` in a busy one.
+
+Files are examined on the loop, in slices that take a quarter of its time. They are compacted in a thread, which pauses
+for as long as it has worked. reclaim_schedule.py decides when the next examination begins.
 """
 
 from __future__ import annotations
@@ -28,25 +33,20 @@ from flaredb.engine.rocks_tables import (
 from flaredb.model.limits import KIB, MIB
 from flaredb.rpc.background import Background
 from flaredb.server.observe.logs import log_event, once_per
+from flaredb.server.store.reclaim_schedule import ReclaimSchedule
 from flaredb.store.messages import ReadFailed
 from flaredb.store.replication.compact_log import drop_log
 from flaredb.store.state import StoreState
 from flaredb.wire.admin import Compaction
 
 POLL_SECONDS = 5.0
-PAUSE_SECONDS_MAX = 600.0
-PAUSE_PER_READING = 50
-"""An examination that finds nothing is followed by a pause so many times as long as its reads took."""
 
 SAMPLE_FILES_MAX = 32
 SAMPLE_SHARE_MIN = 0.2
-"""That pause ends early when this share of a sample of the files has lost its first or last key since."""
+"""A pause ends early when this share of a sample of the files has lost its first or last key since."""
 
 RECOUNT_SECONDS = 120.0
 """A file that is mostly alive is not counted again sooner, unless another of its ends is deleted."""
-
-CALM_BYTES = MIB
-"""A store is calm while it writes less than this between two polls."""
 
 CALM_WASTE_BYTES_MIN = MIB
 BUSY_WASTE_BYTES_MIN = 64 * MIB
@@ -56,10 +56,9 @@ BUSY_WASTE_SHARE_MIN = 0.1
 RUN_BYTES_MAX = 128 * MIB
 """Files in one compaction. Scans that need a purge, and the end of the process, wait for it."""
 
-HURRY = 10
-"""While the disk is full or nearly so, all pauses are so many times shorter, and little waste is enough."""
-
 HURRIED_WASTE_BYTES_MIN = 32 * KIB
+"""While the disk is full or nearly so, this little waste is enough."""
+
 BLOCK_BYTES = 4 * KIB
 """Each compaction adds lines to the MANIFEST, so one for every few writes would take more space than it frees."""
 
@@ -73,7 +72,10 @@ log = logging.getLogger(__name__)
 
 
 class Reclaimer:
-    """Use it on the event loop's thread only."""
+    """Finds table files that are largely deleted rows, and compacts them. ReclaimSchedule says when it examines them.
+
+    Use it on the event loop's thread only.
+    """
 
     def __init__(
         self,
@@ -86,7 +88,7 @@ class Reclaimer:
         self._store = store
         self._engine = engine
         self._submit = submit
-        self._poll_s = poll_seconds
+        self._schedule = ReclaimSchedule(poll_seconds)
         self._background = Background(log)
         self._thread = ThreadPoolExecutor(1, "flaredb-reclaim")
         self._alive: dict[str, tuple[int, float]] = {}
@@ -95,10 +97,8 @@ class Reclaimer:
         """The files that the last examination has left alone, and how many of their ends were deleted then."""
         self._put_off_bytes = 0
         """The wasteful files that it found, if they were too few."""
-        self._written_s = 0.0
-        """When a poll last found that something was written."""
         self._reading_s = 0.0
-        self._hurry = 1
+        """How long the current examination has used the loop."""
         self._complaints = once_per(60)
         self._is_forced = False
         self._lacking_bytes = 0
@@ -124,34 +124,20 @@ class Reclaimer:
     # ------------------------------------------------ by itself
 
     async def _keep_polling(self) -> None:
-        seen_bytes, calm_s, is_due = -1, 0.0, True
-        polls_left, held_polls, polls_max = 0, 1, int(PAUSE_SECONDS_MAX / self._poll_s)
+        schedule = self._schedule
         while True:
-            poll_s = self._poll_s / self._hurry
-            await asyncio.sleep(poll_s)
-            polls_left -= 1
-            hurry = HURRY if self._engine.space().is_short else 1
-            if hurry != self._hurry:
-                is_due, polls_left, held_polls = True, 0, 1
-            self._hurry = hurry
+            await asyncio.sleep(schedule.poll_s)
             log_bytes = self._engine.stats()["wal_bytes"]
-            calm_s = calm_s + poll_s if seen_bytes < 0 or abs(log_bytes - seen_bytes) < CALM_BYTES else 0.0
-            if log_bytes != seen_bytes:
-                is_due, seen_bytes, self._written_s = True, log_bytes, time.monotonic()
+            schedule.note_poll(log_bytes, self._engine.space().is_short, time.monotonic())
             if self._is_forced:
                 continue
-            if calm_s >= LOG_CALM_SECONDS and log_bytes >= LOG_BYTES_MIN and self._make_room(0):
+            if schedule.calm_s >= LOG_CALM_SECONDS and log_bytes >= LOG_BYTES_MIN and self._make_room(0):
                 await self._flush()
-            if not is_due or (polls_left > 0 and (held_polls > 1 or not await self._has_work(calm_s > 0))):
-                continue
-            self._reading_s = 0.0
-            worked_bytes, freed_bytes = await self._reclaim(is_calm=calm_s > 0)
-            is_outdated = any(counted_s < self._written_s for _, counted_s in self._alive.values())
-            is_due = bool(worked_bytes) or is_outdated or not calm_s
-            is_held = freed_bytes * 10 < worked_bytes  # a snapshot, such as a backup's, still needs the rows
-            held_polls = min(2 * held_polls, polls_max // self._hurry) if is_held else 1
-            reading_polls = int(PAUSE_PER_READING * self._reading_s / self._poll_s)
-            polls_left = held_polls if worked_bytes else min(reading_polls, polls_max)
+            if schedule.is_due or (schedule.may_end_pause and await self._has_work(schedule.is_calm)):
+                self._reading_s = 0.0
+                worked_bytes, freed_bytes = await self._reclaim(is_calm=schedule.is_calm)
+                is_outdated = any(counted_s < schedule.written_s for _, counted_s in self._alive.values())
+                schedule.note_examination(worked_bytes, freed_bytes, self._reading_s, is_outdated)
 
     async def _has_work(self, is_calm: bool) -> bool:
         """True if what was put off can be done now, or a sample says that many rows were deleted meanwhile."""
@@ -177,7 +163,7 @@ class Reclaimer:
         before_bytes = _size_bytes(every)
         least = CALM_WASTE_BYTES_MIN if is_calm else max(BUSY_WASTE_BYTES_MIN, BUSY_WASTE_SHARE_MIN * before_bytes)
         taken_bytes = sum(max(table.size_bytes, BLOCK_BYTES) for table in wasteful)
-        if taken_bytes < (least if self._hurry == 1 else HURRIED_WASTE_BYTES_MIN):
+        if taken_bytes < (HURRIED_WASTE_BYTES_MIN if self._schedule.is_hurried else least):
             self._put_off_bytes = _size_bytes(wasteful)
             return 0, 0
         freed_bytes = left = 0
@@ -226,7 +212,8 @@ class Reclaimer:
         with self._reporting_damage():
             ends = deleted_ends(self._engine, table)
             known_ends, counted_s = self._alive.get(table.name, (0, 0.0))
-            is_outdated = counted_s < min(self._written_s, time.monotonic() - RECOUNT_SECONDS / self._hurry)
+            schedule = self._schedule
+            is_outdated = counted_s < min(schedule.written_s, time.monotonic() - RECOUNT_SECONDS / schedule.speed)
             if ends != known_ends or is_outdated:
                 self._alive.pop(table.name, None)
             if ends and table.name not in self._alive:
