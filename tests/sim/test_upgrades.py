@@ -19,7 +19,8 @@ def test_ordinary_seeds_have_upgrades():
 @pytest.mark.thorough
 def test_every_feature_comes_on_after_the_upgrade():
     """A run may miss a feature by chance, and any change of the code changes what a seed does."""
-    unused = {"ROUNDED_IDS", "COUNTS", "POLICIES", "AES_SEALS"}  # faults/upgrades.py does not recognise these
+    unused = {"ROUNDED_IDS", "COUNTS", "POLICIES"}  # faults/upgrades.py does not recognise these
+    unused.add("AES_SEALS")  # runs with an upgrade have no rights
     missing = {feature.name for feature in Feature if feature.sign is Sign.CLUSTER_VERSION}
     for seed in range(1, 9):
         options = UPGRADES(draw_plans(seed, 8).without_scenarios())

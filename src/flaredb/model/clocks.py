@@ -4,6 +4,21 @@ Processes send each other readings of their wall clocks. Each keeps the cluster 
 clock, so it goes on without any message, and only a majority can change it. While the local wall clock is within
 TOLERANCE_MS of it, the wall clock is used as it is.
 
+The rule is a form of Marzullo's algorithm, by which NTP selects its sources:
+
+1. A reading is an interval. A report echoes the last one that its sender has received, so its delay is at most that
+   round trip (Cristian's method). The other clock then shows a time in [reading, reading + round trip].
+2. Each machine has one vote, because its processes share a clock. Each of its n processes has the weight 1/n.
+3. The *floor* is the highest lower bound that a majority reaches, and the *ceiling* is the lowest upper bound that a
+   majority does not exceed. These are weighted medians. If most clocks are right, each of the two majorities has a
+   right one, so the true time lies between floor and ceiling, however far off the other clocks are.
+4. The cluster time stays while it lies between them. Otherwise it moves to the point between them that is nearest to
+   the local clock if that is within TOLERANCE_MS, and else to the floor.
+5. If two halves of the votes are more than TOLERANCE_MS apart, neither wins. A cluster time that exists is only kept
+   between floor and ceiling. Without one, ``time_ms`` is the earliest clock, and ``doubt_ms`` reaches to the latest.
+
+A store takes the result of PD's leader instead of voting, since that process hears all clocks.
+
 All offsets here are a Unix time minus this process's monotonic time, in milliseconds.
 """
 
@@ -18,15 +33,17 @@ import msgspec
 from flaredb.lazy_dataclasses import dataclass
 
 TOLERANCE_MS = 1_000
-"""Clocks that differ by no more than this agree."""
+"""Clocks that differ by no more than this agree. A smaller step of the local clock is no jump."""
 
 DELAY_MS_MAX = 3_000
-"""A reading that may have been under way for longer is not used."""
+"""A reading that may have been under way for longer is not used. This bounds the width of an interval."""
 
 FRESH_MS = 6_000
-"""How long a reading has a vote."""
+"""How long a reading has a vote: three of the exchanges that a store has with PD every 2 s."""
 
 VOTE_INTERVAL_MS = 500
+"""Readings that confirm the cluster time cause a vote only this often. One that contradicts it does so at once."""
+
 JUMP_WAIT_MS = 1_000
 """After the local clock has jumped ahead: how long to wait for news that the others did too."""
 
@@ -245,15 +262,16 @@ class ClusterClock:
                 self._move_into(reading.agreed, reading.agreed + reading.high - reading.low)
 
     def _vote(self, readings: list[_Reading]) -> None:
-        """Each machine has one vote, which its processes share. A tie changes nothing."""
+        """Apply rules 2 to 5. One machine decides only if no other is known, and most processes were heard."""
         if any(reading.machine != self.machine for reading in readings):
             readings = [reading for reading in readings if not reading.is_rough]  # or a machine could vote twice
         machines = Counter(reading.machine for reading in readings)
         if len(machines) == 1 and (self._elsewhere or 2 * len(readings) <= len(self._expected) + 1):
             return
-        floor, high_of_lows = _medians([(reading.low, 1 / machines[reading.machine]) for reading in readings])
-        low_of_highs, ceiling = _medians([(reading.high, 1 / machines[reading.machine]) for reading in readings])
-        is_tie = high_of_lows - low_of_highs > TOLERANCE_MS
+        # The two medians of a list differ only if its votes can be divided into equal halves.
+        floor, later_half_begins = _medians([(reading.low, 1 / machines[reading.machine]) for reading in readings])
+        earlier_half_ends, ceiling = _medians([(reading.high, 1 / machines[reading.machine]) for reading in readings])
+        is_tie = later_half_begins - earlier_half_ends > TOLERANCE_MS
         if not is_tie:
             self._move_into(floor, ceiling)
         elif self._agreed is not None:

@@ -63,7 +63,7 @@ _IGNORED = (
 
 
 class PdMember:
-    """Not thread-safe: one loop owns it.
+    """The core of a PD process: Raft for PD's rows, and PD's core while it leads. Not thread-safe: one loop owns it.
 
     Invariants: every call is answered exactly once; ``core`` exists only while this member leads; of the requests to
     the region at most one is under way.

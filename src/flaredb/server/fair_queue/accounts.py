@@ -1,4 +1,17 @@
-"""What a store knows of its clients: what each has asked for lately, and what waits."""
+"""What a store knows of its clients: what each has asked for lately, and what waits.
+
+The unit of *work* is the writing of one byte. A request costs its bytes, the bytes of its answer, and a fixed amount
+for itself and for each row (work.py).
+
+The gate shares a store by start-time fair queueing, on two levels: between clients (Account), and between the
+connections of one client (Flow). Virtual time is measured in work. Whoever has the lowest finish tag is served next,
+and serving ``work`` does this:
+
+    virtual_time = max(virtual_time, finish_tag)    the start tag
+    finish_tag = virtual_time + work
+
+So those who wait get equal work, whatever the size of their requests, and an idle one saves up no credit.
+"""
 
 from __future__ import annotations
 
@@ -11,25 +24,35 @@ from flaredb.security.rights import Caller
 from flaredb.server.fair_queue.budgets import Budget, Budgets
 
 IDLE_SECONDS = 10.0
-"""A connection without requests for this long is forgotten, and so is a client without connections."""
+"""A connection without requests for this long is forgotten, and so is a client without connections.
+It is also how long a client counts as using the store, so that the large requests of others must queue."""
 
 RATE_SAMPLES = 4
+"""Totals are sampled every second, so the reported rates cover the last three to four seconds."""
+
 ACCOUNTS_MAX = 10_000
+"""Bounds the memory, because the number of addresses is unbounded."""
+
 OTHERS = "(others)"
 """The account that further clients share, unless they have a limit."""
 
 
 @dataclass(slots=True, eq=False)
 class Waiting:
-    """A request that waits for its turn."""
+    """A request in the fair queue."""
 
     request: Request
     work: int
-    """What it is expected to cause."""
+    """What it is expected to cause, with a guess at its answer. The finish tags grow by this."""
 
     sure_work: int
+    """The same without the guess. The client's totals grow by this, and later by the real answer."""
+
     size_bytes: int
+    """Of the keys and values that it writes."""
+
     start_ts: int
+    """Of the transaction whose locks it changes; 0: none."""
 
 
 @dataclass(slots=True, eq=False)
@@ -61,12 +84,12 @@ class Account:
         self.connections = 0
         self.waiting: dict[Flow, None] = {}
         """Its connections with waiting requests."""
-        self.served = 0
-        """Its place among the clients: the lowest goes first."""
-        self.level = 0
-        """The ``served`` at which its last connection began a turn. An idle one saves up no more."""
+        self.finish_tag = 0
+        """The gate's virtual time at which its last service ends."""
+        self.virtual_time = 0
+        """Among its connections: the start tag of the one that was served last."""
         self.running: dict[Running, None] = {}
-        """Oldest first."""
+        """Its large requests in the store, oldest first."""
         self.running_work = 0
 
     def work_per_s(self, now_s: float) -> float:
@@ -100,14 +123,15 @@ class Flow:
         self.account = account
         self.active_s = 0.0
         self.mean_work = 0.0
-        """Of the requests that it sends at once."""
+        """Of the requests that it sends at once: a moving average in which the newest has the weight 1/8."""
         self.mean_answer_bytes = 0
+        """The guess at its next answer: a moving average in which the newest has the weight 1/4."""
         self.unmeasured = 0
         """Requests given to the store since ``mean_answer_bytes`` was updated."""
-        self.served = 0
-        """Its place among its client's connections: the lowest goes first."""
+        self.finish_tag = 0
+        """Its account's virtual time at which its last service ends."""
         self.urgent: deque[Waiting] = deque()
-        """They go first."""
+        """Requests that end locks, and the earlier ones of their transactions. They go first."""
         self.ordinary: OrderedDict[Waiting, None] = OrderedDict()
         self.by_transaction: dict[int, list[Waiting]] = {}
         """The ordinary requests that take locks."""

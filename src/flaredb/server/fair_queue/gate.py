@@ -41,7 +41,7 @@ LIGHTER = 4
 TIMER_SECONDS_MIN = 0.002
 SAMPLE_SECONDS = 1.0
 
-_SERVED = attrgetter("served")
+_FINISH_TAG = attrgetter("finish_tag")
 
 
 class Gate:
@@ -55,8 +55,8 @@ class Gate:
         self._accounts = accounts
         self._loop = loop
         self._waiting: dict[Account, None] = {}
-        self._level = 0
-        """The ``served`` at which the last client began a turn. An idle one saves up no more."""
+        self._virtual_time = 0
+        """Among the clients: the start tag of the one that was served last (accounts.py)."""
         self._latest: Flow | None = None
         self._latest_other: Flow | None = None
         """The last active connection of another client than that of ``_latest``."""
@@ -190,20 +190,20 @@ class Gate:
         now_s = self._loop.time()
         passed: list[Request] = []
         left, next_s = math.inf if self._is_closed else ROUND_WORK, math.inf
-        for account in sorted(self._waiting, key=_SERVED):
+        for account in sorted(self._waiting, key=_FINISH_TAG):
             for running in [each for each in account.running if each.until_s <= now_s]:
                 _end(account, running)
-            for flow in sorted(account.waiting, key=_SERVED):
+            for flow in sorted(account.waiting, key=_FINISH_TAG):
                 if left <= 0:
                     break
                 work, goes_on_s = self._serve_flow(flow, left, passed, now_s)
                 left -= work
                 next_s = min(next_s, goes_on_s)
                 if work:
-                    self._level = max(self._level, account.served)
-                    account.served = self._level + work
-                    account.level = max(account.level, flow.served)
-                    flow.served = account.level + work
+                    self._virtual_time = max(self._virtual_time, account.finish_tag)
+                    account.finish_tag = self._virtual_time + work
+                    account.virtual_time = max(account.virtual_time, flow.finish_tag)
+                    flow.finish_tag = account.virtual_time + work
                 if not flow.urgent and not flow.ordinary:
                     del account.waiting[flow]
             if not account.waiting:

@@ -47,7 +47,10 @@ def real_route(route: Route) -> Route:
 
 
 class RoundedRoutes:
-    """Use it on the event loop's thread only."""
+    """Finds the real region of a request with a rounded id, and notes where raw clients were refused.
+
+    Use it on the event loop's thread only.
+    """
 
     def __init__(self, regions_in: RegionsIn) -> None:
         self._regions_in = regions_in

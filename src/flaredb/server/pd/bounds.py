@@ -102,7 +102,10 @@ class _Caller:
 
 
 class ClientBounds:
-    """Use it on the event loop's thread only."""
+    """Remembers which callers are raw and which transactional, and chooses the form of their bounds.
+
+    Use it on the event loop's thread only.
+    """
 
     def __init__(self, data_kinds: DataKindsQuery) -> None:
         self._data_kinds = data_kinds

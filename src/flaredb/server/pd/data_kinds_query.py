@@ -37,7 +37,10 @@ class Findings(NamedTuple):
 
 
 class DataKindsQuery:
-    """Use it on the event loop's thread only, while this member leads."""
+    """Asks all stores in rounds which kinds of data they have, and keeps their latest responses.
+
+    Use it on the event loop's thread only, while this member leads.
+    """
 
     def __init__(self, stores: Callable[[], Iterable[StoreMeta]], tls: Tls) -> None:
         self._stores = stores

@@ -36,7 +36,10 @@ log = logging.getLogger(__name__)
 
 
 class PolicyService:
-    """Use it on the event loop's thread only. The methods about stores raise LeadershipLost."""
+    """PD's side of the exchange of policies. It knows which version each store has confirmed.
+
+    Use it on the event loop's thread only. The methods about stores raise LeadershipLost.
+    """
 
     def __init__(self, loop: PdLoop) -> None:
         self._loop = loop

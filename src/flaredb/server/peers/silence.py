@@ -2,35 +2,48 @@
 
 TCP needs long to notice, and never does if a proxy acknowledges the bytes. So the other store confirms that bytes
 arrive, also in the middle of a frame. If the confirmations stand still, a new connection may help.
+
+This is a failure detector by timeout, with exponential backoff. The signal is the number of polls in a row without a
+new confirmation. It counts polls instead of time, so that a pause of this process is no silence. A connection is given
+up after ``factor * (PATIENCE_POLLS + PATIENCE_ROUND_TRIPS * round trip / poll interval)`` of them, for a round trip of
+at most an election timeout (link.py). The factor begins at 1, and doubles with each connection that is given up. It
+returns to 1 once a connection has had confirmations at twice as many polls as its timeout has.
 """
 
 from __future__ import annotations
 
 POLLS_PER_ELECTION = 4
+"""By default that is a poll every 0.2 s, which is how often the receiver confirms that bytes arrive (ADR 94)."""
+
 PATIENCE_POLLS = 8
+"""Two election timeouts."""
+
 SHORT_PATIENCE_POLLS = 3
-"""For a data connection with no transfer to lose, while the store responds on the other one, and so has not paused."""
+"""For a data connection with no transfer to lose, while the store responds on the other one, and so has not paused.
+It is less than an election timeout."""
 
 PATIENCE_ROUND_TRIPS = 8
 """On top of the polls: TCP may have to send a packet several times, and waits longer each time."""
 
 FACTOR_MAX = 32
+"""By default the longest timeout is then 51 s."""
 
 
 class SilenceWatch:
-    """Watches one connection and its successors. It counts polls instead of time, so a pause of this process is no
-    silence.
-
-    Patience doubles with each connection that is given up: a store before 0.6 confirms only heartbeats, so a large
-    frame on a slow network would never arrive otherwise. That of data connections must not, because writes would
-    stand still all that time under a leader that keeps its office.
-    """
+    """Counts the silent polls of one connection and its successors."""
 
     def __init__(self, *, doubles: bool = True) -> None:
+        """``doubles``: back off, as control connections do. A store before 0.6 confirms only heartbeats, so with a
+        fixed timeout a large frame on a slow link would never arrive.
+
+        Data connections keep a fixed timeout. Their leader's heartbeats still arrive, so no election ends the wait,
+        and each longer timeout would be a longer pause of its writes.
+        """
         self._factor_max = FACTOR_MAX if doubles else 1
         self.silent_polls = 0
         self._echo: int | None = None
         self._confirmed = 0
+        """The polls with a confirmation since the last connection was given up."""
         self._factor = 1
 
     def gives_up(self, echo: int | None, patience_polls: int = PATIENCE_POLLS) -> bool:

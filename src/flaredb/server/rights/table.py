@@ -27,7 +27,10 @@ def rights_in(data: bytes) -> Rights:
 
 
 class RightsTable:
-    """Use it on the event loop's thread only."""
+    """The current rights, the Access of each client's name, and a log of refusals with a limited rate.
+
+    Use it on the event loop's thread only.
+    """
 
     def __init__(self) -> None:
         self.rights = Rights()

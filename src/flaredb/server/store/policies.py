@@ -26,7 +26,10 @@ log = logging.getLogger(__name__)
 
 
 class StorePolicies:
-    """Use it on the event loop's thread only. Errors of the constructor: EngineError, StateCorrupted."""
+    """A store's side of the exchange of policies. It saves each new version, and tells those that follow it.
+
+    Use it on the event loop's thread only. Errors of the constructor: EngineError, StateCorrupted.
+    """
 
     def __init__(self, engine: Engine, pd: PdClient, store_id: int, *, has_tls: bool) -> None:
         self._engine = engine

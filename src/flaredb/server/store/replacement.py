@@ -55,7 +55,10 @@ log = logging.getLogger(__name__)
 
 
 class Replacement:
-    """Use it on the event loop's thread only."""
+    """Replaces a damaged store by an empty one, once PD and the other replicas agree that it is not needed.
+
+    Use it on the event loop's thread only.
+    """
 
     def __init__(self, settings: StoreSettings, tls: Tls, advice: str = "") -> None:
         self._settings = settings

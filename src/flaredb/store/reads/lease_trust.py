@@ -2,6 +2,10 @@
 
 It is not known which of the two clocks is wrong, and it does not matter: the store with the slower one stops reading by
 lease, in all its regions. It confirms reads by ReadIndex rounds instead, which do not depend on clocks.
+
+The rule is that leases are trusted exactly while no responding store's clock is proved too fast. Leases assume a
+bounded clock drift: each clock's rate may be off by CLOCK_RATE_PERCENT, so two may differ by 105 : 95 (ADR 16).
+clock_watch.py proves a larger ratio from heartbeats, and withdraws that only after a whole window of good samples.
 """
 
 from __future__ import annotations
@@ -14,14 +18,15 @@ def update_lease_trust(store: StoreState) -> None:
     if not store.config.raftstore.lease_ms:
         return
     fast = store.liveness.fast_stores()
-    if store.lease_clock.is_trusted is not bool(fast):
-        return
-    store.lease_clock.is_trusted = not fast
-    if fast:
+    is_trusted = not fast
+    if is_trusted == store.lease_clock.is_trusted:
+        return  # unchanged
+    store.lease_clock.is_trusted = is_trusted
+    if not is_trusted:
         store.lease_suspensions += 1
         text = "clocks differ by more than leases allow: reads by lease are suspended"
         store.note(text, level="ERROR", faster_than_here=fast)
         return
-    for peer in store.awake.values():
+    for peer in store.awake.values():  # their leases were measured by a clock that was in doubt
         peer.node.void_lease()
     store.note("clocks agree again: reads by lease are back")
