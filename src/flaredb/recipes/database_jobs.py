@@ -183,7 +183,7 @@ class DatabaseJobs:
         """See Queue."""
 
         def work(txn: Transaction) -> bytes:
-            if not txn.start_ts:  # else it has waited for its turn
+            if not txn.start_ts:  # else it has waited for its retry locks
                 txn.join().make_one_call(txn.new_id())
             job_id = self.put_in(txn, data, delay)
             if not delay and len(data) <= AHEAD_BYTES_MAX:

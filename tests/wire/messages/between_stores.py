@@ -50,7 +50,7 @@ PEERS = Routes(
     {RaftEnvelope: _envelope, **dict.fromkeys(_EXTRA, _to_peer), Hello: _as_frame, Identity: _as_frame},
     stays=_OF_NOTICES | because("only PD is told", "StoreProcess.release used has_default_host boot_id host_name"),
     given={"Message.msg_type": [MessageType.MsgAppend, MessageType.MsgRequestVote]},
-    fit={DeadlockFound: lambda it: changed(it, circle=it.circle * 2)},
+    fit={DeadlockFound: lambda it: changed(it, cycle=it.cycle * 2)},
 )
 
 

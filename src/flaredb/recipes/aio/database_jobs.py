@@ -192,7 +192,7 @@ class DatabaseJobs:
         """See Queue."""
 
         async def work(txn: Transaction) -> bytes:
-            if not txn.start_ts:  # else it has waited for its turn
+            if not txn.start_ts:  # else it has waited for its retry locks
                 txn.join().make_one_call(await txn.new_id())
             job_id = await self.put_in(txn, data, delay)
             if not delay and len(data) <= AHEAD_BYTES_MAX:
