@@ -23,7 +23,7 @@ def clocks(monkeypatch):
     clocks = SimpleNamespace(elapsed_s=0.0, unix_s=0.0)
     monkeypatch.setattr(validity, "now_s", lambda: clocks.elapsed_s)
     monkeypatch.setattr(validity, "wall_s", lambda: clocks.unix_s)
-    monkeypatch.setattr(lease, "LOOK_S", 0.01)
+    monkeypatch.setattr(lease, "POLL_S", 0.01)
     monkeypatch.setattr(lease, "RETRY_S", 0.01)
     return clocks
 

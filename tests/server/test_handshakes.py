@@ -14,7 +14,7 @@ async def test_addresses_take_turns() -> None:
     handshakes = Handshakes(per_second=200, burst=2, now_s=lambda: clock_s)
 
     async def shake(address: str) -> None:
-        await handshakes.turn(address)
+        await handshakes.wait_for_budget(address)
         done.append(address)
 
     async with asyncio.timeout(HANG_S), asyncio.TaskGroup() as group:

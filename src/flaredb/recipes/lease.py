@@ -30,7 +30,7 @@ RETRY_S = 0.1
 RENEWAL_S_MIN = 1.5
 """A renewal may take at least so long while the lease lasts: it needs three round trips."""
 
-LOOK_S = 1.0
+POLL_S = 1.0
 """Longest pause between two polls of the clocks. Timers stop while the machine sleeps."""
 
 
@@ -147,7 +147,7 @@ class Lease:
         """Returns when the lease is released or has ended. A wall clock that has jumped only brings a renewal on."""
         third_s, has_failed = self._ttl / 3, False
         while not (self.lost.is_set() or self.is_left):
-            pause_s = RETRY_S if has_failed else min(LOOK_S, max(0, self._validity.left_s - 2 * third_s))
+            pause_s = RETRY_S if has_failed else min(POLL_S, max(0, self._validity.left_s - 2 * third_s))
             if is_set_within(self._is_released, pause_s):
                 return
             if self._validity.is_above(2 * third_s):

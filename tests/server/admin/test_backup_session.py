@@ -38,7 +38,7 @@ class Core:
         assert isinstance(item, AdminReceived)
         if isinstance(item.command, CheckHold):
             led = LedRegion(REGION, self._terms.pop(0), 7)
-            self._answer(item.token, "look", HoldState(True, (), (led,)))
+            self._answer(item.token, "CheckHold", HoldState(True, (), (led,)))
         else:
             answer = self._was_held if isinstance(item.command, ReleaseWrites) else isinstance(item.command, HoldWrites)
             self._answer(item.token, type(item.command).__name__, answer)
@@ -60,7 +60,7 @@ def test_writes_go_on_before_the_leadership_is_proved() -> None:
     held, released = core.run()
     assert isinstance(held, Held)
     assert isinstance(released, Released)
-    assert core.asked == ["HoldWrites", "look", "ReleaseWrites", "a read", "look"]
+    assert core.asked == ["HoldWrites", "CheckHold", "ReleaseWrites", "a read", "CheckHold"]
 
 
 @pytest.mark.parametrize(
