@@ -38,6 +38,20 @@ def test_the_wait_doubles_with_each_failed_return_and_is_forgotten(cluster):
         cluster.run(well_ms)
 
 
+@pytest.mark.parametrize(
+    ("led_ms", "has_slow_links", "waits_s"), [(12_000, True, 10), (12_000, False, 40), (0, True, 40)]
+)
+def test_the_wait_does_not_double_for_slow_links_that_led_a_while(cluster, led_ms, has_slow_links, waits_s):
+    for _ in range(4):
+        cluster.run(led_ms)
+        lose_leaders(cluster)
+        cluster.stores[1].fields["health"] = StoreHealth(has_slow_links=has_slow_links, is_slow=True)
+        cluster.run(11_000)
+        cluster.stores[1].fields["health"] = StoreHealth()
+        waited_s = seconds_until_return(cluster)
+    assert waits_s <= waited_s <= waits_s + 15
+
+
 def test_the_wait_begins_again_whenever_its_links_fail(cluster):
     lose_leaders(cluster)
     seconds_until_return(cluster)
