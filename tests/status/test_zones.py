@@ -27,6 +27,7 @@ def with_store(facts, store_id, **changes):
 
 
 WELL = zoned("abca", (1, 2, 3), (2, 3, 4))
+IN_A = replace(WELL, leader_zones=("a",))
 FIVE = (1, 2, 3, 4, 5)
 
 
@@ -49,6 +50,8 @@ FIVE = (1, 2, 3, 4, 5)
         (replace(WELL, regions=(region(1, 1, 2, 3, voters_before=(1, 2, 4)),)), 0, "needs zone a.", ""),
         (replace(WELL, regions=(region(1, 1, 2, 4, learners=(3,)),)), 0, "needs zone a.", "a learner"),
         (replace(WELL, leader_zones=("a",)), 1, "any 1 zone", "outside the leader-zones (a) lead region 2"),
+        (with_store(IN_A, 4, has_overloaded_links=True), 1, "any 1 zone", "overloaded the links from store 4"),
+        (with_store(IN_A, 2, has_overloaded_links=True), 1, "any 1 zone", "lead region 2: flaredb ctl why"),
         (replace(WELL, leader_zones=("x",)), 1, "any 1 zone", "No store is in the leader-zones (x)"),
         (zoned("---", (1, 2, 3), pd="---"), None, "", ""),
     ],
@@ -63,6 +66,10 @@ def test_zones_are_judged_by_where_the_sound_voters_are(facts, failures, sentenc
 
 def test_a_cluster_that_depends_on_a_zone_keeps_its_exit_status():
     assert judge(zoned("aab", (1, 2, 3))).level is Level.HEALTHY
+
+
+def test_leaders_that_have_left_supported_links_do_not_change_the_exit_status():
+    assert judge(with_store(IN_A, 4, has_overloaded_links=True)).level is Level.HEALTHY
 
 
 def test_members_take_the_labels_of_the_stores_on_their_machines():

@@ -62,6 +62,9 @@ class StoreFacts:
     repeated_exits: int = 0
     """Its own report: model.cluster.StoreHealth."""
 
+    has_overloaded_links: bool = False
+    """Its leaders have left because of its links. ``has_slow_links``: these are also below the supported rate."""
+
     is_full: bool = False
     space: str = ""
     """What PD does about its disk: model.cluster.SpaceState."""

@@ -244,6 +244,7 @@ def store_of(store: Store, reach: Mapping[int, Reach], now_s: float) -> StoreFac
         is_slow=store.is_slow,
         stuck_regions=store.stuck_regions,
         has_slow_links=store.has_slow_links and store.is_slow,
+        has_overloaded_links=store.has_overloaded_links,
         repeated_exits=store.repeated_exits,
         unheard_stores=store.unheard_stores,
         is_full=store.is_full,

@@ -63,6 +63,7 @@ class Store(NamedTuple):
     stuck_regions: frozenset[int]
     unheard_stores: frozenset[int]
     has_slow_links: bool
+    has_overloaded_links: bool
     repeated_exits: int
     is_full: bool
     space: str
@@ -119,6 +120,7 @@ def decode_store(raw: Json) -> Store:
         boot_id=status.get("boot_id", ""),
         host_name=status.get("host_name", ""),
         has_slow_links=bool(status.get("has_slow_links")),
+        has_overloaded_links=bool(status.get("has_overloaded_links")),
         repeated_exits=status.get("repeated_exits", 0),
         unheard_stores=frozenset(status.get("unheard_stores") or ()),
         is_full=bool(status.get("is_full")),

@@ -66,6 +66,11 @@ def _leader_notes(facts: ClusterFacts, gone: Collection[int]) -> Iterator[str]:
         yield f"No store is in the {setting}: flaredb ctl config set leader-zones ZONE names another."
     elif away and near.issubset(gone):
         yield f"No store in the {setting} is available; leaders return when one is."
+    elif away and (slow := [at.id for at in facts.stores if at.has_overloaded_links and at.id in near - {*gone}]):
+        yield (
+            f"Stores outside the {setting} lead {some_regions(away)}, because writes have overloaded the links from "
+            f"{named('store', slow)}. Leaders return within a minute once those writes are over and replicated."
+        )
     elif away:
         yield f"Stores outside the {setting} lead {some_regions(away)}: flaredb ctl why region {min(away)}."
 

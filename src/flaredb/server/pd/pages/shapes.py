@@ -78,6 +78,7 @@ def store_shape(status: StoreStatus) -> dict[str, Any]:
         "stuck_regions": list(stats.health.stuck_regions) if stats else [],
         "unheard_stores": list(stats.health.unheard_stores) if stats else [],
         "has_slow_links": stats.health.has_slow_links and stats.health.is_slow if stats else False,
+        "has_overloaded_links": stats.health.has_slow_links if stats else False,
         "repeated_exits": stats.health.repeated_exits if stats else 0,
         "refused_copy": status.copy_address,
         "replaced_by": meta.replaced_by,
