@@ -127,16 +127,15 @@ def test_followers_that_ignore_probes_get_no_leaders(monkeypatch):
     assert writers.first.store.led_count
 
 
-def test_leaders_return_only_when_the_links_are_repaired():
+def test_leaders_of_lasting_writes_return_only_when_the_links_are_repaired():
     writers = Writers(FAST, 12, balances=True)
     store = writers.first.store
     writers.limit(writers.first, CRIPPLED)
-    writers.start(2, 512 * KIB)
-    writers.run(3)
-    writers.is_on = False
+    writers.start(2, 256 * KIB)
+    writers.run(5)
     for speed in (CRIPPLED, SHARED):
         writers.limit(writers.first, speed)
-        writers.run(45, lambda: store.led_count)
+        writers.run(30, lambda: store.led_count)
         assert not store.led_count
         assert health_of(store).is_slow is (speed is CRIPPLED)
     writers.limit(writers.first, FAST)
@@ -167,7 +166,7 @@ def test_leaders_leave_supported_links_that_limit_them_without_an_alarm(mbit, tr
     writers.run(15, lambda: not store.led_count)
     assert not store.led_count
     writers.is_on = False
-    writers.run(25, lambda: health_of(store).is_slow)
+    writers.run(20, lambda: health_of(store).is_slow)
     assert (store.led_count, health_of(store).has_slow_links, health_of(store).is_slow) == (0, True, False)
 
 

@@ -330,6 +330,7 @@ class Store(StoreState):
         if isinstance(item, RaftReceived):
             if item.envelopes:
                 self.liveness.heard(item.envelopes[0].from_store)
+                self._slow_links.hear(self, item.envelopes)
             for envelope in item.envelopes:
                 take_envelope(self, envelope)
         elif isinstance(item, RequestsReceived):
