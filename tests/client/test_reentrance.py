@@ -390,9 +390,9 @@ def test_all_loggers_of_io_threads_are_listed():
     top = Path(flaredb.__file__).parent
     paths = [path for folder in ("client", "rpc", "security") for path in (top / folder).rglob("*.py")]
     names = {
-        ".".join(path.relative_to(top.parent).with_suffix("").parts)
+        named or ".".join(path.relative_to(top.parent).with_suffix("").parts)
         for path in paths
-        if re.search(r"getLogger\(__name__\)", path.read_text())
+        for named in re.findall(r'getLogger\((?:__name__|"(flaredb\.[\w.]+)")\)', path.read_text())
     }
     only_of_stores = {"flaredb.rpc.order_refusals", "flaredb.rpc.pd_heartbeats"}
     assert names - only_of_stores == set(thread_context.LOGGERS)
