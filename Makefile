@@ -104,8 +104,10 @@ newest-python: PYTHON := python3.14
 newest-python: WANTED := --require-hashes -r requirements/run.txt -r requirements/dev.txt
 newest-python: VERSIONS_TESTS := tests/model tests/recipes/test_cache_keys.py tests/recipes/test_cache_forget.py \
 	tests/client/test_values.py tests/client/test_forks.py tests/client/test_journey.py
-newest-python: ## on Python 3.14: the tests that depend most on the interpreter, and real clusters
+newest-python: ## on Python 3.14: the tests that depend most on the interpreter, and scripts/verify-multiraft.sh
 	$(try_versions)
+	@touch $(VENV)/.installed-run $(VENV)/.installed-dev
+	@VENV=$(VENV) scripts/verify-multiraft.sh
 
 verify: $(DEV) ## lint, types, dependency rules, links, generated pages; writes nothing
 	@$(BIN)/ruff check src tests scripts bench

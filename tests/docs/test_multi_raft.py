@@ -18,6 +18,12 @@ from tests.tidy.tasks import SPECS
 pytestmark = pytest.mark.thorough
 
 SCRIPT = "scripts/verify-multiraft.sh"
+TESTS = """
+import pytest
+def test_good(): pass
+def test_bad(): raise ValueError("the cause")
+def test_skips(): pytest.skip("the cause")
+"""
 
 
 @pytest.mark.process
@@ -43,6 +49,11 @@ def test_the_code_is_formatted_and_has_no_warnings(words):
     [
         (dict.fromkeys(("start", "split", "move", "merge", "all"), "good"), False, "ok ok ok ok ok skipped"),
         ({"start": "good", "split": "bad", "move": "renamed", "all": "good"}, True, "ok FAILED FAILED FAILED ok ok"),
+        (
+            {"start": "skips", **dict.fromkeys(("split", "move", "merge", "all"), "good")},
+            True,
+            "FAILED ok ok ok ok ok",
+        ),
     ],
 )
 def test_the_script_reports_each_story(tmp_path, tests, has_go, results):
@@ -52,7 +63,7 @@ def test_the_script_reports_each_story(tmp_path, tests, has_go, results):
         **{name: (ROOT / name).read_text(encoding="utf-8") for name in (SCRIPT, "tests/tidy/tasks.py")},
         "specs/004-multi-raft/tasks.md": "\n".join(["| task |", *rows]),
         "tests/__init__.py": "",
-        "tests/test_it.py": "def test_good(): pass\ndef test_bad(): raise ValueError('the cause')",
+        "tests/test_it.py": TESTS,
         "tests/chaos/test_porcupine.py": "def test_good(): pass",
         ".venv/.installed-dev": "",
         ".venv/bin/python": f'#!/bin/sh\nexec "{sys.executable}" "$@"',
@@ -64,7 +75,7 @@ def test_the_script_reports_each_story(tmp_path, tests, has_go, results):
         file.chmod(0o755)
     for program in ("bash", "dirname", "grep", "make", "mktemp", "rm", "sed", "tail"):
         (tmp_path / "bin" / program).symlink_to(shutil.which(program))
-    own = {"PATH": str(tmp_path / "bin"), "TMPDIR": str(tmp_path), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    own = {"VENV": "", "PATH": str(tmp_path / "bin"), "TMPDIR": str(tmp_path), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     ran = subprocess.run(
         [tmp_path / SCRIPT], env=os.environ | own, capture_output=True, text=True, timeout=HANG_S, check=False
     )

@@ -9,7 +9,6 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any
 
-from flaredb.cli.official_client import connected
 from flaredb.local.cluster import LocalCluster, StoreProcess
 from flaredb.local.plan import private_plan, private_ports
 from flaredb.local.ports import PortPicker
@@ -17,6 +16,7 @@ from flaredb.local.probe import Probe, RegionView
 from flaredb.local.processes import Child, Processes
 from flaredb.local.waiting import wait_until
 from tests.integration.calls import PATIENCE_S
+from tests.integration.raw_clients import connected
 from tests.patience import HANG_S
 
 CALM: dict[str, Any] = {
@@ -137,7 +137,7 @@ class Cluster:
         return self.stores[number - 1]
 
     def client(self) -> Any:
-        """A tikv_client.RawClient, valid until the cluster is closed."""
+        """A raw client (raw_clients.py), valid until the cluster is closed."""
         return self._open.enter_context(connected(self.pd_address))
 
     def probe(self) -> Probe:

@@ -11,7 +11,6 @@ from typing import Any
 
 import pytest
 
-from flaredb.cli.official_client import connected
 from flaredb.local.probe import status_json
 from flaredb.server.settings.toml_file import merge
 from flaredb.status.pd_http import PdRefused
@@ -28,6 +27,7 @@ from tests.integration.moves import (
     insist,
     wait_gone,
 )
+from tests.integration.raw_clients import connected
 from tests.patience import HANG_S
 
 pytestmark = pytest.mark.process

@@ -14,7 +14,6 @@ from typing import Any
 import grpc
 import pytest
 
-from flaredb.cli.official_client import connected
 from flaredb.local.cluster import StoreProcess
 from flaredb.local.ports import HOST
 from flaredb.local.probe import ProbeFailed, RegionView, applied_index, status_json
@@ -26,6 +25,7 @@ from flaredb.wire.convert import peer_to_pb, region_to_pb
 from tests.integration.calls import Calls, context_for
 from tests.integration.cluster import CALM, Cluster
 from tests.integration.moves import insist, settled
+from tests.integration.raw_clients import connected
 from tests.patience import HANG_S
 from tests.server.fake_pd import FakePd
 
@@ -329,7 +329,7 @@ async def test_disk_wins_over_pd_on_restart(tmp_path: Path) -> None:
 
 
 class Load:
-    """Threads that put new keys into every region through the official client and note what was acknowledged."""
+    """Threads that put new keys into every region and note what was acknowledged."""
 
     def __init__(self, pd_address: str, threads: int = 3) -> None:
         self.acknowledged: dict[bytes, bytes] = {}

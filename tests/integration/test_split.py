@@ -13,7 +13,6 @@ from typing import Any
 import grpc
 import pytest
 
-from flaredb.cli.official_client import connected
 from flaredb.local.probe import ProbeFailed, RegionView, status_json
 from flaredb.local.waiting import wait_until
 from flaredb.model.keys import encode_memcomparable
@@ -21,6 +20,7 @@ from flaredb.server.settings.toml_file import merge
 from tests.integration.calls import Calls, context_for
 from tests.integration.cluster import CALM, Cluster
 from tests.integration.moves import settled
+from tests.integration.raw_clients import connected
 from tests.patience import HANG_S
 
 pytestmark = pytest.mark.process
@@ -165,7 +165,7 @@ def rows_of_regions(cluster: Cluster, calls: Calls) -> list[tuple[RegionView, An
 
 
 class Load:
-    """A thread that puts new keys through the official client and notes what was acknowledged."""
+    """A thread that puts new keys and notes what was acknowledged."""
 
     def __init__(self, pd_address: str, prefix: bytes) -> None:
         self.acknowledged: dict[bytes, bytes] = {}
