@@ -278,6 +278,7 @@ class Nemesis:
         # Any number of PD's clocks may be wrong, unless data is deleted by the time.
         if rng.random() < 0.3 and not (workload.expiring or workload.collects_garbage):
             self._pd_victim().wall_offset_ms += rng.choice((-3_600_000, -500, 500, 3_600_000))
+            self.cluster.wall_clocks.note_pd_jump()
             return
         node = self._victim()
         if rng.random() < 0.3:

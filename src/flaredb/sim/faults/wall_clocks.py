@@ -54,6 +54,10 @@ class WallClocks:
         else:
             self._set(self._rng.choice(self._cluster.stores).name)
 
+    def note_pd_jump(self) -> None:
+        """Note that a wall clock of PD was set. PD follows a step within its tolerance, and shows no sign of it."""
+        self.have_agreed = False
+
     def check_store(self, name: str, store: Store) -> None:
         """After a step: nothing can have expired early, nor got an expiry that is too early."""
         options = self._cluster.options
