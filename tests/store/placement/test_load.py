@@ -216,6 +216,27 @@ def test_a_store_samples_what_it_takes_and_says_once_that_it_is_saturated():
     assert key(35) < best(load.report()).key < key(65)
 
 
+def test_a_store_reports_early_only_when_its_load_or_its_regions_have_changed():
+    cluster = Cluster([WHOLE])
+    node = cluster.await_leader(1)
+    load = node.store.load
+
+    def early_reports(cpu, gets, periods=16):
+        for period in range(1, periods + 1):
+            load.sampler.offer([Request(None, Get(0, key(at)), 1, 1, 11, 1) for at in range(gets)], 0)
+            if load.end_period(cpu):
+                yield period, load.report().is_saturated
+
+    assert not list(early_reports(CpuLoad(0.05, 3, 1, 7), 5))
+    rising = [(1, False), (2, False), (3, False), (4, True)]
+    assert list(early_reports(FULL, 200)) == rising + [(period, True) for period in range(8, 14)]
+    assert not list(early_reports(FULL, 200, 40))
+    peer = node.store.peers[1]
+    load._versions[1] = peer.region.epoch.version - 1  # as before a split
+    assert list(early_reports(FULL, 200)) == [(period, True) for period in range(5, 11)]
+    assert list(early_reports(CpuLoad(0.6, 3, 1, 7), 20)) == [(1, False)], "the window ends with the load"
+
+
 def test_samples_are_bounded_and_stand_for_all_requests():
     sampler, batch = Sampler(), [Request(None, Get(0, b"k"), 1, 1, 11, 1)] * 1_000
     sampler.offer(batch, 0)

@@ -45,14 +45,14 @@ class CpuMeter:
         self._last = now_s(), self._worked_s(), self._pools()
         self._timer: asyncio.TimerHandle | None = None
 
-    def start(self, window: LoadWindow, on_saturated: Callable[[], None]) -> None:
-        """End a period of the window at every PERIOD_MS."""
+    def start(self, window: LoadWindow, on_news: Callable[[], None]) -> None:
+        """End a period of the window at every PERIOD_MS. ``on_news`` is called if PD should hear of it at once."""
 
         def end_period() -> None:
-            self.start(window, on_saturated)
+            self.start(window, on_news)
             seconds = self._now_s() - self._last[0]
             if window.end_period(self.read(), seconds):
-                on_saturated()
+                on_news()
 
         self._timer = asyncio.get_running_loop().call_later(PERIOD_MS / 1000, end_period)
 

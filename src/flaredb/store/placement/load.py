@@ -1,8 +1,14 @@
-"""Divides the CPU time of a store's loop among its regions, by samples of the requests, for the heartbeat to PD."""
+"""Divides the CPU time of a store's loop among its regions, by samples of the requests, for the heartbeat to PD.
+
+PD should not have to wait for the heartbeat's timer to relieve a store. So a heartbeat is sent early when the store
+becomes saturated, and when its load differs from the last report by CHANGE_MIN. PD next wants to know whether the
+saturation lasts, and what its own orders have achieved. So heartbeats are also sent once a whole window has passed
+since the store became saturated, or since one of its busiest regions was split or got another leader.
+"""
 
 from __future__ import annotations
 
-from collections import defaultdict, deque
+from collections import Counter, defaultdict, deque
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import NamedTuple
@@ -11,7 +17,7 @@ from flaredb.model.cpu_load import WINDOW_MS, CpuLoad, Obstacle, RegionLoad
 from flaredb.model.ids import RegionId
 from flaredb.model.region import Region
 from flaredb.store.hibernation.hibernated import Hibernated
-from flaredb.store.placement.cuts import find_cuts
+from flaredb.store.placement.cuts import SAMPLES_MIN, find_cuts
 from flaredb.store.placement.samples import BYTES_PER_WORK, ROW_WRITE_WORK, Sample, Sampler
 from flaredb.store.replicas.peer import Peer
 from flaredb.txn.rows import encode_key
@@ -22,6 +28,19 @@ REPORTED_LOAD_MIN = 0.02
 """A region with less of the store's core is reported only by a busy store. A store with less reports none."""
 
 REPORTED_MAX = 32
+
+CHANGE_MIN = 0.1
+"""A share of the core that is well above the noise of a steady load."""
+
+ENDED_FACTOR = 3
+"""If a busy store's requests fall by this factor from one period to the next, its window begins anew."""
+
+BUSIEST_SHARE = 0.05
+"""A region with this share of a period's samples is one of the busiest."""
+
+FOLLOW_UPS = 6
+"""The heartbeats after a change, one for each period. PD counts its window from the end of its round, which may be
+some seconds after this store's last change."""
 
 CUT_SHARE_MIN = 0.15
 """Cuts are sought in regions with this share of the store's load. Smaller ones can move as they are."""
@@ -49,6 +68,11 @@ class _Period(NamedTuple):
 
     steps: int
 
+    @property
+    def rate(self) -> float:
+        """The requests a second."""
+        return len(self.samples) * self.stride / self.seconds
+
 
 class LoadWindow:
     """The last PERIODS periods. The process measures them; a store whose process does not reports nothing."""
@@ -64,6 +88,11 @@ class LoadWindow:
         self._written: dict[RegionId, int] = {}
         """Leaders' counts of bytes read and followers' of rows written, when the period began."""
         self._was_saturated = False
+        self._reported_load = 0.0
+        self._versions: dict[RegionId, int | None] = {}
+        """Of the regions with samples in the last period; None if another store leads."""
+        self._busiest: set[RegionId] = set()
+        self._unchanged_periods = PERIODS + FOLLOW_UPS
         self.is_busy = False
         """The loop was short of CPU time in the last period."""
 
@@ -72,7 +101,7 @@ class LoadWindow:
         self._steps += count
 
     def end_period(self, cpu: CpuLoad, seconds: float = PERIOD_MS / 1000) -> bool:
-        """Take what was measured in a period, which a busy loop ends late. True if it has just become saturated."""
+        """Take what was measured in a period, which a busy loop ends late. True if PD should hear of it now."""
         self.is_busy = cpu.is_busy
         is_on = cpu.load >= REPORTED_LOAD_MIN * cpu.core
         peers = self._awake.items() if is_on else ()
@@ -81,19 +110,46 @@ class LoadWindow:
         followed_rows = sum(_growth(self._written, written).values())
         samples, stride = self.sampler.begin()
         self._keep_for_heat_map(samples, stride)
+        has_other_regions = self._note_regions(samples) and is_on
         samples, self._was_on = samples if self._was_on else [], is_on
-        self._periods.append(
-            _Period(cpu, seconds, samples, stride, _growth(self._read, read), followed_rows, self._steps)
-        )
+        period = _Period(cpu, seconds, samples, stride, _growth(self._read, read), followed_rows, self._steps)
+        if self._periods and self._periods[-1].cpu.is_busy and ENDED_FACTOR * period.rate < self._periods[-1].rate:
+            self._periods.clear()  # PD must not copy anything for a load that has ended
+        self._periods.append(period)
         self._read, self._written, self._steps = read, written, 0
-        was_saturated, self._was_saturated = self._was_saturated, self._mean().is_saturated
-        return self._was_saturated and not was_saturated
+        return self._is_report_due(has_other_regions=has_other_regions)
+
+    def _is_report_due(self, *, has_other_regions: bool) -> bool:
+        mean = self._mean()
+        is_saturated = mean.is_saturated and len(self._periods) == PERIODS
+        has_filled, self._was_saturated = is_saturated and not self._was_saturated, is_saturated
+        self._unchanged_periods += 1
+        if has_other_regions or (has_filled and self._unchanged_periods > PERIODS):  # or else the change has filled it
+            self._unchanged_periods = 0
+        follows_up = mean.is_busy and PERIODS <= self._unchanged_periods < PERIODS + FOLLOW_UPS
+        has_changed = abs(mean.load - self._reported_load) >= CHANGE_MIN * mean.core
+        self._reported_load = mean.load if has_changed else self._reported_load
+        return has_filled or follows_up or has_changed
+
+    def _note_regions(self, samples: list[Sample]) -> bool:
+        """True if one of the busiest regions is new here, or has another range or leader than a period ago."""
+        counts = Counter(sample.region_id for sample in samples)
+        least = max(BUSIEST_SHARE * len(samples), SAMPLES_MIN / PERIODS)
+        busiest = {at for at, count in counts.items() if count >= least}
+        has_changed = any(self._led_version(at) != self._versions.get(at) for at in busiest | self._busiest)
+        self._versions, self._busiest = {at: self._led_version(at) for at in counts}, busiest
+        return has_changed
+
+    def _led_version(self, region_id: RegionId) -> int | None:
+        peer = self._awake.get(region_id)
+        return peer.region.epoch.version if peer is not None and peer.is_leader else None
 
     def report(self) -> CpuLoad | None:
         """The load in the window; None before the first period has ended."""
         if not self._periods:
             return None
         cpu = self._mean()
+        self._reported_load = cpu.load
         samples: dict[RegionId, list[Sample]] = defaultdict(list)
         work: dict[RegionId, float] = defaultdict(float)
         writes: dict[RegionId, float] = defaultdict(float)
