@@ -266,6 +266,8 @@ class Model(FakeCluster):
             "cpu": self.loaded[fake.id].window.report(),
             "split_size_bytes": 1024 * MIB,
             "split_keys": 10**7,
+            "max_size_bytes": 1536 * MIB,
+            "max_keys": 15 * 10**6,
         }
         fake.fields["advancing_snap_count"] = int(self._copying_until_ms[fake.id] > self.now_ms)
         super().report_store(fake)

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from flaredb.model.cpu_load import CpuLoad, RegionLoad
-from flaredb.pd.cluster.region_loads import BURST_MS, KEPT_MS, LASTING_MS, REPORTED_MS, RegionLoads
+from flaredb.pd.cluster.region_loads import KEPT_MS, LASTING_MS, REPORTED_MS
 from flaredb.pd.schedule.load.restarts import RESTART_MS
 from flaredb.wire.pd_states import LoadRecord
 from tests.pd import test_merges
@@ -69,16 +69,6 @@ def test_a_short_load_has_moved_on_if_pd_splits_for_another_after_a_longer_time(
     assert rig.view.loads.is_kept(2), "it may be a pause"
     assert decided(rig, [READS]).desc == "split-region"
     assert rig.view.loads.is_kept(2) != is_given_up
-
-
-def test_a_new_leader_of_pd_takes_no_saved_load_for_a_burst():
-    rig = two_regions()
-    state = rig.view.loads._state
-    state.loads = lambda: [(1, LOAD)]
-    loads = RegionLoads(state)
-    for now_ms in 0, 10 * BURST_MS:
-        loads.report(None, 4, now_ms)
-    assert not loads.give_up_gone(rig.regions, is_spreading=True)
 
 
 @pytest.mark.parametrize("size_mib", [10, 54])
@@ -189,15 +179,16 @@ def test_a_paused_spread_between_spanning_commits_goes_only_if_one_region_can_ho
 
 
 @pytest.mark.parametrize(("size_mib", "alike", "is_cut"), [(800, 0, True), (800, 5, False), (10, 0, False)])
-def test_a_large_region_with_an_unusual_load_is_split_before_it_is_copied(size_mib, alike, is_cut):
+def test_a_large_region_with_an_unusual_load_is_split_at_all_cuts_while_the_copies_wait(size_mib, alike, is_cut):
     rig = cluster(4)
     test_merges.report(rig, 1, size_mib=size_mib)
     for region_id in range(2, 2 + alike):
         test_merges.report(rig, region_id)
     beat(rig, [replace(READS, cuts=EIGHTHS), *(RegionLoad(at, 1, 0.01) for at in range(2, 2 + alike))])
     plan = searched(rig)
-    assert plan.cut_out_first() == is_cut
-    assert ([part.place.stores for part in plan.regions[0].parts] == [(1, 2, 3)] * 8) == is_cut
+    plan.leave_out_copies()
+    assert {part.place.stores for part in plan.regions[0].parts} == {(1, 2, 3)}
+    assert (len(plan.regions[0].parts) == 8) == is_cut
 
 
 @pytest.mark.parametrize(("hot", "is_copied"), [(0.35, False), (0.04, True)])
@@ -224,8 +215,6 @@ def test_nothing_is_copied_if_a_leader_can_end_the_saturation():
 def test_nothing_is_copied_for_stores_that_stand_in_for_a_restarting_one(silent_ms, is_split):
     rig = cluster(6)
     beat(rig, [replace(WRITES, cuts=EIGHTHS)], {2: 0.45})
-    assert scheduled(rig) is None
-    test_merges.hear(rig, rig.view.now_ms + 11_000)
     rig.stores.get(3).heard_at_ms -= silent_ms
     assert bool(scheduled(rig)) == is_split
 

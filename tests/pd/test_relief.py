@@ -7,8 +7,8 @@ from dataclasses import replace
 import pytest
 
 from flaredb.model.cluster import NO_SPLITS, StoreStats
-from flaredb.model.cpu_load import CpuLoad, Cut, Obstacle, RegionLoad
-from flaredb.pd.cluster.region_loads import BURST_MS, KEPT_MS, KEPT_PER_STORE
+from flaredb.model.cpu_load import WINDOW_MS, CpuLoad, Cut, Obstacle, RegionLoad
+from flaredb.pd.cluster.region_loads import BURST_MS, CONFIRMED_MS, KEPT_MS, KEPT_PER_STORE
 from flaredb.pd.schedule.load.changes import Changes
 from flaredb.pd.schedule.load.plan import LoadPlan
 from flaredb.pd.schedule.schedulers.balance_hot_region import ALL_HEARD_MS, BalanceHotRegion
@@ -60,9 +60,11 @@ def decided(rig, *says, **more):
 
 
 def lasting(rig):
-    assert scheduled(rig) is None
-    test_merges.hear(rig, rig.view.now_ms + ALL_HEARD_MS)
-    return scheduled(rig)
+    for _ in range(4):
+        if operator := scheduled(rig):
+            return operator
+        test_merges.hear(rig, rig.view.now_ms + ALL_HEARD_MS)
+    return None
 
 
 def why(rig, region_id=1):
@@ -88,12 +90,39 @@ def test_reads_that_fill_a_core_are_split_for_the_idlest_follower():
     assert plan(rig) == [([1, 2, 3], 1), ([1, 2, 3], 3)]
 
 
-def test_a_burst_is_not_enough():
+def test_a_saturated_store_is_relieved_at_once_by_a_split():
+    rig = cluster(6)
+    rig.scheduling.schedulers.run(0)
+    beat(rig, [READS], after_ms=1_000)
+    assert rig.scheduling.schedulers.next_due_ms <= rig.view.now_ms + 100
+    assert scheduled(rig).desc == "split-region"
+
+
+@pytest.mark.parametrize(("others", "load"), [(0.72, 0.95), (0.02, 0.6)], ids=["a little fuller", "only busy"])
+def test_any_other_store_must_stay_uneven_until_all_have_reported(others, load):
     rig = cluster()
-    for regions in ([READS], [], [READS], [READS]):
-        beat(rig, regions, after_ms=10_000)
+    test_merges.report(rig, 3)
+    regions = [RegionLoad(1, 1, load - 0.1), RegionLoad(3, 1, 0.1)]
+    for said in regions, [], regions, regions:
+        beat(rig, said, {2: others, 3: others}, after_ms=10_000)
         assert not scheduled(rig)
-    assert "If that lasts, the region is split" in why(rig)
+    assert lasting(rig).desc == "transfer-hot-leader"
+
+
+@pytest.mark.parametrize("lasts", [False, True])
+def test_a_copy_waits_for_a_later_report_of_saturation(lasts):
+    rig, region = cluster(4), RegionLoad(1, 1, 0.4)
+    for after_ms in 0, WINDOW_MS - 1:
+        beat(rig, [region], {1: 0.95, 2: 0.9, 3: 0.9}, after_ms=after_ms)
+        assert not scheduled(rig)
+    beat(rig, [region], {1: 0.95 if lasts else 0.7, 2: 0.7, 3: 0.7}, after_ms=1)
+    assert bool(scheduled(rig)) == lasts
+
+
+def test_why_says_what_will_become_of_a_busy_region():
+    rig = cluster()
+    beat(rig, [READS])
+    assert "is split or moved as far as other stores can take its load" in why(rig)
     rig.scheduling.schedulers.remove(BalanceHotRegion.name)
     assert "balance-hot-region-scheduler does not run" in why(rig)
 
@@ -303,13 +332,10 @@ def test_a_store_of_0_3_is_not_split_by_load():
 
 def keep(rig, loads):
     """Keep loads by region, as if they had lasted."""
-    beat(rig)
-    for region_id, load in loads.items():
-        rig.view.loads.keep(region_id, load)
-    rig.view.loads.report(None, len(rig.stores.up_ids()), rig.view.now_ms + BURST_MS)
-    for region_id, load in loads.items():
-        rig.view.loads.keep(region_id, load)
-    beat(rig, after_ms=BURST_MS)
+    for after_ms in 0, *[BURST_MS // 3] * 3:
+        beat(rig, after_ms=after_ms)
+        for region_id, load in loads.items():
+            rig.view.loads.keep(region_id, load)
 
 
 def placed_by_load():
@@ -327,9 +353,10 @@ def test_regions_merge_only_when_their_load_has_been_gone_for_days():
     rig = placed_by_load()
     for load, is_merged in (0.8, False), (0.1, False), (0.1, True):
         assert "not merged during a pause of up to 4 days" in why(rig)
-        beat(rig, [replace(READS, load=load)], after_ms=KEPT_MS - MINUTE_MS)
+        for after_ms in KEPT_MS - MINUTE_MS, CONFIRMED_MS:
+            beat(rig, [replace(READS, load=load)], after_ms=after_ms)
         assert merges(rig) == is_merged
-    beat(rig, [replace(READS, load=0.2)])
+    beat(rig, [replace(READS, load=0.2)], after_ms=20 * MINUTE_MS)
     assert not merges(rig)
 
 

@@ -143,7 +143,7 @@ def test_a_daily_cycle_copies_nothing_from_its_second_day():
 
 
 @THOROUGH
-@pytest.mark.parametrize("mib", [60, 800], ids=["copied at once", "measured first"])
+@pytest.mark.parametrize("mib", [60, 800], ids=["small", "large"])
 def test_the_parts_of_a_split_get_other_leaders_before_anything_is_copied(mib):
     model = replace(TWELVE, work="transfers", mib=mib).started()
     model.copy_ms = 20_000
@@ -156,13 +156,25 @@ def test_the_parts_of_a_split_get_other_leaders_before_anything_is_copied(mib):
     assert kinds[:4] == ["SplitOrder", *["TransferLeader"] * 3]
 
 
+@pytest.mark.parametrize("work", ["puts", "gets"])
+def test_a_saturated_region_is_relieved_in_seconds_and_copied_only_later(work):
+    model = replace(TWELVE, work=work).started()
+    alone, _ = model.serve(3), model.serve(4.5)
+    assert model.serve(4.5) >= 1.5 * alone
+    assert not model.copied_mib
+    model.serve(3)
+    assert model.copied_mib
+
+
 @THOROUGH
 def test_copies_begin_although_a_follower_takes_no_leader():
     model = replace(TWELVE, work="puts", mib=60).started()
     (made,) = model.regions.values()
     model.stores[made.region.peers[-1].store_id].declines_to_lead = True
-    alone, _ = model.serve(6), model.serve(27)
-    assert model.copied_mib
+    alone = model.serve(6)
+    while not model.copied_mib:
+        model.serve(3)
+        assert model.now_ms < 60_000, "sooner than a transfer times out"
     assert model.rate > alone
 
 

@@ -329,6 +329,11 @@ def pd_directory() -> dict[str, Sample]:
             9, "pd1", "http://a:2", ("http://a:1",), "6.5.0", "/data", 3, 21, 22, "r", "t", (("z", "a"),)
         )
     )
+    loads = {
+        "kept load": pd_states.KeptLoadRecord(0.5, 0.125, 7, 8, 9, needs_bounds=True),
+        "given-up load": pd_states.GivenUpLoadRecord(b"a", b"b", 7, 8, 9),
+        "peak load": pd_states.PeakLoadRecord(2.5, 7),
+    }
     own_keys["STORE_IDENT_KEY"] = keys.STORE_IDENT_KEY  # PD refuses a directory that has it
     own_keys |= {"member": member_keys.member_key(9), "leadership": member_keys.LEADERSHIP_KEY}
     return {
@@ -361,7 +366,7 @@ def pd_directory() -> dict[str, Sample]:
         "gc": (dump_record(gc), partial(load_record, kind=pd_states.GcRecord)),
         "schedule": (dump_record(schedule), partial(load_record, kind=pd_states.ScheduleRecord)),
         "time": (dump_record(full(pd_states.TsoRecord(8, 7, 6, 5))), partial(load_record, kind=pd_states.TsoRecord)),
-        "kept load": (dump_record(pd_states.LoadRecord(0.5, 0.125)), partial(load_record, kind=pd_states.LoadRecord)),
+        **{name: (dump_record(full(load)), partial(load_record, kind=type(load))) for name, load in loads.items()},
         "order": (dump_record(order), partial(load_record, kind=pd_states.OrderRecord)),
         "ended operator": (dump_record(ended), partial(load_record, kind=pd_states.OperatorRecord)),
         "restores": (dump_record([Restore("61", "62", False, "b", "7f")]), partial(load_record, kind=list[Restore])),

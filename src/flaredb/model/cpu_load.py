@@ -106,6 +106,10 @@ class CpuLoad:
             return self.load / self.core
         return self.load / min(1.0, self.load + self.idle_cores)
 
+    def work_of(self, load: float) -> float:
+        """The share of the loop's core that some of its load takes, without the fixed cost of steps."""
+        return load / self.core * (1 - self.step_share)
+
     @property
     def is_busy(self) -> bool:
         """True if the loop could not do twice as much."""

@@ -448,8 +448,6 @@ class Handlers:
         self.damage.hear_heartbeat(record.meta.id, self._now_ms, self._wall_ms)
         self.gc.catch_up(request.stats.safe_point, self.time.time_ms)
         self.scheduling.on_store(request.stats)
-        if request.stats.health.has_slow_links:
-            self.scheduling.view.losses.note_slow_links(record.meta.id)
         if not Features(record.meta.version).has(Feature.POLICIES):
             self.policies.hear_store(self._now_ms, has_heard_all=self.ids.is_sure)
         return StoreOrders(str(self.stores.version), record.meta.node_state)

@@ -212,10 +212,41 @@ class ScheduleRecord(msgspec.Struct, array_like=True, frozen=True):
 
 
 class LoadRecord(msgspec.Struct, array_like=True, frozen=True):
-    """The shares of a core that a region takes at its leader, and at each follower. 0.6 ignores it."""
+    """The shares of a core that a region takes at its leader, and at each follower."""
 
     leading: float
     following: float
+
+
+class KeptLoadRecord(msgspec.Struct, array_like=True, frozen=True):
+    """The load of a region that was placed by it. 0.6 ignores it, and 0.7 to 0.9 know only the first two fields."""
+
+    leading: float
+    following: float
+    since_ms: int = 0
+    had_ms: int = 0
+    """When the region was placed, and when it last had the load, in unix milliseconds; 0: unknown."""
+
+    patience_ms: int = 0
+    needs_bounds: bool = False
+
+
+class GivenUpLoadRecord(msgspec.Struct, array_like=True, frozen=True):
+    """A range whose load PD no longer keeps. Times are unix milliseconds. 0.9 ignores it."""
+
+    start_key: bytes
+    end_key: bytes
+    had_ms: int
+    given_up_ms: int
+    returned_ms: int = 0
+    """0: it has not returned."""
+
+
+class PeakLoadRecord(msgspec.Struct, array_like=True, frozen=True):
+    """The highest load of all stores together, and the unix millisecond when they last neared it. 0.9 ignores it."""
+
+    cores: float
+    had_ms: int
 
 
 class MoveRecord(msgspec.Struct, array_like=True, frozen=True):

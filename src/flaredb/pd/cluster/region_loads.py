@@ -1,24 +1,32 @@
-"""The CPU time that each region takes, as its leader's store has reported it.
+"""The CPU time that each region takes, as its leader's store has reported it, and for how long PD goes by it.
 
-The load of a region that PD has placed by load is *kept*: it is saved, and still counts while the application pauses.
-So neither merges nor balance undo a spread overnight, or under a new leader of PD. Only a load that has not lasted is
-*given up* sooner: if it was a burst, has moved to other keys, or has left only costs. If it then returns, PD is more
-patient the next time.
+The load of a region that PD has placed by load is *kept*: it still counts while the application pauses, so neither
+merges nor balance undo a spread overnight. Each report of at least half of that load *renews* it. It is *given up*
+once it has been gone for its holding time:
+
+    KEPT_MS             if it has lasted for LASTING_MS
+    twice its absence   if it was given up before, and has returned
+    REPORTED_MS         if it has lasted for less than BURST_MS
+    KEPT_MS             otherwise; but only as long as it has lasted if PD has to spread another load meanwhile, and
+                        not at all if its bounds only add cost (schedule/load/spanning.py)
+
+All that this depends on is saved, with times that are at most SAVED_MS old, so a new leader of PD decides alike.
 """
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Container, Iterable, Sequence
+from dataclasses import replace
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.cpu_load import CpuLoad
 from flaredb.model.ids import RegionId
 from flaredb.model.region import Region
+from flaredb.pd.cluster.given_up_loads import GivenUpLoads
 from flaredb.pd.cluster.region_tree import RegionTree
-from flaredb.pd.cluster.state import PdState
+from flaredb.pd.cluster.state import PEAK_LOAD_KEY, PdState
 from flaredb.pd.cluster.store_tally import RegionSet
-from flaredb.wire.pd_states import LoadRecord
+from flaredb.wire.pd_states import KeptLoadRecord, LoadRecord, PeakLoadRecord
 
 FOLLOWER_SHARE = 0.5
 """A write takes a follower at most about this share of the leader's CPU time."""
@@ -26,8 +34,12 @@ FOLLOWER_SHARE = 0.5
 REPORTED_MS = 30_000
 """A reported load counts for this long: a few heartbeats."""
 
+CONFIRMED_MS = REPORTED_MS // 2
+"""After a pause, a load is renewed only once it has been reported for this long. By then all stores have reported, so
+PD knows whether it is a burst, or other work that the bounds slow down. Neither of these may keep a spread for ever."""
+
 KEPT_MS = 4 * 24 * 60 * 60_000
-"""A load is kept until the region has had less than half of it for this long, which outlasts a long weekend."""
+"""The longest holding time, which outlasts a long weekend."""
 
 KEPT_PER_STORE = 32
 """Beyond that many, the oldest are forgotten."""
@@ -38,13 +50,11 @@ BURST_MS = 60_000
 LASTING_MS = 5 * 60_000
 """A load that has lasted so long is expected to return, whatever other load there is meanwhile."""
 
-RETURN_MS = 10 * 60_000
-"""A load that has returned is spread within this time. Later ones in its range count as new."""
-
-GIVEN_UP_MAX = 256
+SAVED_MS = 2 * 60_000
+"""A lasting load is saved again after this time. A younger one is at each report, because seconds decide about it."""
 
 _GROWTH = 1.25
-"""A kept load is saved again if it has grown by this factor."""
+"""A kept load or a peak is raised if it has grown by this factor, which is more than the noise of reports."""
 
 NO_LOAD = LoadRecord(0.0, 0.0)
 
@@ -54,7 +64,7 @@ class _Kept:
     load: LoadRecord
     since_ms: int
     had_ms: int
-    """When the region last had half of the load."""
+    """When the load was last renewed."""
 
     patience_ms: int = 0
     """Twice the absence after which it has returned."""
@@ -62,35 +72,65 @@ class _Kept:
     needs_bounds: bool = False
     """Its transactions have spanned regions, and were too many for one store."""
 
+    saved_ms: int = 0
+    """The ``had_ms`` of its row."""
 
-@dataclass(slots=True)
-class _GivenUp:
-    region: Region
-    had_ms: int
-    returned_ms: int | None = None
+    first_seen_ms: int = 0
+    last_seen_ms: int = 0
+    """The latest reports of the load that have no pause between them."""
+
+    @property
+    def lasted_ms(self) -> int:
+        return self.had_ms - self.since_ms
 
 
 class RegionLoads:
-    """Loads are shares of a store's core, without the fixed cost of steps. Both tables have the oldest entry first."""
+    """Loads are shares of a store's core, without the fixed cost of steps. Both tables have the oldest entry first.
+
+    Times are unix milliseconds that never go back. ``advance`` must be called before anything else.
+    """
 
     def __init__(self, state: PdState) -> None:
         """Errors: StateCorrupted."""
         self._state = state
         self._reported: dict[RegionId, tuple[LoadRecord, int, float]] = {}
         """With the time, and with the leader's load including its steps."""
-        self._kept = {region_id: _Kept(load, -KEPT_MS, 0) for region_id, load in state.loads()}
-        self._given_up: deque[_GivenUp] = deque(maxlen=GIVEN_UP_MAX)
+        self._kept = {region_id: _kept_of(saved) for region_id, saved in state.loads()}
+        self._given_up = GivenUpLoads(state)
+        self._peak = state.read(PEAK_LOAD_KEY, PeakLoadRecord) or PeakLoadRecord(0.0, 0)
+        self._is_lull = False
+        self._now_ms = self._listened_ms = 0
         self._began_ms: int | None = None
-        self._now_ms = 0
-        """Since the first report. So a new leader of PD keeps each load for the whole time again."""
+        self._offset_ms = 0
+        """From the monotonic time of a step to unix time."""
         self.costly: Container[RegionId] = ()
         """The regions whose bounds only slow their present load. That load must not keep them for ever."""
-        self._peak, self._peak_ms, self._is_lull = 0.0, 0, False
+
+    def advance(self, now_ms: int, wall_ms: int) -> None:
+        """Take the clocks of a step."""
+        if self._began_ms is None:
+            self._began_ms, self._offset_ms, self._now_ms = now_ms, wall_ms - now_ms, wall_ms
+            self._date_saved_loads()
+        self._offset_ms = max(self._offset_ms, wall_ms - now_ms)
+        self._now_ms, self._listened_ms = now_ms + self._offset_ms, now_ms - self._began_ms
+
+    def _date_saved_loads(self) -> None:
+        """Take loads without a time, as 0.9 saves them, and those of a clock that was ahead, as present ones."""
+        for region_id, kept in self._kept.items():
+            if not 0 < kept.had_ms <= self._now_ms:
+                lasted_ms = kept.lasted_ms if kept.had_ms else LASTING_MS
+                kept.since_ms, kept.had_ms = self._now_ms - lasted_ms, self._now_ms
+                self._save(region_id)
+        self._kept = dict(sorted(self._kept.items(), key=lambda item: item[1].had_ms))
+
+    # ------------------------------------------------------------ what is known
 
     def of(self, region_id: RegionId) -> LoadRecord:
         """The region's kept load, or else its present one."""
-        if region_id in self._kept:
-            return self._kept[region_id].load
+        return self._kept[region_id].load if region_id in self._kept else self.present(region_id)
+
+    def present(self, region_id: RegionId) -> LoadRecord:
+        """The region's load in the last report."""
         return self._reported[region_id][0] if region_id in self._reported else NO_LOAD
 
     def measured(self, region_id: RegionId) -> float:
@@ -101,19 +141,34 @@ class RegionLoads:
         """True if the region was placed by its load, which it still has or may get again."""
         return region_id in self._kept
 
+    def is_on_trial(self, region_id: RegionId) -> bool:
+        """True if the region's kept load may be given up within minutes, as a burst or for the cost of its bounds.
+
+        A new leader does not know that cost at first.
+        """
+        kept = self._kept.get(region_id)
+        if kept is None or self.patience_ms(region_id) or kept.needs_bounds:
+            return False
+        return kept.lasted_ms < BURST_MS or region_id in self.costly or self._listened_ms < REPORTED_MS
+
+    def has_ended(self, region_id: RegionId) -> bool:
+        """True if the region has less than half of its kept load."""
+        return 2 * self.present(region_id).leading < self.of(region_id).leading
+
+    def was_given_up(self, region_id: RegionId, within_ms: int) -> bool:
+        """True if the region's load was given up in that time, and is not kept again."""
+        at_ms = self._given_up.given_up_ms(region_id)
+        return at_ms is not None and abs(self._now_ms - at_ms) < within_ms and region_id not in self._kept
+
     def patience_ms(self, region_id: RegionId) -> int:
         """For how long the region's load may be gone without being given up, because it has lasted or returned."""
         if (kept := self._kept.get(region_id)) is None:
             return 0
-        return KEPT_MS if kept.had_ms - kept.since_ms >= LASTING_MS else kept.patience_ms
+        return KEPT_MS if kept.lasted_ms >= LASTING_MS else kept.patience_ms
 
-    def note_work(self, cores: float) -> None:
-        """Take the present load of all stores. The cluster has a *lull* while that is less than half of its peak."""
-        if not self._kept or self._now_ms - self._peak_ms >= KEPT_MS or cores > self._peak:
-            self._peak = cores
-        self._is_lull = 2 * cores < self._peak
-        if _GROWTH * cores >= self._peak:
-            self._peak_ms = self._now_ms
+    def is_awaited(self, region_id: RegionId) -> bool:
+        """True if the region's load has lasted or returned, and has not been gone for as long as it may be."""
+        return self.is_kept(region_id) and self._now_ms - self._kept[region_id].had_ms < self.patience_ms(region_id)
 
     def awaits_peak(self, region_id: RegionId) -> bool:
         """True in a lull, if the region was placed for a load that is expected to return."""
@@ -122,11 +177,6 @@ class RegionLoads:
     def needs_bounds(self, region_id: RegionId) -> bool:
         """True if the region's kept load has been worth the cost of transactions across regions."""
         return region_id in self._kept and self._kept[region_id].needs_bounds
-
-    def note_needed(self, region_ids: Iterable[RegionId]) -> None:
-        """Take regions with more transactions across their bounds than one store could serve."""
-        for region_id in filter(self.is_kept, region_ids):
-            self._kept[region_id].needs_bounds = True
 
     def total(self, leaders: RegionSet, followers: RegionSet) -> float:
         """The load of a store with these replicas."""
@@ -138,81 +188,118 @@ class RegionLoads:
         """The sum of all kept loads, if each region has so many replicas."""
         return sum(each.load.leading + (replicas - 1) * each.load.following for each in self._kept.values())
 
-    def report(self, cpu: CpuLoad | None, stores: int, now_ms: int) -> None:
-        """Take the heartbeat of one of so many stores, and forget what is too old."""
-        self._began_ms = now_ms if self._began_ms is None else self._began_ms
-        self._now_ms = now_ms - self._began_ms
+    # ------------------------------------------------------------ reports
+
+    def report(self, cpu: CpuLoad | None, stores: int) -> None:
+        """Take the heartbeat of one of so many stores, and forget what is too old or too much."""
         if cpu is not None:
             for region in cpu.regions:
-                leading = region.load / cpu.core * (1 - cpu.step_share)
+                leading = cpu.work_of(region.load)
                 load = LoadRecord(leading, FOLLOWER_SHARE * leading * region.write_share)
                 self._reported.pop(region.region_id, None)
                 self._reported[region.region_id] = load, self._now_ms, region.load / cpu.core
                 self._renew(region.region_id, load)
         while self._reported and self._now_ms - self._reported[oldest := next(iter(self._reported))][1] >= REPORTED_MS:
             del self._reported[oldest]
-        while self._kept:
-            oldest, kept = next(iter(self._kept.items()))
-            if self._now_ms - kept.had_ms < KEPT_MS and len(self._kept) <= KEPT_PER_STORE * stores:
-                return
-            self.forget(oldest)
+        while len(self._kept) > KEPT_PER_STORE * stores:
+            self.forget(next(iter(self._kept)))
 
     def _renew(self, region_id: RegionId, load: LoadRecord) -> None:
-        had = self._kept.get(region_id)
-        if had is None or (region_id in self.costly and had.had_ms - had.since_ms >= BURST_MS):
+        kept = self._kept.get(region_id)
+        if kept is None or self.has_ended(region_id):
             return
-        kept = had.load
-        if 2 * self.measured(region_id) >= kept.leading:
-            if load.leading > _GROWTH * kept.leading:  # the plan has measured the followers' share
-                share = kept.following / kept.leading if kept.leading else FOLLOWER_SHARE
-                kept = LoadRecord(load.leading, min(load.following, share * load.leading))
-            self.keep(region_id, kept)
+        if region_id in self.costly and kept.lasted_ms >= BURST_MS:
+            kept.last_seen_ms = 0
+            return
+        if self._now_ms - kept.last_seen_ms >= REPORTED_MS:
+            kept.first_seen_ms = self._now_ms
+        kept.last_seen_ms = self._now_ms
+        if self._now_ms - kept.first_seen_ms >= CONFIRMED_MS:
+            old = kept.load
+            share = old.following / old.leading if old.leading else FOLLOWER_SHARE  # as the plan has measured it
+            grown = LoadRecord(load.leading, min(load.following, share * load.leading))
+            self.keep(region_id, grown if load.leading > _GROWTH * old.leading else old)
+
+    def note_work(self, cores: float) -> None:
+        """Take the present load of all stores. The cluster has a *lull* while that is less than half of its peak."""
+        peak, age_ms = self._peak, abs(self._now_ms - self._peak.had_ms)
+        if not self._kept:
+            peak = PeakLoadRecord(0.0, 0)
+        elif age_ms >= KEPT_MS or cores > _GROWTH * peak.cores:
+            peak = PeakLoadRecord(cores, self._now_ms)
+        elif age_ms >= SAVED_MS and _GROWTH * cores >= peak.cores:
+            peak = PeakLoadRecord(max(cores, peak.cores), self._now_ms)
+        if peak != self._peak:
+            self._peak = peak
+            self._state.stage(PEAK_LOAD_KEY, peak)
+        self._is_lull = 2 * cores < peak.cores
+
+    def note_needed(self, region_ids: Iterable[RegionId]) -> None:
+        """Take regions with more transactions across their bounds than one store could serve."""
+        for region_id in region_ids:
+            if self.is_kept(region_id) and not self.needs_bounds(region_id):
+                self._kept[region_id].needs_bounds = True
+                self._save(region_id)
+
+    # ------------------------------------------------------------ keeping
 
     def keep(self, region_id: RegionId, load: LoadRecord) -> None:
-        """Keep this load for the region, from now on."""
-        kept = self._kept.pop(region_id, None)
-        if kept is None or kept.load != load:
-            self._state.cache_load(region_id, load)
-        kept = self._kept[region_id] = kept or _Kept(load, self._now_ms, self._now_ms)
-        kept.load, kept.had_ms = load, self._now_ms
+        """Keep this load for the region, which has it now."""
+        kept = self._kept.pop(region_id, None) or _Kept(load, self._now_ms, self._now_ms)
+        seen_ms = kept.first_seen_ms if self._now_ms - kept.last_seen_ms < REPORTED_MS else self._now_ms
+        if kept.lasted_ms < BURST_MS and seen_ms - kept.had_ms >= max(REPORTED_MS, kept.patience_ms):
+            kept.since_ms = self._now_ms  # a second burst, before a new leader could give up the first
+        is_young = kept.saved_ms - kept.since_ms < LASTING_MS
+        is_due = is_young or kept.load != load or self._now_ms - kept.saved_ms >= SAVED_MS
+        kept.load, kept.had_ms, kept.first_seen_ms, kept.last_seen_ms = load, self._now_ms, 0, self._now_ms
+        self._kept[region_id] = kept
+        if is_due:
+            self._save(region_id)
 
     def note_placed(self, region: Region) -> None:
-        """Take a region that a plan splits or moves. If its load was given up, outlast twice that absence."""
+        """Take a region of a spread that copies. If its load was given up, outlast twice that absence."""
         if (kept := self._kept.get(region.id)) is None:
             return
-        for each in self._given_up:
-            if each.region.overlaps(region):
-                each.returned_ms = each.returned_ms or self._now_ms
-                if self._now_ms - each.returned_ms < RETURN_MS and each.returned_ms - each.had_ms < KEPT_MS:
-                    kept.patience_ms = max(kept.patience_ms, 2 * (each.returned_ms - each.had_ms))
+        absences_ms = [each for each in self._given_up.note_return(region, self._now_ms) if each < KEPT_MS]
+        if (patience_ms := 2 * max(absences_ms, default=0)) > kept.patience_ms:
+            kept.patience_ms = patience_ms
+            self._save(region.id)
 
     def divide(self, region_id: RegionId, new_ids: Sequence[RegionId]) -> None:
         """Share a kept load among the regions that a split is about to make.
 
         A present load may be new to each of them. One that pauses could not show that it lasts, so they inherit that.
         """
-        if self.is_kept(region_id):
-            old, count = self._kept[region_id], len(new_ids) + 1
-            load = LoadRecord(old.load.leading / count, old.load.following / count)
-            is_paused = self._now_ms - old.had_ms >= REPORTED_MS
-            patience_ms = self.patience_ms(region_id) if is_paused else 0
-            for each in (*new_ids, region_id):
-                self.keep(each, load)
-                new = self._kept[each]
-                new.since_ms = max(old.since_ms, self._now_ms - BURST_MS)
-                new.patience_ms, new.needs_bounds = patience_ms, old.needs_bounds
+        if (old := self._kept.get(region_id)) is None:
+            return
+        count = len(new_ids) + 1
+        piece = replace(old, load=LoadRecord(old.load.leading / count, old.load.following / count))
+        if self._now_ms - old.had_ms < REPORTED_MS:
+            piece.since_ms, piece.had_ms = max(old.since_ms, self._now_ms - BURST_MS), self._now_ms
+            piece.patience_ms = 0
+        for each in (*new_ids, region_id):
+            self._kept[each] = replace(piece)
+            self._save(each)
+
+    def _save(self, region_id: RegionId) -> None:
+        kept = self._kept[region_id]
+        kept.saved_ms, load = kept.had_ms, kept.load
+        saved = load.leading, load.following, kept.since_ms, kept.had_ms, kept.patience_ms, kept.needs_bounds
+        self._state.cache_load(region_id, KeptLoadRecord(*saved))
+
+    # ------------------------------------------------------------ giving up
 
     def give_up_gone(self, regions: RegionTree, *, is_spreading: bool) -> bool:
-        """Give up the loads that were bursts. True if there were any.
+        """Give up the loads that have been gone for their holding times. True if there were any.
 
         If PD ``is_spreading`` other load, the application does not pause. Then a short load has moved on that has
-        been gone for longer than it lasted.
+        been gone for longer than it lasted. A new leader first waits until reports could have renewed each load.
         """
         count = len(self._kept)
-        for region_id, kept in list(self._kept.items()):
-            lasted_ms, gone_ms = kept.had_ms - kept.since_ms, self._now_ms - kept.had_ms
-            is_gone = gone_ms >= max(REPORTED_MS, self.patience_ms(region_id))
-            if is_gone and (lasted_ms < BURST_MS or (is_spreading and lasted_ms < gone_ms)):
+        for region_id, kept in list(self._kept.items()) if self._listened_ms >= 2 * REPORTED_MS else ():
+            gone_ms = self._now_ms - kept.had_ms
+            is_short = kept.lasted_ms < BURST_MS or (is_spreading and kept.lasted_ms < gone_ms)
+            if gone_ms >= (min(max(REPORTED_MS, self.patience_ms(region_id)), KEPT_MS) if is_short else KEPT_MS):
                 if record := regions.by_id(region_id):
                     self.give_up(record.region)
                 self.forget(region_id)
@@ -221,7 +308,7 @@ class RegionLoads:
     def give_up(self, region: Region, gone_ms: int = 0) -> None:
         """Forget the region's load, but remember where it was. It has been gone for at least ``gone_ms``."""
         if region.id in self._kept:
-            self._given_up.append(_GivenUp(region, min(self._kept[region.id].had_ms, self._now_ms - gone_ms)))
+            self._given_up.add(region, min(self._kept[region.id].had_ms, self._now_ms - gone_ms), self._now_ms)
             self.forget(region.id)
 
     def forget(self, region_id: RegionId) -> None:
@@ -233,3 +320,8 @@ class RegionLoads:
         """Leave all regions to merges and balance again."""
         for region_id in list(self._kept):
             self.forget(region_id)
+
+
+def _kept_of(saved: KeptLoadRecord) -> _Kept:
+    load = LoadRecord(saved.leading, saved.following)
+    return _Kept(load, saved.since_ms, saved.had_ms, saved.patience_ms, saved.needs_bounds, saved.had_ms)

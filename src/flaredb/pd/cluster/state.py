@@ -18,6 +18,8 @@
     10 07 01               policies of stores that conflict with PD's
     10 08 region_id:u64be  a move that is under way
     10 09 region_id:u64be  the load of a region that was placed by it
+    10 0a region_id:u64be  a load that was given up
+    10 0b                  the peak of the cluster's load
     11                     cluster record; present once the first regions exist
     12                     upper bound of the allocated ids
     13                     upper bound of the issued timestamps, unix milliseconds
@@ -65,6 +67,8 @@ POLICIES_UNSURE_KEY = b"\x10\x07"
 CONFLICTING_POLICIES_KEY = b"\x10\x07\x01"
 _MOVE_PREFIX, _MOVES_END = b"\x10\x08", b"\x10\x09"
 _LOAD_PREFIX, _LOADS_END = b"\x10\x09", b"\x10\x0a"
+_GIVEN_UP_PREFIX, _GIVEN_UP_END = b"\x10\x0a", b"\x10\x0b"
+PEAK_LOAD_KEY = b"\x10\x0b"
 CLUSTER_KEY = b"\x11"
 ID_BOUND_KEY = b"\x12"
 TSO_BOUND_KEY = b"\x13"
@@ -173,16 +177,12 @@ class PdState:
 
     def moves(self) -> Iterator[tuple[RegionId, pd_states.MoveRecord]]:
         """All saved moves, by region id. Errors: StateCorrupted."""
-        for key, data in self._rows.scan(CF_META, _MOVE_PREFIX, _MOVES_END):
-            yield RegionId(int.from_bytes(key[len(_MOVE_PREFIX) :], "big")), load_record(data, pd_states.MoveRecord)
+        return self._by_region(_MOVE_PREFIX, _MOVES_END, pd_states.MoveRecord)
 
     def write_move(self, region_id: RegionId, move: pd_states.MoveRecord | None, durably: bool) -> None:
         """Save a region's move; None deletes it."""
         self._must_sync |= durably
-        if move is None:
-            self._batch.delete(CF_META, _MOVE_PREFIX + _pack_id(region_id))
-        else:
-            self._batch.put(CF_META, _MOVE_PREFIX + _pack_id(region_id), dump_record(move))
+        self._stage_or_delete(_MOVE_PREFIX + _pack_id(region_id), move)
 
     def orders(self) -> Iterator[pd_states.OrderRecord]:
         """All saved orders, by id. Errors: StateCorrupted."""
@@ -206,17 +206,31 @@ class PdState:
         """Save an operator in place of the one that had its slot."""
         self.stage(_OPERATOR_PREFIX + bytes([group]) + _pack_id(record.slot), record)
 
-    def loads(self) -> Iterator[tuple[RegionId, pd_states.LoadRecord]]:
+    def loads(self) -> Iterator[tuple[RegionId, pd_states.KeptLoadRecord]]:
         """All kept loads, by region id. Errors: StateCorrupted."""
-        for key, data in self._rows.scan(CF_META, _LOAD_PREFIX, _LOADS_END):
-            yield RegionId(int.from_bytes(key[len(_LOAD_PREFIX) :], "big")), load_record(data, pd_states.LoadRecord)
+        return self._by_region(_LOAD_PREFIX, _LOADS_END, pd_states.KeptLoadRecord)
 
-    def cache_load(self, region_id: RegionId, load: pd_states.LoadRecord | None) -> None:
+    def cache_load(self, region_id: RegionId, load: pd_states.KeptLoadRecord | None) -> None:
         """Save a region's kept load; None deletes it."""
-        if load is None:
-            self._batch.delete(CF_META, _LOAD_PREFIX + _pack_id(region_id))
+        self._stage_or_delete(_LOAD_PREFIX + _pack_id(region_id), load)
+
+    def given_up_loads(self) -> Iterator[tuple[RegionId, pd_states.GivenUpLoadRecord]]:
+        """All loads that were given up, by region id. Errors: StateCorrupted."""
+        return self._by_region(_GIVEN_UP_PREFIX, _GIVEN_UP_END, pd_states.GivenUpLoadRecord)
+
+    def cache_given_up_load(self, region_id: RegionId, load: pd_states.GivenUpLoadRecord | None) -> None:
+        """Save that a region's load was given up; None deletes that."""
+        self._stage_or_delete(_GIVEN_UP_PREFIX + _pack_id(region_id), load)
+
+    def _by_region(self, prefix: bytes, end: bytes, kind: type[_T]) -> Iterator[tuple[RegionId, _T]]:
+        for key, data in self._rows.scan(CF_META, prefix, end):
+            yield RegionId(int.from_bytes(key[len(prefix) :], "big")), load_record(data, kind)
+
+    def _stage_or_delete(self, key: bytes, record: object | None) -> None:
+        if record is None:
+            self._batch.delete(CF_META, key)
         else:
-            self.stage(_LOAD_PREFIX + _pack_id(region_id), load)
+            self.stage(key, record)
 
     def stores(self) -> Iterator[StoreMeta]:
         """All saved stores, by id. Errors: StateCorrupted."""

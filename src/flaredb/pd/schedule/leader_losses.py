@@ -11,6 +11,9 @@ from flaredb.model.ids import RegionId, StoreId
 SETTLE_MS = 10_000
 """How long a store or a member of PD must have been well before leadership returns to it."""
 
+DECLINED_MS = 60_000
+"""A store that does not take a leader is passed over for this long, which is enough to spread a load without it."""
+
 PAUSE_MS_MAX = 300_000
 FORGET_MS = 2 * PAUSE_MS_MAX
 
@@ -58,6 +61,11 @@ class LeaderLosses:
         if region_id in losses.returned:
             pause_ms = min(PAUSE_MS_MAX, 2 * losses.pause_ms or SETTLE_MS)
             self.stores[store_id] = _Losses(now_ms, pause_ms, has_led=now_ms - losses.given_ms > SETTLE_MS)
+
+    def note_declined(self, store_id: StoreId, now_ms: int) -> None:
+        """The store has not taken a leader that PD has given it."""
+        losses = self.stores.setdefault(store_id, _Losses(now_ms))
+        losses.unwell_ms, losses.pause_ms = now_ms, max(losses.pause_ms, DECLINED_MS)
 
     def note_slow_links(self, store_id: StoreId) -> None:
         """The store reports that it keeps away from leading because of its links."""

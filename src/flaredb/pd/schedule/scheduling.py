@@ -80,6 +80,7 @@ class Scheduling:
         self.why = Explainer(self.view, self.startup_wait, self.keeper, self.schedulers, self.leader_placer)
         self._wall_ms = self._load_review_ms = 0
         self._slow: set[StoreId] = set()
+        self._saturated: set[StoreId] = set()
         self._parts = (
             self._tend_stores,
             self._run_requests,
@@ -117,6 +118,7 @@ class Scheduling:
     def start_step(self, now_ms: int, wall_ms: int) -> None:
         """Set the time for everything that happens in this step."""
         self.view.start_step(now_ms)
+        self.view.loads.advance(now_ms, wall_ms)
         self._wall_ms = wall_ms
         self.controller.start_step(now_ms, wall_ms)
 
@@ -150,8 +152,15 @@ class Scheduling:
     def on_store(self, stats: StoreStats) -> None:
         """Handle a store's heartbeat."""
         view = self.view
-        view.loads.report(stats.cpu, len(view.stores.up_ids()), view.now_ms)
+        view.loads.report(stats.cpu, len(view.stores.up_ids()))
+        if stats.cpu is None or not stats.cpu.is_saturated or not stats.cpu.regions:
+            self._saturated.discard(stats.store_id)
+        elif stats.store_id not in self._saturated:
+            self._saturated.add(stats.store_id)
+            self.schedulers.wake()
         view.disks.report(stats.store_id, stats.used_size_bytes)
+        if stats.health.has_slow_links:
+            view.losses.note_slow_links(stats.store_id)
         if view.now_ms >= self._load_review_ms:
             self._load_review_ms = view.now_ms + LOAD_REVIEW_MS
             review_restarts(view)

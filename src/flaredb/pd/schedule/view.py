@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import field, replace
 from random import Random
+from typing import TYPE_CHECKING
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.cluster import StoreState, StoreStats
@@ -27,6 +28,9 @@ from flaredb.pd.schedule.operator import Influence, Kind
 from flaredb.pd.schedule.partitions import Partitions
 from flaredb.pd.schedule.recent_splits import RecentSplits
 from flaredb.pd.schedule.store_limits import StoreLimits
+
+if TYPE_CHECKING:
+    from flaredb.pd.schedule.load.usages import Usages
 
 NO_INFLUENCE = Influence()
 
@@ -67,7 +71,7 @@ class View:
     disk_weights: dict[StoreId, float] | None = None
     shared_disks: dict[StoreId, list[StoreStats]] | None = None
     most_are_slow: bool | None = None
-    has_long_queue: bool | None = None
+    usages: Usages | None = None
     total_loads: dict[StoreId, float] = field(default_factory=dict)
     """space.py, filters.py and load/ work these five out once in a step."""
 
@@ -93,7 +97,7 @@ class View:
         """Set the time, and forget what was worked out about the stores."""
         self.now_ms = now_ms
         self._split_sizes = self._locations = self.disk_weights = self.shared_disks = self.most_are_slow = None
-        self.has_long_queue, self.total_loads = None, {}
+        self.usages, self.total_loads = None, {}
 
     @property
     def config(self) -> ScheduleConfig:

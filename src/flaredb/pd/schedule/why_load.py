@@ -61,7 +61,7 @@ def load_sentences(view: View, record: RegionRecord, *, is_scheduled: bool) -> s
         return f"{text} The region is not split: {reason}."
     if not is_scheduled:
         return f"{text} The region could be split, but balance-hot-region-scheduler does not run."
-    return f"{text} If that lasts, the region is split or moved as far as other stores can take its load."
+    return f"{text} The region is split or moved as far as other stores can take its load."
 
 
 def unshared_load(view: View, store_id: StoreId) -> str:

@@ -8,7 +8,7 @@ from flaredb.pd.cluster.settings import ScheduleConfig
 from flaredb.pd.schedule.builder import BuildError
 from flaredb.pd.schedule.checkers.finding import Finding
 from flaredb.pd.schedule.filters import lasting_refusal
-from flaredb.pd.schedule.load.veto import allows_merge, is_costly
+from flaredb.pd.schedule.load.veto import allows_merge, is_costly, is_rejoining, rejoins
 from flaredb.pd.schedule.merges import bound_between, merge_operator
 from flaredb.pd.schedule.operator import Kind, Priority
 from flaredb.pd.schedule.view import View, roles, voter_stores
@@ -50,6 +50,8 @@ def merge_limits(view: View, record: RegionRecord) -> tuple[int, int]:
 def merge_targets(view: View, record: RegionRecord) -> list[RegionRecord]:
     """The neighbours into which the region may be merged, by their sizes, bounds and loads."""
     bytes_max, keys_max = merge_limits(view, record)
+    if parts := _other_parts(view, record):
+        return parts
     if not bytes_max or record.approximate_size_bytes > bytes_max or record.approximate_keys > keys_max:
         return []
     split_bytes, split_keys = view.split_sizes()
@@ -61,6 +63,15 @@ def merge_targets(view: View, record: RegionRecord) -> list[RegionRecord]:
         and record.approximate_size_bytes + target.approximate_size_bytes <= merged_bytes_max
         and record.approximate_keys + target.approximate_keys <= split_keys
         and not _is_spared(view, bound_between(record, target))
+    ]
+
+
+def _other_parts(view: View, record: RegionRecord) -> list[RegionRecord]:
+    """The neighbours with which the region is about to be merged, to undo a split by load."""
+    return [
+        target
+        for target in (_neighbours(view, record) if is_rejoining(view, record) else ())
+        if rejoins(view, record, target) and not _is_spared(view, bound_between(record, target))
     ]
 
 

@@ -22,6 +22,7 @@ from flaredb.pd.schedule.load.veto import is_costly
 from flaredb.pd.schedule.operator import Kind, Operator, Priority
 from flaredb.pd.schedule.planning import planned
 from flaredb.pd.schedule.splitter import split_operator
+from flaredb.pd.schedule.steps import TransferLeader
 from flaredb.pd.schedule.view import EXAMINED_MAX, View
 from flaredb.wire.pd_states import LoadRecord
 
@@ -31,6 +32,9 @@ MOVE_DESC = "move-hot-region"
 LEADERS_FIRST_MS = BEGIN_MS // 2
 """The copies of a split region wait no longer for its parts' leaders to move."""
 
+TRANSFER_MS = 5_000
+"""A transfer of a leader is ordered three times within this. Waiting longer would hold up the copies."""
+
 KEPT_LOAD_MIN = 0.02
 """A region that stays where it is with less of a core counts as idle."""
 
@@ -38,8 +42,10 @@ KEPT_LOAD_MIN = 0.02
 class Changes:
     """The cluster may change meanwhile, so each operator is checked again before it begins."""
 
-    def __init__(self, view: View, plan: LoadPlan) -> None:
+    def __init__(self, view: View, plan: LoadPlan, *, may_copy: bool = True) -> None:
+        """``may_copy``: the load has outlasted a round, so it is no burst."""
         self._view = view
+        self._may_copy = may_copy
         self._usages = plan.before
         self.began_ms = view.now_ms
         self.waiting: deque[Part] = deque()
@@ -55,11 +61,20 @@ class Changes:
         if any(len(part.whole.parts) > 1 for part in self.waiting):
             view.loads.give_up_gone(view.regions, is_spreading=True)
 
+    def drop_overdue(self) -> None:
+        """Leave the changes that are late to the next plan, which goes around a store that has not taken its leader."""
+        view = self._view
+        if view.now_ms - self.began_ms >= (BEGIN_MS if self._may_copy else TRANSFER_MS):
+            self.waiting.clear()
+        for operator in list(view.controller) if view.controller.count(Kind.LEADER) else ():
+            is_late = operator.desc == TRANSFER_DESC and view.now_ms - operator.step_since_ms >= TRANSFER_MS
+            if is_late and isinstance(step := operator.step, TransferLeader):
+                view.losses.note_declined(step.at.store_id, view.now_ms)
+                view.controller.cancel(operator.region_id, f"store {step.at.store_id} has not taken the leader in time")
+
     def next_operator(self) -> Operator | None:
         """The operator for one of the waiting parts, if one can begin now."""
         view = self._view
-        if view.now_ms - self.began_ms >= BEGIN_MS:
-            self.waiting.clear()
         for _ in range(min(len(self.waiting), EXAMINED_MAX)):
             part = self.waiting.popleft()
             record, whole = view.regions.by_key(part.start_key), part.whole
@@ -72,7 +87,7 @@ class Changes:
                 return self._begin(part, split_operator(record, SplitPolicy.USEKEY, keys, Priority.BALANCE))
             elif _is_as_planned(part, record):
                 self._keep_load(part, record)
-                if len(view.stores.up_ids()) > len(part.place.stores):  # or else no return of a load copies anything
+                if self._may_copy and len(view.stores.up_ids()) > len(part.place.stores):  # or else a return is cheap
                     view.loads.note_placed(record.region)
                 if place_of(record) != part.place:
                     place = self._next_place(part, record)
@@ -104,7 +119,7 @@ class Changes:
         whole = part.whole
         if len(whole.parts) == 1 and is_costly(self._view, record):
             return  # the merges have made the stores uneven, which is no return of the load that was given up
-        share = part.share / self._usages.cpus[whole.place.leader].core
+        share = self._usages.cpus[whole.place.leader].work_of(part.share / self._usages.counted[whole.place.leader])
         self._view.loads.keep(record.region.id, LoadRecord(share * whole.leading, share * whole.following))
 
     def _begin(self, part: Part, operator: Operator) -> Operator:

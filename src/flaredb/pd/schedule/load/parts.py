@@ -14,6 +14,7 @@ from flaredb.pd.cluster.region_loads import FOLLOWER_SHARE
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.schedule.load.spanning import FACTOR_MAX, PHASES, SPANNING_COST
 from flaredb.pd.schedule.load.usages import LOAD_MIN, UNEVEN, Usages, Work
+from flaredb.pd.schedule.load.veto import is_rejoining
 from flaredb.pd.schedule.view import View, voter_stores
 
 BATCH_COST = 0.5
@@ -22,6 +23,10 @@ quickly with the region's share of all writes, and by up to half if its batches 
 
 BATCHED_STEP_SHARE = 0.25
 """A leader that spends less on the fixed cost of steps has enough callers to make batches in each part as well."""
+
+LEFT_OVER_WORK = 0.25
+"""A store with less work, apart from its steps, is busy only with a few callers. A load that was worth a split keeps
+more on each of three stores."""
 
 _OBSTACLES = {
     Obstacle.NONE: "it has too small a share of its store's load",
@@ -67,6 +72,11 @@ class Part:
     def share(self) -> float:
         """Its work, relative to that of the region before the plan."""
         return (self.high - self.low) * self.whole.factor
+
+    @property
+    def is_copied(self) -> bool:
+        """True if its place has a store that lacks the region."""
+        return self.place.stores != self.whole.place.stores
 
 
 @dataclass(slots=True, eq=False)
@@ -161,19 +171,25 @@ def is_ready(view: View, record: RegionRecord) -> bool:
     )
 
 
-def rests(view: View, region: LoadedRegion) -> bool:
-    """True if the region keeps its place for the next peak. In a lull, small batches alone can keep a store busy."""
+def rests(view: View, region: LoadedRegion) -> str:
+    """Why the region keeps its place if small batches alone keep its stores busy; "" if it need not."""
     cpus = filter(None, map(view.cpu, region.place.stores if region.following else (region.place.leader,)))
-    has_reserves = all(cpu.share * (1 - cpu.step_share) < BUSY_SHARE for cpu in cpus)
-    return has_reserves and view.loads.awaits_peak(region.record.region.id)
+    loads, region_id = view.loads, region.record.region.id
+    work = max((cpu.share * (1 - cpu.step_share) for cpu in cpus), default=0.0)
+    if work < BUSY_SHARE and loads.awaits_peak(region_id):
+        return "it was placed for a higher load, and its store could serve twice as much in larger batches"
+    may_be_undone = loads.is_on_trial(region_id) or is_rejoining(view, region.record)
+    if work < LEFT_OVER_WORK and may_be_undone and (loads.has_ended(region_id) or region_id in loads.costly):
+        return "it was split for a load that has ended, and will be merged again"
+    return ""
 
 
 def move_refusal(view: View, region: LoadedRegion) -> str:
     """Why a plan must leave the region as it is; "" if it need not."""
     if region.load.obstacle in (Obstacle.SERIAL, Obstacle.UPKEEP):
         return _OBSTACLES[region.load.obstacle]
-    if rests(view, region):
-        return "it was placed for a higher load, and its store could serve twice as much in larger batches"
+    if reason := rests(view, region):
+        return reason
     return "" if is_ready(view, region.record) else "its replicas are being changed, lag or are down"
 
 

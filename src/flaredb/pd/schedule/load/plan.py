@@ -18,13 +18,10 @@ from flaredb.model.cpu_load import BUSY_SHARE, FULL_SHARE, Cut
 from flaredb.model.ids import StoreId
 from flaredb.pd.schedule.filters import BALANCE_TARGET, REGION_TARGET, leader_target_refusal, refusal
 from flaredb.pd.schedule.load.parts import LoadedRegion, Part, Place, loaded_regions, move_refusal, worthwhile_cuts
-from flaredb.pd.schedule.load.usages import UNEVEN, Usages, Work
+from flaredb.pd.schedule.load.usages import LEVEL, UNEVEN, Usages, Work
 from flaredb.pd.schedule.space import calm_refusal, low_space
 from flaredb.pd.schedule.store_limits import Direction
 from flaredb.pd.schedule.view import View
-
-LEVEL = 1.04
-"""A store is relieved until its usage is within this factor of an even spread."""
 
 GAIN_MIN, GAIN_MAX = 1.05, 5.0
 """A plan divides the usage of an uneven store by at least the first, and aims no further than the second: a saturated
@@ -130,24 +127,26 @@ class LoadPlan:
         known = self.before.cpus.keys() & stores
         return self.relieves([at for at in known if self.after.of(at) < FULL_SHARE * self.before.of(at)])
 
-    def cut_out_first(self) -> bool:
-        """If the plan would copy from a large region whose load may lie in few of its bytes, only split that region.
+    def leave_out_copies(self) -> None:
+        """Keep only the splits and transfers of leaders. A later plan copies, if these do not suffice.
 
-        Its parts then report their sizes, and the next plan copies the hot ones. False if the plan stays as it is.
+        A large region whose load may lie in few of its bytes is split at all its cuts. So that plan knows their sizes.
         """
-        copied = (each for each in self.regions if any(part.place.stores != each.place.stores for part in each.parts))
-        cuts = {each: self.cuts(each)[0] for each in copied if self._may_be_mostly_cold(each)}
-        if not any(cuts.values()):
-            return False
         for region in self.regions:
-            source = next((part.source for part in region.parts if part.source), None)
-            starts = [(region.record.region.start_key, 0.0), *((cut.key, cut.below) for cut in cuts.get(region, ()))]
-            ends = zip(starts, [*(low for _, low in starts[1:]), 1.0], strict=True)
-            region.parts = [Part(region, key, low, max(low, high), region.place, source) for (key, low), high in ends]
-            region.factor = max(map(region.split_factor, cuts.get(region, ())), default=1.0)
-        return True
+            copied = next((part for part in region.parts if part.is_copied), None)
+            if copied and self._may_be_mostly_cold(region) and (cuts := self.cuts(region)[0]):
+                starts = [(region.record.region.start_key, 0.0), *((cut.key, cut.below) for cut in cuts)]
+                ends = zip(starts, [*(cut.below for cut in cuts), 1.0], strict=True)
+                source = max((part.source for part in region.parts if part.source), key=self.before.of)
+                region.parts = [
+                    Part(region, key, low, max(low, high), copied.place, source) for (key, low), high in ends
+                ]
+                region.factor = max(map(region.split_factor, cuts))
+        self.share_leaders()
+        for part in (part for region in self.regions for part in region.parts if part.is_copied):
+            part.place = Place(part.whole.place.stores, part.first_leader or part.whole.place.leader)
 
-    def share_leaders(self, *, has_cut_out: bool) -> None:
+    def share_leaders(self) -> None:
         """Divide the parts of split regions among the stores that have them already, the largest part first.
 
         A split adds work at once, but copies take time. Meanwhile the old leader must not do all that work alone.
@@ -164,18 +163,15 @@ class LoadPlan:
                 added[at] += (region.factor - 1) * region.following
             added[region.place.leader] -= region.only_leading
             for part in region.parts:
-                is_copied = part.place.stores != region.place.stores
-                if len(region.parts) > 1 and (is_copied or has_cut_out):
+                if len(region.parts) > 1 and part.is_copied:
                     unled.append(part)
                 else:
-                    added[(region if is_copied else part).place.leader] += part.share * region.only_leading
+                    added[(region if part.is_copied else part).place.leader] += part.share * region.only_leading
         for part in sorted(unled, key=lambda each: -each.share * each.whole.leading):
             now = part.whole.place
             able = [now.leader, *(at for at in now.followers if self._can_lead(part, at))]
             part.first_leader = min(able, key=partial(fullness, part))
             added[part.first_leader] += part.share * part.whole.only_leading
-            if has_cut_out:
-                part.place = Place(now.stores, part.first_leader)
 
     def _may_be_mostly_cold(self, region: LoadedRegion) -> bool:
         """False for a small region, and if several others show that its load for each MiB is usual."""

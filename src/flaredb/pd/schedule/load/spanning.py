@@ -38,10 +38,8 @@ def review_costs(view: View) -> None:
     ):
         before = CostlyRange(first.start_key, last.end_key, view.now_ms, False)
     since_ms = before.since_ms
-    patiences = (view.loads.patience_ms(each.region.id) for each in regions)
-    wait_ms = max(view.config.split_merge_interval_ms, REPORTED_MS, *patiences)
-    may_merge = view.now_ms - since_ms >= wait_ms and not any(
-        view.loads.needs_bounds(each.region.id) for each in regions
+    may_merge = view.now_ms - since_ms >= max(view.config.split_merge_interval_ms, REPORTED_MS) and not any(
+        view.loads.is_awaited(each.region.id) or view.loads.needs_bounds(each.region.id) for each in regions
     )
     view.costly = CostlyRange(before.start_key, before.end_key, since_ms, may_merge)
     for record in regions if may_merge else ():
@@ -79,7 +77,7 @@ def _spanned_regions(view: View) -> tuple[list[RegionRecord], bool]:
     loads.sort(key=lambda each: each[0].region.start_key)
     written = [at for at, (_, load, _) in enumerate(loads) if load.write_share or load.secondary_share]
     loads = loads[written[0] : written[-1] + 1]
-    works = [(load.load / cpu.core * (1 - cpu.step_share), load.secondary_share) for _, load, cpu in loads]
+    works = [(cpu.work_of(load.load), load.secondary_share) for _, load, cpu in loads]
     work, secondary = max(sum(each for each, _ in works), LOAD_MIN), sum(each * share for each, share in works)
     factor = 1 / max(1 - SPANNING_COST * secondary / work, 1 / FACTOR_MAX)
     steps = sum(cpu.load / cpu.core * cpu.step_share for _, _, cpu in loads) / len(loads)

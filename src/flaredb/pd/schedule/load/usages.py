@@ -16,6 +16,9 @@ from flaredb.pd.schedule.view import View
 UNEVEN = 1.1
 """Usages that differ by less than this factor count as even. That keeps the noise of reports from moving anything."""
 
+LEVEL = 1.04
+"""A store is relieved until its usage is within this factor of an even spread."""
+
 QUEUED_STEP_SHARE = 0.05
 """A saturated store that spends less on the fixed cost of steps has a long queue. If those callers waited elsewhere,
 other stores would take larger batches too, so that cost is then left out of all usages. Few callers make no batches."""
@@ -24,14 +27,6 @@ LOAD_MIN = 0.001
 
 Work = dict[StoreId, float]
 """Cores by store."""
-
-
-def counted_share(view: View, cpu: CpuLoad) -> float:
-    """The share of a store's reported load that counts."""
-    if view.has_long_queue is None:
-        reports = filter(None, (view.cpu(store.meta.id) for store in view.stores))
-        view.has_long_queue = any(0 < each.step_share < QUEUED_STEP_SHARE and each.is_saturated for each in reports)
-    return 1 - cpu.step_share * view.has_long_queue
 
 
 @dataclass(slots=True)
@@ -68,7 +63,9 @@ class Usages:
         self._loads = dict.fromkeys(self.cpus, 0.0)
         self.even = LOAD_MIN
         """The highest usage if all load were spread evenly."""
-        self.counted = {at: counted_share(view, cpu) for at, cpu in self.cpus.items()}
+        has_long_queue = any(0 < cpu.step_share < QUEUED_STEP_SHARE and cpu.is_saturated for cpu in self.cpus.values())
+        self.counted = {at: 1 - cpu.step_share * has_long_queue for at, cpu in self.cpus.items()}
+        """The share of each store's reported load that counts."""
         self.add({at: cpu.load * self.counted[at] for at, cpu in self.cpus.items()})
 
     def of(self, store_id: StoreId) -> float:

@@ -7,11 +7,15 @@ from flaredb.model.ids import StoreId
 from flaredb.model.region import ranges_overlap
 from flaredb.pd.cluster.region_loads import NO_LOAD
 from flaredb.pd.cluster.region_tree import RegionRecord
-from flaredb.pd.schedule.load.usages import UNEVEN, counted_share
-from flaredb.pd.schedule.view import View
+from flaredb.pd.schedule.load.usages import LEVEL, UNEVEN, Usages
+from flaredb.pd.schedule.view import View, roles
+from flaredb.wire.pd_states import LoadRecord
 
 MERGED_LOAD_MAX = 0.15
 """Regions that together take this share of a core are not merged."""
+
+REJOIN_MS = 10 * 60_000
+"""The parts of a region have this long to be merged again, beyond split-merge-interval. Balance leaves them alone."""
 
 EVENING = 1.8
 """By so many times the load that moves, its old store must be ahead of the new one. At 2, both have the same load
@@ -30,6 +34,30 @@ def is_costly(view: View, record: RegionRecord) -> bool:
     return ranges_overlap(region.start_key, region.end_key, costly.start_key, costly.end_key)
 
 
+def is_rejoining(view: View, record: RegionRecord) -> bool:
+    """True if the region's load has just been given up, and merges are on."""
+    config = view.config
+    has_merges = bool(config.max_merge_region_size and config.merge_schedule_limit)
+    return has_merges and view.loads.was_given_up(record.region.id, config.split_merge_interval_ms + REJOIN_MS)
+
+
+def rejoins(view: View, one: RegionRecord, other: RegionRecord) -> bool:
+    """True for neighbours that a split by load has left on the same stores, if that load has just been given up.
+
+    They are merged whatever their sizes, as long as no store would split the result. That copies nothing.
+    """
+    if not is_rejoining(view, one) or not is_rejoining(view, other) or roles(one) != roles(other):
+        return False
+    loads, store = view.loads, view.store(one.leader.store_id) if one.leader else None
+    return (
+        store is not None
+        and store.stats is not None
+        and one.approximate_size_bytes + other.approximate_size_bytes < store.stats.max_size_bytes
+        and one.approximate_keys + other.approximate_keys < store.stats.max_keys
+        and loads.present(one.region.id).leading + loads.present(other.region.id).leading < BUSY_SHARE
+    )
+
+
 def allows_merge(view: View, one: RegionRecord, other: RegionRecord) -> bool:
     """True if their bound only adds cost, or if neither region was placed by load and together they have little."""
     if is_costly(view, one) and is_costly(view, other):
@@ -39,7 +67,12 @@ def allows_merge(view: View, one: RegionRecord, other: RegionRecord) -> bool:
 
 
 def allows_leaving(view: View, record: RegionRecord, source: StoreId, average: float) -> bool:
-    """False if a replica was placed by load, and its store would be further from the ``average`` load without it."""
+    """False if a replica was placed by load, and its store would be further from the ``average`` load without it.
+
+    Also false for the parts of a split by load that may soon be undone, so that their merge copies nothing.
+    """
+    if view.loads.is_on_trial(record.region.id) or is_rejoining(view, record):
+        return False
     if not view.loads.is_kept(record.region.id):
         return True
     load = view.loads.of(record.region.id)
@@ -58,25 +91,53 @@ def allows_move(view: View, record: RegionRecord, source: StoreId, target: Store
     if is_kept and view.now_ms < view.spreading_until_ms:
         return False
     leads = record.region.id in view.tally(source).leaders
-    moved = (load.leading if leads else load.following) - (load.following if record.region.peer_on(target) else 0.0)
+    moved = _moved(view, record, load, source, target)
     is_idle = record.interval_s > 0 and not record.keys_written and not (leads and record.keys_read)
     if is_idle if load is NO_LOAD else not moved:
         return True
     weight = view.settings.weights(target)[not leads] / view.settings.weights(source)[not leads]
-    if _usage(view, target) > max(BUSY_SHARE, weight * (_usage(view, source) / UNEVEN - moved)):
+    if _burdens(view, record, source, target, weight):
         return False
     if not moved:
         return True
     if is_kept and not record.region.peer_on(target):
         if _total(view, target) >= COPIED_BELOW * weight * _total(view, source):
             return False
-    after = _total(view, target) + moved * (1 + view.controller.adding_to(target) + view.controller.leading_to(target))
+    after = _total(view, target) + moved * (1 + _coming(view, target))
     return after <= weight * (_total(view, source) - (EVENING - 1) * moved) or (after < BUSY_SHARE and not is_kept)
 
 
-def _usage(view: View, store_id: StoreId) -> float:
-    cpu = view.cpu(store_id)
-    return cpu.share * counted_share(view, cpu) if cpu is not None else 0.0
+def _burdens(view: View, record: RegionRecord, source: StoreId, target: StoreId, weight: float) -> bool:
+    """True if the target would be about as full as the source is, and is busy or could become one that plans relieve.
+
+    This is the plans' own estimate. They begin above UNEVEN times the average, and balance stops at LEVEL times it, so
+    a small error does not make them undo each other.
+    """
+    usages = view.usages = view.usages or Usages(view)
+    if (cpu := usages.cpus.get(target)) is None:
+        return False
+    cores = steps = 0.0
+    load, leader = view.loads.present(record.region.id), record.leader.store_id if record.leader else source
+    if load.leading and (leading := usages.cpus.get(leader)):
+        share = _moved(view, record, load, source, target) / load.leading * (1 + _coming(view, target))
+        cores = share * view.loads.measured(record.region.id) * leading.core * usages.counted[leader]
+        steps = leading.share * leading.step_share  # the requests may need as many steps of their own as they share now
+    is_known = source in usages.cpus
+    after = usages.after({target: cores} | ({source: -cores} if is_known else {}))[target]
+    if is_known and UNEVEN * after <= weight * usages.of(source):
+        return False
+    may_be_busy = cpu.share + cores / cpu.core + steps > BUSY_SHARE
+    return cpu.share * usages.counted[target] > BUSY_SHARE or (may_be_busy and after >= LEVEL * usages.even)
+
+
+def _moved(view: View, record: RegionRecord, load: LoadRecord, source: StoreId, target: StoreId) -> float:
+    """What the target gets of the region's load by taking the source's role."""
+    leads = record.region.id in view.tally(source).leaders
+    return (load.leading if leads else load.following) - (load.following if record.region.peer_on(target) else 0.0)
+
+
+def _coming(view: View, store_id: StoreId) -> int:
+    return view.controller.adding_to(store_id) + view.controller.leading_to(store_id)
 
 
 def _total(view: View, store_id: StoreId) -> float:

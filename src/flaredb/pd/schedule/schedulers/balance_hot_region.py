@@ -1,8 +1,14 @@
-"""Evens out the stores' CPU time, in rounds: it plans, splits and moves, and waits for reports of the result."""
+"""Evens out the stores' CPU time, in rounds: it plans, splits and moves, and waits for reports of the result.
+
+The first round for a store takes only the steps that copy nothing and can be undone: splits, and transfers of
+leaders. So it need not wait whether the load lasts. Later rounds may copy, and take place only if a store is still
+saturated in a window that lies wholly after the first. So a burst of up to about two windows copies nothing.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Generator, Iterator
+from typing import NamedTuple
 
 from flaredb.model.cpu_load import WINDOW_MS
 from flaredb.model.ids import RegionId, StoreId
@@ -14,12 +20,31 @@ from flaredb.pd.schedule.schedulers.base import Outcome
 from flaredb.pd.schedule.view import EXAMINED_MAX, View
 
 ALL_HEARD_MS = 11_000
-"""Within this time every store sends a heartbeat. A store must be uneven for so long, so a burst changes nothing."""
+"""Within this time every store sends a heartbeat. A store must be uneven for so long, unless it is clearly so."""
+
+CLEARLY_UNEVEN = 1.25
+"""A saturated store with so many times the average load is relieved at once. Reports of different ages cannot make
+such a difference, because stores report a large change of their load early."""
 
 ROUND_MS_MAX = 60_000
 """The next round waits no longer for a large copy. It leaves the stores of that copy alone."""
 
-POLL_MS = 500
+POLL_MS = 200
+
+
+class _Uneven(NamedTuple):
+    """The stores that are busy, and have more than the average load."""
+
+    all: set[StoreId]
+    saturated: set[StoreId]
+    clear: set[StoreId]
+    """The saturated ones that are CLEARLY_UNEVEN, and say which regions fill them."""
+
+    def among(self, other: _Uneven) -> _Uneven:
+        return _Uneven(self.all & other.all, self.saturated & other.saturated, self.clear & other.clear)
+
+
+_NONE = _Uneven(set(), set(), set())
 
 
 class BalanceHotRegion:
@@ -30,7 +55,6 @@ class BalanceHotRegion:
     def __init__(self) -> None:
         self._rounds: Iterator[Outcome] | None = None
         self._ran_ms = 0
-        self._has_cut_out = False
         self._moving: dict[RegionId, set[StoreId]] = {}
         self._changed_ms: dict[StoreId, int] = {}
         """When a move of this scheduler was last seen to concern each store."""
@@ -47,55 +71,47 @@ class BalanceHotRegion:
         return next(self._rounds)
 
     def _run(self, view: View) -> Iterator[Outcome]:
-        summary = ""
+        stuck = _NONE
         while True:
-            uneven, saturated = _uneven_stores(view)
-            until_ms = view.now_ms + ALL_HEARD_MS
-            if not uneven:
-                summary = ""
-                yield Outcome([], "no busy store has clearly more load than the others")
-            while uneven and view.now_ms < until_ms:
-                yield Outcome([], summary or "it waits whether the load lasts", again_ms=until_ms - view.now_ms)
-                still = _uneven_stores(view)
-                uneven, saturated = uneven & still[0], saturated & still[1]
-            while uneven and (plan := (yield from self._plan(view, uneven, saturated))):
-                yield from self._carry_out(view, Changes(view, plan))
-                uneven, saturated = _uneven_stores(view) if saturated else (set(), set())
-            summary = f"no split or move would relieve store {min(uneven)}" if uneven else ""
+            found = yield from _await_need(view, stuck)
+            may_copy = False
+            while found.all and (plan := (yield from self._plan(view, found, may_copy=may_copy))):
+                changes = Changes(view, plan, may_copy=may_copy)
+                yield from self._carry_out(view, changes)
+                # After copies, throughput has changed, and with it the load of every store.
+                has_copied = any(part.is_copied for region in plan.regions for part in region.parts)
+                changed = view.living() if has_copied else found.saturated.union(*changes.begun.values())
+                yield from _await_reports(view, changed)
+                found, may_copy = _uneven_stores(view) if found.saturated else _NONE, True
+            stuck = found
 
-    def _plan(
-        self, view: View, uneven: set[StoreId], saturated: set[StoreId]
-    ) -> Generator[Outcome, None, LoadPlan | None]:
+    def _plan(self, view: View, found: _Uneven, *, may_copy: bool) -> Generator[Outcome, None, LoadPlan | None]:
         """The plan with the fewest copies that ends a store's saturation, or else the one that helps most."""
-        has_cut_out, self._has_cut_out = self._has_cut_out, False
-        saturated = saturated - standing_in(view, ALL_HEARD_MS)
+        saturated = found.saturated - standing_in(view, ALL_HEARD_MS)
         by_leaders = yield from _search(view, LoadPlan(view, self._unsettled(view), Copies.NONE))
         if saturated and not by_leaders.ends_saturation(saturated):
             plan = yield from _search(view, LoadPlan(view, self._unsettled(view), Copies.HOT))
             if plan.spared and not plan.ends_saturation(saturated):
                 plan = yield from _search(view, LoadPlan(view, self._unsettled(view)))
             if plan.relieves(saturated):
-                self._has_cut_out = not has_cut_out and plan.cut_out_first()
-                plan.share_leaders(has_cut_out=self._has_cut_out)
+                if may_copy:
+                    plan.share_leaders()
+                else:
+                    plan.leave_out_copies()
                 return plan
-        return by_leaders if by_leaders.relieves(uneven) else None
+        return by_leaders if by_leaders.relieves(found.all) else None
 
     def _carry_out(self, view: View, changes: Changes) -> Iterator[Outcome]:
         view.spreading_until_ms = view.now_ms + 2 * ROUND_MS_MAX
         while changes.waiting or (
             self._moving.keys() & changes.begun and view.now_ms - changes.began_ms < ROUND_MS_MAX
         ):
+            changes.drop_overdue()
             if operator := changes.next_operator():
                 self._moving[operator.region_id] = changes.begun[operator.region_id]
                 yield Outcome([operator], again_ms=5)
             else:
                 yield Outcome([], "regions are being split or moved by load", again_ms=POLL_MS)
-        # Throughput has changed, and with it the load of every store.
-        since_ms = view.now_ms + WINDOW_MS
-        while view.now_ms < since_ms + ALL_HEARD_MS and any(
-            (store.heard_at_ms or 0) < since_ms and view.is_live(store.meta.id) for store in view.stores
-        ):
-            yield Outcome([], "it waits for the stores to report their new load", again_ms=POLL_MS)
 
     def _unsettled(self, view: View) -> set[StoreId]:
         """The stores whose last reports count work that has been moved since."""
@@ -114,8 +130,35 @@ def _search(view: View, plan: LoadPlan) -> Generator[Outcome, None, LoadPlan]:
     return plan
 
 
-def _uneven_stores(view: View) -> tuple[set[StoreId], set[StoreId]]:
-    """All of them, and those that are saturated."""
+def _await_need(view: View, stuck: _Uneven) -> Generator[Outcome, None, _Uneven]:
+    """Wait for stores that need a round. The ``stuck`` ones have just had one in vain, so they get none at once."""
+    while not (found := _uneven_stores(view)).all:
+        stuck = _NONE
+        yield Outcome([], "no busy store has clearly more load than the others")
+    until_ms = view.now_ms + ALL_HEARD_MS
+    summary = (
+        f"no split or move would relieve store {min(stuck.all)}" if stuck.all else "it waits whether the load lasts"
+    )
+    while found.all and found.clear <= stuck.clear and view.now_ms < until_ms:
+        yield Outcome([], summary, again_ms=until_ms - view.now_ms)
+        still = _uneven_stores(view)
+        found = still.among(found) if still.clear <= stuck.clear else still
+    return found
+
+
+def _await_reports(view: View, stores: set[StoreId]) -> Iterator[Outcome]:
+    """Wait until those of the stores that are alive have reported a window that begins now."""
+    since_ms = view.now_ms + WINDOW_MS
+    while view.now_ms < since_ms + ALL_HEARD_MS and any(
+        view.is_live(at) and (view.stores.get(at).heard_at_ms or 0) < since_ms for at in stores
+    ):
+        again_ms = max(since_ms - view.now_ms, POLL_MS)
+        yield Outcome([], "it waits for the stores to report their new load", again_ms=again_ms)
+
+
+def _uneven_stores(view: View) -> _Uneven:
     usages = Usages(view)
     uneven = set(filter(usages.is_uneven, usages.cpus))
-    return uneven, {at for at in uneven if usages.cpus[at].is_saturated}
+    saturated = {at for at in uneven if usages.cpus[at].is_saturated}
+    clear = {at for at in saturated if usages.cpus[at].regions and usages.of(at) >= CLEARLY_UNEVEN * usages.even}
+    return _Uneven(uneven, saturated, clear)
