@@ -1,0 +1,109 @@
+"""Drawn clusters and loads for the model of ``python -m bench placement``. A seed decides a whole story."""
+
+from collections import Counter
+from dataclasses import dataclass, replace
+from random import Random
+
+from bench.placement.model import Model
+from bench.placement.scenarios import layout
+from bench.placement.workloads import ROWS, WORKS, Draw, Transaction, row_key, single_rows
+
+UNLIMITED = float("inf")
+
+
+@dataclass(frozen=True)
+class Load:
+    name: str
+    draw: Draw
+    callers: int = 0
+    """0: enough to fill all stores."""
+
+    demand: float = UNLIMITED
+
+    def __repr__(self):
+        return f"{self.name}, {self.callers or 'many'} callers, up to {self.demand} a second"
+
+
+PAUSE = Load("nothing", WORKS["gets"], 1, 0)
+
+
+def with_hot_keys(draw, share, keys, is_written):
+    def hot_or_not(rng):
+        if rng.random() >= share:
+            return draw(rng)
+        return Transaction(written=[rng.choice(keys)]) if is_written else Transaction([[rng.choice(keys)]])
+
+    return hot_or_not
+
+
+def heavy_load(rng):
+    """Gets and puts that saturate a store, on all keys alike or on some ranges more than on others."""
+    writes, ranges = rng.choice((0, 0, 0.2, 1)), rng.choice((1, 1, 10, 200))
+    weights = [1 / rank for rank in rng.sample(range(1, ranges + 1), ranges)]
+    return Load(f"{writes:.0%} puts in {ranges} unequal ranges", single_rows(writes, weights))
+
+
+def steady_load(rng):
+    """It may have hot keys or transactions, and need not fill the cluster."""
+    load = heavy_load(rng)
+    if (kind := rng.random()) < 0.6:
+        share, is_written = rng.choice((0.1, 0.2, 0.3, 0.5, 0.5, 0.8)), rng.random() < 0.25
+        keys = [row_key(rng.randrange(ROWS)) for _ in range(rng.choice((1, 1, 2)))]
+        name = f"{load.name}, {share:.0%} {'puts' if is_written else 'gets'} of {len(keys)} keys"
+        load = Load(name, with_hot_keys(load.draw, share, keys, is_written))
+    elif kind < 0.75:
+        load = Load(name := rng.choice(("transfers", "inserts", "pages")), WORKS[name])
+    return replace(load, callers=rng.choice((0, 0, 0, 16, 128)), demand=rng.choice((UNLIMITED,) * 3 + (3_000, 30_000)))
+
+
+def light_load(rng):
+    """A few callers, whom a spread slows down."""
+    return Load(name := rng.choice(("transfers", "transfers", "inserts")), WORKS[name], rng.choice((2, 4)))
+
+
+class Story:
+    """A drawn cluster, and what has happened to it. PD gets a new leader at each of the seconds in ``elections``."""
+
+    def __init__(self, seed, mibs=(20, 200, 800, 1_000), regions=(1,), speeds=(0.7, 1.2)):
+        rng = self.rng = Random(seed)
+        hosts = layout(rng.choice((3, 3, 4, 5)), rng.choice((1, 2, 2, 3)), zones=rng.random() < 0.3)
+        if rng.random() < 0.5:
+            hosts = [replace(host, stores=host.stores + rng.randrange(2), speed=rng.uniform(*speeds)) for host in hosts]
+        count = rng.choice(regions)
+        self.model = Model(hosts, count * rng.choice(mibs), count, seed)
+        self.elections, self._load = [], None
+        self.told = [
+            f"seed {seed}: {self.model.mib} MiB in {count} regions on {[host.stores for host in hosts]} stores"
+        ]
+
+    def __repr__(self):
+        return "\n".join(self.told)
+
+    @property
+    def now_s(self):
+        return self.model.now_ms / 1000
+
+    def elect_within(self, seconds, count, rng=None):
+        self.elections += [self.now_s + (rng or self.rng).uniform(0, seconds) for _ in range(count)]
+
+    def run(self, load, seconds):
+        """Returns the rate of the last period."""
+        model = self.model
+        if load != self._load:
+            self._load = load
+            self.told.append(f"{self.now_s:.0f} s, {len(model.regions)} regions: {load}")
+            model.start(load.draw, load.callers)
+        model.demand, end_s = load.demand, self.now_s + seconds
+        while self.now_s < end_s:
+            model.serve(1.5)
+            if any(self.now_s - 1.5 < second <= self.now_s for second in self.elections):
+                self.told.append(f"{self.now_s:.0f} s: PD has a new leader")
+                model.restart_pd()
+        return model.rate
+
+    def operators(self):
+        """Those since the last call, by their kinds."""
+        notes, self.model.notes = self.model.notes, []
+        kinds = Counter(dict(note.fields)["operator"] for note in notes if note.event == "operator created")
+        self.told += [f"{self.now_s:.0f} s: {dict(kinds)}"] * bool(kinds)
+        return kinds
