@@ -1,6 +1,9 @@
 """A thread that runs plans of a synchronous client, on an event loop and connections that nobody else touches (ADR 54).
 
 Other threads only add to its queue and wake it. They hold no lock for that, so they may be interrupted anywhere.
+
+A *fallback* is a temporary IoThread with connections of its own. It takes the calls that the client's I/O thread cannot
+take, as when a finalizer blocks that thread. client/runner.py decides when one is needed.
 """
 
 from __future__ import annotations
@@ -100,8 +103,9 @@ class IoThread:
     def offer(self, call: Call) -> None:
         """Have the call run, unless another thread takes it first.
 
-        The caller takes on a collection that is nearly due, because its finalizers would hold up all calls there. It
-        does so after the wake, while its own call goes on, unless the thread might then get to it first.
+        If Python's garbage collection is nearly due, the caller triggers it, because on the I/O thread its finalizers
+        would hold up all calls. It does so before the wake if beginning this call could trigger it there, and otherwise
+        after the wake, while the call goes on.
         """
         call.offered_to = self
         self._queue.append(call)
@@ -113,7 +117,7 @@ class IoThread:
         collect_if_due_within(4 * CALL_OBJECTS)
 
     def wake(self) -> None:
-        """Have it count a wake, unless it is blocked."""
+        """Wake the thread. If ``wakes`` does not rise afterwards, the thread is blocked."""
         self._loop.wake()
 
     def close(self) -> None:

@@ -1,5 +1,9 @@
 """Judges which failures of hosts and zones a cluster survives, by where its sound voters are. Pure.
 
+A *domain* is a host (also called a machine) or a zone. It is *needed* if the sound voters outside it are no majority of
+a region or of PD. A region's voter is *sound* if it is neither down nor lagging, and its store is not among ``gone``,
+the stores that do not serve. A member of PD is sound if its leader has heard of it lately and it is not slow.
+
 A process without a zone, in a cluster that has zones, may be in any of them. So it counts as lost with each.
 """
 
@@ -127,8 +131,9 @@ def survival(facts: ClusterFacts, gone: Collection[int], kind: str) -> Survival:
 def needed_machines(facts: ClusterFacts, gone: Collection[int]) -> tuple[set[str], set[str]]:
     """The machines that regions need, and those that PD needs, although the cluster has enough to need none.
 
-    Nobody expects that of fewer than three members of PD. If all stores have one address, as in a trial on one
-    computer, a member's address does not say to which of the labelled machines it belongs.
+    A PD of fewer than three members is left out, because nobody expects it to survive a failure. So is a member that is
+    known only by its address, if all stores have one address, as in a trial on one computer: the address then does not
+    say to which of the labelled machines the member belongs.
     """
     machines, members = _store_machines(facts), voting_members(facts)
     if not failures_survived_at_best([*machines, *_pd_machines(facts).difference(machines)], facts.replicas_wanted):
@@ -173,8 +178,8 @@ def _store_machines(facts: ClusterFacts) -> list[str]:
 def _pd_machines(facts: ClusterFacts) -> set[str]:
     """The machines that have a member of PD and no store.
 
-    A label can only be compared with labels. A member's address may be a second one of a store's machine, unless other
-    members show that PD and the stores use the same addresses.
+    If the member and all stores have host labels, these decide. Otherwise the addresses decide, but only if some member
+    shares its address with a store: without that sign, a member's address may be a second one of a store's machine.
     """
     hosts = {store.host for store in facts.stores}
     addresses = {store.address.rpartition(":")[0] for store in facts.stores}

@@ -1,4 +1,11 @@
-"""Converts between the cells of a file and the values of a row, by the field types that a table stores."""
+"""Converts between the cells of a file and the values of a row, by the field types that a table stores.
+
+A cell that does not fit its field raises ValueError, or Undecided if an option of the import can settle it. A cell that
+fits, but may mean something else, is converted and noted in ``Cells.doubt``.
+
+A cell is empty if it has no text, or a text that --null names. ``Cells._empty`` says what it then becomes. Without
+--null, a mark such as "NA" becomes None only if the field is nullable and the mark is no value of its type.
+"""
 
 from __future__ import annotations
 
@@ -34,11 +41,13 @@ UNCHECKED = "flaredb_unchecked"
 _PLAIN = {"str": str, "int": int, "float": float, "bool": bool, "object": dict, "array": list}
 _TEXTS = ("str", "utf8", "bytes")
 _NULL_TEXTS = ("NA", "N/A", "#N/A", "NULL", "\\N")
+"""Marks of a missing value that cause a doubt when they are kept as text."""
+
 _MISSING = frozenset(("na", "n/a", "#n/a", "<na>", "nan", "nat", "null", "none", "\\n"))
 """What R, pandas, spreadsheets and databases write for a missing value, in lower case."""
 
 _MARK = re.compile(r"\D{1,20}|#DIV/0!|0000-00-00[ 0:]*")
-"""What else may stand for one."""
+"""What else may stand for a missing value. If such a cell does not fit, its error suggests --null."""
 
 _BYTEA = re.compile(r"(?:\\x)?(?:[0-9a-fA-F]{2})*+")
 _HEX = re.compile(r"[0-9a-f]{8,}|[0-9A-F]{8,}")
@@ -62,6 +71,7 @@ class Cells:
         """``nulls``: each TEXT or FIELD=TEXT. ``zones``: of the times that name none, by field or by "" for all."""
         self.spelling = spelling
         self._nulls = {*nulls, *((name.casefold(), text) for name, _, text in (each.partition("=") for each in nulls))}
+        """Texts for all fields, and pairs of a field's name and a text for that field."""
         self.has_nulls = bool(nulls)
         self._zones = {name.casefold(): zone for name, zone in (zones or {}).items()}
         self.named = {"--null": [each.partition("=")[0] for each in nulls if "=" in each], "--zone": list(zones or ())}
@@ -122,6 +132,7 @@ class Cells:
         return self.of_json(field, str(cell))
 
     def _empty(self, field: Field, is_text: bool) -> Any:
+        """The value for an empty cell: the first that the field allows of None, [], "" and its default."""
         if field.nullable:
             return None
         if self.marks_null and (field.type != JSON or field.detail):

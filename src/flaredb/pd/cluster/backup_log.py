@@ -1,4 +1,14 @@
-"""What PD knows of its continuous backup (ADR 75)."""
+"""PD's record of how far its continuous backup has come (ADR 75).
+
+A *log* is one unbroken series of files with the database's changes. It can restore nothing without its *base*, an
+ordinary backup. The *follower* is the process that writes the log (backup/follower.py), not a role in Raft. Two may run
+at once, as after a change of PD's leader. So the timestamps of a log only rise, and a report replaces the log only if
+it names the present one as its predecessor.
+
+Once PD knows a log, a follower *claims* each timestamp here before it writes up to it. Files beyond ``claimed_ts``
+therefore show a *fork*: a copy of this cluster has written to the same location. ``written_ts`` is the end of the
+files, and ``saved_ts`` is the same once the log has a base. ``earlier_ts`` is how far the logs before it can restore.
+"""
 
 from __future__ import annotations
 
@@ -9,14 +19,14 @@ from flaredb.wire.pd_states import LogRecord, LogReport
 
 
 def after_report(record: LogRecord, report: LogReport) -> LogRecord:
-    """A new log is taken only from a follower that knew the present one."""
+    """The record after a report. A report of another log is ignored, unless that log succeeds the present one."""
     if not report.log:
         return record
     if report.log != record.log:
         if report.previous != record.log:
             return record
         earlier_ts = max(record.saved_ts, record.earlier_ts)
-        if report.earlier_ts is not None:
+        if report.earlier_ts is not None:  # the follower has looked at the files, and some may be gone
             earlier_ts = max(0, min(earlier_ts, report.earlier_ts))
         record = LogRecord(report.log, earlier_ts=earlier_ts)
     return replace(
@@ -37,9 +47,9 @@ class BackupLog:
         self.running = ""
         """The log that a follower has written to under this leader."""
         self.error = ""
-        """Why it does not get on; "": it does."""
+        """Why the follower makes no progress; "": it does."""
         self.lock_ts = 0
-        """See LogReport."""
+        """With ``error``: the start_ts of the transaction whose lock the log waits for; 0: there is none."""
         self.is_followed = False
         """A follower has reported to this leader."""
 
@@ -49,7 +59,11 @@ class BackupLog:
         return max(self.record.saved_ts, self.record.earlier_ts)
 
     def forget(self, keeps_claim: bool = False) -> None:
-        """Count nothing as saved. Without the claim, which shows a fork, the next follower begins a new log."""
+        """Count nothing as saved, so that the next follower begins a new log.
+
+        ``keeps_claim``: keep the log's id and its claim, for a cluster that turns out to be a copy. Its follower may
+        then go on with that log, and can still tell whether the original has written beyond the claim.
+        """
         self.record = LogRecord(self.record.log, self.record.claimed_ts) if keeps_claim else LogRecord()
         self.running, self.error, self.lock_ts = "", "", 0
         self._state.put(BACKUP_LOG_KEY, self.record)

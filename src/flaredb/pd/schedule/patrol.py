@@ -54,7 +54,10 @@ class Patrol:
         self._next_ms = min(self._next_ms, self._view.now_ms)
 
     def run(self) -> None:
-        """Check a bounded number of regions."""
+        """Check some suspects, and go on with the round if it is due.
+
+        Each part ends after BATCH regions, or once the checkers have examined EXAMINED_MAX stores in this call.
+        """
         until = self._view.examined + EXAMINED_MAX
         for region_id in list(islice(self._suspects, BATCH)):
             del self._suspects[region_id]
@@ -86,11 +89,14 @@ class Patrol:
             return
         if unfinished_move(view, record) is None:
             view.settings.moves.forget(record.region.id)
-        view.examined += len(record.region.peers) // 2  # these looks are brief
+        view.examined += len(record.region.peers) // 2  # a brief look at each store, so it counts half
+        # FINISHERS only complete or undo what an operator has begun.
         finding = check_region(view, record, CHECKERS if view.may_repair() else FINISHERS)
         if finding is not None and finding.operator is not None:
             if Kind.ADMIN not in finding.operator.kind:
                 finding.operator.cause = finding.reason
+            # ``add`` returns why it refuses, so only an operator that starts counts. REMOVE_DESC stops a copy, and
+            # therefore does not wait for the limits.
             self._found_in_round |= not view.controller.add(
                 finding.operator, obey_limits=finding.operator.desc != REMOVE_DESC
             )

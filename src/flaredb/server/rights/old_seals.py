@@ -1,5 +1,6 @@
 """The cipher with which releases 0.4 to 0.9 seal primaries. It is frozen, and serves only rolling upgrades from those.
 
+A seal hides the primary key of a lock from a client that may not know it; sealing.py has the rule and today's cipher.
 The tag is a keyed BLAKE2b of the text. It is also the initialisation vector of a SHAKE-256 key stream.
 """
 

@@ -4,8 +4,16 @@ A store takes the keys that have changed up to the safe point from its index (AD
 it deletes what no read at the safe point or above needs. The deletions are ordinary commands, so they take turns with
 transactions on the same keys, and replicas stay equal.
 
-Followers drop their index rows without knowing what their leader has collected. A replica is *tracked* until its store
-drops such a row, fails in a deletion, or restarts. A leader that is not tracked reads the region's whole history once.
+A replica is *tracked* while the index leads to all of its garbage. Whatever may leave garbage without an index row must
+end that: a restart, a deletion that fails, or a follower that drops a row without knowing what its leader has
+collected. A leader that is not tracked reads the region's whole history once, and is then tracked again.
+
+A *pass* is the work for one safe point. It has two parts:
+
+1. Read the led regions that are not tracked. Of the others, read only the range tombstones, which have no index rows.
+2. Read the index in batches: gather keys (``_keys``), divide them into deletions (``_due``), propose these
+   (``_deletions``), and drop the batch's index rows once all are decided. The index is sorted by *period*, which is
+   about a second of timestamps (txn/change_index.py).
 """
 
 from __future__ import annotations
@@ -52,7 +60,7 @@ BATCH_BYTES_MAX = 8 * 1024 * 1024
 ALL_REGIONS = (1 << 63) - 1
 
 _State = tuple[RegionId, int, int, bytes, bytes]
-"""A region, its version, its term and its bounds."""
+"""A region's id, version, term and bounds. Work is planned for one state, so a split, merge or election voids it."""
 
 
 def _state_of(peer: Peer | Hibernated) -> _State:
@@ -106,16 +114,17 @@ class GarbageCollection(RegionJob[_Collection]):
         self._deletions: list[_Deletion] = []
         """Those that may not be decided yet."""
         self._kept_from = CHANGES_PREFIX
+        """Where the index begins: the rows before this key were dropped."""
         self._cursor: bytes | None = None
-        """Where the index begins, and how far this pass has read it; None: the pass has ended."""
+        """How far this pass has read the index; None: the pass has ended."""
         self._keys: dict[_State, set[bytes]] = {}
-        """The encoded keys between these two that are yet to be collected."""
+        """The encoded keys that were gathered from the index and are yet to be collected."""
         self._due: list[tuple[_State, list[bytes]]] = []
         """The same, once they are divided into deletions. The last one comes next."""
         self._gathered_bytes = 0
         self._is_resumed = self._has_skipped = False
-        """A process that resumes passes cannot tell the next which regions it has lost track of. So once its pass has
-        skipped a key, it keeps the rest of the index for the next pass."""
+        """Whether ``resume`` was called, and whether this pass has left garbage behind. If both, the pass drops no more
+        index rows: the next process will resume too, and ``Progress`` does not say which regions are untracked."""
         self._expiry_ts = 0
         """When the next value may have expired; 0: none will."""
 
@@ -128,10 +137,14 @@ class GarbageCollection(RegionJob[_Collection]):
         return Progress(self._safe_point, region_id, scan.ranges[-1][0] or None)
 
     def resume(self, store: StoreState, progress: Progress) -> None:
-        """Go on with the pass of an earlier process. Pre: its safe point is not above PD's; this store leads all."""
+        """Go on with the pass of an earlier process. Pre: its safe point is not above PD's; this store leads all.
+
+        Only a directory's servers do this, because they may never run for a whole pass (local/directory_upkeep.py).
+        The regions that were read count as tracked despite the restart, unless the index still lacks rows of theirs.
+        """
         states = {_state_of(peer) for peer in store.peers.values()} if progress.safe_point else set()
         self._safe_point, self._queued = progress.safe_point, states
-        for state in states:  # short runs may end before every backfill
+        for state in states:  # a process may have ended before the index was backfilled
             is_read = not 0 < progress.region_id <= state[0]
             store.peers[state[0]].stats.set_tracked(is_read and not store.index.missing_in(*state[3:]))
         self._is_resumed = True
@@ -217,7 +230,7 @@ class GarbageCollection(RegionJob[_Collection]):
                 is_whole = not peer.stats.is_tracked
                 if is_whole or peer.spans is not None:
                     self.queue[state[0]] = _Collection(state, is_whole)
-                if not is_whole:  # its index rows may have come after the pass
+                if not is_whole:  # a new leader may have index rows that came after the pass had read that far
                     self._cursor = self._kept_from
             self._queued = states
         if self._expiry_ts and self._queued:
@@ -289,7 +302,7 @@ class GarbageCollection(RegionJob[_Collection]):
             if region is None or not region.contains(encoded):
                 region, keys = store.region_map.find(encoded), None
                 if region is not None and (peer := store.peers[region.id]).stats.is_tracked:
-                    peer.stats.set_tracked(peer.is_leader)
+                    peer.stats.set_tracked(peer.is_leader)  # a follower will drop this row without collecting
                     keys = self._keys.setdefault(_state_of(peer), set()) if peer.is_leader else None
             if keys is None:
                 self._has_skipped = True
@@ -305,7 +318,8 @@ class GarbageCollection(RegionJob[_Collection]):
             self._keys, self._gathered_bytes = {}, 0
         if cursor == end:
             self._end_pass()
-        # The rows of new keys count when these are collected, or a job that is behind would propose many at once.
+        # Gathered keys are charged to the budget in _collect_keys, not here. Otherwise a job that is behind would
+        # propose many deletions at once.
         return Work(len(rows) - (count - before))
 
     def _add_due(self, state: _State, keys: list[bytes]) -> None:
