@@ -81,9 +81,11 @@ def test_a_new_leader_gives_up_a_burst_but_not_a_load_that_it_has_yet_to_hear_of
 
 def test_a_new_leader_knows_that_a_load_has_returned_and_how_high_the_peak_was():
     pd = placed(BEAT_MS)
+    pd.loads.note_origin(1)
+    pd.elect()
     assert not pd.is_kept_after(HOUR_MS)
     pd.elect()
-    assert pd.loads.was_given_up(1, BEAT_MS)
+    assert pd.loads.was_split_within(1, HOUR_MS + 1)
     pd.loads.keep(1, LOAD)
     pd.loads.note_placed(pd.region)
     pd.loads.note_needed([1])

@@ -191,6 +191,36 @@ def test_a_small_hot_range_is_cut_out_before_it_moves():
     assert model.copied_mib < model.mib / 5
 
 
+def with_a_burst_on_one_store(seconds):
+    model = Model(layout(3, 1), 12 * 700, 12)
+    model.serve(30)
+    regions = sorted(model.regions.values(), key=lambda made: made.region.start_key)
+    model.start(single_rows(0, [1 + 3 * (made.leader.store_id == 1) for made in regions]))
+    model.serve(seconds)
+    model.demand = 0
+    return model
+
+
+@THOROUGH
+def test_a_burst_that_splits_nothing_merges_nothing():
+    model = with_a_burst_on_one_store(30)
+    model.serve(400)
+    assert ("transfer-hot-leader", "create") in model.core.scheduling.controller.events
+    assert len(model.regions) == 12
+
+
+@THOROUGH
+def test_recurring_bursts_do_not_keep_a_new_store_empty():
+    model = with_a_burst_on_one_store(30)
+    model.add_stores(3, Host(1))
+    for _ in range(4):
+        model.demand = float("inf")
+        model.serve(12)
+        model.demand = 0
+        model.serve(120)
+    assert model.sizes()[4] >= 0.8 * max(model.sizes().values())
+
+
 @THOROUGH
 def test_a_rolling_reboot_copies_next_to_nothing():
     model = scenarios.ramp(replace(SIX, work="tenants"))[0]

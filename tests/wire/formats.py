@@ -330,8 +330,8 @@ def pd_directory() -> dict[str, Sample]:
         )
     )
     loads = {
-        "kept load": pd_states.KeptLoadRecord(0.5, 0.125, 7, 8, 9, needs_bounds=True),
-        "given-up load": pd_states.GivenUpLoadRecord(b"a", b"b", 7, 8, 9),
+        "kept load": pd_states.KeptLoadRecord(0.5, 0.125, 7, 8, 9, needs_bounds=True, origin=(5, 6)),
+        "given-up load": pd_states.GivenUpLoadRecord(b"a", b"b", 7, 8, (5, 6), 9),
         "peak load": pd_states.PeakLoadRecord(2.5, 7),
     }
     own_keys["STORE_IDENT_KEY"] = keys.STORE_IDENT_KEY  # PD refuses a directory that has it

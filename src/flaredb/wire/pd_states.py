@@ -218,6 +218,10 @@ class LoadRecord(msgspec.Struct, array_like=True, frozen=True):
     following: float
 
 
+LoadOrigin = tuple[int, int] | None
+"""The region from which one was split by load, and when, in unix milliseconds."""
+
+
 class KeptLoadRecord(msgspec.Struct, array_like=True, frozen=True):
     """The load of a region that was placed by it. 0.6 ignores it, and 0.7 to 0.9 know only the first two fields."""
 
@@ -229,6 +233,7 @@ class KeptLoadRecord(msgspec.Struct, array_like=True, frozen=True):
 
     patience_ms: int = 0
     needs_bounds: bool = False
+    origin: LoadOrigin = None
 
 
 class GivenUpLoadRecord(msgspec.Struct, array_like=True, frozen=True):
@@ -238,6 +243,7 @@ class GivenUpLoadRecord(msgspec.Struct, array_like=True, frozen=True):
     end_key: bytes
     had_ms: int
     given_up_ms: int
+    origin: LoadOrigin = None
     returned_ms: int = 0
     """0: it has not returned."""
 

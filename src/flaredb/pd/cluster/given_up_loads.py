@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from flaredb.model.ids import RegionId
 from flaredb.model.region import Region, ranges_overlap
 from flaredb.pd.cluster.state import PdState
-from flaredb.wire.pd_states import GivenUpLoadRecord
+from flaredb.wire.pd_states import GivenUpLoadRecord, LoadOrigin
 
 RETURN_MS = 10 * 60_000
 """A load that has returned is spread within this time. Later ones in its range count as new."""
@@ -24,18 +24,17 @@ class GivenUpLoads:
         self._state = state
         self._loads = dict(sorted(state.given_up_loads(), key=lambda item: item[1].given_up_ms))
 
-    def add(self, region: Region, had_ms: int, now_ms: int) -> None:
+    def add(self, region: Region, had_ms: int, now_ms: int, origin: LoadOrigin) -> None:
         """Take a region that last had its load at ``had_ms``."""
         self._loads.pop(region.id, None)
-        self._save(region.id, GivenUpLoadRecord(region.start_key, region.end_key, had_ms, now_ms))
+        self._save(region.id, GivenUpLoadRecord(region.start_key, region.end_key, had_ms, now_ms, origin))
         if len(self._loads) > GIVEN_UP_MAX:
             del self._loads[oldest := next(iter(self._loads))]
             self._state.cache_given_up_load(oldest, None)
 
-    def given_up_ms(self, region_id: RegionId) -> int | None:
-        """When the region's load was given up; None if it was not, or has returned."""
-        load = self._loads.get(region_id)
-        return None if load is None or load.returned_ms else load.given_up_ms
+    def origin(self, region_id: RegionId) -> LoadOrigin:
+        """That of the region when its load was given up."""
+        return self._loads[region_id].origin if region_id in self._loads else None
 
     def note_return(self, region: Region, now_ms: int) -> list[int]:
         """Take a region that has load. Returns for how long each load that is now returning to its range was absent."""

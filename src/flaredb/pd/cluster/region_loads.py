@@ -26,7 +26,7 @@ from flaredb.pd.cluster.given_up_loads import GivenUpLoads
 from flaredb.pd.cluster.region_tree import RegionTree
 from flaredb.pd.cluster.state import PEAK_LOAD_KEY, PdState
 from flaredb.pd.cluster.store_tally import RegionSet
-from flaredb.wire.pd_states import KeptLoadRecord, LoadRecord, PeakLoadRecord
+from flaredb.wire.pd_states import KeptLoadRecord, LoadOrigin, LoadRecord, PeakLoadRecord
 
 FOLLOWER_SHARE = 0.5
 """A write takes a follower at most about this share of the leader's CPU time."""
@@ -72,6 +72,7 @@ class _Kept:
     needs_bounds: bool = False
     """Its transactions have spanned regions, and were too many for one store."""
 
+    origin: LoadOrigin = None
     saved_ms: int = 0
     """The ``had_ms`` of its row."""
 
@@ -155,10 +156,14 @@ class RegionLoads:
         """True if the region has less than half of its kept load."""
         return 2 * self.present(region_id).leading < self.of(region_id).leading
 
-    def was_given_up(self, region_id: RegionId, within_ms: int) -> bool:
-        """True if the region's load was given up in that time, and is not kept again."""
-        at_ms = self._given_up.given_up_ms(region_id)
-        return at_ms is not None and abs(self._now_ms - at_ms) < within_ms and region_id not in self._kept
+    def origin(self, region_id: RegionId) -> LoadOrigin:
+        """The split by load from which the region stems, also after its load was given up."""
+        return self._kept[region_id].origin if region_id in self._kept else self._given_up.origin(region_id)
+
+    def was_split_within(self, region_id: RegionId, ms: int) -> bool:
+        """True if the region's origin is no older than that."""
+        origin = self.origin(region_id)
+        return origin is not None and abs(self._now_ms - origin[1]) < ms
 
     def patience_ms(self, region_id: RegionId) -> int:
         """For how long the region's load may be gone without being given up, because it has lasted or returned."""
@@ -245,7 +250,7 @@ class RegionLoads:
 
     def keep(self, region_id: RegionId, load: LoadRecord) -> None:
         """Keep this load for the region, which has it now."""
-        kept = self._kept.pop(region_id, None) or _Kept(load, self._now_ms, self._now_ms)
+        kept = self._kept.pop(region_id, None) or _Kept(load, self._now_ms, self._now_ms, origin=self.origin(region_id))
         seen_ms = kept.first_seen_ms if self._now_ms - kept.last_seen_ms < REPORTED_MS else self._now_ms
         if kept.lasted_ms < BURST_MS and seen_ms - kept.had_ms >= max(REPORTED_MS, kept.patience_ms):
             kept.since_ms = self._now_ms  # a second burst, before a new leader could give up the first
@@ -254,6 +259,12 @@ class RegionLoads:
         kept.load, kept.had_ms, kept.first_seen_ms, kept.last_seen_ms = load, self._now_ms, 0, self._now_ms
         self._kept[region_id] = kept
         if is_due:
+            self._save(region_id)
+
+    def note_origin(self, region_id: RegionId) -> None:
+        """Take a region that is about to be split by load. Its parts inherit that, and so do theirs."""
+        if region_id in self._kept:
+            self._kept[region_id].origin = region_id, self._now_ms
             self._save(region_id)
 
     def note_placed(self, region: Region) -> None:
@@ -285,7 +296,7 @@ class RegionLoads:
         kept = self._kept[region_id]
         kept.saved_ms, load = kept.had_ms, kept.load
         saved = load.leading, load.following, kept.since_ms, kept.had_ms, kept.patience_ms, kept.needs_bounds
-        self._state.cache_load(region_id, KeptLoadRecord(*saved))
+        self._state.cache_load(region_id, KeptLoadRecord(*saved, kept.origin))
 
     # ------------------------------------------------------------ giving up
 
@@ -307,8 +318,8 @@ class RegionLoads:
 
     def give_up(self, region: Region, gone_ms: int = 0) -> None:
         """Forget the region's load, but remember where it was. It has been gone for at least ``gone_ms``."""
-        if region.id in self._kept:
-            self._given_up.add(region, min(self._kept[region.id].had_ms, self._now_ms - gone_ms), self._now_ms)
+        if kept := self._kept.get(region.id):
+            self._given_up.add(region, min(kept.had_ms, self._now_ms - gone_ms), self._now_ms, kept.origin)
             self.forget(region.id)
 
     def forget(self, region_id: RegionId) -> None:
@@ -324,4 +335,4 @@ class RegionLoads:
 
 def _kept_of(saved: KeptLoadRecord) -> _Kept:
     load = LoadRecord(saved.leading, saved.following)
-    return _Kept(load, saved.since_ms, saved.had_ms, saved.patience_ms, saved.needs_bounds, saved.had_ms)
+    return _Kept(load, saved.since_ms, saved.had_ms, saved.patience_ms, saved.needs_bounds, saved.origin, saved.had_ms)

@@ -161,6 +161,12 @@ class RegionTree:
             return None
         return self._records[index]
 
+    def neighbours(self, region: Region) -> list[RegionRecord]:
+        """The regions before and after this one, as far as they are known."""
+        before = self.before(region.start_key) if region.start_key else None
+        after = self.by_key(region.end_key) if region.end_key else None
+        return [each for each in (before, after) if each is not None]
+
     def before(self, key: bytes) -> RegionRecord | None:
         """The region just before the one that holds ``key``; None if there is none or a hole lies between."""
         index = bisect_right(self._starts, key) - 1

@@ -98,7 +98,7 @@ class ScheduleConfig(Section, frozen=True, kw_only=True):
     max_merge_region_size: Count = 512
     """Regions of at most this many MiB, and at most a quarter of the size at which stores split, are merged into a
     neighbour; 0: none are. Boundaries from manual splits are kept. Those of the initial regions are kept unless you
-    change this setting."""
+    change this setting. The parts of a split by load are merged again whatever their sizes, if that copies nothing."""
 
     max_merge_region_keys: Count = 5_120_000
     """Regions with more keys than this are not merged."""

@@ -8,7 +8,8 @@ from flaredb.pd.cluster.settings import ScheduleConfig
 from flaredb.pd.schedule.builder import BuildError
 from flaredb.pd.schedule.checkers.finding import Finding
 from flaredb.pd.schedule.filters import lasting_refusal
-from flaredb.pd.schedule.load.veto import allows_merge, is_costly, is_rejoining, rejoins
+from flaredb.pd.schedule.load.undoing import rejoined_parts
+from flaredb.pd.schedule.load.veto import allows_merge, is_costly
 from flaredb.pd.schedule.merges import bound_between, merge_operator
 from flaredb.pd.schedule.operator import Kind, Priority
 from flaredb.pd.schedule.view import View, roles, voter_stores
@@ -50,7 +51,8 @@ def merge_limits(view: View, record: RegionRecord) -> tuple[int, int]:
 def merge_targets(view: View, record: RegionRecord) -> list[RegionRecord]:
     """The neighbours into which the region may be merged, by their sizes, bounds and loads."""
     bytes_max, keys_max = merge_limits(view, record)
-    if parts := _other_parts(view, record):
+    parts = [each for each in rejoined_parts(view, record) if not _is_spared(view, bound_between(record, each))]
+    if bytes_max and parts:
         return parts
     if not bytes_max or record.approximate_size_bytes > bytes_max or record.approximate_keys > keys_max:
         return []
@@ -58,20 +60,11 @@ def merge_targets(view: View, record: RegionRecord) -> list[RegionRecord]:
     merged_bytes_max = min(SIZE_FACTOR * view.config.max_merge_region_size * MIB, split_bytes)
     return [
         target
-        for target in _neighbours(view, record)
+        for target in view.regions.neighbours(record.region)
         if allows_merge(view, record, target)
         and record.approximate_size_bytes + target.approximate_size_bytes <= merged_bytes_max
         and record.approximate_keys + target.approximate_keys <= split_keys
         and not _is_spared(view, bound_between(record, target))
-    ]
-
-
-def _other_parts(view: View, record: RegionRecord) -> list[RegionRecord]:
-    """The neighbours with which the region is about to be merged, to undo a split by load."""
-    return [
-        target
-        for target in (_neighbours(view, record) if is_rejoining(view, record) else ())
-        if rejoins(view, record, target) and not _is_spared(view, bound_between(record, target))
     ]
 
 
@@ -112,10 +105,3 @@ def _is_placed_as_well(view: View, record: RegionRecord, target: RegionRecord) -
     locations = view.locations()
     leaves_zone = locations.is_remote(target.leader.store_id) and not locations.is_remote(record.leader.store_id)
     return not leaves_zone and locations.total(voter_stores(target)) >= locations.total(voter_stores(record))
-
-
-def _neighbours(view: View, record: RegionRecord) -> list[RegionRecord]:
-    region = record.region
-    before = view.regions.before(region.start_key) if region.start_key else None
-    after = view.regions.by_key(region.end_key) if region.end_key else None
-    return [each for each in (before, after) if each is not None]

@@ -18,6 +18,8 @@ from flaredb.pd.schedule.filters import (
 )
 from flaredb.pd.schedule.load.parts import Part, Place, is_ready, place_of, rests
 from flaredb.pd.schedule.load.plan import BEGIN_MS, LoadPlan
+from flaredb.pd.schedule.load.undoing import other_parts
+from flaredb.pd.schedule.load.usages import LOAD_MIN
 from flaredb.pd.schedule.load.veto import is_costly
 from flaredb.pd.schedule.operator import Kind, Operator, Priority
 from flaredb.pd.schedule.planning import planned
@@ -84,6 +86,8 @@ class Changes:
                 self.waiting.append(part)
                 keys = tuple(each.start_key for each in whole.parts[1:])
                 self._keep_load(whole.parts[-1], record)
+                if not other_parts(view, record):
+                    view.loads.note_origin(record.region.id)
                 return self._begin(part, split_operator(record, SplitPolicy.USEKEY, keys, Priority.BALANCE))
             elif _is_as_planned(part, record):
                 self._keep_load(part, record)
@@ -119,7 +123,8 @@ class Changes:
         whole = part.whole
         if len(whole.parts) == 1 and is_costly(self._view, record):
             return  # the merges have made the stores uneven, which is no return of the load that was given up
-        share = self._usages.cpus[whole.place.leader].work_of(part.share / self._usages.counted[whole.place.leader])
+        leader = whole.place.leader
+        share = self._usages.cpus[leader].work_of(part.share / max(self._usages.counted[leader], LOAD_MIN))
         self._view.loads.keep(record.region.id, LoadRecord(share * whole.leading, share * whole.following))
 
     def _begin(self, part: Part, operator: Operator) -> Operator:

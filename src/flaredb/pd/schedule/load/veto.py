@@ -7,15 +7,13 @@ from flaredb.model.ids import StoreId
 from flaredb.model.region import ranges_overlap
 from flaredb.pd.cluster.region_loads import NO_LOAD
 from flaredb.pd.cluster.region_tree import RegionRecord
+from flaredb.pd.schedule.load.undoing import is_provisional
 from flaredb.pd.schedule.load.usages import LEVEL, UNEVEN, Usages
-from flaredb.pd.schedule.view import View, roles
+from flaredb.pd.schedule.view import View
 from flaredb.wire.pd_states import LoadRecord
 
 MERGED_LOAD_MAX = 0.15
 """Regions that together take this share of a core are not merged."""
-
-REJOIN_MS = 10 * 60_000
-"""The parts of a region have this long to be merged again, beyond split-merge-interval. Balance leaves them alone."""
 
 EVENING = 1.8
 """By so many times the load that moves, its old store must be ahead of the new one. At 2, both have the same load
@@ -34,30 +32,6 @@ def is_costly(view: View, record: RegionRecord) -> bool:
     return ranges_overlap(region.start_key, region.end_key, costly.start_key, costly.end_key)
 
 
-def is_rejoining(view: View, record: RegionRecord) -> bool:
-    """True if the region's load has just been given up, and merges are on."""
-    config = view.config
-    has_merges = bool(config.max_merge_region_size and config.merge_schedule_limit)
-    return has_merges and view.loads.was_given_up(record.region.id, config.split_merge_interval_ms + REJOIN_MS)
-
-
-def rejoins(view: View, one: RegionRecord, other: RegionRecord) -> bool:
-    """True for neighbours that a split by load has left on the same stores, if that load has just been given up.
-
-    They are merged whatever their sizes, as long as no store would split the result. That copies nothing.
-    """
-    if not is_rejoining(view, one) or not is_rejoining(view, other) or roles(one) != roles(other):
-        return False
-    loads, store = view.loads, view.store(one.leader.store_id) if one.leader else None
-    return (
-        store is not None
-        and store.stats is not None
-        and one.approximate_size_bytes + other.approximate_size_bytes < store.stats.max_size_bytes
-        and one.approximate_keys + other.approximate_keys < store.stats.max_keys
-        and loads.present(one.region.id).leading + loads.present(other.region.id).leading < BUSY_SHARE
-    )
-
-
 def allows_merge(view: View, one: RegionRecord, other: RegionRecord) -> bool:
     """True if their bound only adds cost, or if neither region was placed by load and together they have little."""
     if is_costly(view, one) and is_costly(view, other):
@@ -71,7 +45,7 @@ def allows_leaving(view: View, record: RegionRecord, source: StoreId, average: f
 
     Also false for the parts of a split by load that may soon be undone, so that their merge copies nothing.
     """
-    if view.loads.is_on_trial(record.region.id) or is_rejoining(view, record):
+    if is_provisional(view, record):
         return False
     if not view.loads.is_kept(record.region.id):
         return True
