@@ -113,7 +113,7 @@ def test_any_other_store_must_stay_uneven_until_all_have_reported(others, load):
 def test_a_copy_waits_for_a_later_report_of_saturation(lasts):
     rig, region = cluster(4), RegionLoad(1, 1, 0.4)
     for after_ms in 0, WINDOW_MS - 1:
-        beat(rig, [region], {1: 0.95, 2: 0.9, 3: 0.9}, after_ms=after_ms)
+        beat(rig, [region], {1: 0.95, 2: 0.7, 3: 0.7}, after_ms=after_ms)
         assert not scheduled(rig)
     beat(rig, [region], {1: 0.95 if lasts else 0.7, 2: 0.7, 3: 0.7}, after_ms=1)
     assert bool(scheduled(rig)) == lasts

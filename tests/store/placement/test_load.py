@@ -237,6 +237,18 @@ def test_a_store_reports_early_only_when_its_load_or_its_regions_have_changed():
     assert list(early_reports(CpuLoad(0.6, 3, 1, 7), 20)) == [(1, False)], "the window ends with the load"
 
 
+def test_a_store_that_stays_fully_busy_reports_early_that_its_batches_have_grown():
+    load = Cluster([WHOLE]).await_leader(1).store.load
+
+    def is_reported(steps, gets):
+        load.count_steps(steps)
+        load.sampler.offer([Request(None, Get(0, b"k"), 1, 1, 11, 1)] * gets, 0)
+        return load.end_period(FULL)
+
+    assert not any([is_reported(1_000, 1_000) for _ in range(20)][-5:])
+    assert is_reported(100, 20_000)
+
+
 def test_samples_are_bounded_and_stand_for_all_requests():
     sampler, batch = Sampler(), [Request(None, Get(0, b"k"), 1, 1, 11, 1)] * 1_000
     sampler.offer(batch, 0)

@@ -1,9 +1,10 @@
 """Divides the CPU time of a store's loop among its regions, by samples of the requests, for the heartbeat to PD.
 
 PD should not have to wait for the heartbeat's timer to relieve a store. So a heartbeat is sent early when the store
-becomes saturated, and when its load differs from the last report by CHANGE_MIN. PD next wants to know whether the
-saturation lasts, and what its own orders have achieved. So heartbeats are also sent once a whole window has passed
-since the store became saturated, or since one of its busiest regions was split or got another leader.
+becomes saturated, and when its load, with or without the cost of steps, differs from the last report by CHANGE_MIN.
+PD next wants to know whether the saturation lasts, and what its own orders have achieved. So heartbeats are also sent
+once a whole window has passed since the store became saturated, or since one of its busiest regions was split or got
+another leader.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ CHANGE_MIN = 0.1
 """A share of the core that is well above the noise of a steady load."""
 
 ENDED_FACTOR = 3
-"""If a busy store's requests fall by this factor from one period to the next, its window begins anew."""
+"""If a busy store's work falls by this factor from one period to the next, its window begins anew."""
 
 BUSIEST_SHARE = 0.05
 """A region with this share of a period's samples is one of the busiest."""
@@ -63,15 +64,15 @@ class _Period(NamedTuple):
     read_bytes: dict[RegionId, int]
     """By leaders. A request does not say how large its answer will be."""
 
-    followed_rows: int
-    """Written by followers."""
+    work: float
+    """Of all requests, these bytes, and the rows that followers have written."""
 
     steps: int
 
     @property
     def rate(self) -> float:
-        """The requests a second."""
-        return len(self.samples) * self.stride / self.seconds
+        """Its work a second."""
+        return self.work / self.seconds
 
 
 class LoadWindow:
@@ -88,7 +89,8 @@ class LoadWindow:
         self._written: dict[RegionId, int] = {}
         """Leaders' counts of bytes read and followers' of rows written, when the period began."""
         self._was_saturated = False
-        self._reported_load = 0.0
+        self._told = CpuLoad(0.0, 0.0, 0.0, 0)
+        """The load that PD knows, or is about to hear."""
         self._versions: dict[RegionId, int | None] = {}
         """Of the regions with samples in the last period; None if another store leads."""
         self._busiest: set[RegionId] = set()
@@ -112,7 +114,9 @@ class LoadWindow:
         self._keep_for_heat_map(samples, stride)
         has_other_regions = self._note_regions(samples) and is_on
         samples, self._was_on = samples if self._was_on else [], is_on
-        period = _Period(cpu, seconds, samples, stride, _growth(self._read, read), followed_rows, self._steps)
+        read_bytes = _growth(self._read, read)
+        work = stride * sum(sample.work for sample in samples) + sum(read_bytes.values()) / BYTES_PER_WORK
+        period = _Period(cpu, seconds, samples, stride, read_bytes, work + ROW_WRITE_WORK * followed_rows, self._steps)
         if self._periods and self._periods[-1].cpu.is_busy and ENDED_FACTOR * period.rate < self._periods[-1].rate:
             self._periods.clear()  # PD must not copy anything for a load that has ended
         self._periods.append(period)
@@ -127,8 +131,9 @@ class LoadWindow:
         if has_other_regions or (has_filled and self._unchanged_periods > PERIODS):  # or else the change has filled it
             self._unchanged_periods = 0
         follows_up = mean.is_busy and PERIODS <= self._unchanged_periods < PERIODS + FOLLOW_UPS
-        has_changed = abs(mean.load - self._reported_load) >= CHANGE_MIN * mean.core
-        self._reported_load = mean.load if has_changed else self._reported_load
+        told, work = self._told, mean.work_of(mean.load)
+        has_changed = max(abs(mean.load - told.load) / mean.core, abs(work - told.work_of(told.load))) >= CHANGE_MIN
+        self._told = mean if has_changed else told
         return has_filled or follows_up or has_changed
 
     def _note_regions(self, samples: list[Sample]) -> bool:
@@ -148,8 +153,7 @@ class LoadWindow:
         """The load in the window; None before the first period has ended."""
         if not self._periods:
             return None
-        cpu = self._mean()
-        self._reported_load = cpu.load
+        cpu = self._told = self._mean()
         samples: dict[RegionId, list[Sample]] = defaultdict(list)
         work: dict[RegionId, float] = defaultdict(float)
         writes: dict[RegionId, float] = defaultdict(float)
@@ -162,7 +166,7 @@ class LoadWindow:
                 work[sample.region_id] += sample.work * period.stride
                 keys[sample.region_id] += sample.keys * period.stride
                 writes[sample.region_id] += sample.is_write * sample.work * period.stride
-        total = sum(work.values()) + ROW_WRITE_WORK * sum(period.followed_rows for period in self._periods)
+        total = sum(period.work for period in self._periods)
         seconds = sum(period.seconds for period in self._periods)
         explained = min(cpu.load, total * WORK_SECONDS_MAX / seconds)
         regions = []
@@ -177,10 +181,7 @@ class LoadWindow:
                     regions.append(replace(found, obstacle=Obstacle.UPKEEP))
                 else:
                     regions.append(_with_cuts(found, peer.region, samples[region_id], is_cut=is_cut))
-        steps = sum(period.steps for period in self._periods)
-        fixed_max = steps * STEP_GETS_MAX * WORK_SECONDS_MAX / seconds
-        fixed = min(cpu.load * steps / max(steps + total / STEP_WORK, 1), fixed_max)
-        return replace(cpu, regions=tuple(regions), step_share=fixed / cpu.load if fixed else 0.0)
+        return replace(cpu, regions=tuple(regions))
 
     def _keep_for_heat_map(self, samples: list[Sample], stride: int) -> None:
         by_region: dict[RegionId, list[Sample]] = defaultdict(list)
@@ -193,11 +194,15 @@ class LoadWindow:
     def _mean(self) -> CpuLoad:
         measured = [period.cpu for period in self._periods]
         pooled = [cpu for cpu in measured if cpu.cores_id == measured[-1].cores_id]
+        load, steps = sum(cpu.load for cpu in measured) / len(measured), sum(period.steps for period in self._periods)
+        work, seconds = sum(period.work for period in self._periods), sum(period.seconds for period in self._periods)
+        fixed = min(load * steps / max(steps + work / STEP_WORK, 1), steps * STEP_GETS_MAX * WORK_SECONDS_MAX / seconds)
         return CpuLoad(
-            sum(cpu.load for cpu in measured) / len(measured),
+            load,
             sum(cpu.idle_cores for cpu in pooled) / len(pooled),
             sum(cpu.used_cores for cpu in pooled) / len(pooled),
             measured[-1].cores_id,
+            step_share=fixed / load if fixed else 0.0,
         )
 
 

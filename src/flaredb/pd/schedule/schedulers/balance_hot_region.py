@@ -22,7 +22,7 @@ from flaredb.pd.schedule.view import EXAMINED_MAX, View
 ALL_HEARD_MS = 11_000
 """Within this time every store sends a heartbeat. A store must be uneven for so long, unless it is clearly so."""
 
-CLEARLY_UNEVEN = 1.25
+CLEARLY_UNEVEN = 1.4
 """A saturated store with so many times the average load is relieved at once. Reports of different ages cannot make
 such a difference, because stores report a large change of their load early."""
 
