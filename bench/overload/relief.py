@@ -26,6 +26,7 @@ from bench.scaling.virtual_cores import PD, Core, VirtualCluster
 
 from flaredb import aio
 from flaredb.errors import ClientError
+from flaredb.model.cpu_load import WINDOW_MS
 from flaredb.sim.world import SECOND
 
 PROGRAMS, KEYS, VALUE = 4, 20_000, b"v" * 128
@@ -98,7 +99,9 @@ class Load:
 
     def offer(self, per_s: float, seconds: int) -> list[Period]:
         """Print a line for each period."""
-        world, began_us, periods = self._cluster.world, self._cluster.world.now_us, []
+        world, periods = self._cluster.world, []
+        began_us = world.now_us + WINDOW_MS * SECOND // 1_000  # a store that has just started reports a load sooner
+        world.run_until(began_us)
         arrivals = (self._arrive(db, per_s / PROGRAMS, seconds) for db in self._dbs)
         tasks = list(map(Core.spawn, self._cores, arrivals))
         for at, second in enumerate(range(PERIOD_S, seconds + 1, PERIOD_S)):

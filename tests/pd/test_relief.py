@@ -11,7 +11,7 @@ from flaredb.model.cpu_load import WINDOW_MS, CpuLoad, Cut, Obstacle, RegionLoad
 from flaredb.pd.cluster.region_loads import BURST_MS, CONFIRMED_MS, KEPT_MS, KEPT_PER_STORE
 from flaredb.pd.schedule.load.changes import Changes
 from flaredb.pd.schedule.load.plan import LoadPlan
-from flaredb.pd.schedule.schedulers.balance_hot_region import ALL_HEARD_MS, BalanceHotRegion
+from flaredb.pd.schedule.schedulers.balance_hot_region import ALL_HEARD_MS, RETRY_MS, BalanceHotRegion
 from flaredb.pd.schedule.schedulers.balance_leader import BalanceLeader
 from flaredb.pd.schedule.schedulers.balance_region import BalanceRegion
 from flaredb.wire.pd_convert import stats_from_pb, stats_to_pb
@@ -95,6 +95,14 @@ def test_a_saturated_store_is_relieved_at_once_by_a_split():
     rig.scheduling.schedulers.run(0)
     beat(rig, [READS], after_ms=1_000)
     assert rig.scheduling.schedulers.next_due_ms <= rig.view.now_ms + 100
+    assert scheduled(rig).desc == "split-region"
+
+
+def test_after_a_round_in_vain_the_next_report_begins_another():
+    rig = cluster(6)
+    beat(rig, [replace(READS, cuts=(), obstacle=Obstacle.UPKEEP)])
+    assert not scheduled(rig)
+    beat(rig, [READS], after_ms=RETRY_MS)
     assert scheduled(rig).desc == "split-region"
 
 

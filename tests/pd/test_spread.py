@@ -201,6 +201,16 @@ def with_a_burst_on_one_store(seconds):
     return model
 
 
+def test_pd_says_that_the_split_of_a_burst_is_undone():
+    model = replace(SIX, work="gets").started()
+    model.serve(9)
+    model.demand = 0
+    assert "If that load ends soon, it is merged" in model.ask(Why(region_id=1))
+    model.serve(150)
+    assert len(model.regions) == 1
+    assert "the load for which it was split has ended" in model.core.scheduling.controller._ended[-1].cause
+
+
 @THOROUGH
 def test_a_burst_that_splits_nothing_merges_nothing():
     model = with_a_burst_on_one_store(30)

@@ -11,6 +11,7 @@ from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.schedule.checkers.merge import merge_limits
 from flaredb.pd.schedule.load.parts import LoadedRegion, move_refusal
 from flaredb.pd.schedule.load.plan import LoadPlan
+from flaredb.pd.schedule.load.undoing import is_provisional
 from flaredb.pd.schedule.load.usages import UNEVEN
 from flaredb.pd.schedule.view import View
 
@@ -33,6 +34,8 @@ def size_sentences(view: View, record: RegionRecord) -> str:
     bytes_max, keys_max = merge_limits(view, record)
     if not bytes_max:
         return f"{text}. Merges are off."
+    if is_provisional(view, record):
+        return f"{text}. It was just placed by load. If that load ends soon, it is merged after split-merge-interval."
     if view.loads.is_kept(record.region.id):
         days = KEPT_MS // 86_400_000
         return f"{text}. It was placed by load, so it is not merged during a pause of up to {days} days."

@@ -35,9 +35,18 @@ def check(view: View, record: RegionRecord) -> Finding | None:
                 operator = merge_operator(view, record, target, Priority.BALANCE)
             except BuildError:
                 continue
-            cause = "its bounds only slow transactions" if is_costly(view, record) else f"it has {record.size_mib} MiB"
-            return Finding(operator, f"{cause}, and region {target.region.id} can take its range")
+            return Finding(
+                operator, f"{_cause(view, record, target)}, and region {target.region.id} can take its range"
+            )
     return None
+
+
+def _cause(view: View, record: RegionRecord, target: RegionRecord) -> str:
+    if is_costly(view, record):
+        return "its bounds only slow transactions"
+    if target in rejoined_parts(view, record):
+        return "the load for which it was split has ended"
+    return f"it has {record.size_mib} MiB"
 
 
 def merge_limits(view: View, record: RegionRecord) -> tuple[int, int]:

@@ -26,6 +26,9 @@ CLEARLY_UNEVEN = 1.4
 """A saturated store with so many times the average load is relieved at once. Reports of different ages cannot make
 such a difference, because stores report a large change of their load early."""
 
+RETRY_MS = WINDOW_MS // 2
+"""After a round in vain, such a store gets the next one no sooner. By then half of its window is new."""
+
 ROUND_MS_MAX = 60_000
 """The next round waits no longer for a large copy. It leaves the stores of that copy alone."""
 
@@ -131,19 +134,22 @@ def _search(view: View, plan: LoadPlan) -> Generator[Outcome, None, LoadPlan]:
 
 
 def _await_need(view: View, stuck: _Uneven) -> Generator[Outcome, None, _Uneven]:
-    """Wait for stores that need a round. The ``stuck`` ones have just had one in vain, so they get none at once."""
+    """Wait for stores that need a round. The ``stuck`` ones have just had one in vain, so it takes a newer report."""
+    tried_ms = view.now_ms if stuck.all else -RETRY_MS
+    summary = f"no split or move would relieve store {min(stuck.all)}" if stuck.all else ""
     while not (found := _uneven_stores(view)).all:
-        stuck = _NONE
+        summary = ""
         yield Outcome([], "no busy store has clearly more load than the others")
-    until_ms = view.now_ms + ALL_HEARD_MS
-    summary = (
-        f"no split or move would relieve store {min(stuck.all)}" if stuck.all else "it waits whether the load lasts"
-    )
-    while found.all and found.clear <= stuck.clear and view.now_ms < until_ms:
-        yield Outcome([], summary, again_ms=until_ms - view.now_ms)
-        still = _uneven_stores(view)
-        found = still.among(found) if still.clear <= stuck.clear else still
-    return found
+    lasting, until_ms = found, view.now_ms + ALL_HEARD_MS
+    while lasting.all and view.now_ms < until_ms:
+        is_news = any((view.stores.get(at).heard_at_ms or 0) > tried_ms for at in found.clear)
+        if is_news and view.now_ms >= tried_ms + RETRY_MS:
+            return found
+        again_ms = min(until_ms - view.now_ms, RETRY_MS)
+        yield Outcome([], summary or "it waits whether the load lasts", again_ms=again_ms)
+        found = _uneven_stores(view)
+        lasting = lasting.among(found)
+    return found if found.clear else lasting
 
 
 def _await_reports(view: View, stores: set[StoreId]) -> Iterator[Outcome]:

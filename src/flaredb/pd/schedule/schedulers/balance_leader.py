@@ -72,7 +72,7 @@ class BalanceLeader:
                 operator = run.move_one(regions, store_id if is_target else None)
                 if operator is not None:
                     return Outcome([operator])
-        return Outcome([], "leaders are balanced, as far as the replicas allow")
+        return Outcome([], "leaders are balanced, as far as the replicas and their load allow")
 
 
 class _Run:
