@@ -127,6 +127,11 @@ class LoadPlan:
         known = self.before.cpus.keys() & stores
         return self.relieves([at for at in known if self.after.of(at) < FULL_SHARE * self.before.of(at)])
 
+    def copies_blindly(self) -> bool:
+        """True if it would copy a part of a region whose load may lie in few of its bytes, without knowing its size."""
+        split = (each for each in self.regions if len(each.parts) > 1 and any(part.is_copied for part in each.parts))
+        return any(map(self._may_be_mostly_cold, split))
+
     def leave_out_copies(self) -> None:
         """Keep only the splits and transfers of leaders. A later plan copies, if these do not suffice.
 

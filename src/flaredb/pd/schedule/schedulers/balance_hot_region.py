@@ -97,7 +97,7 @@ class BalanceHotRegion:
             if plan.spared and not plan.ends_saturation(saturated):
                 plan = yield from _search(view, LoadPlan(view, self._unsettled(view)))
             if plan.relieves(saturated):
-                if may_copy:
+                if may_copy and not plan.copies_blindly():
                     plan.share_leaders()
                 else:
                     plan.leave_out_copies()
