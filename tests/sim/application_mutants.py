@@ -1,13 +1,16 @@
 """Known bugs that the application on flaredb.aio finds, inserted as mutant.py does it."""
 
+import asyncio
 from itertools import cycle
 
 from flaredb import aio
 from flaredb.client.core.txn.commit import protocol
+from flaredb.client.tables import aio_loading, aio_updates
 from flaredb.recipes.aio import Job
 from flaredb.rpc.timestamps import Timestamps
 from flaredb.sim.application import processes
 from flaredb.sim.application.accounts import Accounts
+from flaredb.sim.application.deliveries import Parcel
 from flaredb.sim.application.numbers import IN_A_ROW, Numbers
 from flaredb.store.txn import single_gets
 from flaredb.store.txn.region_txns import RegionTxns
@@ -70,6 +73,37 @@ def _last_increment_twice():
         return value
 
     return [(aio.Client, "increment", increment)]
+
+
+def _put_many_in_halves():
+    true = aio.Table.put_many
+
+    async def put_many(table, records):
+        await true(table, records[:1])
+        await true(table, records[1:])
+
+    return [(aio.Table, "put_many", put_many)]
+
+
+def _load_skips_a_failed_batch():
+    true = aio_loading.Loading._write
+
+    async def write(loading, rows):
+        try:
+            await asyncio.wait_for(true(loading, rows), 0.02)
+        except TimeoutError:
+            loading._written += len(rows)
+
+    return [(aio_loading.Loading, "_write", write)]
+
+
+def _update_writes_what_it_scanned():
+    async def in_batches(update, db):
+        rows = [update._change(row) async for row in update._scan(update._query)]
+        await db.table("parcels", Parcel, key=("delivery", "number")).put_many(rows)
+        return len(rows)
+
+    return [(aio_updates._Update, "in_batches", in_batches)]
 
 
 APPLICATION_MUTANTS = tuple(
@@ -137,4 +171,14 @@ APPLICATION_MUTANTS += (
 APPLICATION_MUTANTS += tuple(
     Mutant(f"a lost commit of the {part}", _every_fifth_commit_is_lost, 10, told, application(part), 4)
     for part, told in [("bookings", "a write is lost"), ("catalogue", "a write is lost"), ("jobs", "a job is done")]
+)
+DELIVERIES = application("deliveries")
+SMALL_BATCHES = (aio_loading, "BATCH_ROWS", 3), (aio_updates, "BATCH_ROWS", 3)
+APPLICATION_MUTANTS += tuple(
+    Mutant(name, patches, 10, told, DELIVERIES, seconds=4, setup=SMALL_BATCHES)
+    for name, patches, told in [
+        ("a put_many in two commits", _put_many_in_halves, "not atomic"),
+        ("a load that skips a slow batch", _load_skips_a_failed_batch, "wrong rows|a write is lost|an update of"),
+        ("an update_range that writes what it has scanned", _update_writes_what_it_scanned, "an update is lost"),
+    ]
 )

@@ -86,6 +86,7 @@ FREQUENT = {
     "a list in a transaction that is not validated": 0,
     "a followed row that is not remembered": 0,
     "a followed row beside a commit under way": 0,
+    "an update_range that writes what it has scanned": 0,
     "a backup that overlooks spans": 0,
     "an insert that checks nothing": 0,
     "a safe point that is only in memory": 0,

@@ -45,7 +45,7 @@ SCENARIOS = (
 )
 """The options that add a phase on a cluster of its own."""
 
-PARTS = ("accounts", "bookings", "catalogue", "jobs", "locks", "numbers")
+PARTS = ("accounts", "bookings", "catalogue", "jobs", "locks", "numbers", "deliveries")
 """The parts of the application (application/)."""
 
 APPLICATION_SHARE = 2 / 3
@@ -400,7 +400,8 @@ def draw_application(seed: int, seconds: int = 60, optimisations: dict[str, bool
     for kind in (rng.choice(("crash", "aimed_crash", "partition", "pause")), rng.choice(options.faults.names())):
         setattr(faults, f"{kind}_ms", getattr(faults, f"{kind}_ms") or 1_500)
     load = Workload(writers=0, once=0, pinned=0, applications=4, think_ms=rng.choice((40, 100)))
-    load.parts = {name: rng.choice((0, 1, 1)) for name in PARTS} | {"accounts": rng.choice((1, 4))}
+    streams = {"deliveries": Random(f"{seed}/deliveries")}  # a later part has its own, so it changes no other option
+    load.parts = {name: streams.get(name, rng).choice((0, 1, 1)) for name in PARTS} | {"accounts": rng.choice((1, 4))}
     load.operation_ms, load.collects_garbage = rng.choice((1_000, 4_000)), options.workload.collects_garbage
     options.faults, options.workload = faults, load
     options.pd_members = options.pd_members if faults.pd_crash_ms or faults.pd_transfer_ms or faults.zone_ms else 1

@@ -9,6 +9,7 @@ from random import Random
 from flaredb.client.core import scans
 from flaredb.client.core.txn.resolving import old_locks
 from flaredb.client.core.txn.state import own_rows
+from flaredb.client.tables import aio_loading, aio_updates
 from flaredb.store.expiry import sweeps
 from flaredb.store.index import change_index, cleanup
 from flaredb.store.replicas import byte_sample, resampling
@@ -49,6 +50,8 @@ SIZES: dict[str, tuple[object, str]] = {
     "first_page_rows": (scans, "FIRST_PAGE_ROWS"),
     "own_row_keys": (own_rows, "CHUNK_KEYS"),
     "page_locks": (old_locks, "PAGE_LOCKS"),
+    "load_rows": (aio_loading, "BATCH_ROWS"),
+    "update_rows": (aio_updates, "BATCH_ROWS"),
 }
 """By the name of the option: a module and its constant."""
 

@@ -15,6 +15,7 @@ from flaredb.recipes import LeaseLostError
 from flaredb.sim.application.accounts import Accounts
 from flaredb.sim.application.bookings import Bookings
 from flaredb.sim.application.catalogue import Catalogue
+from flaredb.sim.application.deliveries import Deliveries
 from flaredb.sim.application.jobs import Jobs
 from flaredb.sim.application.locks import Locks
 from flaredb.sim.application.numbers import Numbers
@@ -61,6 +62,7 @@ class Application:
             "jobs": Jobs(rng),
             "locks": Locks(rng, lambda: cluster.wall_clocks.have_agreed),
             "numbers": Numbers(rng),
+            "deliveries": Deliveries(rng),
         }
         self._parts = {part: weight for name, part in parts.items() if (weight := self._workload.parts[name])}
         self._running: dict[Process, asyncio.Task[None]] = {}
