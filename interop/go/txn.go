@@ -63,6 +63,7 @@ func transactions(ctx context.Context, address string, security config.Security)
 		must(rest.Next(), "next")
 	}
 	check(found == rows, "rows of a transaction", found)
+	replicaReads(ctx, begin)
 	_, err = client.DeleteRange(ctx, []byte("txn-go"), []byte("txn-gp"), 1)
 	must(err, "delete range")
 	_, err = begin().Get(ctx, []byte("txn-go-1"))

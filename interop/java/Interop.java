@@ -8,6 +8,7 @@ import org.tikv.common.ByteWrapper;
 import org.tikv.common.TiConfiguration;
 import org.tikv.common.TiSession;
 import org.tikv.common.exception.RawCASConflictException;
+import org.tikv.common.replica.ReplicaSelector;
 import org.tikv.common.util.ConcreteBackOffer;
 import org.tikv.kvproto.Kvrpcpb.KvPair;
 import org.tikv.raw.RawKVClient;
@@ -42,7 +43,10 @@ public final class Interop {
             interop.compareAndSet();
             interop.removal();
         }
-        transaction(secured(TiConfiguration.createDefault(arguments[0]), arguments));
+        for (ReplicaSelector selector :
+                List.of(ReplicaSelector.LEADER, ReplicaSelector.FOLLOWER, ReplicaSelector.LEADER_AND_FOLLOWER)) {
+            transaction(arguments, selector);
+        }
         System.out.println("the Java client is content");
     }
 
@@ -56,11 +60,18 @@ public final class Interop {
         return configuration;
     }
 
-    /** One transaction over many keys, step by step, as this client wants it, and what is seen before and after. */
-    private static void transaction(TiConfiguration configuration) throws Exception {
+    private static TiSession session(String[] arguments, ReplicaSelector selector) {
+        TiConfiguration configuration = secured(TiConfiguration.createDefault(arguments[0]), arguments);
         configuration.setTimeout(10_000); // instead of 200 ms
-        try (TiSession session = TiSession.create(configuration);
-                KVClient client = session.createKVClient()) {
+        configuration.setReplicaSelector(selector);
+        return TiSession.create(configuration);
+    }
+
+    /** One transaction over many keys, step by step, as this client wants it, and what is seen before and after. */
+    private static void transaction(String[] arguments, ReplicaSelector readFrom) throws Exception {
+        try (TiSession session = session(arguments, ReplicaSelector.LEADER);
+                TiSession reading = session(arguments, readFrom);
+                KVClient client = reading.createKVClient()) {
             long start = session.getTimestamp().getVersion();
             List<BytePairWrapper> others = new ArrayList<>();
             List<ByteWrapper> names = new ArrayList<>();

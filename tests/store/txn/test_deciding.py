@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from flaredb.model.commands import TxnDelete, TxnRead
-from flaredb.model.errors import EpochNotMatch, KeyNotInRegion, NotLeader, ServerIsBusy, StaleCommand
+from flaredb.model.errors import EpochNotMatch, KeyNotInRegion, NotLeader, ServerIsBusy, StaleCommand, StoreNotMatch
 from flaredb.model.features import STORE_VERSION
 from flaredb.model.ids import RegionId
 from flaredb.model.keys import encode_memcomparable
@@ -97,6 +97,22 @@ def test_followers_refuse_reads_of_transactions() -> None:
     follower = next(node for node in rig.live() if node is not rig.leader)
     answer = rig.call(follower, rig.region, TxnRead(KvGet(KEY, rig.take_ts())), replica_read=True)
     assert isinstance(answer, NotLeader)
+
+
+def test_the_leader_takes_a_replica_read_that_is_addressed_to_a_follower() -> None:
+    rig = Rig()
+    follower = next(node for node in rig.live() if node is not rig.leader)
+    address = {"store_id": follower.id, "peer_id": rig.region.peer_on(follower.id).id}
+
+    def ask_leader(command, replica_read=True, **changes):
+        return rig.call(rig.leader, rig.region, command, replica_read=replica_read, **(address | changes))
+
+    read = TxnRead(KvGet(KEY, rig.take_ts()))
+    assert ask_leader(read) is None
+    assert isinstance(ask_leader(read, replica_read=False), StoreNotMatch)
+    assert isinstance(ask_leader(read, peer_id=999), StoreNotMatch)
+    assert isinstance(ask_leader(read, store_id=999), StoreNotMatch)
+    assert isinstance(ask_leader(prewrite(rig.take_ts(), KEY)), StoreNotMatch)
 
 
 @pytest.mark.thorough
