@@ -242,7 +242,9 @@ class Cluster:
                 known = None  # PD forgets regions whose keys another one has at a later version
             node.inbox.append(RegionChecked(effect.region_id, known, successor if known is None else None))
         elif isinstance(effect, AskTimestamp):
-            if self.grants_timestamps:
+            if self.grants_timestamps and effect.is_brief:
+                node.inbox.append(TimestampGranted(effect.number, self.take_ts(), signing_key=None))
+            elif self.grants_timestamps:
                 node.inbox.append(TimestampGranted(effect.number, self.take_ts(), self.safe_point, SIGNING_KEY))
         elif isinstance(effect, PurgeRange):
             node.engine.purge(effect.cf, effect.start, effect.end)

@@ -248,16 +248,27 @@ async def dial(address: str, context: ssl.SSLContext | None, on_progress: Callab
         line = Line(sock, context, host)
         line.on_handshake = on_progress
         on_progress()
-        try:
-            failure = await line.ready
-        except BaseException:
-            line.close("dialling was given up")
-            raise
-        if failure is None:
+        if (failure := await _failure_of(line)) is None:
             return line
         errors.insert(0, failure)
     # A name may also have addresses of a family that this machine lacks: their errors say least.
     raise min(errors, key=lambda error: error.errno in (errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL, errno.ENETUNREACH))
+
+
+async def greet(sock: socket.socket) -> Line:
+    """Like ``dial``, on a socket that is connected, and needs no TLS."""
+    line = Line(sock, None, "")
+    if (failure := await _failure_of(line)) is not None:
+        raise failure
+    return line
+
+
+async def _failure_of(line: Line) -> OSError | None:
+    try:
+        return await line.ready
+    except BaseException:
+        line.close("dialling was given up")
+        raise
 
 
 async def _resolve(address: str) -> tuple[str, list[tuple[int, Any]]]:

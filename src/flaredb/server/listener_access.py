@@ -12,9 +12,11 @@ import ssl
 from collections.abc import Callable, Sequence
 from dataclasses import field
 from functools import lru_cache
-from typing import Any, cast
+from hmac import compare_digest
+from typing import Any, NamedTuple, cast
 
 from flaredb.lazy_dataclasses import dataclass
+from flaredb.rpc.local_socket import LOOPBACK, PASSWORD_BYTES, LocalSocket, is_same_user
 from flaredb.security.rights import AllowLists, Caller, Owner, Right
 from flaredb.security.tls import HANDSHAKE_SECONDS, NO_TLS, Tls
 from flaredb.server.handshakes import Handshakes
@@ -44,6 +46,16 @@ class Refused(Exception):
     """The connection is refused. The text says why, for the log: the client sees only a closed connection."""
 
 
+class LocalClient(NamedTuple):
+    """The client that may connect by a Unix socket, without TLS (rpc/local_socket.py)."""
+
+    key: bytes
+    """The content of its key file."""
+
+    owner: Owner
+    """Whom its certificate names."""
+
+
 @dataclass(frozen=True, slots=True)
 class Security:
     """How a process recognises others. Without certificates, every connection has every right."""
@@ -62,6 +74,7 @@ class Security:
     """Connections from there need no TLS, and have a client's rights."""
 
     handshakes: Handshakes = field(default_factory=Handshakes)
+    local_client: LocalClient | None = None
 
     def listener_access(self, needed: Right) -> ListenerAccess:
         """The access rule of a listener that is for clients with any of the rights ``needed``."""
@@ -71,19 +84,28 @@ class Security:
         """The rights of the client of an accepted connection."""
         if not self.tls:
             return Right.ALL
-        connection = transport.get_extra_info("ssl_object")
-        if connection is not None:
-            return self.lists.rights_of(_owner(connection))
+        if (owner := self._owner_of(transport)) is not None:
+            return self.lists.rights_of(owner)
         return self.rights_without_tls(transport.get_extra_info("peername"))
 
     def caller_of(self, transport: asyncio.BaseTransport) -> Caller:
         """Who the client of an accepted connection is."""
-        connection, peername = transport.get_extra_info("ssl_object"), transport.get_extra_info("peername")
-        owner = Owner("") if connection is None else _owner(connection)
-        host = str(peername[0]) if peername else ""
-        is_gone = connection is None and not peername
+        owner, peername = self._owner_of(transport), transport.get_extra_info("peername")
+        host = LOOPBACK if self._is_local(transport) else str(peername[0]) if peername else ""
+        is_gone = owner is None and not peername
         is_client = bool(self.tls) and (is_gone or self.rights_of(transport) in Right.CLIENT)
-        return Caller(owner.name or next(iter(owner.alternative_names), ""), host, is_client)
+        return Caller("" if owner is None else owner.name or next(iter(owner.alternative_names), ""), host, is_client)
+
+    def _owner_of(self, transport: asyncio.BaseTransport) -> Owner | None:
+        """None if the client has not shown who it is."""
+        if self.local_client is not None and self._is_local(transport):
+            return self.local_client.owner
+        connection = transport.get_extra_info("ssl_object")
+        return None if connection is None else _owner(connection)
+
+    def _is_local(self, transport: asyncio.BaseTransport) -> bool:
+        sock = None if self.local_client is None else transport.get_extra_info("socket")
+        return sock is not None and sock.family == socket.AF_UNIX
 
     def rights_without_tls(self, peername: Any) -> Right:
         """The rights of a connection without TLS from this socket address."""
@@ -104,8 +126,10 @@ class ListenerAccess:
     security: Security
     needed: Right
 
-    async def let_in(self, connection: socket.socket, peername: Any, make_protocol: MakeProtocol) -> None:
-        """Connect an accepted socket to its protocol.
+    async def let_in(
+        self, connection: socket.socket, peername: Any, make_protocol: MakeProtocol, local: LocalSocket | None = None
+    ) -> None:
+        """Connect an accepted socket to its protocol. ``local``: the Unix socket at which it was accepted.
 
         Errors: Refused, after which the connection is closed; OSError if the client is gone.
         """
@@ -118,7 +142,9 @@ class ListenerAccess:
         try:
             with security.handshakes.entered(address):
                 async with asyncio.timeout(HANDSHAKE_SECONDS):
-                    has_tls = await _speaks_tls(connection)
+                    if local is not None:
+                        await _check_password(connection, local)
+                    has_tls = local is None and await _speaks_tls(connection)
                     if has_tls:
                         await security.handshakes.wait_for_budget(address)
                 if has_tls:
@@ -132,7 +158,10 @@ class ListenerAccess:
                     if entering.refused is not None:
                         raise entering.refused
                     return
-            rights = security.rights_without_tls(peername)
+            if local is not None and security.local_client is not None:
+                rights = security.lists.rights_of(security.local_client.owner)
+            else:
+                rights = security.rights_without_tls(peername)
             if not rights:
                 raise Refused("it does not use TLS, which this port requires")
             self.check(rights)
@@ -207,24 +236,34 @@ def _read_owner(certificate: bytes) -> Owner:
     return Owner(facts.name, facts.alternative_names, facts.may_serve)
 
 
+async def _check_password(connection: socket.socket, local: LocalSocket) -> None:
+    """Errors: Refused; ConnectionResetError if the client has closed the connection."""
+    if not is_same_user(connection):
+        raise Refused("it comes from another user")
+    given = b""
+    while len(given) < PASSWORD_BYTES:
+        try:
+            if not (data := connection.recv(PASSWORD_BYTES - len(given))):
+                raise ConnectionResetError
+            given += data
+        except BlockingIOError:
+            await _until_readable(connection)
+    if not compare_digest(given, local.password):
+        raise Refused("it does not have the key of the directory's clients")
+
+
 async def _speaks_tls(connection: socket.socket) -> bool:
     """True if the client speaks TLS. Waits for the first byte, and with TLS for the client's whole first message.
 
     So a client that sends nothing, or half a message, costs no more than a socket. The bytes stay in the socket.
     Errors: ConnectionResetError if the client has closed the connection; Refused.
     """
-    loop = asyncio.get_running_loop()
     wait_s = 0.002
     while True:
         try:
             data = connection.recv(_RECORD_BYTES_MAX, socket.MSG_PEEK)
         except BlockingIOError:
-            readable = loop.create_future()
-            loop.add_reader(connection, _wake, readable)
-            try:
-                await readable
-            finally:
-                loop.remove_reader(connection)
+            await _until_readable(connection)
             continue
         if not data:
             raise ConnectionResetError
@@ -239,6 +278,16 @@ async def _speaks_tls(connection: socket.socket) -> bool:
         # The socket is readable all the time now.
         await asyncio.sleep(wait_s)
         wait_s = min(wait_s * 2, 0.5)
+
+
+async def _until_readable(connection: socket.socket) -> None:
+    loop = asyncio.get_running_loop()
+    readable = loop.create_future()
+    loop.add_reader(connection, _wake, readable)
+    try:
+        await readable
+    finally:
+        loop.remove_reader(connection)
 
 
 def _wake(future: asyncio.Future[None]) -> None:

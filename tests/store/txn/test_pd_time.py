@@ -3,8 +3,10 @@
 import pytest
 
 from flaredb.model.commands import TxnRead
+from flaredb.model.signed_timestamps import sign
 from flaredb.store.messages import AskTimestamp, TimestampGranted
 from flaredb.store.txn.pd_time import ASK_AGAIN_MS, TimestampRequests
+from flaredb.store.txn.read_times import ReadTimes
 from flaredb.txn.commands import MAX_TS, KvGet
 from tests.store.harness import CONFIG
 
@@ -95,3 +97,26 @@ def test_waiters_share_a_request_and_none_follows_the_last_response():
     requests.note_answer(first)
     assert requests.answered(second)
     assert requests.take_due(10 * ASK_AGAIN_MS) is None
+
+
+def test_a_request_is_brief_only_while_nobody_waits_for_a_whole_response():
+    requests = TimestampRequests()
+    brief = requests.request_brief()
+    assert requests.take_due(0) == AskTimestamp(brief, is_brief=True)
+    whole = requests.request()
+    requests.request_brief()
+    requests.note_answer(brief)
+    assert requests.take_due(1) == AskTimestamp(whole)
+    requests.request_brief()
+    assert requests.take_due(1 + ASK_AGAIN_MS) == AskTimestamp(whole + 1)
+    requests.note_answer(whole + 1)
+    assert requests.request_brief() == requests.take_due(2 + ASK_AGAIN_MS).number
+    assert requests.take_due(2 + 2 * ASK_AGAIN_MS).is_brief
+
+
+def test_a_brief_response_keeps_the_signing_key():
+    times = ReadTimes()
+    times.learn(10, 0, b"key")
+    times.learn(20, 0, None, spare=5)
+    assert (times.max_ts, times.issued_ts) == (20, 25)
+    assert times.is_issued(30, sign(30, b"key"))

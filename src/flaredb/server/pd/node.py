@@ -45,6 +45,7 @@ from flaredb.server.grpc.limits import Limits
 from flaredb.server.grpc.port_mux import PortMux
 from flaredb.server.grpc.server import Http2Server
 from flaredb.server.kv.health import HealthService
+from flaredb.server.listener_access import LocalClient
 from flaredb.server.listening import ConnectionLimits
 from flaredb.server.machine import machine_id
 from flaredb.server.observe.histogram import Timeline
@@ -128,8 +129,10 @@ class PdNode:
         exit_process: Callable[[int], Any] = os._exit,
         *,
         is_started_by_clients: bool = False,
+        local_client: LocalClient | None = None,
     ) -> None:
         self.settings = settings
+        self._local_client = local_client
         self._config = replace(_core_config(settings), is_started_by_clients=is_started_by_clients)
         self.address = ""
         self._kind_urls: dict[str, str] = {}
@@ -146,7 +149,7 @@ class PdNode:
         engine = open_engine(settings.data_path)
         self._closers.append(engine.close)
         hosts = [Address.given(address).host for address in (settings.address, settings.peer_address)]
-        security = self._security = settings.security.load(hosts)
+        security = self._security = settings.security.load(hosts, self._local_client)
         me = await _local_member(settings, engine, security.outgoing)
         snapshots = StoreSnapshots(settings.data_path, SnapshotLimits(), SnapshotCounters())
         group = GroupConfig(settings.tick_interval_ms, settings.election_interval_ms)
@@ -273,6 +276,7 @@ class PdNode:
             self._descriptors.clients_below,
             self._on_refused,
             self._security.listener_access(Right.ALL),
+            has_local_socket=True,
         )
         mux = PortMux(self._load_pages, connections=limits)
         self._closers.append(mux.stop)

@@ -31,6 +31,7 @@ from flaredb.server.pd.lookup_service import LookupCalls
 from flaredb.server.pd.loop import PdLoop
 from flaredb.server.pd.method_rights import with_right
 from flaredb.server.pd.order_streams import OrderStream, OrderStreams
+from flaredb.server.pd.own_timestamps import OwnTimestamps
 from flaredb.server.pd.scheduling_service import WAIT_MS_MAX, SchedulingCalls, wait_ms_of
 from flaredb.server.pd.timestamp_proxies import TimestampProxies
 from flaredb.server.pd.timestamp_stream import TimestampStream, put_timestamp
@@ -67,6 +68,7 @@ class PdService:
         self._loop = loop
         self._tls = tls
         self._signing_key = os.urandom(KEY_BYTES)
+        self.own_timestamps = OwnTimestamps(loop, self._signing_key)
         self.data_kinds = DataKindsQuery(lambda: (record.meta for record in loop.core.stores), tls)
         self.proxies = TimestampProxies(self._connected_stores, monotonic_ms)
         self.bounds = ClientBounds(self.data_kinds)

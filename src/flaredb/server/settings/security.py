@@ -11,7 +11,7 @@ from flaredb.model.errors import ConfigError
 from flaredb.model.sections import Section
 from flaredb.security.rights import AllowLists
 from flaredb.security.tls import NO_TLS, Tls, TlsFiles
-from flaredb.server.listener_access import Networks, Security
+from flaredb.server.listener_access import LocalClient, Networks, Security
 from flaredb.server.observe.log_format import Redaction
 
 
@@ -105,7 +105,7 @@ class SecuritySettings(Section, frozen=True, kw_only=True):
                     "can read and delete all data: set up TLS (docs/reference/security.md), or allow it with --insecure"
                 )
 
-    def load(self, own_hosts: Iterable[str]) -> Security:
+    def load(self, own_hosts: Iterable[str], local_client: LocalClient | None = None) -> Security:
         """Read the certificates. ``own_hosts`` are the hosts that this process listens on.
 
         Errors: ConfigError that names the file.
@@ -126,6 +126,7 @@ class SecuritySettings(Section, frozen=True, kw_only=True):
             ),
             _networks("security.allow-plain-from", self.allow_plain_from, hosts),
             _networks("security.allow-plain-clients-from", self.allow_plain_clients_from, hosts),
+            local_client=local_client,
         )
 
 

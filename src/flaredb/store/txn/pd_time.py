@@ -2,7 +2,8 @@
 
 Whoever needs a timestamp that PD gives after now takes the number of the next request. Requests are sent at the end of
 a step, one at a time, until one with that number or a higher one is answered. So all waiters share them, and a lost one
-is repeated whoever wanted it. A response also has PD's GC safe point.
+is repeated whoever wanted it. A response also has PD's GC safe point and signing key, unless all who wait for it
+have asked for a brief one.
 """
 
 from __future__ import annotations
@@ -18,10 +19,10 @@ ASK_AGAIN_MS = 500
 class TimestampRequests:
     """Invariant: only a response to a request that was sent after ``request`` returned a number answers that number."""
 
-    __slots__ = ("_answered", "_leaderships", "_regions", "_sent", "_sent_ms", "_wanted")
+    __slots__ = ("_answered", "_leaderships", "_regions", "_sent", "_sent_ms", "_wanted", "_wanted_whole")
 
     def __init__(self) -> None:
-        self._wanted = self._sent = self._answered = self._sent_ms = 0
+        self._wanted = self._wanted_whole = self._sent = self._answered = self._sent_ms = 0
         self._leaderships: dict[RegionId, tuple[int, bool, int]] = {}
         """By region: the replica's leadership, whether it led, and the first request since."""
         self._regions: dict[RegionId, None] = {}
@@ -34,6 +35,11 @@ class TimestampRequests:
 
     def request(self) -> int:
         """Have PD asked after now. Returns the number for ``answered``."""
+        self._wanted = self._wanted_whole = self._sent + 1
+        return self._wanted
+
+    def request_brief(self) -> int:
+        """The same for a caller that needs only the timestamp."""
         self._wanted = self._sent + 1
         return self._wanted
 
@@ -54,7 +60,7 @@ class TimestampRequests:
         if self._wanted <= self._answered or (self._sent > self._answered and now_ms - self._sent_ms < ASK_AGAIN_MS):
             return None
         self._sent, self._sent_ms = self._sent + 1, now_ms
-        return AskTimestamp(self._sent)
+        return AskTimestamp(self._sent, is_brief=self._wanted_whole <= self._answered)
 
     def note_answer(self, number: int) -> None:
         """Take the number of a response. They may come in any order."""
