@@ -76,6 +76,7 @@ GAINS: dict[str, tuple[Workload, str]] = {
 
 TIMED: dict[str, list[tuple[str, int]]] = {
     "hot_keys": [("increments", 0)],
+    "leader_timestamps": [("puts", 0), ("puts", 2), ("increments", 0)],
     "read_ahead": [("wide_scans", 0), ("scans", 0), ("scans", 2), ("scans", 20)],
     "parallel_regions": [("wide_scans", 0), ("wide_scans", 2)],
     "read_cache": [("wide_orders", 0)],

@@ -86,6 +86,7 @@ USES: dict[str, tuple[Any, str, Callable[..., Any]]] = {
     "parallel_regions": (ReadAhead, "_shares", lambda shares, *_: len(shares) > 1),
     "single_gets": (SingleGets, "note", called),
     "conditional_writes": (conditional, "_send", called),
+    "leader_timestamps": (TxnDriver, "_ask_store", sent_with("takes_timestamp")),
     "read_cache": (ReadCache, "get", succeeded),
     "prefetched_keys": (TxnDriver, "_ask_store", sent_with("extra_key")),
     "store_checks": (TxnDriver, "_ask_store", sent_with("checks")),

@@ -99,6 +99,7 @@ OPTIMISATIONS = {
     "parallel_regions": Switch((TxnCore, "regions_at_once", lambda _core: 1)),
     "single_gets": Switch(client=lambda core: setattr(core, "features", _NoSingleGets())),
     "conditional_writes": Switch((TxnCore, "has_conditional_writes", False)),
+    "leader_timestamps": Switch((TxnCore, "has_leader_timestamps", False)),
     "read_cache": Switch((TxnCore, "has_read_cache", False)),
     "prefetched_keys": Switch((cached_reads, "_can_join", _decline)),
     "store_checks": Switch((store_checks, "can_check", _decline)),

@@ -38,6 +38,7 @@ from flaredb.store.replication.conf_change import propose_change
 from flaredb.store.state import StoreState, undetermined
 from flaredb.store.txn.admission import collect_deletion, collect_txn
 from flaredb.store.txn.latches import WaitReason
+from flaredb.store.txn.pd_time import WRITE_WAIT_MS
 from flaredb.store.txn.safe_point import stage_safe_point
 from flaredb.store.txn.waiting import expire_waits
 from flaredb.store.watches.gap_times import date_gaps
@@ -46,7 +47,8 @@ from flaredb.store.writes.full_disks import check_space
 from flaredb.store.writes.windows import HELD_MAX, LATENCY_MAX
 from flaredb.store.writes.write import check_room, checked_size_bytes
 from flaredb.store.writes.written_keys import WrittenKeys
-from flaredb.txn.commands import KvGet, Prewrite, TxnHeartBeat
+from flaredb.txn.answers import Abort, PrewriteAnswer
+from flaredb.txn.commands import CANNOT_TAKE_TIMESTAMP, ConditionalWrite, KvGet, Prewrite, TxnHeartBeat
 from flaredb.txn.issued import REQUIRED_TS, refuse_ahead
 
 
@@ -78,10 +80,19 @@ def take_request(store: StoreState, request: Request) -> None:
         if type(command.command) is KvGet and command.command.contention:
             store.contention.add(command.command.contention, store.now_ms)
         store.answer(request, answer)
+    elif _takes_timestamp(request):
+        number, is_prompt = store.pd_time.request_brief(), store.pd_time.is_prompt(store.now_ms)
+        await_timestamp(store, request, number, WRITE_WAIT_MS if is_prompt else 0)
     elif _is_early(store, command):
         await_timestamp(store, request, store.pd_time.request())
     else:
         admit(store, request)
+
+
+def _takes_timestamp(request: Request) -> bool:
+    """True for a write that must not be admitted before PD has answered a request that was sent after it came."""
+    command = request.command
+    return type(command) is TxnWrite and type(command.command) is ConditionalWrite and command.command.takes_timestamp
 
 
 def _is_early(store: StoreState, command: TxnRead | TxnWrite) -> bool:
@@ -104,7 +115,7 @@ def on_timestamp(store: StoreState, granted: TimestampGranted) -> None:
     pd_time = store.pd_time
     store.read_times.learn(granted.ts, store.now_ms, granted.signing_key, granted.spare)
     on_safe_point(store, granted.safe_point)
-    pd_time.note_answer(granted.number)
+    pd_time.note_answer(granted.number, store.now_ms)
     store.single_gets.drop_answered()
     date_gaps(store, granted)
     for region_id in pd_time.take_regions():
@@ -114,7 +125,9 @@ def on_timestamp(store: StoreState, granted: TimestampGranted) -> None:
             store.touched.add(region_id)
     for parked in store.parked.take(Awaited.TIMESTAMP):
         request, command = parked.request, parked.request.command
-        if not isinstance(command, (TxnRead, TxnWrite)) or not _is_early(store, command):
+        if _takes_timestamp(request) and not pd_time.answered(parked.pd_request):
+            store.parked.add(Awaited.TIMESTAMP, parked)
+        elif not isinstance(command, (TxnRead, TxnWrite)) or not _is_early(store, command):
             request.deadline_ms = 0
             admit(store, request)
         elif pd_time.answered(parked.pd_request):
@@ -292,9 +305,9 @@ def await_region(store: StoreState, request: Request, error: RegionError, reason
         _park(store, reason or request.region_id, Parked(request, request.deadline_ms))
 
 
-def await_timestamp(store: StoreState, request: Request, pd_request: int) -> None:
-    """Let a request wait for PD's next timestamp."""
-    request.deadline_ms = store.now_ms + store.config.read_timeout_ms
+def await_timestamp(store: StoreState, request: Request, pd_request: int, wait_ms: int | None = None) -> None:
+    """Let a request wait for PD's next timestamp; by default for as long as a read may take."""
+    request.deadline_ms = store.now_ms + (store.config.read_timeout_ms if wait_ms is None else wait_ms)
     _park(store, Awaited.TIMESTAMP, Parked(request, request.deadline_ms, pd_request))
 
 
@@ -307,10 +320,12 @@ def await_clock(store: StoreState, request: Request) -> None:
 def _park(store: StoreState, reason: Reason, parked: Parked) -> None:
     if store.is_closing:
         store.answer(parked.request, StoreClosing())
-    elif parked.until_ms <= store.now_ms:
-        store.answer(parked.request, _refusal(store, reason, parked.request.region_id))
-    else:
+    elif parked.until_ms > store.now_ms:
         store.parked.add(reason, parked)
+    elif reason is Awaited.TIMESTAMP and _takes_timestamp(parked.request):
+        store.answer(parked.request, PrewriteAnswer([Abort(CANNOT_TAKE_TIMESTAMP)]))
+    else:
+        store.answer(parked.request, _refusal(store, reason, parked.request.region_id))
 
 
 def admit_parked(store: StoreState, reason: Reason) -> None:

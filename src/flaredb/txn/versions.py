@@ -85,13 +85,17 @@ def value_of_lock(view: View, encoded: bytes, lock: Lock) -> bytes:
     return long_value(view, encoded, lock.start_ts) if lock.value is None else lock.value
 
 
-def outcome(view: View, encoded: bytes, latest: Version, start_ts: int) -> int:
-    """What became of transaction ``start_ts`` on an unlocked key: its commit_ts, ROLLED_BACK or UNKNOWN."""
-    if latest.newest_ts > start_ts:
+def outcome(view: View, encoded: bytes, latest: Version, start_ts: int, after_ts: int = 0) -> int:
+    """What became of transaction ``start_ts`` on an unlocked key: its commit_ts, ROLLED_BACK or UNKNOWN.
+
+    ``after_ts``: it is known not to have committed up to this later timestamp.
+    """
+    after_ts = after_ts or start_ts
+    if latest.newest_ts > after_ts:
         if latest.start_ts == start_ts:
             return latest.commit_ts
         # Commits are not in the order of starts: the search goes on down to the transaction's own start.
-        first, end = version_key(encoded, MAX_TS), version_key(encoded, start_ts)
+        first, end = version_key(encoded, MAX_TS), version_key(encoded, after_ts)
         for _, row in view.scan("txn-history", first, end):
             version = decode_version(row)
             if version.start_ts == start_ts:

@@ -34,7 +34,7 @@ def decide_successors(
     if not successors:
         return
     try:
-        committed = _writers_since(rows, encode_key(first.keys[0]), min(each.command.start_ts for each in successors))
+        committed = _writers_since(rows, encode_key(first.keys[0]), min(each.command.after_ts for each in successors))
     except BadBlock:  # each is decided alone then
         return
     committed.add(first.command.start_ts)

@@ -82,8 +82,11 @@ def confirm_guesses(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[None
 
     After a wrong guess the call might not have written these keys at all. Errors: ConflictError; other ClientErrors.
     """
-    guessed, start_ts = txn.reads, txn.attempt.start_ts
-    if guessed is not None and guessed.has_guesses and start_ts:
+    guessed, attempt = txn.reads, txn.attempt
+    if guessed is not None and guessed.has_guesses and (attempt.start_ts or attempt.max_commit_ts):
+        if not attempt.start_ts:  # its conditional write had a spare timestamp, which is too old to read at
+            attempt.begin((yield from core.timestamp(deadline_ms)), core.now_ms())
+        start_ts = attempt.start_ts
         view = ReadView(start_ts, SeenTxns(resolved={start_ts}))
         yield from _check_keys(core, view, txn, guessed.conditions(sorted(guessed.required)), deadline_ms)
         guessed.has_guesses = False

@@ -19,6 +19,7 @@ RETRY_MS = {
     Feature.RANGE_LOCKS: PROBE_AGAIN_MS,
     Feature.STORE_CHECKS: PROBE_AGAIN_MS,
     Feature.LISTS: PROBE_AGAIN_MS,
+    Feature.LEADER_TIMESTAMPS: PROBE_AGAIN_MS,
     Feature.CONDITIONAL_INSERTS: 60_000,
 }
 """For how long the client does without a feature after a store has refused it, or has not understood it."""

@@ -19,6 +19,7 @@ from flaredb.client.core.txn.shared.leased_keys import StableKeys
 from flaredb.client.core.txn.shared.loop_state import LoopState
 from flaredb.client.core.txn.shared.overload import Overload
 from flaredb.client.core.txn.shared.server_features import ServerFeatures
+from flaredb.client.core.txn.shared.spare_timestamps import SpareTimestamps
 from flaredb.client.core.txn.state.running_commits import RunningCommits
 from flaredb.client.core.txn.state.transaction import TxnState
 from flaredb.model.cluster import RegionRoute
@@ -42,6 +43,8 @@ class TxnCore(Core):
     has_read_cache = True
     has_conditional_writes = True
     """False: all commits take the general way, as on TiKV. The simulator tries both."""
+    has_leader_timestamps = True
+    """False: the client takes the timestamps of all its conditional writes. The simulator tries both."""
     reads_ahead = True
     """False: a scan makes one request at a time. The simulator tries both."""
 
@@ -54,6 +57,7 @@ class TxnCore(Core):
         self.kept = KeptTransactions()
         self.running = RunningCommits(core)
         self.stable_keys = StableKeys()
+        self.spare = SpareTimestamps()
         self.local = LoopState()
         """That of the event loop which runs this code."""
 
