@@ -23,6 +23,7 @@ FOLDERS = {
     "scaling": {
         "scaling": "throughput against stores, simulated with a core for each process",
         "spread": "a loaded database grows from three stores to six or more, beside one that does not",
+        "hot_reads": "a key that everybody reads, from its leader and from all replicas",
         "scaling_plot": "draw throughput against stores, from what scaling has saved",
         "store_costs": "the CPU time of a read, a write, a log entry and a sync, at a leader and a follower",
         "partners": "the CPU time of an idle store among 18 stores, against that among three",

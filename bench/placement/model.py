@@ -30,7 +30,7 @@ from flaredb.model.commands import Request, TxnWrite
 from flaredb.model.cpu_load import CpuLoad, Cut, Obstacle
 from flaredb.model.ids import StoreId
 from flaredb.model.keys import plain_key_from
-from flaredb.model.region import Region
+from flaredb.model.region import PeerRole, Region
 from flaredb.pd.cluster.settings import ScheduleConfig
 from flaredb.store.placement import load
 from flaredb.store.placement.cuts import find_cuts
@@ -113,6 +113,8 @@ class Model(FakeCluster):
         self.history: list[tuple[float, float, list[float]]] = []
         """For each period its end in seconds, the rate, and the share of each store's core that requests took."""
         self.callers, self.demand = 0, float("inf")
+        self.replica_read = False
+        """The clients spread their reads over all replicas. Set it before the first workload."""
         self._has_proxies = True
         self.pd_s = self.longest_step_s = 0.0
         """Real CPU time of PD's core."""
@@ -216,12 +218,10 @@ class Model(FakeCluster):
         for made in self.regions.values():
             traffic, leader = self._traffic_of(made.region), self.loaded[made.leader.store_id]
             leader.peers[made.region.id] = SimpleNamespace(is_leader=True, region=made.region, stats=unread)
-            leader.requests += traffic.samples
+            self._add_reads(made, traffic)
             duty = leader.duty
-            duty.reads += traffic.reads
             duty.writes += traffic.writes
             duty.written_regions += traffic.writes > 0
-            duty.seconds += costs.READ * traffic.reads + costs.ROW_READ * traffic.rows_read
             duty.seconds += costs.WRITE * traffic.writes + costs.ROW_WRITE * traffic.rows_written
             for peer in made.region.peers:
                 partners[peer.store_id].update(each.store_id for each in made.region.peers if each is not peer)
@@ -235,12 +235,24 @@ class Model(FakeCluster):
         duties = [store.duty for at, store in self.loaded.items() if self.stores[at].alive or store.duty.seconds]
         self.rate = costs.serve(duties, self._pd_duty(), self.callers, self.demand)
 
+    def _add_reads(self, made: FakeRegion, traffic: _Traffic) -> None:
+        """Also the samples of writes. The cost of read indexes is left out."""
+        voters = (peer for peer in made.region.peers if peer.role is PeerRole.VOTER and self._alive(peer, made))
+        stores = [made.leader.store_id, *(peer.store_id for peer in voters if peer.id != made.leader.id)]
+        readers = [self.loaded[at] for at in (stores if self.replica_read else stores[:1])]
+        for number, sample in enumerate(traffic.samples):
+            readers[number % len(readers) if sample.is_replica_read else 0].requests.append(sample)
+        for store in readers:
+            store.duty.reads += traffic.reads / len(readers)
+            store.duty.seconds += (costs.READ * traffic.reads + costs.ROW_READ * traffic.rows_read) / len(readers)
+
     def _traffic_of(self, region: Region) -> _Traffic:
         if (region.id, region.epoch.version) not in self._traffic and self._workload is not None:
             traffic = self._traffic[region.id, region.epoch.version] = _Traffic()
             each, peer = 1 / len(self._workload.transactions), region.peers[0]
             for command, rows in self._workload.requests(*_plain_bounds(region)):
                 request = Request(None, command, region.id, region.epoch.version, peer.id, peer.store_id)
+                request.replica_read = self.replica_read
                 if sample := _sample_of(request, self.rng, is_alone=False):
                     traffic.samples.append(sample)
                 if isinstance(command, TxnWrite):

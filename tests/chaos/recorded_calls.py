@@ -34,7 +34,10 @@ def _rows(pairs):
 
 
 class RecordedCalls(Workload):
-    """Each client has its own connections and caches. A refused call is left out, so its writes must never be seen."""
+    """Each client has its own connections and caches, and every second one reads from all replicas.
+
+    A refused call is left out, so its writes must never be seen.
+    """
 
     KINDS = (*READS, *WRITES, "snapshot", "optimistic", "pessimistic")
 
@@ -54,7 +57,7 @@ class RecordedCalls(Workload):
 
     def _run_client(self, number, _name, chance):
         kinds = itertools.chain.from_iterable(chance.sample(self.KINDS, len(self.KINDS)) for _ in itertools.count())
-        with flaredb.open(self.setting.address, timeout=PATIENT_S) as db:
+        with flaredb.open(self.setting.address, timeout=PATIENT_S, replica_read=number % 2 == 0) as db:
             while self._goes_on():
                 kind, steps, began = next(kinds), [], now_us()
                 is_impatient = number < 2 and self._unknown < UNKNOWN_WANTED

@@ -28,9 +28,10 @@ MERGED_S = 300
 """A spread whose load has been given up is merged within this time."""
 
 
-def comes_to_rest(seed):
+def comes_to_rest(seed, replica_read=False):
     """Eight minutes without an order begin within 17 minutes."""
     story = Story(seed, regions=(1, 1, 6, 12, 24))
+    story.model.replica_read = replica_read
     if story.rng.random() < 0.5:
         story.run(heavy_load(story.rng), story.rng.choice((9, 45, 120)))
     load = steady_load(story.rng)
@@ -100,6 +101,12 @@ HOT_KEY_SEED, DEAD_SPREAD_SEED = 240, 3
 @pytest.mark.parametrize("seed", nightly_after(4, [HOT_KEY_SEED, *range(12)]))
 def test_placement_comes_to_rest(seed):
     comes_to_rest(seed)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("seed", nightly_after(2, [HOT_KEY_SEED, *range(12)]))
+def test_it_also_comes_to_rest_if_clients_read_from_all_replicas(seed):
+    comes_to_rest(seed, replica_read=True)
 
 
 @pytest.mark.thorough

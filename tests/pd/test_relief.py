@@ -161,6 +161,8 @@ def test_writes_that_keep_their_followers_busy_are_split_only_for_further_stores
         ("too few idle cores", replace(READS, load=0.3), {}, (0.0, 2.0)),
         ("keys in both parts could add 270% to the work", replace(READS, cuts=(Cut(KEY, 0.95, 0.95),)), {}, None),
         ("one key", replace(READS, cuts=(), obstacle=Obstacle.ONE_KEY), {}, None),
+        ("replica_read=True", replace(READS, cuts=(), obstacle=Obstacle.ONE_KEY, write_share=0.01), {}, None),
+        ("serve already", replace(READS, cuts=(), obstacle=Obstacle.ONE_KEY, replica_read_share=1.0), {}, None),
         ("appends", replace(WRITES, cuts=(), obstacle=Obstacle.APPENDS), {}, None),
         ("one after the other", replace(READS, cuts=(), obstacle=Obstacle.SERIAL), {}, None),
         ("upkeep", replace(READS, load=0.3, cuts=(), obstacle=Obstacle.UPKEEP), {1: 0.95}, None),

@@ -155,7 +155,7 @@ def later_reads_join_old_rounds() -> Iterator[None]:
             peer.reads.waiting = []
         whole(peer, read_states)
 
-    never = patch.object(rounds, "repeat_lost_round", lambda peer, now_ms, patience_ms: False)
+    never = patch.object(rounds, "repeat_lost_round", lambda *_: False)
     with never, patch.object(ready, "on_read_states", on_read_states):
         yield
 

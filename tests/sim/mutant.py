@@ -53,7 +53,7 @@ class Mutant:
         options.workload.continuous_backup, options.workload.table_writers = False, 0
         options.timestamp_proxies, options.admission, options.workload.long_ttls = 0, False, False
         options.links, options.sizes = LinkSpeed(), dict.fromkeys(options.sizes, 0)
-        return self.shape(replace(options.without_scenarios(), zones=0))
+        return self.shape(replace(options.without_scenarios(), zones=0, replica_reads=False))
 
     @contextmanager
     def installed(self, with_bug: bool = True) -> Iterator[None]:

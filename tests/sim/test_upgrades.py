@@ -24,7 +24,7 @@ def test_every_feature_comes_on_after_the_upgrade():
     missing = {feature.name for feature in Feature if feature.sign is Sign.CLUSTER_VERSION}
     for seed in range(1, 9):
         options = UPGRADES(draw_plans(seed, 8).without_scenarios())
-        options.workload.continuous_backup = True
+        options.workload.continuous_backup, options.replica_reads = True, seed % 2 == 0
         report = run(replace(options, faults=replace(options.faults, upgrade_ms=500)))
         assert not report.failure, report.where
         missing -= set(report.features)

@@ -52,7 +52,7 @@ from flaredb.wire import (
 )
 from flaredb.wire.peers import frames, peer_stream, snapshot_stream, tagged
 from flaredb.wire.peers.envelopes import Beat, RaftEnvelope
-from flaredb.wire.peers.messages import ExtraMessage
+from flaredb.wire.peers.messages import ExtraMessage, ReadIndexRequest
 from flaredb.wire.records import dump_record, load_record
 
 KEPT = Path(__file__).parent / "testdata" / "formats.txt"
@@ -171,8 +171,11 @@ def decode_greeting(frame: bytes) -> object:
 def data_stream() -> dict[str, Sample]:
     """What is sent only to a store whose welcome is not empty."""
     greeting = tagged.encode_tagged(Greeting(StoreId(1), StoreId(2), "hello"))
+    asked = ReadIndexRequest(StoreId(1), StoreId(2), RegionId(3), PeerId(4), 5, b"name", 6, [b"k"])
     return {
         "tagged": (bytes(peer_stream.encode_frame(peer_stream.FrameKind.TAGGED, greeting)), decode_greeting),
+        "read index request": (tagged.encode_tagged(asked), tagged.decode_tagged),
+        "read index response": (tagged.encode_tagged(asked.response(8, 9, 10, [b"k"])), tagged.decode_tagged),
         "piece": (peer_stream.encode_piece_head(7, 2, 3, 9), None),
         "numbers": (numbers(peer_stream.FrameKind), None),
     }

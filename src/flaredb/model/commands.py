@@ -17,6 +17,7 @@ row never expires. Only rows of the first family can expire. DROP_EXPIRED delete
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import field
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Literal, Protocol
 
@@ -215,6 +216,27 @@ class TxnRead:
     packs: bool = False
     """The client can read a packed response (PairsAnswer.is_packed)."""
 
+    leader_ts: int = 0
+    """On a follower: the leader's ``max_ts`` when it noted this read. 0 until the leader has responded."""
+
+    lags_from_ms: int = 0
+    """When the follower stops waiting for the index of that response."""
+
+
+@dataclass(slots=True)
+class ReadIndex:
+    """A follower's request for the index at which it may serve reads of the database. Result: the response."""
+
+    asked: Any
+    """The ReadIndexRequest."""
+
+    noted_in_term: int = 0
+    noted_ts: int = 0
+    last_index: int = 0
+    """The leader's term, ``max_ts`` and last index when it noted the reads."""
+
+    refused_keys: Sequence[bytes] = ()
+
 
 @dataclass(slots=True)
 class TxnWrite:
@@ -270,13 +292,14 @@ Command = (
     | Checksum
     | Watch
     | TxnRead
+    | ReadIndex
     | TxnWrite
     | TxnDelete
     | Split
     | ChangeMembers
 )
 
-READS = frozenset((Get, GetTtl, BatchGet, Scan, BatchScan, Checksum, Watch, TxnRead))
+READS = frozenset((Get, GetTtl, BatchGet, Scan, BatchScan, Checksum, Watch, TxnRead, ReadIndex))
 """Types of the commands that do not go into the log. They run once it is certain that this store still leads."""
 
 WRITES = frozenset((Write, LongWrite, TxnWrite))

@@ -72,6 +72,9 @@ class RegionLoad:
     secondary_share: float = 0.0
     """The share of prewrites and checks for commits that another region decides. A store of 0.7 does not say."""
 
+    replica_read_share: float = 0.0
+    """The share of reads that clients spread over all replicas. Each follower has as many, so a transfer moves none."""
+
 
 @dataclass(frozen=True, slots=True)
 class CpuLoad:

@@ -254,6 +254,10 @@ class RawNode(SteadyNode):
         another rctx (a late answer to the first would otherwise pass for the repetition's)."""
         self.raft.step(Message(MessageType.MsgReadIndex, entries=[Entry(data=rctx)]))
 
+    def learn_commit(self, index: int, term: int) -> bool:
+        """Take the news that the entry (index, term) is committed. False unless this node follows, and has it."""
+        return self.raft.state is StateRole.Follower and self.raft.raft_log.maybe_commit(index, term)
+
     def transfer_leader(self, transferee: int) -> None:
         """Hand leadership over; given up after an election timeout. Refused for anyone but a voter."""
         self.raft.step(Message(MessageType.MsgTransferLeader, from_=transferee))

@@ -348,6 +348,9 @@ class SimOptions:
     timestamp_proxies: int = 0
     """Above 0, PD always counts as crowded, so clients get timestamps from stores; from more, the higher it is."""
 
+    replica_reads: bool = False
+    """Clients of the database are opened with ``replica_read``."""
+
     costs: Costs = SERVER_COSTS
 
     def without_scenarios(self) -> SimOptions:
@@ -362,6 +365,7 @@ class SimOptions:
         zones = f" in {self.zones} zones" if self.zones else ""
         parts = ", ".join(name for name, weight in self.workload.parts.items() if weight)
         load = f"the application ({parts}), " if self.workload.applications else ""
+        load += "replica reads, " if self.replica_reads else ""
         elections = f"{raftstore.election_timeout_ticks_min}-{raftstore.election_timeout_ticks_max}"
         return (
             f"{load}{self.pd_members} PD, {self.stores} stores{zones}, {self.regions} regions, "
@@ -492,6 +496,7 @@ def draw_plans(seed: int, seconds: int = 60, optimisations: dict[str, bool] | No
     options.ordinary_load = Random(f"{seed}/has ordinary load").random() < 1 / 4
     options.sizes, options.workload.long_ttls = draw_sizes(seed), options.workload.transactional > 0
     options.timestamp_proxies = Random(f"{seed}/timestamp proxies").choice((0, 0, 1, 2, 3))
+    options.replica_reads = Random(f"{seed}/replica reads").random() < 1 / 3
     return options
 
 

@@ -110,6 +110,7 @@ def _cpu_to_pb(cpu: CpuLoad) -> pdpb_pb2.CpuLoad:
             obstacle=region.obstacle,
             keys_per_s=region.keys_per_s,
             secondary_share=region.secondary_share,
+            replica_read_share=region.replica_read_share,
         )
         for region in cpu.regions
     ]
@@ -135,6 +136,7 @@ def _cpu_from_pb(cpu: pdpb_pb2.CpuLoad) -> CpuLoad:
             Obstacle(region.obstacle) if region.obstacle <= max(Obstacle) else Obstacle.NONE,
             _within(region.keys_per_s, float("inf")),
             _within(region.secondary_share, 1),
+            _within(region.replica_read_share, 1),
         )
         for region in cpu.regions
     )

@@ -199,10 +199,11 @@ CHECKSUM = RawMethod("RawChecksum", _decode_checksum)
 # ---------------------------------------------------------------- requests
 
 
-def encode_context(region: Region, peer: Peer, cluster_id: int = 0) -> bytes:
+def encode_context(region: Region, peer: Peer, cluster_id: int = 0, replica_read: bool = False) -> bytes:
     """Encode the context of all requests to a replica, as their first field."""
     context = pb.Context(region_id=region.id, region_epoch=epoch_to_pb(region.epoch), peer=peer_to_pb(peer))
     context.cluster_id = cluster_id  # a rebuilt cluster may have the same addresses and ids
+    context.replica_read = replica_read
     data = context.SerializeToString()
     return _CONTEXT_TAG + varint(len(data)) + data
 
@@ -211,7 +212,7 @@ def context_of(route: Any, cluster_id: int = 0) -> bytes:
     """The encoded context of a client's Route. It is encoded once and kept there."""
     context: bytes | None = route.context
     if context is None:
-        context = route.context = encode_context(route.region, route.peer, cluster_id)
+        context = route.context = encode_context(route.region, route.peer, cluster_id, route.replica_read)
     return context
 
 

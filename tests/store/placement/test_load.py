@@ -33,14 +33,15 @@ def key(number):
     return b"key-%08d" % number
 
 
-def report(command_of, *, at_once=50, cpu=FULL, batches=80):
+def report(command_of, *, at_once=50, cpu=FULL, batches=80, replica_read=False):
     """Let the leader's sampler see the commands for a whole window."""
     cluster, rng = Cluster([WHOLE]), Random(1)
     load = cluster.await_leader(1).store.load
     load.end_period(cpu)
     for _ in range(PERIODS):
         for _ in range(batches):
-            load.sampler.offer([Request(None, command_of(rng), 1, 1, 11, 1) for _ in range(at_once)], 0)
+            requests = [Request(None, command_of(rng), 1, 1, 11, 1, replica_read=replica_read) for _ in range(at_once)]
+            load.sampler.offer(requests, 0)
         load.end_period(cpu)
     return load.report()
 
@@ -64,6 +65,12 @@ def test_the_cut_divides_the_requests_and_not_the_keys():
     assert key(450) < best(found).key < key(660)
     assert max(best(found).left, best(found).right) < 0.58
     assert min(cut.left for cut in load.cuts) < 0.2
+
+
+@pytest.mark.parametrize("replica_read", [False, True])
+def test_pd_hears_which_reads_the_followers_have_too(replica_read):
+    found = report(lambda _: TxnRead(KvGet(key(1), 1)), replica_read=replica_read)
+    assert found.regions[0].replica_read_share == replica_read
 
 
 def test_keys_of_transactions_are_cut_in_their_encoded_form():

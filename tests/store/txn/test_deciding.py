@@ -91,14 +91,6 @@ def test_a_split_refuses_what_was_sent_for_the_whole_region_and_keeps_the_locks(
     assert isinstance(rig.call(rig.await_leader(left.id), left, TxnRead(KvGet(OTHER, commit_ts))), KeyNotInRegion)
 
 
-def test_followers_refuse_reads_of_transactions() -> None:
-    """They could not tell the leader at which timestamp they read (read_times.py)."""
-    rig = Rig()
-    follower = next(node for node in rig.live() if node is not rig.leader)
-    answer = rig.call(follower, rig.region, TxnRead(KvGet(KEY, rig.take_ts())), replica_read=True)
-    assert isinstance(answer, NotLeader)
-
-
 def test_the_leader_takes_a_replica_read_that_is_addressed_to_a_follower() -> None:
     rig = Rig()
     follower = next(node for node in rig.live() if node is not rig.leader)

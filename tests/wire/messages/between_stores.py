@@ -18,7 +18,7 @@ from flaredb.wire.peers.frames import decode_envelopes
 from flaredb.wire.peers.messages import DeadlockFound, ExtraMessage, ReplicaNotice
 from flaredb.wire.peers.peer_stream import FRAME_HEAD_BYTES, FrameKind, Hello, Identity, encode_control_frames
 from flaredb.wire.peers.snapshot_stream import SnapshotHead, SnapshotTotals
-from flaredb.wire.peers.tagged import decode_tagged
+from flaredb.wire.peers.tagged import TAGS, decode_tagged
 from flaredb.wire.records import dump_record, load_record
 
 from .finding import messages
@@ -27,10 +27,9 @@ from .samples import changed, records_in
 
 
 def _to_peer(message):
-    """A tagged message follows an empty batch of envelopes."""
-    frames, empty = (encode_control_frames(some, takes_tagged=True) for some in ([message], []))
-    if frames.startswith(empty):
-        return decode_tagged(frames[len(empty) + FRAME_HEAD_BYTES :])
+    frames = encode_control_frames([message], takes_tagged=True)
+    if type(message) in TAGS:
+        return decode_tagged(frames[FRAME_HEAD_BYTES:])
     [arrived] = decode_envelopes(frames[FRAME_HEAD_BYTES:])
     return arrived.expanded() if type(arrived) is Flat else arrived
 

@@ -31,7 +31,7 @@ NOT_MESSAGES = {
     ),
     **because(
         "what a receiver makes of a message that has a route",
-        "model.commands.LongWrite Request TxnDelete",
+        "model.commands.LongWrite ReadIndex Request TxnDelete",
         "model.features.Release",
         "wire.pd_orders.UnknownOrder",
         "wire.requests.Immediate",

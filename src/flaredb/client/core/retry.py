@@ -116,8 +116,11 @@ class Core:
         now_ms: Callable[[], int],
         rng: random.Random,
         on_drop_store: Callable[[int], None] = lambda _store_id: None,
+        ask_any_replica: Callable[[Core, AskStore], Plan[Any]] | None = None,
     ) -> None:
         self.options = options
+        self.ask_any_replica = ask_any_replica
+        """With ``replica_read``: makes the first attempt of each request (txn/reads/replica_reads.py)."""
         self.cache = RegionCache()
         self.cluster_id = 0
         """0 until PD has answered, and where there are no servers."""
@@ -174,7 +177,7 @@ class Core:
         Errors: ClientError; Moved if the region does not fit any more; AnswerTooLarge, for reads of several rows only.
         """
         cache = self.cache
-        try_ms = self.options.read_try_ms
+        try_ms, ask_any_replica = self.options.read_try_ms, self.ask_any_replica
         try:
             while True:
                 now_ms = self.now_ms()
@@ -192,11 +195,11 @@ class Core:
                 is_write = type(command) is Write
                 is_limited = history is not None and history.limited_until_ms != 0
                 is_once, this_try_ms = is_write and not idempotent, 0 if is_write or patient or is_limited else try_ms
-                outcome = yield self.ask_store(
-                    command, route, deadline_ms, is_once, 0, is_limited, this_try_ms, extended
-                )
+                step = self.ask_store(command, route, deadline_ms, is_once, 0, is_limited, this_try_ms, extended)
+                outcome = (yield step) if ask_any_replica is None else (yield from ask_any_replica(self, step))
                 if type(outcome) not in FAILURES:
                     return outcome  # type: ignore[no-any-return]
+                ask_any_replica = None
                 if type(outcome) is ResponseLost:
                     try_ms *= 2  # the store may be slow rather than gone: do not add requests to those that it has
                 if not is_write and isinstance(outcome, Refusal) and outcome.cause is Cause.RAFT_ENTRY_TOO_LARGE:

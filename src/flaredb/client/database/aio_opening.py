@@ -30,6 +30,7 @@ class OpenOptions(TypedDict, total=False):
     ca: str | None
     cert: str | None
     key: str | None
+    replica_read: bool
 
 
 @overload
@@ -54,6 +55,7 @@ def open(
     ca: str | None = None,
     cert: str | None = None,
     key: str | None = None,
+    replica_read: bool = False,
 ) -> Database | TypedDatabase[Any, Any]:
     """Open the database at ``location``. Use it in a ``with`` block, or close it.
 
@@ -66,17 +68,27 @@ def open(
     FLAREDB_CERT and FLAREDB_KEY. ``options``: all other options. ``codec``: "utf-8", "json", "msgpack" or a
     flaredb.codecs.Codec, for text and objects instead of bytes; the result is then a TypedDatabase.
 
+    ``replica_read``: spread reads over all healthy replicas of their regions, for keys that are read more often than
+    one store can serve. They stay linearizable, but a follower must first ask its leader, so each takes longer.
+
     Errors: ConfigError, ValueError; ConnectionError if the servers of a directory cannot be started.
     """
     # The imports are here so that the servers of a directory can be launched before the client is loaded.
+    named = OpenOptions(isolation=isolation, timeout=timeout, options=options, ca=ca, cert=cert, key=key)
     if codec is not None:
         from flaredb.codecs import codec_of  # most programs store bytes
 
-        known = codec_of(codec)
-        db = open(location, isolation=isolation, timeout=timeout, options=options, ca=ca, cert=cert, key=key)
+        known, named["replica_read"] = codec_of(codec), replica_read
+        db = open(location, **named)
         from flaredb.client.aio_typed import TypedDatabase
 
         return TypedDatabase(db, known)
+    if replica_read:
+        db = open(location, **named)
+        from flaredb.client.core.txn.reads import replica_reads
+
+        replica_reads.turn_on(db._client._core)
+        return db
     path = path_of(location, options)
     if path is None:
         from flaredb.client.aio_client import Client

@@ -200,7 +200,8 @@ class RegionLoads:
         if cpu is not None:
             for region in cpu.regions:
                 leading = cpu.work_of(region.load)
-                load = LoadRecord(leading, FOLLOWER_SHARE * leading * region.write_share)
+                following = FOLLOWER_SHARE * leading * region.write_share + leading * region.replica_read_share
+                load = LoadRecord(leading, following)
                 self._reported.pop(region.region_id, None)
                 self._reported[region.region_id] = load, self._now_ms, region.load / cpu.core
                 self._renew(region.region_id, load)

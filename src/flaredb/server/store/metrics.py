@@ -61,13 +61,13 @@ def store_metrics(
     return [
         counter(
             "flaredb_region_keys_total",
-            "Keys read and written in the regions that this store leads",
+            "Keys that this store has read, and written in the regions that it leads",
             counters.keys_moved,
             "direction",
         ),
         counter(
             "flaredb_region_bytes_total",
-            "Bytes read and written in the regions that this store leads",
+            "Bytes that this store has read, and written in the regions that it leads",
             counters.bytes_moved,
             "direction",
         ),

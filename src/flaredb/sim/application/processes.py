@@ -123,11 +123,11 @@ class Application:
     def _boot(self, process: Process, work: Callable[[str, Connection], Awaitable[None]]) -> asyncio.Task[None]:
         addresses, timeout_s = ",".join(self._cluster.pd.addresses), self._workload.operation_ms / 1000
         process.boot()
-        loop = process.loop
+        loop, replica_read = process.loop, self._cluster.options.replica_reads
 
         async def main() -> None:
             try:
-                async with aio.open(f"flaredb://{addresses}", timeout=timeout_s) as db:
+                async with aio.open(f"flaredb://{addresses}", timeout=timeout_s, replica_read=replica_read) as db:
                     on = Connection(db, aio.Client(addresses, timeout=timeout_s))
                     try:
                         await self._insist(process.name, _connect, on)

@@ -138,6 +138,8 @@ def _feature_of_entry(data: bytes) -> Feature:
 
 def _feature_of_call(request: Request, result: object) -> Feature:
     command = request.command.command if isinstance(request.command, TxnRead | TxnWrite) else None
+    if command is not None and request.replica_read:
+        return Feature.FOLLOWER_READS
     if isinstance(command, KvGet) and command.version == MAX_TS and command.isolation is Isolation.RC_CHECK_TS:
         return Feature.SINGLE_GETS
     if isinstance(command, ConditionalWrite) and getattr(result, "one_pc_commit_ts", None):

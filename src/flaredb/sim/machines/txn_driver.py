@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from flaredb.client.core.steps import AskStore, AskTimestamp, KeepVersions
+from flaredb.client.core.txn.reads import replica_reads
 from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.plan_driver import PlanRun
 from flaredb.sim.machines.client import Driver, Relay
@@ -50,6 +51,12 @@ class TxnDriver(Driver):
             self.transactional()
         switch_client(core, cluster.options.optimisations)
         self._steps_left = NEVER
+
+    def with_drawn_replica_reads(self) -> TxnDriver:
+        """Let the client read from all replicas, if the seed has that option."""
+        if self._cluster.options.replica_reads:
+            replica_reads.turn_on(self.core)
+        return self
 
     @property
     def steps_left(self) -> int:

@@ -81,7 +81,7 @@ class DatabaseClients:
         workload = self._cluster.options.workload
         options = ClientOptions(timeout_ms=workload.operation_ms, read_try_ms=workload.read_try_ms)
         core = TxnCore(Core(options, lambda: self._world.now_us // MS, self._rng))
-        return core, TxnDriver(self._cluster, name, core)
+        return core, TxnDriver(self._cluster, name, core).with_drawn_replica_reads()
 
     def _think(self, name: str, client: tuple[TxnCore, TxnDriver] | None) -> None:
         pause_us = int(self._rng.expovariate(1 / (self._cluster.options.workload.think_ms * MS)))

@@ -150,7 +150,7 @@ class RangeClients:
         options = ClientOptions(timeout_ms=workload.operation_ms, read_try_ms=workload.read_try_ms)
         core = TxnCore(Core(options, lambda: self._world.now_us // MS, self._rng))
         core.small_range_keys = self._rng.choice((0, 0, 0, 2))
-        return core, TxnDriver(self._cluster, name, core)
+        return core, TxnDriver(self._cluster, name, core).with_drawn_replica_reads()
 
     def _think(self, name: str, client: tuple[TxnCore, TxnDriver] | None) -> None:
         mean_us = min(self._cluster.options.workload.think_ms, THINK_MS_MAX) * MS

@@ -62,7 +62,7 @@ class _Period(NamedTuple):
     samples: list[Sample]
     stride: int
     read_bytes: dict[RegionId, int]
-    """By leaders. A request does not say how large its answer will be."""
+    """A request does not say how large its answer will be."""
 
     work: float
     """Of all requests, these bytes, and the rows that followers have written."""
@@ -87,7 +87,7 @@ class LoadWindow:
         self._periods: deque[_Period] = deque(maxlen=PERIODS)
         self._read: dict[RegionId, int] = {}
         self._written: dict[RegionId, int] = {}
-        """Leaders' counts of bytes read and followers' of rows written, when the period began."""
+        """Counts of bytes read, and followers' counts of rows written, when the period began."""
         self._was_saturated = False
         self._told = CpuLoad(0.0, 0.0, 0.0, 0)
         """The load that PD knows, or is about to hear."""
@@ -107,7 +107,7 @@ class LoadWindow:
         self.is_busy = cpu.is_busy
         is_on = cpu.load >= REPORTED_LOAD_MIN * cpu.core
         peers = self._awake.items() if is_on else ()
-        read = {at: peer.stats.traffic.bytes_read for at, peer in peers if peer.is_leader}
+        read = {at: peer.stats.traffic.bytes_read for at, peer in peers}
         written = {at: peer.stats.traffic.keys_written for at, peer in peers if not peer.is_leader}
         followed_rows = sum(_growth(self._written, written).values())
         samples, stride = self.sampler.begin()
@@ -170,13 +170,16 @@ class LoadWindow:
         seconds = sum(period.seconds for period in self._periods)
         explained = min(cpu.load, total * WORK_SECONDS_MAX / seconds)
         regions = []
-        for region_id in sorted(work, key=work.__getitem__, reverse=True)[:REPORTED_MAX]:
-            peer, load = self._awake.get(region_id), explained * work[region_id] / total
-            if (cpu.is_busy or load >= REPORTED_LOAD_MIN * cpu.core) and peer is not None and peer.is_leader:
+        led = [at for at in work if self._led_version(at) is not None]
+        for region_id in sorted(led, key=work.__getitem__, reverse=True)[:REPORTED_MAX]:
+            peer, load = self._awake[region_id], explained * work[region_id] / total
+            if cpu.is_busy or load >= REPORTED_LOAD_MIN * cpu.core:
                 is_cut = cpu.is_busy and load >= CUT_SHARE_MIN * cpu.load
                 found = RegionLoad(region_id, peer.region.epoch.version, load, writes[region_id] / work[region_id])
                 secondary = _secondary_share(peer.region, samples[region_id])
                 found = replace(found, keys_per_s=keys[region_id] / seconds, secondary_share=secondary)
+                replica_reads = _replica_read_share(samples[region_id]) * (1 - found.write_share)
+                found = replace(found, replica_read_share=replica_reads)
                 if explained < cpu.load:
                     regions.append(replace(found, obstacle=Obstacle.UPKEEP))
                 else:
@@ -216,6 +219,12 @@ def _secondary_share(region: Region, samples: list[Sample]) -> float:
     commits = ((each.primary, each.work) for each in samples if each.primary is not None)
     work = sum(work for primary, work in commits if not primary or not region.contains(encode_key(primary)))
     return work and work / sum(each.work for each in samples)
+
+
+def _replica_read_share(samples: list[Sample]) -> float:
+    """Of the reads."""
+    work = sum(each.work for each in samples if each.is_replica_read)
+    return work and work / sum(each.work for each in samples if not each.is_write)
 
 
 def _with_cuts(found: RegionLoad, region: Region, samples: list[Sample], *, is_cut: bool) -> RegionLoad:

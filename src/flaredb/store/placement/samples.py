@@ -61,6 +61,8 @@ class Sample(NamedTuple):
     primary: bytes | None = None
     """The key that decides its commit, if that has two phases. Empty for a check of reads, which does not name it."""
 
+    is_replica_read: bool = False
+
 
 class Sampler:
     """Takes one of ``stride`` requests, on average. It takes none before the first call of ``begin``."""
@@ -144,4 +146,5 @@ def _sample_of(request: Request, rng: Random, *, is_alone: bool) -> Sample | Non
         counted, primary = rows, None if command.command.try_one_pc else command.command.primary[:KEY_SIZE_BYTES_MAX]
     elif isinstance(command, TxnRead) and isinstance(command.command, CheckReads):
         counted, primary = 0, b""
-    return Sample(request.region_id, low, key, high, work, spanning_work, is_write, is_txn, is_alone, counted, primary)
+    kinds, is_replica_read = (is_write, is_txn, is_alone), request.replica_read and is_txn and not is_write
+    return Sample(request.region_id, low, key, high, work, spanning_work, *kinds, counted, primary, is_replica_read)

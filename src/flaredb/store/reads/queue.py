@@ -6,6 +6,8 @@ from collections import deque
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import Request
+from flaredb.model.ids import RegionId
+from flaredb.wire.peers.messages import ReadIndexRequest, ReadIndexResponse
 
 
 @dataclass(slots=True)
@@ -17,6 +19,9 @@ class Round:
 
     started_ms: int
     requests: list[Request]
+    asked: ReadIndexRequest | None = None
+    """What a follower has sent in place of Raft's message (follower_reads.py)."""
+    repeats: int = 0
 
 
 @dataclass(slots=True)
@@ -41,6 +46,24 @@ class RoundNames:
         """Return a new name."""
         self._count += 1
         return self._start_id + self._count.to_bytes(8, "big")
+
+
+class ReadIndexes:
+    """The read indexes that followers here have not committed yet. A response can overtake its entries."""
+
+    __slots__ = ("by_region",)
+
+    def __init__(self) -> None:
+        self.by_region: dict[RegionId, ReadIndexResponse] = {}
+
+    def note(self, response: ReadIndexResponse) -> None:
+        """Keep a response in place of the region's earlier one."""
+        self.by_region[response.region_id] = response
+
+    def take(self) -> list[ReadIndexResponse]:
+        """Remove and return all."""
+        taken, self.by_region = self.by_region, {}
+        return list(taken.values())
 
 
 class ReadQueue:

@@ -13,10 +13,14 @@ still counts, however long the link is.
 
 from __future__ import annotations
 
+from collections import deque
+from collections.abc import Callable
+
 from flaredb.model.commands import Request
 from flaredb.raft import ReadState
 from flaredb.store.reads.queue import Round
 from flaredb.store.replicas.peer import Peer
+from flaredb.store.replication.outbox import Outbox
 
 
 def confirm_by_lease(peer: Peer) -> None:
@@ -47,16 +51,25 @@ def start_round(peer: Peer, now_ms: int) -> bool:
     return True
 
 
-def repeat_lost_round(peer: Peer, now_ms: int, patience_ms: int) -> bool:
+def begin_own_round(peer: Peer, begun: Round) -> None:
+    """Start a round that does not go through Raft (follower_reads.py). Pre: it has the first of the waiting reads."""
+    peer.reads.round = begun
+    del peer.reads.waiting[: len(begun.requests)]
+
+
+def repeat_lost_round(peer: Peer, now_ms: int, patience_ms: int, outbox: Outbox) -> bool:
     """Repeat a round that got no answer for ``patience_ms``, or end it if no read is left. True if it did either."""
     current = peer.reads.round
-    if current is None or now_ms - current.started_ms < patience_ms * len(current.names):
+    if current is None or now_ms - current.started_ms < patience_ms * (current.repeats + 1):
         return False
-    if current.requests:
+    current.repeats += 1
+    if not current.requests:
+        peer.reads.round = None
+    elif current.asked is not None:
+        outbox.put(current.asked)
+    else:
         current.names.append(peer.parts.round_names.next())
         peer.node.read_index(current.names[-1])
-    else:
-        peer.reads.round = None
     return True
 
 
@@ -65,11 +78,22 @@ def on_read_states(peer: Peer, read_states: list[ReadState]) -> None:
     reads = peer.reads
     for state in read_states:
         if reads.round is not None and state.request_ctx in reads.round.names:
-            reads.counts.by_round += len(reads.round.requests)
-            # Reads by lease that came after the round began may have been confirmed before it, at a later index.
-            index = max(state.index, reads.confirmed[-1][0]) if reads.confirmed else state.index
-            reads.confirmed.append((index, reads.round.requests))
-            reads.round = None
+            confirm(peer, state.index, end_round(peer))
+
+
+def confirm(peer: Peer, index: int, requests: list[Request]) -> None:
+    """Let the reads of a round run once the index is applied."""
+    reads = peer.reads
+    reads.counts.by_round += len(requests)
+    # Reads by lease that came after the round began may have been confirmed before it, at a later index.
+    reads.confirmed.append((max(index, reads.confirmed[-1][0]) if reads.confirmed else index, requests))
+
+
+def end_round(peer: Peer) -> list[Request]:
+    """End the round that is under way, and return its reads."""
+    ended, peer.reads.round = peer.reads.round, None
+    assert ended is not None
+    return ended.requests
 
 
 def take_runnable(peer: Peer) -> list[Request]:
@@ -79,6 +103,18 @@ def take_runnable(peer: Peer) -> list[Request]:
     while confirmed and confirmed[0][0] <= peer.applied_index:
         runnable += confirmed.popleft()[1]
     return runnable
+
+
+def take_unapplied(peer: Peer, is_due: Callable[[Request], bool]) -> list[Request]:
+    """Remove and return those of the confirmed reads that are due, and whose index is not applied."""
+    taken: list[Request] = []
+    for index, requests in peer.reads.confirmed:
+        if (index > peer.applied_index or peer.install is not None) and any(map(is_due, requests)):
+            taken += filter(is_due, requests)
+            requests[:] = [request for request in requests if not is_due(request)]
+    if taken:
+        peer.reads.confirmed = deque(each for each in peer.reads.confirmed if each[1])
+    return taken
 
 
 def await_entry(peer: Peer, index: int, request: Request) -> None:

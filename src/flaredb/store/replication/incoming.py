@@ -19,6 +19,8 @@ from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.hibernation.sleep import accept_hibernate, is_known_to, on_accepted, on_awake, respond, wake
 from flaredb.store.hibernation.store_beats import take_store_beat
 from flaredb.store.messages import SnapshotReceived, SnapshotSent
+from flaredb.store.reads.follower_reads import on_read_index_response
+from flaredb.store.reads.read_index import on_read_index_request
 from flaredb.store.replicas.lifecycle import empty_region, empty_replica, merged_into, read_tombstone
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.replicas.removal import (
@@ -50,6 +52,8 @@ from flaredb.wire.peers.messages import (
     PeerMessage,
     PieceSizes,
     ProbeHop,
+    ReadIndexRequest,
+    ReadIndexResponse,
     StoreHeartbeat,
     SuspectedStores,
     TombstoneNotice,
@@ -79,6 +83,8 @@ HANDLERS: dict[type[ExtraMessage], Callable[[StoreState, Any], None]] = {
     TombstoneNotice: on_tombstone,
     MergeNotice: on_merged,
     FillingNotice: on_notice,
+    ReadIndexRequest: on_read_index_request,
+    ReadIndexResponse: on_read_index_response,
     PieceSizes: lambda _store, _sizes: None,
 }
 

@@ -3,6 +3,9 @@
 A read tells by its own timestamp what has expired. One at MAX_TS has none, and goes by the largest that the store has
 seen, so what any reader has found expired stays so. That can be old: if a value may have expired by now, the store asks
 PD and reads again. Clocks only decide whether to ask.
+
+A follower goes by the timestamp of its leader. By a later one of its own, it could find a value expired whose life a
+commit below that timestamp has extended meanwhile.
 """
 
 from __future__ import annotations
@@ -28,7 +31,12 @@ class Expiring:
 
     def set_present(self, read: TxnRead) -> None:
         """Give a read at MAX_TS, which runs now, the time by which it judges."""
-        read.command.present_ts = self._times.max_ts  # type: ignore[union-attr]
+        read.command.present_ts = read.leader_ts or self._times.max_ts  # type: ignore[union-attr]
+        if not read.leader_ts:
+            self.note_pd_time(read)
+
+    def note_pd_time(self, read: TxnRead) -> None:
+        """Note that the read will judge by this store's present ``max_ts``, or by a higher one."""
         if read.awaits_question and self._pd_time.answered(read.awaits_question):
             read.awaits_question = _ANSWERED
 
@@ -40,5 +48,7 @@ class Expiring:
 
     def ask(self, read: TxnRead) -> int:
         """The number of a request to PD that is sent after the read arrived."""
-        read.awaits_question = read.awaits_question or self._pd_time.request()
+        read.leader_ts = 0
+        if self._pd_time.answered(read.awaits_question):  # it has none, or a follower's round began before the answer
+            read.awaits_question = self._pd_time.request()
         return read.awaits_question

@@ -13,7 +13,7 @@ from flaredb.model.errors import StaleCommand
 from flaredb.store.admission import admit, await_clock, await_region
 from flaredb.store.expiry.timekeeping import depends_on_time
 from flaredb.store.ranges.merging import continue_merges
-from flaredb.store.reads import rounds
+from flaredb.store.reads import follower_reads, rounds
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
 from flaredb.store.txn.deciding import can_decide, decide_txns
@@ -51,7 +51,7 @@ def propose(store: StoreState) -> None:
         if peer.reads.waiting:
             peer.reads.want_lease(store.now_ms + store.config.lease_kept_ms)
             rounds.confirm_by_lease(peer)
-            rounds.start_round(peer, store.now_ms)
+            follower_reads.start_round(store, peer)
         elif saves_beats and peer.last_index > last_index and store.now_ms >= peer.reads.lease_wanted_until_ms:
             peer.node.postpone_heartbeat()
 

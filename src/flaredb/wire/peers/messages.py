@@ -175,3 +175,40 @@ class PieceSizes(ReplicaNotice, kw_only=True):
     split_keys: list[bytes]
     sizes: list[tuple[int, int]]
     """The bytes and keys of each piece."""
+
+
+# ------------------------------------------------ about a follower's reads (store/reads/follower_reads.py)
+
+
+class ReadIndexResponse(ExtraMessage):
+    """The reads of a round may run once ``index`` is applied."""
+
+    region_id: RegionId
+    name: bytes
+    index: int
+    """0: the leader refuses."""
+    term: int
+    """Of the entry at ``index``, which is committed."""
+    max_ts: int
+    """Reads without a timestamp tell by this one what has expired. Commits behind ``index`` have higher ones."""
+    refused_keys: list[bytes]
+    """The leader has not noted the single gets of these keys, so they must take a timestamp."""
+
+
+class ReadIndexRequest(ExtraMessage):
+    """Asks the leader to note a round of reads, and for the index at which they may run."""
+
+    region_id: RegionId
+    to_peer: PeerId
+    version: int
+    """Of the region's range, as the follower has it."""
+    name: bytes
+    max_ts: int
+    """No read has a higher timestamp. The follower has verified that PD has issued it."""
+    keys: list[bytes]
+    """Of the single gets, which have no timestamp."""
+
+    def response(self, index: int = 0, term: int = 0, max_ts: int = 0, keys: Iterable[bytes] = ()) -> ReadIndexResponse:
+        """The response; without arguments, a refusal."""
+        addresses = self.to_store, self.from_store, self.region_id
+        return ReadIndexResponse(*addresses, self.name, index, term, max_ts, list(keys))

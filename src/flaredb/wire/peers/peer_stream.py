@@ -201,7 +201,8 @@ def encode_control_frames(messages: Sequence[PeerMessage], *, takes_tagged: bool
     """A batch of envelopes, then a frame for each tagged message. An older store gets none, since it would close."""
     if TAGS.keys().isdisjoint(map(type, messages)):
         return encode_envelopes_frame(messages)
-    frames = encode_envelopes_frame([each for each in messages if type(each) not in TAGS])
+    untagged = [each for each in messages if type(each) not in TAGS]
+    frames = encode_envelopes_frame(untagged) if untagged else bytearray()
     for each in messages:
         if takes_tagged and isinstance(each, ExtraMessage) and type(each) in TAGS:
             frames += encode_frame(FrameKind.TAGGED, encode_tagged(each))

@@ -8,9 +8,9 @@ from __future__ import annotations
 import msgspec
 
 from flaredb.wire.peers.frames import FrameError
-from flaredb.wire.peers.messages import ExtraMessage
+from flaredb.wire.peers.messages import ExtraMessage, ReadIndexRequest, ReadIndexResponse
 
-TAGS: dict[type[ExtraMessage], int] = {}
+TAGS: dict[type[ExtraMessage], int] = {ReadIndexRequest: 1, ReadIndexResponse: 2}
 """The tag of each message that untagged.py does not have. A released tag never gets another meaning."""
 
 _TAG_BYTES = 2

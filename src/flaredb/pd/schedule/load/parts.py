@@ -28,6 +28,9 @@ LEFT_OVER_WORK = 0.25
 """A store with less work, apart from its steps, is busy only with a few callers. A load that was worth a split keeps
 more on each of three stores."""
 
+READ_ONLY_WRITES_MAX = 0.1
+"""With no larger share of writes, a hot key counts as one that is only read."""
+
 _OBSTACLES = {
     Obstacle.NONE: "it has too small a share of its store's load",
     Obstacle.SERIAL: "its requests come one after the other, so a second core would not speed them up",
@@ -130,6 +133,7 @@ def loaded_regions(view: View, usages: Usages) -> list[LoadedRegion]:
     """The regions in the stores' reports that still have that leader and range, each as one part."""
     regions = []
     followed: Work = defaultdict(float)
+    read: Work = defaultdict(float)
     for store_id, cpu in usages.cpus.items():
         for load in cpu.regions:
             record = view.regions.by_id(load.region_id)
@@ -142,9 +146,10 @@ def loaded_regions(view: View, usages: Usages) -> list[LoadedRegion]:
                 regions.append(LoadedRegion(record, load, place_of(record), leading, leading * load.write_share))
                 for at in regions[-1].place.followers:
                     followed[at] += regions[-1].following
-    # What a store does not spend on the regions that it leads, it spends on the writes that it follows.
+                    read[at] += load.load * load.replica_read_share
+    # What a store spends neither on the regions that it leads nor on replica reads goes to the writes that it follows.
     shares = {
-        at: max(cpu.load - sum(each.load for each in cpu.regions), 0.0) * usages.counted[at] / followed[at]
+        at: max(cpu.load - sum(each.load for each in cpu.regions) - read[at], 0.0) * usages.counted[at] / followed[at]
         for at, cpu in usages.cpus.items()
         if followed[at]
     }
@@ -156,6 +161,7 @@ def loaded_regions(view: View, usages: Usages) -> list[LoadedRegion]:
         region.batch_factor = 1 + batch_cost * region.load.write_share * (region.following / writes) ** 2
         measured = [min(shares[at], FOLLOWER_SHARE) for at in region.place.followers if at in shares]
         region.following *= sum(measured) / len(measured) if measured else FOLLOWER_SHARE
+        region.following += region.leading * region.load.replica_read_share
         region.parts = [Part(region, region.record.region.start_key, 0.0, 1.0, region.place)]
     return regions
 
@@ -193,6 +199,15 @@ def move_refusal(view: View, region: LoadedRegion) -> str:
     return "" if is_ready(view, region.record) else "its replicas are being changed, lag or are down"
 
 
+def _obstacle(load: RegionLoad) -> str:
+    text = _OBSTACLES[load.obstacle]
+    if load.obstacle is not Obstacle.ONE_KEY or load.write_share > READ_ONLY_WRITES_MAX:
+        return text
+    if load.replica_read_share > 0.5:
+        return f"{text}, which all its replicas serve already"
+    return f"{text}, and only read it: with flaredb.open(..., replica_read=True), its followers serve them too"
+
+
 def worthwhile_cuts(view: View, region: LoadedRegion, gain: float) -> tuple[list[Cut], str]:
     """The cuts that cost less than the ``gain`` of an even spread, or why there is none."""
     store, bounds = view.store(region.place.leader), region.record.region
@@ -201,7 +216,7 @@ def worthwhile_cuts(view: View, region: LoadedRegion, gain: float) -> tuple[list
     points = set(filter(bounds.contains, view.split_points(cut.key for cut in region.load.cuts))) - {bounds.start_key}
     cuts = [cut for cut in region.load.cuts if cut.key in points]
     if not cuts:
-        return [], _OBSTACLES[region.load.obstacle]
+        return [], _obstacle(region.load)
     # A cut near an end adds little, but only because little leaves with it. The middle shows what a spread costs.
     middle = min(cuts, key=lambda cut: max(cut.left, cut.right) if cut.added < 0.1 else 1 + abs(cut.below - 0.5))
     step_share = store.stats.cpu.step_share if store.stats.cpu else 0.0

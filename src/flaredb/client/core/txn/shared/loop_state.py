@@ -14,6 +14,7 @@ from flaredb.client.core.txn.shared.local_latches import LocalLatches
 from flaredb.client.core.txn.shared.outcomes import Outcomes
 from flaredb.client.core.txn.shared.overload import LongQueues, StoreBacklog
 from flaredb.client.core.txn.shared.read_credit import ReadCredit
+from flaredb.client.core.txn.shared.replica_health import ReplicaHealth
 from flaredb.client.core.txn.state.transaction import Phase, TxnState
 from flaredb.model.timestamps import NO_OFFSET, Offset
 
@@ -78,6 +79,7 @@ class LoopState:
         self.outcomes = Outcomes()
         self.leases = ReadLeases()
         self.read_credit = ReadCredit()
+        self.replica_health = ReplicaHealth()
         self.keeper = Keeper()
         self.under_way = UnderWay()
         self.long_queues = LongQueues()

@@ -50,7 +50,7 @@ class TxnCore(Core):
 
     def __init__(self, core: Core) -> None:
         """``core`` is the same client's core for raw calls."""
-        super().__init__(core.options, core.now_ms, core.rng, lambda store_id: core.on_drop_store(store_id))
+        super().__init__(core.options, core.now_ms, core.rng, lambda at: core.on_drop_store(at), core.ask_any_replica)
         self._client = core
         self.features = ServerFeatures()
         self.overload = Overload()
