@@ -1,11 +1,12 @@
 """``flaredb status`` exits with 0 only if the next machine may be stopped, and raises no false alarm."""
 
+import time
 from types import SimpleNamespace
 
 import pytest
 
 from flaredb.cli.status.command import assess
-from flaredb.status import gather, store_pages
+from flaredb.status import older_servers, store_pages
 from flaredb.status.facts import PdMemberFacts
 from flaredb.status.store_pages import Page
 from flaredb.status.verdict import Level, advice, judge
@@ -28,6 +29,8 @@ from tests.status.test_gather import CannedPd, a_store
         ("abc", "abc", True, True),
         ("xyz", "aaa", True, False),
         ("abc", "aab", True, False),
+        ("aaa", "aa", True, True),
+        ("aab", "ab", True, True),
         ("abc", "aaa", True, False),
     ],
 )
@@ -43,7 +46,7 @@ def test_a_cluster_with_enough_machines_must_need_none(hosts, members, spreads, 
 @pytest.mark.parametrize(
     ("silent", "has_stopped"), [("", False), ("p2:1", True), ("p2:1", False), ("h2:1", True), ("h2:1", False)]
 )
-def test_pd_decides_whether_a_silent_process_has_stopped_or_is_out_of_reach(monkeypatch, silent, has_stopped):
+def test_an_older_pd_decides_whether_a_silent_process_has_stopped_or_is_out_of_reach(monkeypatch, silent, has_stopped):
     stores = [a_store(n, f"h{n}:1").raw for n in (1, 2, 3)]
     for each in stores:
         each["status"]["region_count"] = 1
@@ -67,7 +70,7 @@ def test_pd_decides_whether_a_silent_process_has_stopped_or_is_out_of_reach(monk
         elif has_stopped:
             stores[1]["store"]["state_name"] = "Disconnected"
 
-    monkeypatch.setattr(gather, "time", SimpleNamespace(sleep=let_pd_notice, monotonic=lambda: 0))
+    monkeypatch.setattr(older_servers, "time", SimpleNamespace(sleep=let_pd_notice, monotonic=time.monotonic))
     monkeypatch.setattr(store_pages, "ask_store", lambda at, *_: Page("[9]", answered=at != silent))
     assert assess(SimpleNamespace(pd=CannedPd(pages)))[1].level == has_stopped
     assert len(waits) == bool(silent)

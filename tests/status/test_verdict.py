@@ -441,10 +441,10 @@ def test_words(case: str, text: str, expected: str) -> None:
 @pytest.mark.parametrize(
     ("health", "level", "sentence"),
     [
-        ((True,), Level.HEALTHY, ""),
+        ((True,), Level.HEALTHY, "PD survives no failure: it has a single member; 3 would survive one."),
         (
             (True, True),
-            Level.HEALTHY,
+            Level.DEGRADED,
             "PD survives no failure: 2 of its 2 members are needed; 3 members would survive one.",
         ),
         ((True, True, True), Level.HEALTHY, "PD survives the failure of any 1 member: 2 of its 3 members are needed."),

@@ -137,6 +137,9 @@ class StoreHealth:
     repeated_exits: int = 0
     """How often in a row its process has ended without being told to, if that may go on."""
 
+    is_behind: bool = False
+    """One of its voters has not caught up with its leader, so it is not ready."""
+
 
 NO_SPLITS = 1 << 62
 

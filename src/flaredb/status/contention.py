@@ -10,9 +10,9 @@ from flaredb.model.contention import KEY_BYTES_MAX, KeyContention, ranked
 from flaredb.model.holds import LOCKS, Cause, Hold, name_of_txn
 from flaredb.model.notation import readable_key
 from flaredb.status.clients import printable
-from flaredb.status.gather import list_stores, status_addresses
+from flaredb.status.gather import list_stores
 from flaredb.status.pd_http import Pd
-from flaredb.status.store_pages import Page, ask_stores
+from flaredb.status.store_pages import Page, ask_stores, status_addresses
 
 SHOWN_MAX = 20
 

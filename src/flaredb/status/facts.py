@@ -10,11 +10,14 @@ from flaredb.model.holds import Hold
 
 
 class Reach(StrEnum):
-    """Result of asking a store directly."""
+    """Whether a store runs right now, by PD's roll call or else by asking it from here."""
 
     ANSWERS = "answers"
     GONE = "gone"
-    """Nothing listens at its address, and this machine would be able to reach it."""
+    """Nothing listens at its address, and the caller would be able to reach it."""
+
+    SILENT = "silent"
+    """It responds neither to PD nor to the stores that share regions with it."""
 
     UNKNOWN = "unknown"
     """It was not asked, or it may just not be reachable from here."""
@@ -94,6 +97,9 @@ class RegionFacts:
     pending: frozenset[int] = frozenset()
     """Replicas that lag."""
 
+    behind: frozenset[int] = frozenset()
+    """Replicas that have not caught up, by the roll call. They keep their stores from being ready."""
+
 
 @dataclass(frozen=True, slots=True)
 class Move:
@@ -130,6 +136,16 @@ class PdMemberFacts:
 
     address_host: str = ""
     is_full: bool = False
+    unheard: frozenset[str] = frozenset()
+    """The names of the members that it does not hear."""
+
+    is_weak: bool = False
+    """It is not ready, or not fully connected; set by promise.weakened."""
+
+    @property
+    def is_sound(self) -> bool:
+        """True if it can stand in for a member that fails."""
+        return self.is_well and not self.is_slow and not self.is_weak
 
 
 @dataclass(frozen=True, slots=True)
@@ -181,13 +197,17 @@ class WrongClock:
 
 @dataclass(frozen=True, slots=True)
 class Unready:
-    """A store or a member of PD that runs, but fails its own /ready, or does not answer at an advertised address."""
+    """A store or a member of PD that is not ready, or does not answer at an advertised address."""
 
     store_id: int = 0
     member: str = ""
     setting: str = ""
     address: str = ""
-    """The address that does not answer, and the setting that advertises it; both "" if /ready fails."""
+    """The address that does not answer, and the setting that advertises it; both "" if it is not ready."""
+
+    tried_by: str = ""
+    reason: str = ""
+    """The server for which the address has failed, and how; both "" if it was tried from here."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -245,3 +265,11 @@ class ClusterFacts:
 
     damage: tuple[Damage, ...] = ()
     unready: tuple[Unready, ...] = ()
+    has_roll_call: bool = False
+    """PD has checked the servers' addresses. A PD before 0.10 does not."""
+
+    unchecked_stores: tuple[int, ...] = ()
+    """Stores of which it is not known whether they are ready."""
+
+    untried_addresses: tuple[str, ...] = ()
+    """The client addresses that are out of this machine's reach. They do not change the verdict."""

@@ -2,7 +2,7 @@
 
 A *domain* is a host (also called a machine) or a zone. It is *needed* if the sound voters outside it are no majority of
 a region or of PD. A region's voter is *sound* if it is neither down nor lagging, and its store is not among ``gone``,
-the stores that do not serve. A member of PD is sound if its leader has heard of it lately and it is not slow.
+the stores that do not serve. A member of PD is sound if its leader has heard of it lately, and it is not slow or weak.
 
 A process without a zone, in a cluster that has zones, may be in any of them. So it counts as lost with each.
 """
@@ -32,7 +32,7 @@ class Survival:
     """Those without which a region or PD cannot serve."""
 
     sentence: str = ""
-    """Empty where it goes without saying: without zones, and on a single host."""
+    """Empty where it goes without saying: without zones, and on a single host without replication."""
 
 
 def store_domain(store: StoreFacts, kind: str) -> str:
@@ -76,7 +76,7 @@ def voting_members(facts: ClusterFacts) -> list[PdMemberFacts]:
 
 def sound_members(members: Iterable[PdMemberFacts], stores: Collection[StoreFacts], kind: str) -> list[str]:
     """The domain of each member that can stand in for one that fails."""
-    return [member_domain(member, stores, kind) for member in members if member.is_well and not member.is_slow]
+    return [member_domain(member, stores, kind) for member in members if member.is_sound]
 
 
 def region_groups(
@@ -114,7 +114,8 @@ def survival(facts: ClusterFacts, gone: Collection[int], kind: str) -> Survival:
     of_pd = _needed(sound_pd, len(members), domains) if members else set()
     needed = tuple(sorted(of_pd | set(regions)))
     if kind == HOST_LABEL and len(domains) == 1:
-        return Survival(0, needed)
+        alone = f"Survives no host failure: everything runs on {named_domains(kind, domains, 'and')}."
+        return Survival(0, needed, alone if facts.replicas_wanted > 1 else "")
     parts = []
     if regions:
         ids = set().union(*regions.values())
@@ -131,12 +132,12 @@ def survival(facts: ClusterFacts, gone: Collection[int], kind: str) -> Survival:
 def needed_machines(facts: ClusterFacts, gone: Collection[int]) -> tuple[set[str], set[str]]:
     """The machines that regions need, and those that PD needs, although the cluster has enough to need none.
 
-    A PD of fewer than three members is left out, because nobody expects it to survive a failure. So is a member that is
-    known only by its address, if all stores have one address, as in a trial on one computer: the address then does not
-    say to which of the labelled machines the member belongs.
+    A PD of fewer than three members is left out, because no placement helps it. So is a member that is known only by
+    its address, if all stores have one address, as in a trial on one computer: the address then does not say to which
+    of the labelled machines the member belongs.
     """
     machines, members = _store_machines(facts), voting_members(facts)
-    if not failures_survived_at_best([*machines, *_pd_machines(facts).difference(machines)], facts.replicas_wanted):
+    if not _has_enough_machines(facts):
         return set(), set()
     groups = region_groups(facts, gone, HOST_LABEL)
     of_pd = sound_members(members, facts.stores, HOST_LABEL)
@@ -148,8 +149,21 @@ def needed_machines(facts: ClusterFacts, gone: Collection[int]) -> tuple[set[str
     )
 
 
+def lacks_third_member(facts: ClusterFacts) -> bool:
+    """True if PD has two members, although the cluster has the machines for three. One member is a choice."""
+    return len(voting_members(facts)) == 2 and _has_enough_machines(facts)
+
+
+def _has_enough_machines(facts: ClusterFacts) -> bool:
+    """True if some placement would survive the loss of any machine."""
+    machines = _store_machines(facts)
+    return failures_survived_at_best([*machines, *_pd_machines(facts).difference(machines)], facts.replicas_wanted) > 0
+
+
 def spreading_advice(facts: ClusterFacts) -> str:
     """What an operator must do for the cluster to need no single machine; "" if nothing, or if PD sees to it."""
+    if lacks_third_member(facts) and len(facts.pd_members) == 2:
+        return "add a third member of PD with flaredb pd --join"
     as_placed = replace(
         facts,
         regions=tuple({each.voters: RegionFacts(each.id, each.voters) for each in facts.regions}.values()),

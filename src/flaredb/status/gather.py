@@ -1,91 +1,127 @@
-"""Collects the facts for the verdict from PD's HTTP API and from the stores themselves."""
+"""Collects the facts for the verdict from PD's HTTP API."""
 
 from __future__ import annotations
 
 import math
 import time
-import types
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from datetime import datetime
-from typing import Any
+from functools import partial
+from typing import Any, TypeVar
 
-from flaredb.model.address import Address
 from flaredb.model.labels import HOST_LABEL, ZONE_LABEL, label_value
 from flaredb.model.notation import readable_key
 from flaredb.model.pd_errors import NO_LEADER
+from flaredb.status.attendance import Attendance, attendance_of
 from flaredb.status.damage import still_damaged
 from flaredb.status.facts import BackupFacts, ClusterFacts, Move, PdMemberFacts, Reach, RegionFacts, StoreFacts
+from flaredb.status.older_servers import ask_older_servers, let_pd_notice
 from flaredb.status.operator_line import ended_at_s, parse_operator, stalled_s
 from flaredb.status.pd_answers import (
     Member,
     Region,
+    RollCall,
     Store,
 )
-from flaredb.status.pd_http import API, Pd, PdRefused
-from flaredb.status.readiness import unready_servers
-from flaredb.status.store_pages import Page, ask_stores, region_ids_in, without_foreign_loopback
-from flaredb.status.verdict import Verdict, judge
+from flaredb.status.pd_http import Pd, PdRefused
+from flaredb.status.pd_members import missing
+from flaredb.status.promise import weaknesses
+from flaredb.status.store_pages import Page, ask_stores, status_addresses, without_foreign_loopback
+from flaredb.status.verdict import Verdict, gone_stores, judge
 
 HISTORY_S = 300
 JUST_STARTED_S = 60.0
 """Time after PD's start until missing reports mean something: leaders report at least once a minute."""
-
-NOTICE_S = 3.5
-"""Within this time PD learns that a store or member is silent, if their election timeouts are the default ones."""
 
 POLLS_MAX = 3
 POLL_AGAIN_S = 0.5
 NEVER_S = 1e9
 """The silence of a store that never sent a heartbeat."""
 
+_A = TypeVar("_A")
+_B = TypeVar("_B")
+
 
 def check_health(pd: Pd) -> tuple[ClusterFacts, Verdict]:
-    """The facts and the verdict of ``status``, ``doctor`` and the alert. Errors: PdUnreachable, PdRefused."""
+    """The facts and the verdict of ``status`` and ``doctor``. Errors: PdUnreachable, PdRefused."""
     began_s = time.monotonic()
-    verdict = judge(facts := gather(pd))
-    # A silent address may belong to a process that has just stopped.
-    if not verdict.level or (facts.unready and not judge(replace(facts, unready=())).level):
-        if (later := confirmed(pd, facts, began_s)) is not facts:
-            return later, judge(later)
-    return facts, verdict
+    facts, untried = _side_by_side(partial(gather, pd), partial(_out_of_reach, pd))
+    if not facts.has_roll_call:
+        facts = _confirmed(pd, facts, began_s)
+    failing = {*gone_stores(facts.stores), *missing(facts.pd_members)}
+    failing.update(each.member or each.store_id for each in facts.unready if each.setting)
+    facts = replace(facts, untried_addresses=tuple(sorted(untried[key] for key in untried.keys() - failing)))
+    return facts, judge(facts)
 
 
-def gather(pd: Pd) -> ClusterFacts:
-    """Ask PD and every store that is not a tombstone. Errors: PdUnreachable, PdRefused.
+def gather(pd: Pd, *, trusts_recent: bool = False) -> ClusterFacts:
+    """The facts, without what passes within a moment. ``trusts_recent``: see Pd.roll_call.
 
-    The stores are asked last, for the regions whose replicas are in order. PD only knows the leaders' reports, which
-    may be a minute old.
+    Sound replicas lag briefly after each election, split or move, so a replica counts only if it is weak in every look.
+    Errors: PdUnreachable, PdRefused.
     """
-    listed = list_stores(pd)
-    regions = list_regions(pd)
-    addresses = status_addresses(listed, pd.hosts)
-    pages = ask_stores(addresses, "/regions?sound", pd.tls)
-    held = held_regions(pages)
-    if not held:
-        pages = ask_stores(addresses, "/status", pd.tls)  # TiKV does not list its regions
-    facts = facts_of(pd, listed, reaches(listed, pages, pd.hosts), regions, held)
-    return _without_brief_lags(pd, facts, regions)
+    facts = _look(pd, trusts_recent)
+    for looks in range(1, POLLS_MAX):
+        gone = gone_stores(facts.stores)
+        if not weaknesses(facts, gone) and all(gone.issuperset(_weak_voters(region)) for region in facts.regions):
+            break
+        if looks > 1 and any(each.setting for each in facts.unready):  # each look may have to wait for that address
+            break
+        time.sleep(POLL_AGAIN_S)  # noqa: TID251  # between the polls of a bounded loop
+        facts = _lasting(facts, _look(pd, trusts_recent))
+    return facts
 
 
-def confirmed(pd: Pd, facts: ClusterFacts, began_s: float) -> ClusterFacts:
-    """The facts, once PD would know of any process that had stopped by ``began_s``, on the monotonic clock.
+def _look(pd: Pd, trusts_recent: bool) -> ClusterFacts:
+    regions, roll = _side_by_side(partial(list_regions, pd), partial(pd.roll_call, trusts_recent=trusts_recent))
+    return facts_of(pd, list_stores(pd), regions, roll)
 
-    One that does not answer here may have just stopped, or be behind a firewall. Only PD can tell, a little later.
-    """
+
+def _lasting(first: ClusterFacts, later: ClusterFacts) -> ClusterFacts:
+    """The later facts, in which a replica is sound that was seen to be so at first."""
+    unsure = {each.store_id for each in first.unready}.union(gone_stores(first.stores))
+    weak = {region.id: _weak_voters(region) if region.leader else {*region.voters} for region in first.regions}
+
+    def lasting(region: RegionFacts) -> RegionFacts:
+        if not (region.down or region.pending or region.behind):
+            return region
+        kept = unsure.union(weak.get(region.id, ()), region.learners)
+        return replace(region, down=region.down & kept, pending=region.pending & kept, behind=region.behind & kept)
+
+    return replace(later, regions=tuple(map(lasting, later.regions))) if first.regions else later
+
+
+def _weak_voters(region: RegionFacts) -> set[int]:
+    return {*region.down, *region.pending, *region.behind}.intersection((*region.voters, *region.voters_before))
+
+
+def _confirmed(pd: Pd, facts: ClusterFacts, began_s: float) -> ClusterFacts:
+    """The facts, once a PD without roll calls would know of any process that had stopped by ``began_s``."""
+    has_silent_stores = any(store.reach == Reach.UNKNOWN and store.regions for store in facts.stores)
+    if judge(replace(facts, unready=())).level or not let_pd_notice(pd, has_silent_stores, began_s):
+        return facts
     reach = {store.id: store.reach for store in facts.stores}
-    if all(store.reach != Reach.UNKNOWN for store in facts.stores if store.regions):
-        members = {member.id: member.address for member in pd.health()} if len(facts.pd_members) > 1 else {}
-        if all(page.answered for page in ask_stores(members, f"{API}/ping", pd.tls).values()):
-            return facts
-    time.sleep(max(0.0, began_s + NOTICE_S - time.monotonic()))  # noqa: TID251  # no event tells of silence
     stores = (store_of(item, reach, pd.now_s()) for item in sorted(list_stores(pd), key=lambda item: item.id))
     return replace(facts, stores=tuple(stores), pd_members=tuple(map(member_of, pd.health())))
 
 
-def held_regions(pages: Mapping[int, Page]) -> dict[int, frozenset[int]]:
-    """The regions whose replica is in order, by store: the stores' answers to /regions?sound."""
-    return {store_id: region_ids_in(page) for store_id, page in pages.items() if page.answered}
+def _out_of_reach(pd: Pd) -> dict[int | str, str]:
+    """The client addresses to which this machine cannot connect, by the store's id or the member's name."""
+    servers: list[tuple[int | str, str]] = [(store.id, store.address) for store in list_stores(pd) if store.release]
+    if servers:
+        servers += [(member.name, member.address) for member in pd.health() if member.address]
+    addresses = without_foreign_loopback(pd.hosts, {at: address for at, (_, address) in enumerate(servers)})
+    pages = ask_stores(addresses, "", pd.tls)
+    return {key: address for at, (key, address) in enumerate(servers) if not pages.get(at, Page()).answered}
+
+
+def _side_by_side(first: Callable[[], _A], second: Callable[[], _B]) -> tuple[_A, _B]:
+    calls: tuple[Callable[[], Any], ...] = first, second
+    with ThreadPoolExecutor(2, "flaredb-gather") as threads:
+        one, other = threads.map(lambda call: call(), calls)
+    return one, other
 
 
 def list_regions(pd: Pd) -> list[Region]:
@@ -96,24 +132,6 @@ def list_regions(pd: Pd) -> list[Region]:
             break
         time.sleep(POLL_AGAIN_S)  # noqa: TID251  # between the polls of a bounded loop
     return regions
-
-
-def _without_brief_lags(pd: Pd, facts: ClusterFacts, regions: Sequence[Region]) -> ClusterFacts:
-    """The facts of ``regions`` without the lags that end within a moment.
-
-    A new leader reports every replica as lagging until it has answered, so each transfer would look like a fault.
-    The wait comes after all other facts, because a move that ended between them would seem to have lost a replica.
-    """
-    if all(peer.role == "Learner" for region in regions for peer in region.pending):
-        return facts
-    time.sleep(POLL_AGAIN_S)  # noqa: TID251  # the leaders' next reports
-    later = {(each.id, each.version, each.conf_ver): each.pending for each in pd.regions() if each.leader_store_id}
-
-    def lasting(found: RegionFacts, region: Region) -> RegionFacts:
-        pending = later.get((region.id, region.version, region.conf_ver), region.pending)
-        return replace(found, pending=found.pending & {peer.store_id for peer in pending})
-
-    return replace(facts, regions=tuple(map(lasting, facts.regions, regions)))
 
 
 def unowned_keys(regions: Iterable[Region]) -> str:
@@ -146,35 +164,35 @@ def list_stores(pd: Pd) -> list[Store]:
 def facts_of(
     pd: Pd,
     listed: Sequence[Store],
-    reach: Mapping[int, Reach],
     regions: Sequence[Region],
-    held: Mapping[int, Collection[int]] = types.MappingProxyType({}),
+    roll: RollCall | None,
+    pages: Mapping[int, Page] | None = None,
 ) -> ClusterFacts:
-    """The facts, given what was already asked for.
-
-    ``listed`` and ``regions`` are PD's objects; ``held`` has the ids of the regions that each store says it holds.
-    """
+    """The facts, given what PD was already asked for. ``pages``: see ``ask_older_servers``."""
     if not _is_bootstrapped(pd):
         status = pd.bootstrap()
         return ClusterFacts(
             (), (), has_regions=False, waits_for=status.waits_for, foreign_cluster=status.foreign_cluster
         )
+    members = pd.health()
+    found = attendance_of(roll, listed, members)
     now_s = pd.now_s()
+    moves = tuple(filter(None, map(move_of, pd.operator_objects())))
+    if found.unasked_stores or found.unasked_members:
+        # While a region's replicas are changed, the list of regions and the stores may disagree.
+        moving = {move.region_id for move in moves}
+        ask_older_servers(pd, found, [region for region in regions if region.id not in moving], pages)
     clocks = pd.clocks()
     schedule, replication = pd.schedule(), pd.replication()
-    moves = tuple(filter(None, map(move_of, pd.operator_objects())))
-    # While a region's replicas are changed, PD and the stores may disagree.
-    moving = {move.region_id for move in moves}
     is_new = _age_s(pd, now_s) < JUST_STARTED_S
     ended = pd.operator_objects(int(now_s) - HISTORY_S)
     damage = pd.damage()
     # A damaged replica is not sound, but it still votes.
-    voting = {store_id: held[store_id] for store_id in held.keys() - still_damaged(damage)}
-    of_regions = tuple(region_of(item, {} if item.id in moving else voting) for item in regions)
-    members = pd.health()
+    down = _stores_by_region({key: found.lacking[key] for key in found.lacking.keys() - still_damaged(damage)})
+    behind = _stores_by_region(found.behind)
     return ClusterFacts(
-        stores=tuple(sorted((store_of(item, reach, now_s) for item in listed), key=lambda store: store.id)),
-        regions=of_regions,
+        stores=tuple(store_in(found, item, now_s) for item in sorted(listed, key=lambda item: item.id)),
+        regions=tuple(region_of(item, down.get(item.id, ()), behind.get(item.id, ())) for item in regions),
         moves=moves,
         has_just_started=is_new,
         unowned=unowned_keys(regions),
@@ -184,8 +202,8 @@ def facts_of(
         spreads_by_host=HOST_LABEL in (*replication.location_labels, replication.isolation_level),
         leader_zones=schedule.leader_zones,
         replace_after_s=schedule.replace_after_s,
-        pd_members=tuple(map(member_of, members)),
-        of_first_release=_of_first_release(pd, [store for store in listed if store.id in held]),
+        pd_members=tuple(member_of(member, found.unheard_members.get(member.id, ())) for member in members),
+        of_first_release=_of_first_release(pd, [store for store in listed if store.id in found.lacking]),
         holds=pd.holds(),  # first: it waits for the log of a directory that was closed
         backups=_backups(pd, now_s, clocks.time_s),
         wrong_clocks=clocks.wrong,
@@ -194,33 +212,25 @@ def facts_of(
         gc_holders=pd.gc_holders() if any(item.is_full or item.space for item in listed) else (),
         policy_conflicts=pd.policy_conflicts(),
         damage=damage,
-        unready=unready_servers(pd, listed, reach, of_regions, members),
+        unready=tuple(found.unready),
+        has_roll_call=found.has_roll_call,
+        unchecked_stores=tuple(found.unchecked_stores),
     )
 
 
-def status_addresses(listed: Iterable[Store], pd_hosts: Collection[str]) -> dict[int, str]:
-    """The stores' status addresses by id. Loopback addresses are left out if PD is on another machine."""
-    return without_foreign_loopback(pd_hosts, {item.id: item.status_address for item in listed if item.status_address})
-
-
-def reaches(listed: Iterable[Store], pages: Mapping[int, Page], pd_hosts: Collection[str]) -> dict[int, Reach]:
-    """Decide from the stores' answers which of them run.
-
-    A refused connection proves that a store is gone only if this machine could reach it: if another store answers, or
-    if the store is on PD's host.
-    """
-    some_answer = any(page.answered for page in pages.values())
-    found = {}
-    for item in listed:
-        store_id, page = item.id, pages.get(item.id, Page())
-        host = Address.given(item.status_address).host
-        if page.answered:
-            found[store_id] = Reach.ANSWERS
-        elif page.refused and (some_answer or host in pd_hosts):
-            found[store_id] = Reach.GONE
-        else:
-            found[store_id] = Reach.UNKNOWN
+def _stores_by_region(regions_by_store: Mapping[int, Iterable[int]]) -> dict[int, set[int]]:
+    found: dict[int, set[int]] = {}
+    for store_id, region_ids in regions_by_store.items():
+        for region_id in region_ids:
+            found.setdefault(region_id, set()).add(store_id)
     return found
+
+
+def store_in(found: Attendance, store: Store, now_s: float) -> StoreFacts:
+    """The facts of a store. What it has said in the roll call is newer than its last heartbeat."""
+    return store_of(
+        store._replace(unheard_stores=found.unheard.get(store.id, store.unheard_stores)), found.reach, now_s
+    )
 
 
 def store_of(store: Store, reach: Mapping[int, Reach], now_s: float) -> StoreFacts:
@@ -255,7 +265,7 @@ def store_of(store: Store, reach: Mapping[int, Reach], now_s: float) -> StoreFac
     )
 
 
-def member_of(member: Member) -> PdMemberFacts:
+def member_of(member: Member, unheard: Iterable[str] = ()) -> PdMemberFacts:
     """The facts of a member of PD from its object in /health."""
     return PdMemberFacts(
         member.name or str(member.id),
@@ -266,24 +276,25 @@ def member_of(member: Member) -> PdMemberFacts:
         host=label_value(member.labels, HOST_LABEL),
         address_host=member.address.rpartition(":")[0],
         is_full=member.is_full,
+        unheard=frozenset(unheard),
     )
 
 
-def region_of(region: Region, held: Mapping[int, Collection[int]] = types.MappingProxyType({})) -> RegionFacts:
-    """The facts of a region from PD's object. A replica that its store does not have is down, whatever PD reports."""
+def region_of(region: Region, lacking: Iterable[int] = (), behind: Iterable[int] = ()) -> RegionFacts:
+    """The facts of a region from PD's object, and the stores that say that they lack their replica or are behind."""
     roles: dict[str, list[int]] = {}
     for peer in region.peers:
         roles.setdefault(peer.role, []).append(peer.store_id)
     voters, incoming, demoting = (roles.get(name, []) for name in ("Voter", "IncomingVoter", "DemotingVoter"))
-    missing = {peer.store_id for peer in region.peers if region.id not in held.get(peer.store_id, (region.id,))}
     return RegionFacts(
         id=region.id,
         voters=(*voters, *incoming),
         voters_before=(*voters, *demoting) if incoming or demoting else (),
         learners=tuple(roles.get("Learner", [])),
         leader=region.leader_store_id,
-        down=frozenset(peer.store_id for peer in region.down) | missing,
+        down=frozenset(peer.store_id for peer in region.down).union(lacking),
         pending=frozenset(peer.store_id for peer in region.pending),
+        behind=frozenset(behind),
     )
 
 

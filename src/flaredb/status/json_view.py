@@ -51,6 +51,7 @@ def json_view(facts: ClusterFacts | None, verdict: Verdict) -> dict[str, Any]:
         "backups": {"sentence": verdict.backup_sentence, **asdict((facts or ClusterFacts((), ())).backups)},
         "late_holds": [] if facts is None else [hold._asdict() for hold in facts.holds if hold.is_late],
         "notes": list(verdict.notes),
+        "untried_addresses": [] if facts is None else list(facts.untried_addresses),
         "stores": [] if facts is None else [_store(store, verdict, warnings) for store in facts.stores],
         "wrong_clocks": [] if facts is None else [asdict(clock) for clock in facts.wrong_clocks],
         "timestamps_ahead_seconds": 0 if facts is None else facts.timestamps_ahead_s,

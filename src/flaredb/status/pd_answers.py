@@ -70,6 +70,8 @@ class Store(NamedTuple):
     disk_id: str
     boot_id: str
     host_name: str
+    is_behind: bool
+    is_stopping: bool
     raw: Json
 
     @property
@@ -119,6 +121,8 @@ def decode_store(raw: Json) -> Store:
         stuck_regions=frozenset(status.get("stuck_regions") or ()),
         boot_id=status.get("boot_id", ""),
         host_name=status.get("host_name", ""),
+        is_behind=bool(status.get("is_behind")),
+        is_stopping=bool(status.get("is_stopping")),
         has_slow_links=bool(status.get("has_slow_links")),
         has_overloaded_links=bool(status.get("has_overloaded_links")),
         repeated_exits=status.get("repeated_exits", 0),
@@ -270,6 +274,65 @@ def decode_members(raw: Json) -> Members:
     """The answer to /members."""
     leader_id = (raw.get("leader") or {}).get("member_id", 0)
     return Members([decode_member(item) for item in raw.get("members") or ()], leader_id, raw)
+
+
+class AddressFailure(NamedTuple):
+    """The right server does not answer at an address. ``kind`` is refused, silent or unusable."""
+
+    id: int
+    is_member: bool
+    address: str
+    is_peer_address: bool
+    kind: str
+    reason: str
+
+
+class ServerReport(NamedTuple):
+    """What a server has said in a roll call: wire.roll_call.Report."""
+
+    heard: frozenset[int]
+    unheard: frozenset[int]
+    lacking_regions: frozenset[int]
+    behind_regions: frozenset[int]
+    lagging: tuple[tuple[int, int], ...]
+    is_stopping: bool
+    failures: tuple[AddressFailure, ...]
+
+
+class Called(NamedTuple):
+    """A server in a roll call. One before 0.10 that answers has neither a failure nor a report."""
+
+    report: ServerReport | None = None
+    failure: AddressFailure | None = None
+    answers_peers: bool = False
+
+
+class RollCall(NamedTuple):
+    """The servers that PD has called, by id."""
+
+    stores: Mapping[int, Called]
+    members: Mapping[int, Called]
+
+
+def decode_roll_call(raw: Json) -> RollCall:
+    """The answer to /roll-call."""
+    return RollCall(*({int(item["id"]): _called(item) for item in raw[kind]} for kind in ("stores", "members")))
+
+
+def _called(raw: Json) -> Called:
+    if "failure" in raw:
+        return Called(failure=_failure(raw["failure"]), answers_peers=raw["answers_peers"])
+    if (said := raw.get("report")) is None:
+        return Called()
+    heard, unheard = frozenset(said["heard"]), frozenset(said["unheard"])
+    lacking, behind = frozenset(said["lacking_regions"]), frozenset(said["behind_regions"])
+    lagging = tuple((region_id, other) for region_id, other in said["lagging"])
+    failures = tuple(map(_failure, said["failures"]))
+    return Called(ServerReport(heard, unheard, lacking, behind, lagging, said["is_stopping"], failures))
+
+
+def _failure(raw: Json) -> AddressFailure:
+    return AddressFailure(*(raw[name] for name in AddressFailure._fields))
 
 
 class Cluster(NamedTuple):

@@ -134,6 +134,15 @@ class Pd:
         """PD's members, and whether they are well."""
         return self._read("/health", lambda raw: [answers.decode_member(item) for item in raw or ()])
 
+    def roll_call(self, *, trusts_recent: bool = False) -> answers.RollCall | None:
+        """Let PD call every server now; None if it cannot. ``trusts_recent`` makes that cheap enough to repeat."""
+        try:
+            return self._read("/roll-call?recent" if trusts_recent else "/roll-call", answers.decode_roll_call)
+        except PdRefused as refused:
+            if refused.status in _NO_SUCH_PAGE:
+                return None
+            raise
+
     def leader(self) -> answers.Member:
         """The member that leads."""
         return self._read("/leader", answers.decode_member)

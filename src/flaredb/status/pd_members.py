@@ -21,14 +21,16 @@ def missing(members: Sequence[PdMemberFacts]) -> list[str]:
 def pd_survives(members: Sequence[PdMemberFacts]) -> int:
     """Number of further members that may fail while PD keeps serving."""
     voters = [member for member in members if not member.is_learner]
-    well = sum(member.is_well and not member.is_slow for member in voters)
+    well = sum(member.is_sound for member in voters)
     return max(well - (len(voters) // 2 + 1), 0)
 
 
-def pd_sentence(members: Sequence[PdMemberFacts]) -> str:
-    """What PD survives; "" for a single member, which nobody expects to survive anything."""
+def pd_sentence(members: Sequence[PdMemberFacts], is_replicated: bool = False) -> str:
+    """What PD survives. For a single member that goes without saying, unless the regions are replicated."""
     if len(members) < 2:
-        return ""
+        return (
+            "PD survives no failure: it has a single member; 3 would survive one." if members and is_replicated else ""
+        )
     left, gone = pd_survives(members), missing(members)
     joining = [member.name for member in members if member.is_learner]
     voters = len(members) - len(joining)
@@ -41,6 +43,8 @@ def pd_sentence(members: Sequence[PdMemberFacts]) -> str:
         return f"{who} not answer. PD survives {more}: {needed}."
     if not left and any(member.is_slow for member in members):
         return f"PD survives no failure without waiting for a slow disk: {needed}."
+    if not left and any(member.is_weak and not member.is_learner for member in members):
+        return f"PD may survive no failure, because not all members are ready and reach each other: {needed}."
     if not left:
         return f"PD survives no failure: {needed}{'' if joining else '; 3 members would survive one'}."
     return f"PD survives the failure of any {count(left, 'member')}: {needed}."

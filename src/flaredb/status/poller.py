@@ -12,14 +12,14 @@ from flaredb.model.contention import KeyContention
 from flaredb.status.clients import ClientLoad, busiest_clients
 from flaredb.status.contention import SHOWN_MAX, contended_keys, contention_in
 from flaredb.status.facts import ClusterFacts
-from flaredb.status.gather import facts_of, held_regions, list_regions, list_stores, reaches, status_addresses
+from flaredb.status.gather import facts_of, list_regions, list_stores
 from flaredb.status.pd_answers import (
     Region,
     Store,
 )
 from flaredb.status.pd_http import Pd, PdRefused, PdUnreachable
 from flaredb.status.series import Rates, Sample, parse_sample, rates
-from flaredb.status.store_pages import ask_stores
+from flaredb.status.store_pages import ask_stores, status_addresses
 from flaredb.status.verdict import Verdict, judge, unreachable
 
 PAUSE_PER_LISTING = 5
@@ -95,9 +95,7 @@ class Poller:
                 began_s = time.monotonic()
                 regions = list_regions(self._pd)
                 self.listing_s = time.monotonic() - began_s
-                reach = reaches(self._listed, pages, self._pd.hosts)
-                held = held_regions(ask_stores(answering, "/regions?sound", self._pd.tls))
-                self._facts = facts_of(self._pd, self._listed, reach, regions, held)
+                self._facts = facts_of(self._pd, self._listed, regions, self._pd.roll_call(trusts_recent=True), pages)
                 self._regions = tuple(regions)
             except (PdUnreachable, PdRefused) as error:
                 failure = str(error)

@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from flaredb.status.gather import list_stores, status_addresses
+from flaredb.status.gather import list_stores
 from flaredb.status.pd_http import Pd
-from flaredb.status.store_pages import ask_stores
+from flaredb.status.store_pages import ask_stores, status_addresses
 
 
 def slow_requests(pd: Pd, most: int) -> list[dict[str, Any]]:

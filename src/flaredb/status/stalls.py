@@ -3,17 +3,17 @@ regions and moves, stranded replicas."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
-from dataclasses import replace
+from collections.abc import Collection, Iterable, Iterator
 from typing import NamedTuple
 
-from flaredb.status.damage import still_damaged
-from flaredb.status.facts import ClusterFacts, Reach, RegionFacts, StoreFacts, Unready
+from flaredb.status.facts import ClusterFacts, Reach, RegionFacts, StoreFacts
 from flaredb.status.machines import by_disk, findings, named_stores
-from flaredb.status.pd_members import missing
 from flaredb.status.words import ago, named, some_regions
 
 CHECK_SILENT = "check whether the process is frozen, its disk hangs, or its machine is cut off"
+
+SILENT_S_MAX = 20.0
+"""A draining store that is silent for longer counts as gone. For other stores PD reports it."""
 
 
 class Stall(NamedTuple):
@@ -24,7 +24,7 @@ class Stall(NamedTuple):
 
 
 def unheard_stores(stores: Collection[StoreFacts]) -> frozenset[int]:
-    """Stores that have not reported to PD since another store found them silent, and do not answer here either."""
+    """Stores that have not reported to PD since another store found them silent, and do not answer now either."""
     return frozenset(
         store.id for store in stores if store.reach != Reach.ANSWERS and any(_misses(other, store) for other in stores)
     )
@@ -32,33 +32,20 @@ def unheard_stores(stores: Collection[StoreFacts]) -> frozenset[int]:
 
 def _misses(observer: StoreFacts, store: StoreFacts) -> bool:
     """If each misses the other, both run and the network between them is at fault."""
-    return (
-        store.id in observer.unheard_stores
-        and observer.id not in store.unheard_stores
-        and observer.silent_s < store.silent_s
+    return store.id in observer.unheard_stores and (
+        store.reach == Reach.SILENT or (observer.id not in store.unheard_stores and observer.silent_s < store.silent_s)
     )
 
 
 def blocked_regions(facts: ClusterFacts, gone: Collection[int]) -> list[RegionFacts]:
     """Regions whose leader says that it is stuck, or so many replicas that the others are no majority."""
-    stuck = _stuck_stores(facts, gone)
+    stuck = stuck_stores(facts, gone)
     return [
         region
         for region in facts.regions
         if region.id in stuck
         and (region.leader in stuck[region.id] or not _has_majority_without(region, {*gone, *stuck[region.id]}))
     ]
-
-
-def with_weak_replicas(facts: ClusterFacts, gone: Collection[int]) -> ClusterFacts:
-    """The facts, with slow, full, damaged, unready and stuck replicas as lagging: they cannot replace a lost one."""
-    slow = {store.id for store in facts.stores if store.is_slow or store.is_full or store.repeated_exits}
-    slow |= still_damaged(facts.damage) | {each.store_id for each in facts.unready}
-    stuck = _stuck_stores(facts, gone)
-    if not slow and not stuck:
-        return facts
-    regions = (replace(each, pending=each.pending.union(slow, stuck.get(each.id, ()))) for each in facts.regions)
-    return replace(facts, regions=tuple(regions))
 
 
 def stalls(facts: ClusterFacts, gone: Collection[int]) -> list[Stall]:
@@ -73,27 +60,9 @@ def stalls(facts: ClusterFacts, gone: Collection[int]) -> list[Stall]:
     ]
 
 
-def unready(facts: ClusterFacts, gone: Collection[int]) -> Iterator[Stall]:
-    """The servers that run but cannot serve yet, or cannot be reached; wrong addresses first."""
-    absent = missing(facts.pd_members)
-    alike: dict[tuple[str, str], list[Unready]] = {}
-    for each in facts.unready:
-        if each.store_id not in gone and each.member not in absent:
-            alike.setdefault((each.setting, each.member), []).append(each)
-    for (setting, member), found in alike.items():
-        who = f"PD's member {member}" if member else named_stores(facts, (each.store_id for each in found))
-        if setting:
-            where = found[0].address if len(found) == 1 else f"such as {found[0].address}"
-            what = f"nothing answers at the {setting} of {who} ({where})"
-            yield Stall(what, "correct that setting, or the address on which the server listens, or the firewall")
-        else:
-            what = f"{who} {'is' if len(found) == 1 else 'are'} not ready"
-            yield Stall(what, "wait for the replicas there to catch up; if that lasts, check the peer addresses")
-
-
-def stall_notes(facts: ClusterFacts, gone: Collection[int]) -> Iterator[str]:
+def stall_notes(facts: ClusterFacts, gone: Collection[int], more: Iterable[Stall] = ()) -> Iterator[str]:
     """Each stall with its next step, as a sentence."""
-    for what, advice in (*stalls(facts, gone), *unready(facts, gone)):
+    for what, advice in (*stalls(facts, gone), *more):
         yield f"{what[0].upper()}{what[1:]}: {advice}."
     if silent := unheard_stores(facts.stores) - {store.id for store in facts.stores if store.reach == Reach.GONE}:
         yield f"Other stores hear nothing from {named_stores(facts, silent)}: {CHECK_SILENT}."
@@ -116,8 +85,20 @@ def _idle_learners(facts: ClusterFacts) -> Iterator[str]:
         )
 
 
-def last_resort(lost: Collection[int]) -> str:
-    """What is left if a majority cannot be brought back."""
+def last_resort(stores: Collection[StoreFacts], regions: Iterable[RegionFacts], gone: Collection[int]) -> str:
+    """What is left if a majority cannot be brought back; "" unless the cluster itself misses the stores that it needs.
+
+    A failed connection is no evidence: PD must miss their heartbeats, or another store theirs, and nobody hear them.
+    """
+    missed = {other for store in stores if store.id not in gone for other in store.unheard_stores}
+    missed |= {
+        store.id
+        for store in stores
+        if store.was_heard and (store.state in ("Down", "Disconnected") or store.silent_s > SILENT_S_MAX)
+    }
+    lost = {store.id for store in stores if store.id in gone and store.id in missed and store.reach != Reach.ANSWERS}
+    if not lost or all(_has_majority_without(region, lost | region.down) for region in regions):
+        return ""
     return (
         "only if the data is permanently lost, see what the remaining replicas can save: flaredb ctl unsafe "
         f"remove-failed-stores {' '.join(map(str, sorted(lost)))} --dry-run"
@@ -179,7 +160,7 @@ def _stuck_replicas(facts: ClusterFacts, gone: Collection[int]) -> Iterator[Stal
     blocked = blocked_regions(facts, gone)
     # Where too many stores are gone, the verdict says so already.
     if unexplained := [region for region in blocked if _has_majority_without(region, gone)]:
-        waiting = _stuck_stores(facts, gone)
+        waiting = stuck_stores(facts, gone)
         where = named_stores(facts, {store_id for region in unexplained for store_id in waiting[region.id]})
         yield Stall(
             f"{some_regions([region.id for region in unexplained])} cannot commit on {where}",
@@ -217,7 +198,7 @@ def _stalled_moves(facts: ClusterFacts) -> Iterator[Stall]:
         )
 
 
-def _stuck_stores(facts: ClusterFacts, gone: Collection[int]) -> dict[int, set[int]]:
+def stuck_stores(facts: ClusterFacts, gone: Collection[int]) -> dict[int, set[int]]:
     """By region. The last report of a store that is gone is out of date."""
     found: dict[int, set[int]] = {}
     for store in facts.stores:

@@ -6,13 +6,14 @@ import http.client
 import json
 import socket
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
 from flaredb.model.address import Address
 from flaredb.security.dialling import http_connection
 from flaredb.security.tls import NO_TLS, Tls
+from flaredb.status.pd_answers import Store
 
 TIMEOUT_S = 2.5
 """Generous, because a store loads its HTTP library at the first request."""
@@ -88,6 +89,11 @@ def region_ids_in(page: Page) -> frozenset[int]:
         return frozenset(map(int, json.loads(page.text)))
     except (TypeError, ValueError):
         return frozenset()
+
+
+def status_addresses(listed: Iterable[Store], pd_hosts: Collection[str]) -> dict[int, str]:
+    """The stores' status addresses by id. Loopback addresses are left out if PD is on another machine."""
+    return without_foreign_loopback(pd_hosts, {item.id: item.status_address for item in listed if item.status_address})
 
 
 def without_foreign_loopback(pd_hosts: Iterable[str], addresses: Mapping[int, str]) -> dict[int, str]:

@@ -26,8 +26,6 @@ from flaredb.status.facts import ClusterFacts, Reach, RegionFacts, StoreFacts
 from flaredb.status.failure_domains import (
     Survival,
     lacks_machine,
-    named_domains,
-    needed_machines,
     spreading_advice,
     survival,
 )
@@ -36,27 +34,25 @@ from flaredb.status.holds import hold_notes, is_named, late_work
 from flaredb.status.machines import by_machine, findings, machine_of, named_stores
 from flaredb.status.pd_members import RESTORE_MAJORITY, missing, pd_sentence, restart_pd
 from flaredb.status.policies import policy_notes, policy_troubles
+from flaredb.status.promise import breach, spare, weakened, weaknesses
 from flaredb.status.space import MAKE_ROOM_FOR_PD, full_members, held_versions_note, space_notes
 from flaredb.status.stalls import (
     CHECK_SILENT,
+    SILENT_S_MAX,
     blocked_regions,
     last_resort,
     stall_notes,
     stalls,
     unheard_stores,
-    unready,
-    with_weak_replicas,
 )
-from flaredb.status.words import about, ago, count, named, some_regions
+from flaredb.status.words import about, ago, count, listed, named, some_regions
 from flaredb.status.zones import zone_notes
-
-SILENT_S_MAX = 20.0
-"""A draining store that is silent for longer counts as gone. For other stores PD reports it."""
 
 RATE_WINDOW_S = 60.0
 """Moves that ended within this time are used to estimate the pace."""
 
 RATE_MOVES_MIN = 2
+ADDRESSES_NAMED_MAX = 8
 
 BETWEEN_S = 10.0
 """If the last move ended less than this long ago, assume that another one is about to start."""
@@ -106,7 +102,7 @@ class Verdict:
     """Stores that do not serve."""
 
     pd_sentence: str = ""
-    """What PD survives; "" if it has one member."""
+    """What PD survives; "" if nothing in the cluster is replicated."""
 
     backup_sentence: str = ""
     """What a disaster would lose, the newest backup and the next; "" if PD does not say."""
@@ -121,20 +117,10 @@ def judge(facts: ClusterFacts) -> Verdict:
     counts = count_regions(facts, gone)
     remaining_s = remaining(facts)
     level, sentence = _level(facts, counts, gone)
-    if level == Level.HEALTHY and facts.of_first_release:
-        level, sentence = Level.DEGRADED, f"Degraded: {first_release_trouble(facts)}."
-    if level == Level.HEALTHY and (troubles := [each.what for each in unready(facts, gone)]):
-        level, sentence = Level.DEGRADED, f"Degraded: {', and '.join(troubles)}."
-    weakened = with_weak_replicas(facts, gone)
-    survives, why = survived(weakened, gone)
-    if level == Level.HEALTHY and survives < (facts.replicas_wanted - 1) // 2:
-        # Enough replicas are sound, but a surplus or outgoing voter that is not raises the majority.
-        weak = _some([region for region in weakened.regions if spare(region, gone) == survives])
-        level = Level.DEGRADED
-        sentence = f"Degraded: a change of the replicas of {weak} is not complete; every region is available."
-    if level == Level.HEALTHY and (needed := set().union(*needed_machines(weakened, gone))):
-        level, machines = Level.DEGRADED, named_domains("machine", needed, "or")
-        sentence = f"Degraded: the cluster would not survive the loss of {machines}; every region is available."
+    if level == Level.HEALTHY and (trouble := first_release_trouble(facts) or breach(facts, gone)):
+        level, sentence = Level.DEGRADED, f"Degraded: {trouble}."
+    of_sound = weakened(facts, gone)
+    survives, why = survived(of_sound, gone)
     return Verdict(
         level,
         sentence,
@@ -146,10 +132,10 @@ def judge(facts: ClusterFacts) -> Verdict:
         counts,
         tuple(_notes(facts, gone)),
         gone,
-        pd_sentence(facts.pd_members),
+        pd_sentence(of_sound.pd_members, is_replicated=facts.replicas_wanted > 1),
         backup_sentence(facts.backups),
-        survival(weakened, gone, HOST_LABEL),
-        survival(weakened, gone, ZONE_LABEL),
+        survival(of_sound, gone, HOST_LABEL),
+        survival(of_sound, gone, ZONE_LABEL),
     )
 
 
@@ -162,7 +148,8 @@ def advice(facts: ClusterFacts, verdict: Verdict) -> str:
             return "find out which PD those processes belong to, and keep their data directories"
         return "start the stores that are missing, with this PD in their --pd-endpoints"
     if verdict.counts.without_majority and verdict.gone:
-        return f"{restart_advice(verdict.gone, facts)}; {last_resort(verdict.gone)}"
+        steps = restart_advice(verdict.gone, facts), last_resort(facts.stores, facts.regions, verdict.gone)
+        return "; ".join(filter(None, steps))
     if stalled := stalls(facts, verdict.gone):
         return stalled[0].advice
     if damaged := [each for each in facts.damage if not each.healed_ms]:
@@ -181,7 +168,7 @@ def advice(facts: ClusterFacts, verdict: Verdict) -> str:
     if not late and backup_troubles(facts.backups, _is_log_held(facts)):
         late = "see the findings about backups"
     if not (start or late or verdict.gone):
-        start = next((each.advice for each in unready(facts, ())), "") or spreading_advice(facts)
+        start = next((each.advice for each in weaknesses(facts, ())), "") or spreading_advice(facts)
     return start or late or " ".join(policy_notes(facts)) or "wait, then run flaredb status again to see the progress"
 
 
@@ -200,28 +187,16 @@ def gone_stores(stores: Collection[StoreFacts]) -> frozenset[int]:
 
 def is_alive(store: StoreFacts) -> bool:
     """True if PD gets its heartbeats and no direct check contradicts that."""
+    if store.reach in (Reach.GONE, Reach.SILENT):
+        return False
     if not store.was_heard:
-        return store.reach != Reach.GONE
-    if store.reach == Reach.GONE or store.state in ("Down", "Disconnected", "Tombstone"):
+        return True
+    if store.state in ("Down", "Disconnected", "Tombstone"):
         return False
     return store.state != "Offline" or store.reach == Reach.ANSWERS or store.silent_s <= SILENT_S_MAX
 
 
 # ---------------------------------------------------------------- regions
-
-
-def spare(region: RegionFacts, gone: Collection[int]) -> int:
-    """Number of further replicas that may fail; negative if the region has no majority now."""
-    weak = region.down | region.pending
-    spares = []
-    for voters in (region.voters, region.voters_before):
-        if voters:
-            # A lagging replica can vote now, but without the newest writes it cannot replace one that fails.
-            sound = sum(store not in gone and store not in weak for store in voters)
-            alive = sum(store not in gone and store not in region.down for store in voters)
-            needed = len(voters) // 2 + 1
-            spares.append(alive - needed if alive < needed else max(0, sound - needed))
-    return min(spares, default=-1)
 
 
 def count_regions(facts: ClusterFacts, gone: Collection[int]) -> RegionCounts:
@@ -539,9 +514,9 @@ def _notes(facts: ClusterFacts, gone: Collection[int]) -> Iterable[str]:
     if facts.timestamps_ahead_s:
         yield offset_note(facts.timestamps_ahead_s)
     yield from (f"{damage_found(each)}: {damage_advice(each)}." for each in facts.damage)
-    yield from stall_notes(facts, gone)
-    if gone and any(spare(region, gone) < 0 for region in facts.regions):
-        yield f"Bring the missing stores back; {last_resort(gone)}."
+    yield from stall_notes(facts, gone, weaknesses(facts, gone))
+    if gone and (resort := last_resort(facts.stores, facts.regions, gone)):
+        yield f"Bring the missing stores back; {resort}."
     if note := held_versions_note(facts.gc_holders):
         yield note
     if full := full_members(facts.pd_members):
@@ -578,3 +553,18 @@ def _notes(facts: ClusterFacts, gone: Collection[int]) -> Iterable[str]:
     yield from hold_notes(facts.holds)
     yield from policy_notes(facts)
     yield from zone_notes(facts, gone)
+    yield from _unchecked_notes(facts, gone)
+
+
+def _unchecked_notes(facts: ClusterFacts, gone: Collection[int]) -> Iterable[str]:
+    if untried := [*facts.untried_addresses]:
+        if len(untried) > ADDRESSES_NAMED_MAX:
+            untried[ADDRESSES_NAMED_MAX - 1 :] = [f"{len(untried) - ADDRESSES_NAMED_MAX + 1} other addresses"]
+        them = "it" if len(untried) == 1 else "them"
+        checked = f"PD has checked {them}" if facts.has_roll_call else f"a PD before 0.10 does not check {them} either"
+        yield f"Could not try {listed(untried)} from this machine; {checked}."
+    if unchecked := [store_id for store_id in facts.unchecked_stores if store_id not in gone]:
+        yield (
+            f"Could not check the readiness of {named_stores(facts, unchecked)}: with a store or a PD before 0.10, "
+            "that needs a status address within reach of this machine."
+        )

@@ -5,14 +5,18 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Any
 
-from flaredb.status.gather import reaches, region_of, status_addresses, store_of
+from flaredb.status.attendance import attendance_of
+from flaredb.status.facts import StoreFacts
+from flaredb.status.gather import region_of, store_in
+from flaredb.status.older_servers import find_reach
 from flaredb.status.pd_answers import (
     Region,
 )
 from flaredb.status.pd_http import Pd
+from flaredb.status.promise import spare
 from flaredb.status.stalls import last_resort
-from flaredb.status.store_pages import ask_stores
-from flaredb.status.verdict import gone_stores, restart_advice, spare
+from flaredb.status.store_pages import ask_stores, status_addresses
+from flaredb.status.verdict import gone_stores, restart_advice
 from flaredb.status.words import named
 
 
@@ -24,16 +28,17 @@ def explain(pd: Pd, path: str) -> tuple[dict[str, Any], str]:
     found = pd.explanation(path)
     region = pd.region(found.region_id) if found.region_id else None
     # PD notices a store's silence only after a while.
-    gone, up = _gone_stores(pd)
+    stores = _stores_now(pd)
+    gone, up = gone_stores(stores), {store.id for store in stores if store.state == "Up"}
     answer, text = dict(found.raw), found.text
     concerned = {found.store_id} if found.store_id else set(region.store_ids if region else ())
     silent = sorted(concerned & gone & up)
     if silent:
         answer = {**answer, "not_answering": silent}
         text += f" But {named('store', silent)} {'does' if len(silent) == 1 else 'do'} not answer right now."
-    lost = lost_majority(region, gone) if region else ""
-    if lost:
-        text = f"{lost} Otherwise, and {last_resort(gone)}."
+    if region and (lost := lost_majority(region, gone)):
+        resort = last_resort(stores, [region_of(region)], gone)
+        text = f"{lost} Otherwise, and {resort}." if resort else lost
         answer = {**answer, "why": text}
     return answer, text
 
@@ -51,11 +56,9 @@ def lost_majority(region: Region, gone: Collection[int]) -> str:
     )
 
 
-def _gone_stores(pd: Pd) -> tuple[frozenset[int], set[int]]:
-    """The stores that do not serve, and the stores that are Up according to PD."""
-    listed = pd.stores()
-    # Ask all stores: only if one of them answers, a missing answer means that a store is down.
-    pages = ask_stores(status_addresses(listed, pd.hosts), "/status", pd.tls)
-    reach, now_s = reaches(listed, pages, pd.hosts), pd.now_s()
-    gone = gone_stores([store_of(item, reach, now_s) for item in listed])
-    return gone, {item.id for item in listed if item.state == "Up"}
+def _stores_now(pd: Pd) -> list[StoreFacts]:
+    """The stores, each with whether it runs right now."""
+    roll, listed = pd.roll_call(trusts_recent=True), pd.stores()
+    found = attendance_of(roll, listed, ())
+    find_reach(pd, found, ask_stores(status_addresses(found.unasked_stores, pd.hosts), "/status", pd.tls))
+    return [store_in(found, item, pd.now_s()) for item in listed]

@@ -14,7 +14,15 @@ from collections.abc import Coroutine
 from typing import Any
 
 from flaredb.wire.peers.frames import FrameError
-from flaredb.wire.peers.peer_stream import FRAME_HEAD_BYTES, GREETING_SIZE_BYTES_MAX, Hello, frame_end
+from flaredb.wire.peers.peer_stream import (
+    FRAME_HEAD_BYTES,
+    GREETING_SIZE_BYTES_MAX,
+    MAGIC,
+    FrameKind,
+    Hello,
+    encode_frame,
+    frame_end,
+)
 
 CALL_DEADLINE_S = 10.0
 READ_BYTES = 256 * 1024
@@ -89,9 +97,12 @@ class Partitions:
 
     async def _relay(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, host: str, port: int) -> None:
         hello = await _first_frame(reader)
-        greeting = Hello.decode(hello[FRAME_HEAD_BYTES:])
+        pair: Pair = frozenset()  # the question which store listens there names no sender, and is never cut
+        if hello != encode_frame(FrameKind.IDENTIFY, MAGIC):
+            greeting = Hello.decode(hello[FRAME_HEAD_BYTES:])
+            pair = frozenset((greeting.from_store, greeting.to_store))
         far_reader, far_writer = await asyncio.open_connection(host, port, limit=READ_BYTES)
-        relayed = _Relayed(frozenset((greeting.from_store, greeting.to_store)), (writer, far_writer))
+        relayed = _Relayed(pair, (writer, far_writer))
         self._relayed.add(relayed)
         try:
             if relayed.pair not in self._cut:

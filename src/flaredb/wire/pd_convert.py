@@ -36,6 +36,7 @@ def stats_to_pb(stats: StoreStats) -> pdpb_pb2.StoreStats:
         stuck_regions=stats.health.stuck_regions,
         has_slow_links=stats.health.has_slow_links,
         repeated_exits=stats.health.repeated_exits,
+        is_apply_busy=stats.health.is_behind,
         network_slow_scores=dict.fromkeys(stats.health.unheard_stores, SLOW_SCORE),
         region_count=stats.region_count,
         start_time=stats.start_time_s,
@@ -95,6 +96,7 @@ def stats_from_pb(stats: pdpb_pb2.StoreStats) -> StoreStats:
             tuple(sorted(StoreId(other) for other, score in stats.network_slow_scores.items() if score >= SLOW_SCORE)),
             stats.has_slow_links,
             stats.repeated_exits,
+            stats.is_apply_busy,
         ),
     )
 

@@ -7,6 +7,8 @@ from flaredb.model.commands import PUT, Write
 from flaredb.model.orders import TransferLeader
 from flaredb.raft import MessageType
 from flaredb.store.health.readiness import BEHIND_ELECTIONS, CHECK_ELECTIONS
+from flaredb.store.health.report import health_of, lags_now, lasting_lags
+from flaredb.store.messages import HEALTH_EVENTS, READINESS
 from flaredb.store.replication import backlog, transfer_leader
 from tests.store.harness import TICK_MS, put
 from tests.store.move_rig import LEARNER, NEW, R1, cluster, fill, follower_of
@@ -187,3 +189,30 @@ def test_no_store_stays_ready_without_a_majority():
     made.drop = lambda _envelope: True
     made.run_until(lambda: not any(map(is_ready, made.live())), NOTICED_MS)
     assert not leader.store.readiness.behind()[0].leader_id
+
+
+def test_pd_is_told_at_once_when_a_store_falls_behind_and_when_it_has_caught_up():
+    made, _, _, node = with_backlog()
+
+    def told():
+        return sum(note.event == READINESS for note in node.notes)
+
+    assert READINESS in HEALTH_EVENTS
+    made.run_for(TICK_MS)
+    before = told()
+    assert before
+    assert health_of(node.store).is_behind
+    made.run_until(lambda: is_ready(node))
+    made.run_for(ELECTION_MS)
+    assert (told(), health_of(node.store).is_behind) == (before + 1, False)
+
+
+def test_a_leader_knows_which_voter_lacks_what_was_committed():
+    made, leader, slow = started()
+    drop_to(made, slow, MessageType.MsgAppend)
+    made.put(made.newest(1), b"k", b"v")
+    lags = lags_now(leader.store)
+    made.run_for(ELECTION_MS)
+    assert [lag.voter for lag in lasting_lags(leader.store, lags)] == [slow]
+    made.drop = lambda _: False
+    made.run_until(lambda: not lasting_lags(leader.store, lags))

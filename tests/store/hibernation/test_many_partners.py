@@ -12,7 +12,7 @@ from flaredb.model.commands import Get
 from flaredb.model.region import INITIAL_EPOCH, Peer, Region
 from flaredb.raft import MessageType
 from flaredb.store.hibernation.store_liveness import StoreLiveness
-from flaredb.store.messages import LinksMeasured, RaftReceived
+from flaredb.store.messages import LinksDoubted, LinksMeasured, RaftReceived
 from flaredb.wire.peers.envelopes import Beat
 from flaredb.wire.peers.messages import SuspectedStores
 from flaredb.wire.peers.untagged import from_envelope
@@ -215,3 +215,17 @@ def test_a_leader_notices_the_fast_clock_of_a_quiet_follower():
     began_ms = mesh.now_ms
     mesh.time_of = lambda node: mesh.now_ms + (mesh.now_ms - began_ms) * (node is fast)
     mesh.run_until(lambda: not leader.store.lease_clock.is_trusted, 5 * TICK_MS)
+
+
+def test_a_roll_call_hears_quiet_partners_at_once_and_wakes_no_region():
+    made = Mesh()
+    node, tick = made.nodes[1], made.nodes[1].store.liveness.tick_before(0)
+    liveness = node.store.liveness
+    quiet = liveness.unheard_since(tick)
+    assert len(quiet) > STORES // 3
+    made.step_node(node, [LinksDoubted((*quiet, STORES + 1))])
+    made.run_for(TICK_MS)
+    assert not liveness.unheard_since(tick)
+    made.run_for(ELECTION_MS)
+    assert sum(map(liveness.is_quiet, quiet)) >= len(quiet) - 2
+    assert not any(each.store.awake for each in made.live())

@@ -11,8 +11,8 @@ from flaredb.cli.grammar import CommonGroup, Session, pass_session
 from flaredb.cli.output import Column, Table
 from flaredb.model.units import format_size, parse_size_bytes
 from flaredb.status.clients import ClientLoad, busiest_clients, printable
-from flaredb.status.gather import list_stores, status_addresses
-from flaredb.status.store_pages import ask_stores
+from flaredb.status.gather import list_stores
+from flaredb.status.store_pages import ask_stores, status_addresses
 
 _HEADINGS = ("requests/s", "read B/s", "written B/s", "connections", "waiting", "limit requests/s", "limit B/s")
 

@@ -19,10 +19,10 @@ from flaredb.cli.output import Column, Table
 from flaredb.cli.terminal import echo, warn
 from flaredb.model.features import Feature
 from flaredb.model.labels import HOST_LABEL, Place, label_value
-from flaredb.status.gather import member_of, status_addresses
+from flaredb.status.gather import member_of
 from flaredb.status.pd_answers import Store
 from flaredb.status.pd_http import Pd, PdRefused
-from flaredb.status.store_pages import ask_stores
+from flaredb.status.store_pages import ask_stores, status_addresses
 from flaredb.status.words import listed, named
 
 Machine = dict[str, Any]

@@ -94,7 +94,7 @@ def examine(config: Path | None, data_dir: Path | None, urls: str, is_directory:
     yield from _certificates(subject, stores, pd)
     if verdict is not None:
         yield from _clock(pd)
-        silent = verdict.gone & {store.id for store in facts.stores if store.reach == Reach.UNKNOWN}
+        silent = verdict.gone & {store.id for store in facts.stores if store.reach in (Reach.UNKNOWN, Reach.SILENT)}
         yield from _members(stores, pd, verdict.counts.without_majority > 0, silent)
         pages = ask_stores({at.id: at.status_address for at in stores if at.id not in verdict.gone}, "/metrics", pd.tls)
         yield from judge_round_trips({store_id: page.text for store_id, page in pages.items()}, facts)

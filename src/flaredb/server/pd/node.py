@@ -71,6 +71,7 @@ from flaredb.server.peers.snapshot_limits import SnapshotLimits
 from flaredb.server.process import run_server
 from flaredb.server.ready_file import write_ready_file
 from flaredb.server.rights.at_pd import PdRights
+from flaredb.server.roll_call.service import RollCallService
 from flaredb.server.settings.addresses import read_address
 from flaredb.server.settings.settings import PdSettings
 from flaredb.server.store.loop import monotonic_ms
@@ -81,6 +82,7 @@ from flaredb.store.messages import DAMAGE_FOUND, LeadersHandedOver
 from flaredb.store.pd_link.generation import Generation
 from flaredb.wire.pd_members import LocalMember, MemberRecord
 from flaredb.wire.peers.member_tokens import new_member_token
+from flaredb.wire.roll_call import ServerId
 from flaredb.wire.services import PD_METHODS
 
 if TYPE_CHECKING:
@@ -238,7 +240,14 @@ class PdNode:
         forwarding = Forwarding(self.loop, service.bounds, security.outgoing)
         self._members = MembersService(self.loop, generation, security.outgoing)
         self.loop.check_membership = self._members.check_membership
+        roll_call = RollCallService(
+            lambda: ServerId(self.loop.cluster_id, me.member_id, is_member=True),
+            self.loop.member.store,
+            self.loop.submit,
+            security.outgoing,
+        )
         self._closers += [
+            roll_call.stop,
             service.data_kinds.stop,
             coroutines.stop,
             forwarding.stop,
@@ -257,6 +266,7 @@ class PdNode:
             **forwarding.routes(routes),
             **local,
             **self._checking.routes(),
+            **roll_call.routes(),
             **keyspace_routes(),
             **meta_storage_routes(),
             **health.routes(),

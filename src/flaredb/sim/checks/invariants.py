@@ -321,6 +321,10 @@ class Invariants:
         if isinstance(order.step, ChangePeers):
             self._ordered.add((order.region_id, order.epoch.conf_ver))
 
+    def expect_change(self, region: Region) -> None:
+        """Record that a user changes the members of PD's own region, which takes no order."""
+        self._ordered.add((region.id, region.epoch.conf_ver))
+
     def after_pd_step(self, core: PdCore) -> None:
         """Check that PD's epochs of regions never go back while it runs."""
         known = self._pd_epochs

@@ -83,6 +83,8 @@ class QuorumRule:
         ack = self._acks.get((leader.region.id, meta.id))
         if ack is None or ack < held_from:
             return "is empty" if ack is None else f"ends at {ack}, below the log"
+        if node.name.startswith("pd"):  # its members are no stores
+            return ""
         store = node.cluster.find(meta.store_id)
         if store is None or store not in node.cluster.stores:
             return "has no store"

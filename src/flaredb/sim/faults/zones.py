@@ -55,7 +55,7 @@ class Zones:
             self._world.after(int(self._rng.choice((2, 8, 20)) * self._rng.random() * SECOND), self.recover)
 
     def fail(self, *places: str, is_power_cut: bool) -> None:
-        """Cut the power of zones or machines, or else their network: their processes then still reach each other."""
+        """Cut the power of zones, machines or servers, or else their network, within which they still talk."""
         self._world.trace("all", "zone fails", f"{' '.join(places)} {'power' if is_power_cut else 'network'}")
         self._failed, self._is_powerless = places, is_power_cut
         if is_power_cut:
@@ -84,7 +84,7 @@ class Zones:
         return self._is_powerless and self._has_failed(name)
 
     def _has_failed(self, name: str) -> bool:
-        return self.zone_of(name) in self._failed or self.machine_of(name) in self._failed
+        return any(place in self._failed for place in (self.zone_of(name), self.machine_of(name), name))
 
     def _nodes(self) -> list[StoreNode | PdNode]:
         nodes: list[StoreNode | PdNode] = [*self._cluster.stores, *self._cluster.pd.nodes]

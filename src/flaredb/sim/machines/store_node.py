@@ -104,12 +104,14 @@ class StoreNode(ServerProcess):
         self.aim: Aim | None = None
         self.is_draining = False
         """True if PD was asked to drain this store."""
+        self.server_settings: dict[str, str] = {}
+        """More settings of the table [server], from the next start on."""
         self._earlier_refusals = 0
 
     def _make_server(self) -> real.StoreNode:
         cluster, options = self.cluster, self.cluster.options
         ports = {"addr": STORE_PORT, "peer-addr": STORE_PORT + 10, "status-addr": STORE_PORT + 20}
-        server = {name: f"{self.name}:{port}" for name, port in ports.items()}
+        server = {name: f"{self.name}:{port}" for name, port in ports.items()} | self.server_settings
         tables = {
             "server": {**server, "idle-poll": "0ms", "labels": dict(cluster.zones.labels_of(self.name))},
             "storage": {"data-dir": str(self.disk.directory)},

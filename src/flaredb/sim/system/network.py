@@ -91,6 +91,8 @@ class Network:
         """When all that was sent in a direction will have crossed it."""
         self.isolated: set[str] = set()
         """Processes that reach only each other."""
+        self.rejected: set[tuple[str, str]] = set()
+        """The directions in which a firewall refuses new connections."""
         self.powerless: set[str] = set()
         self.sent = 0
         self._descriptors = 0

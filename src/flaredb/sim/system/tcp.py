@@ -26,6 +26,9 @@ SEGMENT_BYTES = 8 * KIB
 """What crosses a link with a rate in one piece."""
 
 RETRANSMIT_US_MIN, RETRANSMIT_US_MAX = 200 * MS, 120 * SECOND
+ALIAS = ".lan"
+"""With this suffix, the name of a process is a second name of its machine."""
+
 SYN_RETRANSMIT_US = SECOND
 FIRST_EPHEMERAL_PORT = 32_768
 NOTSENT_LOWAT, USER_TIMEOUT, TCP_INFO = 25, 18, 11
@@ -120,7 +123,7 @@ class Socket:
         return accepted, accepted._peer_address
 
     def connect_ex(self, address: tuple[str, int]) -> int:
-        self._peer_address, self._trip_us = address, self.loop.now_us
+        self._peer_address, self._trip_us = (address[0].removesuffix(ALIAS), address[1]), self.loop.now_us
         self._launch(_SYN, self.loop.now_us)
         return errno.EINPROGRESS
 
@@ -283,7 +286,8 @@ class Socket:
     def _knock(self) -> None:
         """A request for a connection has arrived at the other machine."""
         listener = self._network.listeners.get(self._peer_address)
-        if listener is None or listener._backlog is None:
+        is_rejected = (self._address[0], self._peer_address[0]) in self._network.rejected
+        if listener is None or listener._backlog is None or is_rejected:
             self._answer(lambda: self._break(errno.ECONNREFUSED))
         elif not self._is_closed:
             other = self._peer = Socket(loop=listener.loop)

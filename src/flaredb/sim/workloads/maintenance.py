@@ -9,9 +9,9 @@ from flaredb.rpc.admin import StoreAdmin
 from flaredb.sim.machines.server import ServerProcess
 from flaredb.sim.system.process import Process
 from flaredb.sim.world import SECOND, Violation
-from flaredb.status.gather import gather, status_addresses
+from flaredb.status.gather import gather
 from flaredb.status.pd_http import Pd
-from flaredb.status.store_pages import ask_store
+from flaredb.status.store_pages import ask_store, status_addresses
 from flaredb.status.verdict import judge
 from flaredb.status.why import explain
 from flaredb.txn.rows import encode_key

@@ -6,7 +6,7 @@ for a read index, and has caught up if it applies that soon afterwards (ADR 86).
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import RegionId
@@ -45,11 +45,25 @@ class Readiness:
         self._ticks = 0
         self._checks: dict[RegionId, _Check] = {}
         self._behind: set[RegionId] = set()
+        self._was_behind = False
 
     def behind(self) -> list[Peer]:
         """The replicas that keep the store from being ready."""
-        peers = (self._peers.get(region_id) for region_id in sorted(self._behind))
-        return [peer for peer in peers if _may_vote(peer) and isinstance(peer, Peer) and not _leads_all_applied(peer)]
+        return list(self._behind_among(sorted(self._behind)))
+
+    @property
+    def is_behind(self) -> bool:
+        """True if one of those is known to vote. An empty replica may be the learner of a move."""
+        return bool(self._behind) and any(peer.is_initialised for peer in self._behind_among(self._behind))
+
+    def take_change(self) -> bool:
+        """True if ``is_behind`` differs from what it was at the last call."""
+        before, self._was_behind = self._was_behind, self.is_behind
+        return before != self._was_behind
+
+    def _behind_among(self, region_ids: Iterable[RegionId]) -> Iterator[Peer]:
+        peers = map(self._peers.get, region_ids)
+        return (peer for peer in peers if _may_vote(peer) and isinstance(peer, Peer) and not _leads_all_applied(peer))
 
     def doubt(self, region_id: RegionId) -> None:
         """Count a replica as behind until it has shown otherwise."""

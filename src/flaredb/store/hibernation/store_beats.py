@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from flaredb.model.ids import StoreId
 from flaredb.store.health.speed import LONG_WAIT
 from flaredb.store.reads.lease_trust import update_lease_trust
@@ -55,6 +57,12 @@ def tell_suspects(store: StoreState) -> None:
             store.outbox.put(SuspectedStores(store.store_id, other, suspects))
             if other in suspects or store.store_id in suspects:
                 _send_beat(store, other)
+
+
+def ask_for_beats(store: StoreState, others: Iterable[StoreId]) -> None:
+    """Ask partners for a heartbeat now, and monitor each until it is heard."""
+    for other in filter(store.liveness.ask_once, others):
+        _send_beat(store, other)
 
 
 def announce_stop(store: StoreState) -> None:

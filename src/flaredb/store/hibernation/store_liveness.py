@@ -214,6 +214,12 @@ class StoreLiveness:
         for store_id in self._known:
             self._ask(store_id, self._patience_ticks)
 
+    def ask_once(self, store_id: StoreId) -> bool:
+        """Monitor a partner until it is heard. False if the store is no partner."""
+        if store_id in self._known:
+            self._ask(store_id, 0)
+        return store_id in self._known
+
     def note_sending(self, store_id: StoreId, is_append: bool) -> bool:
         """Note that Raft messages go to a store. True if a heartbeat is to join them; rarely with appends, which take
         another connection. A quiet store that has sent nothing lately is monitored until it does.
@@ -309,6 +315,14 @@ class StoreLiveness:
         """The stores that have been missed for so many ticks; all partners for 0."""
         partners = self._monitored if ticks else self._known
         return tuple(sorted(store_id for store_id, partner in partners.items() if partner.silent_ticks >= ticks))
+
+    def tick_before(self, age_ms: int) -> int:
+        """The tick so long ago, but at least a heartbeat interval ago."""
+        return self._tick - max(age_ms // self._tick_ms, self._beat_ticks + 1)
+
+    def unheard_since(self, tick: int) -> set[StoreId]:
+        """The partners, quiet or not, from which nothing has come since that tick, or no heartbeat ever."""
+        return {key for key, partner in self._known.items() if partner.heard_tick < tick or not partner.start_id}
 
     def is_stopping(self, store_id: StoreId) -> bool:
         """True for a store that has announced its stop, and has not come back."""

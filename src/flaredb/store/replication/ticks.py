@@ -8,6 +8,7 @@ from __future__ import annotations
 from flaredb.raft import StateRole
 from flaredb.store.admission import admit_parked
 from flaredb.store.hibernation.sleep import count_idle
+from flaredb.store.messages import READINESS
 from flaredb.store.placement.heartbeat import pending_peers
 from flaredb.store.replicas.removal import miss_leader
 from flaredb.store.replication.backlog import watch_backlog
@@ -58,3 +59,5 @@ def tick_replicas(store: StoreState) -> None:
             on_transfer_changed(store, peer)
     for peer in store.readiness.tick(store.awake):
         collect(store, peer)
+    if store.readiness.take_change():
+        store.note(READINESS, level="DEBUG")

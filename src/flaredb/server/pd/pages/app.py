@@ -31,6 +31,7 @@ from flaredb.server.pd.pages.orders import ConfigPages, OperatorPages, RegionOrd
 from flaredb.server.pd.pages.regions import RegionPages
 from flaredb.server.pd.pages.relay import relay
 from flaredb.server.pd.pages.rights import RightsPages
+from flaredb.server.pd.pages.roll_call import RollCallPages
 from flaredb.server.pd.pages.stores import StorePages, UnknownStore
 from flaredb.server.pd.pages.traffic import TrafficPages
 from flaredb.server.pd.policy_service import PolicyService
@@ -76,6 +77,7 @@ def make_app(
         RegionOrderPages(ask, api),
         TrafficPages(api),
         ContentionPages(api, security),
+        RollCallPages(api.loop, security.outgoing),
         GcPages(ask),
         HoldPages(ask, api, security.outgoing),
         RightsPages(api.loop, policies, security),

@@ -12,9 +12,9 @@ from flaredb.server.observe.prometheus import Metric
 from flaredb.server.pd.console.own_pd import OwnPd
 from flaredb.server.pd.pages.api import PdApi
 from flaredb.server.pd.pages.metrics import verdict_metrics
-from flaredb.status.gather import check_health
+from flaredb.status.gather import gather
 from flaredb.status.pd_http import Pd, PdRefused, PdUnreachable
-from flaredb.status.verdict import Level
+from flaredb.status.verdict import Level, judge
 
 PAUSE_S = 10.0
 """The least time between two checks, however many clients ask."""
@@ -45,7 +45,7 @@ class HealthMetric:
 
     def _check(self, pd: Pd) -> None:
         try:
-            level = check_health(pd)[1].level
+            level = judge(gather(pd, trusts_recent=True)).level
         except (PdUnreachable, PdRefused, TimeoutError):
             level = Level.UNAVAILABLE
         self._result = level, time.monotonic()

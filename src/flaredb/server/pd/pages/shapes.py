@@ -80,6 +80,8 @@ def store_shape(status: StoreStatus) -> dict[str, Any]:
         "has_slow_links": stats.health.has_slow_links and stats.health.is_slow if stats else False,
         "has_overloaded_links": stats.health.has_slow_links if stats else False,
         "repeated_exits": stats.health.repeated_exits if stats else 0,
+        "is_behind": stats.health.is_behind if stats else False,
+        "is_stopping": stats.is_stopping if stats else False,
         "refused_copy": status.copy_address,
         "replaced_by": meta.replaced_by,
         "is_full": stats.is_full if stats else False,

@@ -1,0 +1,1 @@
+"""The roll call, in which PD's leader collects the facts for the health verdict (ADR 115)."""

@@ -1,0 +1,94 @@
+"""Turns PD's roll call into facts: which servers run, what each reports, and which addresses fail. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+
+from flaredb.status.facts import Reach, Unready
+from flaredb.status.pd_answers import AddressFailure, Called, Member, RollCall, Store
+
+CLIENT_SETTING, PEER_SETTING, MEMBER_SETTING = "advertise-addr", "advertise-peer-addr", "advertise-client-urls"
+
+
+@dataclass(slots=True)
+class Attendance:
+    """What the servers say right now, by id. Of one that is not listed, only its heartbeats are known."""
+
+    has_roll_call: bool = False
+    """False for a PD before 0.10, and for TiKV's."""
+
+    reach: dict[int, Reach] = field(default_factory=dict)
+    unheard: dict[int, frozenset[int]] = field(default_factory=dict)
+    lacking: dict[int, frozenset[int]] = field(default_factory=dict)
+    """The regions of which a store should have a sound replica, and has none."""
+
+    behind: dict[int, set[int]] = field(default_factory=dict)
+    """The regions in which a store has not caught up, as it or their leader says."""
+
+    unheard_members: dict[int, frozenset[str]] = field(default_factory=dict)
+    unready: list[Unready] = field(default_factory=list)
+    unasked_stores: list[Store] = field(default_factory=list)
+    unasked_members: list[Member] = field(default_factory=list)
+    """Those that are too old for a roll call, or whose PD is."""
+
+    unchecked_stores: list[int] = field(default_factory=list)
+    """Those of them that cannot be asked from here either whether they are ready."""
+
+
+def attendance_of(roll: RollCall | None, stores: Sequence[Store], members: Sequence[Member]) -> Attendance:
+    """The facts of a roll call. ``roll`` is None if PD holds none."""
+    if roll is None:
+        return Attendance(unasked_stores=[*stores], unasked_members=[*members])
+    found = Attendance(has_roll_call=True)
+    names = {member.id: member.name or str(member.id) for member in members}
+    reports = [called.report for called in roll.stores.values() if called.report]
+    heard = {other for report in reports for other in report.heard}
+    missed = {other for report in reports for other in report.unheard}
+    for store in stores:
+        if (called := roll.stores.get(store.id)) is not None:
+            found.reach[store.id] = _reach(called, store.id in heard, store.id in missed)
+        if called is not None and (report := called.report) is not None:
+            found.unheard[store.id], found.lacking[store.id] = report.unheard, report.lacking_regions
+            for region_id, store_id in (*report.lagging, *((each, store.id) for each in report.behind_regions)):
+                found.behind.setdefault(store_id, set()).add(region_id)
+            is_unready = report.is_stopping
+        else:
+            is_unready = store.is_stopping or store.is_behind
+            if called is None or called.failure is None:
+                found.unasked_stores.append(store)
+        if is_unready:
+            found.unready.append(Unready(store.id))
+    for member in members:
+        called = roll.members.get(member.id, Called())
+        if (report := called.report) is not None:
+            found.unheard_members[member.id] = frozenset(names[other] for other in report.unheard if other in names)
+            unready = [other for _, other in report.lagging if other in names]
+            unready += [member.id] if report.is_stopping or report.behind_regions else []
+            found.unready += (Unready(0, names[key]) for key in unready)
+        elif called.failure is None:
+            found.unasked_members.append(member)
+    found.unready[:0] = _failed_addresses(roll, names)
+    return found
+
+
+def _reach(called: Called, is_heard: bool, is_missed: bool) -> Reach:
+    """A store runs if anybody hears it. Silence alone proves nothing, because a firewall may cause it."""
+    if called.failure is None or called.answers_peers or is_heard:
+        return Reach.ANSWERS
+    return Reach.GONE if called.failure.kind == "refused" else Reach.SILENT if is_missed else Reach.UNKNOWN
+
+
+def _failed_addresses(roll: RollCall, names: Mapping[int, str]) -> list[Unready]:
+    """Each address once, with the first server for which it has failed."""
+    callers = {f"store {key}": called for key, called in roll.stores.items()}
+    callers |= {f"PD's member {names[key]}": called for key, called in roll.members.items() if key in names}
+    failures: list[tuple[str, AddressFailure]] = [("PD's leader", at.failure) for at in callers.values() if at.failure]
+    failures += [(name, failure) for name, at in callers.items() if at.report for failure in at.report.failures]
+    found: dict[tuple[int, str], Unready] = {}
+    for caller, failure in failures:
+        setting = MEMBER_SETTING if failure.is_member else PEER_SETTING if failure.is_peer_address else CLIENT_SETTING
+        if not failure.is_member or failure.id in names:
+            server = (0, names[failure.id]) if failure.is_member else (failure.id, "")
+            found.setdefault((failure.id, setting), Unready(*server, setting, failure.address, caller, failure.reason))
+    return list(found.values())

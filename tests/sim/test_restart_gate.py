@@ -1,0 +1,79 @@
+"""``flaredb status`` approves only the restarts that a simulated cluster survives, and known bugs are found."""
+
+from dataclasses import replace
+
+import pytest
+
+from flaredb.server.roll_call import addresses, service
+from flaredb.sim.options import draw_plans
+from flaredb.sim.scenarios.restart_gate import FAULTS, LAYOUTS, RestartGate
+from flaredb.sim.world import Violation
+from flaredb.status import gather, promise
+from flaredb.status.facts import Reach
+
+pytestmark = pytest.mark.thorough
+
+REGION_OF, CHECK_HEALTH = gather.region_of, gather.check_health
+UNSERVED, FALSE_ALARM = "a client is not served", "flaredb status (still )?fails"
+
+
+async def nothing_fails(*_):
+    return None
+
+
+def by_own_view(pd):
+    facts = CHECK_HEALTH(pd)[0]
+    stores = (replace(at, reach=Reach.GONE) if at.address in facts.untried_addresses else at for at in facts.stores)
+    return facts, gather.judge(replace(facts, stores=tuple(stores)))
+
+
+NO_WITNESS = (service, "try_address", nothing_fails)
+BUGS = {
+    "a cut between followers is discarded": (
+        "store_cut",
+        UNSERVED,
+        NO_WITNESS,
+        (promise, "_store_cuts", lambda *_: {}),
+    ),
+    "members do not report their links": ("member_cut", UNSERVED, NO_WITNESS, (promise, "_member_cuts", lambda _: {})),
+    "any answer at an address counts": ("client_address", UNSERVED, (addresses, "_compare", lambda *_: None)),
+    "readiness is skipped": ("lag", UNSERVED, (gather, "region_of", lambda item, down, _: REGION_OF(item, down))),
+    "two members are enough": ("removed_member", UNSERVED, (promise, "lacks_third_member", lambda _: False)),
+    "a refused connection means a dead store": (
+        "freeze",
+        FALSE_ALARM,
+        ("flaredb.sim.scenarios.restart_gate.RECOVERY_SECONDS", 5),
+        ("flaredb.sim.scenarios.restart_gate.check_health", by_own_view),
+    ),
+    "a brief lag counts": ("freeze", FALSE_ALARM, (gather, "POLLS_MAX", 1)),
+}
+"""The fault that shows each bug, the violation, and the patches."""
+
+
+def run_seeds(seeds, fault):
+    for seed in seeds:
+        RestartGate(seed, layout=LAYOUTS[0], fault=fault).run()
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+def test_the_promise_holds(fault):
+    run_seeds(range(1), fault)
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("seed", range(40))
+def test_it_holds_in_all_layouts(seed):
+    RestartGate(seed).run()
+
+
+@pytest.mark.parametrize("bug", BUGS)
+def test_a_known_bug_is_found(bug, monkeypatch):
+    fault, told, *patches = BUGS[bug]
+    for patch in patches:
+        monkeypatch.setattr(*patch)
+    with pytest.raises(Violation, match=told):
+        run_seeds(range(12), fault)
+
+
+def test_ordinary_seeds_have_it():
+    assert sum(draw_plans(seed).restart_gate for seed in range(5_000, 5_100)) > 5

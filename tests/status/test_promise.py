@@ -1,0 +1,179 @@
+"""The verdict follows from PD's roll call alone, wherever it is asked, and never overstates what a cluster survives."""
+
+from itertools import combinations, permutations
+from random import Random
+from types import SimpleNamespace
+
+import pytest
+
+from flaredb.model.cluster import StoreMeta, StoreProcess
+from flaredb.server.roll_call.leader import choose_witnesses
+from flaredb.status import gather, store_pages
+from flaredb.status.facts import PdMemberFacts, Reach
+from flaredb.status.poller import Poller
+from flaredb.status.store_pages import Page
+from flaredb.status.verdict import advice, judge
+from tests.status.cluster_facts import cluster, region, store
+from tests.status.test_gather import a_store, canned_pd
+
+
+def failure(server, kind="refused", *, is_member=False, is_peer=False):
+    place = {"id": server, "is_member": is_member, "address": f"h{server}:1", "is_peer_address": is_peer}
+    return {**place, "kind": kind, "reason": "why"}
+
+
+def report(unheard=(), **more):
+    empty = dict.fromkeys(("lacking_regions", "behind_regions", "lagging", "failures"), ())
+    return {"report": {"heard": {1, 2, 3} - {*unheard}, "unheard": unheard, "is_stopping": False, **empty, **more}}
+
+
+def failed(server, kind="refused", *, answers_peers=False, is_member=False):
+    return {"failure": failure(server, kind, is_member=is_member), "answers_peers": answers_peers}
+
+
+def pd_with(stores=None, members=None, **heartbeat_of_2):
+    listed = [a_store(n, f"h{n}:3")._replace(release="0.10.0", regions=1) for n in (1, 2, 3)]
+    pd = canned_pd([each._replace(**heartbeat_of_2) if each.id == 2 else each for each in listed])
+    pd.pages["/roll-call"] = {
+        kind: [{"id": n, **(special or {}).get(n, report())} for n in (1, 2, 3)]
+        for kind, special in (("stores", stores), ("members", members))
+    }
+    return pd
+
+
+@pytest.fixture(autouse=True)
+def no_waits(monkeypatch):
+    monkeypatch.setattr(gather, "time", SimpleNamespace(sleep=lambda _: None, monotonic=lambda: 0))
+    monkeypatch.setattr(store_pages, "ask_store", lambda *_: Page(refused=True))
+
+
+MISS_2 = {1: report([2]), 3: report([2])}
+CASES = {
+    "all is well": ({}, {}, 0, "Healthy"),
+    "a cut between followers": ({2: report([3]), 3: report([2])}, {}, 1, "store 2 hears nothing from store 3"),
+    "a cut of one direction": ({2: report([3])}, {}, 1, "store 2 hears nothing from store 3"),
+    "a partner that was removed": ({2: report([7])}, {1: report([7])}, 0, "Healthy"),
+    "a cut between members": ({}, {2: report([3])}, 1, "PD's member p2 hears nothing from p3"),
+    "a voter is behind": ({2: report(behind_regions=[9])}, {}, 1, "store 2 is not ready"),
+    "its leader knows that first": ({1: report(lagging=[(9, 2)])}, {}, 1, "store 2 is not ready"),
+    "a move fills a replica": ({2: report(behind_regions=[77])}, {}, 0, "Healthy"),
+    "a replica is missing": ({2: report(lacking_regions=[9])}, {}, 1, "fewer than 3 healthy replicas"),
+    "a store stops": ({2: report(is_stopping=True)}, {}, 1, "store 2 is not ready"),
+    "a member is behind": ({}, {2: report(behind_regions=[1])}, 1, "member p2 is not ready"),
+    "a member lags": ({}, {1: report(lagging=[(1, 2)])}, 1, "member p2 is not ready"),
+    "a wrong client address": ({2: failed(2, "unusable")}, {}, 1, "of store 2 (h2:1) fails for PD's leader: why"),
+    "one that works only at PD": ({1: report(failures=[failure(2)])}, {}, 1, "of store 2 (h2:1) fails for store 1"),
+    "a wrong peer address": ({1: report(failures=[failure(2, is_peer=True)])}, {}, 1, "advertise-peer-addr of store 2"),
+    "a store cannot reach a member": ({1: report(failures=[failure(2, is_member=True)])}, {}, 1, "of PD's member p2"),
+    "a member's wrong address": ({}, {2: failed(2, is_member=True)}, 1, "advertise-client-urls of PD's member p2"),
+    "a dead store": ({2: failed(2), **MISS_2}, {}, 1, "store 2 does not answer"),
+    "a frozen store": ({2: failed(2, "silent"), **MISS_2}, {}, 1, "store 2 does not answer"),
+    "all stores are dead": ({n: failed(n) for n in (1, 2, 3)}, {}, 2, "stores 1, 2 and 3 do not answer"),
+    "all have a wrong port": ({n: failed(n, answers_peers=True) for n in (1, 2, 3)}, {}, 1, "of stores 1, 2 and 3"),
+    "PD reaches no store": ({n: failed(n, "silent") for n in (1, 2, 3)}, {}, 1, "fails for PD's leader"),
+}
+
+
+@pytest.mark.parametrize("case", CASES)
+def test_every_tool_gives_the_same_verdict_from_everywhere(monkeypatch, case):
+    stores, members, level, said = CASES[case]
+    pd = pd_with(stores, members)
+    afar = gather.check_health(pd)[1]
+    assert (afar.level, said in afar.sentence) == (level, True), afar.sentence
+    assert afar.hosts.failures == (not level)
+    assert "unsafe" not in str(afar.notes)
+    assert Poller(pd).poll().verdict.sentence == afar.sentence
+    monkeypatch.setattr(store_pages, "ask_store", lambda *_: Page(answered=True))
+    near = gather.check_health(pd)[1]
+    assert (near.sentence, near.notes) == (afar.sentence, tuple(at for at in afar.notes if "not try" not in at))
+
+
+def test_the_addresses_that_could_not_be_tried_are_named(monkeypatch):
+    monkeypatch.setattr(store_pages, "ask_store", lambda address, *_: Page(answered=address.endswith(":4")))
+    notes = gather.check_health(pd_with())[1].notes
+    assert "Could not try h1:20160, h2:20160 and h3:20160 from this machine; PD has checked them." in notes
+
+
+@pytest.mark.parametrize(
+    ("heartbeat", "level"), [({}, 0), ({"is_behind": True}, 1), ({"unheard_stores": frozenset({3})}, 1)]
+)
+def test_the_heartbeat_speaks_for_a_store_that_gives_no_report(heartbeat, level):
+    verdict = gather.check_health(pd_with({2: {}}, **heartbeat))[1]
+    assert verdict.level == level
+    assert "Could not check the readiness of store 2" in str(verdict.notes)
+
+
+@pytest.mark.parametrize(
+    ("first", "level"),
+    [(report(), 0), (failed(2), 1), (report(is_stopping=True), 1), (report(lacking_regions=[9]), 1)],
+)
+def test_a_replica_that_is_behind_is_excused_only_if_it_was_seen_to_be_sound(monkeypatch, first, level):
+    pd, later = pd_with({2: first, 3: report(behind_regions=[9])}), pd_with({2: report(behind_regions=[9])})
+    monkeypatch.setattr(gather.time, "sleep", lambda _: pd.pages.update(later.pages))
+    assert gather.check_health(pd)[1].level == level
+
+
+@pytest.mark.parametrize(
+    ("lost", "unheard", "is_advised"),
+    [
+        ({"reach": Reach.GONE}, (), False),
+        ({"reach": Reach.GONE}, (2, 3), True),
+        ({"state": "Disconnected"}, (), True),
+        ({"state": "Disconnected", "reach": Reach.ANSWERS}, (), False),
+        ({"state": "Disconnected", "reach": Reach.GONE, "was_heard": False}, (), False),
+    ],
+)
+def test_an_unsafe_recovery_is_named_only_if_the_cluster_itself_misses_the_stores(lost, unheard, is_advised):
+    facts = cluster((store(1, unheard_stores=frozenset(unheard)), store(2, **lost), store(3, **lost)))
+    verdict = judge(facts)
+    assert verdict.level == 2
+    assert ("unsafe" in str(verdict.notes), "unsafe" in advice(facts, verdict)) == (is_advised, is_advised)
+
+
+def test_two_members_on_three_machines_need_a_third():
+    stores = tuple(store(n, address=f"{at}:1") for n, at in enumerate("abc", 1))
+    facts = cluster(stores, pd_members=tuple(PdMemberFacts(at, address_host=at) for at in "ab"))
+    verdict = judge(facts)
+    assert "PD has only 2 members" in verdict.sentence
+    assert "flaredb pd --join" in advice(facts, verdict)
+
+
+def test_a_single_machine_is_healthy_and_says_what_it_would_not_survive():
+    stores = tuple(store(n, address=f"a:{n}") for n in (1, 2, 3))
+    verdict = judge(cluster(stores, pd_members=(PdMemberFacts("pd", address_host="a"),)))
+    assert not verdict.level
+    assert verdict.hosts.sentence == "Survives no host failure: everything runs on host a."
+    assert "single member" in verdict.pd_sentence
+
+
+def test_with_any_cuts_the_failures_that_are_promised_leave_a_connected_majority():
+    rng = Random(1)
+    for _ in range(300):
+        ids = range(1, rng.choice((3, 5)) + 1)
+        cuts = set(rng.sample(list(permutations(ids, 2)), rng.randrange(4)))
+        stores = tuple(
+            store(n, reach=Reach.ANSWERS, unheard_stores=frozenset(b for a, b in cuts if a == n)) for n in ids
+        )
+        verdict = judge(cluster(stores, (region(1, *ids),), replicas_wanted=len(ids)))
+        assert bool(verdict.level) == bool(cuts)
+        for lost in combinations(ids, verdict.survives) if verdict.survives else ():
+            majorities = combinations({*ids} - {*lost}, len(ids) // 2 + 1)
+            assert any(cuts.isdisjoint(permutations(each, 2)) for each in majorities), (cuts, lost)
+
+
+@pytest.mark.parametrize("machines", ["abc", "aaaabbbbcccc", "aaa", "aaaab", "a"])
+def test_each_store_has_one_witness_and_if_possible_on_another_machine(machines):
+    process = StoreProcess(1, 1, release="0.10.0")
+    stores = [StoreMeta(n, f"{at}:{n}", process=process) for n, at in enumerate(machines)]
+    pairs = [(witness, seen.id) for witness, others in choose_witnesses(stores).items() for seen in others]
+    assert sorted(seen for _, seen in pairs) == (list(range(len(machines))) if len(machines) > 1 else [])
+    for witness, seen in pairs:
+        assert witness != seen
+        assert (machines[witness] != machines[seen]) == (len({*machines}) > 1)
+
+
+def test_an_older_store_is_no_witness():
+    stores = [
+        StoreMeta(n, f"h{n}:1", process=StoreProcess(1, 1, release=at)) for n, at in enumerate(("0.9.0", "0.10.0"))
+    ]
+    assert choose_witnesses(stores) == {1: [stores[0]]}
