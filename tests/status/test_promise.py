@@ -103,6 +103,13 @@ def test_the_heartbeat_speaks_for_a_store_that_gives_no_report(heartbeat, level)
     assert "Could not check the readiness of store 2" in str(verdict.notes)
 
 
+@pytest.mark.parametrize("older", [(2,), (2, 3)])
+def test_the_links_between_older_members_are_said_to_be_unchecked(older):
+    verdict = gather.check_health(pd_with(members={key: {} for key in older}))[1]
+    assert not verdict.level
+    assert ("links between PD's members p2 and p3" in str(verdict.notes)) == (len(older) > 1)
+
+
 @pytest.mark.parametrize(
     ("first", "level"),
     [(report(), 0), (failed(2), 1), (report(is_stopping=True), 1), (report(lacking_regions=[9]), 1)],

@@ -271,5 +271,8 @@ class ClusterFacts:
     unchecked_stores: tuple[int, ...] = ()
     """Stores of which it is not known whether they are ready."""
 
+    unchecked_members: tuple[str, ...] = ()
+    """Members of PD that are too old to report their links."""
+
     untried_addresses: tuple[str, ...] = ()
     """The client addresses that are out of this machine's reach. They do not change the verdict."""

@@ -190,6 +190,7 @@ def facts_of(
     # A damaged replica is not sound, but it still votes.
     down = _stores_by_region({key: found.lacking[key] for key in found.lacking.keys() - still_damaged(damage)})
     behind = _stores_by_region(found.behind)
+    is_flaredb = any(store.release for store in listed)
     return ClusterFacts(
         stores=tuple(store_in(found, item, now_s) for item in sorted(listed, key=lambda item: item.id)),
         regions=tuple(region_of(item, down.get(item.id, ()), behind.get(item.id, ())) for item in regions),
@@ -215,6 +216,7 @@ def facts_of(
         unready=tuple(found.unready),
         has_roll_call=found.has_roll_call,
         unchecked_stores=tuple(found.unchecked_stores),
+        unchecked_members=tuple(at.name for at in found.unasked_members if at.is_well and is_flaredb),
     )
 
 

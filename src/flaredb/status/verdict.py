@@ -568,3 +568,5 @@ def _unchecked_notes(facts: ClusterFacts, gone: Collection[int]) -> Iterable[str
             f"Could not check the readiness of {named_stores(facts, unchecked)}: with a store or a PD before 0.10, "
             "that needs a status address within reach of this machine."
         )
+    if len(names := sorted(facts.unchecked_members)) > 1:
+        yield f"Could not check the links between PD's members {listed(names)}: they or their leader predate 0.10."
