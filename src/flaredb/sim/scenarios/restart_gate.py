@@ -119,28 +119,33 @@ class RestartGate(Scenario):
             raise Violation(f"flaredb status still fails {when} ({self._summary}): {verdict.sentence}")
 
     def _change_regions(self) -> None:
-        """Order a split, a move or a transfer, and require a healthy verdict until it is done."""
+        """Order a split, a move or a transfer, and require a healthy verdict meanwhile."""
         rng, world = self._rng, self._world
         with self._operator.loop.entered():
             pd = Pd(self._cluster.pd.leader_address())
-            region, store_id = rng.choice(pd.regions()), rng.choice(pd.stores()).id
-            order: dict[str, object] = {"region_id": region.id, "to_store_id": store_id, "name": "transfer-leader"}
-            if rng.random() < 0.4:
-                key = encode_key(b"k%03d/" % rng.randrange(1_000))
-                order = {
-                    "name": "split-region",
-                    "region_id": pd.region_of(key).id,
-                    "policy": "usekey",
-                    "keys": [key.hex()],
-                }
-            elif store_id not in region.store_ids:
-                order |= {"name": "transfer-peer", "from_store_id": rng.choice(region.store_ids)}
-            with suppress(PdRefused):  # such as a move that would put two replicas on one machine
+            order = self._draw_order(pd)
+            with suppress(PdRefused):  # the region has just changed
                 pd.post("/operators", order)
         for _ in range(4):
             if (verdict := self._status()).level:
                 raise Violation(f"flaredb status fails during a {order['name']} ({self._summary}): {verdict.sentence}")
             world.run_until(world.now_us + rng.choice((1, 5, 20, 200)) * MS)
+
+    def _draw_order(self, pd: Pd) -> dict[str, object]:
+        """PD also obeys a move that puts two replicas on one machine, so none is drawn."""
+        rng, cluster = self._rng, self._cluster
+        if rng.random() < 0.4:
+            key = encode_key(b"k%03d/" % rng.randrange(1_000))
+            return {"name": "split-region", "region_id": pd.region_of(key).id, "policy": "usekey", "keys": [key.hex()]}
+        region = rng.choice(pd.regions())
+        source, *staying = rng.sample(region.store_ids, len(region.store_ids))
+        machines = {node.store_id: cluster.zones.machine_of(node.name) for node in cluster.stores}
+        taken = {machine for store_id, machine in machines.items() if store_id in staying}
+        free = [store_id for store_id, machine in machines.items() if machine not in taken and store_id != source]
+        if free and len(region.peers) == cluster.options.replicas and rng.random() < 0.7:
+            target = rng.choice(free)
+            return {"name": "transfer-peer", "region_id": region.id, "from_store_id": source, "to_store_id": target}
+        return {"name": "transfer-leader", "region_id": region.id, "to_store_id": source}
 
     def _follow_guide(self, stops: int = STOPS) -> None:
         """Stop what the fault has spared first, because the cluster most likely depends on that."""
@@ -268,7 +273,7 @@ class RestartGate(Scenario):
         cluster, first = self._cluster, self._cluster.pd.nodes[0].member
         assert first is not None
         cluster.pd.invariants.expect_change(first.store.peers[REGION_ID].region)
-        with self._operator.loop.entered():
+        with self._operator.loop.entered(), suppress(PdUnreachable):  # the member that was asked may be the one to go
             Pd(cluster.pd.leader_address()).delete(f"/members/name/{cluster.pd.nodes[-1].name}")
         node = cluster.pd.nodes.pop()
         self._faulty.add(node.name)
