@@ -5,11 +5,7 @@ tests/docs/test_deploy.py runs it on machines.
 
 from __future__ import annotations
 
-import json
 import os
-import re
-import shutil
-import subprocess
 import sys
 from datetime import timedelta
 from pathlib import Path
@@ -18,46 +14,9 @@ import pytest
 
 from flaredb.security import certificates
 from flaredb.server.settings.toml_file import read_toml
-from tests.patience import HANG_S
-from tests.tidy.sources import ROOT
+from tests.deploy.machine import Machine
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs GNU's commands")
-
-
-class Machine:
-    def __init__(self, root: Path) -> None:
-        self.kit = shutil.copytree(ROOT / "deploy/systemd", root / "kit")
-        self.etc, self.programs = root / "etc/flaredb", root / "opt/flaredb/bin"
-        script = re.sub(r"/(etc|opt|var/lib)/", rf"{root}\g<0>", (self.kit / "install.sh").read_text())
-        (self.kit / "install.sh").write_text(script.replace("-o flaredb ", ""))
-        self.programs.mkdir(parents=True)
-        (root / "etc/systemd/system").mkdir(parents=True)
-        for name in ("flaredb-1.whl", "ca.crt", "node.crt", "node.key"):
-            (self.kit / name).touch()
-        self.has(pip="", id="", systemctl="", journalctl="", sleep="", python=f'exec {sys.executable} "$@"')
-        self.sees_members("")
-
-    def has(self, **programs: str) -> None:
-        for name, text in programs.items():
-            (self.programs / name).write_text(f"#!/bin/sh\n{text}\n")
-            (self.programs / name).chmod(0o755)
-
-    def sees_members(self, numbers: str) -> None:
-        members = [{"peer_urls": [f"https://10.0.0.{number}:2380"]} for number in numbers]
-        answer = json.dumps({"members": members, "leader": members[:1]}, indent=2)
-        self.has(flaredb=f"echo '{answer}'" if members else "exit 1")
-
-    def install(self, numbers: str, **variables: str) -> str:
-        """Its error; "" if it succeeds."""
-        command = ["sh", self.kit / "install.sh", *(f"10.0.0.{number}" for number in numbers)]
-        variables["PATH"] = f"{self.programs}:/usr/bin:/bin"
-        ran = subprocess.run(command, env=variables, capture_output=True, text=True, timeout=HANG_S, check=False)
-        assert bool(ran.returncode) == bool(ran.stderr), ran.stderr
-        return ran.stderr
-
-    def role(self) -> set[str]:
-        file = self.etc / "pd.toml"
-        return read_toml(file).keys() & {"join", "initial-cluster"} if file.exists() else set()
 
 
 @pytest.fixture

@@ -108,7 +108,7 @@ def writing(shell: Shell, hosts: machines.Machines) -> Iterator[subprocess.Popen
 LAYOUTS = {"kv put hello": ("123", "123"), "create-node 10.0.0.4": ("1234", "123"), "disable --now": ("124", "124")}
 """The arguments of ``check_layout`` after the block with these words."""
 
-UPGRADE = "do ssh root@$host sh flaredb/install.sh $host; until"
+UPGRADE = "do ssh root@$host sh flaredb/install.sh $host || break; until"
 """Words of the block that installs all machines again. CI leaves it out, because another block does so with one."""
 
 
@@ -144,7 +144,7 @@ def test_machines_come_and_go_beside_a_writer(hosts: machines.Machines, tmp_path
 
         if restarts_all:
             status, said = shell.run("ssh root@10.0.0.3 sh flaredb/install.sh 10.0.0.3")
-            assert (status, said[-1].endswith("has failed")) == (1, True), "its stores and its member were removed"
+            assert (status, said[-2].endswith("has failed")) == (1, True), "its stores and its member were removed"
             hosts.cut_power("10.0.0.3")
             for verb in ("stop", "start"):
                 services = f"systemctl {verb} flaredb-pd flaredb-store"
