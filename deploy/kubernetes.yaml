@@ -1,6 +1,7 @@
 # kubectl apply -f deploy/kubernetes.yaml
 #
 # Three members of PD and three pods of stores. First make the image "flaredb" and the secret "certs" (docs/reference/containers.md).
+# After you apply a change, replace the pods with: sh deploy/rollout.sh
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -40,7 +41,9 @@ metadata:
 spec:
   serviceName: pd
   replicas: 3
-  podManagementPolicy: Parallel
+  podManagementPolicy: Parallel # no pod becomes ready alone
+  # A rolling update would not wait for a sick pod, so rollout.sh replaces the pods. The null is for sets that had one.
+  updateStrategy: {type: OnDelete, rollingUpdate: null}
   selector:
     matchLabels: {app: pd}
   template:
@@ -156,7 +159,9 @@ metadata:
 spec:
   serviceName: store
   replicas: 3
-  podManagementPolicy: Parallel
+  podManagementPolicy: Parallel # no pod becomes ready alone
+  # A rolling update would not wait for a sick pod, so rollout.sh replaces the pods. The null is for sets that had one.
+  updateStrategy: {type: OnDelete, rollingUpdate: null}
   selector:
     matchLabels: {app: store}
   template:

@@ -5,10 +5,9 @@ import os
 import pytest
 
 NO_CONTAINER_ENGINE = "needs a container engine with the image: see deploy/Dockerfile"
-NO_KUBERNETES = "a Kubernetes API server is not installed"
 IDLE_SWITCH = "the case never takes the shortcut that is switched off"
 
-ALLOWED = (NO_CONTAINER_ENGINE, NO_KUBERNETES, IDLE_SWITCH)
+ALLOWED = (NO_CONTAINER_ENGINE, IDLE_SWITCH)
 
 
 def pytest_configure(config):

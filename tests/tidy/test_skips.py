@@ -11,7 +11,7 @@ from tests.tidy.sources import ROOT
 
 TESTS = """
 import pytest
-from tests.skips import NO_KUBERNETES
+from tests.skips import NO_CONTAINER_ENGINE
 
 @pytest.fixture
 def program():
@@ -28,7 +28,7 @@ def test_call():
 @pytest.mark.parametrize("case", [])
 def test_without_cases(case): ...
 
-@pytest.mark.skipif(True, reason=NO_KUBERNETES)
+@pytest.mark.skipif(True, reason=NO_CONTAINER_ENGINE)
 def test_listed(): ...
 
 def test_that_passes(): ...
