@@ -106,6 +106,7 @@ configs:
       rule_files: [/etc/prometheus/alerts.yml]
       scrape_configs:
         - job_name: pd
+          params: {health: ["1"]} # for the alert FlareDBUnhealthy
           static_configs:
             - targets: ["172.31.79.11:2379", "172.31.79.12:2379", "172.31.79.13:2379"]
         - job_name: tikv

@@ -5,11 +5,11 @@ groups:
   - name: flaredb
     rules:
       - alert: FlareDBUnhealthy
-        expr: max(flaredb_cluster_health) > 0
+        expr: max(flaredb_cluster_health) > 0 or absent(flaredb_cluster_health)
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The cluster is not healthy, so the next restart or failure may stop it: flaredb status says why."
+          summary: "The cluster is not healthy, so the next restart or failure may stop it: flaredb status says why. If that finds nothing, Prometheus gets no verdict: it must scrape every member of PD, with the parameter health."
 
       - alert: FlareDBMachineDown
         expr: count by (machine) (up{job="tikv",machine!=""}) > 1 unless on (machine) up{job="tikv"} == 1

@@ -1,6 +1,6 @@
 """The files for containers: their commands run as processes here, each with a loopback address of its own.
 
-Images and volumes are not tested. A Kubernetes API server, if there is one, checks the manifests.
+Images and volumes are not tested. test_kubernetes.py gives the manifests to Kubernetes.
 """
 
 from __future__ import annotations
@@ -9,8 +9,10 @@ import os
 import re
 import shlex
 import shutil
+import ssl
 import subprocess
 import sys
+import urllib.request
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -20,12 +22,11 @@ import yaml
 
 from flaredb.cli.pd_command import pd
 from flaredb.cli.server_command import server
-from flaredb.local.ports import PortPicker
 from flaredb.local.waiting import wait_until
 from flaredb.security.certificates import create_ca, create_node
+from tests.deploy.scrapes import configurations_in, urls_of_pd
 from tests.marks import nightly_after
 from tests.patience import HANG_S
-from tests.skips import NO_KUBERNETES
 from tests.tidy.sources import ROOT
 
 DEPLOY = ROOT / "deploy"
@@ -156,6 +157,26 @@ def test_the_command_line_accepts_every_flag() -> None:
         assert command.make_context(name, arguments).params["data_dir"] == "/data"
 
 
+def scraped(containers: Containers, certificates: Path) -> str:
+    """What PD's members answer to the Prometheus of these containers."""
+    is_compose, context = not certificates.exists(), None
+    (configuration,) = configurations_in("deploy/compose.yaml" if is_compose else "docs/reference/containers.md")
+    if not is_compose:
+        context = ssl.create_default_context(cafile=certificates / "ca.crt")
+        context.load_cert_chain(certificates / "node.crt", certificates / "node.key")
+    text = ""
+    for url in urls_of_pd(configuration):
+        here = re.sub(r"pd-(\d)\.pd\.flaredb\.svc", lambda pod: containers.containers[int(pod[1])].address, url)
+        here = here.replace("172.31.79.", NETWORK)
+        assert f"//{NETWORK}" in here
+        opener = urllib.request.build_opener(
+            urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=context)
+        )
+        with opener.open(here, timeout=HANG_S) as answer:
+            text += answer.read().decode()
+    return text
+
+
 @pytest.mark.process
 @pytest.mark.thorough
 def test_commands_health_checks_and_lost_volumes(containers: Containers, tmp_path: Path) -> None:
@@ -165,6 +186,7 @@ def test_commands_health_checks_and_lost_volumes(containers: Containers, tmp_pat
     is_spread = "flaredb status | grep 'Survives the failure of any 1 host' && flaredb status"
     assert wait_until(lambda: containers.run(is_spread) == 0, HANG_S)
     assert containers.run("flaredb kv put hello world") == 0
+    assert wait_until(lambda: "\nflaredb_cluster_health 0" in scraped(containers, tmp_path / "certs"), HANG_S)
 
     member, store = containers.containers[2], containers.containers[-1]
     name = pd.make_context("pd", member.arguments[1:]).params["name"]
@@ -216,38 +238,3 @@ def test_docker_compose_accepts_its_file(program: str) -> None:
     if shutil.which(program) is None:
         pytest.skip(f"{program} is not installed")
     subprocess.run([program, "--profile=monitoring", "-f", DEPLOY / "compose.yaml", "config", "--quiet"], check=True)
-
-
-@pytest.mark.process
-@pytest.mark.thorough
-@pytest.mark.skipif(shutil.which("kube-apiserver") is None, reason=NO_KUBERNETES)
-def test_kubernetes_accepts_the_manifests(tmp_path: Path) -> None:
-    picker = PortPicker()
-    etcd, port = f"http://127.0.0.1:{picker.pick()}", picker.pick()
-    (tmp_path / "tokens").write_text("secret,admin,admin,system:masters", encoding="utf-8")
-    subprocess.run(["openssl", "genrsa", "-out", tmp_path / "key", "2048"], check=True, capture_output=True)
-    commands = {
-        "etcd": [
-            *(f"--data-dir={tmp_path / 'etcd'}", f"--listen-client-urls={etcd}", f"--advertise-client-urls={etcd}"),
-            f"--listen-peer-urls=http://127.0.0.1:{picker.pick()}",
-        ],
-        "kube-apiserver": [
-            *(f"--etcd-servers={etcd}", f"--secure-port={port}", f"--cert-dir={tmp_path}"),
-            *("--service-account-issuer=https://test", f"--service-account-signing-key-file={tmp_path / 'key'}"),
-            *(f"--service-account-key-file={tmp_path / 'key'}", f"--token-auth-file={tmp_path / 'tokens'}"),
-            *("--bind-address=127.0.0.1", "--advertise-address=10.0.0.1", "--service-cluster-ip-range=10.0.0.0/24"),
-        ],
-    }
-    kubectl = ["kubectl", f"--server=https://127.0.0.1:{port}", "--insecure-skip-tls-verify", "--token=secret"]
-    running = []
-    try:
-        for name, options in commands.items():
-            with open(tmp_path / f"{name}.log", "wb") as log:
-                running.append(subprocess.Popen([name, *options], stdout=log, stderr=log))
-        ready = [*kubectl, "get", "--raw", "/readyz"]
-        assert wait_until(lambda: subprocess.run(ready, capture_output=True, check=False).returncode == 0, HANG_S)
-        subprocess.run([*kubectl, "apply", "--validate=strict", "-f", DEPLOY / "kubernetes.yaml"], check=True)
-    finally:
-        for process in reversed(running):
-            process.terminate()
-            process.wait(HANG_S)

@@ -238,9 +238,10 @@ def test_a_real_prometheus(prometheus: Prometheus, monitored: Monitored) -> None
     monitored.ask_pd("config", {"max-store-down-time": "3s"})
     monitored.cluster.kill(3)
     monitored.cluster.kill_pd(monitored.cluster.pd_leader() % 3 + 1)
-    for alert in ("FlareDBProcessDown", "FlareDBStoreDown"):
+    for alert in ("FlareDBProcessDown", "FlareDBStoreDown", "FlareDBUnhealthy"):
         firing = f'ALERTS{{alertname="{alert}",alertstate="firing"}}'
         assert wait_until(lambda firing=firing: bool(prometheus.values(firing)), HANG_S), alert
+    assert wait_until(lambda: bool(prometheus.values("flaredb_cluster_health > 0")), HANG_S)
     scraped = [each["metric"] for each in prometheus.values('up{job="tikv"}')]
     assert sorted(each["instance"] for each in scraped) == sorted(monitored.targets["tikv"])
     assert {each["machine"] for each in scraped} == {"127.0.0.1"}
