@@ -149,7 +149,7 @@ def test_a_single_machine_is_healthy_and_says_what_it_would_not_survive():
     stores = tuple(store(n, address=f"a:{n}") for n in (1, 2, 3))
     verdict = judge(cluster(stores, pd_members=(PdMemberFacts("pd", address_host="a"),)))
     assert not verdict.level
-    assert verdict.hosts.sentence == "Survives no host failure: everything runs on host a."
+    assert verdict.hosts.sentence == "Survives no host failure: all running servers are on host a."
     assert "single member" in verdict.pd_sentence
 
 

@@ -114,7 +114,7 @@ def survival(facts: ClusterFacts, gone: Collection[int], kind: str) -> Survival:
     of_pd = _needed(sound_pd, len(members), domains) if members else set()
     needed = tuple(sorted(of_pd | set(regions)))
     if kind == HOST_LABEL and len(domains) == 1:
-        alone = f"Survives no host failure: everything runs on {named_domains(kind, domains, 'and')}."
+        alone = f"Survives no host failure: all running servers are on {named_domains(kind, domains, 'and')}."
         return Survival(0, needed, alone if facts.replicas_wanted > 1 else "")
     parts = []
     if regions:
