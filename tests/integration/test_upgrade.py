@@ -12,10 +12,12 @@ from typing import Any
 
 import pytest
 
+import flaredb
 from flaredb import __version__, errors
 from flaredb.cli.doctor.examine import examine
 from flaredb.local.probe import asked_again, status_json
 from flaredb.local.waiting import wait_until
+from flaredb.model.features import Feature
 from flaredb.server.data_format import FORMAT, PLAIN_FORMAT, VERSION_FILE, check_format
 from flaredb.store.messages import INSTALLED
 from flaredb.testing import Cluster as KeptCluster
@@ -128,15 +130,23 @@ def test_a_database_is_upgraded_under_load_and_taken_back(tmp_path: Path, releas
                 load.db.put_many({b"log/%d" % at: b"v" for at in range(300)})
                 load.db.delete_range(prefix=b"log/")
                 assert not load.db.count(prefix=b"log/")
+            for value in (b"%d" % at for at in range(10)):
+                load.db.put(b"price", value)
+                assert from_replicas.get(b"price") == value
             load.await_progress()
 
-    with cluster, Load(cluster.pd_address, former, release, with_database=True, with_tables=has_tables) as load:
+    with (
+        cluster,
+        Load(cluster.pd_address, former, release, with_database=True, with_tables=has_tables) as load,
+        flaredb.open(cluster.pd_address, timeout=HANG_S, replica_read=True) as from_replicas,
+    ):
         load.await_progress()
         assert not upgraded(tmp_path), "the former version runs"
         change_pd({})
         change_stores({})
         assert upgraded(tmp_path) == len(children)
         assert max(formats(tmp_path)) == former_format
+        cluster.wait_for(lambda: from_replicas.get(b"price") and has_follower_reads(from_replicas))
         change_stores(former)
         change_pd(former)
         assert not upgraded(tmp_path)
@@ -243,6 +253,10 @@ def test_processes_of_the_second_release_are_upgraded_one_by_one_under_load(tmp_
         assert "has format 3" in refusal(cluster, 1, former)
         restart(1, {})
         assert formats(tmp_path) == [2, 3, 3, 3]
+
+
+def has_follower_reads(db: flaredb.Database) -> bool:
+    return db._client._core.txn.features.has(Feature.FOLLOWER_READS)
 
 
 def restart_store(cluster: Cluster, number: int, environment: dict[str, str], *, by_snapshot: bool) -> None:
