@@ -11,7 +11,7 @@ from typing import Any
 from flaredb.model.features import STORE_VERSION
 from flaredb.model.pages import has_only_values
 from flaredb.model.timestamps import first_timestamp
-from flaredb.store.txn.single_gets import is_single_read
+from flaredb.store.txn.single_gets import is_cut, is_single_read, refuse_read
 from flaredb.store.watches.feeds import RegionFeeds
 from flaredb.txn.answers import Deadlock, Locked, PairsAnswer, PessimisticLockAnswer, PrewriteAnswer, WaitForEntry
 from flaredb.txn.change_index import rows_of_writes
@@ -74,6 +74,8 @@ class MemoryTransactions:
                 found = read(command, for_readers(self._rows, self._spans, command))
                 if isinstance(found, PairsAnswer) and is_single_read(command):
                     found.is_remembered = has_only_values(found.pairs)
+                    if found.is_remembered and is_cut(command, found):
+                        return refuse_read()
                 return found
             if isinstance(command, ResolveLock | PessimisticRollback | CollectGarbage) and not command.keys:
                 return self._answer_range(command)

@@ -132,6 +132,12 @@ def test_a_read_that_needs_several_steps_is_refused(rig):
     assert rig.do(page(limit=1)).is_remembered
 
 
+def test_a_read_that_its_size_would_cut_gets_no_rows(rig):
+    rig.put(*MANY[:3], value=bytes(70_000))
+    assert all(is_refused(rig.do(read)) for read in (page(), page(reverse=True), batch(*MANY[:3])))
+    assert [len(rig.do(read).pairs) for read in (page(b"other ", limit=2), batch(*MANY[:2]))] == [2, 2]
+
+
 def test_other_clients_reads_at_the_same_level_are_served_as_ever(rig):
     rig.put(*MANY[:10], value=bytes(100_000))
     answer = rig.do(TxnRead(replace(page().command, page_bytes=0)))

@@ -146,7 +146,7 @@ def _from_stores(core: TxnCore, cursor: SnapshotCursor, demand: Demand, deadline
     if cursor.ahead is not None and not demand.skips_ranges:  # or it would fetch hidden rows
         if (taken := (yield from cursor.ahead.take(cursor, demand.rows, deadline))) is not None:
             return _note_page(core, cursor, demand, *taken, cursor.ahead.row_bytes)
-    waits, is_repeated, is_large = LockWait(), False, False
+    waits, is_repeated, is_large, spec = LockWait(), False, False, cursor.spec
     while True:
         asked = PageRequest(cursor)
         if is_large:  # the rows behind the lock are not fetched for each poll of it
@@ -175,7 +175,10 @@ def _from_stores(core: TxnCore, cursor: SnapshotCursor, demand: Demand, deadline
                 continue
             rows = rows[:good]
             asked.limit = good
+        is_first = (cursor.low, at) == (spec.low, (spec.high or BEYOND_ALL_KEYS) if cursor.reverse else spec.low)
         advance(cursor, asked, rows, answer.rest)
+        if is_first and demand.rows and (rows or cursor.finished) and not spec.projection.keys_only:
+            core.local.row_sizes.note(spec.low, demand.rows if cursor.finished else len(rows), row_bytes * len(rows))
         if not cursor.finished and len(rows) != demand.rows and core.reads_ahead:
             cursor.ahead = cursor.ahead or ReadAhead(core)
             ends_region = len(rows) < asked.limit and answer.rest is None

@@ -15,6 +15,7 @@ from flaredb.client.core.txn.shared.outcomes import Outcomes
 from flaredb.client.core.txn.shared.overload import LongQueues, StoreBacklog
 from flaredb.client.core.txn.shared.read_credit import ReadCredit
 from flaredb.client.core.txn.shared.replica_health import ReplicaHealth
+from flaredb.client.core.txn.shared.row_sizes import RowSizes
 from flaredb.client.core.txn.state.transaction import Phase, TxnState
 from flaredb.model.timestamps import NO_OFFSET, Offset
 
@@ -80,6 +81,7 @@ class LoopState:
         self.leases = ReadLeases()
         self.read_credit = ReadCredit()
         self.replica_health = ReplicaHealth()
+        self.row_sizes = RowSizes()
         self.keeper = Keeper()
         self.under_way = UnderWay()
         self.long_queues = LongQueues()

@@ -2,8 +2,8 @@
 
 A try that fails costs a request, because the read then starts again with a timestamp. So tries are paid from a credit,
 as retries are from a retry budget: a success earns 2, and a failure costs 8. Without credit, reads take a timestamp
-and earn 1. So if more than a fifth of the tries fail, for an older store, contention or large values, as few as one
-read in nine makes one.
+and earn 1. So if more than a fifth of the tries fail, for an older store or contention, as few as one read in
+nine makes one.
 """
 
 from __future__ import annotations
@@ -20,8 +20,6 @@ class ReadCredit:
     def __init__(self) -> None:
         self.credits = [0, 0]
         """Of reads of up to SHORT_READ_ROWS rows, and of longer ones."""
-        self.long_batches_fit = False
-        """True if the rows of the last long get_many were few enough bytes for a read without a timestamp."""
 
     def may_try(self, rows: int) -> bool:
         """Whether a read of so many rows has credit. If not, it earns some."""
@@ -33,10 +31,6 @@ class ReadCredit:
     def note_try(self, rows: int, has_succeeded: bool) -> None:
         """Take the outcome of a read without a timestamp."""
         self._add(rows, SUCCESS if has_succeeded else FAILURE)
-
-    def note_long_batch(self, fits: bool) -> None:
-        """Learn from a long get_many with a timestamp."""
-        self.long_batches_fit = fits
 
     def _add(self, rows: int, amount: int) -> None:
         is_long = rows > SHORT_READ_ROWS

@@ -1,0 +1,44 @@
+"""Estimates how many bytes a read of several rows will return, so that it knows whether one response holds them.
+
+Rule: a read is like the noted one whose key shares the longest prefix with its own, as tables and tenants do. Promise:
+a read that is repeated at once is estimated by its own size. A wrong estimate costs one request, and no rows.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from os.path import commonprefix
+
+PLACES_MAX = 256
+"""With so many keys, the one that was noted first is forgotten."""
+
+KEY_BYTES_MAX = 128
+
+
+class RowSizes:
+    """The bytes that recent scans, pages and batches of gets have got for each row that they asked for."""
+
+    def __init__(self) -> None:
+        self._row_bytes: dict[bytes, int] = {}
+        self._keys: list[bytes] = []
+        """Those of ``_row_bytes``, in order."""
+
+    def estimate(self, key: bytes, rows: int) -> int:
+        """The bytes of a read that asks for so many rows from ``key`` on; 0 if no noted key resembles that."""
+        key = key[:KEY_BYTES_MAX]
+        if (row_bytes := self._row_bytes.get(key)) is None:
+            at = bisect_left(self._keys, key)
+            shared = [(len(commonprefix((key, each))), each) for each in self._keys[max(at - 1, 0) : at + 1]]
+            length, nearest = max(shared, default=(0, b""))
+            row_bytes = self._row_bytes[nearest] if length else 0
+        return rows * row_bytes
+
+    def note(self, key: bytes, rows: int, size_bytes: int) -> None:
+        """Learn from a read. ``rows`` includes those that it asked for, but that do not exist."""
+        key = key[:KEY_BYTES_MAX]
+        if key not in self._row_bytes:
+            if len(self._keys) == PLACES_MAX:
+                del self._row_bytes[oldest := next(iter(self._row_bytes))]
+                del self._keys[bisect_left(self._keys, oldest)]
+            self._keys.insert(bisect_left(self._keys, key), key)
+        self._row_bytes[key] = max(1, -(-size_bytes // rows))
