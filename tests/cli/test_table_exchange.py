@@ -2,6 +2,7 @@
 # ruff: noqa: F811
 
 from dataclasses import field, make_dataclass
+from datetime import timedelta
 from decimal import Decimal
 from uuid import UUID, uuid4
 
@@ -9,7 +10,7 @@ import pytest
 
 from tests.cli.rig import run
 from tests.cli.test_table import Book, books, db, done, load  # noqa: F401
-from tests.client.tables.test_load import Note
+from tests.client.tables.test_load import Note, table_of
 from tests.frames import duck
 
 TEXTS = ["", None, " ", "=1", "NULL", "\\.", 'escaped:""', 'a,"b"\r\n\nc\r', "\x1b", "note"]
@@ -76,3 +77,31 @@ def test_an_export_has_new_defaults_or_names_the_field(db):
     db.table("notes", later, key="id").put(later(2))
     ran = run("table", "export", "notes", "-")
     assert (ran.out.count("true"), "some rows lack code," in ran.err) == (2, True)
+
+
+@pytest.mark.parametrize("words", [("get", "notes", "1"), ("scan", "notes", "1"), ("scan", "notes", "--limit", "1")])
+@pytest.mark.parametrize("form", ["table", "jsonl"])
+def test_get_and_scan_do_so_too(db, words, form):
+    db.table("notes", Note, key="id").put(Note(1))
+    later = make_dataclass("Later", [("seen", bool, True), ("code", UUID, field(default_factory=uuid4))], bases=(Note,))
+    db.table("notes", later, key="id").put(later(2))
+    ran = run("table", *words, "-o", form)
+    assert (ran.out.count("true"), "some rows lack code," in ran.err) == (1, True)
+
+
+@pytest.mark.parametrize(
+    ("cell", "hours"),
+    [
+        ("3 days", 72),
+        ("-1 days +02:00:00", -22),
+        ("-1 days -02:00:00", -26),
+        ("-00:30:00", -0.5),
+        ("P1DT-1H-30M", 22.5),
+    ],
+)
+def test_pgcsv_has_the_intervals_of_postgresql(rig, db, cell, hours):
+    (table := table_of(db, timedelta)).build_indexes()
+    for text in (f"id,a\n1,{cell}\n", None):
+        text = text or done("export", "it", "-", "--format", "pgcsv")
+        assert ("-P" in text, load(rig, text, "--format", "pgcsv", name="it").code) == (False, 0)
+        assert table.get(1).a == timedelta(hours=hours)

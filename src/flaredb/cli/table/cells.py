@@ -26,6 +26,7 @@ from msgspec import UNSET
 
 from flaredb.cli.kv import exact_json
 from flaredb.cli.kv.csv_layout import Escaped
+from flaredb.cli.table import pgcsv
 from flaredb.cli.table.spelling import Spelling, Undecided, duration, time_of_day
 from flaredb.client.tables.exact_values import text_of_bytes
 from flaredb.client.tables.stored import Field
@@ -121,6 +122,8 @@ class Cells:
         return self.spelling.advised(reason, f"add --null {shlex.quote(option)} if it stands for an empty cell")
 
     def _filled(self, field: Field, cell: str) -> Any:
+        if field.each and self.marks_null and cell.startswith("{"):
+            return self.of_json(field, [None if each is None else Escaped(each) for each in pgcsv.items_of(cell)])
         if field.each or field.type == JSON:
             try:
                 return self.of_json(field, exact_json.load(cell))
@@ -232,7 +235,7 @@ class Cells:
                 return spelling.day(text).isoformat()
             case "datetime":
                 return self._time(field, spelling.moment(text, self.zone_of(field)))
-        if field.type in ("bytes", "utf8") and self.marks_null and not field.each:
+        if field.type in ("bytes", "utf8") and self.marks_null and (not field.each or _is_bytea(field, cell)):
             if not _BYTEA.fullmatch(cell):
                 raise ValueError("is not pairs of hexadecimal digits, such as \\x00ff")
             return text_of_bytes(field, bytes.fromhex(cell.replace("\\x", "")))
@@ -242,7 +245,7 @@ class Cells:
             cell.encode()
             if field.type == "bytes":
                 return binascii.b2a_base64(binascii.a2b_base64(text, strict_mode=True), newline=False).decode()
-            return str(UUID(text)) if field.type == "uuid" else cell
+            return str(UUID(text)) if field.type == "uuid" else str(cell)
         except ValueError:
             wanted = {"bytes": "base64", "uuid": "a UUID"}.get(field.type, "valid Unicode")
             raise ValueError(f"is not {wanted}") from None
@@ -252,6 +255,11 @@ class Cells:
         if self.has_zone.setdefault(field.name, has_zone) != has_zone:
             raise (UnwantedZone if has_zone else Undecided)(other_zone(field.name, has_zone, self.spelling))
         return msgspec.to_builtins(moment)
+
+
+def _is_bytea(field: Field, item: str) -> bool:
+    """In a list, JSON has bytes as rows store them, but PostgreSQL has its own form also there."""
+    return item.startswith("\\x") and (field.type == "bytes" or isinstance(item, Escaped))
 
 
 def _is_missing(field: Field, found: Any) -> bool:

@@ -20,13 +20,13 @@ from flaredb.cli.kv.formats import ObjectWriter, format_of, format_time
 from flaredb.cli.kv.progress import Progress
 from flaredb.cli.table import pgcsv
 from flaredb.cli.table.cells import AS_JSON, JSON, UNCHECKED, Cells, cell_of, fits
+from flaredb.cli.table.defaults import Defaults
 from flaredb.cli.table.formats import PARQUET, format_option, is_parquet
 from flaredb.cli.table.opening import VERSION, opened, table_command, tell_older
 from flaredb.cli.table.read import with_version
 from flaredb.cli.table.spelling import Spelling
 from flaredb.cli.terminal import echo
 from flaredb.client.core.errors import TableError
-from flaredb.client.tables.fields import folded
 from flaredb.client.tables.stored import Field, Row, span
 from flaredb.client.tables.untyped import StoredTable, column_names, fields_of
 from flaredb.model.limits import MIB
@@ -76,9 +76,7 @@ async def export(
     else:
         call.session.show({"rows": rows.count, "seconds": round(progress.took_s, 3)}, progress.summary(rows.count))
     tell_older(table, rows.older)
-    if rows.lacking and table.stored.detailed:
-        names = ", ".join(sorted(rows.lacking))
-        notes.append(f"some rows lack {names:.200}, which only their class can tell: use to_arrow(), or rewrite() them")
+    notes += rows.defaults.notes()
     if guard.formulas:
         notes.append(guard.summary())
     if others := guard.escaped - guard.formulas:
@@ -94,11 +92,8 @@ class _Rows:
     def __init__(self, moment: Any, table: StoredTable) -> None:
         self._moment = moment
         self._table = table
-        self._misfits = _Misfits(table)
-        self._fields = fields_of(table.stored)
+        self.defaults = Defaults(table)
         self.count = self.older = 0
-        self.lacking: set[str] = set()
-        """The fields that rows lack, and for which the definition has no default."""
 
     async def batches(self, progress: Progress) -> AsyncIterator[list[Row]]:
         """Iterate over lists of rows, and count them."""
@@ -137,13 +132,7 @@ class _Rows:
                 key, f"has a field {VERSION}, {EXPIRES} or {UNCHECKED}, which files reserve: use kv export"
             )
         self.older += version < table.stored.version
-        if version == table.stored.version and not row.keys() >= self._fields.keys():
-            for field in [field for name, field in self._fields.items() if name not in row]:
-                if field.default is UNSET or field.computed or self._misfits.must_lack(field, row):
-                    self.lacking.add(field.name)
-                else:
-                    row[field.name] = field.default
-        return with_version(table, version, row)
+        return with_version(table, version, self.defaults.fill(version, row))
 
 
 async def _write_jsonl(table: StoredTable, batches: AsyncIterator[list[Row]], target: TextIO) -> None:
@@ -161,8 +150,7 @@ class _Misfits:
     def __init__(self, table: StoredTable) -> None:
         known = table.stored.fields
         self._fields = {n: f if f in known else replace(f, nullable=True) for n, f in fields_of(table.stored).items()}
-        columns = (column for index in table.indexes.values() for column in index.columns)
-        self._computed = {c.name for c in columns if c.derived or self._fields[c.name].computed}
+        self.must_lack = Defaults(table).must_lack
         self.cells = Cells(Spelling())
         keys = {column.name for column in table.key}
         self.cells.has_zone = {f.name: f.zone == "aware" for f in known if f.zone and f.name not in keys}
@@ -175,13 +163,6 @@ class _Misfits:
             for name, field in fields.items()
             if (not fits(field, row[name], self.cells) if name in row else self.must_lack(field, row))
         ] + [name for name in row if name not in fields and name != VERSION and columns_named(name, fields)]
-
-    def must_lack(self, field: Field, row: Row) -> bool:
-        """True if the row lacks a field for which no default can stand."""
-        if field.name in row:
-            return False
-        spellings = set(map(folded, (field.name, *field.aliases)))
-        return field.required or field.name in self._computed or not spellings.isdisjoint(map(folded, row))
 
 
 class _Sheet:
@@ -210,6 +191,8 @@ class _Sheet:
                 for field in list(fitting.values()):
                     is_key = field.name in self._keys
                     value = row.get(field.name, field.default)
+                    if self._is_pgcsv and field.detail == "timedelta" and isinstance(value, str):
+                        value = pgcsv.without_years(field, value)
                     if misfits.must_lack(field, row) or not _reads_back(misfits.cells, field, value, is_key):
                         if is_key:
                             raise TableError(

@@ -16,6 +16,7 @@ from flaredb.cli.kv.calls import Call
 from flaredb.cli.output import Column, Facts, chosen
 from flaredb.cli.output_rows import Rows
 from flaredb.cli.table.cells import Cells
+from flaredb.cli.table.defaults import Defaults
 from flaredb.cli.table.opening import VERSION, opened, table_command, tell_older
 from flaredb.cli.table.spelling import Spelling
 from flaredb.cli.terminal import echo, visible
@@ -56,10 +57,11 @@ async def get(call: Call, name: str, key: tuple[str, ...], view: bytes | None) -
     if not found:
         echo(f"flaredb: table {name!r} has no row ({', '.join(key)})", err=True)
         return EXIT_NO
-    row = with_version(table, *found[0])
+    (version, row), defaults = found[0], Defaults(table)
+    row = with_version(table, version, defaults.fill(version, row))
     raw = [row] if call.session.form == "jsonl" else row
     call.session.show(raw, Facts([(_line(field), _line(value)) for field, value in row.items()]))
-    tell_older(table, found[0][0] < table.stored.version)
+    _tell_incomplete(table, version < table.stored.version, defaults)
     return EXIT_DONE
 
 
@@ -143,12 +145,12 @@ async def _print(call: Call, table: StoredTable, found: AsyncIterator[VersionedR
     names = column_names(table.stored, (row for _, row in head)) + [VERSION] * (table.stored.version > 1)
     numbers = {field.name for field in table.stored.fields if field.type in _NUMBERS and not field.each}
     shown, unshown, older = set(names), set[str](), 0
-    keys, cut = {column.name for column in table.key}, set[str]()
+    keys, cut, defaults = {column.name for column in table.key}, set[str](), Defaults(table)
     with Rows(call.session.form, [Column(_line(name), is_number=name in numbers) for name in names]) as rows:
         head.reverse()
         may_cut = rows.form == "table" and sys.stdout.isatty()
         while each := head.pop() if head else await anext(found, None):
-            whole = with_version(table, *each)
+            whole = with_version(table, each[0], defaults.fill(*each))
             cells = ["" if whole.get(name) is None else _line(whole[name]) for name in names]
             for at, name in enumerate(names if may_cut else ()):
                 if len(cells[at]) > CELL_CHARACTERS and name not in keys:
@@ -160,7 +162,13 @@ async def _print(call: Call, table: StoredTable, found: AsyncIterator[VersionedR
         echo(f"flaredb: long values of {_line(min(cut))} are cut; table get and -o tsv show them whole", err=True)
     if unshown and chosen(call.session.form) in ("table", "tsv"):
         echo(f"flaredb: not shown: fields that only later rows have, such as {min(unshown)}; use -o jsonl", err=True)
+    _tell_incomplete(table, older, defaults)
+
+
+def _tell_incomplete(table: StoredTable, older: int, defaults: Defaults) -> None:
     tell_older(table, older)
+    for note in defaults.notes():
+        echo(f"flaredb: {note}", err=True)
 
 
 def with_version(table: StoredTable, version: int, row: Row) -> Row:

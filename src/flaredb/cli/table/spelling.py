@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from contextlib import suppress
 from dataclasses import dataclass, field
-from datetime import date, datetime, time, timedelta, tzinfo
+from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from decimal import Decimal
 
 import msgspec
@@ -26,8 +26,23 @@ _NAME_MARK = "add --decimal-mark . or --decimal-mark ,"
 _ORDERS = {"dmy": "the day first", "mdy": "the month first", "ymd": "the year first"}
 _MONTHS = "january february march april may june july august september october november december".split()  # noqa: SIM905
 _DATE = re.compile(r"(\d{1,4}|[a-z]{3,9})[-./ ] ?(\d{1,2}|[a-z]{3,9})[-./ ,] ?(\d{1,4})(?:(?:,? +|t)(.+))?", re.ASCII)
-_TIME = re.compile(r"(\d\d?)(:\d\d(?::\d\d(?:[.,]\d{1,6}+0*+)?)?) ?([ap]m)? ?(z|utc|[-+]\d\d(?::?\d\d)?)?", re.ASCII)
-_DURATION = re.compile(r"(?:(-?\d{1,8}) days?,? \+?)?(\d{1,8}):([0-5]\d):([0-5]\d(?:\.\d{1,6}0*)?)", re.ASCII)
+_TIME = re.compile(
+    r"(\d\d?)(:\d\d(?::\d\d(?:[.,]\d{1,6}+0*+)?)?) ?([ap]m)? ?(z|utc|[-+]\d\d(?::?\d\d|:\d\d:\d\d)?)?", re.ASCII
+)
+_SECONDS = r"(?:\.(?P<fraction>\d{1,6})0*)?"
+_DURATIONS = (
+    re.compile(
+        r"(?=.)(?:(?P<days>[-+]?\d{1,9}) days?(?:,? (?=.)|\Z))?"
+        rf"(?:(?P<sign>[-+]?)(?P<hours>\d{{1,11}}):(?P<minutes>[0-5]\d):(?P<seconds>[0-5]\d){_SECONDS})?",
+        re.ASCII,
+    ),
+    re.compile(
+        r"P(?=.)(?:(?P<days>-?\d{1,9})D)?(?:T(?=(?P<sign>-?)\d)(?:(?P=sign)(?P<hours>\d{1,11})H)?"
+        rf"(?:(?P=sign)(?P<minutes>\d\d?)M)?(?:(?P=sign)(?P<seconds>\d\d?){_SECONDS}S)?)?",
+        re.ASCII,
+    ),
+)
+"""The days and the time each have a sign of their own. The second is PostgreSQL's IntervalStyle iso_8601."""
 
 
 class Undecided(ValueError):
@@ -126,7 +141,12 @@ class Spelling:
     def moment(self, text: str, zone: tzinfo | None) -> datetime:
         """The date and time in a cell; midnight if it has no time, and in ``zone`` if it names none."""
         day, rest = self._date(text)
-        found = datetime.combine(day, time_of_day(rest) if rest else time())
+        found = datetime.combine(day, time_of_day(rest, has_date=True) if rest else time())
+        if (found.utcoffset() or timedelta()).seconds % 60:  # as zones had before 1900; JSON has whole minutes
+            try:
+                return found.astimezone(UTC)
+            except OverflowError:
+                raise ValueError("is not within the years 1 to 9999") from None
         if found.tzinfo is not None or zone is None:
             return found
         found = found.replace(tzinfo=zone)
@@ -188,20 +208,27 @@ def _day(year: int, month: str, day: str) -> date | None:
 
 
 def duration(text: str) -> timedelta:
-    """The duration in a cell, as spreadsheets, Python, pandas and Pydantic write it. Errors: ValueError."""
+    """The duration in a cell, as spreadsheets, Python, pandas, Pydantic and PostgreSQL write it. Errors: ValueError."""
     if match := re.fullmatch(r"(-?)P(\d{1,6})Y(.*)", text):
         with suppress(ValueError, OverflowError):
             length = timedelta(365 * int(match[2])) + msgspec.convert(f"P{match[3] or '0D'}", timedelta)
             return -length if match[1] else length
-    if not (match := _DURATION.fullmatch(text)):
+    if not (match := next(filter(None, (each.fullmatch(text) for each in _DURATIONS)), None)):
+        if re.search(r"\d (mon|year)|^P[^T]*[YM]", text):
+            raise ValueError("has months or years, which have no fixed length: convert them to days")
         raise ValueError("is not a duration: write one such as 1:30:00 or PT1H30M")
-    return timedelta(int(match[1] or 0), float(match[4]), hours=int(match[2]), minutes=int(match[3]))
+    parts = {name: int(match[name] or 0) for name in ("hours", "minutes", "seconds")}
+    try:
+        rest = timedelta(microseconds=int((match["fraction"] or "").ljust(6, "0")), **parts)
+        return timedelta(int(match["days"] or 0)) + (-rest if match["sign"] == "-" else rest)
+    except OverflowError:
+        raise ValueError("is too long for a timedelta") from None
 
 
-def time_of_day(text: str) -> time:
-    """The time in a cell, or after its date. Errors: ValueError."""
+def time_of_day(text: str, has_date: bool = False) -> time:
+    """The time in a cell, or after its date. Only then can its offset have seconds. Errors: ValueError."""
     match = _TIME.fullmatch(text.lower())
-    if match and (not match[3] or 1 <= int(match[1]) <= 12):
+    if match and (not match[3] or 1 <= int(match[1]) <= 12) and (has_date or (match[4] or "").count(":") < 2):
         hour = int(match[1]) % 12 + 12 * (match[3] == "pm") if match[3] else int(match[1])
         try:
             return time.fromisoformat(f"{hour:02}{match[2]}{'Z' if match[4] in ('z', 'utc') else match[4] or ''}")
