@@ -13,7 +13,7 @@ class _Lazy:
         return getattr(importlib.import_module(self._name), name)
 
 
-np, pa, pq, pd, pl = map(_Lazy, ("numpy", "pyarrow", "pyarrow.parquet", "pandas", "polars"))
+np, pa, pq, ds, pd, pl = map(_Lazy, ("numpy", "pyarrow", "pyarrow.parquet", "pyarrow.dataset", "pandas", "polars"))
 
 
 def duck():

@@ -226,15 +226,16 @@ async def import_file(
     encoding: str | None,
     read: Callable[[Any, Note], Iterator[Entry]],
     writing: Writing,
-    source_of: Callable[[BinaryIO], Any] | None = None,
+    opened: Any = None,
 ) -> int | None:
     """Write what ``read`` makes of a file, and report progress, errors and the result. Returns the exit status.
 
-    ``source_of``: makes what ``read`` gets in place of Lines, with the same attributes.
+    ``opened``: what ``read`` gets in place of the file's Lines, with the same attributes and ``size_bytes``.
     """
     what, noun = "standard input" if name == "-" else name, writing.noun
-    with _opened(name) as (file, size_bytes), _noting(what, writing.unit) as note:
-        source = source_of(file) if source_of else Lines(file, encoding, writing.line_done, LINE_BYTES_MAX)
+    opening: Any = contextlib.nullcontext((None, opened.size_bytes)) if opened else _opened(name)
+    with opening as (file, size_bytes), _noting(what, writing.unit) as note:
+        source = opened or Lines(file, encoding, writing.line_done, LINE_BYTES_MAX)
         writing.tables.note = note
         with Progress("read" if writing.dry_run else "imported", noun, size_bytes) as progress:
             try:

@@ -105,6 +105,10 @@ class FileRows:
             yield self.entry(line, cells, form != "jsonl")
             self._has_rows = True
 
+    def has_column(self, field_name: str) -> bool:
+        """Whether the file has given values for this field."""
+        return any(field.name == field_name for field in self._columns.values())
+
     def _noting_quoted_empty(self, source: Lines) -> Iterator[bytes]:
         """A program that quotes empty cells, but not its headings, means something by that."""
         matters = self.is_new or any(f.nullable and f.type in ("str", "utf8") for f in self._fields.values())
@@ -238,6 +242,8 @@ class FileRows:
                     reason += f"; to give them one, {START_AGAIN} with --zone"
                 elif self.is_new and self._has_rows and not isinstance(error, Undecided) and field.type != "str":
                     reason += "; for another --type, first remove what was written with `flaredb table drop`"
+                elif field.provisional and not self.table.stored.detailed:
+                    reason += f'; while no row has a value there, --type "{name}=TYPE" changes the field\'s type'
                 raise (MisreadLines if isinstance(error, Misread) else BadLine)(line, reason, name) from None
             if self.cells.doubt is not None:
                 (topic, doubt), self.cells.doubt = self.cells.doubt, None

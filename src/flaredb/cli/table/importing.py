@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import csv
 from collections.abc import Iterator
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from dataclasses import replace
 from datetime import UTC, tzinfo
 from functools import partial
@@ -26,16 +26,18 @@ from flaredb.cli.kv.importing import (
     encoding_option,
     import_file,
 )
-from flaredb.cli.kv.lines import Lines
+from flaredb.cli.kv.lines import BadFile, Lines
 from flaredb.cli.table.cells import JSON, Cells
+from flaredb.cli.table.empty_fields import Retyped, retyped_fields, with_types
 from flaredb.cli.table.file_rows import Choices, FileRows
-from flaredb.cli.table.formats import PARQUET, format_option, is_parquet
+from flaredb.cli.table.formats import PARQUET, format_of_folder, format_option, is_parquet
 from flaredb.cli.table.header import numbered
 from flaredb.cli.table.opening import opened, table_command
 from flaredb.cli.table.pgcsv import PGCSV
 from flaredb.cli.table.row_writes import RowWrites
 from flaredb.cli.table.spelling import Spelling
-from flaredb.client.tables.stored import TYPES, Layout
+from flaredb.client.tables.stored import TYPES, Field, Layout
+from flaredb.client.tables.untyped import StoredTable
 
 _LAYOUT_OPTIONS = ("no_header", "header_line", "short_rows", "columns", "delimiter", "plain", "no_quotes")
 _UNUSED_OPTIONS = {
@@ -113,7 +115,7 @@ def _choices(given: dict[str, Any], form: str) -> Choices:
     metavar="COLUMN=TYPE",
     multiple=True,
     callback=_types,
-    help="for a column that the table lacks, such as year=int; repeatable",
+    help="for a column that the table lacks, or that was empty so far, such as year=int; repeatable",
 )
 @click.option("--ignore-column", "ignored", metavar="NAME", multiple=True, help="leave this column out; repeatable")
 @click.option("--null", "nulls", metavar="[COLUMN=]TEXT", multiple=True, help="stands for an empty cell; repeatable")
@@ -145,6 +147,8 @@ def _choices(given: dict[str, Any], form: str) -> Choices:
 async def import_(call: Call, name: str, file: str, view: bytes | None, **given: Any) -> int | None:
     """Import the rows of a Parquet, csv, tsv or jsonl file into a table; "-" is standard input.
 
+    FILE can also be a folder of Parquet files. Subfolders such as year=2024 give their rows a column.
+
     Cells are converted by the types of the table's fields, and indexes are maintained. If the table has a row with the
     same key, the file's columns replace its fields, and other fields stay. New rows get the defaults of such fields.
 
@@ -156,16 +160,13 @@ async def import_(call: Call, name: str, file: str, view: bytes | None, **given:
     """
     if file == "-":
         check_may_read_stdin(call.session)
-    form = PARQUET if is_parquet(file, given["form"]) else chosen_format(file, given["form"], given["delimiter"])
-    layout, table = Layout(view or b"", name), None
+    is_typed = is_parquet(file, given["form"] or format_of_folder(file))
+    form = PARQUET if is_typed else chosen_format(file, given["form"], given["delimiter"])
+    layout, table, retyped = Layout(view or b"", name), None, Retyped()
     mark = given["decimal_mark"] or ("." if form == PGCSV else None)
     cells = Cells(Spelling(mark, given["date_order"], given["first_year"]), given["nulls"], given["zone"])
     cells.marks_null = form in (PGCSV, PARQUET)
     choices = _choices(given, form)
-    async with call.database.snapshot(timeout=call.timeout_s) as moment:
-        if not (choices.key or choices.line_column) or await moment.get(layout.definition) is not None:
-            advice = ". To create it, name its key with --key-column, or number its rows with --line-column NAME"
-            table = await opened(call, moment, view, name, advice)
 
     def read(source: Lines, note: Note) -> Iterator[Entry]:
         reading = Reading(None, given["delimiter"], given["skip"], given["plain"], note, not given["no_quotes"])
@@ -173,21 +174,41 @@ async def import_(call: Call, name: str, file: str, view: bytes | None, **given:
         return rows.entries(source, form, reading)
 
     with ExitStack() as stack:
-        dry_run = None
+        parquet = dry_run = None
+        if form == PARQUET:
+            from flaredb.cli.table.parquet_import import ParquetRows, is_own_export, typed_columns
+            from flaredb.cli.table.parquet_source import ParquetSource
+
+            parquet, is_export = ParquetSource(file, stack), False
+            with suppress(BadFile):  # the import reports it
+                parquet.open()
+        async with call.database.snapshot(timeout=call.timeout_s) as moment:
+            if not (choices.key or choices.line_column) or await moment.get(layout.definition) is not None:
+                advice = ". To create it, name its key with --key-column, or number its rows with --line-column NAME"
+                table = await opened(call, moment, view, name, advice)
+                columns = typed_columns(parquet, cells) if parquet else _text_columns(table, form)
+                columns |= {name: Field(name, kind) for name, kind in choices.types.items()}
+                retyped = await retyped_fields(moment, table, columns)
+                table = StoredTable(layout, with_types(table.stored, retyped))
+                is_export = parquet is not None and await is_own_export(moment, table, parquet)
         if given["is_dry"]:
             from flaredb.cli.table.dry_run import DryRun
 
             dry_run = stack.enter_context(closing(DryRun(call.database)))
 
         def writing(rows: FileRows, unit: str) -> Writing:
-            writes = RowWrites(call, given["if_absent"], rows, dry_run)
+            writes = RowWrites(call, given["if_absent"], rows, dry_run, retyped)
             return Writing(call, given["is_dry"], given["skip"], writes, noun="row", unit=unit)
 
-        if form == PARQUET:
-            from flaredb.cli.table.parquet_import import ParquetRows, ParquetSource
-
-            typed, source_of = ParquetRows(layout, table, choices, cells), partial(ParquetSource, stack=stack)
-            read_typed = partial(typed.read, skip=given["skip"])
-            return await import_file(file, None, read_typed, writing(typed, "row"), source_of)
+        if parquet is not None:
+            typed = ParquetRows(layout, table, choices, cells)
+            read_typed = partial(typed.read, skip=given["skip"], is_export=is_export)
+            return await import_file(file, None, read_typed, writing(typed, "row"), parquet)
         rows = FileRows(layout, table, choices, cells)
         return await import_file(file, given["encoding"], read, writing(rows, "line"))
+
+
+def _text_columns(table: StoredTable, form: str) -> dict[str, Field]:
+    """The cells of a csv are text also for the fields that a Parquet file has left without any type."""
+    untyped = (field for field in table.stored.fields if field.provisional and field.type == JSON and not field.detail)
+    return {} if form == "jsonl" else {field.name: Field(field.name, "str", provisional=True) for field in untyped}

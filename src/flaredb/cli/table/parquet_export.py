@@ -68,7 +68,7 @@ class ParquetExport:
 
     def notes(self) -> list[str]:
         """Which columns do not have the type of their field."""
-        notes = [f"the column {c.name} is text, because {c.why_text}" for c in self._typed.values() if c.why_text]
+        notes = [f"the column {c.name} {c.remark}" for c in self._typed.values() if c.remark]
         if names := ", ".join(name + AS_JSON for name in self._names if name not in self._typed):
             notes.append(f"these columns are JSON text, because not all rows have a stored type there: {names:.200}")
         return notes

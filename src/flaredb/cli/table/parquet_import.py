@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import os
 import re
-import shutil
-import tempfile
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import suppress
 from datetime import datetime
-from typing import Any, BinaryIO
+from typing import Any
 
+import msgspec
 import pyarrow as pa
 from msgspec import UNSET
 from msgspec.structs import replace
@@ -18,73 +16,69 @@ from msgspec.structs import replace
 from flaredb.cli.kv.csv_layout import EXPIRES, Note, columns_named
 from flaredb.cli.kv.formats import Entry, read_expiry
 from flaredb.cli.kv.lines import BadFile, BadLine
-from flaredb.cli.table.cells import AS_JSON, JSON
+from flaredb.cli.table.cells import AS_JSON, JSON, Cells
 from flaredb.cli.table.file_rows import FileRows
 from flaredb.cli.table.opening import VERSION
-from flaredb.client.tables.arrow.columns import field_of, origin_of
-from flaredb.client.tables.arrow.sources import (
-    UNNAMED_INDEX,
-    group_batches,
-    index_values,
-    open_parquet,
-    python_values,
-    range_index,
+from flaredb.cli.table.parquet_source import Batch, ParquetSource
+from flaredb.client.core.errors import CodecError
+from flaredb.client.tables.exact_values import (
+    GUESSED_JSON,
+    KEPT_JSON,
+    ExactValues,
+    JsonText,
+    TextColumn,
+    Unreadable,
 )
-from flaredb.client.tables.exact_values import GUESSED_JSON, ExactValues, JsonText, Unreadable
 from flaredb.client.tables.fields import folded
-from flaredb.client.tables.stored import Field
+from flaredb.client.tables.row_labels import UNNAMED_INDEX, are_row_numbers
+from flaredb.client.tables.stored import Field, key_of
+from flaredb.client.tables.untyped import StoredTable, fields_of
 
 
-class ParquetSource:
-    """A Parquet file, whose rows count as its lines."""
+def typed_columns(source: ParquetSource, cells: Cells) -> dict[str, Field]:
+    """The fields of a new table for the columns that have values."""
+    return {name: _with_zone_option(field, cells) for name, field in source.fields.items() if not field.provisional}
 
-    first_line = ""
-    unended_line = 0
 
-    def __init__(self, file: BinaryIO, stack: ExitStack) -> None:
-        if not file.seekable():  # the schema is at the end
-            pipe, file = file, stack.enter_context(tempfile.TemporaryFile())  # noqa: SIM115
-            shutil.copyfileobj(pipe, file)
-        self._file = file
-        self._size_bytes = file.seek(0, os.SEEK_END)
-        self.lines_read = self.bytes_read = 0
-        self.parquet: Any = None
+def _with_zone_option(field: Field, cells: Cells) -> Field:
+    return replace(field, zone="aware") if field.zone and cells.zone_of(field) else field
 
-    def open(self) -> None:
-        """Read the schema. Errors: BadFile."""
-        try:
-            self.parquet = open_parquet(self._file)
-            self.schema = self.parquet.schema_arrow
-        except (pa.ArrowException, OSError, ValueError) as error:
-            raise BadFile(0, f"this file cannot be read as Parquet: {error}") from None
 
-    def batches(self, skip: int) -> Iterator[tuple[int, Any]]:
-        """Record batches after ``skip`` rows, each with the number of its first row. Errors: OSError."""
-        metadata = self.parquet.metadata
-        for number in range(metadata.num_row_groups):
-            group = metadata.row_group(number)
-            end = self.lines_read + group.num_rows
-            if end <= skip:
-                self.lines_read = end
-                continue
-            try:
-                for batch in group_batches(self.parquet, number):
-                    before, self.lines_read = self.lines_read, self.lines_read + batch.num_rows
-                    self.bytes_read = self._size_bytes * self.lines_read // max(metadata.num_rows, end)
-                    if self.lines_read > skip:
-                        yield max(before, skip) + 1, batch.slice(max(skip - before, 0))
-            except (pa.ArrowException, OSError) as error:
-                raise OSError(
-                    f"the file seems damaged, and cannot be read after row {self.lines_read:,}: {error}"
-                ) from None
+async def is_own_export(moment: Any, table: StoredTable, source: ParquetSource) -> bool:
+    """Whether the stored rows prove that the file's text is JSON: a cell of its first rows is exactly that of its row.
+
+    A data frame drops the mark of such columns from an export. Only a table without a class needs the proof.
+    """
+    fields = fields_of(table.stored)
+    names = [
+        name for name, field in fields.items() if field.type == JSON and not field.detail and name in source.fields
+    ]
+    try:
+        batch = None if table.stored.detailed or not names else source.head()
+    except OSError:  # the import reports it
+        return False
+    if batch is None or not (texts := {n: v for n in names if isinstance(v := batch.values(n), TextColumn)}):
+        return False
+    parts = {c.name: ExactValues(fields[c.name]).column(batch.values(c.name) or []) for c in table.key}
+    keys: dict[bytes, int] = {}
+    for at, values in enumerate(zip(*parts.values(), strict=False)):
+        with suppress(TypeError, ValueError):
+            keys[table.layout.rows + key_of(table.key, dict(zip(parts, values, strict=True)))] = at
+    for key, data in (await moment.get_dict(keys)).items():
+        with suppress(CodecError):
+            row = table.decode(None, data)[1]
+            stored = ((name, msgspec.json.encode(row[name]).decode()) for name in texts if row.get(name) is not None)
+            if any(texts[name][keys[key]] == text for name, text in stored):
+                return True
+    return False
 
 
 class ParquetRows(FileRows):
-    """The rows of one Parquet file. Without a stored table, its schema defines one."""
+    """The rows of one Parquet file or folder. Without a stored table, its schema defines one."""
 
-    def read(self, source: ParquetSource, note: Note, skip: int) -> Iterator[Entry]:
-        """As ``entries``. Errors: BadLine, OSError."""
-        self.note = note
+    def read(self, source: ParquetSource, note: Note, skip: int, is_export: bool) -> Iterator[Entry]:
+        """As ``entries``. ``is_export``: see is_own_export. Errors: BadLine, OSError."""
+        self.note, self._is_export, self._noted = note, is_export, set[str]()
         source.open()
         self._match_schema(source)
         own = {VERSION: Field(VERSION, "int", nullable=True), EXPIRES: Field(EXPIRES, "datetime", nullable=True)}
@@ -97,28 +91,43 @@ class ParquetRows(FileRows):
         fields = [each.field.name for each in converters.values()]
         if as_stored and not self.is_new:
             note("unfit", 0, f"not verified: {', '.join(as_stored):.200}, which are stored as they are")
-        if self.is_new and not self._file_rows:
+        if self.is_new and not source.rows:
             note("empty", 0, "the file has no rows, so no table is created")
-        for first, batch in source.batches(skip):
-            columns = [self._column(name, each, first, batch, name in as_stored) for name, each in converters.items()]
-            for line, values in enumerate(zip(*columns, strict=True), first):
+        for batch in source.batches(skip):
+            self._note_labels(batch, source.rows)
+            columns = [self._column(name, each, batch, name in as_stored) for name, each in converters.items()]
+            for line, values in enumerate(zip(*columns, strict=True), batch.first):
                 if Unreadable in (types := list(map(type, values))):
                     at = types.index(Unreadable)
-                    advice = ", as --null NaN does" * values[at].why.startswith("nan cannot")
-                    raise BadLine(line, values[at].why + advice, list(converters)[at])
+                    advice = ", as --null NaN does" * bool(re.fullmatch("nan cannot.*null", values[at].why))
+                    raise BadLine(line, values[at].why + advice + source.where, list(converters)[at])
                 row = {name: value for name, value in zip(fields, values, strict=True) if value is not UNSET}
                 version = self._version(line, row.pop(VERSION, None), True)
                 if as_stored:
                     self.unchecked[line] = list(as_stored.values())
                 yield self._entry_of(line, version, read_expiry(line, row.pop(EXPIRES, None)), row)
 
-    def _column(self, name: str, converter: ExactValues, first: int, batch: Any, is_as_stored: bool) -> list[Any]:
+    def _note_once(self, topic: str, sentence: str) -> None:
+        if sentence not in self._noted:
+            self._noted.add(sentence)
+            self.note(topic, 0, sentence)
+
+    def _note_labels(self, batch: Batch, rows: int) -> None:
+        """Say what becomes of an index of pandas without a name, unless it is only the numbers of these rows."""
+        for name in self._labels:
+            index = f'the index of pandas has no name, and is the column "{name}"'
+            if name not in self._left_out:
+                self._note_once("index", index)
+            elif not are_row_numbers(batch.values(name) or [], rows):
+                advice = f"--type {name}={self._given[name].type} stores it"
+                self._note_once("index", f"{index}, which is left out; {advice}")
+
+    def _column(self, name: str, converter: ExactValues, batch: Batch, is_as_stored: bool) -> list[Any]:
         field = converter.field
         if name == self.choices.line_column:
-            return converter.column([first + at + self.choices.line_offset for at in range(batch.num_rows)])
-        if name in self._index:
-            return converter.column(index_values(self._index[name], self._file_rows, first - 1, batch.num_rows))
-        values = python_values(batch.schema.field(name), batch.column(name))
+            return converter.column([batch.first + at + self.choices.line_offset for at in range(len(batch))])
+        if (values := batch.values(name)) is None:  # another file of the folder has it
+            return [None if self.is_new and field.nullable and not is_as_stored else UNSET] * len(batch)
         if is_as_stored:
             texts = (JsonText(each) if isinstance(each, str) else each for each in values)
             return [UNSET if each is None else converter.value(each) for each in texts]
@@ -128,9 +137,13 @@ class ParquetRows(FileRows):
             values = self._with_zone(field, values)
         if self.choices.types.get(name) == "str":
             values = [str(each) if type(each) is int else each for each in values]
-        has_warned, values = converter.guesses_json, converter.column(values)
-        if converter.guesses_json and not has_warned:
-            self.note("json", 0, f'the column "{name}" {GUESSED_JSON}')
+        if not (self.table.stored.detailed or self._is_export or self.choices.types.get(name) == JSON):
+            values = list(values)  # no longer a TextColumn: without a class, nothing says that text stands for JSON
+        values = converter.column(values)
+        if converter.guesses_json:
+            self._note_once("json", f'the column "{name}" {GUESSED_JSON}')
+        if converter.keeps_json:
+            self._note_once("text", f'the column "{name}" {KEPT_JSON}; --type "{name}=json" reads it as JSON')
         return values
 
     def _with_zone(self, field: Field, value: Any) -> Any:
@@ -145,13 +158,12 @@ class ParquetRows(FileRows):
 
     def _match_schema(self, source: ParquetSource) -> None:
         """Errors: BadFile."""
-        self._index, self._file_rows = range_index(source.schema), source.parquet.metadata.num_rows
-        names, asked = [*self._index, *source.schema.names], {*self.choices.key, *self.choices.types, *self._fields}
-        self._given = {column.name: field_of(column) for column in source.schema}
-        self._given |= {name: Field(name, "int") for name in self._index}
-        if len(self._given) < len(names):
-            raise BadFile(0, f'there are two columns "{next(name for name in names if names.count(name) > 1)}"')
-        self._left_out |= set(filter(UNNAMED_INDEX.fullmatch, names)) - asked
+        self._given = source.fields
+        names, asked = list(self._given), {*self.choices.key, *self.choices.types, *self.choices.ignored, *self._fields}
+        self._labels = [name for name in names if UNNAMED_INDEX.fullmatch(name) and name not in asked]
+        for name in self._labels:  # a filter leaves the numbers of its rows as int64
+            if not self.is_new or source.types.get(name, pa.int64()) in (pa.int64(), pa.null()):
+                self._left_out.add(name)
         self._match(0, self._with_line(0, dict.fromkeys(names, ""), True), True)
         self._note_unknown_columns(0, names)
         for column in self.table.key:
@@ -161,21 +173,19 @@ class ParquetRows(FileRows):
 
     def _check_types(self, source: ParquetSource) -> None:
         """Errors: BadFile for a column whose values would all be misread."""
-        origin = origin_of(source.schema)
-        for column in (each for each in source.schema if each.name in self._columns):
-            field = self._columns[column.name]
+        for name, field in self._columns.items():
             if field.type == JSON:
-                if re.search(r"decimal\d|binary", str(column.type)):
-                    self.note("nested", 0, f'decimals and bytes within "{column.name}" are stored as text in its JSON')
-            elif origin and not origin.is_stored and not self.is_new:
+                if re.search(r"decimal\d|binary", str(source.types.get(name))):
+                    self.note("nested", 0, f'decimals and bytes within "{name}" are stored as text in its JSON')
+            elif name in source.types and not self.is_new and not all(each.is_stored for each in source.origins):
                 if field.encodings.get("") == "" or (field.type == "str" and field.encodings):
-                    raise BadFile(0, "only the class can serialize what to_arrow() gave: use its load()", column.name)
-        for leaf in source.parquet.schema:
-            if leaf.path in self._columns or leaf.path.partition(".")[0] in self._columns:
-                if leaf.converted_type == "INTERVAL":
-                    raise BadFile(0, "pyarrow cannot read intervals: convert them, or use --ignore-column", leaf.path)
-                if leaf.physical_type == "INT96":
-                    self.note("int96", 0, f'the times in "{leaf.path}" are INT96, and are read to the microsecond')
+                    raise BadFile(0, "only the class can serialize what to_arrow() gave: use its load()", name)
+        for path, converted_type, physical_type in sorted(source.leaves):
+            if path in self._columns or path.partition(".")[0] in self._columns:
+                if converted_type == "INTERVAL":
+                    raise BadFile(0, "pyarrow cannot read intervals: convert them, or use --ignore-column", path)
+                if physical_type == "INT96":
+                    self.note("int96", 0, f'the times in "{path}" are INT96, and are read to the microsecond')
 
     def _fields_named(self, name: str) -> list[str]:
         """The columns of ``to_arrow`` have the names of attributes, which a Struct may store under others."""
@@ -185,7 +195,5 @@ class ParquetRows(FileRows):
     def _new_field(self, name: str, _cell: Any, kind: str | None, is_key: bool, _is_csv: bool, /) -> Field:
         if name.endswith(AS_JSON) and not is_key:
             return Field(name.removesuffix(AS_JSON), JSON)
-        field = self._given[name] if kind is None else Field(name, kind, nullable=True)
-        if field.zone and self.cells.zone_of(field):
-            field = replace(field, zone="aware")
-        return replace(field, nullable=False, required=True) if is_key else field
+        field = _with_zone_option(self._given[name], self.cells) if kind is None else Field(name, kind, nullable=True)
+        return replace(field, nullable=False, required=True, provisional=False) if is_key else field

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from flaredb.cli.kv.calls import Call
 from flaredb.cli.kv.formats import Entry
 from flaredb.cli.kv.table_pairs import TablePairs, repeating
+from flaredb.cli.table.empty_fields import Retyped, store_types
 from flaredb.cli.table.file_rows import START_AGAIN, FileRows
 from flaredb.cli.table.opening import VERSION
 from flaredb.cli.table.row_checks import RowChecks
@@ -35,11 +36,15 @@ class RowWrites(TablePairs):
     may_downgrade = True
     """Rows may replace those of a newer version, although nothing tells whether they have all their fields."""
 
-    def __init__(self, call: Call, if_absent: bool, rows: FileRows, dry_run: Any = None) -> None:
+    def __init__(
+        self, call: Call, if_absent: bool, rows: FileRows, dry_run: Any = None, retyped: Retyped | None = None
+    ) -> None:
         super().__init__(call, if_absent)
         self._rows = rows
         self._is_missing = rows.is_new
         self._dry_run = dry_run
+        self._retyped, self._typed = retyped or {}, Retyped()
+        """The empty fields that may get a type with the first rows, and those that have got one."""
         self._checks = None if rows.is_new else RowChecks(call, rows.table, rows.cells.spelling)
         self.existing = 0
         """How many lines had the key of a stored row, or of an earlier line."""
@@ -61,6 +66,8 @@ class RowWrites(TablePairs):
             text += (
                 f"; {'would create' if self._dry_run else 'created'} table {self._rows.table.layout.name!r} ({fields})"
             )
+        if types := [f"{name}: {new.type}" for name, (old, new) in self._typed.items() if old.type != new.type]:
+            text += f"; empty fields {'would get' if self._dry_run else 'got'} a type ({', '.join(types)})"
         return text
 
     def _unverified(self) -> list[str]:
@@ -107,7 +114,11 @@ class RowWrites(TablePairs):
                     entry.line, *table.decode(None, entry.value), self._rows.unchecked.get(entry.line, ())
                 )
 
+        retyped = {name: pair for name, pair in self._retyped.items() if self._rows.has_column(name)}
+
         async def work(txn: Any) -> set[bytes]:
+            if retyped:
+                await store_types(txn, table.layout, retyped)
             if self._is_missing:
                 if await txn.get(table.layout.definition) is not None:
                     raise TableError(f"table {table.layout.name!r} was created by a program meanwhile")
@@ -119,7 +130,7 @@ class RowWrites(TablePairs):
         for entry in entries:
             self._rows.unchecked.pop(entry.line, None)
         same = repeating(entries, stored)
-        self._is_missing = False
+        self._is_missing, self._retyped, self._typed = False, {}, self._typed | retyped
         self.existing += 0 if self._if_absent else len(same)
         for entry in same if self._rows.is_new else ():
             self.note("same key", entry.line, _SAME_KEY)

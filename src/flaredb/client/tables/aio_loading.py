@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+from contextlib import closing
 from typing import Any, Generic, TypeVar
 
 import msgspec
 
-from flaredb.client.core.errors import CodecError, LimitError, TransactionTooLargeError, UniqueError
+from flaredb.client.core.errors import CodecError, LimitError, TableWarning, TransactionTooLargeError, UniqueError
 from flaredb.client.core.limits import Timeout, check_exact_ttl
 from flaredb.client.tables.aio_writes import TableWrites, Ttl
+from flaredb.client.tables.repeated_keys import RepeatedKeys
 from flaredb.client.tables.results import noting_stop
 from flaredb.client.tables.source_records import SourceRecords, items_of, place
-from flaredb.client.tables.stored import Row
+from flaredb.client.tables.stored import Row, shown_key
 from flaredb.model.limits import MIB
+from flaredb.values.errors import warn_caller
 
 R = TypeVar("R")
 
@@ -31,27 +34,49 @@ class Loading(Generic[R]):
         self._batch: list[Row] = []
         self._batch_bytes = 0
         self._written = 0
+        self._keys = RepeatedKeys()
 
     async def run(self, source: Any) -> int:
         """Write all rows of the source, and return their number."""
         items = items_of(source, self._table._declared.records.kind)
-        with noting_stop(lambda: f"the load stopped after {self._written:,} rows: repeat it from the source's start"):
+        with (
+            closing(self._keys),
+            noting_stop(lambda: f"the load stopped after {self._written:,} rows: repeat it from the source's start"),
+        ):
             if hasattr(items, "__aiter__"):
                 async for item in items:
                     await self._add(item)
             else:
                 for item in items:
                     await self._add(item)
-            await self._write(self._batch)
+            await self._flush()
+        self._warn_of_keys()
         return self._written
+
+    def _warn_of_keys(self) -> None:
+        keys, load = self._keys, f"the load of table {self._table._declared.layout.name!r}"
+        if keys.example is not None:
+            row, key = keys.example
+            warn_caller(
+                f"in {load}, {keys.count:,} of {self._written:,} rows have replaced an earlier one with the same key, "
+                f"first {place(row)} with {shown_key(key)}: to keep all rows, the key needs a further field",
+                TableWarning,
+            )
+        if keys.failure:
+            warn_caller(f"{load} is complete, but could not look for repeated keys: {keys.failure}", TableWarning)
 
     async def _add(self, item: Any) -> None:
         for row in self._records.of(item):
             self._batch.append(row)
             self._batch_bytes += len(msgspec.json.encode(row))
             if len(self._batch) >= BATCH_ROWS or self._batch_bytes >= BATCH_BYTES:
-                await self._write(self._batch)
-                self._batch, self._batch_bytes = [], 0
+                await self._flush()
+
+    async def _flush(self) -> None:
+        self._records.warn_of_json()
+        await self._write(self._batch)
+        self._keys.add(list(map(self._table._declared.key_of, self._batch)))
+        self._batch, self._batch_bytes = [], 0
 
     async def _write(self, rows: list[Row]) -> None:
         """Halves a batch that is too large or is refused, which leads to the row that is the cause."""

@@ -97,8 +97,9 @@ class Table(TableWrites[R]):
     async def load(self, source: Any, *, ttl: Ttl | None = None, timeout: Timeout = None) -> int:
         """Write any number of rows as ``put`` does, in batches, and return how many there were.
 
-        ``source``: Arrow data, such as a frame of pandas or Polars or a result of DuckDB; the path of a Parquet file;
-        or an iterable of records, dicts or Arrow data. The asyncio client also takes an asynchronous iterable.
+        ``source``: Arrow data, such as a frame of pandas or Polars or a result of DuckDB; the path of a Parquet file,
+        or of a folder of them; or an iterable of records, dicts or Arrow data. The asyncio client also takes an
+        asynchronous iterable. If a key occurs twice, its last row counts, and a TableWarning says so.
 
         A load is not atomic, but it is safe to repeat, with a new cursor or generator. In a transaction, use
         ``put_many``. ``timeout``: seconds for each batch. Errors: as put_many; CodecError with the row and the column

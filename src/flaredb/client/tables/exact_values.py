@@ -29,12 +29,20 @@ _MISSING = ("NAType", "NaTType", "MaskedConstant")
 """The classes of what pandas and NumPy have for null."""
 
 _UNKNOWN = Shape()
+_NO_NULL = ": make it null", ", and the field cannot be None: give it a number"
 
 GUESSED_JSON = "is read as JSON, as FlareDB writes it, although its field could also hold this very text"
+KEPT_JSON = "is stored as text, although it looks like the JSON that FlareDB writes for such a field"
 
 
 class JsonText(str):
     """A text that its source declares to be JSON."""
+
+    __slots__ = ()
+
+
+class PathText(str):
+    """A value in the name of a folder, such as year=2024. Only its field can tell its type."""
 
     __slots__ = ()
 
@@ -72,22 +80,37 @@ class ExactValues:
         self._takes_json = field.each or (self._kind == "json" and bool(field.detail or not may_be_text))
         self.guesses_json: bool | None = None
         """Whether the texts of a TextColumn are taken for JSON, of which the caller warns. None before the first."""
+        self._json_texts = self._other_values = 0
+        self._has_kept_quotes = False
+
+    @property
+    def keeps_json(self) -> bool:
+        """Whether texts were kept that are probably JSON: one in quotes or brackets, or several and nothing else."""
+        return self._has_kept_quotes or (self._json_texts > 1 and not self._other_values)
 
     def column(self, values: list[Any]) -> list[Any]:
         """The values for a part of a column, with an Unreadable for each that is refused."""
         types = set(map(type, values)) - ({type(None)} if self.field.nullable else set())
         if types <= {self._own_type}:
             return values
-        if isinstance(values, TextColumn) and self._kind == "json" and not self._takes_json:
-            values = [self._json_or_text(each) if type(each) is str else each for each in values]
+        if self._kind == "json" and not self._takes_json:
+            if isinstance(values, TextColumn):
+                values = [self._json_or_text(each) if type(each) is str else each for each in values]
+            else:
+                self._note_kept(values)
         return list(map(self.value, values))
+
+    def _note_kept(self, values: list[Any]) -> None:
+        for each in values:
+            if isinstance(each, str) and not isinstance(each, JsonText | PathText) and _is_json(each):
+                self._json_texts += 1
+                self._has_kept_quotes |= each.startswith(('"', "[", "{"))
+            elif not self._is_null(each) and not (isinstance(each, float) and each != each):
+                self._other_values += 1
 
     def _json_or_text(self, text: str) -> Any:
         """A field of any type has JSON in a column that ``to_arrow`` has made, but data frames drop that mark."""
-        try:
-            is_json = bool(msgspec.json.decode(text, type=msgspec.Raw))
-        except (ValueError, RecursionError):
-            is_json = False
+        is_json = _is_json(text)
         if self.guesses_json is None:
             self.guesses_json = is_json
         if is_json != self.guesses_json:
@@ -101,10 +124,14 @@ class ExactValues:
         try:
             return self._value(given)
         except (ValueError, TypeError, OverflowError, RecursionError) as error:
-            return Unreadable(f"{'null' if given is None else repr(given):.80} {error}")
+            is_required = not self.field.nullable and isinstance(given, float)
+            why = str(error).replace(*_NO_NULL) if is_required else str(error)
+            return Unreadable(f"{'null' if given is None else repr(given):.80} {why}")
 
     def _value(self, value: Any) -> Any:
         shape = self._shape
+        if type(value) is PathText:
+            value = _of_path(value, self._kind)
         if isinstance(value, str) and (self._takes_json or (type(value) is JsonText and self._kind != "str")):
             try:
                 value, shape = _DECODE(value.encode()), _UNKNOWN  # it has the stored form
@@ -155,6 +182,24 @@ class ExactValues:
         if type(value := _fitted(_plain(value), shape.scalars)) is bytes:
             return text_of_bytes(self.field, value, path)
         return value if type(value) in (str, int, float, bool) else msgspec.json.decode(encode_json(None, value))
+
+
+def _is_json(text: str) -> bool:
+    try:
+        return bool(msgspec.json.decode(text.encode(), type=msgspec.Raw))
+    except (ValueError, RecursionError):
+        return False
+
+
+def _of_path(text: str, kind: str) -> Any:
+    """The value for a field of this kind, unless that takes text. Errors: ValueError."""
+    if text == "NULL" and kind not in ("str", "bytes", "json"):  # as older versions of DuckDB write it
+        return None
+    if kind in ("int", "float", "bool") and re.fullmatch(r"-?\d+", text, re.ASCII):  # such as month=01
+        return int(text)
+    if kind in ("int", "float", "bool") and _is_json(text.lower()):
+        return _DECODE(text.lower())
+    return text.encode() if kind == "bytes" else str(text)
 
 
 def _fitted(value: Any, kinds: list[str] | None) -> Any:

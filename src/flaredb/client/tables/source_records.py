@@ -14,9 +14,10 @@ from msgspec import NODEFAULT, UNSET, inspect
 from flaredb.client.core.errors import CodecError
 from flaredb.client.tables.arrow import require_pyarrow
 from flaredb.client.tables.declaration import Declaration
-from flaredb.client.tables.exact_values import GUESSED_JSON, ExactValues, Unreadable, kind_of
+from flaredb.client.tables.exact_values import GUESSED_JSON, KEPT_JSON, ExactValues, Unreadable, kind_of
 from flaredb.client.tables.fields import other_names
 from flaredb.client.tables.records import record_type, suggestion
+from flaredb.client.tables.row_labels import UNNAMED_INDEX, are_row_numbers
 from flaredb.client.tables.shapes import Shape
 from flaredb.client.tables.stored import VERSION, Row
 from flaredb.values.errors import ConversionWarning, warn_caller
@@ -25,8 +26,9 @@ from flaredb.values.models import is_model, model_of
 R = TypeVar("R")
 
 _COLUMNAR = ("__arrow_c_stream__", "__arrow_c_array__", "iter_batches", "to_batches", "__fspath__")
-_SOURCES = "Arrow data such as a data frame, the path of a Parquet file, or an iterable of records, dicts or Arrow data"
+_SOURCES = "Arrow data such as a data frame, a path of Parquet, or an iterable of records, dicts or Arrow data"
 _ADVICE = {"LazyFrame": ": call its collect()", "DuckDBPyConnection": ": pass the result of its sql()"}
+_NAME_INDEX = "give it the name of its field with rename_axis(), or drop it with reset_index(drop=True)"
 
 
 def items_of(source: Any, kind: type) -> Any:
@@ -64,6 +66,21 @@ class SourceRecords(Generic[R]):
         self._names: list[str] | None = None
         self._columns: dict[str, str] = {}
         """The source's current names, by the stored names of their fields."""
+        self._warned: set[str] = set()
+        self._has_index = False
+        """The source has an index of pandas without a name, which does not only number its rows."""
+
+    def warn_of_json(self) -> None:
+        """Call this before rows are written. The rows of a frame have JSON text, but no column type that tells so."""
+        for name, converter in self._converters.items():
+            if converter.keeps_json:
+                advice = "pass the frame itself, or decode the text with json.loads; for plain text, load records"
+                self._warn_once(f"the text for the field {self._attributes[name]!r} {KEPT_JSON}: {advice}")
+
+    def _warn_once(self, text: str) -> None:
+        if text not in self._warned:
+            self._warned.add(text)
+            warn_caller(text, ConversionWarning)
 
     def of(self, item: Any) -> Iterator[Row]:
         """The rows of an item, which its source may change afterwards. Errors: CodecError, TypeError."""
@@ -106,8 +123,13 @@ class SourceRecords(Generic[R]):
             for version in set(versions):
                 self._check_version(version)
             columns = [each for each in columns if each[0] != VERSION]
+        labels = [(n, v) for n, v in columns if n not in self._known and UNNAMED_INDEX.fullmatch(str(n))]
+        if labels:
+            columns, self._has_index = [each for each in columns if each[0] not in dict(labels)], True
         if (names := [name for name, _ in columns]) != self._names:
             self._match(names)
+        for _, level in labels:
+            self._leave_out_index(level)
         converted = [
             self._converted(name, values, is_stored) for name, (_, values) in zip(self._columns, columns, strict=True)
         ]
@@ -119,11 +141,17 @@ class SourceRecords(Generic[R]):
                 row = {name: each for name, each in row.items() if each is not UNSET}
             yield self._row(self._record(row))
 
+    def _leave_out_index(self, labels: list[Any]) -> None:
+        """Integers are usually what a filter has left of the rows' numbers, unless a field is waiting for some."""
+        fields = self._declared.fields
+        if not are_row_numbers(labels) or any(f.type == "int" and f.name not in self._columns for f in fields):
+            self._warn_once(f"the frame's index has no name, and is not stored: {_NAME_INDEX}")
+
     def _converted(self, name: str, given: list[Any], is_stored: bool) -> list[Any]:
         converter = self._converters[name]
-        has_warned, values = converter.guesses_json, converter.column(given)
-        if converter.guesses_json and not has_warned:
-            warn_caller(f"the column {name!r} {GUESSED_JSON}: if it is plain text, load dicts", ConversionWarning)
+        values = converter.column(given)
+        if converter.guesses_json:
+            self._warn_once(f"the column {name!r} {GUESSED_JSON}: if it is plain text, load records")
         if name in self._unset:
             return [UNSET if own is None else value for own, value in zip(given, values, strict=True)]
         if name in self._serialized and name not in self._nested and not is_stored:
@@ -147,7 +175,8 @@ class SourceRecords(Generic[R]):
             self._columns[known[name]] = name
         for column in self._declared.key:
             if column.name not in self._columns:
-                raise self._refusal(column.name, "the source lacks this column of the key")
+                advice = f", and its index has no name: {_NAME_INDEX}" * self._has_index
+                raise self._refusal(column.name, "the source lacks this column of the key" + advice)
 
     def _record(self, row: Row) -> R:
         try:

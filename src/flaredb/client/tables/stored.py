@@ -141,6 +141,9 @@ class Field(Struct, frozen=True, omit_defaults=True):
     encodings: dict[str, Encoding] = {}
     """By the path within the field, such as "" or "parts.*.digest". Lists take no step, and "*" is any key."""
 
+    provisional: bool = False
+    """An import has made it of a column without values. Until a row has one, a later import may change its type."""
+
     @property
     def type_name(self) -> str:
         """The type, for people."""

@@ -21,19 +21,30 @@ METADATA = b"flaredb"
 DIGITS_MAX = 38
 """Polars has no wider decimals, and DuckDB reads them as floats."""
 
+DIGITS = (18, 28, DIGITS_MAX)
+"""A column of decimals has the first of these that holds it. Arrow's arithmetic widens its result, and fails above
+DIGITS_MAX; with 18, two columns can be multiplied and divided, also by an int64."""
+
+PLACES_MIN = 2
+"""So that prices have one type, whether a result has none, whole ones or others."""
+
+PLACES_MAX = 18
+"""A decimal with more places is usually a quotient that was not rounded. Its square would not fit DIGITS_MAX."""
+
 _TYPES = {
     **dict.fromkeys(("str", "uuid", "json"), pa.string()),
     "int": pa.int64(),
     "float": pa.float64(),
     "bool": pa.bool_(),
     "bytes": pa.binary(),
-    "decimal": pa.decimal128(DIGITS_MAX, 0),
+    "decimal": pa.decimal128(DIGITS[0], PLACES_MIN),
     "date": pa.date32(),
     "datetime": pa.timestamp("us"),
     "time": pa.time64("us"),
     "timedelta": pa.duration("us"),
 }
 _AWARE = pa.timestamp("us", "UTC")
+_LONG_INT = pa.decimal128(DIGITS_MAX, 0)
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 _FAMILIES = {
@@ -86,12 +97,49 @@ class ColumnEncoder:
         """Why the column cannot have the type of its field."""
         self._item_type = _AWARE if field.zone == "aware" else _TYPES[self.kind]
         self._are_aware: set[bool] = set()
-        self._whole_digits = 0
+        self._whole_digits = self._places = self._needed_places = 0
+        """Of the decimals so far. The last leaves out their trailing zeros."""
 
     @property
     def type(self) -> Any:
         """The Arrow type that holds all values so far."""
         return pa.list_(self._item_type) if self.field.each else self._item_type
+
+    @property
+    def remark(self) -> str:
+        """The rest of a sentence about the column if its type may surprise, or else ""."""
+        if self.why_text:
+            return f"is text, because {self.why_text}"
+        if self._needed_places > PLACES_MAX:
+            return (
+                f"has decimals with {self._needed_places} places, so their products may overflow, and above "
+                f"{DIGITS_MAX} digits it is text: round quotients before you store them"
+            )
+        return ""
+
+    @property
+    def needs_examples(self) -> bool:
+        """Whether the type depends on values that the column has not had, such as those of a table's other rows."""
+        is_open = self.kind == "time" or (self.kind == "datetime" and not self.field.zone)
+        return not self.why_text and (self.kind == "decimal" or (is_open and not self._are_aware))
+
+    def fit_examples(self, values: list[Any]) -> None:
+        """Take the type that these values need too. An exception among decimals affects only its own results."""
+        items = [each for each in self._items(values) if each is not None]
+        if self.kind != "decimal":
+            self.array([items[:1]] if self.field.each else items[:1])
+            return
+        before = self._whole_digits, self._places, self._needed_places
+        try:
+            self._fit_decimals(each for each in items if each.is_finite() and -each.as_tuple().exponent <= PLACES_MAX)
+        except _UntypedError:
+            self._whole_digits, self._places, self._needed_places = before
+
+    def conformed(self, array: Any) -> Any:
+        """An earlier result of ``array`` in the type that the column has now."""
+        if array.type == self.type:
+            return array
+        return array.cast(self.type) if self.kind == "decimal" and not self.why_text else self.array(array.to_pylist())
 
     def arrow_field(self) -> Any:
         """The column in a schema."""
@@ -123,22 +171,30 @@ class ColumnEncoder:
         elif self.kind == "int":
             with suppress(OverflowError):
                 return pa.array(values, self.type)
-            self._item_type = _TYPES["decimal"]
+            self._item_type = _LONG_INT
         return pa.array(values, self.type)
 
     def _fit_decimals(self, items: Iterable[Any]) -> None:
-        scale, last = self._item_type.scale, None
+        last, places = None, 0
         for number in items:
             if number is not None:
                 if last is None or not number.same_quantum(last):
                     if not number.is_finite():
                         raise _UntypedError(f"Arrow's decimals cannot hold {number}")
-                    scale, last = max(scale, -number.as_tuple().exponent), number
+                    last, places = number, -number.as_tuple().exponent
+                    self._places = max(self._places, places)
+                if places > self._needed_places and number:
+                    digits = bytes(number.as_tuple().digits)
+                    zeros = len(digits) - len(digits.rstrip(b"\0"))
+                    self._needed_places = max(self._needed_places, places - zeros)
                 if number.adjusted() >= self._whole_digits:
                     self._whole_digits = number.adjusted() + 1
-        if self._whole_digits + scale > DIGITS_MAX:
+        whole, scale = self._whole_digits, max(self._places, PLACES_MIN)
+        if whole + self._places > DIGITS_MAX:
             raise _UntypedError(f"its decimals need more than {DIGITS_MAX} digits")
-        self._item_type = pa.decimal128(DIGITS_MAX, scale)
+        if whole + scale > DIGITS[0]:
+            scale = max(self._needed_places, min(PLACES_MIN, DIGITS_MAX - whole))
+        self._item_type = pa.decimal128(next(each for each in DIGITS if each >= whole + scale), scale)
 
     def _times(self, values: list[Any], zones: set[Any]) -> Any:
         self._are_aware.update(zone is not None for zone in zones)
@@ -188,7 +244,7 @@ def field_of(column: Any) -> Field:
     zone = ("aware" if kind.tz else "naive") if pa.types.is_timestamp(kind) else ""
     with suppress(KeyError, ValueError):
         noted = msgspec.json.decode((column.metadata or {})[METADATA], type=Field)
-        is_widened = family == "str" or (noted.type == "int" and kind == _TYPES["decimal"])
+        is_widened = family == "str" or (noted.type == "int" and kind == _LONG_INT)
         if noted.each == each and (is_widened or family == family_of(_TYPES[kind_of(noted)])):  # or it was cast since
             return msgspec.structs.replace(noted, name=column.name, nullable=column.nullable, zone=zone)
     if family in ("", "json", "time", "timedelta", "array", "object"):

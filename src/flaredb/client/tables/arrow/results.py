@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+from datetime import UTC, datetime
 from enum import Enum
 from itertools import chain
 from operator import attrgetter
@@ -77,14 +79,41 @@ class ArrowResult:
             return list(msgspec.to_builtins(values))
         return None
 
+    def needs_examples(self) -> bool:
+        """Take the zones of the stored definition. True if that leaves a type open. Pre: the query has ended."""
+        stored = self._declared.confirmed
+        is_current = stored is not None and stored.version == self._declared.versions.current
+        zones = {field.name: field.zone for field in stored.fields} if stored and is_current else {}
+        for column in self._arrays:
+            if column.kind == "datetime" and column.needs_examples and (zone := zones.get(column.field.name)):
+                moment = datetime(2000, 1, 1, tzinfo=UTC if zone == "aware" else None)
+                column.fit_examples([[moment] if column.field.each else moment])
+        return any(column.needs_examples for column in self._arrays)
+
+    def fit_examples(self, stored: list[tuple[bytes, bytes]]) -> None:
+        """Let the open types follow these stored rows of the table, so that all its queries agree."""
+        rows, versions = [], self._declared.versions
+        for key, data in stored:
+            with suppress(CodecError):
+                version, row = self._declared.layout.versioned_row(key, data)
+                if versions.oldest <= version <= versions.current:
+                    rows.append((version, row))
+        for column in [column for column in self._arrays if column.needs_examples]:
+            name, values = column.field.name, []
+            changes = {version: versions.changes(version, {name}) for version, _ in rows}
+            for value in (row.get(name) for version, row in rows if not changes[version]):
+                with suppress(ValueError):  # another class has written it
+                    values += [] if value is None else typed_values(column.field, [value])
+            column.fit_examples(values)
+
     def table(self) -> Any:
         """The pyarrow.Table of all that was added."""
         columns = []
         for column, arrays in self._arrays.items():
-            if column.why_text:
+            if column.remark:
                 where = f"the column {column.name} of table {self._declared.layout.name!r}"
-                warn_caller(f"{where} is text, because {column.why_text}", TableWarning)
-            same = (each if each.type == column.type else column.array(each.to_pylist()) for each in arrays)
+                warn_caller(f"{where} {column.remark}", TableWarning)
+            same = map(column.conformed, arrays)
             chunks = [chunk for each in same for chunk in getattr(each, "chunks", [each])]
             columns.append(pa.chunked_array(chunks, column.type))
         name = self._declared.layout.name

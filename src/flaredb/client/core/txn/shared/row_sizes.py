@@ -28,7 +28,8 @@ class RowSizes:
         key = key[:KEY_BYTES_MAX]
         if (row_bytes := self._row_bytes.get(key)) is None:
             at = bisect_left(self._keys, key)
-            shared = [(len(commonprefix((key, each))), each) for each in self._keys[max(at - 1, 0) : at + 1]]
+            near = self._keys[max(at - 1, 0) : at + 1]
+            shared = [(len(commonprefix((key, each))), each) for each in near]  # noqa: RUF071 - keys are no paths
             length, nearest = max(shared, default=(0, b""))
             row_bytes = self._row_bytes[nearest] if length else 0
         return rows * row_bytes

@@ -1,0 +1,159 @@
+"""What an import makes of pandas' index, of columns without values, of text in fields of any type, and of folders."""
+# ruff: noqa: F811
+
+import math
+from dataclasses import make_dataclass
+from datetime import UTC, datetime
+from decimal import Decimal
+
+import pytest
+
+from tests.cli.rig import run
+from tests.cli.test_table import db, done, load  # noqa: F401
+from tests.cli.test_table_parquet import file, rows_of  # noqa: F401
+from tests.client.tables.test_sources import INDEXES
+from tests.frames import pa, pd, pl, pq
+
+pytestmark = [pytest.mark.thorough, pytest.mark.usefixtures("db")]
+
+INDEX = "__index_level_0__"
+
+
+def imported(file, columns, *options):
+    pq.write_table(pa.table(columns), file)
+    return run("table", "import", "it", file, "--key-column", "id", *options)
+
+
+def column(name="a"):
+    return [row.get(name) for row in rows_of("it")]
+
+
+@pytest.mark.parametrize("name", ["times", "text", "floats", "one of two levels"])
+def test_a_new_table_keeps_an_index_without_a_name(file, name):
+    pd.DataFrame({"id": range(3)}, INDEXES[name]()).to_parquet(file)
+    ran = run("table", "import", "it", file, "--key-column", "id")
+    assert (ran.code, "index of pandas" in ran.err, len(rows_of("it")[2])) == (0, True, 2)
+    assert list(rows_of("it")[2].values())[1] in ("2024-03-03T00:00:00Z", "z", 2.5)
+
+
+@pytest.mark.parametrize("index", [lambda: [2020, 2021, 2024], lambda: range(2020, 2023), INDEXES["text"]])
+def test_an_index_that_is_left_out_is_named_unless_it_numbers_the_rows(file, index):
+    frame = pd.DataFrame({"id": range(3)})
+    for each in (frame, frame.iloc[[2, 0, 1]]):
+        each.to_parquet(file)
+        assert "pandas" not in run("table", "import", "it", file, "--key-column", "id").err
+    frame.set_axis(index()).to_parquet(file)
+    option = run("table", "import", "it", file).err.partition("left out; --type ")[2].split()[0]
+    assert column(INDEX) == [None] * 3
+    done("import", "it", file, "--type", option)
+    assert column(INDEX) == list(index())
+
+
+@pytest.mark.parametrize("empty", ["null", "int32", "float64", "string"])
+@pytest.mark.parametrize(
+    ("values", "stored"),
+    [
+        (["10115", "true"], ["10115", "true"]),
+        ([Decimal("1.50"), None], ["1.50", None]),
+        ([datetime(2024, 1, 1, tzinfo=UTC), None], ["2024-01-01T00:00:00Z", None]),
+        ([["1"], []], [["1"], []]),
+    ],
+)
+def test_an_empty_column_takes_the_type_of_its_first_values(file, empty, values, stored):
+    for number in (0, 1):
+        assert imported(file, {"id": [number], "a": pa.nulls(1, pa.type_for_alias(empty))}).code == 0
+    assert imported(file, {"id": [2, 3], "a": values}, "--dry-run").code == 0
+    assert imported(file, {"id": [2, 3], "a": values}).code == 0
+    assert column() == [None, None, *stored]
+    done("export", "it", file, "--force")
+    assert pq.read_table(file)["a"].to_pylist() == [None, None, *values]
+    assert imported(file, {"id": [4], "a": [True]}).code == 1
+
+
+def test_a_csv_or_an_option_gives_an_empty_column_its_type(rig, file):
+    imported(file, {"id": [0], "a": [None], "b": [None], "c": [None]})
+    assert "got a type (a: str, b: int)" in load(rig, "id,a,b\n1,10115,7\n", "--type", "b=int", name="it").out
+    assert "cannot change" in load(rig, "id,a\n2,1\n", "--type", "a=int", name="it").err
+    imported(file, {"id": [2], "c": [1.5]})
+    assert rows_of("it")[1:] == [{"id": 1, "a": "10115", "b": 7}, {"id": 2, "c": 1.5}]
+
+
+def test_a_refusal_says_how_to_name_the_type_of_an_empty_column(rig, file):
+    imported(file, {"id": [0], "a": pa.nulls(1, pa.int32())})
+    assert '--type "a=TYPE"' in load(rig, "id,a\n1,x7\n", name="it").err
+    assert (load(rig, "id,a\n1,x7\n", "--type", "a=str", name="it").code, column()) == (0, [None, "x7"])
+
+
+def test_a_named_type_and_that_of_a_class_stay(db, file):
+    imported(file, {"id": [0], "a": [None], "b": [None]}, "--type", "a=decimal")
+    db.table("it", make_dataclass("It", [("id", int), ("a", Decimal | None), ("b", object)]), key="id").build_indexes()
+    assert "got a type" not in imported(file, {"id": [1], "a": [1.5], "b": [1]}).out
+    assert column() == [None, "1.5"]
+
+
+def test_text_stays_text_without_a_class_unless_an_option_says_otherwise(rig, file):
+    load(rig, '{"id": 0, "a": 5}\n', "--key-column", "id", "--format", "jsonl", name="it")
+    assert imported(file, {"id": [1, 2], "a": ["10115", "01067"]}).code == 0
+    assert '--type "a=json"' in imported(file, {"id": [3], "a": ['"x"']}).err
+    imported(file, {"id": [4], "a": ['"x"']}, "--type", "a=json")
+    assert column() == [5, "10115", "01067", '"x"', "x"]
+
+
+def test_an_export_of_a_table_without_a_class_comes_back_from_a_frame(rig, file):
+    text = '{"id": 0, "a": "x", "b": 1}\n{"id": 1, "a": [1], "b": 2}\n'
+    load(rig, text, "--key-column", "id", "--format", "jsonl", name="it")
+    done("export", "it", file)
+    pl.read_parquet(file).with_columns(b=pl.lit("7")).write_parquet(file)
+    done("import", "it", file)
+    assert (column(), column("b")) == (["x", [1]], [7, 7])
+
+
+def test_the_advice_for_nan_works(db, file):
+    schema = pa.schema([pa.field("id", pa.int64(), False), pa.field("a", pa.float64(), False)])
+    data = pa.table({"id": [0, 1], "a": [0.5, math.nan]}, schema)
+    assert "--null NaN" in imported(file, data).err
+    assert (imported(file, data, "--null", "NaN").code, column()) == (0, [0.5, None])
+    done("drop", "it", "--yes")
+    db.table("it", make_dataclass("It", [("id", int), ("a", float)]), key="id").build_indexes()
+    said = imported(file, data).err
+    assert ("--null" in said, "cannot be None" in said) == (False, True)
+
+
+@pytest.mark.parametrize("has_plain_footer", [False, True])
+def test_an_encrypted_file_is_not_called_damaged(file, has_plain_footer):
+    from pyarrow.parquet import encryption
+
+    class Keys(encryption.KmsClient):
+        def wrap_key(self, key, _):
+            return key.hex()
+
+    config = encryption.EncryptionConfiguration("k", column_keys={"k": ["a"]}, plaintext_footer=has_plain_footer)
+    properties = encryption.CryptoFactory(lambda _: Keys()).file_encryption_properties(
+        encryption.KmsConnectionConfig(), config
+    )
+    pq.write_table(pa.table({"id": [1], "a": [1]}), file, encryption_properties=properties)
+    ran = run("table", "import", "it", file, "--key-column", "id")
+    assert (ran.code, "is encrypted" in ran.err, "damaged" in ran.err) == (1, True, False)
+
+
+def test_a_folder_is_imported_as_one_file(tmp_path):
+    files = {
+        "year=2023/code=01067/0.parquet": {"id": [1, 2], "a": [None, None], "n": [1, 2]},
+        "year=2024/code=10115/0.parquet": {"id": [3, 4], "a": ["7", "b"], "n": [0.5, math.inf], "later": [True, False]},
+        "year=__HIVE_DEFAULT_PARTITION__/code=a%2Fb/0": {"id": [5], "a": ["c"], "n": [1]},
+    }
+    for name, columns in files.items():
+        (path := tmp_path / "sales" / name).parent.mkdir(parents=True)
+        pq.write_table(pa.table(columns), path)
+    ran = run("table", "import", "it", f"{tmp_path}/sales", "--key-column", "id")
+    assert (ran.code, 'row 4, column "n"' in ran.err, "code=10115/0.parquet" in ran.err) == (1, True, True)
+    done("import", "it", tmp_path / "sales", "--skip", 4)
+    assert [column(name) for name in ("a", "n", "later", "year", "code")] == [
+        [None, None, "7", "c"],
+        [1, 2, 0.5, 1],
+        [None, None, True, None],
+        [2023, 2023, 2024, None],
+        ["01067", "01067", "10115", "a/b"],
+    ]
+    (tmp_path / "sales" / "notes.txt").write_text("no Parquet")
+    assert "notes.txt" in run("table", "import", "it", f"{tmp_path}/sales").err

@@ -1,0 +1,243 @@
+"""load changes and drops nothing in silence, and reads folders and datasets with little memory."""
+
+from dataclasses import dataclass, make_dataclass
+from datetime import UTC, date, datetime, time, timedelta
+from typing import Any
+
+import pytest
+
+from flaredb.client.tables import repeated_keys
+from flaredb.errors import CodecError, ConversionWarning, TableWarning
+from tests.client.tables.test_load import Note, table_of
+from tests.frames import ds, duck, pa, pd, pl, pq
+
+NOON = datetime(2020, 1, 2, 12, tzinfo=UTC)
+with_frames = pytest.mark.thorough
+
+
+@pytest.mark.parametrize("in_memory", [2, 100])
+def test_keys_that_occur_twice_are_counted_across_batches(db, monkeypatch, in_memory):
+    monkeypatch.setattr("flaredb.client.tables.sync_loading.BATCH_ROWS", 3)
+    monkeypatch.setattr(repeated_keys, "KEYS_IN_MEMORY", in_memory)
+    notes = db.table("notes", Note, key="id")
+    for _ in range(2):  # stored rows do not count
+        assert notes.load(map(Note, range(8))) == 8
+    with pytest.warns(TableWarning, match=r"3 of 9 rows .* first row 5 .* with \(4\)"):
+        assert notes.load(map(Note, [0, 1, 2, 3, 4, 4, 5, 0, 2], "abcdefghi")) == 9
+    assert notes.get(0).text == "h"
+
+
+def test_a_load_is_complete_without_a_temporary_file(db, monkeypatch):
+    monkeypatch.setattr(repeated_keys, "KEYS_IN_MEMORY", 2)
+    monkeypatch.setattr(repeated_keys, "_temporary_set", lambda: open("/"))  # noqa: SIM115
+    with pytest.warns(TableWarning, match="could not look for repeated keys"):
+        assert db.table("notes", Note, key="id").load(map(Note, range(5))) == 5
+
+
+@pytest.mark.parametrize("kind", [Any, int | str])
+@pytest.mark.parametrize("texts", [['"dark"'], ["plain", "[1]"], ["30", "40"]])
+def test_rows_with_the_json_of_a_frame_get_a_warning(db, kind, texts):
+    with pytest.warns(ConversionWarning, match="looks like the JSON"):
+        table_of(db, kind).load({"id": at, "a": each} for at, each in enumerate(texts))
+
+
+@pytest.mark.parametrize("texts", [["10115", "01067"], ["[draft]", '"a" or "b"'], ["12", 12, "13"]])
+def test_other_text_gets_none(db, texts):
+    (table := table_of(db, Any)).load({"id": at, "a": each} for at, each in enumerate(texts))
+    assert [each.a for each in table.scan()] == texts
+
+
+@with_frames
+def test_objects_in_pandas_are_not_json_although_a_slice_has_only_text(db, monkeypatch):
+    monkeypatch.setattr("flaredb.client.tables.arrow.sources.SLICE_ROWS", 2)
+    (table := table_of(db, Any)).load(pd.DataFrame({"id": range(3), "a": (values := ["1", "2", 3])}))
+    assert [each.a for each in table.scan()] == values
+
+
+def as_file(frame, folder):
+    frame.to_parquet(folder / "it.parquet")
+    return folder / "it.parquet"
+
+
+each_form = pytest.mark.parametrize("form", [lambda frame, _: frame, lambda frame, _: pa.table(frame), as_file])
+INDEXES = {
+    "times": lambda: pd.date_range("2024-03-01", periods=3, tz="UTC"),
+    "text": lambda: list("xyz"),
+    "floats": lambda: [0.5, 1.5, 2.5],
+    "negative": lambda: [-1, 0, 5],
+    "one of two levels": lambda: pd.MultiIndex.from_arrays([[0, 1, 2], list("xyz")]),
+}
+
+
+@with_frames
+@each_form
+@pytest.mark.parametrize("index", INDEXES.values(), ids=INDEXES)
+def test_an_index_without_a_name_is_not_dropped_in_silence(db, tmp_path, form, index):
+    notes, frame = db.table("notes", Note, key="id"), pd.DataFrame({"id": [7, 8, 9], "text": list("abc")}, index())
+    with pytest.warns(ConversionWarning, match="index has no name"):
+        assert notes.load(form(frame, tmp_path)) == 3
+    with pytest.raises(CodecError, match="lacks this column of the key, and its index has no name"):
+        notes.load(form(frame.drop(columns="id"), tmp_path))
+
+
+@with_frames
+@each_form
+def test_integers_are_row_numbers_unless_a_field_lacks_its_column(db, tmp_path, form):
+    frame = pd.DataFrame({"id": range(9), "text": list("abcdefghi")})
+    for each in (frame, frame.iloc[[8, 2, 3]], frame[5:], frame.set_index("text", drop=False)):
+        assert db.table("notes", Note, key="id").load(form(each, tmp_path)) == len(each)
+    sales = db.table("sales", make_dataclass("Sale", [("year", int, 0)], bases=(Note,)), key="id")
+    assert sales.load(form(frame, tmp_path)) == 9
+    with pytest.warns(ConversionWarning, match="index has no name"):
+        sales.load(form(frame[:3].set_axis([2020, 2021, 2024]), tmp_path))
+
+
+def view_of(items, kind=None):
+    """Lists out of order, which overlap, beside null."""
+    return (kind or pa.ListViewArray).from_arrays(
+        [2, 0, 1, 0], [1, 2, 0, 3], items, mask=pa.array([False, False, True, False])
+    )
+
+
+@with_frames
+@pytest.mark.parametrize("unit", ["us", "ns"])
+@pytest.mark.parametrize(
+    ("kind", "items", "arrow_type"),
+    [
+        (datetime, [NOON + timedelta(n) for n in range(3)], lambda unit: pa.timestamp(unit, "Asia/Tokyo")),
+        (time, [time(n) for n in range(3)], lambda unit: pa.time64(unit)),
+        (timedelta, [timedelta(n) for n in range(3)], lambda unit: pa.duration(unit)),
+    ],
+)
+def test_views_of_lists_keep_their_values_at_any_depth(db, monkeypatch, kind, items, arrow_type, unit):
+    monkeypatch.setattr("flaredb.client.tables.arrow.sources.SLICE_ROWS", 3)
+    array, lists = pa.array(items, arrow_type(unit)), [items[2:], items[:2], None, items]
+    view, each = view_of(array), list[kind] | None
+    for field, column, values in (
+        (each, view, lists),
+        (each, view_of(array.dictionary_encode(), pa.LargeListViewArray), lists),
+        (dict[str, each], pa.StructArray.from_arrays([view], ["b"]), [{"b": it} for it in lists]),
+        (dict[str, each], pa.MapArray.from_arrays(range(5), pa.array(["b"] * 4), view), [{"b": it} for it in lists]),
+        (list[each], pa.ListArray.from_arrays(range(5), view), [[it] for it in lists]),
+    ):
+        (table := table_of(db, field)).load(pa.table({"id": range(4), "a": column}))
+        assert [it.a for it in table.scan()] == values
+        table.drop()
+
+
+@with_frames
+def test_nanoseconds_in_a_view_are_refused(db):
+    with pytest.raises(CodecError, match=r"row 1 .* nanoseconds"):
+        table_of(db, list[time] | None).load(
+            pa.table({"id": range(4), "a": view_of(pa.array([1, 0, 0], pa.time64("ns")))})
+        )
+
+
+@with_frames
+def test_a_categorical_keeps_the_zone_of_its_times(db):
+    column = pd.Series(pd.to_datetime([NOON, None, NOON])).dt.tz_convert("Asia/Tokyo").astype("category")
+    (table := table_of(db, datetime | None)).load(pd.DataFrame({"id": range(3), "a": column}))
+    assert [each.a for each in table.scan()] == [NOON, None, NOON]
+
+
+@dataclass
+class Sale:
+    id: int
+    postcode: str | None
+    month: int
+    day: date
+    paid: bool
+    note: str | None = None
+
+
+SALES = [
+    Sale(1, "01067", 1, date(2024, 1, 2), True),
+    Sale(2, "a/b=c d", 12, date(2024, 12, 2), False, "late"),
+    Sale(3, None, 12, date(2024, 12, 2), False, "later"),
+]
+PARTITION = ["postcode", "month", "day", "paid"]
+
+
+def write_with_duckdb(data, folder):
+    with duck() as sql:
+        sql.from_arrow(data).write_parquet(str(folder), partition_by=PARTITION[1:])
+
+
+@with_frames
+@pytest.mark.parametrize(
+    "write",
+    [
+        lambda data, folder: pq.write_to_dataset(data, folder, PARTITION),
+        lambda data, folder: pl.from_arrow(data).write_parquet(folder, partition_by=PARTITION),
+        write_with_duckdb,
+    ],
+)
+def test_a_partitioned_folder_is_loaded_by_its_path(db, tmp_path, write):
+    write(pa.Table.from_pylist(list(map(vars, SALES))), tmp_path / "sales")
+    (tmp_path / "sales" / "_SUCCESS").touch()
+    sales = db.table("sales", Sale, key="id")
+    assert (sales.load(str(tmp_path / "sales")), list(sales.scan())) == (3, SALES)
+
+
+@with_frames
+def test_each_file_of_a_folder_has_its_own_columns_and_a_stranger_is_named(db, tmp_path):
+    notes = db.table("notes", Note, key="id")
+    with pytest.raises(ValueError, match="no Parquet files"):
+        notes.load(tmp_path)
+    pq.write_table(pa.table({"id": [1]}), tmp_path / "a.parquet")
+    pq.write_table(pa.table({"id": [2], "text": ["b"]}), tmp_path / "b.parquet")
+    assert (notes.load(tmp_path), list(notes.scan())) == (2, [Note(1), Note(2, "b")])
+    (tmp_path / "c.txt").write_text("no Parquet")
+    with pytest.raises(ValueError, match=r"c\.txt"):
+        notes.load(tmp_path)
+    (tmp_path / "_delta_log").mkdir()
+    with pytest.raises(ValueError, match="deleted rows"):
+        notes.load(tmp_path)
+
+
+@with_frames
+@pytest.mark.parametrize("form", ["parquet", "ipc"])
+def test_a_dataset_gives_the_rows_of_its_own_scan(db, tmp_path, form):
+    data = pa.table({"id": range(20), "text": list("abcd") * 5, "spare": range(20)})
+    ds.write_dataset(
+        data, tmp_path, format=form, partitioning=["text"], partitioning_flavor="hive", max_rows_per_group=2
+    )
+    schema, notes = pa.schema({"id": pa.int32(), "text": pa.string()}), db.table("notes", Note, key="id")
+    whole = ds.dataset(tmp_path, schema, format=form, partitioning="hive")
+    some = whole.filter(ds.field("text") != "a").filter(ds.field("id") > 6)
+    for source in (
+        whole,
+        some,
+        ds.dataset([whole]),
+        ds.dataset(some.to_table()).filter(ds.field("id") < 12),
+        some.scanner(),
+    ):
+        notes.drop()
+        notes.load(source)
+        assert list(map(vars, notes.scan())) == source.to_table().sort_by("id").to_pylist()
+
+
+@with_frames
+@pytest.mark.parametrize(
+    "source",
+    [
+        lambda folder: folder,
+        lambda folder: ds.dataset(folder),
+        lambda folder: ds.dataset(folder).filter(ds.field("id") >= 0),
+    ],
+)
+@pytest.mark.parametrize("group_rows", [1_000, 20_000])
+def test_a_source_is_not_read_ahead(db, tmp_path, monkeypatch, source, group_rows):
+    data = pa.table({"id": range(20_000), "text": [str(n).ljust(2_000) for n in range(20_000)]})
+    pq.write_table(data, tmp_path / "a.parquet", row_group_size=group_rows, use_dictionary=False)
+    notes, before, held = db.table("notes", Note, key="id"), pa.total_allocated_bytes(), []
+
+    def write(*_, **__):
+        held.append(pa.total_allocated_bytes() - before)
+        if len(held) == 8:
+            raise InterruptedError
+
+    monkeypatch.setattr(type(notes), "_put_rows", write)
+    with pytest.raises(InterruptedError):
+        notes.load(source(tmp_path))
+    assert max(held) < data.nbytes / 3
