@@ -22,6 +22,11 @@ class RowSizes:
         self._row_bytes: dict[bytes, int] = {}
         self._keys: list[bytes] = []
         """Those of ``_row_bytes``, in order."""
+        self._largest = 0
+
+    def is_below(self, key: bytes, rows: int, limit_bytes: int) -> bool:
+        """Whether the estimate is below a limit. A client that has met only small rows need not look it up."""
+        return rows * self._largest < limit_bytes or self.estimate(key, rows) < limit_bytes
 
     def estimate(self, key: bytes, rows: int) -> int:
         """The bytes of a read that asks for so many rows from ``key`` on; 0 if no noted key resembles that."""
@@ -42,4 +47,5 @@ class RowSizes:
                 del self._row_bytes[oldest := next(iter(self._row_bytes))]
                 del self._keys[bisect_left(self._keys, oldest)]
             self._keys.insert(bisect_left(self._keys, key), key)
-        self._row_bytes[key] = max(1, -(-size_bytes // rows))
+        self._row_bytes[key] = row_bytes = max(1, -(-size_bytes // rows))
+        self._largest = max(self._largest, row_bytes)
