@@ -172,6 +172,7 @@ def test_decimals_have_no_more_digits_than_they_need(db, monkeypatch, values, di
     table.load({"id": at, "a": each} for at, each in enumerate(values))
     column = table.to_arrow()["a"]
     assert (column.type, column.to_pylist()) == (pa.decimal128(digits, places), list(map(Decimal, values)))
+    assert table.to_arrow(limit=0)["a"].type == column.type
 
 
 def test_a_quotient_that_is_not_rounded_is_named_and_widens_only_its_own_results(db):

@@ -131,7 +131,7 @@ class ColumnEncoder:
             return
         before = self._whole_digits, self._places, self._needed_places
         try:
-            self._fit_decimals(each for each in items if each.is_finite() and -each.as_tuple().exponent <= PLACES_MAX)
+            self._fit_decimals(each for each in items if each.is_finite() and _needed_places(each) <= PLACES_MAX)
         except _UntypedError:
             self._whole_digits, self._places, self._needed_places = before
 
@@ -183,10 +183,8 @@ class ColumnEncoder:
                         raise _UntypedError(f"Arrow's decimals cannot hold {number}")
                     last, places = number, -number.as_tuple().exponent
                     self._places = max(self._places, places)
-                if places > self._needed_places and number:
-                    digits = bytes(number.as_tuple().digits)
-                    zeros = len(digits) - len(digits.rstrip(b"\0"))
-                    self._needed_places = max(self._needed_places, places - zeros)
+                if places > self._needed_places:
+                    self._needed_places = max(self._needed_places, _needed_places(number))
                 if number.adjusted() >= self._whole_digits:
                     self._whole_digits = number.adjusted() + 1
         whole, scale = self._whole_digits, max(self._places, PLACES_MIN)
@@ -218,6 +216,12 @@ class ColumnEncoder:
 
 class _UntypedError(Exception):
     """No Arrow type holds all values of a column."""
+
+
+def _needed_places(number: Any) -> int:
+    """Of a finite Decimal, without its trailing zeros. ``normalize`` would round it."""
+    _, digits, exponent = number.as_tuple()
+    return int(len(bytes(digits).rstrip(b"\0")) - len(digits) - exponent) if number else 0
 
 
 def _texts(value: Any) -> Any:
