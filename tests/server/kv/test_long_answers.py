@@ -4,9 +4,18 @@ from __future__ import annotations
 
 import asyncio
 
+import msgspec
 import pytest
 
-from flaredb.server.kv.long_answers import ROWS_AT_ONCE, encode_long, is_long, long_rows
+from flaredb.server.kv.long_answers import (
+    PACKED_ROWS_AT_ONCE,
+    ROWS_AT_ONCE,
+    encode_long,
+    encode_packed,
+    is_long,
+    is_long_packed,
+    long_rows,
+)
 from flaredb.txn.answers import Abort, PairsAnswer
 from flaredb.wire import txn_replies
 from flaredb.wire.pb import kvrpcpb_pb2 as pb
@@ -57,3 +66,25 @@ def test_many_rows_keep_the_key_at_which_their_scan_has_stopped():
 
 def test_many_rows_keep_the_counts_of_their_parts():
     assert long_rows(PairsAnswer(list(MANY), part_rows=(len(MANY),))) is None
+
+
+@pytest.mark.parametrize("last_part", [1, 15, 16, PACKED_ROWS_AT_ONCE])
+@pytest.mark.parametrize(
+    ("encode", "response"),
+    [(txn_replies.encode_pairs, pb.ScanResponse), (txn_replies.encode_batch_get, pb.BatchGetResponse)],
+)
+async def test_a_packed_response_is_encoded_some_in_each_round(encode, response, last_part) -> None:
+    rows = [(b"%06d" % number, b"v" * (number % 300)) for number in range(2 * PACKED_ROWS_AT_ONCE + last_part)]
+    answer = PairsAnswer(rows, expiries={rows[5][0]: 7}, rest=b"z", is_remembered=True, is_packed=True)
+    assert is_long_packed(answer)
+    assert not is_long_packed(PairsAnswer(rows[:PACKED_ROWS_AT_ONCE], is_packed=True))
+    pieces, waited = [], 0
+    encode_packed(answer, encode, pieces.extend)
+    while not pieces:
+        await asyncio.sleep(0)
+        waited += 1
+    assert waited == 3
+    in_parts, at_once = response.FromString(b"".join(pieces)), response.FromString(encode(answer))
+    assert msgspec.msgpack.decode(in_parts.packed) == msgspec.msgpack.decode(at_once.packed)
+    in_parts.packed = at_once.packed
+    assert in_parts == at_once

@@ -21,7 +21,7 @@ from flaredb.model.outcomes import BEHIND_MS
 from flaredb.server.grpc.call import Status
 from flaredb.server.grpc.stream import Stream
 from flaredb.server.kv.context import ServiceContext
-from flaredb.server.kv.long_answers import VALUE_BYTES_UNCOPIED, encode_long, long_rows
+from flaredb.server.kv.long_answers import VALUE_BYTES_UNCOPIED, encode_long, encode_packed, is_long_packed, long_rows
 from flaredb.server.kv.not_built import not_built_text
 from flaredb.store.messages import RequestsReceived
 from flaredb.txn.doubts import InDoubt
@@ -201,6 +201,9 @@ class BatchStream:
                 self._context.counts.region_error(result)
             elif (rows := long_rows(result)) is not None:
                 encode_long(rows, partial(self._answer_long, slot))
+                return
+            elif is_long_packed(result):
+                encode_packed(result, slot[1].call.answer, partial(self._answer_long, slot))
                 return
         if not self._closed:
             entry = slot[1].call.answer_in_frame(result)

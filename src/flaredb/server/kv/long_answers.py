@@ -6,15 +6,20 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Any
 
 from flaredb.model.limits import KIB
 from flaredb.model.pages import has_only_values
 from flaredb.txn.answers import PairsAnswer
 from flaredb.wire.replies import encode_rows, encode_rows_in_pieces
+from flaredb.wire.txn_replies import pack_rows, packed_field
 
 ROWS_AT_ONCE = 200
 """Rows encoded in one round of the event loop: half a millisecond."""
+
+PACKED_ROWS_AT_ONCE = 1_024
+"""The same for a packed response, whose rows take less time."""
 
 VALUE_BYTES_UNCOPIED = 16 * KIB
 """Values of at least this size are sent without copying. Smaller ones are cheaper to copy than to send separately."""
@@ -30,6 +35,25 @@ def long_rows(result: Any) -> list[tuple[bytes, bytes]] | None:
             return None
         result = result.pairs
     return result if type(result) is list and is_long(result) else None
+
+
+def is_long_packed(result: Any) -> bool:
+    """True for a result that must be encoded by ``encode_packed``."""
+    return type(result) is PairsAnswer and result.is_packed and len(result.pairs) > PACKED_ROWS_AT_ONCE
+
+
+def encode_packed(answer: PairsAnswer, encode: Callable[[Any], bytes], done: Callable[[list[bytes]], None]) -> None:
+    """Like ``encode_long``. ``encode`` gives the call's response to an answer."""
+    _pack_on(answer, encode(replace(answer, pairs=[], is_packed=False)), [], done)
+
+
+def _pack_on(answer: PairsAnswer, others: bytes, parts: list[bytes], done: Callable[[list[bytes]], None]) -> None:
+    at = len(parts) * PACKED_ROWS_AT_ONCE
+    if at < len(answer.pairs):
+        parts.append(pack_rows(answer.pairs[at : at + PACKED_ROWS_AT_ONCE]))
+        asyncio.get_running_loop().call_soon(_pack_on, answer, others, parts, done)
+    else:
+        done([others, *packed_field(answer, parts)])
 
 
 def is_long(rows: list[tuple[bytes, bytes]]) -> bool:

@@ -45,7 +45,7 @@ STEP_BYTES = 4 * SLICE_BYTES
 """How much the reads of one step may take together. The last of them may exceed it."""
 
 PACKED_BYTES_MAX, PACKED_ROW_BYTES_MAX = 1_536 * KIB, 16 * KIB
-"""Larger responses are encoded in parts, and larger values are sent without a copy (server/kv/long_answers.py)."""
+"""Larger responses are not packed, and larger values are sent without a copy (server/kv/long_answers.py)."""
 
 ROOM_POLL_MS = 10
 """How often to check whether clients have read their answers, while reads wait for that."""
