@@ -60,6 +60,7 @@ GAINS: dict[str, tuple[Workload, str]] = {
     "delayed_writes": (BUSY, "entries, calls, ms"),
     "lease_reads": (GETS, "ms, calls"),
     "single_gets": (GETS, "requests, ms"),
+    "lone_gets": (GETS, "calls"),
     "conditional_writes": (COUNTER, "requests, ms"),
     "one_phase_commit": (NEAR, "requests, calls"),
     "async_commit": (ACROSS, "ms"),
@@ -77,6 +78,7 @@ GAINS: dict[str, tuple[Workload, str]] = {
 TIMED: dict[str, list[tuple[str, int]]] = {
     "hot_keys": [("increments", 0)],
     "leader_timestamps": [("puts", 0), ("puts", 2), ("increments", 0)],
+    "lone_gets": [("gets", 0)],
     "read_ahead": [("wide_scans", 0), ("scans", 0), ("scans", 2), ("scans", 20)],
     "parallel_regions": [("wide_scans", 0), ("wide_scans", 2)],
     "read_cache": [("wide_orders", 0)],

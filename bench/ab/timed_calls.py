@@ -56,6 +56,11 @@ def _puts(db: flaredb.Database, rng: Random) -> Call:
     return lambda: db.put(key(rng.randrange(KEYS)), VALUE)
 
 
+def _gets(db: flaredb.Database, rng: Random) -> Call:
+    _fill(db, SUMMED_ROWS)
+    return lambda: db.get(key(rng.randrange(SUMMED_ROWS)))
+
+
 def _wake_regions(db: flaredb.Database) -> None:
     """The other side's regions must hibernate first, or their heartbeats would take this side's CPU time."""
     pause(HIBERNATION_SECONDS)
@@ -112,6 +117,7 @@ def _feeds(db: flaredb.Database, rng: Random) -> Call:
 
 LOADS = {
     "puts": Load("puts", _puts, 30),
+    "gets": Load("gets", _gets, 200),
     "busy_puts": Load("puts in 16 regions, 8 clients", _puts, 15, even_bounds(KEYS, 16), clients=8),
     "spread_puts": Load("puts in 100 regions, 8 clients", _puts, 12, MANY_BOUNDS, 8, _wake_regions),
     "locked_gets": Load(

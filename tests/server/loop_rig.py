@@ -11,6 +11,7 @@ from flaredb.model.ids import StoreId
 from flaredb.server.observe.histogram import Timeline
 from flaredb.server.store.loop import LoopSettings, StoreLoop
 from flaredb.store.messages import Effect, Input, Note, PurgeRange, SendSnapshot, StoreReached
+from flaredb.store.reads.lone_get import NEEDS_STEP
 from tests.server.fake_pd import eventually
 
 
@@ -20,6 +21,8 @@ class FakeStore:
     def __init__(self) -> None:
         self.steps: list[tuple[int, list[Input]]] = []
         self.answer: Callable[[list[Input]], list[Effect]] = lambda inputs: []
+        self.at_once: Callable[[int, Any], Any] = lambda _now_ms, _request: NEEDS_STEP
+        self.parks: list[Effect] | None = None
         self.waiting_requests = 0
         self.unsynced_bytes = 0
         self.works_left = 0
@@ -33,6 +36,12 @@ class FakeStore:
         self.steps.append((now_ms, list(inputs)))
         self.works_left = max(self.works_left - 1, 0)
         return self.answer(list(inputs))
+
+    def get_at_once(self, now_ms: int, request: Any) -> Any:
+        return self.at_once(now_ms, request)
+
+    def park_at_once(self, _now_ms: int, _item: Input) -> list[Effect] | None:
+        return self.parks
 
     def has_work(self) -> bool:
         return self.works_left > 0

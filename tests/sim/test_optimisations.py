@@ -26,7 +26,7 @@ from flaredb.sim.run import Report, run
 from flaredb.sim.settings import drawn
 from flaredb.sim.shrink import shrink
 from flaredb.store.hibernation import sleep
-from flaredb.store.reads import rounds
+from flaredb.store.reads import lone_get, rounds
 from flaredb.store.reads.empty_ranges import EmptyRanges
 from flaredb.store.reads.skipping import SkippingView
 from flaredb.store.reads.survey import Survey
@@ -85,6 +85,7 @@ USES: dict[str, tuple[Any, str, Callable[..., Any]]] = {
     "read_ahead": (ReadAhead, "_fetch", called),
     "parallel_regions": (ReadAhead, "_shares", lambda shares, *_: len(shares) > 1),
     "single_gets": (SingleGets, "note", called),
+    "lone_gets": (lone_get, "_count", called),
     "conditional_writes": (conditional, "_send", called),
     "leader_timestamps": (TxnDriver, "_ask_store", sent_with("takes_timestamp")),
     "read_cache": (ReadCache, "get", succeeded),

@@ -22,7 +22,7 @@ from flaredb.model.features import Feature
 from flaredb.raft.steady import SteadyNode
 from flaredb.sim.world import Patch
 from flaredb.store.config import StoreConfig
-from flaredb.store.reads import serving, skipping, survey
+from flaredb.store.reads import lone_get, serving, skipping, survey
 from flaredb.store.reads.empty_ranges import EmptyRanges
 from flaredb.store.reads.executor import ReadExecutor
 from flaredb.store.reads.read_view import DELETED_MAX
@@ -98,6 +98,7 @@ OPTIMISATIONS = {
     "read_ahead": Switch((TxnCore, "reads_ahead", False), if_on=((read_ahead, "OWN_REQUESTS", 1),)),
     "parallel_regions": Switch((TxnCore, "regions_at_once", lambda _core: 1)),
     "single_gets": Switch(client=lambda core: setattr(core, "features", _NoSingleGets())),
+    "lone_gets": Switch((lone_get, "answer_get", lambda *_: lone_get.NEEDS_STEP)),
     "conditional_writes": Switch((TxnCore, "has_conditional_writes", False)),
     "leader_timestamps": Switch((TxnCore, "has_leader_timestamps", False)),
     "read_cache": Switch((TxnCore, "has_read_cache", False)),

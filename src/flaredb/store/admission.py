@@ -80,7 +80,7 @@ def take_request(store: StoreState, request: Request) -> None:
         if type(command.command) is KvGet and command.command.contention:
             store.contention.add(command.command.contention, store.now_ms)
         store.answer(request, answer)
-    elif _takes_timestamp(request):
+    elif takes_timestamp(request):
         number, is_prompt = store.pd_time.request_brief(), store.pd_time.is_prompt(store.now_ms)
         await_timestamp(store, request, number, WRITE_WAIT_MS if is_prompt else 0)
     elif _is_early(store, command):
@@ -89,7 +89,7 @@ def take_request(store: StoreState, request: Request) -> None:
         admit(store, request)
 
 
-def _takes_timestamp(request: Request) -> bool:
+def takes_timestamp(request: Request) -> bool:
     """True for a write that must not be admitted before PD has answered a request that was sent after it came."""
     command = request.command
     return type(command) is TxnWrite and type(command.command) is ConditionalWrite and command.command.takes_timestamp
@@ -125,7 +125,7 @@ def on_timestamp(store: StoreState, granted: TimestampGranted) -> None:
             store.touched.add(region_id)
     for parked in store.parked.take(Awaited.TIMESTAMP):
         request, command = parked.request, parked.request.command
-        if _takes_timestamp(request) and not pd_time.answered(parked.pd_request):
+        if takes_timestamp(request) and not pd_time.answered(parked.pd_request):
             store.parked.add(Awaited.TIMESTAMP, parked)
         elif not isinstance(command, (TxnRead, TxnWrite)) or not _is_early(store, command):
             request.deadline_ms = 0
@@ -322,7 +322,7 @@ def _park(store: StoreState, reason: Reason, parked: Parked) -> None:
         store.answer(parked.request, StoreClosing())
     elif parked.until_ms > store.now_ms:
         store.parked.add(reason, parked)
-    elif reason is Awaited.TIMESTAMP and _takes_timestamp(parked.request):
+    elif reason is Awaited.TIMESTAMP and takes_timestamp(parked.request):
         store.answer(parked.request, PrewriteAnswer([Abort(CANNOT_TAKE_TIMESTAMP)]))
     else:
         store.answer(parked.request, _refusal(store, reason, parked.request.region_id))

@@ -402,3 +402,40 @@ async def test_what_comes_before_the_start_waits_for_it() -> None:
     assert rig.store.steps == []
     rig.loop.start()
     await eventually(lambda: rig.store.inputs == [StoreReached(StoreId(2))])
+
+
+def lone(sink: FakeSink, slot: int, *, is_lone: bool = True) -> RequestsReceived:
+    return RequestsReceived([Request((sink, slot), Get(0, b"k"), RegionId(7), 1, PeerId(11), StoreId(1))], is_lone)
+
+
+async def test_a_lone_get_is_answered_at_once_but_not_before_earlier_inputs_or_within_a_step(rig: Rig) -> None:
+    seen: list[tuple[Any, ...]] = []
+    sink, rig.now_ms = FakeSink("a", seen), 77
+    rig.store.at_once = lambda now_ms, _request: now_ms
+    rig.loop.submit(lone(sink, 1))
+    assert seen == [("a", 1, 77), ("a", "flush")]
+    items = [lone(sink, 2, is_lone=False), lone(sink, 3), lone(sink, 4)]
+    rig.store.answer = lambda inputs: (len(inputs) == 2 and rig.loop.submit(items[2])) or []
+    rig.loop.submit(items[0])
+    rig.loop.submit(items[1])
+    await turn()
+    assert (rig.store.inputs, len(seen)) == (items, 2)
+
+
+async def test_a_lone_get_that_the_store_declines_takes_a_step_and_an_error_is_fatal(rig: Rig) -> None:
+    rig.loop.submit(item := lone(FakeSink("a", []), 1))
+    await turn()
+    assert rig.store.inputs == [item]
+    rig.store.at_once = lambda *_: 1 / 0
+    with pytest.raises(ZeroDivisionError):
+        rig.loop.submit(item)
+    assert rig.server.left[-1][0] == "fatal"
+
+
+async def test_a_lone_write_asks_pd_at_once_and_its_deadline_gets_a_step(rig: Rig) -> None:
+    rig.store.parks, rig.store.deadline_ms = [AskTimestamp(3)], 50
+    rig.loop.submit(lone(FakeSink("a", []), 1))
+    assert (rig.server.left, rig.store.steps) == ([("pd", AskTimestamp(3))], [])
+    rig.now_ms, rig.store.deadline_ms = 50, 10**9
+    await rig.time.passes(0.051)
+    assert rig.store.steps == [(50, [])]

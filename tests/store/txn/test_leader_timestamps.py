@@ -5,7 +5,7 @@ from copy import deepcopy
 import pytest
 
 from flaredb.model.features import STORE_VERSION
-from flaredb.store.messages import TimestampGranted
+from flaredb.store.messages import AskTimestamp, RequestsReceived, TimestampGranted
 from flaredb.store.txn.pd_time import NEAR_MS, SLOW_RESPONSES_MAX, WRITE_WAIT_MS, TimestampRequests
 from flaredb.txn import versions
 from flaredb.txn.answers import Abort, PrewriteAnswer
@@ -91,3 +91,21 @@ def test_a_pd_that_is_far_is_not_prompt_until_its_next_quick_response():
         requests.note_answer(number, now_ms := now_ms + took_ms)
         seen.append(requests.is_prompt(now_ms))
     assert seen == [True] * (SLOW_RESPONSES_MAX - 1) + [False, True]
+
+
+def test_a_lone_write_asks_pd_between_two_steps(rig):
+    store, (first, second, third) = rig.leader.store, timestamps(rig, 3)
+
+    def park(command):
+        request = rig.request(rig.leader, rig.region, command)
+        return request.token, store.park_at_once(rig.now_ms, RequestsReceived([request]))
+
+    rig.run_for(200)
+    assert park(taking(first))[1] is None, "a step is due as soon as a request waits"
+    rig.do(taking(first))
+    assert park(increment(second))[1] is None
+    token, effects = park(taking(third))
+    assert effects == [AskTimestamp(store.pd_time.next_number - 1, is_brief=True)]
+    before_ts = rig.take_ts()
+    rig._perform(rig.leader, *effects)
+    assert rig.answered(token).one_pc_commit_ts > before_ts

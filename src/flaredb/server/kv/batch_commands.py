@@ -318,7 +318,7 @@ class BatchStream:
             else:
                 self._context.new_work.count_passing(len(requests), is_paced=False)
             if requests:
-                self._context.submit(RequestsReceived(requests))
+                self._context.submit(RequestsReceived(requests, is_lone=len(requests) == 1))
         if self._entries or self._answered:
             self.flush()
 

@@ -37,6 +37,7 @@ from flaredb.store.messages import (
 )
 from flaredb.store.pd_link.link import LinkSettings
 from flaredb.store.ranges.merging import MERGED
+from flaredb.store.reads.lone_get import NEEDS_STEP
 from flaredb.store.replication.incoming import CONTRADICTION
 from flaredb.store.store import Store
 from flaredb.store.txn.latches import Pending
@@ -175,6 +176,21 @@ class _Core(Store):
         if not (effects and isinstance(effects[0], Fatal)):
             node.check(self._check_step, effects)
         node.charge_step(inputs, effects)
+        return effects
+
+    def get_at_once(self, now_ms: int, request: Request) -> Any:
+        node = self._node
+        node.cluster.drift.check(node, self)
+        if (answer := super().get_at_once(now_ms, request)) is not NEEDS_STEP:
+            node.check(node.cluster.upgrades.after_answer, node, request, answer)
+            node.charge_step([RequestsReceived([request])], [])
+        return answer
+
+    def park_at_once(self, now_ms: int, item: RequestsReceived) -> list[Effect] | None:
+        if (effects := super().park_at_once(now_ms, item)) is not None:
+            self._requests.update((id(request.token), request) for request in item.requests)
+            self._node.check(self._check_step, effects)
+            self._node.charge_step([item], effects)
         return effects
 
     def _check_txns(self, txns: list[Pending]) -> None:

@@ -34,6 +34,11 @@ def confirm_by_lease(peer: Peer) -> None:
     reads.waiting = []
 
 
+def count_by_lease(peer: Peer) -> None:
+    """Count a read that was answered by lease without waiting here (lone_get.py)."""
+    peer.reads.counts.by_lease += 1
+
+
 def start_round(peer: Peer, now_ms: int) -> bool:
     """Start a round for the waiting reads, unless one is under way or no leader is known. True if started."""
     reads = peer.reads
