@@ -184,6 +184,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses requests, because a queue is full ({{ $labels.full }})."
 
+      - alert: FlareDBOverloaded
+        expr: sum by (machine, instance) (rate(flaredb_overload_refusals_total[2m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Calls for the store at {{ $labels.instance }} have been refused as overloaded for 5 minutes: flaredb top says what would help."
+
       - alert: FlareDBRestarting
         expr: changes(process_start_time_seconds{job=~"pd|tikv"}[15m]) > 2
         labels: {severity: critical}

@@ -32,6 +32,7 @@ OF_STORES = {
     "DiskStalled": ("flaredb_disk_stalled", 1),
     "RegionsStuck": ("flaredb_stuck_replicas", 1),
     "Refusing": ('flaredb_busy_total{full="writes"}', "0+1"),
+    "Overloaded": ("flaredb_overload_refusals_total", "0+1"),
     "Restarting": ("process_start_time_seconds", "0+60"),
     "ClocksDiffer": ("flaredb_leases_suspended", 1),
 }

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -157,9 +158,19 @@ def test_rows_for_programs_have_plain_numbers() -> None:
     assert last["reads_per_s"] == ""
 
 
-def test_an_overload_is_shown() -> None:
+@pytest.mark.parametrize(
+    ("cpu_shares", "advice"),
+    [
+        ((0, 1), "The core of store 2 is full"),
+        ((1, 1), "add stores"),
+        ((0, 0), "more client processes"),
+    ],
+)
+def test_an_overload_is_shown_with_what_would_help(cpu_shares: tuple[int, int], advice: str) -> None:
     before, now = (parse_sample(f"flaredb_overload_refusals_total {500 * at_s}", at_s) for at_s in (1, 3))
-    shown = view(rates={1: QUIET, 2: rates(before, now)})
+    known = replace(QUIET, cpu_share=cpu_shares[0]), replace(rates(before, now), cpu_share=cpu_shares[1])
+    shown = view(rates=dict(enumerate(known, 1)))
     assert "Overloaded: 500.0 calls/s are refused, for store 2." in lines(shown)
+    assert advice in " ".join(lines(shown))
     assert store_rows(shown).rows[1][-1] == "500.0"
     assert not any("Overloaded" in line for line in lines(view()))

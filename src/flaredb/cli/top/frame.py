@@ -21,7 +21,7 @@ from flaredb.status.pd_answers import (
 )
 from flaredb.status.poller import View
 from flaredb.status.series import Rates
-from flaredb.status.store_rows import Row, fitted, machine_rows, plain_rows, total_rates
+from flaredb.status.store_rows import CPU_FULL, Row, fitted, machine_rows, plain_rows, total_rates
 from flaredb.status.words import ago, count, named
 
 if TYPE_CHECKING:
@@ -113,10 +113,22 @@ def _head(view: View) -> list[Text]:
         shown.append(Text(text + (f"; {failures:,.1f} failures/s" if failures else "")))
         if overloaded := sorted(store_id for store_id, known in view.rates.items() if known.refusals_per_s):
             text = f"Overloaded: {total.refusals_per_s:,.1f} calls/s are refused, for {named('store', overloaded)}."
-            shown.append(Text(text, style="yellow"))
+            shown += [Text(text, style="yellow"), Text(_relief(view, overloaded), style="yellow")]
     else:
         shown.append(Text("rates appear after the next refresh", style="dim"))
     return shown
+
+
+def _relief(view: View, overloaded: list[int]) -> str:
+    """What would help against the refusals that are reported to these stores."""
+    full = [store_id for store_id, known in sorted(view.rates.items()) if (known.cpu_share or 0) >= CPU_FULL]
+    if len(full) == len(view.rates):
+        return "The cores of all stores are full: add stores."
+    if full := [store_id for store_id in full if store_id in overloaded]:
+        return f"The core of {named('store', full)} is full: ask flaredb ctl why region about the busiest region there."
+    if view.contention:
+        return "No core is full: shorten the transactions on the contended keys below, or spread them over more keys."
+    return "No core is full: raise the stores' CPU quota if they have one, or else run more client processes."
 
 
 @dataclass(frozen=True, slots=True)
