@@ -58,6 +58,7 @@ nav:
       - The rules of placement: docs/internals/placement.md
       - Invariants: docs/internals/invariants.md
       - Limits of queues and waits: docs/internals/bounds.md
+      - Admission: docs/internals/admission.md
       - Changing the code: docs/internals/changing.md
       - How it is tested: docs/internals/testing.md
       - Tests under faults: docs/internals/faults.md

@@ -7,6 +7,7 @@ from typing import NamedTuple
 from flaredb.errors import ClientError
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.settings import ReplicationConfig
+from flaredb.sim.machines import admission
 from flaredb.sim.machines.cluster import SimCluster
 from flaredb.sim.options import SimOptions
 from flaredb.sim.system.process import Costs
@@ -25,10 +26,11 @@ class Ended(NamedTuple):
 
 
 class Overload:
-    def __init__(self, clients=2, costs=SLOW):
+    def __init__(self, clients=2, costs=SLOW, has_rights=False):
         self.world, self.rng = World(1), random.Random(1)
         pd = PdConfig(split_keys=(encode_key(b"m"),), initial_stores=1, replication=ReplicationConfig(max_replicas=1))
-        self.cluster = SimCluster(self.world, SimOptions(1, 1, 1, check_every=1 << 30, pd=pd))
+        options = SimOptions(1, 1, 1, check_every=1 << 30, pd=pd, admission=has_rights)
+        self.cluster = SimCluster(self.world, options)
         self.service, self._costs = Service(self.cluster, clients, Costs()), costs
         self.clients, self.store = self.service.workers, self.cluster.stores[0]
 
@@ -36,6 +38,8 @@ class Overload:
         self.world.__enter__()
         self.cluster.start()
         self.world.run_until(60 * SECOND, self.cluster.is_formed)
+        if self.cluster.options.admission:
+            admission.enforce(self.cluster)
         self.service.start(["put"])
         self.store.costs = self._costs
         return self

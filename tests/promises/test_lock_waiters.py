@@ -4,7 +4,9 @@ import asyncio
 
 import pytest
 
-from flaredb.errors import ClosedError
+from flaredb.errors import ClosedError, LockTimeoutError
+from flaredb.model.grants import Grant
+from flaredb.sim.machines import admission
 from flaredb.sim.system.process import Costs
 from flaredb.sim.world import MS
 from flaredb.store.txn import deciding
@@ -83,15 +85,18 @@ def test_a_cancelled_commit_leaves_only_an_overloaded_queue(is_overloaded):
         assert (rig.run(client, client.db.get(HOT)), rig.locks()) == (b"0" if is_overloaded else b"1", [])
 
 
-@pytest.mark.parametrize("is_dead", [True, False])
-def test_expired_locks_go_together_unless_their_client_lives(is_dead):
+@pytest.mark.parametrize(("is_dead", "has_rights"), [(True, False), (False, False), (True, True)])
+def test_expired_locks_go_together_unless_their_client_lives(is_dead, has_rights, monkeypatch):
+    """With rights, the grants cover only parts of the regions."""
+    for name in "app0", "app1":
+        monkeypatch.setitem(admission.GRANTS, name, Grant({b"a/": True, b"k": True, b"z/": True}))
     keys = [b"%b/%d" % (side, number) for side in (b"a", b"z") for number in range(50)]
 
     async def lock_each(txn):
         for key in keys:
             await txn.put(key, b"")
 
-    with Overload(2, Costs()) as rig:
+    with Overload(2, Costs(), has_rights=has_rights) as rig:
         first, second = rig.clients
         rig.run(first, lock_each(txn := first.db.transaction(pessimistic=True)))
         if is_dead:
@@ -121,6 +126,24 @@ def test_an_overloaded_row_keeps_its_rate_and_serves_patient_callers(work, clien
         assert rig.goodput(ended, 3) >= 0.8 * serial
         assert [each.error for each in patient] == [None, None]
         rig.wait(2)
+
+
+def test_a_refusal_names_the_hot_row_and_other_rows_do_not_wait():
+    def buy(key):
+        async def work(txn):
+            await txn.increment(key)
+            await asyncio.sleep(0.05)
+
+        return lambda db, timeout: db.run_transaction(work, pessimistic=True, timeout=timeout)
+
+    with Overload(1, Costs()) as rig:
+        hot, others = rig.offer(buy(HOT), 60, 4), rig.offer(buy(b"free"), 3, 4)
+        rig.wait(5.5)
+        assert max(each.took_s for each in others) < 0.1
+        refused = [each.error for each in hot if str(each.error).startswith("the store is overloaded at key hot")]
+        assert len(refused) > len(hot) / 2
+        assert {(type(error), error.key) for error in refused} == {(LockTimeoutError, HOT)}
+        assert rig.store.server.counters.overload_refusals >= len(refused) - 5
 
 
 def test_a_long_queue_keeps_its_order_and_is_woken_one_by_one(monkeypatch):

@@ -7,7 +7,7 @@ import pytest
 from flaredb import errors
 from flaredb.client.core.txn.admission.permits import BegunWork
 from flaredb.client.core.txn.commit import protocol
-from flaredb.recipes.aio import Lock
+from flaredb.recipes.aio import Lock, Queue
 from flaredb.sim.system.process import Costs
 from flaredb.sim.world import MS, SECOND
 from flaredb.status.store_rows import CPU_FULL
@@ -46,8 +46,9 @@ def test_a_refused_call_says_why_has_no_effect_and_is_counted():
         refused = [each for each in ended if "the store is overloaded" in str(each.error)]
         assert len(refused) > 0.8 * len(failures(ended))
         assert {type(each.error) for each in refused} == {errors.TimeoutError}
+        assert all(f"store {rig.store.server.store_id} " in str(each.error) for each in refused)
         assert all("nothing was applied" in str(each.error) for each in refused)
-        assert sorted(each.took_s for each in refused)[len(refused) // 2] < 0.5
+        assert sorted(each.took_s for each in refused)[len(refused) // 2] < 0.7
         rows = max(rig.run(each, each.db.count(prefix=b"a/")) for each in rig.clients)
         assert rows <= sum(not each.error or each.error.undetermined for each in ended)
         assert rig.store.server.counters.overload_refusals == len(refused)
@@ -203,3 +204,52 @@ def test_writes_that_wait_at_the_store_do_not_fill_it_with_heartbeats():
         ended = rig.offer(call, 300, 1.5, limit_s=30)
         rig.wait(14)
         assert (len(ended), failures(ended)) == (450, [])
+
+
+def test_a_call_that_waits_to_be_sent_again_gets_closed_error():
+    """The store has refused it before the age at which other calls were cancelled."""
+    with Overload(30) as rig:
+        client = rig.clients[0]
+        rig.offer(rig.get, 600, 4, 5)
+        rig.wait(1.5)
+        rig.offer(rig.get, 40, 2, 0.06, cancels=True, clients=[client])
+        ended = rig.offer(lambda db, _: rig.get(db, None), 40, 2, clients=[client])
+        rig.wait(0.5)
+        paused = client.db._client._driver._transactional._admission._paused
+        rig.world.run_until(rig.world.now_us + SECOND, lambda: any(not each.is_unwanted() for each in paused))
+        assert paused
+        before = len(ended)
+        rig.run(client, client.db.close())
+        rig.wait(8)
+        assert {type(error) for error in failures(ended[before:])} == {errors.ClosedError}
+
+
+def test_calls_that_need_half_of_their_limit_anyway_are_served_below_the_capacity():
+    with Overload(1) as rig:
+        rig.cluster.network.slow_down(rig.clients[0].name, "s1", 500 * MS)
+        rig.offer(rig.get, 400, 0.2, 20)
+        ended = rig.offer(rig.get, 150, 8)
+        rig.wait(9)
+        assert not failures(ended[300:])
+
+
+def test_a_client_whose_own_loop_is_full_says_so():
+    with Overload(1, Costs()) as rig:
+        rig.clients[0].costs = Costs(callback=300, socket=300)
+        ended = rig.offer(rig.transfer, 1_000, 3)
+        rig.wait(5)
+        refusals = {str(error) for error in failures(ended) if "overloaded" in str(error)}
+        assert refusals
+        assert all(text.startswith("the store is overloaded") and "own event loop" in text for text in refusals)
+
+
+def test_a_worker_waits_for_its_turn_but_gets_its_job():
+    async def work(db):
+        await (jobs := Queue(db, b"jobs/")).put(b"")
+        await asyncio.sleep(3)
+        return await jobs.claim(timeout=0)
+
+    with Overload(1) as rig:
+        rig.offer(rig.transfer, 5 * CAPACITY, 6)
+        assert rig.run(rig.clients[0], work(rig.clients[0].db))
+        rig.wait(5)

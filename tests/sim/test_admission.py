@@ -50,7 +50,7 @@ def test_requests_take_turns_wait_for_limits_and_meet_sealed_locks():
 
 @pytest.mark.thorough
 def test_a_missing_rights_check_is_found(monkeypatch):
-    monkeypatch.setattr("flaredb.sim.machines.admission.check", lambda _command, _access: None)
+    monkeypatch.setattr("flaredb.server.rights.guard.check", lambda _command, _access: None)
     assert any("without the right" in run(admitting(seed)).failure for seed in range(1, 12))
 
 

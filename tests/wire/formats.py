@@ -181,10 +181,12 @@ def data_stream() -> dict[str, Sample]:
     }
 
 
-def notes_about_load() -> dict[str, Sample]:
+def notes_about_load(has_kinds: bool) -> dict[str, Sample]:
+    described = {7: (500, 3), 8: (0, 0), 9: (0, 3)}
+    of_store = load_notes.store_note(300, frozenset({3}) if has_kinds else None)
     return {
-        "of a store": (load_notes.store_note(300) + b"frame", load_notes.split_store_note),
-        "of a client": (load_notes.client_note(3, {7: 500, 8: 0}) + b"frame", load_notes.split_client_note),
+        "of a store": (of_store + b"frame", load_notes.split_store_note),
+        "of a client": (load_notes.client_note(3, described, has_kinds) + b"frame", load_notes.split_client_note),
     }
 
 
@@ -419,7 +421,13 @@ def forms() -> list[Form]:
             "notes about load",
             int(load_notes.ACCEPTS_LOAD_NOTES[1]),
             "raise the value of ACCEPTS_LOAD_NOTES in src/flaredb/wire/load_notes.py and go on sending the old ones",
-            notes_about_load(),
+            notes_about_load(has_kinds=False),
+        ),
+        Form(
+            "notes about load with kinds",
+            int(load_notes.ACCEPTS_LOAD_NOTES[1]),
+            "raise the value of ACCEPTS_LOAD_NOTES in src/flaredb/wire/load_notes.py and go on sending the old ones",
+            notes_about_load(has_kinds=True),
         ),
         Form(
             "log entries",

@@ -16,7 +16,7 @@ from flaredb.client.core.steps import AnyOf, Background, GivenUp, Group, Plan, S
 from flaredb.client.rescue import RoutedCall
 
 if TYPE_CHECKING:
-    from flaredb.client.core.txn.admission.limiter import Permit
+    from flaredb.client.core.txn.admission.line import Permit
 
 log = logging.getLogger(__name__)
 
@@ -41,9 +41,12 @@ class Answer(Protocol):
 class PlanRun(RoutedCall):
     """One plan that is running. It takes the outcome of each step by ``answered``."""
 
-    __slots__ = ("_driver", "_group", "_plan", "answer", "permit")
+    __slots__ = ("_driver", "_group", "_plan", "answer", "permit", "tag")
 
-    def __init__(self, driver: PlanDriver, plan: Plan[object], answer: Answer, permit: Permit | None = None) -> None:
+    def __init__(
+        self, driver: PlanDriver, plan: Plan[object], answer: Answer, permit: Permit | None = None, tag: int = 0
+    ) -> None:
+        self.tag = tag
         self._driver = driver
         self._plan = plan
         self.answer = answer
@@ -59,7 +62,7 @@ class PlanRun(RoutedCall):
         try:
             step = self._plan.send(outcome)
             while type(step) is Background and not driver.closed:  # a loop, because there may be thousands in a row
-                driver.begin_background(step)
+                driver.begin_background(step, self.tag)
                 step = self._plan.send(None)
         except StopIteration as stop:
             driver.ended()
@@ -89,11 +92,11 @@ class PlanRun(RoutedCall):
                     step.group.is_given_up = self.answer.done
                     if self.answer.done():  # in another thread, while the plan ran
                         driver.core.last_given_up = object()
-                driver.await_any(step, self.answered, self.permit)
+                driver.await_any(step, self.answered, self.permit, self.tag)
             elif type(step) is Together:
                 _ParallelPlans(driver, step, self).go_on()
             else:
-                driver.begin_background(step)
+                driver.begin_background(step, self.tag)
                 self.answered(None)
         except Exception as error:
             if driver.must_raise(error, None):
@@ -114,7 +117,7 @@ class PlanRun(RoutedCall):
             with suppress(GivenUp, StopIteration):
                 step = self._plan.throw(GivenUp())
                 while type(step) is Background and not self._driver.closed:
-                    self._driver.begin_background(step)
+                    self._driver.begin_background(step, self.tag)
                     step = self._plan.send(None)
         finally:
             self.end(None)
@@ -165,7 +168,7 @@ class _ParallelPlans:
         self._is_beginning = True
         while self._begun < min(len(plans), self._ended + self._step.at_once):
             self._begun += 1
-            self._driver.begin(plans[self._begun - 1], _Part(self, self._begun - 1), self.run.permit)
+            self._driver.begin(plans[self._begun - 1], _Part(self, self._begun - 1), self.run.permit, self.run.tag)
         self._is_beginning = False
         if self._ended == len(plans):
             self.run.answered(self._outcomes)
@@ -293,25 +296,27 @@ class PlanDriver:
             "(client option calls_max); await some before you start more"
         )
 
-    def begin(self, plan: Plan[object], answer: Answer, permit: Permit | None = None) -> None:
+    def begin(self, plan: Plan[object], answer: Answer, permit: Permit | None = None, tag: int = 0) -> None:
         """Like start, for a part of a running plan: ``calls_max`` does not apply."""
         self._under_way += 1
-        self.run_type(self, plan, answer, permit).answered(None)
+        self.run_type(self, plan, answer, permit, tag).answered(None)
 
-    def begin_background(self, step: Background) -> None:
+    def begin_background(self, step: Background, tag: int = 0) -> None:
         """Begin a plan for which nobody waits."""
-        self.begin(step.plan, _Unawaited(self.unfinished if step.is_finished else set()))
+        self.begin(step.plan, _Unawaited(self.unfinished if step.is_finished else set()), None, tag)
 
     def admits(self, more: int) -> bool:
         """Whether ``start`` would run a plan, after ``more`` others."""
         return not self.closed and self._under_way - self.members - self.queued + more < self.core.options.calls_max
 
-    def await_any(self, step: AnyOf, answered: Callable[[None], None], permit: Permit | None = None) -> None:
+    def await_any(
+        self, step: AnyOf, answered: Callable[[None], None], permit: Permit | None = None, tag: int = 0
+    ) -> None:
         """Carry out an AnyOf. A plan that waited for the group before has been given up, and ends."""
         group = step.group
         group.wake()
         for plan in step.plans:
-            self.begin(plan, _Member(self, group), permit)
+            self.begin(plan, _Member(self, group), permit, tag)
         if group.ended:
             answered(None)
             return

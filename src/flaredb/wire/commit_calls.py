@@ -73,9 +73,8 @@ def read_commits(request: Any, _rules: object) -> TxnRead:
     if MAX_TS in (asked.ts, asked.after[0]):
         raise InvalidRequest(f"{COMMITS_PLUGIN}: {MAX_TS} is not one of PD's timestamps")
     size_bytes = min(asked.size_bytes_max, SIZE_BYTES_MAX)
-    command = ReadCommits(
-        asked.ts, start, end, 0, asked.after, asked.with_old, size_bytes, asked.pushed, asked.with_ranges
-    )
+    command = ReadCommits(asked.ts, start, end, after=asked.after, with_old=asked.with_old, size_bytes_max=size_bytes)
+    command.pushed, command.with_ranges = asked.pushed, asked.with_ranges
     return TxnRead(command, signed_ts=request.signed_ts)
 
 

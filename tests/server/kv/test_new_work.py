@@ -2,12 +2,14 @@
 
 import asyncio
 import struct
+from statistics import fmean
 from types import SimpleNamespace
 
 import pytest
 
 from flaredb.model.commands import TxnWrite
-from flaredb.server.kv.new_work import ROUND_SECONDS, NewWork, Pace
+from flaredb.server.kv.new_work import NewWork
+from flaredb.server.kv.pace import ROUND_SECONDS, Pace
 from flaredb.txn.commands import PessimisticLock, PessimisticRollback
 from flaredb.wire.load_notes import client_note, split_client_note, split_store_note, store_note
 
@@ -44,9 +46,9 @@ def admitted(arrive):
 def test_streams_take_turns_and_work_that_has_begun_does_not_wait():
     def arrive(work):
         busy, quiet = Stream(), Stream()
-        begun = work.take(busy, list(map(busy.request, range(5))), dict.fromkeys(range(4), 60_000))
+        begun = work.take(busy, list(map(busy.request, range(5))), dict.fromkeys(range(4), (60_000, 1)))
         assert [each.token[1][0] for each in begun] == [4]
-        work.take(quiet, [quiet.request(9)], {9: 60_000})
+        work.take(quiet, [quiet.request(9)], {9: (60_000, 1)})
 
     assert admitted(arrive) == [0, 9, 1, 2, 3]
 
@@ -54,8 +56,8 @@ def test_streams_take_turns_and_work_that_has_begun_does_not_wait():
 @pytest.mark.parametrize("how", ["withdrawn", "rolled back", "closed"])
 def test_a_request_whose_caller_has_left_never_reaches_the_core(how):
     def arrive(work):
-        work.take(stream, [stream.request(1, PessimisticLock([], b"a", 7, 0, 7))], {1: 60_000})
-        work.withdraw(stream, [1 if how == "withdrawn" else 5])
+        work.take(stream, [stream.request(1, PessimisticLock([], b"a", 7, 0, 7))], {1: (60_000, 1)})
+        work.withdraw(stream, {1 if how == "withdrawn" else 5})
         work.take(stream, [stream.request(2, PessimisticRollback(7 if how == "rolled back" else 8, 9, [b"a"]))], {})
         stream.is_closed = how == "closed"
 
@@ -63,26 +65,62 @@ def test_a_request_whose_caller_has_left_never_reaches_the_core(how):
     assert (admitted(arrive), stream.refused) == ([], [1])
 
 
-def per_round(other_s, request_s):
-    pace, counts = Pace(), [1]
+def test_the_kind_that_has_used_the_store_least_goes_first():
+    def arrive(work):
+        stream = Stream()
+        work.take(stream, list(map(stream.request, range(10, 60))), dict.fromkeys(range(10, 60), (0, 1)))
+        work.take(stream, list(map(stream.request, range(4))), {at: (60_000, 1 + at // 2) for at in range(4)})
+
+    assert admitted(arrive) == [2, 3, 0, 1]
+
+
+def test_a_store_is_full_only_for_its_heavy_kinds():
+    async def run():
+        work, stream = NewWork(lambda _item: None), Stream()
+        work.take(stream, list(map(stream.request, range(30))), {at: (0, 1 + at // 25) for at in range(30)})
+        work._probe(asyncio.get_running_loop().time() - 0.2)
+        return work.load
+
+    assert asyncio.run(run()).full_for == {1}
+
+
+def rounds(other_s, request_s, requests=1, is_light=False):
+    """The admitted calls and the length of each round, once they have settled. A call has a request in several."""
+    pace, running, seen = Pace(), [], [(0, 0.0)]
     for _ in range(1_200):
-        pace.requests += counts[-1]
-        counts.append(pace.room(other_s + counts[-1] * request_s, True))
-    return sum(counts[600:]) / 600
+        pace.begin_round(seen[-1][1], True)
+        running, calls = [left - 1 for left in running if left > 1], 0
+        while pace.admits(requests, is_light) and calls < 10_000:
+            calls += 1
+        running += [requests] * calls
+        for _ in running:
+            pace.count(1)
+        seen.append((calls, other_s + len(running) * request_s + 1e-5))
+    return seen[600:]
 
 
-def test_the_pace_fills_a_round():
-    assert per_round(0, ROUND_SECONDS / 100) == pytest.approx(100, rel=0.1)
+@pytest.mark.parametrize("requests", [1, 6, 30])
+def test_the_pace_fills_a_round_without_waves(requests):
+    lengths = [length / ROUND_SECONDS for _, length in rounds(0, ROUND_SECONDS / 100, requests)]
+    assert 0.8 < min(lengths) <= max(lengths) < 1.2
 
 
 def test_rounds_that_are_long_for_another_reason_do_not_starve_new_work():
-    assert per_round(0.1, 0.0001) > 20
+    assert fmean(calls for calls, _ in rounds(0.1, 0.0001)) > 20
 
 
-def test_the_bytes_of_notes():
+def test_the_bytes_of_notes_of_0_9():
     assert store_note(32).hex() == "010020"
-    assert client_note(3, {9: 500}).hex() == "01000000030001000000000000000901f4"
-    assert split_store_note(store_note(1 << 20) + b"frame") == (0xFFFF, b"frame")
-    assert split_client_note(client_note(3, {9: 500}) + b"frame") == (3, {9: 500}, b"frame")
+    assert client_note(3, {9: (500, 7), 10: (0, 7)}, False).hex() == "01000000030001000000000000000901f4"
+    assert split_store_note(store_note(1 << 20) + b"frame") == (0xFFFF, None, b"frame")
+    assert split_client_note(client_note(3, {9: (500, 7)}, False) + b"frame") == (3, {9: (500, 0)}, b"frame")
+    assert split_client_note(client_note(0, {9: (0, 0)}, False))[1] == {9: (0, 0)}
+
+
+def test_the_bytes_of_notes_with_kinds():
+    assert store_note(32, frozenset({7, 256})).hex() == "0200200200070100"
+    assert client_note(3, {9: (500, 7)}, True).hex() == "02000000030001000000000000000901f40007"
+    assert split_store_note(store_note(8, frozenset({7})) + b"frame") == (8, {7}, b"frame")
+    assert split_client_note(client_note(3, {9: (0, 7)}, True) + b"frame") == (3, {9: (0, 7)}, b"frame")
     with pytest.raises(struct.error):
-        split_client_note(client_note(3, {9: 500})[:-1])
+        split_client_note(client_note(3, {9: (500, 7)}, True)[:-1])

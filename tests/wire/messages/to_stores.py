@@ -225,7 +225,9 @@ TXN_REQUESTS = Routes(
     )
     | because("it concerns only locks on keys", "LockRange.min_commit_ts return_values check_existence force_lock")
     | because("a check always has a timestamp", "CheckReads.isolation")
-    | because("a watch inherits it from ScanLock", "ReadCommits.limit", "AwaitCommits.limit max_version"),
+    | because("it orders only the waiters for a key", "LockRange.waited_ms left_ms kind_tag")
+    | because("a watch inherits it from ScanLock", "ReadCommits.limit writable_only")
+    | because("a watch inherits it from ScanLock", "AwaitCommits.limit max_version writable_only"),
     given={
         "TxnRead.command": [c.KvBatchGet([b"k"], 1)],
         "TxnWrite.command": [c.BatchRollback([b"k"], 1)],

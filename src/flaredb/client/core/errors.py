@@ -27,6 +27,9 @@ class ClientError(FlareDBError):
     _had_ms: int | None = None
     """The time that the last request had until the deadline, if it failed only for lack of an answer."""
 
+    _is_final = False
+    """It came early, because the rest of the transaction's time would not have helped. So no attempt follows."""
+
     _progress = ""
     """How far the transfer of that request had got."""
 

@@ -20,6 +20,7 @@ from flaredb.client.core.backoff import (
 from flaredb.client.core.deadlines import ANSWER_MS, Deadline, explained
 from flaredb.client.core.errors import (
     ClientError,
+    ClosedError,
     ClusterChangedError,
     ConnectionError,
     DiskFullError,
@@ -142,6 +143,10 @@ class Core:
         self.swapped: dict[bytes, tuple[int, int]] = {}
         """Of values that modifying.py has swapped: when they are to expire, and their hash."""
 
+    def is_client_closing(self) -> bool:
+        """True if the client itself ends, not only some of its connections."""
+        return self.is_closing
+
     def deadline(self, timeout: Timeout) -> Deadline:
         """The deadline of a call that begins now, with its own ``timeout``. Errors: ValueError, TypeError."""
         return Deadline(self.now_ms, check_timeout(timeout, self.options), timeout is not None)
@@ -259,7 +264,9 @@ class Core:
         if rule.ends and isinstance(outcome, Refusal):
             raise _fatal(cause, outcome, key, region_id)
         if cause is Cause.SERVER_IS_BUSY and text.startswith(OVERLOADED):
-            raise overloaded(key)
+            if self.is_client_closing():
+                raise ClosedError("this client was closed before the call began; nothing was applied")
+            raise overloaded(key, route.store_id)
         if cause is Cause.SERVER_IS_BUSY and text.startswith(LIMITED):
             if limits_bytes(text):
                 self.small_pages_until_ms = now_ms + SMALL_PAGES_MS
@@ -445,10 +452,16 @@ def out_of_time(key: bytes | None, region_id: int, history: History) -> ClientEr
     )
 
 
-def overloaded(key: bytes | None) -> TimeoutError:
-    """The error for a call that was not admitted."""
-    why = "more calls arrive than it and this client can finish in time, so this one was refused before it began"
-    return TimeoutError(f"{OVERLOADED}: {why}, and nothing was applied. Retry later{TIMEOUT_CLAUSE}", key=key)
+def overloaded(key: bytes | None, store_id: int) -> TimeoutError:
+    """The error for a call that was not admitted, because a store is full; with 0, because this client is."""
+    why = f": more calls arrive than store {store_id} can finish in time"
+    if not store_id:
+        why = ", or rather this client is: it starts more calls than its own event loop can finish in time"
+    return TimeoutError(
+        f"{OVERLOADED}{why}, so this one was refused before it began, and nothing was applied. Retry later"
+        + TIMEOUT_CLAUSE,
+        key=key,
+    )
 
 
 def refused(message: str, key: bytes, region_id: int, has_ttl: bool = False) -> RequestRefusedError:

@@ -1,18 +1,23 @@
-"""A client's side of admission: runs the limiters of one driver, and tells them how loaded the stores are (ADR 109)."""
+"""A client's side of admission: runs the lines of one driver, and tells them what is full (ADR 109)."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Hashable
+import math
+from collections.abc import Callable, Hashable
 from functools import partial
 
 from flaredb.client.core.retry import overloaded
 from flaredb.client.core.steps import Admit
-from flaredb.client.core.txn.admission.limiter import ConcurrencyLimiter, Permit
+from flaredb.client.core.txn.admission.limiter import DELAYS_PER_CALL, ConcurrencyLimiter
+from flaredb.client.core.txn.admission.line import Line, Permit
+from flaredb.client.core.txn.admission.permits import name_of
+from flaredb.client.core.txn.admission.rows import ROW_WAITERS, RowPermit, overloaded_row
 from flaredb.client.core.txn.shared.overload import ADMITTING_MS
 from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.plan_driver import PlanDriver, PlanRun, closed_error
 from flaredb.client.txn.first_requests import FirstRequest
+from flaredb.model.call_kinds import HEAVY, MEMORY_MS, tag_of
 from flaredb.model.outcomes import BEHIND_MS
 from flaredb.rpc.kv import KvLinks
 from flaredb.txn.commands import Prewrite
@@ -23,16 +28,19 @@ SEARCHED_PER_MS = 200
 
 
 class Admission:
-    """The concurrency limiters of one driver. It finds each permit's limiter, and ticks them while they have calls.
+    """The lines of one driver: a concurrency limiter for each kind of call, and a line for each overloaded row.
 
-    Use it on the driver's event loop.
+    It finds each permit's line, and ticks the lines while they have calls. Use it on the driver's event loop.
     """
 
     def __init__(self, driver: PlanDriver, core: TxnCore, links: KvLinks) -> None:
         self._driver, self._core, self._links = driver, core, links
         self._loop = asyncio.get_running_loop()
-        self._limiters: dict[Hashable, ConcurrencyLimiter] = {}
-        self._first_requests: dict[Permit, FirstRequest] = {}
+        self._lines: dict[Hashable, Line] = {}
+        self._prewrites: dict[Permit, list[PlanRun]] = {}
+        """Those that wait until a store has accepted the first one of their commit."""
+        self._paused: dict[FirstRequest, Callable[[], None]] = {}
+        """What ends each first request that waits to be sent again."""
         self._is_ticking = self._is_woken = self._is_closed = False
         self._delay_ms = 0.0
         """How late the ticks are."""
@@ -50,78 +58,97 @@ class Admission:
     def admit(self, step: Admit, run: PlanRun) -> None:
         """Answer the step, at once if its permit is admitted already or there is room."""
         permit: Permit = step.permit
-        limiter, driver = permit.limiter, self._driver
-        if (
-            limiter is not None and limiter.owner is not self
-        ):  # a fallback must not touch the limiters of the blocked thread
+        line, driver = permit.line, self._driver
+        if permit.is_exempt or (line is not None and line.owner is not self):  # or a fallback runs it
+            run.tag = permit.tag
             run.answered(False)
-        elif limiter is not None and permit.is_admitted:
-            limiter.notice_departure(permit)
+        elif line is not None and permit.is_admitted:
+            line.notice_departure(permit)
             self._begin(permit, run)
         elif self._is_closed or not driver.admits(driver.queued - 1):
             run.answered(closed_error if self._is_closed else driver.busy_error)
         else:
             driver.queued += 1
-            self._core.overload.note_queue(driver.queued)
-            joined = limiter or self._limiter_for(permit, step.due_ms)
+            joined = line or self._line_for(permit, step.due_ms)
             permit.waiters.append(partial(self._end_wait, step, run, joined))
-            if limiter is None:
-                permit.is_given_up = run.answer.done
+            if line is None:
+                permit.is_given_up = _given_up(permit, run)
                 joined.join(permit, step.due_ms)
 
-    def _limiter_for(self, permit: Permit, due_ms: int) -> ConcurrencyLimiter:
+    def _line_for(self, permit: Permit, due_ms: int) -> Line:
         now_ms, limit_ms = self._core.now_ms(), due_ms - permit.arrived_ms
         route = None if permit.key is None else self._core.cache.find(permit.key, now_ms)
-        name = permit.kind, route and route.store_id, limit_ms.bit_length()
-        if (limiter := self._limiters.get(name)) is None:
-            call_ms = self._core.options.timeout_ms if permit.has_reruns else limit_ms
-            limiter = self._limiters[name] = ConcurrencyLimiter(self, limit_ms, call_ms, self._core.now_ms, self._wake)
+        permit.first_store = 0 if route is None else route.store_id
+        name = permit.kind, permit.is_single and permit.first_store, limit_ms.bit_length()
+        if (line := self._lines.get(name)) is None:
+            if type(permit) is RowPermit:
+                line = Line(self, ROW_WAITERS, self._core.now_ms, self._wake)
+            else:
+                tag = tag_of(name_of(permit.kind), limit_ms)
+                line = ConcurrencyLimiter(self, tag, limit_ms, self._core.now_ms, self._wake)
+            self._lines[name] = line
+        if type(line) is ConcurrencyLimiter:
+            permit.tag = line.tag
         if not self._is_ticking:
             self._is_ticking = True
             self._loop.call_later(TICK_MS / 1000, self._tick, now_ms + TICK_MS)
-        return limiter
+        return line
 
     def _begin(self, permit: Permit, run: PlanRun) -> None:
         permit.begin_plan(self._core.now_ms())
-        permit.is_given_up, run.permit = run.answer.done, permit
+        permit.is_given_up = _given_up(permit, run)
+        if type(permit) is not RowPermit:
+            run.permit, run.tag = permit, permit.tag
         run.answered(True)
 
-    def _end_wait(self, step: Admit, run: PlanRun, limiter: ConcurrencyLimiter, is_admitted: bool) -> None:
+    def _end_wait(self, step: Admit, run: PlanRun, line: Line, is_admitted: bool) -> None:
+        permit = step.permit
         self._driver.queued -= 1
-        self._core.overload.note_queue(self._driver.queued)
         if is_admitted:
-            self._begin(step.permit, run)
+            self._begin(permit, run)
         elif self._is_closed:
             run.answered(closed_error)
-        elif (step.permit.has_left or step.due_ms > step.permit.due_ms) and not run.is_given_up():
+        elif type(line) is not ConcurrencyLimiter:
+            self._links.count_refusal(permit.first_store)
+            run.answered(partial(overloaded_row, permit.key or b""))
+        elif (permit.has_left or step.due_ms > permit.due_ms) and not run.is_given_up():
             self._loop.call_soon(self.admit, step, run)  # it was about another call of its transaction
         else:
-            self._links.count_refusal(limiter.slowest_store)
-            run.answered(partial(overloaded, step.permit.key))
+            self._links.count_refusal(line.full_store or min(set().union(*line.stores.values()), default=0))
+            run.answered(partial(overloaded, permit.key if permit.is_single else None, line.full_store))
 
     def send(self, permit: Permit, run: PlanRun) -> None:
         """Send a request of an admitted call. Under overload, the store may let its first one wait."""
-        store_id, limiter = run.step.route.store_id, permit.limiter
-        assert limiter is not None
-        limiter.stores.add(store_id)
+        store_id, limiter = run.step.route.store_id, permit.line
+        assert type(limiter) is ConcurrencyLimiter
+        limiter.stores[permit.first_store].add(store_id)
+        limiter.requests += 1
         is_new, permit.requests = not permit.requests, permit.requests + 1
-        if is_new and (limiter.is_strained or self._core.now_ms() < self._behind_until_ms) and not run.step.is_limited:
+        is_prewrite = run.method.name == "KvPrewrite"
+        if is_new and self._core.now_ms() < self._behind_until_ms and not run.step.is_limited:
             command: object = run.step.command
-            start_ts = command.start_ts if type(command) is Prewrite else 0
-            first = FirstRequest(permit, limiter, run, self._links, partial(self._end_first_request, permit, start_ts))
-            if self._links.delay_ms(store_id) >= BEHIND_MS:
-                self._first_requests[permit] = first
-                if start_ts:
-                    self._core.local.backlog.begin_prewrite(start_ts)
-            first.send()
-        elif run.method.name == "KvPrewrite" and permit in self._first_requests:
-            self._first_requests[permit].followers.append(run)
+            if type(command) is Prewrite and self._links.longest_delay_ms() >= BEHIND_MS:
+                self._prewrites[permit] = [run]
+                self._core.local.backlog.begin_prewrite(command.start_ts)
+                self._loop.call_soon(self._send_prewrites, permit, limiter, command.start_ts)
+            else:
+                FirstRequest(permit, limiter, run, self._links, self._paused).send()
+        elif is_prewrite and permit in self._prewrites:
+            self._prewrites[permit].append(run)
         else:
             self._links.send(store_id, run, run.step.is_limited)
 
-    def _end_first_request(self, permit: Permit, start_ts: int) -> None:
-        self._first_requests.pop(permit, None)
-        self._core.local.backlog.end_prewrite(start_ts)
+    def _send_prewrites(self, permit: Permit, limiter: ConcurrencyLimiter, start_ts: int) -> None:
+        """Let the store that is furthest behind admit a commit that has read nothing."""
+
+        def end() -> None:
+            del self._prewrites[permit]
+            self._core.local.backlog.end_prewrite(start_ts)
+
+        runs = self._prewrites[permit]
+        candidates = (run for run in runs if not run.step.is_limited)
+        runs.remove(run := max(candidates, key=lambda each: self._links.delay_ms(each.step.route.store_id)))
+        FirstRequest(permit, limiter, run, self._links, self._paused, runs, end).send()
 
     def _wake(self) -> None:
         if not self._is_woken:
@@ -130,19 +157,19 @@ class Admission:
 
     def _advance(self) -> None:
         self._is_woken = False
-        for limiter in [limiter for limiter in self._limiters.values() if limiter.waiting]:
-            limiter.advance()
+        for line in [line for line in self._lines.values() if line.waiting]:
+            line.advance()
 
     def _tick(self, due_ms: int) -> None:
         if self._driver.closed:
             self.close()
             return
-        now_ms, driver, delay_of = self._core.now_ms(), self._driver, self._links.delay_ms
-        busy = [limiter for limiter in self._limiters.values() if limiter.running or limiter.waiting]
-        self._limiters = {
-            name: limiter
-            for name, limiter in self._limiters.items()
-            if limiter.running or limiter.waiting or now_ms - limiter.used_ms < ADMITTING_MS
+        now_ms, driver, links = self._core.now_ms(), self._driver, self._links
+        busy = [line for line in self._lines.values() if line.running or line.waiting]
+        self._lines = {
+            name: line
+            for name, line in self._lines.items()
+            if line.running or line.waiting or now_ms - line.used_ms < ADMITTING_MS
         }
         self._is_ticking = bool(busy)
         if busy:
@@ -153,15 +180,37 @@ class Admission:
         if self._last_given_up is not driver.core.last_given_up and now_ms >= self._next_search_ms:
             self._last_given_up = driver.core.last_given_up
             self._next_search_ms = now_ms + driver.queued // SEARCHED_PER_MS
-            for limiter in busy:
-                limiter.drop_departed()
-        for limiter in busy:
-            limiter.slowest_store = max(limiter.stores, key=delay_of, default=0)
-            limiter.tick(delay_of(limiter.slowest_store), self._delay_ms)
+            for line in busy:
+                line.drop_departed()
+        is_loop_full = self._tick_limiters(now_ms, math.exp((due_ms - TICK_MS - now_ms) / MEMORY_MS))
+        is_all_full = is_loop_full or all(links.delay_ms(link.store_id) >= BEHIND_MS for link in links.all())
+        self._core.overload.note_queue(driver.queued > 0 and is_all_full)
         self._advance()
+
+    def _tick_limiters(self, now_ms: int, kept: float) -> bool:
+        """True if the client's own loop is full. It then is for the heavy kinds, as a store would be."""
+        limiters = [line for line in self._lines.values() if type(line) is ConcurrencyLimiter]
+        shortest_ms = min((limiter.queued_ms(now_ms) for limiter in limiters), default=math.inf)
+        is_full = self._delay_ms * DELAYS_PER_CALL >= shortest_ms
+        heavy = HEAVY * max((limiter.requests for limiter in limiters), default=0)
+        for limiter in limiters:
+            if limiter.running or limiter.waiting:
+                counts = is_full and limiter.requests >= heavy
+                limiter.tick(self._links.delay_for_ms, *((self._delay_ms, shortest_ms) if counts else (0, 0)))
+            limiter.requests *= kept
+        return is_full
 
     def close(self) -> None:
         """End the calls that wait, with ClosedError."""
         self._is_closed = True
-        for limiter in list(self._limiters.values()):
-            limiter.close()
+        while self._paused:
+            self._paused.popitem()[1]()
+        for line in list(self._lines.values()):
+            line.close()
+
+
+def _given_up(permit: Permit, run: PlanRun) -> Callable[[], bool]:
+    """A commit's plan goes on without its caller, and only the permit of its transaction knows that that has left."""
+    if type(permit) is RowPermit and (outer := run.permit) is not None:
+        return lambda: run.answer.done() or outer.has_left or outer.is_given_up()
+    return run.answer.done

@@ -19,10 +19,9 @@ from flaredb.client.core.limits import Buffer, Timeout
 from flaredb.client.core.scan_spec import check_scan
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.admission.permits import (
-    SNAPSHOT,
     BegunWork,
     await_admission,
-    new_permit,
+    permit_for_block,
     permit_for_runs,
     runs_again,
 )
@@ -78,7 +77,7 @@ class Snapshot(_Reads):
         core = txn_core(client._core)
         super().__init__(client, TxnOperations(core, False, timeout, past_ts=timestamp_at(at), has_cache=False))
         self._operations.txn.is_snapshot = True
-        self._operations.permit = new_permit(core, SNAPSHOT)
+        self._operations.permit = permit_for_block(core, ends_early=True)
         self._definitions: dict[bytes, bytes | None] = {}
         """The definitions of tables that its queries have read, by their keys."""
 
@@ -160,7 +159,7 @@ class Transaction(_Reads, DictCalls, AsyncDictWrites):
             limit = Deadline(core.now_ms, until_ms - core.now_ms(), is_fixed=True)
         super().__init__(client, TxnOperations(core, pessimistic, timeout, limit, None, serializable, _retries))
         if _retries is None:
-            self._operations.permit = new_permit(core, ("transaction", pessimistic))
+            self._operations.permit = permit_for_block(core)
         self._block = BegunWork()
         self._order = AsyncCallOrder(client, self._operations)
         self._participation = Participation(core, self._operations.txn, self._order)
@@ -255,7 +254,7 @@ class Transaction(_Reads, DictCalls, AsyncDictWrites):
         try:
             async with self._order.alone():  # no recipe can join after the others are prepared
                 for participant in self._participation.close():
-                    with BegunWork():
+                    with BegunWork(self._operations.permit):
                         await participant.prepare(self)
                 await self._order.change(self._operations.commit())
         except BaseException:
@@ -270,6 +269,7 @@ class Transaction(_Reads, DictCalls, AsyncDictWrites):
         await self._client._run(self._operations.roll_back(), self._operations.seconds_for(None))
 
     async def __aenter__(self) -> Transaction:
+        self._block.permit = self._operations.permit
         self._block.__enter__()
         return self
 
@@ -297,7 +297,7 @@ async def run(
     core, retries = txn_core(client._core), RetryPolicy(outside_call())
     deadline = Deadline(core.now_ms, RUN_MS, is_fixed=False) if timeout is None else core.deadline(timeout)
     retries.start(core, deadline)
-    if (permit := permit_for_runs(core, work)) is not None and core.overload.has_queued_calls:
+    if (permit := permit_for_runs(core, work)) is not None and core.overload.waits_early:
         if refusal := await client._run(await_admission(permit, deadline.ms), (deadline.ms - core.now_ms()) / 1000):
             raise refusal()
     outside = OutsideWrites(core)

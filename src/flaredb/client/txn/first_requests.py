@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
-from flaredb.client.core.txn.admission.limiter import ConcurrencyLimiter, Permit
+from flaredb.client.core.txn.admission.limiter import ConcurrencyLimiter
+from flaredb.client.core.txn.admission.line import Permit
 from flaredb.client.core.txn.cluster.expiry import TOLERANCE_MS_MIN
 from flaredb.client.core.txn.commit.protocol import MAYBE_DONE, NO_CHOICE_TS
 from flaredb.client.plan_driver import PlanRun
@@ -19,7 +20,7 @@ from flaredb.txn.times import physical_ms
 from flaredb.wire.load_notes import MS_MAX
 
 RESERVE_MS = 500
-"""Until calls run out of time, a request may wait for all of its time but this much, or a quarter."""
+"""A request may wait for all the time that the rest of its call does not need, but this much or a quarter of it."""
 
 TTL_PARTS = 10
 """A ttl may count from the timestamp in its request, which therefore waits for at most one of so many parts of it."""
@@ -42,11 +43,20 @@ class FirstRequest(RoutedCall):
     """Stands in for a plan's request until a store accepts it, or the call has no time left."""
 
     def __init__(
-        self, permit: Permit, limiter: ConcurrencyLimiter, run: PlanRun, links: KvLinks, on_end: Callable[[], object]
+        self,
+        permit: Permit,
+        limiter: ConcurrencyLimiter,
+        run: PlanRun,
+        links: KvLinks,
+        paused: dict[FirstRequest, Callable[[], None]],
+        followers: Sequence[PlanRun] = (),
+        on_end: Callable[[], object] = bool,
     ) -> None:
+        """``paused``: where it enters what ends it, while it waits to be sent again."""
         self._permit, self._limiter, self._run, self._links, self._on_end = permit, limiter, run, links, on_end
         self.step, self.method, self.request, self.due_ms = run.step, run.method, run.request, run.due_ms
-        self.followers: list[PlanRun] = []
+        self._paused, self.tag = paused, permit.tag
+        self.followers = followers
         """The other prewrites of its commit. They wait for it, or a refusal would leave their locks to clean up."""
 
         self._retry_ms: int | None = None
@@ -56,14 +66,13 @@ class FirstRequest(RoutedCall):
 
     def send(self) -> None:
         """Send the request, with the time that it may wait."""
-        now_ms, arrived_ms = self._limiter.now_ms(), self._permit.arrived_ms
+        now_ms, permit = self._limiter.now_ms(), self._permit
         shortest_ms, patient_ms = self._limiter.cancellations.limits_ms(now_ms)
-        if now_ms < arrived_ms + patient_ms < self.due_ms:  # its caller will probably cancel it
-            spare_ms, self._retry_ms = (arrived_ms + shortest_ms - now_ms) // 3, arrived_ms + patient_ms
-        else:
-            left_ms, self._retry_ms = self.due_ms - now_ms, None
-            is_overloaded = self._limiter.timeouts.limits_ms(now_ms)[0] > 0
-            spare_ms = left_ms // 3 if is_overloaded else left_ms - min(left_ms // 4, RESERVE_MS)
+        left_ms, self._retry_ms = self.due_ms - now_ms, None
+        if now_ms < permit.arrived_ms + patient_ms < self.due_ms:  # its caller will probably cancel it
+            left_ms, self._retry_ms = permit.arrived_ms + shortest_ms - now_ms, permit.arrived_ms + patient_ms
+        left_ms -= min(int(self._limiter.rest_ms), left_ms // 2)
+        spare_ms = left_ms - min(left_ms // 4, RESERVE_MS)
         self.wait_ms = max(min(spare_ms, MS_MAX), 1)
         if self._ttl_ms:
             self.wait_ms = min(self.wait_ms, max(self._ttl_ms // TTL_PARTS, TOLERANCE_MS_MIN))
@@ -88,17 +97,17 @@ class FirstRequest(RoutedCall):
     def answered(self, outcome: Any) -> None:
         """See KvCall."""
         if type(outcome) is not Refusal or not outcome.message.startswith(OVERLOADED):
-            self._permit.is_refused = False
+            self._permit.is_refused, self._permit.accepted_ms = False, self._limiter.now_ms()
             self._end(outcome, NotSent("an earlier request has failed", Cause.STORE_SLOW))
-        elif self._retry_ms is None or self.is_unwanted() or self._limiter.is_closed:
+        elif self._retry_ms is None or self.is_unwanted():
             self._refuse(outcome)
         else:
             pause_s = max(self._retry_ms - self._limiter.now_ms(), 0) / 1000
             asyncio.get_running_loop().call_later(pause_s, self._retry, outcome)
-            self._limiter.on_close[self] = partial(self._refuse, outcome)
+            self._paused[self] = partial(self._refuse, outcome)
 
     def _retry(self, refusal: Refusal) -> None:
-        if self._limiter.on_close.pop(self, None) is None:
+        if self._paused.pop(self, None) is None:
             return
         if self.is_unwanted() or self._limiter.now_ms() >= self.due_ms:
             self._refuse(refusal)
@@ -112,7 +121,6 @@ class FirstRequest(RoutedCall):
         permit.is_refused = True
         permit.is_deferred = permit.has_reruns and self.due_ms < permit.due_ms and not permit.has_left
         if not permit.is_deferred:
-            self._limiter.note_refusal(permit)
             self._links.count_refusal(self.step.route.store_id)
         self._end(refusal, refusal)
 

@@ -22,12 +22,13 @@ from flaredb.server.grpc.call import Status
 from flaredb.server.grpc.stream import Stream
 from flaredb.server.kv.context import ServiceContext
 from flaredb.server.kv.long_answers import VALUE_BYTES_UNCOPIED, encode_long, encode_packed, is_long_packed, long_rows
+from flaredb.server.kv.new_work import Load
 from flaredb.server.kv.not_built import not_built_text
 from flaredb.store.messages import RequestsReceived
 from flaredb.txn.doubts import InDoubt
 from flaredb.wire import lazy_context
 from flaredb.wire.encoded_bounds import ROUNDED_IDS
-from flaredb.wire.load_notes import ACCEPTS_LOAD_NOTES, NOTE_MARK, split_client_note, store_note
+from flaredb.wire.load_notes import ACCEPTS_CALL_KINDS, ACCEPTS_LOAD_NOTES, NOTE_MARKS, split_client_note, store_note
 from flaredb.wire.pb import tikvpb_pb2 as pb
 from flaredb.wire.process_metadata import holder_in
 from flaredb.wire.raw_calls import EMPTY_ENTRY, RawCall, frame, frame_entry
@@ -53,7 +54,6 @@ class Kind:
 Slot = tuple[int, Kind, int, Command | None]
 """A request given to the store: its id on the stream, its method, its region, and its command."""
 
-PACED_FRAMES = 256
 
 _MEMBERS = pb.BatchCommandsResponse.Response.DESCRIPTOR.fields_by_name
 _CALLS = {call.member: call for call in DATA_CALLS.values() if call.member}
@@ -114,9 +114,8 @@ class BatchStream:
         self._has_notes = ACCEPTS_LOAD_NOTES in stream.head.metadata
         if self._has_notes:
             context.new_work.listeners[self] = None
-        self._told_delay_ms = -1
-        self._paced_frames = 0
-        """For so many more frames without a note, the client still counts as one that lets its new work wait."""
+        self._has_kinds = ACCEPTS_CALL_KINDS in stream.head.metadata
+        self._told_load: Load | None = None
         if said := holder_in(stream.head.metadata):
             stream.connection.description = stream.connection.caller.described(said)
 
@@ -241,9 +240,8 @@ class BatchStream:
             pieces = frame(self._entries, self._request_ids)
             self._entries = []
             self._request_ids = []
-            if self._has_notes and self._told_delay_ms != self._context.new_work.delay_ms:
-                self._told_delay_ms = self._context.new_work.delay_ms
-                pieces = [store_note(self._told_delay_ms), *pieces]
+            if self._has_notes and self._told_load is not self._context.new_work.load:
+                pieces = [self._load_note(), *pieces]
             if not self._closed:
                 self._stream.send(pieces)
         if self._waiting or self._has_ended or self._stream.is_paused or self._stream.unsent_bytes:
@@ -251,9 +249,12 @@ class BatchStream:
 
     def announce_delay(self) -> None:
         """Tell the client that the store is behind, unless that was the last thing it heard."""
-        if self._told_delay_ms < BEHIND_MS and not self._closed:
-            self._told_delay_ms = self._context.new_work.delay_ms
-            self._stream.send(store_note(self._told_delay_ms))
+        if (self._told_load is None or self._told_load.delay_ms < BEHIND_MS) and not self._closed:
+            self._stream.send(self._load_note())
+
+    def _load_note(self) -> bytes:
+        load = self._told_load = self._context.new_work.load
+        return store_note(load.delay_ms, load.full_for if self._has_kinds else None)
 
     def _count_one(self, slot: Slot) -> int:
         """Count a request as answered. Returns its id."""
@@ -292,13 +293,12 @@ class BatchStream:
 
         Errors: InvalidFrame, WrongCluster. Then no request was given, and the stream must end with INVALID_ARGUMENT.
         """
-        self._paced_frames -= 1
-        waits_ms: dict[int, int] | None = {} if self._paced_frames > 0 else None
+        described = None
         try:
-            if self._has_notes and data[:1] == NOTE_MARK:
-                refused, waits_ms, data = split_client_note(data)
-                self._context.new_work.withdraw(self, [number for number, ms in waits_ms.items() if not ms])
-                self._paced_frames = PACED_FRAMES
+            if self._has_notes and data[:1] in NOTE_MARKS:
+                refused, described, data = split_client_note(data)
+                self._context.new_work.withdraw(self, {number for number, said in described.items() if said == (0, 0)})
+                self._context.new_work.count_refusals(refused)
                 self._context.counts.not_admitted(refused)
             batch = _parse(data)
             share_bytes = len(data) // max(1, len(batch.requests))
@@ -314,9 +314,9 @@ class BatchStream:
             self._unanswered_bytes += share_bytes * len(requests)
             self._submit_unary()
             if self._has_notes:
-                requests = self._context.new_work.take(self, requests, waits_ms)
+                requests = self._context.new_work.take(self, requests, described)
             else:
-                self._context.new_work.count_passing(len(requests), is_paced=False)
+                self._context.new_work.count_passing(requests)
             if requests:
                 self._context.submit(RequestsReceived(requests, is_lone=len(requests) == 1))
         if self._entries or self._answered:

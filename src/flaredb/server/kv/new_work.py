@@ -1,35 +1,35 @@
 """A store's side of admission: requests that begin new work wait while the event loop is behind (ADR 109).
 
 Every round of the loop serves all other requests, so work that has begun goes first. New work is added at the pace that
-keeps a round at about ROUND_SECONDS. For the core, the wait is a delay in the network.
+keeps a round at about ROUND_SECONDS, and goes to the kind of call that has used the store least. For the core, the wait
+is a delay in the network.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections import OrderedDict
-from collections.abc import Callable, Iterator
-from typing import Any, Protocol
+import math
+from collections import defaultdict
+from collections.abc import Callable
+from typing import Any, NamedTuple, Protocol
 from weakref import WeakKeyDictionary
 
+from flaredb.model.call_kinds import HEAVY, HURRIED_MS, UNTAGGED, is_hurried, tag_of
 from flaredb.model.commands import Request
 from flaredb.model.errors import ServerIsBusy
 from flaredb.model.outcomes import BEHIND_MS, OVERLOADED
 from flaredb.server.fair_queue.work import rolls_back, transaction_of
+from flaredb.server.kv.pace import ROUND_SECONDS, Pace
+from flaredb.server.kv.shares import MEMORY_SECONDS, Share, Waiter, work_of
 from flaredb.store.messages import Input, RequestsReceived
+from flaredb.wire.load_notes import Described
 
-ROUND_SECONDS = 0.03
-PATIENT_MS, PATIENT_ROUND_SECONDS = 2_048, 0.1
-"""While all requests may wait for so long, rounds may be longer, which costs less for each request."""
+YIELDING = 4
+"""A kind that can wait counts so many times while a hurried one waits, which can so get up to 0.8 of the store."""
 
-QUOTA_MIN = 0.1
-FEW_REQUESTS = 3
-"""A long round with fewer requests has another cause, such as a large write or a busy machine."""
+STANDING_SECONDS = 0.2
+"""A kind whose next request has waited so long wants more than it gets."""
 
-UNPACED_PER_NEW = 8
-"""For so many requests of clients that let none wait, such as TiKV's, at least one new one is admitted."""
-
-HURRIED_SECONDS = 5
 EXPIRY_SECONDS = 0.05
 PROBE_SECONDS = 0.02
 """While requests arrive, a timer of this length measures how late the loop is."""
@@ -37,12 +37,18 @@ PROBE_SECONDS = 0.02
 DELAY_MS_MIN = 4
 """A shorter delay counts as none."""
 
-
 ALARM_SECONDS = 5
 """A store that falls behind tells its clients at once, at most this often. Many small ones would learn it too late."""
 
-_Queue = OrderedDict[int, tuple[float, Request]]
-"""By request id: until when it may wait, and the request."""
+
+class Load(NamedTuple):
+    """What a store tells its clients."""
+
+    delay_ms: int = 0
+    """About how long a new request waits for the store, rounded down to a power of two."""
+
+    full_for: frozenset[int] = frozenset()
+    """The kinds that want more than their share."""
 
 
 class Listener(Protocol):
@@ -51,151 +57,169 @@ class Listener(Protocol):
     def announce_delay(self) -> None: ...
 
 
-class Pace:
-    """How many new requests each round of the loop admits. An idle loop has many rounds, so it is never kept idle."""
-
-    def __init__(self) -> None:
-        self.requests = self.unpaced = 0
-        """All that have gone to the core since the last long round; and of unpaced clients, since the last round."""
-        self._quota, self._credit = 1.0, 0.0
-        self._target_s = ROUND_SECONDS
-        self._per_long_round = 2.0 * FEW_REQUESTS
-
-    def room(self, round_s: float, has_backlog: bool, is_patient: bool = False) -> int:
-        """The number for the next round, after one that took ``round_s`` and has left a backlog or not."""
-        target_s = max(self._target_s, PATIENT_ROUND_SECONDS if is_patient else 0)
-        length = min(round_s / target_s, 3)
-        if length > 1 or has_backlog:  # each round counts by its length, because most are short even under overload
-            self._quota = max(self._quota * 2 ** ((1 - length) * max(length, 0.05) / 2), QUOTA_MIN)
-        self._target_s = max(self._target_s * 0.93**round_s, ROUND_SECONDS)
-        if length > 1:
-            self._per_long_round += (min(self.requests, 4 * FEW_REQUESTS) - self._per_long_round) / 8
-            self.requests = 0
-            if self._per_long_round < FEW_REQUESTS:  # holding requests back cannot shorten such rounds
-                self._target_s, self._per_long_round = 2 * length * target_s, 2.0 * FEW_REQUESTS
-                self._quota = max(self._quota, 1)
-        room, self._credit = divmod(self._credit + max(self._quota, self.unpaced / UNPACED_PER_NEW), 1)
-        self.unpaced = 0
-        return int(room)
-
-
 class NewWork:
-    """The requests that wait. Each is passed on or answered exactly once.
-
-    Requests that may wait about equally long form a class. Classes take turns, and so do the streams in each. So
-    neither patient nor busy clients can keep the others out.
-    """
+    """The requests that wait. Each is passed on or answered exactly once."""
 
     def __init__(self, submit: Callable[[Input], None]) -> None:
         self._submit = submit
-        self.delay_ms = 0
-        """About how long a new request waits for the store, rounded down to a power of two."""
+        self.load = Load()
+        """It is replaced only when it changes."""
 
         self.listeners: WeakKeyDictionary[Listener, None] = WeakKeyDictionary()
-        self._classes: OrderedDict[int, OrderedDict[object, _Queue]] = OrderedDict()
+        self._shares: defaultdict[int, Share] = defaultdict(Share)
+        """By tag. Empty unless a client has lately described its requests."""
+        self._older_tags: WeakKeyDictionary[object, int] = WeakKeyDictionary()
+        """For the streams whose notes have no tags: that of their last new request, by the time that it may wait."""
         self._pace = Pace()
-        self._lag_s = self._hurried_until_s = self._emptied_s = self._next_expiry_s = self._next_alarm_s = 0.0
+        self._refused = 0.0
+        """The calls that the store and its clients have refused within MEMORY_SECONDS."""
+        self._lag_s = self._emptied_s = self._next_expiry_s = self._next_alarm_s = 0.0
         self._is_probing = self._has_arrivals = self._is_pacing = False
 
-    def take(self, stream: object, requests: list[Request], waits_ms: dict[int, int] | None) -> list[Request]:
-        """Queue the requests whose ids are in ``waits_ms``, and return the others. None: the stream lets none wait."""
+    def take(self, stream: object, requests: list[Request], described: Described | None) -> list[Request]:
+        """Queue the requests that may wait, and return the others."""
         self._has_arrivals = True
         if not self._is_probing:
             self._probe(asyncio.get_running_loop().time())
-        if waits_ms:
-            requests = [each for each in requests if not self._hold(stream, each, waits_ms)]
+        if described or self._shares:
+            requests = [each for each in requests if self._passes(stream, each, described or {})]
         if self._is_pacing:
             self._drop_rolled_back(stream, requests)
-            self.count_passing(len(requests), is_paced=waits_ms is not None)
         return requests
 
-    def count_passing(self, requests: int, is_paced: bool) -> None:
-        """Count requests that do not wait. ``is_paced``: other requests of their client do."""
+    def count_passing(self, requests: list[Request]) -> None:
+        """Count the requests of a client that lets none wait."""
+        for request in requests if self._shares else ():
+            self._count(UNTAGGED, request)
+
+    def count_refusals(self, calls: int) -> None:
+        """Count calls that a client has refused itself."""
+        self._refused += calls
+
+    def _count(self, tag: int, request: Request, calls: int = 0) -> None:
+        self._shares[tag].count(work := work_of(request), calls)
         if self._is_pacing:
-            self._pace.requests += requests
-            self._pace.unpaced += 0 if is_paced else requests
+            self._pace.count(work)
 
-    def _hold(self, stream: object, request: Request, waits_ms: dict[int, int]) -> bool:
+    def _passes(self, stream: object, request: Request, described: Described) -> bool:
         _, (number, *_) = request.token
-        if not (wait_ms := waits_ms.get(number)):
-            return False
-        streams = self._classes.setdefault(max(wait_ms, 64).bit_length() // 2, OrderedDict())
-        queue, loop = streams.setdefault(stream, OrderedDict()), asyncio.get_running_loop()
-        if wait_ms < PATIENT_MS:
-            self._hurried_until_s = loop.time() + HURRIED_SECONDS
+        wait_ms, tag = described.get(number, (0, UNTAGGED))
+        if wait_ms and not tag:
+            self._older_tags[stream] = tag_of("", wait_ms)
+        tag = tag or self._older_tags.get(stream, UNTAGGED)
+        if not wait_ms:
+            self._count(tag, request)
+            return True
+        loop = asyncio.get_running_loop()
+        now_s = loop.time()
         if not self._is_pacing:
-            self._is_pacing, self._emptied_s = True, loop.time()
-            loop.call_soon(self._run_round, loop.time() - self._lag_s)
-        return queue.setdefault(number, (loop.time() + wait_ms / 1000, request))[1] is request
+            self._is_pacing, self._emptied_s = True, now_s
+            loop.call_soon(self._run_round, now_s - self._lag_s)
+        self._shares[tag].add(stream, Waiter(number, request, now_s, now_s + wait_ms / 1000))
+        return False
 
-    def _queues_of(self, stream: object) -> list[_Queue]:
-        return [streams[stream] for streams in self._classes.values() if stream in streams]
-
-    def _all_queues(self) -> Iterator[_Queue]:
-        return (queue for streams in self._classes.values() for queue in streams.values())
-
-    def withdraw(self, stream: object, numbers: list[int]) -> None:
+    def withdraw(self, stream: object, numbers: set[int]) -> None:
         """Refuse those of these requests that still wait."""
-        _refuse([queue.pop(number)[1] for number in numbers for queue in self._queues_of(stream) if number in queue])
+        if numbers:
+            self._refuse_all(stream, lambda each: each.number in numbers)
 
     def _drop_rolled_back(self, stream: object, requests: list[Request]) -> None:
         """A request that its transaction's rollback has passed would leave a lock that nobody releases."""
         if ended := {transaction_of(each.command) for each in requests if rolls_back(each.command)}:
-            waiting = (item for queue in self._queues_of(stream) for item in queue.items())
-            self.withdraw(stream, [number for number, (_, each) in waiting if transaction_of(each.command) in ended])
+            self._refuse_all(stream, lambda each: transaction_of(each.request.command) in ended)
+
+    def _refuse_all(self, stream: object, is_refused: Callable[[Waiter], bool]) -> None:
+        _refuse([request for share in self._shares.values() for request in share.take_all(stream, is_refused)])
 
     def _take_expired(self, now_s: float) -> list[Request]:
         self._next_expiry_s = now_s + EXPIRY_SECONDS
-        due = [(queue, at) for queue in self._all_queues() for at, (until_s, _) in queue.items() if until_s <= now_s]
-        return [queue.pop(number)[1] for queue, number in due]
+        queues = [(share, stream) for share in self._shares.values() for stream in share.queues]
+        return [it for share, stream in queues for it in share.take_all(stream, lambda each: each.until_s <= now_s)]
 
-    def _take_next(self) -> Request | None:
-        """The request whose turn it is; None if that queue has become empty. Pre: there is a class."""
-        name, streams = self._classes.popitem(last=False)
-        stream, queue = streams.popitem(last=False)
-        request = queue.popitem(last=False)[1][1] if queue else None
-        if queue:
-            streams[stream] = queue
-        if streams:
-            self._classes[name] = streams
-        return request
+    def _next_share(self, waiting: dict[int, Share], now_s: float) -> tuple[float, int]:
+        """The use that counts of the kind whose turn it is, and its tag.
+
+        A kind that can wait gives way to a hurried one, unless so many calls are refused that it would do so in vain.
+        """
+        if len(waiting) == 1 or not any(map(is_hurried, waiting)) or 2 * self._refused > self._calls():
+            return min((share.use, tag) for tag, share in waiting.items())
+        patient_s = now_s + HURRIED_MS / 1000
+        return min((it.use * (YIELDING if it.first().until_s > patient_s else 1), tag) for tag, it in waiting.items())
+
+    def _calls(self) -> float:
+        return sum(share.calls for share in self._shares.values())
+
+    def _heavy_use(self) -> float:
+        return HEAVY * max((share.use for share in self._shares.values()), default=0)
 
     def _run_round(self, last_s: float, had_backlog: bool = False) -> None:
         loop = asyncio.get_running_loop()
         now_s = loop.time()
-        refused = self._take_expired(now_s) if now_s >= self._next_expiry_s else []
         admitted: list[Request] = []
-        room = self._pace.room(now_s - last_s, had_backlog, now_s >= self._hurried_until_s)
-        if not had_backlog and sum(map(len, self._all_queues())) < FEW_REQUESTS:  # a quiet client beside other work
-            room = FEW_REQUESTS
-        while self._classes and len(admitted) < room:
-            if (request := self._take_next()) is not None:
-                sink, slot = request.token
-                (refused if sink.is_given_up(slot) else admitted).append(request)
-        self._pace.requests += len(admitted)
-        self._is_pacing = bool(self._classes or admitted)
-        if not self._classes:
+        refused: list[Request] = []
+        pace, heavy_use = self._pace, self._heavy_use()
+        pace.begin_round(now_s - last_s, had_backlog)
+        waiting = {tag: share for tag, share in self._shares.items() if share.waiting}
+        while waiting:
+            use, tag = self._next_share(waiting, now_s)
+            if not pace.admits((share := waiting[tag]).cost, use < heavy_use):
+                break
+            request = share.take_next(now_s)
+            if not share.waiting:
+                del waiting[tag]
+            sink, slot = request.token
+            if sink.is_given_up(slot):
+                refused.append(request)
+            else:
+                admitted.append(request)
+                self._count(tag, request, calls=1)
+        if waiting and now_s >= self._next_expiry_s:
+            refused += self._take_expired(now_s)
+        self._is_pacing = bool(waiting or admitted)
+        if not waiting:
             self._emptied_s = now_s
         if admitted:
             self._submit(RequestsReceived(admitted))
         if self._is_pacing:
-            loop.call_soon(self._run_round, now_s, bool(self._classes))
+            loop.call_soon(self._run_round, now_s, bool(waiting))
         _refuse(refused)
 
     def _probe(self, due_s: float) -> None:
         loop = asyncio.get_running_loop()
         now_s = loop.time()
         self._lag_s += (min(now_s - due_s, 8 * ROUND_SECONDS) - self._lag_s) / 4
-        has_backlog = self._classes and now_s - self._emptied_s >= ROUND_SECONDS
+        has_backlog = self._is_pacing and now_s - self._emptied_s >= ROUND_SECONDS
         delay_ms = int(1000 * (self._lag_s + (ROUND_SECONDS if has_backlog else 0)))
-        self.delay_ms = 1 << (delay_ms.bit_length() - 1) if delay_ms >= DELAY_MS_MIN else 0
-        if self.delay_ms >= BEHIND_MS and now_s >= self._next_alarm_s:
+        delay_ms = 1 << (delay_ms.bit_length() - 1) if delay_ms >= DELAY_MS_MIN else 0
+        self._fade(math.exp(-(now_s - due_s + PROBE_SECONDS) / MEMORY_SECONDS))
+        if (load := Load(delay_ms, self._full_for(now_s) if delay_ms >= BEHIND_MS else frozenset())) != self.load:
+            self.load = load
+        if delay_ms >= BEHIND_MS and now_s >= self._next_alarm_s:
             self._next_alarm_s = now_s + ALARM_SECONDS
             for listener in list(self.listeners):
                 listener.announce_delay()
-        self._is_probing, self._has_arrivals = self._has_arrivals or self._is_pacing or self.delay_ms > 0, False
+        self._is_probing = self._has_arrivals or self._is_pacing or delay_ms > 0 or bool(self._shares)
+        self._has_arrivals = False
         if self._is_probing:
             loop.call_later(PROBE_SECONDS, self._probe, now_s + PROBE_SECONDS)
+
+    def _fade(self, kept: float) -> None:
+        self._refused *= kept
+        for tag, share in list(self._shares.items()):
+            share.fade(kept)
+            if share.is_idle:
+                del self._shares[tag]
+        if self._shares.keys() == {UNTAGGED}:
+            self._shares.clear()
+
+    def _full_for(self, now_s: float) -> frozenset[int]:
+        """The heavy kinds, and those that have a standing queue."""
+        heavy_use, since_s = self._heavy_use(), now_s - STANDING_SECONDS
+        return frozenset(
+            tag
+            for tag, share in self._shares.items()
+            if tag != UNTAGGED and (share.use >= heavy_use or (share.waiting and share.first().since_s < since_s))
+        )
 
 
 def _refuse(requests: list[Request]) -> None:

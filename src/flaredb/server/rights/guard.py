@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from copy import copy
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from msgspec import structs
@@ -23,7 +24,7 @@ from flaredb.server.rights.scans import clip, stops_at_grant
 from flaredb.server.rights.sealing import unseal, without_foreign_keys
 from flaredb.server.rights.table import RightsTable
 from flaredb.store.messages import Input, RequestsReceived
-from flaredb.txn.answers import CleanupAnswer, Locked, LockInfo, PairsAnswer, TxnStatusAnswer
+from flaredb.txn.answers import CleanupAnswer, Locked, LockInfo, PairsAnswer, ScanLockAnswer, TxnStatusAnswer
 from flaredb.txn.commands import (
     CheckTxnStatus,
     Cleanup,
@@ -33,6 +34,7 @@ from flaredb.txn.commands import (
     PessimisticLock,
     PessimisticRollback,
     ResolveLock,
+    ScanLock,
 )
 from flaredb.txn.confined import is_within
 from flaredb.txn.doubts import InDoubt
@@ -145,7 +147,8 @@ class Guard:
                 command.listing = structs.replace(command.listing, followed=0)  # its client may get some of the rows
             elif type(command) is PessimisticRollback:  # clients also release what they were refused
                 command.keys = [key for key in command.keys if access.readable.has(key)] or command.keys
-            check(command, access)
+            if not (type(command) is ScanLock and _narrows(command, access)):
+                check(command, access)
         except Denied as denied:
             self._give(request.token, self._table.note(caller, denied))
             return False
@@ -176,6 +179,8 @@ class Guard:
             if if_short is not None and _is_short(result, command):
                 result = self._table.note(caller, if_short)
             elif asked is not command and result is not None and type(result) is not bytes:
+                if type(result) is ScanLockAnswer and command.writable_only:
+                    result = replace(result, locks=[lock for lock in result.locks if access.writable.has(lock.key)])
                 result = without_foreign_keys(result, access, self._table.rights.secret, self._features)
         self._give(token, result)
 
@@ -244,6 +249,13 @@ class Guard:
 
 def _inner(command: Any) -> Any:
     return command.command if type(command) is TxnRead or type(command) is TxnWrite else command
+
+
+def _narrows(scan: ScanLock, access: Access) -> bool:
+    """Let a scan for the client's own locks span only its keys. False for other scans, and if it has none there."""
+    if parts := access.writable.parts_of(scan.start_key, scan.end_key) if scan.writable_only else ():
+        scan.start_key, scan.end_key = parts[0][0], parts[-1][1]
+    return bool(parts)
 
 
 def _subject(question: CheckTxnStatus | Cleanup) -> tuple[bytes, int]:

@@ -5,20 +5,16 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from flaredb.client.core.txn.resolving.locks import SIBLINGS_MAX
 from flaredb.model.client_limits import CLIENT_LIMITS, ClientLimit, ClientLimits
 from flaredb.model.errors import Denied
-from flaredb.model.grants import RIGHTS, Access, Grant, Rights
+from flaredb.model.grants import RIGHTS, Grant, Rights
 from flaredb.pd.cluster.messages import ChangePolicy
 from flaredb.security.rights import Caller
 from flaredb.server.listener_access import Security
-from flaredb.server.rights import guard
-from flaredb.server.rights.commands import check
 from flaredb.server.rights.table import RightsTable
 from flaredb.sim.system.threads import running_loop
 from flaredb.sim.workloads.auditor import AUDITOR
 from flaredb.sim.world import SECOND, Patch, Violation
-from flaredb.txn.commands import ScanLock
 from flaredb.wire.records import dump_record
 
 if TYPE_CHECKING:
@@ -35,7 +31,6 @@ LIMITS = {
     AUDITOR: ClientLimit(20, 200),
 }
 PATIENCE_SECONDS = 60
-_EXPECTED = "the client expects this refusal"
 
 
 def _caller_of(_security: Security, transport: asyncio.BaseTransport) -> Caller:
@@ -43,23 +38,13 @@ def _caller_of(_security: Security, transport: asyncio.BaseTransport) -> Caller:
     return Caller(host, host, host in GRANTS)
 
 
-def _check(command: object, access: Access) -> None:
-    """A client does not know its grant, so its search of a region for a dead client's locks may be refused."""
-    try:
-        check(command, access)
-    except Denied as denied:
-        if isinstance(command, ScanLock) and command.limit == SIBLINGS_MAX:
-            denied.add_note(_EXPECTED)
-        raise
-
-
 def _note(_table: RightsTable, caller: Caller, denied: Denied) -> Denied:
-    if caller.name != AUDITOR and _EXPECTED not in getattr(denied, "__notes__", ()):
+    if caller.name != AUDITOR:
         running_loop().fail(Violation(f"a client that keeps to its grant is refused: {denied}"))
     return denied
 
 
-PATCHES: list[Patch] = [(Security, "caller_of", _caller_of), (RightsTable, "note", _note), (guard, "check", _check)]
+PATCHES: list[Patch] = [(Security, "caller_of", _caller_of), (RightsTable, "note", _note)]
 
 
 def enforce(cluster: SimCluster) -> None:

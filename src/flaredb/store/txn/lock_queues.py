@@ -1,11 +1,16 @@
 """Chooses who gets a lock next, among the transactions that wait for it (ADR 109).
 
-That is the oldest one, unless waiters give up before their turn: then see model/observed_timeouts.py.
+That is the oldest one, as long as that serves all of them in time. Otherwise the kinds of call take turns, and each
+passes over its oldest waiters (model/queue_order.py).
 """
 
 from __future__ import annotations
 
+import math
+from typing import NamedTuple
+
 from flaredb.model.observed_timeouts import ObservedTimeouts
+from flaredb.model.queue_order import is_passed_over
 from flaredb.store.txn.latches import Pending
 from flaredb.txn.commands import PessimisticLock
 
@@ -18,6 +23,9 @@ In a longer queue, it does so only when their waits expire."""
 
 REMEMBERED_MAX = 8_192
 
+TURNS_AVERAGED = 8
+"""The time of a turn is an average over so many. One turn counts as at most half of them, because it may be a stall."""
+
 
 def is_gone(pending: Pending) -> bool:
     """True if a request's connection is closed, so that nobody would release its locks."""
@@ -29,42 +37,92 @@ def takes_any_version(pending: Pending) -> bool:
     return type(pending.command) is PessimisticLock and pending.command.force_lock
 
 
+class _Waiter(NamedTuple):
+    """A transaction that waits for the lock of an encoded key, over all of its requests."""
+
+    key: bytes
+    tag: int
+    since_ms: int
+    limit_ms: float
+    """How long it may wait in all, as its client has stated; inf: unknown."""
+
+
+class _Row:
+    """What is known of a lock that has a long queue."""
+
+    __slots__ = ("cancellations", "granted_ms", "served_ms", "turn_ms")
+
+    def __init__(self) -> None:
+        self.turn_ms = 0.0
+        """The average time from one waiter's grant to the next; 0: unknown."""
+        self.granted_ms = 0
+        self.served_ms: dict[int, int] = {}
+        """When each kind has last got the lock, by tag."""
+        self.cancellations: dict[int, ObservedTimeouts] = {}
+        """After how long the waiters of each kind have lately left, before any deadline that they had stated."""
+
+    def allowed_ms(self, waiter: _Waiter, now_ms: int) -> float:
+        """How long a waiter can wait, and still have time for its own turn."""
+        cancellations = self.cancellations.get(waiter.tag)
+        shortest_ms, patient_ms = (0, 0) if cancellations is None else cancellations.limits_ms(now_ms)
+        limit_ms = min(waiter.limit_ms, shortest_ms) if now_ms - waiter.since_ms < patient_ms else waiter.limit_ms
+        return limit_ms - self.turn_ms
+
+
 class LockQueues:
     """What one region knows of the waiters for pessimistic locks, beyond their present requests."""
 
-    __slots__ = ("_timeouts", "_waiters")
+    __slots__ = ("_rows", "_waiters")
 
     def __init__(self) -> None:
-        self._waiters: dict[int, tuple[bytes, int]] = {}
-        """By start_ts: the encoded key at which a transaction waits, and since when."""
-        self._timeouts: dict[bytes, ObservedTimeouts] = {}
+        self._waiters: dict[int, _Waiter] = {}
+        """By start_ts."""
+        self._rows: dict[bytes, _Row] = {}
 
-    def join(self, start_ts: int, key: bytes, now_ms: int) -> bool:
+    def join(self, command: PessimisticLock, key: bytes, now_ms: int) -> bool:
         """Note that a transaction waits for a lock. False if it has done so before, with an earlier request."""
-        if start_ts in self._waiters and self._waiters[start_ts][0] == key:
+        if (known := self._waiters.get(command.start_ts)) is not None and known.key == key:
             return False
         if len(self._waiters) >= REMEMBERED_MAX:
             del self._waiters[next(iter(self._waiters))]
-        self._waiters[start_ts] = key, now_ms
+        limit_ms = command.waited_ms + command.left_ms if command.left_ms else math.inf
+        self._waiters[command.start_ts] = _Waiter(key, command.kind_tag, now_ms - command.waited_ms, limit_ms)
         return True
 
-    def note_grant(self, start_ts: int) -> None:
+    def note_grant(self, start_ts: int, now_ms: int) -> None:
         """Note that a transaction has got its lock."""
-        self._waiters.pop(start_ts, None)
+        waiter = self._waiters.pop(start_ts, None)
+        if waiter is None or (row := self._rows.get(waiter.key)) is None:
+            return
+        if waiter.since_ms <= row.granted_ms:
+            turn_ms, usual_ms = max(now_ms - row.granted_ms, 1), row.turn_ms
+            row.turn_ms = turn_ms
+            if usual_ms:
+                row.turn_ms = usual_ms + (min(turn_ms, usual_ms * TURNS_AVERAGED / 2) - usual_ms) / TURNS_AVERAGED
+        row.granted_ms = row.served_ms[waiter.tag] = now_ms
 
-    def note_rollback(self, start_ts: int, queues: dict[bytes, list[Pending]], now_ms: int) -> None:
-        """Learn a time limit, if the transaction has given up in a long queue."""
-        key, since_ms = self._waiters.pop(start_ts, (b"", 0))
-        if len(queues.get(key, ())) > SHORT_QUEUE:
-            if key not in self._timeouts:
-                self._timeouts = {each: kept for each, kept in self._timeouts.items() if each in queues}
-            self._timeouts.setdefault(key, ObservedTimeouts()).note_limit(now_ms - since_ms, now_ms)
+    def note_rollback(self, start_ts: int, now_ms: int) -> None:
+        """Learn a time limit, if the transaction has left a long queue well before the one that it has stated."""
+        waiter = self._waiters.pop(start_ts, None)
+        if waiter is not None and (row := self._rows.get(waiter.key)) is not None:
+            if (waited_ms := now_ms - waiter.since_ms) < waiter.limit_ms / 2:
+                row.cancellations.setdefault(waiter.tag, ObservedTimeouts()).note_limit(waited_ms, now_ms)
 
-    def choose(self, key: bytes, queue: list[Pending], now_ms: int) -> Pending:
+    def choose(self, key: bytes, queue: list[Pending], queues: dict[bytes, list[Pending]], now_ms: int) -> Pending:
         """The waiter that is to get the lock. Pre: the queue is not empty, and begins with the oldest transaction."""
-        shortest_ms, patient_ms = self._timeouts[key].limits_ms(now_ms) if key in self._timeouts else (0, 0)
-        for pending in queue:
-            _, since_ms = self._waiters.get(pending.command.start_ts, (key, now_ms))
-            if not shortest_ms // 3 < now_ms - since_ms < patient_ms:
-                return pending
-        return queue[-1]
+        if (row := self._rows.get(key)) is None:
+            self._rows = {each: kept for each, kept in self._rows.items() if each in queues}
+            row = self._rows[key] = _Row()
+        kinds: dict[int, list[tuple[Pending, int, float]]] = {}
+        is_in_time = True
+        for ahead, pending in enumerate(queue):
+            waiter = self._waiters.get(pending.command.start_ts) or _Waiter(key, 0, now_ms, math.inf)
+            waited_ms, allowed_ms = now_ms - waiter.since_ms, row.allowed_ms(waiter, now_ms)
+            is_in_time = is_in_time and waited_ms + ahead * row.turn_ms <= allowed_ms
+            kinds.setdefault(waiter.tag, []).append((pending, waited_ms, allowed_ms))
+        if is_in_time:
+            return queue[0]
+        row.served_ms = {tag: row.served_ms.get(tag, 0) for tag in kinds}
+        kind = kinds[min(kinds, key=row.served_ms.__getitem__)]
+        drain_ms = len(kind) * len(kinds) * row.turn_ms
+        return next((each for each, *times in kind if not is_passed_over(times[0], times[1], drain_ms)), kind[-1][0])

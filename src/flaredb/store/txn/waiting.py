@@ -63,7 +63,7 @@ def await_lock(store: StoreState, peer: Peer, txns: RegionTxns, pending: Pending
     command, limit_ms = pending.command, PREWRITE_WAIT_MS
     if isinstance(command, PessimisticLock):
         limit_ms = min(command.wait_timeout or LOCK_WAIT_MS_MAX, LOCK_WAIT_MS_MAX)
-        is_first_wait = txns.lock_queues.join(command.start_ts, encode_key(lock.key), store.now_ms)
+        is_first_wait = txns.lock_queues.join(command, encode_key(lock.key), store.now_ms)
         if is_first_wait and is_expired(lock.start_ts, lock.ttl, max(store.read_times.max_ts, command.for_update_ts)):
             limit_ms = min(limit_ms, READ_WAIT_MS)  # its client asks the primary whether the holder is alive
     pending.awaited_until_ms = pending.awaited_until_ms or store.now_ms + limit_ms

@@ -5,18 +5,17 @@ Without such signs there are no permits, and plans run as they are.
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Hashable
 from contextvars import ContextVar
+from types import CodeType
 
-from flaredb.client.core.errors import ConflictError, DeadlockError
+from flaredb.client.core.errors import ConflictError, DeadlockError, TimeoutError
 from flaredb.client.core.steps import Admit, GivenUp, Plan, T
-from flaredb.client.core.txn.admission.limiter import Permit
+from flaredb.client.core.txn.admission.line import Permit
 from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.core.txn.state.transaction import Phase, TxnState
 from flaredb.model.outcomes import OVERLOADED
-
-SCAN, SNAPSHOT = "scan", "snapshot"
-"""These kinds may stay open for long, or never be ended, so they count only until their first read has ended."""
 
 _enclosing: ContextVar[BegunWork | None] = ContextVar("flaredb_begun_work", default=None)
 
@@ -28,6 +27,10 @@ class BegunWork:
     """A task that the block has started keeps its context after the end."""
 
     _outer: BegunWork | None = None
+
+    def __init__(self, permit: Permit | None = None) -> None:
+        self.permit = permit
+        """That of the work. Stores count the block's calls towards its kind."""
 
     def __enter__(self) -> None:
         self._outer, self.is_open = _enclosing.get(), True
@@ -43,7 +46,23 @@ def new_permit(core: TxnCore, kind: Hashable) -> Permit | None:
     """The permit for new work; None if it needs none. Not for plans, which may run in another context."""
     if not (core.overload.admits_until_ms and core.overload.needs_admission(now_ms := core.now_ms())):
         return None
-    return None if (outer := _enclosing.get()) is not None and outer.is_open else Permit(kind, now_ms)
+    permit = Permit(kind, now_ms)
+    if (outer := _enclosing.get()) is None or not outer.is_open:
+        return permit
+    permit.is_exempt, permit.tag = True, 0 if outer.permit is None else outer.permit.tag
+    return permit if permit.tag else None
+
+
+def permit_for_block(core: TxnCore, ends_early: bool = False) -> Permit | None:
+    """The same for a transaction, snapshot or scan that has no function. Its kind is the code that opens it."""
+    if not core.overload.admits_until_ms:
+        return None
+    frame = sys._getframe(1)
+    while frame.f_back is not None and frame.f_globals.get("__name__", "").startswith("flaredb.client."):
+        frame = frame.f_back
+    if (permit := new_permit(core, (frame.f_code, frame.f_lineno))) is not None:
+        permit.ends_early = ends_early
+    return permit
 
 
 def permit_for_runs(core: TxnCore, work: Callable[..., object]) -> Permit | None:
@@ -68,11 +87,18 @@ def kind_of(work: Callable[..., object]) -> Hashable:
     return getattr(work, "__code__", type(work).__qualname__)
 
 
+def name_of(kind: Hashable) -> str:
+    """A text for a kind, which is the same in all processes of a program."""
+    if isinstance(kind, tuple):
+        return " ".join(map(name_of, kind))
+    return f"{kind.co_qualname} {kind.co_firstlineno}" if isinstance(kind, CodeType) else str(kind)
+
+
 def admit_call(core: TxnCore, kind: Hashable, plan: Plan[T], due_ms: int, key: bytes | None = None) -> Plan[T]:
     """The plan of a single call, behind its admission. With a ``key``, it queues with the calls to the same store."""
     if not core.overload.admits_until_ms or (permit := new_permit(core, kind)) is None:
         return plan
-    permit.key = key
+    permit.key, permit.is_single = key, key is not None
     return admit_part(core, permit, plan, due_ms)
 
 
@@ -91,6 +117,8 @@ def admit_part(core: TxnCore, permit: Permit, plan: Plan[T], due_ms: int, txn: T
     since_ms = core.now_ms()
     if callable(outcome := (yield Admit(permit, due_ms))):
         raise outcome()
+    if txn is not None:
+        txn.kind_tag = permit.tag
     if not outcome:
         return (yield from plan)
     if txn is not None and txn.limit is None:
@@ -98,6 +126,7 @@ def admit_part(core: TxnCore, permit: Permit, plan: Plan[T], due_ms: int, txn: T
     try:
         result = yield from plan
     except (Exception, GivenUp) as error:  # not GeneratorExit, which the garbage collector can raise in any thread
+        permit.is_late = isinstance(error, TimeoutError)
         permit.may_rerun = permit.is_deferred or (
             permit.has_reruns and isinstance(error, ConflictError | DeadlockError)
         )
@@ -106,12 +135,12 @@ def admit_part(core: TxnCore, permit: Permit, plan: Plan[T], due_ms: int, txn: T
     finally:
         permit.waited_ms = 0
     if txn is not None and txn.phase is not Phase.ROLLED_BACK:
-        permit.may_rerun, permit.has_queued = False, txn.attempt.has_queued if txn.phase is Phase.COMMITTED else None
+        permit.may_rerun = False
     permit.end_plan(txn is None or _is_over(core, permit, txn))
     return result
 
 
 def _is_over(core: TxnCore, permit: Permit, txn: TxnState) -> bool:
     if txn.phase is Phase.OPEN:
-        return permit.kind in (SCAN, SNAPSHOT) and permit.requests > 0
+        return permit.ends_early and permit.requests > 0
     return not permit.may_rerun or permit.has_left or core.now_ms() >= permit.due_ms

@@ -171,7 +171,7 @@ class RetryPolicy:
         reasons = [each for each in errors if isinstance(each, TransactionError) and each.retryable]
         # If the work has committed by itself, the error is another transaction's.
         has_written = not txn.buffer.is_empty and txn.phase in (Phase.COMMITTING, Phase.COMMITTED, Phase.UNKNOWN)
-        if has_written or self._is_over or len(reasons) < len(errors):
+        if has_written or self._is_over or len(reasons) < len(errors) or reasons[0]._is_final:
             raise self.explain(error) from error.__cause__
         return reasons[0]
 

@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from flaredb.client.core.errors import ClientError, ClosedError, TransactionError
 from flaredb.client.core.steps import Background, GivenUp, Plan, T
+from flaredb.client.core.txn.admission.rows import in_line
 from flaredb.client.core.txn.cluster.regions import Items, ask_region, run_by_region
 from flaredb.client.core.txn.locking import abandoned
 from flaredb.client.core.txn.locking.keepalive import keep_alive
@@ -24,6 +25,8 @@ SERVER_WAIT_MS = 1_000
 
 LONG_QUEUE_MS = 100
 """Such a wait for a lock that changes hands is a sign of overload."""
+
+STATED_MS_MAX = (1 << 32) - 1
 
 Check = Callable[[bytes], bool]
 """Says of a key whether it must be unchanged since the transaction's snapshot, if that has one."""
@@ -52,7 +55,7 @@ def lock_keys(
     attempt.begin(ts, core.now_ms())
     attempt.advance(ts)
 
-    waits = LockWait()
+    waits = LockWait(core.now_ms())
     attempt.asked.update(wanted)
 
     def lock(items: Items) -> Plan[None]:
@@ -63,7 +66,8 @@ def lock_keys(
         if not attempt.locks:
             # Others ask the primary whether the transaction lives, so it must be locked before any other key.
             attempt.primary = wanted[0]
-            yield from lock([(wanted[0],)])
+            first = lock([(wanted[0],)])
+            yield from first if attempt.asked_ranges else in_line(core, txn, wanted[0], first, deadline_ms)
         rest = [(key,) for key in wanted if key not in attempt.locks]
         if rest:
             yield from run_by_region(core, rest, lock, deadline_ms)
@@ -176,6 +180,9 @@ def _lock_part(
                 force_lock=len(keys) == 1 and not read,
                 is_first_lock=not attempt.locks and not attempt.asked_ranges,
                 wait_timeout=wait_timeout(core, deadline_ms),
+                waited_ms=min(core.now_ms() - waits.since_ms, STATED_MS_MAX),
+                left_ms=min(max(deadline_ms - core.now_ms(), 1), STATED_MS_MAX),
+                kind_tag=txn.kind_tag,
             )
 
         answer = yield from ask_region(core, [(key,) for key in keys], make, deadline_ms)
@@ -228,7 +235,6 @@ def _note_locks(
     attempt.advance(conflict_ts)
     yield from keep_alive(core, txn)  # before any request, at which the caller may give up
     if conflict_ts:
-        attempt.has_queued = True
         newest_ts = yield from core.timestamp(deadline_ms)  # a snapshot needs one of PD's
         attempt.advance(newest_ts)
 

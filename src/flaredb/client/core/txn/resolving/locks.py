@@ -90,9 +90,11 @@ class Status:
 class LockWait:
     """Waits between attempts of one request that locks are in the way of."""
 
-    __slots__ = ("_holders", "_lock", "_resumed_ms", "_tries", "holder_ts")
+    __slots__ = ("_holders", "_lock", "_resumed_ms", "_tries", "holder_ts", "since_ms")
 
-    def __init__(self) -> None:
+    def __init__(self, since_ms: int = 0) -> None:
+        self.since_ms = since_ms
+        """When a request for pessimistic locks was first wanted."""
         self.holder_ts = 0
         """start_ts of the waiter if it validates its reads. The other one may be waiting for its locks in turn."""
         self._tries = 0
@@ -368,13 +370,13 @@ def _finish_siblings(core: TxnCore, lock: LockInfo, deadline_ms: int) -> Plan[No
     """
 
     def make(region: Region) -> ScanLock:
-        return ScanLock(lock.start_ts, region.start_key, region.end_key, SIBLINGS_MAX)
+        return ScanLock(lock.start_ts, region.start_key, region.end_key, SIBLINGS_MAX, writable_only=True)
 
     def release(items: Items) -> Plan[object]:
         rollback = PessimisticRollback(lock.start_ts, last_ts, [key for (key,) in items])
         return ask_region(core, items, lambda: rollback, deadline_ms)
 
-    with suppress(RequestRefusedError, AnswerTooLarge):  # it may lack the right; they are then removed one by one
+    with suppress(RequestRefusedError, AnswerTooLarge):  # as by a store of 0.9; they are then removed one by one
         found = (yield from core.call_with_retry(lock.key, make, deadline_ms)).locks
         alike = (lock.start_ts, lock.primary, lock.op, False)
         if siblings := [it for it in found if (it.start_ts, it.primary, it.op, protects_range(it)) == alike]:

@@ -16,8 +16,8 @@ class Overload:
     def __init__(self) -> None:
         self.admits_until_ms = 0
         """Until when new work needs a permit; 0: it needs none, which a call can tell without reading the clock."""
-        self.has_queued_calls = False
-        """Some calls are waiting for their admission."""
+        self.waits_early = False
+        """Calls wait for admission whichever keys they use, so a transaction does so before its function runs."""
 
     def note_sign(self, now_ms: int) -> None:
         """Note a sign of overload."""
@@ -30,13 +30,13 @@ class Overload:
         self.admits_until_ms = 0
         return False
 
-    def note_queue(self, calls: int) -> None:
-        """Take the number of calls that wait for their admission."""
-        self.has_queued_calls = calls > 0
+    def note_queue(self, is_for_all: bool) -> None:
+        """Note whether calls wait for their admission, and all stores or the client's own loop are full."""
+        self.waits_early = is_for_all
 
 
 class LongQueues:
-    """The keys whose locks have lately had a long queue. A commit whose caller has left does not wait for those."""
+    """The keys whose locks have lately had a long queue. The client lines up for those (admission/rows.py)."""
 
     def __init__(self) -> None:
         self._until_ms: dict[bytes, int] = {}

@@ -71,7 +71,7 @@ class TxnCore(Core):
         return self._client.on_drop_store
 
     def is_client_closing(self) -> bool:
-        """True if the client itself ends, not only some of its connections."""
+        """See Core."""
         return self._client.is_closing
 
     def learn(self, found: list[RegionRoute]) -> None:

@@ -71,9 +71,6 @@ class Attempt(Struct, eq=False):
     is_withdrawn: bool = False
     """Its locks are being released, so it must neither ask for another nor use one that it gets."""
 
-    has_queued: bool = False
-    """The holder of a lock has committed while it waited."""
-
     primary: bytes | None = None
     """The key whose lock tells others whether the attempt lives; None while it needs no heartbeats."""
 

@@ -358,9 +358,8 @@ class CommitWatching:
     def _read(self, part: _Part, ts: int, size_bytes: int, deadline_ms: int) -> Plan[list[_Part]]:
         """Read the changes of a part up to ``ts``. Result: a new part for each of its regions."""
         pushed = {each.start_ts: each.above_ts for each in self._inquiries.values() if each.above_ts}
-        command = ReadCommits(
-            ts, part.start, part.end, 0, part.reached, self._with_old, size_bytes, pushed, self._with_ranges
-        )
+        command = ReadCommits(ts, part.start, part.end, after=part.reached, size_bytes_max=size_bytes, pushed=pushed)
+        command.with_old, command.with_ranges = self._with_old, self._with_ranges
         seen: list[Region] = []
         try:
             found = yield from self._ask(command, deadline_ms, seen)

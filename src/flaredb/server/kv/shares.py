@@ -1,0 +1,122 @@
+"""How much of a store each kind of call has used lately, and which of its new requests is next (ADR 109)."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from flaredb.model.call_kinds import MEMORY_MS
+from flaredb.model.commands import Request
+from flaredb.model.queue_order import is_passed_over
+from flaredb.store.footprints import WRITE, describe
+
+MEMORY_SECONDS = MEMORY_MS / 1000
+"""The cost of a call is an average over ten times as long."""
+
+REQUESTS_MAX = 32
+"""A call costs at most so many of its first requests. Further work probably comes from calls that began elsewhere."""
+
+WRITE_WORK = 1.5
+ROWS_PER_WORK = 8
+ROWS_MAX = 1_024
+"""A read of one row is the unit of work. Longer reads than this run in slices, and most end before their limit."""
+
+
+def work_of(request: Request) -> float:
+    """Roughly how many gets a request is worth."""
+    footprint = describe(request.command)
+    rows = footprint.rows if footprint.access is WRITE else min(footprint.rows, ROWS_MAX)
+    return (1 + max(rows - 1, 0) / ROWS_PER_WORK) * (WRITE_WORK if footprint.access is WRITE else 1)
+
+
+@dataclass(slots=True, eq=False)
+class Waiter:
+    """A request that begins new work, while it waits."""
+
+    number: int
+    request: Request
+    since_s: float
+    until_s: float
+
+
+class Share:
+    """The use and the waiting requests of one kind of call. Its streams take turns, so a quiet client is served too."""
+
+    def __init__(self) -> None:
+        self.queues: OrderedDict[object, list[Waiter]] = OrderedDict()
+        """By stream, oldest first. None is empty."""
+        self.waiting = 0
+        self.calls = self._work = 0.0
+        """The calls that were admitted, and the work of all requests, within MEMORY_SECONDS."""
+        self._slow_calls = self._slow_work = self._slow_work_max = 0.0
+        self._doubt = 3.0
+        """The first calls have not brought all of their work yet, so they count with so many times more. This fades."""
+
+    @property
+    def cost(self) -> float:
+        """The work that a call brings to this store in all."""
+        return max(self._slow_work / max(self._slow_calls, 1), 1) * (1 + self._doubt)
+
+    @property
+    def use(self) -> float:
+        """Its recent work. A call counts in full once it is admitted, or many long ones would begin together."""
+        return max(self._work, self.calls * self.cost)
+
+    def count(self, work: float, calls: int = 0) -> None:
+        """Count requests that go to the core, of which so many begin a call."""
+        self._work += work
+        self._slow_work_max += REQUESTS_MAX * work * calls
+        self._slow_work = min(self._slow_work + work, self._slow_work_max)
+        self.calls += calls
+        self._slow_calls += calls
+
+    def fade(self, kept: float) -> None:
+        """Let time pass, after which this part of the use still counts."""
+        self._work *= kept
+        self.calls *= kept
+        self._doubt *= kept
+        self._slow_work *= kept**0.1
+        self._slow_work_max *= kept**0.1
+        self._slow_calls *= kept**0.1
+
+    @property
+    def is_idle(self) -> bool:
+        """True if nothing is lost by forgetting it."""
+        return not self.waiting and self._work < 0.01
+
+    def add(self, stream: object, waiter: Waiter) -> None:
+        """Queue a request."""
+        self.queues.setdefault(stream, []).append(waiter)
+        self.waiting += 1
+
+    def first(self) -> Waiter:
+        """The oldest request of the stream whose turn it is. Pre: one waits."""
+        return next(iter(self.queues.values()))[0]
+
+    def take_next(self, now_s: float) -> Request:
+        """The next request, in the order of model/queue_order.py. Pre: one waits."""
+        drain_s = self.waiting * MEMORY_SECONDS / max(self.calls, 1)
+        in_turn = (
+            (stream, at)
+            for stream, queue in self.queues.items()
+            for at, each in enumerate(queue)
+            if not is_passed_over(now_s - each.since_s, each.until_s - each.since_s, drain_s)
+        )
+        stream, at = next(in_turn, None) or (max(self.queues, key=lambda each: self.queues[each][-1].until_s), -1)
+        queue = self.queues.pop(stream)
+        waiter = queue.pop(at)
+        if queue:
+            self.queues[stream] = queue
+        self.waiting -= 1
+        return waiter.request
+
+    def take_all(self, stream: object, is_taken: Callable[[Waiter], bool]) -> list[Request]:
+        """Remove some requests of a stream."""
+        queue = self.queues.get(stream, [])
+        if taken := [each for each in queue if is_taken(each)]:
+            queue[:] = [each for each in queue if not is_taken(each)]
+            self.waiting -= len(taken)
+            if not queue:
+                del self.queues[stream]
+        return [each.request for each in taken]
