@@ -42,6 +42,7 @@ SCENARIOS = (
     "slow_links",
     "recovery",
     "ordinary_load",
+    "overload",
     "restart_gate",
 )
 """The options that add a phase on a cluster of its own."""
@@ -341,6 +342,9 @@ class SimOptions:
     ordinary_load: bool = False
     """After the run, check that ordinary loads raise no false alarm (ordinary_load.py)."""
 
+    overload: bool = False
+    """After the run, check the promises of overload control on a drawn program (overload.py)."""
+
     restart_gate: bool = False
     """After the run, check that flaredb status approves safe restarts, and no others (restart_gate.py)."""
 
@@ -498,6 +502,7 @@ def draw_plans(seed: int, seconds: int = 60, optimisations: dict[str, bool] | No
         options.links, options.slow_links = draw_links(Random(f"{seed}/links")), True
     options.recovery = Random(f"{seed}/has recovery").random() < 1 / 2
     options.ordinary_load = Random(f"{seed}/has ordinary load").random() < 1 / 4
+    options.overload = Random(f"{seed}/has overload").random() < 1 / 4
     options.restart_gate = Random(f"{seed}/has restart gate").random() < 1 / 8
     options.sizes, options.workload.long_ttls = draw_sizes(seed), options.workload.transactional > 0
     options.timestamp_proxies = Random(f"{seed}/timestamp proxies").choice((0, 0, 1, 2, 3))

@@ -20,6 +20,7 @@ from flaredb.sim.scenarios.damaged_disks import DamagedRun
 from flaredb.sim.scenarios.full_disks import FullRun
 from flaredb.sim.scenarios.machine_outage import MachineOutage
 from flaredb.sim.scenarios.ordinary_load import OrdinaryLoad
+from flaredb.sim.scenarios.overload import OverloadRun
 from flaredb.sim.scenarios.recovery import RecoveryRun
 from flaredb.sim.scenarios.restart_gate import RestartGate
 from flaredb.sim.scenarios.scenario import Scenario
@@ -159,6 +160,7 @@ def _scenarios(options: SimOptions, sink: Sink | None) -> Iterator[Scenario]:
         (options.uneven_disks, UnevenRun),
         (options.recovery, RecoveryRun),
         (options.ordinary_load, OrdinaryLoad),
+        (options.overload, OverloadRun),
         (options.restart_gate, RestartGate),
     ):
         if is_drawn:

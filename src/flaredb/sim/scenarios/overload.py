@@ -1,0 +1,286 @@
+"""Checks the four promises of overload control (docs/internals/bounds.md) on a drawn program, with default settings.
+
+The seed chooses a bottleneck: slow stores, one locked row, or a slow client. One kind of call is its main user, and one
+or two light kinds run beside it. What each call takes of the bottleneck is measured first. Then the main kind either
+
+- *floods* it, at up to five times the capacity. GOODPUT_MIN of its time must then go into calls that succeed; or
+- is *steady*, with callers that never pause or a rate that fits. If a call fails, the seed runs again without
+  admission, and one must fail there too. Otherwise a burst, a stall or a slow holder follows, and AFTERMATH_SECONDS
+  later no call may fail.
+
+In both, a light kind that needs less than an equal share has no failure, and one that does not need the bottleneck does
+not even wait.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any
+
+from flaredb.client.core.steps import AskTxnStore
+from flaredb.client.core.txn.shared.txn_core import TxnCore
+from flaredb.client.txn.performer import TxnPerformer
+from flaredb.pd.cluster.config import PdConfig
+from flaredb.pd.cluster.settings import ReplicationConfig, ScheduleConfig
+from flaredb.sim.machines import server
+from flaredb.sim.machines.cluster import SimCluster
+from flaredb.sim.options import SimOptions
+from flaredb.sim.scenarios.scenario import Scenario
+from flaredb.sim.system.disk import DiskSpeed
+from flaredb.sim.system.process import SERVER_COSTS, Costs, Process
+from flaredb.sim.system.threads import running_loop
+from flaredb.sim.workloads.mixed_load import AREAS, BOUNDS, Kind, MixedLoad
+from flaredb.sim.workloads.service import Call, Service
+from flaredb.sim.world import MS, SECOND, Sink, Violation, World
+from flaredb.store.footprints import describe
+from flaredb.store.messages import RequestsReceived
+from flaredb.store.txn.lock_queues import LockQueues
+from flaredb.txn.rows import encode_key
+
+GOODPUT_MIN = 0.8
+AFTERMATH_SECONDS = 5
+ONSET_SECONDS = 3
+"""A load has so long to settle. Calls that began before the first sign of overload cannot be held back."""
+
+MEASURED_SECONDS = 4
+IDLE_WAIT_SECONDS = 0.15
+"""By so much a call that needs nothing full may be slower than in an idle cluster."""
+
+FLOODS = (1.3, 2, 3, 5)
+ROWS_PER_ITEM = 5
+"""So many further rows of a request cost a store as much as another request."""
+
+SLOW_CLIENT = Costs(callback=20, socket=50, item=600)
+"""An item is a request that the client makes, with its response."""
+
+
+def _take(performer: TxnPerformer, step: Any, run: Any, take: Any = TxnPerformer.take) -> None:
+    if type(step) is AskTxnStore:
+        (loop := running_loop()).spend(loop.process.costs.item)
+    take(performer, step, run)
+
+
+def _items_in(item: Any, count: Any = server._items_in) -> float:
+    requests = item.requests if type(item) is RequestsReceived else ()
+    return int(count(item) + sum(max(min(describe(it.command).rows, 100) - 1, 0) for it in requests) / ROWS_PER_ITEM)
+
+
+class OverloadRun(Scenario):
+    """One drawn program."""
+
+    def __init__(self, seed: int, sink: Sink | None = None, has_admission: bool = True) -> None:
+        self._world, self._seed, self._has_admission = World(seed, sink=sink), seed, has_admission
+        rng = self._rng = self._world.rng("overload")
+        self._bottleneck = rng.choice(("stores", "stores", "stores", "stores", "row", "row", "client"))
+        self._flood = rng.choice(FLOODS) if rng.random() < 0.5 else 0
+        stores, replicas = rng.choice(((1, 1), (1, 1), (3, 1), (3, 3)))
+        still = ScheduleConfig(leader_schedule_limit=0, region_schedule_limit=0, merge_schedule_limit=0)
+        pd = PdConfig(ReplicationConfig(max_replicas=replicas), tuple(map(encode_key, BOUNDS)), stores, schedule=still)
+        options = SimOptions(seed, stores, replicas, len(AREAS), check_every=1 << 30, pd=pd)
+        options.disk = rng.choice((DiskSpeed(50, 400), DiskSpeed(2 * MS, 4 * MS)))
+        self._cluster = SimCluster(self._world, options)
+        self._are_apart = stores > replicas
+        """Each area of keys has a store of its own."""
+        clients = rng.choice((1, 2) if self._bottleneck == "client" else (1, 3, 12, 30))
+        self._service = Service(self._cluster, clients, Costs())
+        self._load = MixedLoad(self._service, rng.choice((0.01, 0.04)))
+        self._world.patched.patches += [(server, "_items_in", _items_in), (TxnPerformer, "take", _take)]
+        if not has_admission:
+            self._world.patched.patches += [
+                (TxnCore, "start_admitting", lambda _core: None),
+                (LockQueues, "choose", lambda _queues, _key, queue, *_: queue[0]),
+            ]
+        self._lights: list[Kind] = []
+        self._free: list[Kind] = []
+        """The light kinds that need the bottleneck, and those that do not."""
+        self.summary = ""
+
+    def _run(self) -> None:
+        world = self._world
+        world.trace("all", "phase", "overload")
+        self._cluster.start()
+        world.run_until(60 * SECOND, self._cluster.is_formed)
+        self._service.start(["put"])
+        self._draw_kinds()
+        self._slow_down()
+        for kind in self._kinds:
+            self._measure(kind)
+        self._draw_loads()
+        self.summary = (
+            f"{len(self._cluster.stores)} stores, bottleneck {self._bottleneck}, "
+            f"{f'{self._flood} times the capacity' if self._flood else 'steady'}: {'; '.join(map(str, self._kinds))}"
+        )
+        world.trace("all", "load", self.summary)
+        if self._flood:
+            self._check_flood()
+        else:
+            self._check_steady()
+
+    @property
+    def _kinds(self) -> list[Kind]:
+        return [self._main, *self._lights, *self._free]
+
+    # ------------------------------------------------ what the seed chooses
+
+    def _kind(
+        self, call: str, areas: tuple[bytes, ...], limits_s: Sequence[float | None], is_hot: bool = False
+    ) -> Kind:
+        rng, workers = self._rng, self._service.workers
+        clients = workers if self._bottleneck == "client" else rng.choice((workers, workers[:1], workers[-2:]))
+        limit_s = rng.choice(limits_s)
+        return Kind(call, clients, areas, limit_s, limit_s is not None and rng.random() < 0.3, is_hot)
+
+    def _draw_kinds(self) -> None:
+        rng = self._rng
+        if self._bottleneck == "row":
+            first, second = rng.sample(("sell", "restock"), 2)
+            self._main = self._kind(first, AREAS, (1, 1, 2), is_hot=True)
+            self._lights = [self._kind(second, AREAS, (1, 2, 5), is_hot=True)] * (rng.random() < 0.6)
+            self._free = [replace(self._main, is_hot=False, calls=[])]
+        else:
+            calls = ["get", "put", "batch", "transfer", "bill", "bill"] + ([] if self._flood else ["job", "job"])
+            is_one_area = self._are_apart and self._bottleneck == "stores"
+            call, areas = rng.choice(calls), AREAS[:1] if is_one_area else AREAS
+            is_long = call in ("batch", "bill", "job")
+            self._main = self._kind(
+                call, areas, (None,) if call == "job" else (4, None) if is_long else (1, 1, 2, None)
+            )
+            limits_s = (2, None) if self._bottleneck == "client" else (1, 1, 2, None)
+            others = [each for each in ("get", "put", "transfer") if each != call]
+            self._lights = [self._kind(each, areas, limits_s) for each in rng.sample(others, rng.choice((1, 2)))]
+            self._free = [replace(self._main, areas=AREAS[1:], calls=[])] * (is_one_area and call != "job")
+        if self._flood and self._main.limit_s is None:
+            self._main.limit_s = 4  # or the flood would end before the first call has run out of time
+        self._main.clients = self._service.workers
+
+    def _slow_down(self) -> None:
+        """Make the bottleneck slow, so that few calls fill it."""
+        self._full: Sequence[Process] = []
+        if self._bottleneck == "stores":
+            self._full = self._cluster.stores
+            item_us = self._rng.choice((1_500, 3_000))
+            for store in self._full:
+                store.costs = replace(SERVER_COSTS.times(4), item=item_us)
+        elif self._bottleneck == "client":
+            self._full = self._service.workers
+            for client in self._full:
+                client.costs = SLOW_CLIENT
+
+    def _measure(self, kind: Kind) -> None:
+        """Find out how long a call takes alone, and how much of the bottleneck."""
+        world, patient = self._world, replace(kind, limit_s=None, calls=[])
+        for client in kind.clients:  # the first call of each looks up the regions
+            self._service.finish([client.spawn(client.db.get_many(AREAS, timeout=60))], "the first calls")
+        for _ in range(5):
+            self._service.finish([kind.clients[0].spawn(self._load.make(patient, kind.clients[0]))], "single calls")
+        kind.alone_s = max(call.ended_us - call.began_us for call in patient.calls[1:]) / SECOND
+        if kind in self._free:
+            return
+        used_us, since_us = [each.loop.used_us for each in self._full], world.now_us
+        patient = replace(patient, callers=4 if kind.is_hot else 16, calls=[])
+        self._service.finish(self._load.begin(patient, since_us + SECOND), "the busy callers")
+        spent_us = [each.loop.used_us - before for each, before in zip(self._full, used_us, strict=True)]
+        kind.cost_s = max(spent_us, default=world.now_us - since_us) / SECOND / len(patient.calls)
+
+    def _draw_loads(self) -> None:
+        rng, main = self._rng, self._main
+        equal_share = 1 / (1 + len(self._lights))
+        for kind in self._lights:
+            kind.per_s = rng.choice((0.1, 0.3, 0.6)) * equal_share / kind.cost_s
+        for kind in self._free:
+            kind.per_s = min(3, 0.1 / max(main.cost_s, 0.01))
+        left = 1 - sum(kind.per_s * kind.cost_s for kind in self._lights)
+        if self._flood:
+            main.per_s = self._flood / main.cost_s
+        elif main.call == "job" or rng.random() < 0.7:
+            wait_s = rng.choice((0.3, 0.6, 0.75)) * min(main.limit_s or 5, 5)
+            main.callers = min(max(int(wait_s * left / main.cost_s), 2), 64)
+        else:
+            main.per_s = rng.choice((0.5, 0.8)) * left / main.cost_s
+            if self._bottleneck == "stores" and main.call in ("get", "put") and main.limit_s:
+                for client in main.clients[:1]:  # its calls need half of their time limit anyway
+                    main.clients, self._lights, self._free = [client], [], []
+                    for store in self._cluster.stores:
+                        self._cluster.network.slow_down(client.name, store.name, int(main.limit_s * SECOND / 2))
+
+    # ------------------------------------------------ the promises
+
+    def _begin(self, seconds: float) -> int:
+        """Begin the load of all kinds, which lasts so long. Returns the time at which it has settled."""
+        since_us = self._world.now_us
+        for kind in self._kinds:
+            self._load.begin(kind, since_us + int(seconds * SECOND))
+        return since_us + int((ONSET_SECONDS + min(self._main.limit_s or 2, 4) - 1) * SECOND)
+
+    def _check_flood(self) -> None:
+        since_us = self._begin(ONSET_SECONDS + 4 + MEASURED_SECONDS)
+        until_us = since_us + MEASURED_SECONDS * SECOND
+        self._world.run_until(until_us)
+        self._check_others(since_us, until_us)
+        served = [(kind, sum(it.has_succeeded for it in kind.between(since_us, until_us))) for kind in self._kinds]
+        self.goodput = sum(kind.cost_s * (calls + 1) for kind, calls in served) / MEASURED_SECONDS
+        if self.goodput < GOODPUT_MIN:
+            raise Violation(f"the goodput is only {self.goodput:.2f} of the capacity ({self.summary})")
+
+    def _check_others(self, since_us: int, until_us: int) -> None:
+        for kind in self._free:
+            for call in kind.between(since_us, until_us):
+                if call.error or _took_s(call) > kind.alone_s + IDLE_WAIT_SECONDS:
+                    raise Violation(f"idle waiting: {_told(kind, call)}, but needs nothing full ({self.summary})")
+        if failed := _failure(self._lights, since_us, until_us):
+            raise Violation(f"unfair shares: {failed}, but needs less than an equal share ({self.summary})")
+
+    def _check_steady(self) -> None:
+        world = self._world
+        since_us = self._begin(60)
+        world.run_until(until_us := since_us + MEASURED_SECONDS * SECOND)
+        self.failure = _failure(self._kinds, since_us, until_us)
+        if not self._has_admission:
+            return
+        self._check_others(since_us, until_us)
+        if self.failure:
+            (twin := OverloadRun(self._seed, has_admission=False)).run()
+            if not twin.failure:
+                raise Violation(f"{self.failure}, but without admission no call fails ({self.summary})")
+            return
+        what = self._disturb()
+        world.run_until(since_us := world.now_us + AFTERMATH_SECONDS * SECOND)
+        world.run_until(until_us := since_us + MEASURED_SECONDS * SECOND)
+        if failed := _failure(self._kinds, since_us, until_us, begun=True):
+            raise Violation(f"aftermath: {failed}, {AFTERMATH_SECONDS} s after {what} ({self.summary})")
+
+    def _disturb(self) -> str:
+        """Returns what has happened, once that is over."""
+        world, rng, main = self._world, self._rng, self._main
+        what = rng.choice(("a burst", "a stall", "a slow holder") if main.is_hot else ("a burst", "a stall"))
+        may_elect = what == "a stall" and self._cluster.options.replicas > 1  # which would change the capacity
+        seconds = 0.6 if may_elect else rng.choice((0.6, 1.5))
+        world.trace("all", "fault", f"{what} of {seconds} s")
+        if what == "a burst":
+            burst = replace(main, call="get" if main.call == "job" else main.call, limit_s=main.limit_s or 1, calls=[])
+            for _ in range(int(2 * seconds / main.cost_s)):
+                self._load.arrive(burst)
+        elif what == "a stall":
+            rng.choice(self._full or self._cluster.stores).pause(int(seconds * SECOND))
+        else:
+            self._load.slow_holds_s.append(seconds)
+        world.run_until(world.now_us + int(seconds * SECOND))
+        return what
+
+
+def _took_s(call: Call) -> float:
+    return (call.ended_us - call.began_us) / SECOND
+
+
+def _told(kind: Kind, call: Call) -> str:
+    return f"a {kind.call} ends after {_took_s(call):.2f} s{call.error and f' with {call.error[:90]!r}'}"
+
+
+def _failure(kinds: list[Kind], since_us: int, until_us: int, begun: bool = False) -> str:
+    """The first call that has failed in this time; with ``begun``, among those that have also begun in it."""
+    for kind in kinds:
+        calls = kind.between(since_us, until_us)
+        if failed := [call for call in calls if call.error and (call.began_us > since_us or not begun)]:
+            return f"{_told(kind, failed[0])}, like {len(failed)} of {len(calls)}"
+    return ""

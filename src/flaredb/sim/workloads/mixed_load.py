@@ -1,0 +1,157 @@
+"""Several kinds of call at once, each with its own rows, clients and time limit. The overload scenario draws them."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass, field
+
+from flaredb import aio
+from flaredb.recipes.aio import Queue
+from flaredb.sim.workloads.service import Call, Service, Worker
+from flaredb.sim.world import SECOND
+
+AREAS = b"a", b"m", b"t"
+BOUNDS = b"h", b"p"
+"""Each area of keys is a region."""
+
+HOT_ROW = b"a/hot"
+LONG_READS = 20
+BATCH_KEYS = 40
+
+
+@dataclass(eq=False)
+class Kind:
+    """The calls of one part of a program."""
+
+    call: str
+    """A method of MixedLoad."""
+
+    clients: list[Worker]
+    areas: tuple[bytes, ...]
+    limit_s: float | None = None
+    is_cancelled: bool = False
+    """Its callers use asyncio.timeout, so the client is not told the limit."""
+
+    is_hot: bool = False
+    """It locks HOT_ROW, and no row of its own."""
+
+    per_s: float = 0
+    callers: int = 0
+    """Either its calls arrive at random at this rate, or so many callers never pause."""
+
+    cost_s: float = 0
+    """How much time a call takes of the bottleneck."""
+
+    alone_s: float = 0
+    """How long a call takes in an idle cluster."""
+
+    calls: list[Call] = field(default_factory=list)
+    """Those that have ended."""
+
+    def __str__(self) -> str:
+        load = f"{self.callers} callers" if self.callers else f"{self.per_s:.1f}/s"
+        limit = f"{'cancelled after' if self.is_cancelled else 'timeout'} {self.limit_s}"
+        where = "the hot row" if self.is_hot else b"".join(self.areas).decode()
+        return f"{self.call} on {where} ({load}, {len(self.clients)} clients, {limit})"
+
+    def between(self, from_us: int, until_us: int) -> list[Call]:
+        """The calls that have ended in this time."""
+        return [call for call in self.calls if from_us < call.ended_us <= until_us]
+
+
+class MixedLoad:
+    """Makes the calls of kinds."""
+
+    def __init__(self, service: Service, hold_s: float) -> None:
+        """``hold_s``: for how long a sale keeps its lock."""
+        self._service, self._world = service, service.cluster.world
+        self._rng = self._world.rng("mixed load")
+        self._hold_s = hold_s
+        self.slow_holds_s: list[float] = []
+        """The next holders of HOT_ROW take so much longer."""
+        self._queues: dict[Worker, Queue[bytes]] = {}
+
+    async def make(self, kind: Kind, client: Worker) -> Call:
+        """Make one call."""
+        cancel_s, timeout = (kind.limit_s, None) if kind.is_cancelled else (None, kind.limit_s)
+        call = await client.call(kind.call, cancel_s, lambda: getattr(self, kind.call)(kind, client, timeout))
+        kind.calls.append(call)
+        return call
+
+    def begin(self, kind: Kind, until_us: int) -> list[asyncio.Task[None]]:
+        """Make calls until that time. Returns the tasks of the callers that never pause."""
+
+        async def repeat(client: Worker) -> None:
+            while self._world.now_us < until_us:
+                await self.make(kind, client)
+
+        def arrive() -> None:
+            if self._world.now_us < until_us:
+                self.arrive(kind)
+                self._world.after(int(self._rng.uniform(0.2, 1.8) * SECOND / kind.per_s), arrive)
+
+        if kind.per_s:
+            arrive()
+        clients = [kind.clients[number % len(kind.clients)] for number in range(kind.callers)]
+        return [client.spawn(repeat(client)) for client in clients]
+
+    def arrive(self, kind: Kind) -> None:
+        """Begin one call."""
+        client = self._rng.choice(kind.clients)
+        client.spawn(self.make(kind, client))
+
+    def _key(self, kind: Kind) -> bytes:
+        return HOT_ROW if kind.is_hot else b"%b/%d" % (self._rng.choice(kind.areas), self._rng.getrandbits(40))
+
+    # ------------------------------------------------ the calls
+
+    async def get(self, kind: Kind, client: Worker, timeout: float | None) -> None:
+        """Read a key."""
+        await client.db.get(self._key(kind), timeout=timeout)
+
+    async def put(self, kind: Kind, client: Worker, timeout: float | None) -> None:
+        """Write a key."""
+        await client.db.put(self._key(kind), b"", timeout=timeout)
+
+    async def batch(self, kind: Kind, client: Worker, timeout: float | None) -> None:
+        """Write many keys at once."""
+        await client.db.put_many({self._key(kind): b"" for _ in range(BATCH_KEYS)}, timeout=timeout)
+
+    async def transfer(self, kind: Kind, client: Worker, timeout: float | None) -> None:
+        """Read two keys, and write both."""
+
+        async def work(txn: aio.Transaction) -> None:
+            for key in self._key(kind), self._key(kind):
+                await txn.put(key, await txn.get(key, b""))
+
+        await client.db.run_transaction(work, timeout=timeout)
+
+    async def bill(self, kind: Kind, client: Worker, timeout: float | None) -> None:
+        """Read many keys one after another, and write one."""
+
+        async def work(txn: aio.Transaction) -> None:
+            for _ in range(LONG_READS):
+                await txn.get(self._key(kind))
+            await txn.put(self._key(kind), b"")
+
+        await client.db.run_transaction(work, timeout=timeout)
+
+    async def job(self, kind: Kind, client: Worker, _timeout: float | None) -> None:
+        """Put a job into a queue, claim one, and end it."""
+        if client not in self._queues:
+            self._queues[client] = Queue(client.db, b"%b/jobs/%b/" % (kind.areas[0], client.name.encode()))
+        await self._queues[client].put(b"")
+        await (await self._queues[client].claim()).done()  # type: ignore[union-attr]
+
+    async def _hold(self, kind: Kind, txn: aio.Transaction) -> None:
+        await txn.increment(self._key(kind))
+        await asyncio.sleep(self._hold_s + (self.slow_holds_s.pop() if self.slow_holds_s and kind.is_hot else 0))
+
+    async def sell(self, kind: Kind, client: Worker, timeout: float | None) -> None:
+        """Lock a row for a while."""
+        await client.db.run_transaction(lambda txn: self._hold(kind, txn), pessimistic=True, timeout=timeout)
+
+    async def restock(self, kind: Kind, client: Worker, timeout: float | None) -> None:
+        """The same in a block, whose timeout is that of each of its calls."""
+        async with client.db.transaction(pessimistic=True, timeout=timeout) as txn:
+            await self._hold(kind, txn)
