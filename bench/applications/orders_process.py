@@ -22,6 +22,7 @@ from bench.applications.orders_postgres import PostgresShop
 
 import flaredb
 from flaredb.client.driver import Driver
+from flaredb.client.txn.cores import SyncTxnCore
 
 SAMPLES = 7
 SETTLE_S = 0.2
@@ -85,7 +86,8 @@ class Worker:
             sent[type(getattr(step, "command", step)).__name__] += 1
             perform(driver, step, run)
 
-        with patch.object(Driver, "perform", counting):
+        # A request that its caller sends itself would not pass the driver.
+        with patch.object(Driver, "perform", counting), patch.object(SyncTxnCore, "has_direct_path", False):
             self._shop.transact(kind, self._home, self._chance.getrandbits(64))
             threading.Event().wait(SETTLE_S)
         del sent["KeepVersions"]  # a timer sends it, for all transactions of the client

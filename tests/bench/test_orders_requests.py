@@ -7,6 +7,7 @@ from bench.applications.orders_app import FlareShop, Scale, split_keys
 
 import flaredb
 from flaredb.client.driver import Driver
+from flaredb.client.txn.cores import SyncTxnCore
 from flaredb.testing import Cluster
 
 SCALE = Scale(warehouses=1, items=15, customers=6)
@@ -33,6 +34,7 @@ def test_requests(layout, monkeypatch):
         return sent.total() - sent["KeepVersions"] - sent["Commit"]
 
     monkeypatch.setattr(Driver, "perform", counting)
+    monkeypatch.setattr(SyncTxnCore, "has_direct_path", False)  # its requests do not pass the driver
     monkeypatch.setattr("flaredb.client.core.txn.reads.read_leases.RENEWING_USES_PER_S_MIN", 0)
     with Cluster(stores=1, split_keys=split_keys(layout, SCALE)) as cluster, flaredb.open(cluster.url) as db:
         shop = FlareShop(db, layout, SCALE)

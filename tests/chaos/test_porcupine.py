@@ -5,6 +5,7 @@ import json
 import random
 import shutil
 import subprocess
+from collections import Counter
 from functools import partial
 from itertools import pairwise
 from pathlib import Path
@@ -15,6 +16,7 @@ from flaredb.testing import Cluster
 from tests.chaos.recorded_calls import KEYS, RecordedCalls, now_us
 from tests.chaos.region_changes import RegionChanges
 from tests.chaos.workload import Setting, await_progress, summary
+from tests.client.direct_rig import direct  # noqa: F401
 from tests.integration.moves import insist
 from tests.marks import nightly_after
 from tests.patience import HANG_S
@@ -94,7 +96,12 @@ def with_stale_read(calls, kind):
 @pytest.mark.process
 @pytest.mark.parametrize("seed", nightly_after(1, range(1, 6)))
 def test_calls_are_strictly_serializable_while_regions_change_and_servers_fail(
-    check, seed, tmp_path, capsys, monkeypatch
+    check,
+    seed,
+    tmp_path,
+    capsys,
+    monkeypatch,
+    direct,  # noqa: F811
 ):
     monkeypatch.setattr("flaredb.testing.cluster.START_DEADLINE_S", HANG_S)
     events = []
@@ -104,6 +111,8 @@ def test_calls_are_strictly_serializable_while_regions_change_and_servers_fail(
             disturb(cluster, workload, random.Random(seed), events)
             workload.finish()
     check(FAILURES / f"seed-{seed}", workload.calls, events)
+    assert {"KvGet", "KvBatchGet", "KvScan", "KvPrewrite"} <= {*direct.answered}, "callers have sent these themselves"
+    assert direct.failed, "and have met changes or faults"
     for kind in ("get", "page", "optimistic"):
         with pytest.raises(AssertionError, match="is Illegal"):
             check(tmp_path / kind, with_stale_read(workload.calls, kind), events)
@@ -111,6 +120,7 @@ def test_calls_are_strictly_serializable_while_regions_change_and_servers_fail(
     with capsys.disabled():
         print(
             f"\n  Porcupine accepts {len(workload.calls):,} calls; done/unknown/refused: {summary(workload.outcomes)}"
+            f"; direct requests answered: {dict(Counter(direct.answered))}, failed: {dict(Counter(direct.failed))}"
         )
 
 

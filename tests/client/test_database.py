@@ -12,6 +12,7 @@ from flaredb.client.txn.cores import txn_core
 from flaredb.errors import ClosedError, ConflictError, RequestRefusedError, TransactionTooLargeError
 from flaredb.testing import AsyncMemoryDatabase, MemoryClient, MemoryDatabase
 from tests.client.as_sync import AsSync
+from tests.client.direct_rig import direct  # noqa: F401
 from tests.patience import HANG_S
 
 
@@ -166,6 +167,19 @@ class TestMemoryAio(DatabaseBehaviour):
     @pytest.fixture
     def db(self, loop):
         return AsSync(AsyncMemoryDatabase(), loop)
+
+
+@pytest.mark.process
+class TestDirect(DatabaseBehaviour):
+    """The same with calls that their own thread sends (ADR 116)."""
+
+    @pytest.fixture
+    def db(self, shared_cluster, direct):  # noqa: F811
+        with flaredb.open(shared_cluster.url, timeout=HANG_S) as db:
+            for key in (b"A", b"z"):
+                direct.warm(db, key)
+            db.delete_range(everything=True)
+            yield db
 
 
 @pytest.mark.process

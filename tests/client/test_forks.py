@@ -88,6 +88,24 @@ while sys.platform == "linux" and len(os.listdir("/proc/self/task")) > 1:
     time.sleep(0.001)
 in_child(uses, ctypes.PyDLL(None).fork)
 """,
+    "a direct link stays the parent's, also in the middle of a write": """
+from tests.client.direct_rig import holding, is_warm
+db, key, before, children = flaredb.open(sys.argv[1], timeout=60), b"fork/" + os.urandom(8), sockets(), []
+while not is_warm(db, key):
+    pass
+def child():
+    assert sockets() <= before
+    while not is_warm(db, key + b"/child"):
+        pass
+in_child(child)
+while not children:
+    db.put(key, b"0")
+    with holding("request", lambda: children.append(os.fork())):
+        is_child = is_refused(lambda: db.increment(key))
+if children == [0]:
+    os._exit(0 if is_child else 1)
+assert (is_child, os.waitpid(children[0], 0)[1], db.get(key)) == (None, 0, b"1")
+""",
     "random ids differ": """
 uses()
 reader, writer = os.pipe()

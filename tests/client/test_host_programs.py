@@ -129,6 +129,17 @@ for one, other in pairs:
     one.send(b"a"), other.send(b"b")
     assert (one.recv(9), other.recv(9)) == (b"b", b"a")
 """
+DIRECT = """
+from tests.client.direct_rig import is_warm
+
+def use(db, is_first=[True]):
+    key = new_key()
+    while is_first and not is_warm(db, key):
+        pass
+    is_first.clear()
+    db.put(key, b"1")
+    assert db.increment(key) == int(db.get(key)) == 2
+"""
 FORKS = """
 if child := fork():
     os._exit(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
@@ -171,6 +182,7 @@ PROGRAMS = {
     "time_machine": "import time_machine; frozen = lambda at: time_machine.travel(at, tick=False)\n" + PRELUDE + FROZEN,
     "flaredb imports nothing in the first call": PRELUDE + FIRST_CALL,
     "os closes all descriptors": PRELUDE + DAEMON.replace("FORK", "time.sleep(0.1)"),
+    "os closes the descriptor of a direct link": PRELUDE + DIRECT + DAEMON.replace("FORK", "time.sleep(0.01)"),
     "os forks a daemon": PRELUDE + "fork = os.fork" + DAEMON.replace("FORK", FORKS),
     "ctypes forks a daemon": PRELUDE + "import ctypes; fork = ctypes.PyDLL(None).fork" + DAEMON.replace("FORK", FORKS),
 }

@@ -13,14 +13,17 @@ import os
 import sys
 from collections import defaultdict, deque
 from collections.abc import Callable
-from typing import Any
+from typing import Any, NamedTuple
 
-from flaredb.client import thread_context
+from flaredb.client import green_threads, thread_context
 from flaredb.client.collector import collect_if_due_within
+from flaredb.client.core.errors import UndeterminedError
 from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import Plan
 from flaredb.client.driver import Driver
+from flaredb.client.plan_driver import CROWD
 from flaredb.client.poll_loop import DescriptorsClosedError, PollLoop
+from flaredb.rpc.direct_links import DirectLinks
 
 CLOSE_DEADLINE_S = 10.0
 
@@ -28,10 +31,25 @@ CALL_OBJECTS = 64
 """About as many objects as the thread allocates to begin a small call."""
 
 
+def unknown_outcome(why: object) -> UndeterminedError:
+    """The error for a call whose plan cannot say what has become of it."""
+    return UndeterminedError(f"{why}; the outcome of this call is unknown")
+
+
 class Call:
     """A plan on its way to an I/O thread, and then its outcome."""
 
-    __slots__ = ("error", "is_given_up", "is_over", "lock", "offered_to", "taken_by", "unstarted", "value")
+    __slots__ = (
+        "error",
+        "is_given_up",
+        "is_in_flight",
+        "is_over",
+        "lock",
+        "offered_to",
+        "taken_by",
+        "unstarted",
+        "value",
+    )
 
     offered_to: IoThread
     """The last thread that it was offered to."""
@@ -44,6 +62,9 @@ class Call:
         self.taken_by: IoThread | None = None
         self.lock = lock
         self.is_over = self.is_given_up = False
+        self.is_in_flight = False
+        """Its caller may have sent a write, and the plan that settles that has not begun. Nothing may drop it."""
+
         self.value: Any = None
         self.error: BaseException | None = None
         lock.acquire()
@@ -55,9 +76,18 @@ class Call:
         except IndexError:
             return None
 
+    def result(self) -> Any:
+        """The plan's result, once. Errors: the plan's."""
+        if self.error is None:
+            return self.value
+        try:
+            raise self.error
+        finally:
+            self.error = None  # its traceback refers to the call
+
     def done(self) -> bool:
         """True if the caller has stopped waiting."""
-        return self.is_given_up
+        return self.is_given_up and not self.is_in_flight
 
     def set_result(self, result: Any, /) -> None:
         """Take the plan's result."""
@@ -71,21 +101,34 @@ class Call:
         self.set_result(None)
 
 
+class DirectPath(NamedTuple):
+    """What callers need of the client's first I/O thread to send requests themselves (direct.py)."""
+
+    driver: Driver
+    links: DirectLinks
+
+
 class IoThread:
     """Takes the calls of a synchronous client from a queue, and runs their plans on an event loop and a Driver.
 
     It serves as the client's I/O thread, or as a fallback. All methods but ``serve`` and ``is_idle`` are safe anywhere.
     """
 
-    def __init__(self, core: Core, sibling: IoThread | None, on_end: Any, is_first: bool = False) -> None:
+    def __init__(
+        self, core: Core, sibling: IoThread | None, on_end: Any, in_flight: dict[Call, None], is_first: bool = False
+    ) -> None:
         """``sibling``: the thread that this one stands in for or replaces, and to whose cluster it keeps. ``on_end``: a
-        new lock. It is held until the thread ends.
+        new lock. It is held until the thread ends. ``in_flight``: the client's calls that are so.
         """
         self._core = core
         self.locals: dict[Core, dict[str, Any]] | None = None if is_first else defaultdict(dict)
         """Its values of the cores' ``loop_local`` attributes. Those of the first thread are in the cores."""
 
-        self._sibling = sibling
+        self._sibling, self._in_flight = sibling, in_flight
+        self.direct: DirectPath | None = None
+        self.known_given_up: object = None
+        """The core's ``last_given_up`` when it last read its queue. The commits of those calls are known or dropped."""
+
         self._pid = os.getpid()
         self._queue: deque[Call] = deque()
         self._loop = PollLoop(self._take_calls)  # type: ignore[abstract]
@@ -145,6 +188,8 @@ class IoThread:
                     return
                 loop.run_once(events)
                 if self._closing is None and (self._is_closing or (is_done is not None and is_done())):
+                    if self._core.is_closing:
+                        self._take_in_flight()
                     self._closing = loop.create_task(self._close())
         except (DescriptorsClosedError, MemoryError):
             pass
@@ -154,21 +199,46 @@ class IoThread:
 
     def _take_calls(self) -> None:
         self.wakes += 1  # before the queue is read: a caller that has seen the former count is in it
-        queue = self._queue
-        for _ in range(len(queue) if self._closing is None else 0):  # the others are offered anew after the end
-            call = queue.popleft()
-            if (plan := call.take()) is not None:
-                call.taken_by = self
-                try:
-                    driver = self._driver or self._connect()
-                except Exception as error:
-                    call.set_exception(error)
-                else:
-                    driver.start(plan, call)
+        if self._closing is not None:  # the calls are offered anew after the end
+            return
+        queue, given_up = self._queue, self._core.last_given_up
+        count = len(queue)
+        if self._in_flight:  # first, because the calls in the queue may have to follow them
+            self._take_in_flight()
+        for _ in range(count):
+            self._start(queue.popleft())
+        self.known_given_up = given_up
+
+    def _take_in_flight(self) -> None:
+        """Go on with the writes whose callers have left; before closing with all, so that closing waits for them."""
+        for call in self._in_flight.copy():
+            if call.is_given_up or self._core.is_closing:
+                self._start(call)
+                self._in_flight.pop(call, None)
+
+    def _start(self, call: Call) -> None:
+        if (plan := call.take()) is None:
+            return
+        call.taken_by = self
+        try:
+            driver = self._driver or self._connect()
+        except Exception as error:
+            call.set_exception(unknown_outcome(error) if call.is_in_flight else error)
+            return
+        if not call.is_in_flight:
+            driver.start(plan, call)
+            return
+        driver.begin(plan, call)
+        call.is_in_flight = False
+        self._in_flight.pop(call, None)
+        if call.is_given_up:
+            self._core.last_given_up = object()
 
     def _connect(self) -> Driver:
         """Errors: ConfigError."""
         driver = self._driver = Driver(self._core, self._loop)
+        if self.locals is None and self._core.options.calls_max >= CROWD and not green_threads.library():
+            self.direct = DirectPath(driver, DirectLinks(driver.links, self._loop))
         sibling = self._sibling
         while sibling is not None and sibling._driver is None:
             sibling = sibling._sibling
@@ -186,6 +256,9 @@ class IoThread:
     def _end(self) -> None:
         """Plans that are still under way end with ClosedError at their next step."""
         try:
+            direct, self.direct = self.direct, None
+            if direct is not None:
+                direct.links.close()
             if self._driver is not None:
                 self._driver.closed = True
             self._loop.close()

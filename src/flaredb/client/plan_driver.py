@@ -305,6 +305,10 @@ class PlanDriver:
         """Begin a plan for which nobody waits."""
         self.begin(step.plan, _Unawaited(self.unfinished if step.is_finished else set()), None, tag)
 
+    def calls(self) -> int:
+        """How many calls are under way or wait for admission, with the plans in the background."""
+        return self._under_way - self.members
+
     def admits(self, more: int) -> bool:
         """Whether ``start`` would run a plan, after ``more`` others."""
         return not self.closed and self._under_way - self.members - self.queued + more < self.core.options.calls_max

@@ -134,6 +134,11 @@ class CallSpan:
                 holder = {"flaredb.lock.start_ts": lock.start_ts, "flaredb.lock.holder": lock.holder}
                 self._add_event("lock wait", lock.key, {**holder, **ids})
 
+    def note_request(self, step: AskStore, outcome: Any) -> None:
+        """Count a request that the caller has sent itself."""
+        self.note_step(step)
+        self.note_outcome(step, outcome)
+
     def note_conflict(self, error: Exception, name: str = "conflict") -> None:
         """Add an event if ``error`` is a conflict that has none yet. Its key appears only in the error's message."""
         if isinstance(error, ConflictError | DeadlockError | LockTimeoutError) and "_is_traced" not in vars(error):

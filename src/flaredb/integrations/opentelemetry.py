@@ -26,6 +26,7 @@ from opentelemetry.trace import Tracer, TracerProvider, get_tracer, use_span
 from flaredb import __version__, aio
 from flaredb.client.core.errors import ClientError, ConflictError, shown
 from flaredb.client.core.limits import Timeout
+from flaredb.client.core.one_request import OneRequest
 from flaredb.client.core.steps import Immediate, Plan
 from flaredb.client.core.txn.commit.conditional import Declined
 from flaredb.client.core.txn.commit.retries import RetryPolicy
@@ -344,7 +345,13 @@ def _counted(plan: Plan[object], holds_span: bool = False) -> Plan[object]:
     if (call := _running_call()) is None or type(plan) is Immediate:
         return plan
     call.start()
-    return TracedPlan(plan, call, holds_span and call.name in _SCANS) if call.span.is_recording() else plan
+    if not call.span.is_recording():
+        return plan
+    if type(plan) is OneRequest:
+        whole = plan.whole
+        plan.whole, plan.on_outcome = lambda begun: TracedPlan(whole(begun), call), call.note_request
+        return plan
+    return TracedPlan(plan, call, holds_span and call.name in _SCANS)
 
 
 def _traced_run(tracer: Tracer, run: _Method) -> _Method:

@@ -43,6 +43,15 @@ class HandshakeFailed(ConnectionError):
     """The server has accepted the connection, and closed it before it was ready."""
 
 
+class _NoLoop:
+    """Stands in for the event loop of a line that has left it. What would wait for the loop is left undone."""
+
+    def call_soon(self, *_arguments: object) -> None:
+        pass
+
+    add_writer = remove_reader = remove_writer = call_soon
+
+
 class Line:
     """One socket and the HTTP/2 connection on it."""
 
@@ -58,8 +67,8 @@ class Line:
 
         self.connection.backlog_bytes = lambda: len(self._unsent) + tcp.unacknowledged_bytes(sock)
         self._reads = 0
-        self._loop = asyncio.get_running_loop()
-        self._socket = sock
+        self._loop: Any = asyncio.get_running_loop()
+        self.socket = sock
         self._fd = sock.fileno()
         self._unsent = bytearray()
         self._is_closed = False
@@ -69,7 +78,7 @@ class Line:
         self._timer = self._loop.call_later(HANDSHAKE_S, self._check)
         self._tls: ssl.SSLObject | None = None
         self._is_shaking = context is not None
-        self._loop.add_reader(self._fd, self._read)
+        self._loop.add_reader(self._fd, self.read)
         if context is None:
             self._write(GREETING)
         else:
@@ -83,19 +92,26 @@ class Line:
             return
         self._is_closed = True
         self._timer.cancel()
-        if self._socket.fileno() >= 0:  # else it is the parent's (descriptors.py)
+        if self.socket.fileno() >= 0:  # else it is the parent's (descriptors.py)
             self._loop.remove_reader(self._fd)
             self._loop.remove_writer(self._fd)
-            close_own(self._socket)
+            close_own(self.socket)
         if not self.ready.done():
             self.ready.set_result(error or HandshakeFailed(why))
         self.on_closed(self)
         farewell = self.connection.farewell
         self.connection.end(code, f"{why} ({farewell})" if farewell else why)
 
+    def leave_loop(self) -> None:
+        """From now on its user calls ``read``, notices silence, and sends only what fits into the socket."""
+        self._timer.cancel()
+        self._loop.remove_reader(self._fd)
+        self._loop.remove_writer(self._fd)
+        self._loop, self.on_closed = _NoLoop(), lambda _line: None
+
     def traffic(self) -> tuple[int, int]:
         """Two counts: one changes when bytes arrive, the other when bytes reach the server's machine."""
-        received, delivered = tcp.segments(self._socket)
+        received, delivered = tcp.segments(self.socket)
         return received + self._reads, delivered + self.connection.written_bytes - self.connection.backlog_bytes()
 
     def _on_change(self) -> None:
@@ -106,11 +122,12 @@ class Line:
             self._timer = self._loop.call_later(PING_AFTER_S / 4, self._check)
             self.ready.set_result(None)
 
-    def _read(self) -> None:
+    def read(self) -> None:
+        """Take what has arrived, without waiting."""
         reads = READS_MAX
         while reads and not self._is_closed:
             try:
-                data = self._socket.recv(READ_BYTES)
+                data = self.socket.recv(READ_BYTES)
             except BlockingIOError:
                 return
             except MemoryError:
@@ -201,7 +218,7 @@ class Line:
     def _send(self, data: bytes | bytearray) -> int:
         """How many bytes are done with. A broken connection is closed later, after its last responses were read."""
         try:
-            return self._socket.send(data, NO_SIGNAL)
+            return self.socket.send(data, NO_SIGNAL)
         except BlockingIOError:
             return 0
         except OSError as error:
@@ -211,12 +228,12 @@ class Line:
             return len(data)
 
     def _break(self, why: str) -> None:
-        self._read()
+        self.read()
         self.close(why)
 
     def _check(self) -> None:
         """Close a connection that stays silent during calls."""
-        self._read()  # the event loop may have been blocked
+        self.read()  # the event loop may have been blocked
         if self._is_closed:
             return
         has_heard, self._has_heard = self._has_heard, False

@@ -14,11 +14,26 @@ from flaredb.recipes import Counter, Lock, Queue, RateLimiter
 from flaredb.server.rights.table import LINES_MAX
 from flaredb.tuples import pack
 from tests.cli.rig import run
+from tests.client.direct_rig import direct  # noqa: F401
 from tests.marks import conflicts_with_itself
 from tests.patience import HANG_S
 
 pytestmark = pytest.mark.process
 KINDS = pytest.mark.parametrize("kind", ["raw", "db"])
+
+
+def test_a_direct_link_has_its_clients_certificate_and_rights(rig, direct):  # noqa: F811
+    a = rig.db("a")
+    for call in (lambda: a.get(b"b/1"), lambda: a.put(b"shared/direct", b"")):
+
+        def is_refused_directly(call=call):
+            direct.warm(a, b"a/direct")
+            before = len(direct.answered + direct.failed)
+            with pytest.raises(RequestRefusedError, match='client "a" may not'):
+                call()
+            return len(direct.answered + direct.failed) > before
+
+        assert wait_until(is_refused_directly, HANG_S)
 
 
 @KINDS

@@ -181,11 +181,10 @@ class Core:
 
         Errors: ClientError; Moved if the region does not fit any more; AnswerTooLarge, for reads of several rows only.
         """
-        cache = self.cache
         try_ms, ask_any_replica = self.options.read_try_ms, self.ask_any_replica
         try:
             while True:
-                now_ms = self.now_ms()
+                now_ms, cache = self.now_ms(), self.cache  # the plan may have moved to a thread with another
                 route = cache.find_below(key, now_ms) if below else cache.find(key, now_ms)
                 if route is None:
                     history = history or History(now_ms)

@@ -15,6 +15,7 @@ from flaredb.client.thread_context import LoopLocalCaches, SyncCore, loop_local
 class SyncTxnCore(LoopLocalCaches, TxnCore):
     """The TxnCore of a synchronous client, in which each event loop has its own LoopState."""
 
+    has_direct_path = True
     local = loop_local("local", LoopState)
 
 

@@ -631,11 +631,11 @@ class TxnOperations:
         txn.fix_view(ReadView(past_timestamp(at, txn.attempt.start_ts, self.core.local.pd_news.offset)))
         yield from keep_versions(self.core, txn, deadline_ms)
 
-    def commit(self, rerun: stages.Rerun | None = None) -> Plan[None]:
+    def commit(self, rerun: stages.Rerun | None = None, begun: Plan[bool] | None = None) -> Plan[None]:
         """Errors: see stages.commit."""
         txn = self.txn
         # One that run_transaction repeats has until its end: there is no call behind it that needs time.
-        yield from stages.commit(self.core, txn, self._retries, txn.limit or self._deadline(), rerun)
+        yield from stages.commit(self.core, txn, self._retries, txn.limit or self._deadline(), rerun, begun)
 
     def roll_back(self) -> Plan[None]:
         """Give all writes and locks up."""

@@ -307,11 +307,15 @@ class RetryPolicy:
     def note_commit(self, core: TxnCore, txn: TxnState) -> None:
         """Tell a commit to the transactions of this program that may lose to it."""
         attempt, buffer = txn.attempt, txn.buffer
-        if self._outside is not None:
-            self._outside.note_commit(core, attempt.prewritten, buffer.deleted, attempt.commit_ts)
+        self.note_outside_commit(core, txn)
         if buffer.change is None and (latches := core.local.latches) is not None:
             latches.note_commit([*buffer.writes, *attempt.sums], attempt.commit_ts)
             latches.leave(self._place)
+
+    def note_outside_commit(self, core: TxnCore, txn: TxnState) -> None:
+        """Tell it only to the run_transaction whose function has made it, if any. Safe in any thread."""
+        if self._outside is not None and txn.commit_ts:
+            self._outside.note_commit(core, txn.attempt.prewritten, txn.buffer.deleted, txn.commit_ts)
 
 
 def _leaves(error: Exception) -> list[Exception]:

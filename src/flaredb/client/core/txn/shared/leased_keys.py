@@ -63,9 +63,9 @@ class ReadLeases:
         self.by_key: dict[bytes, ReadLease] = {}
 
     def follow(self, key: bytes, now_ms: int) -> ReadLease:
-        """The record of a key, which is made if there is none."""
-        if key not in self.by_key:
+        """The record of a key, which is made if there is none. Safe in any thread."""
+        if (lease := self.by_key.get(key)) is None:
             if len(self.by_key) >= KEYS_MAX:
                 self.by_key.clear()
-            self.by_key[key] = ReadLease(now_ms)
-        return self.by_key[key]
+            lease = self.by_key.setdefault(key, ReadLease(now_ms))
+        return lease

@@ -7,6 +7,9 @@ from collections.abc import Callable, Iterable
 ADMITTING_MS = 10_000
 """For so long after a sign of overload, new work needs admission."""
 
+CALM_MS = 1_000
+"""A store that stays behind gives a sign more often than this, and so do calls that wait for their admission."""
+
 LONG_QUEUES_MAX = 1_024
 
 
@@ -22,6 +25,10 @@ class Overload:
     def note_sign(self, now_ms: int) -> None:
         """Note a sign of overload."""
         self.admits_until_ms = now_ms + ADMITTING_MS
+
+    def is_calm(self, now_ms: int) -> bool:
+        """True if no call waits for its admission, and no store has lately been behind."""
+        return now_ms >= self.admits_until_ms - ADMITTING_MS + CALM_MS
 
     def needs_admission(self, now_ms: int) -> bool:
         """True if the last sign of overload still counts."""

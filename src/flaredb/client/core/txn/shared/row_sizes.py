@@ -6,7 +6,7 @@ a read that is repeated at once is estimated by its own size. A wrong estimate c
 
 from __future__ import annotations
 
-from bisect import bisect_left
+from bisect import bisect_left, insort
 from os.path import commonprefix
 
 PLACES_MAX = 256
@@ -16,12 +16,14 @@ KEY_BYTES_MAX = 128
 
 
 class RowSizes:
-    """The bytes that recent scans, pages and batches of gets have got for each row that they asked for."""
+    """The bytes that recent scans, pages and batches of gets have got for each row that they asked for.
+
+    Any thread may use it, and may be interrupted anywhere (one_request.py). At worst a note is then lost.
+    """
 
     def __init__(self) -> None:
-        self._row_bytes: dict[bytes, int] = {}
-        self._keys: list[bytes] = []
-        """Those of ``_row_bytes``, in order."""
+        self._noted: tuple[dict[bytes, int], list[bytes]] = {}, []
+        """The bytes for each row, and the same keys in order. A new key replaces both at once."""
         self._largest = 0
 
     def is_below(self, key: bytes, rows: int, limit_bytes: int) -> bool:
@@ -30,22 +32,25 @@ class RowSizes:
 
     def estimate(self, key: bytes, rows: int) -> int:
         """The bytes of a read that asks for so many rows from ``key`` on; 0 if no noted key resembles that."""
-        key = key[:KEY_BYTES_MAX]
-        if (row_bytes := self._row_bytes.get(key)) is None:
-            at = bisect_left(self._keys, key)
-            near = self._keys[max(at - 1, 0) : at + 1]
+        key, (sizes, keys) = key[:KEY_BYTES_MAX], self._noted
+        if (row_bytes := sizes.get(key)) is None:
+            at = bisect_left(keys, key)
+            near = keys[max(at - 1, 0) : at + 1]
             shared = [(len(commonprefix((key, each))), each) for each in near]  # noqa: RUF071 - keys are no paths
             length, nearest = max(shared, default=(0, b""))
-            row_bytes = self._row_bytes[nearest] if length else 0
+            row_bytes = sizes[nearest] if length else 0
         return rows * row_bytes
 
     def note(self, key: bytes, rows: int, size_bytes: int) -> None:
         """Learn from a read. ``rows`` includes those that it asked for, but that do not exist."""
-        key = key[:KEY_BYTES_MAX]
-        if key not in self._row_bytes:
-            if len(self._keys) == PLACES_MAX:
-                del self._row_bytes[oldest := next(iter(self._row_bytes))]
-                del self._keys[bisect_left(self._keys, oldest)]
-            self._keys.insert(bisect_left(self._keys, key), key)
-        self._row_bytes[key] = row_bytes = max(1, -(-size_bytes // rows))
+        key, (sizes, keys) = key[:KEY_BYTES_MAX], self._noted
+        if is_new := key not in sizes:
+            sizes, keys = sizes.copy(), keys.copy()
+            if len(keys) == PLACES_MAX:
+                del sizes[oldest := next(iter(sizes))]
+                del keys[bisect_left(keys, oldest)]
+            insort(keys, key)
+        sizes[key] = row_bytes = max(1, -(-size_bytes // rows))
         self._largest = max(self._largest, row_bytes)
+        if is_new:
+            self._noted = sizes, keys

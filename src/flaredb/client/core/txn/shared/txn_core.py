@@ -38,6 +38,8 @@ class TxnCore(Core):
     ask_store = AskTxnStore
     ask_pd = AskTxnPd
     default_call_ms_max = 30_000  # run_transaction
+    has_direct_path = False
+    """True: its callers wait in threads of their own, which may send a OneRequest."""
     small_range_keys = 256
     """A range with more keys is deleted as a whole. That leaves its stores a tombstone to keep in memory."""
     has_read_cache = True
@@ -88,6 +90,12 @@ class TxnCore(Core):
         """Note a sign of overload. A client in memory ignores it."""
         if self.local.is_connected:
             self.overload.note_sign(self.now_ms())
+
+    def may_send_directly(self) -> bool:
+        """True if a new call may be a OneRequest. If its caller begins it, it takes no permit."""
+        if not self.has_direct_path or self.ask_any_replica is not None:
+            return False
+        return not self.overload.admits_until_ms or self.overload.is_calm(self.now_ms())
 
     def note_long_queue(self, key: bytes) -> None:
         """Note that a key's lock is overloaded, which is such a sign."""

@@ -75,6 +75,10 @@ class RunningCommits:
         self._awaited.pop(commit, None)
         self._abandoned.discard(commit)
 
+    def is_empty(self) -> bool:
+        """True if no commit is under way. ``abandon`` adds before it removes, so this looks in the opposite order."""
+        return not self._awaited and not self._abandoned.writes
+
     def abandoned(self) -> PendingWrites[RunningCommit]:
         """Those that are abandoned and have not ended."""
         if self.last_given_up is not (last := self._client.last_given_up):

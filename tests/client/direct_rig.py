@@ -1,0 +1,120 @@
+"""Puts synchronous databases on the direct path, counts its requests, and disturbs them."""
+
+import select
+from contextlib import contextmanager
+from operator import length_hint
+from unittest import mock
+
+import pytest
+
+from flaredb.client.core.txn.shared import spare_timestamps
+from flaredb.client.runner import Runner
+from flaredb.local.waiting import wait_until
+from flaredb.model.outcomes import FAILURES
+from flaredb.rpc import direct_links, kv
+from flaredb.rpc.direct_links import DirectLink
+from flaredb.wire.load_notes import split_store_note
+from tests.patience import HANG_S
+
+
+class Spy:
+    """The requests that callers have sent themselves, and the number of their calls that went to an I/O thread."""
+
+    def __init__(self):
+        self.answered, self.failed, self.moved = [], [], 0
+
+    def is_direct(self, call):
+        """Make the call. True if it was one request, and no other thread took part."""
+        answered, moved = len(self.answered), self.moved
+        self.result = call()
+        return (len(self.answered), self.moved) == (answered + 1, moved)
+
+    def warm(self, db, key):
+        """Write the key until the next write can be direct."""
+        assert wait_until(lambda: self.is_direct(lambda: db.put(key, b"0")) and _has_spare_timestamps(db), HANG_S)
+
+
+def _has_spare_timestamps(db):
+    return length_hint(db._client._core.txn.spare._batch[0]) >= 4
+
+
+@pytest.fixture
+def direct(monkeypatch):
+    return _spy_on_eager_links(monkeypatch)
+
+
+def is_warm(db, key):
+    """For programs without fixtures: write the key, and tell whether that was direct."""
+    with pytest.MonkeyPatch.context() as patch:
+        return _spy_on_eager_links(patch).is_direct(lambda: db.put(key, b"0"))
+
+
+def _spy_on_eager_links(monkeypatch):
+    """A store gets a direct link after one call, also after a failure, and a busy machine is not behind."""
+    monkeypatch.setattr(direct_links, "CALLS_TO_CONNECT", 1)
+    monkeypatch.setattr(direct_links, "PAUSE_MS_MAX", 0)
+    for limit in ("BUSY_MS", "AGE_MS_MAX"):
+        monkeypatch.setattr(spare_timestamps, limit, 20_000)
+    for module in (kv, direct_links):
+        monkeypatch.setattr(module, "split_store_note", lambda data: (0, split_store_note(data)[1]))
+    spy, ask, offer = Spy(), DirectLink.ask, Runner._offer
+
+    def counted_ask(link, method, *more):
+        outcome, has_response = ask(link, method, *more)
+        (spy.answered if has_response and type(outcome) not in FAILURES else spy.failed).append(method.name)
+        return outcome, has_response
+
+    def counted_offer(*arguments):
+        spy.moved += 1
+        offer(*arguments)
+
+    monkeypatch.setattr(DirectLink, "ask", counted_ask)
+    monkeypatch.setattr(Runner, "_offer", counted_offer)
+    return spy
+
+
+class Held:
+    """A direct request, or its response, that the network holds back. ``while_waiting`` runs in the caller's wait."""
+
+    def __init__(self, is_request, while_waiting):
+        self._is_request, self._while_waiting = is_request, while_waiting
+        self.has_begun, self.socket = False, None
+
+    def take(self, link):
+        self._real, self._unsent = link._poll, []
+        link._poll = self
+        if self._is_request:
+            self.socket = link.line.socket.dup()
+            link.line._send = lambda data: self._unsent.append(bytes(data)) or len(data)
+
+    def poll(self, _timeout_ms):
+        if not self.has_begun:
+            assert self._is_request or self._real.poll(HANG_S * 1000)
+            self.has_begun = True
+            self._while_waiting()
+        return select.poll().poll(2)
+
+    def deliver(self):
+        """Let the request arrive now, and wait for the store's response."""
+        self.socket.settimeout(HANG_S)
+        self.socket.sendall(b"".join(self._unsent))
+        assert self.socket.recv(65_536)
+
+
+@contextmanager
+def holding(what, while_waiting=lambda: None, quiet_ms=1):
+    """Hold the next direct "request", or its "response". The store still sees the connection as open afterwards."""
+    held, ask = Held(what == "request", while_waiting), DirectLink.ask
+
+    def held_ask(link, *more):
+        if not hasattr(held, "_real"):
+            held.take(link)
+            link._quiet_ms = quiet_ms
+        return ask(link, *more)
+
+    try:
+        with mock.patch.object(DirectLink, "ask", held_ask):
+            yield held
+    finally:
+        if held.socket:
+            held.socket.close()
