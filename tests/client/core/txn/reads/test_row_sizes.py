@@ -1,5 +1,6 @@
 """No read gets its rows twice, and one estimate of their size saves the attempts that would fail."""
 
+import sys
 from dataclasses import dataclass
 from random import Random
 
@@ -99,5 +100,27 @@ def test_a_repeated_read_has_its_own_size_and_memory_is_bounded():
         key, rows, row_bytes = rng.randbytes(rng.choice((0, 1, 2, 300))), rng.randint(1, 99), rng.randrange(9_999)
         sizes.note(key, rows, rows * row_bytes)
         assert sizes.estimate(key, rows) == rows * row_bytes
-    assert sizes._keys == sorted(sizes._row_bytes)
-    assert len(sizes._keys) == PLACES_MAX
+    by_key, keys = sizes._noted
+    assert keys == sorted(by_key)
+    assert len(keys) == PLACES_MAX
+
+
+def test_another_thread_may_use_the_estimate_between_any_two_lines():
+    sizes, rng = RowSizes(), Random(1)
+
+    def meanwhile(frame, _event, _argument):
+        if frame.f_locals.get("self") is sizes:
+            sizes.note(rng.randbytes(2), 1, 7)
+            assert sizes.estimate(rng.randbytes(2), 1) in (0, 7)
+        return meanwhile
+
+    former = sys.gettrace()
+    sys.settrace(meanwhile)
+    try:
+        for _ in range(PLACES_MAX):
+            sizes.note(rng.randbytes(2), 1, 7)
+            assert sizes.estimate(rng.randbytes(2), 1) in (0, 7)
+    finally:
+        sys.settrace(former)
+    by_key, keys = sizes._noted
+    assert keys == sorted(by_key)
