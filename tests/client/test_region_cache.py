@@ -74,7 +74,8 @@ def test_routes_age() -> None:
     cache = cache_of(route(A))
     assert found(cache, b"a", ROUTE_AGE_MS_MAX - 1) == 1
     assert found(cache, b"a", ROUTE_AGE_MS_MAX) == 0
-    assert len(cache) == 0
+    cache.learn(route(A), ROUTE_AGE_MS_MAX)
+    assert (found(cache, b"a", ROUTE_AGE_MS_MAX), len(cache)) == (1, 1)
 
 
 def test_the_leader_is_asked_else_the_first_peer_that_is_not_down() -> None:

@@ -23,7 +23,7 @@ def test_a_long_round_trip_adds_no_request(make):
         rig.cluster.network.slow_down(db.link.name, "s1", 300 * MS)
         async with make(db, 10):
             assert len(steps) == 3
-        assert len(steps) == 5
+        assert len(steps) == 4  # the leader takes the timestamp of the release
 
     Rig().run(test)
 

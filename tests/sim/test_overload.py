@@ -62,7 +62,7 @@ FAULTS = {
 
 
 def test_a_quarter_of_the_seeds_have_the_scenario():
-    assert 15 <= sum(draw_plans(seed).overload for seed in range(100)) <= 35
+    assert 70 <= sum(draw_plans(seed).overload for seed in range(400)) <= 130
 
 
 @pytest.mark.thorough
