@@ -51,8 +51,10 @@ FLOODS = (1.3, 2, 3, 5)
 ROWS_PER_ITEM = 5
 """So many further rows of a request cost a store as much as another request."""
 
-SLOW_CLIENT = Costs(callback=20, socket=50, item=600)
-"""An item is a request that the client makes, with its response."""
+SLOW_CLIENT = Costs(callback=2, socket=50, item=600)
+"""An item is a request that the client makes, with its response. Callbacks are cheap, because no admission can save the
+time that a program itself takes to start and cancel its calls.
+"""
 
 
 def _take(performer: TxnPerformer, step: Any, run: Any, take: Any = TxnPerformer.take) -> None:

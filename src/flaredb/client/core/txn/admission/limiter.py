@@ -2,7 +2,7 @@
 
 While a store is full for the kind, or the client's own event loop is, as many calls may run as end within their target
 time. Otherwise the limit stays ahead of the calls. So slow links, slow functions, locks and failed stores alone hold
-nothing back. docs/internals/bounds.md has the formula, and the reasons for the constants.
+nothing back. docs/internals/admission.md has the formula, and the reasons for the constants.
 """
 
 from __future__ import annotations
