@@ -21,6 +21,10 @@ LONG_QUEUE = 32
 """Up to this length, waiters that hold other locks are woken too, so that the deadlock detector learns the new holder.
 In a longer queue, it does so only when their waits expire."""
 
+TURN_AFTER = 0.5
+"""A kind gets its turn once a waiter has used this part of its time. It would else wait up to its very limit, behind
+another kind whose flood is hidden in its clients' lines."""
+
 REMEMBERED_MAX = 8_192
 
 TURNS_AVERAGED = 8
@@ -120,9 +124,10 @@ class LockQueues:
             waited_ms, allowed_ms = now_ms - waiter.since_ms, row.allowed_ms(waiter, now_ms)
             is_in_time = is_in_time and waited_ms + ahead * row.turn_ms <= allowed_ms
             kinds.setdefault(waiter.tag, []).append((pending, waited_ms, allowed_ms))
-        if is_in_time:
-            return queue[0]
         row.served_ms = {tag: row.served_ms.get(tag, 0) for tag in kinds}
         kind = kinds[min(kinds, key=row.served_ms.__getitem__)]
+        if is_in_time:
+            oldest, waited_ms, allowed_ms = kind[0]
+            return oldest if waited_ms > allowed_ms * TURN_AFTER else queue[0]
         drain_ms = len(kind) * len(kinds) * row.turn_ms
         return next((each for each, *times in kind if not is_passed_over(times[0], times[1], drain_ms)), kind[-1][0])
