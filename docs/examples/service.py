@@ -81,6 +81,8 @@ def make_app(name: str) -> FastAPI:
 
     @app.exception_handler(ClientError)
     async def unavailable(_request: Request, error: ClientError) -> JSONResponse:
+        if error.undetermined:  # it may have been applied, so a blind retry could order twice
+            return JSONResponse({"detail": str(error)}, 500)
         return JSONResponse({"detail": str(error)}, 503, {"Retry-After": "1"})
 
     async def customer_of(session: str) -> str:

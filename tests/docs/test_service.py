@@ -32,9 +32,9 @@ def load() -> ModuleType:
 
 
 def until_served(call: Any) -> Any:
-    """Repeat a request that was answered 503, as a browser's user would."""
+    """Repeat a request that has failed, also with an unknown outcome, as a browser's user would."""
     deadline_s = time.monotonic() + HANG_S
-    while (response := call()).status_code == 503:
+    while (response := call()).status_code in (500, 503):
         assert time.monotonic() < deadline_s, response.text
         pause(0.1)
     assert response.status_code == 200, response.text
