@@ -1,19 +1,14 @@
-"""kubernetes.yaml and rollout.sh, with Kubernetes's own API server and controllers.
-
-There are no nodes, so the tests say which pods are ready, and what `flaredb status` answers in a pod.
-"""
+"""kubernetes.yaml, with the real API server and controller. Without nodes, the tests say which pods are ready."""
 
 from __future__ import annotations
 
 import contextlib
 import itertools
 import json
-import os
 import re
 import shutil
 import subprocess
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
@@ -25,7 +20,6 @@ from tests.tidy.sources import ROOT
 
 PROGRAMS = ("etcd", "kube-apiserver", "kube-controller-manager", "kubectl")
 MANIFESTS = (ROOT / "deploy/kubernetes.yaml").read_text(encoding="utf-8")
-OF_0_9 = re.sub(r"  updateStrategy: .*\n", "", MANIFESTS)
 PODS = ["pd-2", "pd-1", "pd-0", "store-2", "store-1", "store-0"]
 NUMBERS = itertools.count()
 
@@ -80,7 +74,7 @@ def kubectl(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[str]]:
         assert server.poll() is None, (directory / "kube-apiserver.log").read_text(encoding="utf-8")
         start(
             "kube-controller-manager",
-            "--kubeconfig=config --controllers=statefulset,disruption --leader-elect=false --secure-port=0",
+            "--kubeconfig=config --controllers=statefulset --leader-elect=false --secure-port=0",
         )
         yield command
 
@@ -88,22 +82,16 @@ def kubectl(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[str]]:
 class Cluster:
     """The manifests in a namespace of their own."""
 
-    def __init__(self, kubectl: list[str], directory: Path) -> None:
-        self._kubectl, self._namespace = kubectl, f"flaredb-{next(NUMBERS)}"
-        self._directory, self._log = directory, directory / "rollout.log"
-        self.verdict = directory / "verdict"
-        self.verdict.write_text("Healthy")
-        (directory / "kubectl").write_text(
-            f'#!/bin/sh\ntest "$3" = exec || exec {" ".join(kubectl)} "$@"\n'
-            f"cat {self.verdict}; grep -q Healthy {self.verdict}\n"
-        )
-        (directory / "sleep").write_text(f"#!/bin/sh\nexec {shutil.which('sleep')} 0.5\n")
-        for name in ("kubectl", "sleep"):
-            (directory / name).chmod(0o755)
+    def __init__(self, kubectl: list[str]) -> None:
+        self.namespace = f"flaredb-{next(NUMBERS)}"
+        self._kubectl = [*kubectl, f"--namespace={self.namespace}"]
+
+    def may_delete(self, pod: str) -> bool:
+        command = [*self._kubectl, "delete", "pod", pod, "--dry-run=server"]
+        return not subprocess.run(command, capture_output=True, timeout=HANG_S).returncode
 
     def run(self, *words: str, given: str = "") -> str:
-        command = [*self._kubectl, f"--namespace={self._namespace}", *words]
-        ran = subprocess.run(command, input=given, capture_output=True, text=True, timeout=HANG_S)
+        ran = subprocess.run([*self._kubectl, *words], input=given, capture_output=True, text=True, timeout=HANG_S)
         assert ran.returncode == 0, ran.stderr
         return ran.stdout
 
@@ -116,11 +104,11 @@ class Cluster:
     def having(self, image: str) -> set[str]:
         return {name for name, its in self.images().items() if its == image}
 
-    def apply(self, image: str, *options: str, manifests: str = MANIFESTS) -> None:
+    def apply(self, image: str) -> None:
         """Returns once the controller has acted on the change."""
-        text = re.sub(r"(name|namespace): flaredb", rf"\1: {self._namespace}", manifests)
+        text = re.sub(r"([nN]ame|namespace): flaredb", rf"\1: {self.namespace}", MANIFESTS)
         text = text.replace("image: flaredb", f"image: {image}")
-        self.run("apply", "--validate=strict", "--filename=-", *options, given=text)
+        self.run("apply", "--validate=strict", "--filename=-", given=text)
 
         def is_seen() -> bool:
             sets = self.items("statefulsets").values()
@@ -132,91 +120,100 @@ class Cluster:
         status = {"phase": "Running", "conditions": [{"type": "Ready", "status": str(is_ready)}]}
         self.run("patch", "pod", *names, "--subresource=status", "--patch", json.dumps({"status": status}))
 
-    @contextlib.contextmanager
-    def rollout(self, *sets: str) -> Iterator[subprocess.Popen[bytes]]:
-        variables = {**os.environ, "PATH": f"{self._directory}:{os.environ['PATH']}", "NAMESPACE": self._namespace}
-        command = ["sh", ROOT / "deploy/rollout.sh", *sets]
-        with open(self._log, "wb") as log, subprocess.Popen(command, env=variables, stdout=log, stderr=log) as process:
-            try:
-                yield process
-            finally:
-                process.kill()
+    def await_ready(self, **counts: int) -> None:
+        """Wait until the sets' states count so many ready pods."""
 
-    def says(self, line: str) -> None:
-        """Wait until this is the rollout's last line."""
-        assert wait_until(lambda: re.search(f"{line}\n\\Z", self._log.read_text()), HANG_S), self._log.read_text()
+        def counted() -> dict[str, int]:
+            return {name: each["status"].get("readyReplicas", 0) for name, each in self.items("statefulsets").items()}
 
-    def waits_for(self, name: str, image: str, others: set[str]) -> None:
-        """The rollout has replaced this pod and the ``others``, and no more."""
-        self.says(f"waiting for pods that are not ready: {name}")
-        assert wait_until(lambda: name in self.having(image), HANG_S)
-        assert self.having(image) == {name, *others}
+        assert wait_until(lambda: counted() == counts, HANG_S)
+
+    def await_policy(self) -> None:
+        """The API server needs a moment to load it. A ready pod with another revision shows that it has."""
+        pod = self.items("pods")["pd-1"]
+        owners, labels = pod["metadata"]["ownerReferences"], {"app": "pd", "controller-revision-hash": "other"}
+        owners[0]["controller"] = False
+        metadata = {"name": "probe-0", "labels": labels, "ownerReferences": owners}
+        self.run("create", "--filename=-", given=json.dumps({**pod, "metadata": metadata}))
+        self.set_ready("probe-0")
+        assert wait_until(lambda: not self.may_delete("probe-0"), HANG_S)
+        self.set_ready("probe-0", is_ready=False)
+        self.run("delete", "pod", "probe-0")
+
+    def await_refusal(self, pod: str) -> None:
+        """Wait until the controller has tried in vain to delete this pod."""
+        refusal = rf"(?i)delete pod {pod} .* waits until all"
+        assert wait_until(lambda: re.search(refusal, self.run("get", "events")), HANG_S), self.images()
+
+    def await_image(self, image: str, *pods: str) -> None:
+        assert wait_until(lambda: self.having(image) == {*pods}, HANG_S), self.images()
 
 
 @pytest.fixture
-def cluster(kubectl: list[str], tmp_path: Path) -> Cluster:
-    return Cluster(kubectl, tmp_path)
-
-
-@pytest.mark.parametrize(
-    ("manifests", "first", "second"),
-    [
-        pytest.param(MANIFESTS, "false", "false", id="new"),
-        pytest.param(MANIFESTS, "true", "true", id="new, server-side", marks=pytest.mark.nightly),
-        pytest.param(OF_0_9, "false", "false", id="from 0.9"),
-        pytest.param(OF_0_9, "true", "false", id="from 0.9, server-side", marks=pytest.mark.nightly),
-    ],
-)
-def test_all_pods_start_together_and_a_change_deletes_none(
-    cluster: Cluster, manifests: str, first: str, second: str
-) -> None:
-    cluster.apply("old", f"--server-side={first}", manifests=manifests)
+def cluster(kubectl: list[str]) -> Cluster:
+    """All pods have the image "old", and are ready."""
+    cluster = Cluster(kubectl)
+    cluster.apply("old")
     assert cluster.having("old") == set(PODS), "none can become ready before a majority runs"
     cluster.set_ready(*PODS)
+    cluster.await_ready(pd=3, store=3)
+    return cluster
+
+
+@pytest.fixture
+def held(cluster: Cluster) -> Cluster:
+    """A rollout of the image "new" waits for pd-0 and store-0."""
     cluster.set_ready("pd-0", "store-0", is_ready=False)
-    cluster.apply("new", f"--server-side={second}")
-    assert cluster.having("old") == set(PODS)
-
-
-def test_a_rollout_stops_no_ready_pod_until_all_is_well(cluster: Cluster) -> None:
-    cluster.apply("old")
-    cluster.set_ready(*PODS)
-    cluster.set_ready("store-0", is_ready=False)
+    cluster.await_ready(pd=2, store=2)
+    cluster.await_policy()
     cluster.apply("new")
-    cluster.verdict.write_text("Degraded")
-    with cluster.rollout() as rollout:
-        cluster.waits_for("store-0", "new", set())
-        cluster.set_ready("store-0")
-        cluster.says("waiting for a healthy cluster: Degraded")
-        assert cluster.having("new") == {"store-0"}
-        cluster.verdict.write_text("Healthy")
-        for at, name in enumerate(PODS[:-1]):
-            cluster.waits_for(name, "new", {"store-0", *PODS[:at]})
-            cluster.set_ready(name)
-        assert rollout.wait(HANG_S) == 0
+    cluster.await_refusal("pd-2")
+    cluster.await_refusal("store-2")
+    assert cluster.having("old") == set(PODS)
+    return cluster
 
 
-def test_a_broken_image_reaches_one_pod_and_can_be_taken_back(cluster: Cluster) -> None:
-    cluster.apply("old")
-    cluster.set_ready(*PODS)
+def test_applying_a_change_replaces_the_pods_and_kubectl_follows_that(cluster: Cluster) -> None:
+    cluster.apply("new")
+    for count in (1, 2, 3):
+        replaced = [*PODS[:count], *PODS[3 : 3 + count]]
+        cluster.await_image("new", *replaced)
+        cluster.set_ready(*replaced)
+    for name in ("pd", "store"):
+        cluster.run("rollout", "status", f"statefulset/{name}")
+
+
+def test_a_rollout_goes_on_once_the_sick_pod_is_ready_or_replaced(held: Cluster) -> None:
+    held.set_ready("pd-0")
+    held.await_image("new", "pd-2")
+    held.run("delete", "pod", "store-0")
+    held.await_image("new", "pd-2", "store-0")
+    held.set_ready("store-0")
+    held.await_image("new", "pd-2", "store-0", "store-2")
+
+
+def test_a_broken_image_reaches_one_pod_of_a_set_and_can_be_taken_back(cluster: Cluster) -> None:
     cluster.apply("broken")
-    with cluster.rollout("store", "pd"):
-        cluster.waits_for("store-2", "broken", set())
-    cluster.set_ready("store-2", is_ready=False)
+    cluster.await_image("broken", "pd-2", "store-2")
+    cluster.set_ready("pd-2", "store-2", is_ready=False)
     cluster.apply("old")
-    with cluster.rollout() as rollout:
-        cluster.waits_for("store-2", "old", set(PODS))
-        cluster.set_ready("store-2")
-        assert rollout.wait(HANG_S) == 0
+    cluster.await_image("old", *PODS)
 
 
-def test_two_sick_pods_of_a_set_are_left_running(cluster: Cluster) -> None:
-    """A pod whose probe fails may still vote."""
-    cluster.apply("old")
-    cluster.set_ready(*PODS)
-    cluster.set_ready("store-0", "store-1", is_ready=False)
-    cluster.apply("new")
-    assert wait_until(lambda: cluster.items("pdb")["store"]["status"]["currentHealthy"] == 1, HANG_S)
-    with cluster.rollout():
-        cluster.says("waiting for the eviction of store-1: .*disruption budget.*")
-    assert cluster.having("old") == set(PODS)
+def test_without_a_rollout_any_pod_can_be_deleted(cluster: Cluster) -> None:
+    cluster.set_ready("store-0", is_ready=False)
+    cluster.await_ready(pd=3, store=2)
+    cluster.run("delete", "pod", "store-1", "store-2")
+
+
+def test_a_rollout_that_waits_does_not_keep_the_cluster_from_being_removed(held: Cluster) -> None:
+    held.run("scale", "statefulset/pd", "--replicas=0")
+    held.await_image("old", *PODS[3:])
+    held.run("delete", "statefulset/store", "--cascade=foreground", "--wait=false")
+    assert wait_until(lambda: held.may_delete("store-2"), HANG_S)
+
+
+def test_a_rollout_that_waits_does_not_keep_the_namespace_from_being_removed(held: Cluster) -> None:
+    assert not held.may_delete("store-2")
+    held.run("delete", "namespace", held.namespace, "--wait=false")
+    assert wait_until(lambda: held.may_delete("store-2"), HANG_S)
