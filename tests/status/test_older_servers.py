@@ -1,4 +1,4 @@
-"""With a PD before 0.10, the tools themselves ask whether servers are ready and answer at their addresses."""
+"""With servers before 0.10, the tools themselves ask whether servers are ready and answer at their addresses."""
 
 import re
 from dataclasses import replace
@@ -11,6 +11,7 @@ from flaredb.status import gather, older_servers, store_pages
 from flaredb.status.poller import Poller
 from flaredb.status.store_pages import Page
 from tests.status.test_gather import a_store, canned_pd
+from tests.status.test_promise import report
 
 CLOSED, SILENT, UNREADY = Page(refused=True), Page(), Page(error_status=500)
 CASES = {
@@ -44,10 +45,8 @@ WITHOUT_STATUS_PORTS = (
 )
 
 
-@pytest.mark.parametrize("case", CASES)
-def test_status_and_the_console_agree(monkeypatch, case):
-    faults, said = CASES[case]
-    stores = [a_store(n, f"h{n}:3") for n in (1, 2, 3)]
+def cluster_of_0_9(monkeypatch, faults):
+    stores = [a_store(n, f"h{n}:3")._replace(regions=1) for n in (1, 2, 3)]
     pd = canned_pd([at._replace(address=f"h{at.id}:1", peer_address=f"h{at.id}:2", release="0.9.0") for at in stores])
 
     def answer(address, path, *_):
@@ -57,11 +56,39 @@ def test_status_and_the_console_agree(monkeypatch, case):
     monkeypatch.setattr(store_pages, "ask_store", answer)
     for module in (gather, older_servers):
         monkeypatch.setattr(module, "time", SimpleNamespace(sleep=lambda _: None, monotonic=lambda: 0))
+    return pd
+
+
+def upgrade_pd(pd):
+    members = [{"id": n, **report()} for n in (1, 2, 3)]
+    pd.pages["/roll-call"] = {"stores": [{"id": n} for n in (1, 2, 3)], "members": members}
+    return pd
+
+
+@pytest.mark.parametrize("case", CASES)
+def test_status_and_the_console_agree(monkeypatch, case):
+    faults, said = CASES[case]
+    pd = cluster_of_0_9(monkeypatch, faults)
     verdict = gather.check_health(pd)[1]
     assert (verdict.level, said in verdict.sentence) == (bool(said), True), verdict.sentence
     assert verdict.survives == ("store" not in said)
     assert replace(Poller(pd).poll().verdict, notes=()) == replace(verdict, notes=())
     assert ("Could not check the readiness" in str(verdict.notes)) == (case in WITHOUT_STATUS_PORTS)
+
+
+@pytest.mark.parametrize("case", [case for case in CASES if "member" not in case])
+def test_the_same_is_found_while_only_pd_is_upgraded(monkeypatch, case):
+    faults, said = CASES[case]
+    verdict = gather.check_health(upgrade_pd(cluster_of_0_9(monkeypatch, faults)))[1]
+    assert (verdict.level, said in verdict.sentence) == (bool(said), True), verdict.sentence
+
+
+def test_an_older_store_out_of_reach_gets_time_to_report_that_it_hears_nobody(monkeypatch):
+    pd = upgrade_pd(cluster_of_0_9(monkeypatch, {"h.:[123].*": SILENT}))
+    first, *others = pd.stores()
+    later = [first._replace(unheard_stores=frozenset({2, 3})), *others]
+    monkeypatch.setattr(older_servers.time, "sleep", lambda _: setattr(pd, "stores", lambda: later))
+    assert "store 1 hears nothing" in gather.check_health(pd)[1].sentence
 
 
 @pytest.mark.parametrize(

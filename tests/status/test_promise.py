@@ -27,8 +27,9 @@ def report(unheard=(), **more):
     return {"report": {"heard": {1, 2, 3} - {*unheard}, "unheard": unheard, "is_stopping": False, **empty, **more}}
 
 
-def failed(server, kind="refused", *, answers_peers=False, is_member=False):
-    return {"failure": failure(server, kind, is_member=is_member), "answers_peers": answers_peers}
+def failed(server, kind="refused", *, is_member=False, **signs_of_life):
+    none = {"answers_peers": False, "is_connected": False}
+    return {"failure": failure(server, kind, is_member=is_member), **none, **signs_of_life}
 
 
 def pd_with(stores=None, members=None, **heartbeat_of_2):
@@ -71,6 +72,8 @@ CASES = {
     "all stores are dead": ({n: failed(n) for n in (1, 2, 3)}, {}, 2, "stores 1, 2 and 3 do not answer"),
     "all have a wrong port": ({n: failed(n, answers_peers=True) for n in (1, 2, 3)}, {}, 1, "of stores 1, 2 and 3"),
     "PD reaches no store": ({n: failed(n, "silent") for n in (1, 2, 3)}, {}, 1, "fails for PD's leader"),
+    "a firewall refuses PD": ({n: failed(n, is_connected=True) for n in (1, 2, 3)}, {}, 1, "fails for PD's leader"),
+    "a reboot leaves a connection": ({2: failed(2, is_connected=True), **MISS_2}, {}, 1, "store 2 does not answer"),
 }
 
 
@@ -124,13 +127,16 @@ def test_a_replica_that_is_behind_is_excused_only_if_it_was_seen_to_be_sound(mon
     ("lost", "unheard", "is_advised"),
     [
         ({"reach": Reach.GONE}, (), False),
-        ({"reach": Reach.GONE}, (2, 3), True),
+        ({"reach": Reach.GONE}, (2, 3), False),
+        ({"reach": Reach.UNKNOWN, "silent_s": 5}, (2, 3), False),
+        ({"reach": Reach.SILENT}, (2, 3), False),
         ({"state": "Disconnected"}, (), True),
         ({"state": "Disconnected", "reach": Reach.ANSWERS}, (), False),
         ({"state": "Disconnected", "reach": Reach.GONE, "was_heard": False}, (), False),
     ],
 )
-def test_an_unsafe_recovery_is_named_only_if_the_cluster_itself_misses_the_stores(lost, unheard, is_advised):
+def test_an_unsafe_recovery_is_named_only_if_pd_misses_the_stores(lost, unheard, is_advised):
+    """A store that misses all others may be the one at fault."""
     facts = cluster((store(1, unheard_stores=frozenset(unheard)), store(2, **lost), store(3, **lost)))
     verdict = judge(facts)
     assert verdict.level == 2

@@ -73,10 +73,12 @@ def attendance_of(roll: RollCall | None, stores: Sequence[Store], members: Seque
 
 
 def _reach(called: Called, is_heard: bool, is_missed: bool) -> Reach:
-    """A store runs if anybody hears it. Silence alone proves nothing, because a firewall may cause it."""
+    """A store runs if anybody hears it. A firewall may cause silence, and a refusal by a store that is connected."""
     if called.failure is None or called.answers_peers or is_heard:
         return Reach.ANSWERS
-    return Reach.GONE if called.failure.kind == "refused" else Reach.SILENT if is_missed else Reach.UNKNOWN
+    if called.failure.kind == "refused" and not called.is_connected:
+        return Reach.GONE
+    return Reach.SILENT if is_missed else Reach.UNKNOWN
 
 
 def _failed_addresses(roll: RollCall, names: Mapping[int, str]) -> list[Unready]:

@@ -48,7 +48,7 @@ def check_health(pd: Pd) -> tuple[ClusterFacts, Verdict]:
     """The facts and the verdict of ``status`` and ``doctor``. Errors: PdUnreachable, PdRefused."""
     began_s = time.monotonic()
     facts, untried = _side_by_side(partial(gather, pd), partial(_out_of_reach, pd))
-    if not facts.has_roll_call:
+    if facts.unchecked_stores or not facts.has_roll_call:
         facts = _confirmed(pd, facts, began_s)
     failing = {*gone_stores(facts.stores), *missing(facts.pd_members)}
     failing.update(each.member or each.store_id for each in facts.unready if each.setting)
@@ -98,8 +98,10 @@ def _weak_voters(region: RegionFacts) -> set[int]:
 
 
 def _confirmed(pd: Pd, facts: ClusterFacts, began_s: float) -> ClusterFacts:
-    """The facts, once a PD without roll calls would know of any process that had stopped by ``began_s``."""
-    has_silent_stores = any(store.reach == Reach.UNKNOWN and store.regions for store in facts.stores)
+    """The facts, once heartbeats would tell of any older server that had stopped or was cut off by ``began_s``."""
+    has_silent_stores = any(
+        store.regions and (store.reach == Reach.UNKNOWN or store.id in facts.unchecked_stores) for store in facts.stores
+    )
     if judge(replace(facts, unready=())).level or not let_pd_notice(pd, has_silent_stores, began_s):
         return facts
     reach = {store.id: store.reach for store in facts.stores}

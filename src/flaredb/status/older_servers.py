@@ -48,8 +48,8 @@ def ask_older_servers(
     found.unchecked_stores += [store.id for store in alive if store.id not in held]
     for key, behind in _behind(pd, {at.id: at.status_address for at in alive if at.id in held}, regions).items():
         found.behind.setdefault(key, set()).update(behind)
-    if alive and not found.has_roll_call:
-        found.unready += _silent_stores(pd, [at for at in alive if at.state == "Up" or at.regions], found.reach)
+    if alive and not found.unheard:  # a store that reports is also a witness for the others
+        found.unready += _silent_stores(pd, [at for at in alive if at.state == "Up" or at.regions], pages)
     if alive or found.has_roll_call:
         found.unready += _unready_members(pd, found)
 
@@ -114,7 +114,7 @@ def _sends_heartbeat(pd: Pd, store_ids: Collection[int]) -> bool:
     return False
 
 
-def _silent_stores(pd: Pd, stores: Sequence[Store], reach: Mapping[int, Reach]) -> Iterator[Unready]:
+def _silent_stores(pd: Pd, stores: Sequence[Store], status_pages: Mapping[int, Page]) -> Iterator[Unready]:
     tried = [Unready(store.id, "", CLIENT_SETTING, store.address) for store in stores]
     tried += [Unready(store.id, "", PEER_SETTING, store.peer_address) for store in stores if store.peer_address]
     pages = ask_stores(without_foreign_loopback(pd.hosts, {at: each.address for at, each in enumerate(tried)}), "")
@@ -124,7 +124,7 @@ def _silent_stores(pd: Pd, stores: Sequence[Store], reach: Mapping[int, Reach]) 
         some_answer = any(page.answered for page in alike.values())
         most_answer = _most_hosts_answer({each.address: page for each, page in alike.items()})
         for each, page in alike.items():
-            is_in_reach = reach.get(each.store_id) == Reach.ANSWERS
+            is_in_reach = status_pages.get(each.store_id, Page()).answered
             is_telling = some_answer or (page.refused and setting == CLIENT_SETTING and is_any_open)
             if not page.answered and (is_telling if is_in_reach else most_answer):
                 yield each

@@ -305,6 +305,8 @@ class Called(NamedTuple):
     report: ServerReport | None = None
     failure: AddressFailure | None = None
     answers_peers: bool = False
+    is_connected: bool = False
+    """Despite the failure, a store answers at its peer address, or its own connection to PD is open."""
 
 
 class RollCall(NamedTuple):
@@ -321,7 +323,7 @@ def decode_roll_call(raw: Json) -> RollCall:
 
 def _called(raw: Json) -> Called:
     if "failure" in raw:
-        return Called(failure=_failure(raw["failure"]), answers_peers=raw["answers_peers"])
+        return Called(None, _failure(raw["failure"]), raw["answers_peers"], raw["is_connected"])
     if (said := raw.get("report")) is None:
         return Called()
     heard, unheard = frozenset(said["heard"]), frozenset(said["unheard"])

@@ -86,12 +86,11 @@ def _idle_learners(facts: ClusterFacts) -> Iterator[str]:
 
 
 def last_resort(stores: Collection[StoreFacts], regions: Iterable[RegionFacts], gone: Collection[int]) -> str:
-    """What is left if a majority cannot be brought back; "" unless the cluster itself misses the stores that it needs.
+    """What is left if a majority cannot be brought back; "" unless PD misses the stores, and nobody hears them.
 
-    A failed connection is no evidence: PD must miss their heartbeats, or another store theirs, and nobody hear them.
+    A failed connection is no evidence, and neither is the word of another store, which may be the one that is cut off.
     """
-    missed = {other for store in stores if store.id not in gone for other in store.unheard_stores}
-    missed |= {
+    missed = {
         store.id
         for store in stores
         if store.was_heard and (store.state in ("Down", "Disconnected") or store.silent_s > SILENT_S_MAX)

@@ -232,6 +232,7 @@ class PdNode:
             now_ms=monotonic_ms,
             started_at_s=int(time.time()),
             foreign_cluster=lambda: service.foreign.recent,
+            is_connected=service.is_connected,
             tls=security.tls,
             backups=self.backup_worker,
         )

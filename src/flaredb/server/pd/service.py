@@ -10,6 +10,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import replace
 from functools import partial
 from typing import Any
+from weakref import WeakValueDictionary
 
 from flaredb.model.cluster import NO_PROCESS, StoreMeta, StoreProcess
 from flaredb.model.ids import ClusterId, StoreId
@@ -20,6 +21,7 @@ from flaredb.pd.cluster.stores import StoreRecord
 from flaredb.pd_member.messages import NotLeading
 from flaredb.security.tls import NO_TLS, Tls
 from flaredb.server.grpc.call import Route, Status
+from flaredb.server.grpc.connection import Connection
 from flaredb.server.grpc.coroutines import CallFailed, Coroutines, UnaryCoroutine
 from flaredb.server.grpc.stream import Stream
 from flaredb.server.pd.bounds import FORWARDED, ClientBounds
@@ -94,6 +96,8 @@ class PdService:
             **SchedulingCalls(loop).table(),
         }
         self.foreign = ForeignCluster()
+        self._heartbeat_connections: WeakValueDictionary[StoreId, Connection] = WeakValueDictionary()
+        """The connection on which each store has last sent a heartbeat of its own."""
         self.orders = OrderStreams()
         loop.on_order = self.orders.send
         loop.on_deposed = self.orders.end_all
@@ -233,15 +237,23 @@ class PdService:
         stores = await self._loop.call(m.GetAllStores(request.exclude_tombstone_stores))
         return pdpb_pb2.GetAllStoresResponse(stores=[store_to_pb(store) for store in stores])
 
+    def is_connected(self, store_id: StoreId) -> bool:
+        """True if the connection of the store's last heartbeat is open. It closes when the process ends."""
+        connection = self._heartbeat_connections.get(store_id)
+        return connection is not None and not connection.is_closed
+
     async def _store_heartbeat(self, request: pdpb_pb2.StoreHeartbeatRequest, stream: Stream) -> Any:
         if request.clock:
             store_id, asked = decode_clock(request.clock)
             report = await self._loop.call(m.CompareClocks(store_id, asked))
             return pdpb_pb2.StoreHeartbeatResponse(clock=report and encode_clock(store_id, report))
         process = process_of(stream.head.metadata)
-        trip_us = None if FORWARDED in dict(stream.head.metadata) else stream.connection.round_trip_us()
+        is_forwarded = FORWARDED in dict(stream.head.metadata)
+        trip_us = None if is_forwarded else stream.connection.round_trip_us()
         orders = await self._loop.call(m.ReportStore(pd_convert.stats_from_pb(request.stats), process))
         self.proxies.round_trips_us[StoreId(request.stats.store_id)] = trip_us
+        if not is_forwarded:
+            self._heartbeat_connections[StoreId(request.stats.store_id)] = stream.connection
         return pdpb_pb2.StoreHeartbeatResponse(
             cluster_version=orders.cluster_version,
             state=int(orders.node_state),  # type: ignore[arg-type]

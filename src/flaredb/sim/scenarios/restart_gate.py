@@ -29,14 +29,15 @@ from flaredb.sim.workloads.service import Service, Worker
 from flaredb.sim.world import MS, SECOND, Sink, Violation, World
 from flaredb.status.gather import check_health
 from flaredb.status.pd_http import Pd, PdRefused, PdUnreachable
-from flaredb.status.verdict import Verdict, unreachable
+from flaredb.status.verdict import Level, Verdict, unreachable
 from flaredb.txn.rows import encode_key
 
 LAYOUTS = ((3, 3, 3, 3), (3, 3, 3, 3), (3, 3, 3, 1), (3, 6, 3, 3), (4, 4, 3, 3), (7, 7, 3, 3), (5, 5, 5, 5))
 SMALL_LAYOUTS = ((1, 3, 3, 3), (2, 4, 3, 1))
 """Machines, stores, replicas and members of PD. The small ones cannot survive the loss of a machine."""
 
-FAULTS = ("store_cut", "member_cut", "mixed_cut", "client_address", "peer_address", "lag", "freeze", "removed_member")
+CUTS = ("store_cut", "member_cut", "mixed_cut", "firewall")
+FAULTS = (*CUTS, "client_address", "peer_address", "lag", "freeze", "removed_member")
 REGIONS = 4
 CHANGES = 3
 STOPS = 3
@@ -103,7 +104,7 @@ class RestartGate(Scenario):
             except (PdUnreachable, PdRefused) as error:
                 verdict = unreachable(str(error))
         self._world.trace("all", "status", verdict.sentence)
-        if any("remove-failed-stores" in note for note in verdict.notes) and not self._faulty:
+        if any("remove-failed-stores" in note for note in verdict.notes):  # no fault here loses a majority
             raise Violation(f"flaredb status advises an unsafe recovery ({self._summary}): {verdict.sentence}")
         return verdict
 
@@ -201,6 +202,16 @@ class RestartGate(Scenario):
     def _mixed_cut(self) -> Undo:
         ends = [self._rng.choice(self._cluster.stores), self._rng.choice(self._cluster.pd.nodes)]
         return self._cut(*self._rng.sample(ends, 2))
+
+    def _firewall(self) -> Undo:
+        """The stores refuse new connections of PD. Their own still work, and they serve their clients."""
+        cluster = self._cluster
+        pairs = {(member.name, node.name) for member in cluster.pd.nodes for node in cluster.stores}
+        cluster.network.rejected |= pairs
+        if (verdict := self._status()).level == Level.UNAVAILABLE:
+            raise Violation(f"flaredb status fails for stores that run ({self._summary}): {verdict.sentence}")
+        self._faulty |= {node.name for node in cluster.stores}
+        return partial(cluster.network.rejected.difference_update, pairs)
 
     def _cut(self, one: ServerProcess, other: ServerProcess) -> Undo:
         """Lose the packets of one direction or both, or only refuse new connections once the old ones are gone."""

@@ -9,6 +9,7 @@ from msgspec.structs import asdict
 
 from flaredb import __version__
 from flaredb.model.address import Address
+from flaredb.model.ids import StoreId
 from flaredb.pd.core import PdCore
 from flaredb.rpc.channels import address_of_url
 from flaredb.security.tls import NO_TLS, Tls
@@ -37,6 +38,7 @@ class PdApi:
         now_ms: Callable[[], int],
         started_at_s: int,
         foreign_cluster: Callable[[], int] = lambda: 0,
+        is_connected: Callable[[StoreId], bool] = lambda _: False,
         tls: Tls = NO_TLS,
         backups: BackupWorker | None = None,
     ) -> None:
@@ -45,6 +47,9 @@ class PdApi:
         self._orders = orders
         self.client_url = client_url
         """The URL given to clients."""
+
+        self.is_connected = is_connected
+        """Whether the connection of a store's last heartbeat is open."""
 
         self._version = version
         self._now_ms = now_ms

@@ -77,7 +77,7 @@ def make_app(
         RegionOrderPages(ask, api),
         TrafficPages(api),
         ContentionPages(api, security),
-        RollCallPages(api.loop, security.outgoing),
+        RollCallPages(api, security.outgoing),
         GcPages(ask),
         HoldPages(ask, api, security.outgoing),
         RightsPages(api.loop, policies, security),

@@ -12,8 +12,8 @@ from aiohttp import web
 
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.security.tls import Tls
-from flaredb.server.pd.loop import PdLoop
 from flaredb.server.pd.pages.answers import API, json_answer
+from flaredb.server.pd.pages.api import PdApi
 from flaredb.server.roll_call.leader import Outcome, call_roll
 from flaredb.wire.roll_call import Failure
 
@@ -24,8 +24,9 @@ RECENT_MS = 30_000
 class RollCallPages:
     """One roll call runs at a time. Those who arrive meanwhile share the next one."""
 
-    def __init__(self, loop: PdLoop, tls: Tls) -> None:
-        self._loop = loop
+    def __init__(self, api: PdApi, tls: Tls) -> None:
+        self._loop = api.loop
+        self._is_connected = api.is_connected
         self._tls = tls
         self._calling = asyncio.Lock()
         self._last: dict[int, tuple[float, dict[str, Any]]] = {}
@@ -57,7 +58,12 @@ class RollCallPages:
         """A store cannot lack a region that a split has made since the roll call began."""
         server, report = outcome.target.server, outcome.report
         if outcome.failure is not None:
-            return {"id": server.id, "failure": _failure_shape(outcome.failure), "answers_peers": outcome.answers_peers}
+            return {
+                "id": server.id,
+                "failure": _failure_shape(outcome.failure),
+                "answers_peers": outcome.answers_peers,
+                "is_connected": not server.is_member and self._is_connected(StoreId(server.id)),
+            }
         if report is None:
             return {"id": server.id}
         lacking: set[RegionId] = set()
