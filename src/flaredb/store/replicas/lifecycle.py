@@ -166,6 +166,7 @@ def forget_replica(store: StoreState, peer: Peer, before: Region) -> None:
     """Forget a replica in memory, and answer its requests. What is on disk stays as it is."""
     region_id = peer.region.id
     store.replicas.remove(before)
+    store.keep_read_counts(peer)
     store.touched.discard(region_id)
     store.installer.drop(peer)
     store.syncs.want()
