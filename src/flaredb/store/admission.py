@@ -95,6 +95,11 @@ def takes_timestamp(request: Request) -> bool:
     return type(command) is TxnWrite and type(command.command) is ConditionalWrite and command.command.takes_timestamp
 
 
+def _needs_new_timestamp(request: Request) -> bool:
+    """True if PD's response to an earlier request is of no use: for such a write, or a read that judges expiry."""
+    return takes_timestamp(request) or (type(request.command) is TxnRead and request.command.awaits_question > 0)
+
+
 def _is_early(store: StoreState, command: TxnRead | TxnWrite) -> bool:
     """True if PD is not known to have issued the command's timestamps."""
     asked = command.command
@@ -125,7 +130,7 @@ def on_timestamp(store: StoreState, granted: TimestampGranted) -> None:
             store.touched.add(region_id)
     for parked in store.parked.take(Awaited.TIMESTAMP):
         request, command = parked.request, parked.request.command
-        if takes_timestamp(request) and not pd_time.answered(parked.pd_request):
+        if _needs_new_timestamp(request) and not pd_time.answered(parked.pd_request):
             store.parked.add(Awaited.TIMESTAMP, parked)
         elif not isinstance(command, (TxnRead, TxnWrite)) or not _is_early(store, command):
             request.deadline_ms = 0

@@ -6,14 +6,15 @@ from flaredb.model.commands import Get, TxnRead
 from flaredb.model.errors import EpochNotMatch, NotLeader
 from flaredb.model.features import STORE_VERSION
 from flaredb.model.keys import encode_memcomparable
-from flaredb.model.orders import TransferLeader
+from flaredb.model.orders import ChangeKind, TransferLeader
 from flaredb.raft import MessageType
 from flaredb.store.hibernation.hibernated import Hibernated
-from flaredb.store.messages import ClusterVersionHeard, RaftReceived, SafePointRaised
+from flaredb.store.messages import ClusterVersionHeard, RaftReceived, SafePointRaised, TimestampGranted
 from flaredb.store.reads import follower_reads
 from flaredb.txn.answers import Abort, Locked
 from flaredb.txn.commands import (
     MAX_TS,
+    CollectGarbage,
     CountKeys,
     Isolation,
     KvBatchGet,
@@ -178,6 +179,15 @@ def test_a_read_below_the_safe_point_is_refused(rig):
     assert type(rig.follow(KvGet(KEY, old)).error) is Abort
 
 
+def test_so_is_one_below_a_collection_that_the_follower_knows_only_from_the_log(rig):
+    old = rig.take_ts()
+    rig.put(KEY, value=b"new")
+    rig.leader.inbox.append(SafePointRaised(safe_point := rig.take_ts()))
+    rig.do(write(CollectGarbage(safe_point, [KEY])))
+    assert type(rig.follow(KvGet(KEY, old)).error) is Abort
+    assert rig.follower.store.read_times.pd_safe_point < old
+
+
 def expiring(rig, after_ms, value=b"brief", **fields):
     ts = rig.take_ts()
     mutation = Mutation(Op.PUT, OTHER, value, expires_ms=physical_ms(ts) + after_ms)
@@ -189,6 +199,22 @@ def test_a_get_without_a_timestamp_sees_what_has_expired(rig):
     assert rig.follow(newest(OTHER)).value == b"brief"
     rig.run_for(300)
     assert rig.follow(newest(OTHER)) is None
+
+
+def test_a_get_of_a_value_that_expires_ends_although_the_store_keeps_asking_a_pd_that_is_nearer(rig):
+    assert not rig.do(expiring(rig, 5_000)).errors
+    reading, pd_time = rig.ask_follower(newest(OTHER)), rig.follower.store.pd_time
+    rig.grants_timestamps = False
+    for _ in range(5):
+        held = rig.hold(lambda message: type(message) is ReadIndexResponse)
+        for _ in range(3):
+            rig.follower.inbox.append(TimestampGranted(pd_time.next_number - 1, rig.take_ts(), signing_key=None))
+            pd_time.request_brief()  # as for the writes of the regions that it leads
+            rig.round()
+        rig.deliver(held)
+        rig.round()
+    assert len(rig.requests) == 2
+    assert rig.follower.answers[reading].value == b"brief"
 
 
 def test_it_finds_no_value_expired_whose_life_was_extended_in_time(rig):
@@ -276,3 +302,12 @@ def test_a_read_wakes_the_region_which_then_hibernates_again():
     for _ in range(2):
         rig.run_until(lambda: all(type(node.store.peers[1]) is Hibernated for node in rig.live()), 60_000)
         assert rig.follow(newest()) == b"v"
+
+
+def test_its_reads_stay_in_the_counts_of_the_store_when_the_replica_leaves(rig):
+    store = rig.follower.store
+    before = store.traffic()
+    rig.change(1, (ChangeKind.REMOVE_NODE, rig.region.peer_on(store.store_id)))
+    rig.run_until(lambda: not store.peers)
+    assert before.keys_read > 0
+    assert store.traffic() == before

@@ -47,8 +47,6 @@ class Expiring:
         return expires_ms <= max(wall_ms, self._times.estimate_ms(now_ms)) + DOUBT_MS
 
     def ask(self, read: TxnRead) -> int:
-        """The number of a request to PD that is sent after the read arrived."""
-        read.leader_ts = 0
-        if self._pd_time.answered(read.awaits_question):  # it has none, or a follower's round began before the answer
-            read.awaits_question = self._pd_time.request()
+        """The number of a request to PD that is sent after the read arrived. The read must wait for its answer."""
+        read.leader_ts, read.awaits_question = 0, self._pd_time.request()
         return read.awaits_question
