@@ -162,6 +162,7 @@ def test_a_python_that_cannot_serve_is_reported(shop, monkeypatch):
     monkeypatch.setattr(sys, "frozen", True, raising=False)
     with pytest.raises(ConfigError, match="set FLAREDB_PYTHON"):
         opened(shop)
+    assert not shop.exists()
     monkeypatch.setenv("FLAREDB_PYTHON", str(shop.with_name("missing")))
     with pytest.raises(ConnectionError, match="FLAREDB_PYTHON must name a Python"):
         opened(shop)

@@ -7,6 +7,7 @@ import sys
 
 import pytest
 
+import flaredb
 from flaredb.model.pythons import NEWEST_PYTHON
 from flaredb.testing import Cluster
 from tests.patience import HANG_S
@@ -68,10 +69,18 @@ def test_programs_and_commands_use_a_cluster(python):
             assert ("the newest for servers" in said, "rocksdict" in said) == (bool(of_server), False), said
 
 
-def test_a_directory_needs_another_python_for_its_servers(python):
-    _, said = python("-c", PROGRAM, "./data")
-    assert all(part in said.splitlines()[-1] for part in ("ConfigError", NEEDS, "FLAREDB_PYTHON"))
+def test_a_directory_needs_another_python_for_its_servers(python, tmp_path):
+    for program in PROGRAM, "import sys, flaredb; flaredb.aio.open(sys.argv[1])":
+        _, said = python("-c", program, tmp_path / "new" / "data")
+        assert all(part in said.splitlines()[-1] for part in ("ConfigError", NEEDS, "pip install", "FLAREDB_PYTHON"))
+        assert not list(tmp_path.iterdir())
     assert python("-c", PROGRAM, "./data", FLAREDB_PYTHON=sys.executable) == (0, "ada 1\n")
+
+
+def test_a_directory_whose_servers_run_needs_no_other_python(python, tmp_path):
+    with flaredb.open(tmp_path):
+        assert python("-c", PROGRAM, tmp_path) == (0, "ada 1\n")
+    assert NEEDS in python("-c", PROGRAM, tmp_path)[1]
 
 
 @pytest.mark.parametrize("command", ["server --data-dir s --pd 127.0.0.1:1", "pd --data-dir p", "demo"])

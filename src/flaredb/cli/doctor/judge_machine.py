@@ -11,7 +11,7 @@ from flaredb.cli.doctor.findings import Finding, ok, problem, warning
 from flaredb.cli.status.view import size
 from flaredb.model.features import version_numbers
 from flaredb.model.limits import MIB
-from flaredb.model.pythons import NEWEST_PYTHON, OTHER_PYTHON
+from flaredb.model.pythons import NEWEST_PYTHON, explain_switch
 from flaredb.status.words import ago
 
 CLOCK_WARN_S = 0.5
@@ -212,7 +212,7 @@ def judge_python(running: tuple[int, int], least: tuple[int, int] = (3, 11), run
         wanted = ".".join(map(str, NEWEST_PYTHON))
         if not runs_servers:
             return ok("versions", f"Python {text}, for clients only: servers need {wanted} or older")
-        return problem("versions", f"this is Python {text}, {wanted} is the newest for servers", OTHER_PYTHON)
+        return problem("versions", f"this is Python {text}, {wanted} is the newest for servers", explain_switch())
     return ok("versions", f"Python {text}")
 
 

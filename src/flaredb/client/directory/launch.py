@@ -134,14 +134,26 @@ def _command(directory: Path) -> tuple[list[str], dict[str, str]]:
         start.insert(0, f"-Xpycache_prefix={os.path.abspath(sys.pycache_prefix)}")
     if named := os.environ.get(PYTHON_VARIABLE):
         return [named, *start], _environment(_FOR_NAMED_PYTHON)
-    require_binding(f"the directory {directory}", f", and use that or set {PYTHON_VARIABLE} to its python")
+    # -S: no start-up hook runs. The first path serves only to find this very FlareDB.
+    command = [_own_python(directory), "-S", *start, str(Path(__file__).parents[3]), *_modules()]
+    return command, _environment(_FOR_ANY_PYTHON)
+
+
+def check_python(directory: str) -> None:
+    """Errors: ConfigError if there is no Python to run the servers."""
+    if not os.environ.get(PYTHON_VARIABLE):
+        _own_python(directory)
+
+
+def _own_python(directory: str | Path) -> str:
+    otherwise = f". Or keep this Python, and set {PYTHON_VARIABLE} to an older one that has FlareDB"
+    require_binding(f"the directory {directory}", otherwise)
     # Where Python is frozen or embedded, sys.executable is the application, which must not be run a second time.
     version = f"python{sys.version_info.major}.{sys.version_info.minor}"
     candidates = () if getattr(sys, "frozen", False) else (sys.executable or "", f"{sys.prefix}/bin/{version}")
     for python in candidates:
         if os.path.basename(python).lower().startswith("python") and os.access(python, os.X_OK):
-            # -S: no start-up hook runs. The first path serves only to find this very FlareDB.
-            return [python, "-S", *start, str(Path(__file__).parents[3]), *_modules()], _environment(_FOR_ANY_PYTHON)
+            return python
     raise ConfigError(
         f"this program has no Python that could run the servers of {directory}: set {PYTHON_VARIABLE} to one that has "
         "FlareDB installed"

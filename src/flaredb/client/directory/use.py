@@ -21,7 +21,7 @@ from flaredb.client.core.errors import ClosedError, ClusterChangedError, Connect
 from flaredb.client.directory import layout
 from flaredb.client.directory.backup_warning import warn_of_backups
 from flaredb.client.directory.descriptors import Descriptor
-from flaredb.client.directory.launch import BUSY, Launch, reap
+from flaredb.client.directory.launch import BUSY, Launch, check_python, reap
 from flaredb.client.directory.locks import USERS, Locks
 from flaredb.client.green_threads import is_in_hub
 from flaredb.model.errors import ConfigError, FlareDBError
@@ -52,6 +52,8 @@ class Directory:
 
     def __init__(self, path: str, *, create: bool = True) -> None:
         """Check the directory, or make it. Nothing is started yet. Errors: ConfigError."""
+        if create and not os.path.exists(os.path.join(os.path.expanduser(path), layout.MARKER)):
+            check_python(path)  # before files are made; an existing database may have servers already
         self.path = layout.claim(path, create=create)
         self.certificates = layout.client_files(self.path)
         self.locks = Locks(self.path)
