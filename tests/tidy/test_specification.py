@@ -45,8 +45,8 @@ def test_every_acceptance_scenario_has_a_test_of_the_table():
     assert {test for tests in scenarios for test in tests} <= set(linked_tests(read("tasks.md")))
 
 
-def test_each_requirement_has_its_own_number():
-    numbers = sorted(map(int, re.findall(r"^- R(\d+)\.", read("spec.md"), re.MULTILINE)))
+def test_requirements_are_numbered_in_order():
+    numbers = list(map(int, re.findall(r"^- R(\d+)\.", read("spec.md"), re.MULTILINE)))
     assert numbers == list(range(1, numbers[-1] + 1))
 
 
