@@ -165,21 +165,33 @@ _HOMES = {
 _MODULES = ("aio", "codecs", "errors", "recipes", "testing", "tuples")
 
 
+class _Exports(list[str]):
+    """An ``__all__`` of which ``import *`` takes no name that would hide a built-in one, such as ``open``.
+
+    ``help()`` still shows such names, because it asks with ``in``.
+    """
+
+    def __init__(self, names: list[str]) -> None:
+        super().__init__(name for name in names if name not in ("ConnectionError", "TimeoutError", "open"))
+        self.public = names
+
+    def __contains__(self, name: object) -> bool:
+        return name in self.public
+
+
 def _load(name: str) -> Any:
     if name in _MODULES:
         return importlib.import_module(f"flaredb.{name}")
     home = _HOMES.get(name)
     if home is None:
         raise AttributeError(f"module 'flaredb' has no attribute {name!r}")
-    value = getattr(importlib.import_module(home), name)
-    if name != "open":  # "import *" takes what is kept here, and would hide the built-in one
-        globals()[name] = value
+    value = globals()[name] = getattr(importlib.import_module(home), name)
     return value
 
 
 if not TYPE_CHECKING:  # or type checkers would accept any name
+    __all__ = _Exports([*_HOMES, *_MODULES])
     __getattr__ = _load
 
-
-def __dir__() -> list[str]:
-    return sorted([*globals(), *_HOMES, *_MODULES])
+    def __dir__() -> list[str]:
+        return [*__all__.public, *(name for name in globals() if name.startswith("__"))]

@@ -3,6 +3,7 @@
 import importlib
 from typing import TYPE_CHECKING, Any
 
+from flaredb import _Exports
 from flaredb.client.aio_client import Client, connect
 
 if TYPE_CHECKING:
@@ -18,7 +19,7 @@ if TYPE_CHECKING:
     from flaredb.client.views.aio_view import View
     from flaredb.client.views.aio_watch import TypedWatch
 
-# Without open: "import *" would hide the built-in one from programs that do it.
+# Type checkers read this list. It lacks open, which "import *" would put in place of the built-in one.
 __all__ = [
     "Client",
     "Database",
@@ -56,8 +57,12 @@ _HOMES = {
 
 
 if not TYPE_CHECKING:  # or type checkers would accept any name
+    __all__ = _Exports([*__all__, "open"])
 
     def __getattr__(name: str) -> Any:
         if name in _HOMES:
             return getattr(importlib.import_module(_HOMES[name]), name)
         raise AttributeError(f"module 'flaredb.aio' has no attribute {name!r}")
+
+    def __dir__() -> list[str]:
+        return [*__all__.public, *(name for name in globals() if name.startswith("__"))]

@@ -68,7 +68,7 @@ def python_names():
     seen = set()
     for module in filter(None, (first_module("flaredb" + name) for name in MODULES)):
         own = [name for name, value in vars(module).items() if getattr(value, "__module__", "") == module.__name__]
-        for name in getattr(module, "__all__", None) or getattr(module, "_HOMES", own):
+        for name in dict.fromkeys([*getattr(module, "__all__", ()), *getattr(module, "_HOMES", ())]) or own:
             if name.startswith("_"):
                 continue
             path, value = f"python {module.__name__}.{name}", getattr(module, name)

@@ -21,10 +21,14 @@ from flaredb.client.driver import Driver, make_core, no_copy_error
 from flaredb.client.options import ConnectOptions, client_options
 from flaredb.client.pending import AsyncPending, FuturePending
 from flaredb.client.plan_driver import closed_error
+from flaredb.lazy_types import lazy_types
 
 if TYPE_CHECKING:
     from flaredb.client.aio_typed import AsyncTypedClient
     from flaredb.codecs import Codec, Name
+else:
+    [AsyncTypedClient] = lazy_types("flaredb.client.aio_typed", "AsyncTypedClient")
+    [Codec, Name] = lazy_types("flaredb.codecs", "Codec", "Name")
 
 K = TypeVar("K")
 V = TypeVar("V")

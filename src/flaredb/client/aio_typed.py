@@ -8,9 +8,12 @@ from flaredb.client.aio_calls import AsyncCalls
 from flaredb.client.views.aio_view import View
 from flaredb.client.views.coding import Coding
 from flaredb.codecs import Codec
+from flaredb.lazy_types import lazy_types
 
 if TYPE_CHECKING:
     from flaredb.client.database.aio_database import Database
+else:
+    [Database] = lazy_types("flaredb.client.database.aio_database", "Database")
 
 K = TypeVar("K")
 V = TypeVar("V")

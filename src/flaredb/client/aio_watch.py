@@ -7,9 +7,12 @@ from typing import TYPE_CHECKING
 
 from flaredb.client.core.limits import Timeout, in_seconds
 from flaredb.client.core.steps import Plan
+from flaredb.lazy_types import lazy_types
 
 if TYPE_CHECKING:
     from flaredb.client.core.watching import Event, Watching  # clients that do not watch start without it
+else:
+    [Event, Watching] = lazy_types("flaredb.client.core.watching", "Event", "Watching")
 
 
 class AsyncWatch(AsyncIterator["Event"]):

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from flaredb.client.core.limits import Timeout, in_seconds
+from flaredb.client.core.limits import Buffer, Timeout, in_seconds
+from flaredb.client.core.results import Row
 from flaredb.client.core.scan_spec import ScanSpec, check_flag
+from flaredb.lazy_types import lazy_types
 
 if TYPE_CHECKING:
-    from flaredb.client.core.limits import Buffer
-    from flaredb.client.core.results import Row
     from flaredb.client.pages import Page
+else:
+    [Page] = lazy_types("flaredb.client.pages", "Page")
 
 
 class Paging:

@@ -8,9 +8,12 @@ from flaredb.client.sync_calls import SyncCalls
 from flaredb.client.views.coding import Coding
 from flaredb.client.views.sync_view import View
 from flaredb.codecs import Codec
+from flaredb.lazy_types import lazy_types
 
 if TYPE_CHECKING:
     from flaredb.client.database.sync_database import Database
+else:
+    [Database] = lazy_types("flaredb.client.database.sync_database", "Database")
 
 K = TypeVar("K")
 V = TypeVar("V")

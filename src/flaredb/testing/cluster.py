@@ -11,6 +11,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Unpack
 
+from flaredb.lazy_types import lazy_types
 from flaredb.local.plan import with_kind_ports
 from flaredb.model.errors import FlareDBError
 from flaredb.model.keys import decode_memcomparable, encode_memcomparable
@@ -22,6 +23,10 @@ if TYPE_CHECKING:
     from flaredb.local.cluster import LocalCluster, PdProcess
     from flaredb.local.plan import StorePorts
     from flaredb.testing.partitions import Partitions
+else:
+    [AsyncClient] = lazy_types("flaredb.client.aio_client", "Client")
+    [ConnectOptions] = lazy_types("flaredb.client.options", "ConnectOptions")
+    [Client] = lazy_types("flaredb.client.sync_client", "Client")
 
 START_DEADLINE_S = 30.0
 START_TRIES = 3

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypedDict, TypeVar, Unpack, over
 
 from flaredb.client.database.isolation import Isolation, is_serializable
 from flaredb.client.directory.naming import path_of
+from flaredb.lazy_types import lazy_types
 from flaredb.model.errors import ConfigError
 
 if TYPE_CHECKING:
@@ -14,6 +15,11 @@ if TYPE_CHECKING:
     from flaredb.client.core.limits import ClientOptions, Timeout
     from flaredb.client.database.aio_database import Database
     from flaredb.codecs import Codec, Name
+else:
+    [TypedDatabase] = lazy_types("flaredb.client.aio_typed", "TypedDatabase")
+    [ClientOptions, Timeout] = lazy_types("flaredb.client.core.limits", "ClientOptions", "Timeout")
+    [Database] = lazy_types("flaredb.client.database.aio_database", "Database")
+    [Codec, Name] = lazy_types("flaredb.codecs", "Codec", "Name")
 
 K = TypeVar("K")
 V = TypeVar("V")

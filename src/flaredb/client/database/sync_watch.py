@@ -8,11 +8,15 @@ from typing import TYPE_CHECKING, Self, TypeVar
 
 from flaredb.client.core.limits import Timeout
 from flaredb.client.txn.sync_runner import SyncRunner
+from flaredb.lazy_types import lazy_types
 
 if TYPE_CHECKING:
     # Programs that do not watch start without this code.
     from flaredb.client.core.txn.events import CommitEvent, Committed
     from flaredb.client.core.txn.watch.watching import CommitWatching
+else:
+    [CommitEvent, Committed] = lazy_types("flaredb.client.core.txn.events", "CommitEvent", "Committed")
+    [CommitWatching] = lazy_types("flaredb.client.core.txn.watch.watching", "CommitWatching")
 
 T = TypeVar("T")
 

@@ -8,10 +8,13 @@ from typing import TYPE_CHECKING, TypeVar
 
 from flaredb.client.core.limits import Timeout
 from flaredb.client.txn.sync_runner import SyncRunner
+from flaredb.lazy_types import lazy_types
 
 if TYPE_CHECKING:
     # Programs without transactions start without their code.
     from flaredb.client.txn.sync_transaction import Snapshot, Transaction
+else:
+    [Snapshot, Transaction] = lazy_types("flaredb.client.txn.sync_transaction", "Snapshot", "Transaction")
 
 T = TypeVar("T")
 

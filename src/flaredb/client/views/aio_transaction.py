@@ -7,11 +7,18 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from flaredb.client.views.aio_calls import Ttl, TypedReads, TypedWrites
+from flaredb.lazy_types import lazy_types
 
 if TYPE_CHECKING:
     from flaredb.client.txn.aio_transaction import Snapshot, Transaction, UncheckedReads
     from flaredb.client.txn.call_order import AsyncCallOrder
     from flaredb.client.txn.participation import Participation
+else:
+    [Snapshot, Transaction, UncheckedReads] = lazy_types(
+        "flaredb.client.txn.aio_transaction", "Snapshot", "Transaction", "UncheckedReads"
+    )
+    [AsyncCallOrder] = lazy_types("flaredb.client.txn.call_order", "AsyncCallOrder")
+    [Participation] = lazy_types("flaredb.client.txn.participation", "Participation")
 
 K = TypeVar("K")
 V = TypeVar("V")

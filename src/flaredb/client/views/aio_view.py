@@ -16,6 +16,7 @@ from flaredb.client.views.aio_watch import TypedWatch
 from flaredb.client.views.coding import Coding
 from flaredb.client.views.joining import client_of, joined
 from flaredb.codecs import Codec, Name
+from flaredb.lazy_types import lazy_types
 
 if TYPE_CHECKING:
     from flaredb.client.database.isolation import Isolation
@@ -23,6 +24,14 @@ if TYPE_CHECKING:
     from flaredb.client.tables.declaration import Indexes
     from flaredb.client.tables.versions import Upgrades
     from flaredb.client.txn.aio_transaction import Snapshot, Transaction, UncheckedReads
+else:
+    [Isolation] = lazy_types("flaredb.client.database.isolation", "Isolation")
+    [Table] = lazy_types("flaredb.client.tables.aio_table", "Table")
+    [Indexes] = lazy_types("flaredb.client.tables.declaration", "Indexes")
+    [Upgrades] = lazy_types("flaredb.client.tables.versions", "Upgrades")
+    [Snapshot, Transaction, UncheckedReads] = lazy_types(
+        "flaredb.client.txn.aio_transaction", "Snapshot", "Transaction", "UncheckedReads"
+    )
 
 K = TypeVar("K")
 V = TypeVar("V")

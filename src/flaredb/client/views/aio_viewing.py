@@ -4,11 +4,17 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, overload
 
+from flaredb.lazy_types import lazy_types
+
 if TYPE_CHECKING:
     # Programs that store bytes start without this code.
     from flaredb.client.core.limits import Buffer
     from flaredb.client.views.aio_view import View
     from flaredb.codecs import Codec, Name
+else:
+    [Buffer] = lazy_types("flaredb.client.core.limits", "Buffer")
+    [View] = lazy_types("flaredb.client.views.aio_view", "View")
+    [Codec, Name] = lazy_types("flaredb.codecs", "Codec", "Name")
 
 K = TypeVar("K")
 V = TypeVar("V")

@@ -7,11 +7,18 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from flaredb.client.views.sync_calls import Ttl, TypedReads, TypedWrites
+from flaredb.lazy_types import lazy_types
 
 if TYPE_CHECKING:
     from flaredb.client.txn.call_order import SyncCallOrder
     from flaredb.client.txn.participation import Participation
     from flaredb.client.txn.sync_transaction import Snapshot, Transaction, UncheckedReads
+else:
+    [Snapshot, Transaction, UncheckedReads] = lazy_types(
+        "flaredb.client.txn.sync_transaction", "Snapshot", "Transaction", "UncheckedReads"
+    )
+    [SyncCallOrder] = lazy_types("flaredb.client.txn.call_order", "SyncCallOrder")
+    [Participation] = lazy_types("flaredb.client.txn.participation", "Participation")
 
 K = TypeVar("K")
 V = TypeVar("V")

@@ -16,6 +16,7 @@ from flaredb.client.views.sync_calls import TypedReads, TypedWrites
 from flaredb.client.views.sync_transaction import TypedSnapshot, TypedTransaction, TypedUnchecked
 from flaredb.client.views.sync_watch import TypedWatch
 from flaredb.codecs import Codec, Name
+from flaredb.lazy_types import lazy_types
 
 if TYPE_CHECKING:
     from flaredb.client.database.isolation import Isolation
@@ -23,6 +24,14 @@ if TYPE_CHECKING:
     from flaredb.client.tables.sync_table import Table
     from flaredb.client.tables.versions import Upgrades
     from flaredb.client.txn.sync_transaction import Snapshot, Transaction, UncheckedReads
+else:
+    [Isolation] = lazy_types("flaredb.client.database.isolation", "Isolation")
+    [Table] = lazy_types("flaredb.client.tables.sync_table", "Table")
+    [Indexes] = lazy_types("flaredb.client.tables.declaration", "Indexes")
+    [Upgrades] = lazy_types("flaredb.client.tables.versions", "Upgrades")
+    [Snapshot, Transaction, UncheckedReads] = lazy_types(
+        "flaredb.client.txn.sync_transaction", "Snapshot", "Transaction", "UncheckedReads"
+    )
 
 K = TypeVar("K")
 V = TypeVar("V")
