@@ -4,8 +4,19 @@ site_description: A strongly consistent, range-sharded, replicated key-value sto
 docs_dir: build/pages
 site_dir: build/site
 strict: true
+validation:
+  anchors: warn
+  unrecognized_links: warn
+# The site is opened as files, and without the internet.
+use_directory_urls: false
 theme:
   name: readthedocs
+  highlightjs: false
+  search_index_only: true
+markdown_extensions:
+  - codehilite: { noclasses: true, guess_lang: false }
+extra_javascript:
+  - docs/site-search.js
 extra_css:
   - docs/site.css
 plugins:
