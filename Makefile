@@ -1,5 +1,4 @@
-# Every target sets up what it needs: Python 3.11 to 3.14 and make are enough.
-VENV   ?= .venv
+# Every target sets up what it needs: Python and make are enough.
 JOBS   ?= 4
 SECONDS ?= 600
 SERVICE_SECONDS ?= 3600
@@ -13,9 +12,14 @@ CLIENTS =
 .SHELLFLAGS := -eu -o pipefail -c
 SHELL := /bin/bash
 
-# The first of these that runs: a command may be there and belong to a Python that is not.
-PYTHON ?= $(shell for python in python3.11 python3.12 python3.13 python3.14 python3; do \
-	$$python -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 15))' 2>/dev/null && echo $$python && break; done)
+RUNS_SERVERS := -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 15))' 2>/dev/null
+# The first of these that runs: a command may be there and belong to a Python that is not. The script gets one with uv.
+PYTHON ?= $(or $(shell for python in python3.11 python3.12 python3.13 python3.14 python3; do \
+	$$python $(RUNS_SERVERS) && echo $$python && break; done),scripts/older-python.sh)
+# A .venv whose Python cannot run servers is the user's own, and stays as it is.
+ifndef VENV
+VENV   := $(shell test ! -x .venv/bin/python || .venv/bin/python $(RUNS_SERVERS) && echo .venv || echo .venv-older)
+endif
 BIN     = $(VENV)/bin
 RUN    := $(VENV)/.installed-run
 DEV    := $(VENV)/.installed-dev
@@ -27,14 +31,13 @@ PYTEST  = $(BIN)/python -m pytest -q -n $(JOBS) --dist loadgroup --no-loadscope-
 # Python must keep its bytecode: otherwise each of the hundreds of processes in the tests compiles all modules again.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help demo test test-all release-check thorough last-release nightly lowest newest newest-python verify fix lock proto bench soak service-soak seeds interop docs site clean
+.PHONY: help demo test test-all release-check thorough last-release nightly lowest newest newest-python verify fix lock proto bench soak service-soak seeds interop docs site pictures venv-name clean
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 15
 
 # requirements/ has the versions and hashes of everything; the project itself is installed from here, and can be edited.
 # pip is updated first, because the one that comes with Python 3.11 takes much longer to read a package index.
 $(RUN): pyproject.toml requirements/pip.txt requirements/run.txt
-	@test -n "$(PYTHON)" || { echo "FlareDB needs Python 3.11 to 3.14: make PYTHON=/path/to/python3"; exit 1; }
 	@test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
 	@echo "installing FlareDB into $(VENV) ..."
 	@$(PIP) --require-hashes -r requirements/pip.txt
@@ -52,7 +55,7 @@ $(BENCH): $(DEV) requirements/bench.txt
 	@$(PIP) --require-hashes -r requirements/run.txt -r requirements/dev.txt -r requirements/bench.txt
 	@touch $@
 
-demo: $(RUN) ## a real three-store cluster, real data, one leader killed and restarted
+demo: $(RUN) ## a tour: transactions, a watch and a TTL, while servers are killed, added and removed
 	@$(BIN)/flaredb demo --tour
 
 # The quick tests hardly wait, so a second worker on a core would only collect them once more.
@@ -103,7 +106,7 @@ newest-python: override VENV := build/newest-python
 newest-python: PYTHON := python3.14
 newest-python: WANTED := --require-hashes -r requirements/run.txt -r requirements/dev.txt
 newest-python: VERSIONS_TESTS := tests/model tests/recipes/test_cache_keys.py tests/recipes/test_cache_forget.py \
-	tests/client/test_values.py tests/client/test_forks.py tests/client/test_journey.py
+	tests/client/test_values.py tests/client/test_forks.py tests/client/test_journey.py tests/client/test_introspection.py
 newest-python: ## on Python 3.14: the tests that depend most on the interpreter, and scripts/verify-multiraft.sh
 	$(try_versions)
 	@touch $(VENV)/.installed-run $(VENV)/.installed-dev
@@ -141,6 +144,9 @@ docs: $(DEV) ## generate the reference pages and the dashboard
 site: $(DEV) ## the documentation as a site, in build/site
 	@$(BIN)/python scripts/build_site.py && echo "open build/site/index.html"
 
+pictures: $(DEV) ## take the pictures of the console in docs/pictures anew, with Chromium; about 16 minutes
+	@$(BIN)/python -m scripts.take_pictures
+
 soak: $(DEV) ## long randomised runs, the sample service, the simulator: make soak SECONDS=600 MINUTES=30
 	@FLAREDB_SOAK_SECONDS=$(SECONDS) $(BIN)/python -m pytest -q -m soak --timeout=0
 	@$(MAKE) --no-print-directory service-soak
@@ -155,5 +161,8 @@ seeds: $(RUN) ## the simulator on two cores, with seeds that differ with the com
 interop: $(RUN) ## official Go, Java and Rust clients, tikv-python and JuiceFS against a demo cluster, as far as they are installed
 	@VENV=$(VENV) scripts/interop.sh $(CLIENTS)
 
+venv-name:
+	@echo $(VENV)
+
 clean: ## remove the virtual environment and caches
-	@rm -rf $(VENV) build dist src/*.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis
+	@rm -rf $(VENV) .older-python build dist src/*.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis

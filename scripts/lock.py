@@ -56,6 +56,7 @@ def main() -> None:
     dev = compiled(["demo", "dev"], bench)
     run = compiled(["demo"], bench)
     write("pip", "The installer of the other lists", resolved("pip", {}))
+    write("uv", "What gets a Python for the servers, on a machine without one", resolved("uv", {}))
     write("run", "FlareDB's run-time dependencies, its demo's client and its build backend", run)
     write("s3", "What backups to S3 need beyond run.txt", without(compiled(["s3"], bench), run))
     write("dev", "What tests, checks and docs need beyond run.txt", without(dev, run))

@@ -6,7 +6,7 @@ set -u -o pipefail
 cd "$(dirname "$0")/.."
 unset PYTHONDONTWRITEBYTECODE # otherwise each server compiles all modules again
 
-venv=${VENV:-.venv}
+venv=${VENV:-$(make --silent --no-print-directory venv-name)}
 logs=$(mktemp -d "${TMPDIR:-/tmp}/verify-multiraft.XXXXXX")
 failures=0
 trap 'exit 130' INT # pytest handles Ctrl-C, so the next part would begin

@@ -65,6 +65,7 @@ def test_the_script_reports_each_story(tmp_path, tests, has_go, results):
         "tests/__init__.py": "",
         "tests/test_it.py": TESTS,
         "tests/chaos/test_porcupine.py": "def test_good(): pass",
+        "Makefile": "venv-name:\n\t@echo .venv\n",
         ".venv/.installed-dev": "",
         ".venv/bin/python": f'#!/bin/sh\nexec "{sys.executable}" "$@"',
         "bin/go" if has_go else "bin/other": "",
@@ -73,7 +74,7 @@ def test_the_script_reports_each_story(tmp_path, tests, has_go, results):
         (file := tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         file.write_text(text, encoding="utf-8")
         file.chmod(0o755)
-    for program in ("bash", "dirname", "grep", "make", "mktemp", "rm", "sed", "tail"):
+    for program in ("bash", "dirname", "echo", "grep", "make", "mktemp", "rm", "sed", "tail"):
         (tmp_path / "bin" / program).symlink_to(shutil.which(program))
     own = {"VENV": "", "PATH": str(tmp_path / "bin"), "TMPDIR": str(tmp_path), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     ran = subprocess.run(

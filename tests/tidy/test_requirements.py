@@ -20,6 +20,7 @@ EXTRAS = {
 }
 LISTS = {
     "pip.txt": [Requirement("pip")],
+    "uv.txt": [Requirement("uv")],
     "run.txt": [*RUN_TIME, *EXTRAS["demo"], *map(Requirement, PROJECT["build-system"]["requires"])],
     "s3.txt": EXTRAS["s3"],
     "dev.txt": [*EXTRAS["dev"], *EXTRAS["arrow"], *EXTRAS["test"]],
