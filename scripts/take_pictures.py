@@ -84,8 +84,8 @@ async def photograph(address: str, folder: Path) -> None:
         && !document.querySelector('#stores tbody').innerText.includes('–')"""  # rates need two samples
     has_keys = "document.querySelector('#keys tbody tr') && document.querySelector('#sizes tbody a')"
     for name, page, is_ready, last, width, is_phone in (
-        ("console", "", is_drawn, "#space", 1150, False),
-        ("console-phone", "", is_drawn, "#map", 390, True),
+        ("console", "#minutes=15", is_drawn, "#space", 1150, False),
+        ("console-phone", "#minutes=15", is_drawn, "#map", 390, True),
         ("console-data", "data.html#prefix=", has_keys, "#keys tbody tr:nth-child(14)", 1280, False),
     ):
         with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as profile:
