@@ -3,6 +3,7 @@
 import select
 from contextlib import contextmanager
 from operator import length_hint
+from types import SimpleNamespace
 from unittest import mock
 
 import pytest
@@ -56,7 +57,7 @@ def _spy_on_eager_links(monkeypatch):
     for limit in ("BUSY_MS", "AGE_MS_MAX"):
         monkeypatch.setattr(spare_timestamps, limit, 20_000)
     for module in (kv, direct_links):
-        monkeypatch.setattr(module, "split_store_note", lambda data: (0, split_store_note(data)[1]))
+        monkeypatch.setattr(module, "split_store_note", lambda data: (0, *split_store_note(data)[1:]))
     spy, ask, offer = Spy(), DirectLink.ask, Runner._offer
 
     def counted_ask(link, method, *more):
@@ -118,3 +119,26 @@ def holding(what, while_waiting=lambda: None, quiet_ms=1):
     finally:
         if held.socket:
             held.socket.close()
+
+
+@contextmanager
+def delaying(delay_ms):
+    """Let each direct response take so long by its link's clock. No real time passes for that."""
+    ask = DirectLink.ask
+
+    def delayed_ask(link, *more):
+        real, waits_ms, began_ms = link._poll, [], link._now_ms()
+
+        def poll(timeout_ms):
+            if sum(waits_ms) >= delay_ms:
+                return real.poll(HANG_S * 1000)
+            waits_ms.append(timeout_ms)
+            return []
+
+        with mock.patch.multiple(link, _poll=SimpleNamespace(poll=poll), _now_ms=lambda: began_ms + sum(waits_ms)):
+            found = ask(link, *more)
+        link.used_ms = began_ms
+        return found
+
+    with mock.patch.object(DirectLink, "ask", delayed_ask):
+        yield

@@ -1,8 +1,10 @@
 """A synchronous caller sends a lone request itself, and keeps every promise of the general path (ADR 116)."""
 
+import asyncio
 import gc
 import os
 import secrets
+import select
 import signal
 import sys
 import threading
@@ -10,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
 from itertools import count
+from unittest import mock
 
 import pytest
 
@@ -25,10 +28,11 @@ from flaredb.errors import ClosedError, SelfConflictWarning, TimeoutError, Undet
 from flaredb.local.waiting import wait_until
 from flaredb.model.outcomes import BEHIND_MS
 from flaredb.rpc import direct_links
+from flaredb.rpc.channels import Channel
 from flaredb.testing import Cluster
 from flaredb.txn.commands import ConditionalWrite
-from flaredb.wire.load_notes import split_store_note
-from tests.client.direct_rig import direct, holding  # noqa: F401
+from flaredb.wire.load_notes import KINDS_MARK, split_store_note
+from tests.client.direct_rig import delaying, direct, holding  # noqa: F401
 from tests.client.test_interruptions import Interrupt, interrupt_at
 from tests.client.test_reentrance import blocked, in_finalizer, in_thread
 from tests.integrations.test_opentelemetry import traces  # noqa: F401
@@ -157,8 +161,18 @@ def test_a_low_limit_of_calls_is_kept_by_the_io_thread(shared_cluster, direct, k
         assert db._client._runner._thread.direct is None
 
 
+def test_without_poll_no_second_connection_is_opened(db, key, monkeypatch):
+    """eventlet removes it, also if it patches only some modules, or only after the first call."""
+    links, opened = links_of(db), []
+    monkeypatch.delattr(select, "poll")
+    monkeypatch.setattr(direct_links, "open_channel", lambda *given: opened.append(given))
+    links._close_unused(0)
+    assert [db.increment(key) for _ in range(3)] == [1, 2, 3]
+    assert not opened
+
+
 def test_a_store_that_is_behind_starts_admission(db, direct, key, monkeypatch):
-    monkeypatch.setattr(direct_links, "split_store_note", lambda data: (BEHIND_MS, split_store_note(data)[1]))
+    monkeypatch.setattr(direct_links, "split_store_note", lambda data: (BEHIND_MS, *split_store_note(data)[1:]))
     monkeypatch.setattr(overload, "CALM_MS", overload.ADMITTING_MS)
     links_of(db)._close_unused(0)  # a new stream begins with a note
     core = txn_core(db._client._core)
@@ -299,6 +313,41 @@ def test_deadlines_hold_while_a_store_stands_still(db, direct, key, shared_clust
         assert len(direct.failed) - failed == 1
     assert wait_until(lambda: db.new_id() > raised.value.last_commit_ts > 0, HANG_S)
     assert db.get(key) in (b"0", b"1")
+
+
+@pytest.mark.parametrize(("timeout", "connect_s"), [(1, 0), (2, 0.3)], ids=["little time", "a slow link"])
+@pytest.mark.parametrize("call", ["get", "increment"])
+def test_a_slow_response_is_awaited_if_a_second_request_would_not_do_better(
+    call, timeout, connect_s, db, direct, key, monkeypatch
+):
+    connect = Channel.connect
+
+    async def slow_connect(channel, **options):
+        await asyncio.sleep(connect_s)
+        await connect(channel, **options)
+
+    def is_awaited():
+        direct.warm(db, key)
+        with delaying(700):
+            return direct.is_direct(lambda: getattr(db, call)(key, timeout=timeout))
+
+    monkeypatch.setattr(Channel, "connect", slow_connect)
+    links_of(db)._close_unused(0)
+    assert any(is_awaited() for _ in range(5))
+
+
+@pytest.mark.parametrize("call", ["get", "increment"])
+def test_a_note_that_cannot_be_read_counts_as_a_lost_response(call, db, direct, key):
+    ask = direct_links.DirectLink.ask
+
+    def spoiled_ask(link, *more):
+        link._messages.append(KINDS_MARK)
+        return ask(link, *more)
+
+    failed = len(direct.failed)
+    with mock.patch.object(direct_links.DirectLink, "ask", spoiled_ask):
+        assert getattr(db, call)(key) in (b"0", 1)
+    assert len(direct.failed) == failed + 1
 
 
 @pytest.mark.thorough

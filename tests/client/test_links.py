@@ -246,6 +246,18 @@ async def test_what_was_sent_when_the_connection_breaks_is_lost(frames: bool) ->
         assert [type(await call.outcome()) for call in calls] == [ResponseLost, ResponseLost]
 
 
+@pytest.mark.parametrize("note", [b"\1", b"\2\0\0", b"\2\0\0\2\0\1"])
+async def test_a_note_that_is_cut_off_ends_the_link_and_is_named(note: bytes) -> None:
+    async with rig() as made:
+        made.store.holds = True
+        made.send(call := put(b"a"))
+        await until(lambda: len(made.store.held) == 1, "the store to have it")
+        made.store.held[0].token[0]._stream.send(note)
+        outcome = await call.outcome()
+        assert type(outcome) is ResponseLost
+        assert "note about load is cut off" in outcome.reason
+
+
 async def test_a_store_that_comes_back_is_dialled_again() -> None:
     async with rig() as made:
         first = put(b"a")

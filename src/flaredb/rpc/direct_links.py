@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import os
 import select
+import struct
 from collections.abc import Callable
 from functools import partial
 from typing import Any
@@ -21,7 +22,7 @@ from flaredb.model.outcomes import BEHIND_MS, ResponseLost
 from flaredb.rpc.channels import Channel, open_channel
 from flaredb.rpc.descriptors import close_own, is_own
 from flaredb.rpc.errors import RpcError, received_text
-from flaredb.rpc.kv import BATCH_COMMANDS, KvLink, KvLinks, stream_metadata
+from flaredb.rpc.kv import BATCH_COMMANDS, BROKEN_NOTE, KvLink, KvLinks, stream_metadata
 from flaredb.rpc.kv_outcomes import decoded, is_refusal, late
 from flaredb.rpc.sockets import Line
 from flaredb.wire.client_frames import frame_of_one, read_frame
@@ -46,6 +47,9 @@ PAUSE_MS_MIN, PAUSE_MS_MAX = 1_000, 64_000
 CHECK_MS = 50
 """How often a thread that waits looks at the time, and whether it should leave."""
 
+CONNECT_MS_MAX = 1_000
+"""A link waits through more silence by the time that it took to connect, which is a few round trips, up to this."""
+
 FRESH_MS = 5
 """After a longer wait the descriptor is checked again: a signal handler may have closed it."""
 
@@ -53,10 +57,10 @@ FRESH_MS = 5
 class DirectLink:
     """One connection with one BatchCommands stream. Whoever holds it is its only user."""
 
-    def __init__(self, channel: Channel, beside: KvLink, links: KvLinks) -> None:
-        """Takes the channel's connection off the event loop. Pre: it is connected."""
+    def __init__(self, channel: Channel, beside: KvLink, links: KvLinks, connect_ms: int) -> None:
+        """Takes the channel's connection off the event loop. Pre: it is connected, which took ``connect_ms``."""
         self.beside = beside
-        self._now_ms, self._quiet_ms = links.now_ms, links.settings.quiet_ms
+        self._now_ms, self._quiet_ms = links.now_ms, links.settings.quiet_ms + min(connect_ms, CONNECT_MS_MAX)
         self._messages: list[bytes] = []
         self._ends: list[RpcError | None] = []
         self._downloads = Downloads()
@@ -95,7 +99,9 @@ class DirectLink:
                     return _outcome(method, response), True
                 heard_ms = now_ms
             is_late = now_ms >= due_ms and not (is_extended and self._downloads)
-            if is_late or now_ms - heard_ms >= self._quiet_ms or not is_wanted():
+            # Shortly before the deadline, only this request can still succeed.
+            is_lost = now_ms - heard_ms >= self._quiet_ms and not 0 < due_ms - now_ms <= self._quiet_ms
+            if is_late or is_lost or not is_wanted():
                 return late(self.beside.name(), True, self._progress()), False
         error = self._ends[0] if self._ends else None
         if error is not None and (error.is_unsent or is_refusal(error)):
@@ -108,7 +114,11 @@ class DirectLink:
         while self._messages:
             data = self._messages.pop(0)
             if (mark := data[:1]) in NOTE_MARKS:
-                self.delay_ms, _, data = split_store_note(data)
+                try:
+                    self.delay_ms, _, data = split_store_note(data)
+                except struct.error:
+                    self.line.close(BROKEN_NOTE)
+                    return None
             elif mark == CHUNK_MARK and len(data) >= CHUNK_HEAD.size:
                 data = self._downloads.take(data)[1] or b""
             if data:
@@ -216,6 +226,8 @@ class DirectLinks:
 
     def _begin_connecting(self, store_id: int) -> None:
         self._forget_ended()
+        if not hasattr(select, "poll"):  # eventlet removes it
+            return
         if self._is_closed or store_id in self._made or store_id in self._connecting:
             return
         if (beside := self._links.working(store_id)) is not None:
@@ -223,12 +235,12 @@ class DirectLinks:
             task.add_done_callback(lambda _: self._connecting.pop(store_id))
 
     async def _connect(self, beside: KvLink) -> None:
-        channel = None
+        channel, began_ms = None, self._links.now_ms()
         try:
             channel = open_channel(beside.address, self._links.tls)
             await channel.connect(step_timeout=self._links.settings.connect_timeout_ms / 1000)
             if channel.is_connected:
-                self._add(DirectLink(channel, beside, self._links))
+                self._add(DirectLink(channel, beside, self._links, self._links.now_ms() - began_ms))
         except (RpcError, ConfigError):
             self._pause(beside.store_id)
         except asyncio.CancelledError:
