@@ -4,6 +4,8 @@ import asyncio
 
 import pytest
 
+from flaredb.client.core.txn.admission.rows import ROW_WAITERS, RowPermit
+from flaredb.client.txn.admission import Admission
 from flaredb.errors import ClosedError, LockTimeoutError
 from flaredb.model.grants import Grant
 from flaredb.sim.machines import admission
@@ -144,6 +146,41 @@ def test_a_refusal_names_the_hot_row_and_other_rows_do_not_wait():
         assert len(refused) > len(hot) / 2
         assert {(type(error), error.key) for error in refused} == {(LockTimeoutError, HOT)}
         assert rig.store.server.counters.overload_refusals >= len(refused) - 5
+
+
+def test_a_caller_that_leaves_at_its_admission_frees_its_place_in_the_line_of_a_row(monkeypatch):
+    """A thread can give up between the last look of the line and the next step of its plan."""
+    begin, leaving = Admission._begin, [None] * ROW_WAITERS
+
+    def begin_and_leave(self, permit, run):
+        if type(permit) is RowPermit and leaving:
+            run.answer.cancel(leaving.pop())
+        begin(self, permit, run)
+
+    async def test(_rig, db):
+        await db.get(HOT)
+        db._client._core.txn.note_long_queue(HOT)
+        await asyncio.gather(*(sell(db, 1) for _ in leaving), return_exceptions=True)
+        assert (leaving, await sell(db, 1)) == ([], 1)
+
+    monkeypatch.setattr(Admission, "_begin", begin_and_leave)
+    play(test)
+
+
+def test_the_calls_that_wait_do_not_keep_an_open_transaction_from_a_hot_row():
+    async def test(_rig, db):
+        await db.get(HOT)
+        core = db._client._core.txn
+        core.note_long_queue(HOT)
+        async with db.transaction(pessimistic=True) as txn:
+            await txn.get(b"other")
+            driver = txn._operations.permit.line.owner._driver
+            driver.queued += core.options.calls_max
+            driver._under_way += core.options.calls_max
+            await txn.increment(HOT)
+        assert txn.commit_ts
+
+    play(test)
 
 
 def test_a_long_queue_keeps_its_order_and_is_woken_one_by_one(monkeypatch):

@@ -87,6 +87,21 @@ def test_a_running_transaction_cannot_be_ended(rig, key, source):
     commit(rig, ts, b"b/live", key)
 
 
+def test_a_scan_for_writable_locks_names_no_others(rig):
+    keys = [b"c/secret", b"a/own", b"b/own", b"shared/own"]
+    ts = prewrite(rig, *keys)
+
+    def scan(name, **fields):
+        answer = rig.call(name, "KvScanLock", max_version=ts, **fields)
+        assert b"secret" not in answer.SerializeToString()
+        return "refused" if "may not" in str(answer) else [it.key for it in answer.locks if it.lock_version == ts]
+
+    assert scan("a", writable_only=True) == [b"a/own"]
+    assert scan("b", writable_only=True) == [b"b/own", b"shared/own"]
+    assert scan("b") == scan("b", writable_only=True, start_key=b"c", end_key=b"d") == "refused"
+    commit(rig, ts, *keys)
+
+
 def test_commands_on_a_whole_region_leave_other_keys_alone(rig):
     ts = prewrite(rig, b"b/whole", ttl=1)
     lock = {"primary_lock": b"b/held", "start_version": ts, "for_update_ts": ts, "lock_ttl": 1}

@@ -65,7 +65,7 @@ class Admission:
         elif line is not None and permit.is_admitted:
             line.notice_departure(permit)
             self._begin(permit, run)
-        elif self._is_closed or not driver.admits(driver.queued - 1):
+        elif self._is_closed or not (type(permit) is RowPermit or driver.admits(driver.queued - 1)):
             run.answered(closed_error if self._is_closed else driver.busy_error)
         else:
             driver.queued += 1

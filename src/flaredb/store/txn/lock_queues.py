@@ -7,7 +7,7 @@ passes over its oldest waiters (model/queue_order.py).
 from __future__ import annotations
 
 import math
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from flaredb.model.observed_timeouts import ObservedTimeouts
 from flaredb.model.queue_order import is_passed_over
@@ -26,6 +26,9 @@ TURN_AFTER = 0.5
 another kind whose flood is hidden in its clients' lines."""
 
 REMEMBERED_MAX = 8_192
+
+KINDS_MAX = 256
+"""A row forgets what it has learned of the kinds of call when there are more, because clients choose their tags."""
 
 TURNS_AVERAGED = 8
 """The time of a turn is an average over so many. One turn counts as at most half of them, because it may be a stall."""
@@ -73,6 +76,11 @@ class _Row:
         return limit_ms - self.turn_ms
 
 
+def _make_room(by_tag: dict[int, Any], tag: int) -> None:
+    if len(by_tag) >= KINDS_MAX and tag not in by_tag:
+        by_tag.clear()
+
+
 class LockQueues:
     """What one region knows of the waiters for pessimistic locks, beyond their present requests."""
 
@@ -103,6 +111,7 @@ class LockQueues:
             row.turn_ms = turn_ms
             if usual_ms:
                 row.turn_ms = usual_ms + (min(turn_ms, usual_ms * TURNS_AVERAGED / 2) - usual_ms) / TURNS_AVERAGED
+        _make_room(row.served_ms, waiter.tag)
         row.granted_ms = row.served_ms[waiter.tag] = now_ms
 
     def note_rollback(self, start_ts: int, now_ms: int) -> None:
@@ -110,6 +119,7 @@ class LockQueues:
         waiter = self._waiters.pop(start_ts, None)
         if waiter is not None and (row := self._rows.get(waiter.key)) is not None:
             if (waited_ms := now_ms - waiter.since_ms) < waiter.limit_ms / 2:
+                _make_room(row.cancellations, waiter.tag)
                 row.cancellations.setdefault(waiter.tag, ObservedTimeouts()).note_limit(waited_ms, now_ms)
 
     def choose(self, key: bytes, queue: list[Pending], queues: dict[bytes, list[Pending]], now_ms: int) -> Pending:

@@ -32,13 +32,13 @@ def in_line(core: TxnCore, txn: TxnState, key: bytes, locking: Plan[None], due_m
         return (yield from locking)
     permit = RowPermit((key, txn.kind_tag), now_ms)
     permit.key = key
-    if callable(outcome := (yield Admit(permit, due_ms))):
-        if isinstance(refusal := outcome(), LockTimeoutError):
-            refusal._is_final = txn.limit is not None and txn.limit.ms <= due_ms
-        raise refusal
-    if permit.admitted_ms > now_ms:
-        core.note_long_queue(key)
-    try:
+    try:  # its caller may leave at the moment of its admission, and nothing else would free its place
+        if callable(outcome := (yield Admit(permit, due_ms))):
+            if isinstance(refusal := outcome(), LockTimeoutError):
+                refusal._is_final = txn.limit is not None and txn.limit.ms <= due_ms
+            raise refusal
+        if permit.admitted_ms > now_ms:
+            core.note_long_queue(key)
         yield from locking
     except (Exception, GivenUp) as error:  # not GeneratorExit, which the garbage collector can raise in any thread
         permit.is_late = isinstance(error, TimeoutError)
