@@ -180,6 +180,20 @@ def test_a_partitioned_folder_is_loaded_by_its_path(db, tmp_path, write):
 
 
 @with_frames
+def test_bytes_in_the_name_of_a_folder_are_kept_or_refused(db, tmp_path):
+    pq.write_to_dataset(data := pa.table({"id": [1], "a": [b"a\xff"]}), tmp_path / "arrow", ["a"])
+    with duck() as sql:
+        sql.from_arrow(data).write_parquet(str(tmp_path / "duckdb"), partition_by=["a"])
+    (table := table_of(db, bytes)).load(tmp_path / "arrow")
+    assert table.get(1).a == b"a\xff"
+    with pytest.raises(CodecError, match="escape"):
+        table.load(tmp_path / "duckdb")
+    table.drop()
+    with pytest.raises(CodecError, match="not UTF-8"):
+        table_of(db, str).load(tmp_path / "arrow")
+
+
+@with_frames
 def test_each_file_of_a_folder_has_its_own_columns_and_a_stranger_is_named(db, tmp_path):
     notes = db.table("notes", Note, key="id")
     with pytest.raises(ValueError, match="no Parquet files"):

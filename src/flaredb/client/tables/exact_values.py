@@ -199,7 +199,13 @@ def _of_path(text: str, kind: str) -> Any:
         return int(text)
     if kind in ("int", "float", "bool") and _is_json(text.lower()):
         return _DECODE(text.lower())
-    return text.encode() if kind == "bytes" else str(text)
+    data = text.encode(errors="surrogateescape")
+    if kind == "bytes" and re.search(r"\\x[0-9A-F]{2}", text):
+        raise ValueError("may have an escape of DuckDB, or these very bytes: keep the column in the files")
+    try:
+        return data if kind == "bytes" else data.decode()
+    except UnicodeDecodeError:
+        raise ValueError("is not UTF-8") from None
 
 
 def _fitted(value: Any, kinds: list[str] | None) -> Any:

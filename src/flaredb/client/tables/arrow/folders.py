@@ -45,6 +45,7 @@ def _below(folder: Path, partition: dict[str, PathText | None]) -> Iterator[Part
         if not path.is_dir():
             yield Part(path, partition)
         elif has_value:
-            yield from _below(path, partition | {unquote(name): None if value == _NULL else PathText(unquote(value))})
+            text = None if value == _NULL else PathText(unquote(value, errors="surrogateescape"))
+            yield from _below(path, partition | {unquote(name): text})
         else:
             yield from _below(path, partition)
