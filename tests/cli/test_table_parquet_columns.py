@@ -49,6 +49,11 @@ def test_an_index_that_is_left_out_is_named_unless_it_numbers_the_rows(file, ind
     assert column(INDEX) == list(index())
 
 
+def test_a_level_that_is_left_out_is_named_beside_one_that_is_kept(file):
+    pd.DataFrame({"id": range(2)}, pd.MultiIndex.from_arrays([["x", "y"], [2020, 2024]])).to_parquet(file)
+    assert "--type __index_level_1__=int" in run("table", "import", "it", file, "--key-column", "id").err
+
+
 @pytest.mark.parametrize("empty", ["null", "int32", "float64", "string"])
 @pytest.mark.parametrize(
     ("values", "stored"),
@@ -84,6 +89,21 @@ def test_a_refusal_says_how_to_name_the_type_of_an_empty_column(rig, file):
     assert (load(rig, "id,a\n1,x7\n", "--type", "a=str", name="it").code, column()) == (0, [None, "x7"])
 
 
+def test_a_named_type_is_stored_although_its_column_begins_in_a_later_batch(rig, file):
+    imported(file, {"id": [0], "a": pa.nulls(1, pa.int32())})
+    text = "".join(f'{{"id": {n}}}\n' for n in range(1, 1_200)) + '{"id": 1200, "a": "x"}\n{"id": 0}\n'
+    assert "got a type (a: str)" in load(rig, text, "--format", "jsonl", "--type", "a=str", name="it").out
+    assert rows_of("it")[-1] == {"id": 1200, "a": "x"}
+
+
+@pytest.mark.parametrize("empty", ["int32", "float64"])
+@pytest.mark.parametrize(("form", "text"), [("csv", "id,a\n1,01067\n"), ("jsonl", '{"id": 1, "a": "01067"}\n')])
+def test_an_empty_column_of_numbers_makes_no_number_of_text_in_silence(rig, file, empty, form, text):
+    assert '--type "a=TYPE"' in imported(file, {"id": [0], "a": pa.nulls(1, pa.type_for_alias(empty))}).err
+    assert "leading zeros" not in load(rig, "id,a\n1,0\n", name="it").err
+    assert "leading zeros" in load(rig, text, "--format", form, name="it").err
+
+
 def test_a_named_type_and_that_of_a_class_stay(db, file):
     imported(file, {"id": [0], "a": [None], "b": [None]}, "--type", "a=decimal")
     db.table("it", make_dataclass("It", [("id", int), ("a", Decimal | None), ("b", object)]), key="id").build_indexes()
@@ -106,6 +126,28 @@ def test_an_export_of_a_table_without_a_class_comes_back_from_a_frame(rig, file)
     pl.read_parquet(file).with_columns(b=pl.lit("7")).write_parquet(file)
     done("import", "it", file)
     assert (column(), column("b")) == (["x", [1]], [7, 7])
+
+
+def test_text_that_the_table_has_is_not_json_although_another_column_is(rig, file):
+    load(rig, '{"id": 0, "a": "7", "b": 5}\n', "--key-column", "id", "--format", "jsonl", name="it")
+    assert imported(file, {"id": [0, 1], "a": ["7", "10115"], "b": ["5", "6"]}).code == 0
+    assert (column(), column("b")) == (["7", "10115"], [5, 6])
+
+
+@pytest.mark.parametrize(("value", "text"), [({"b": 1}, '{"b": 1}'), ([[1]], "[[1]]")])
+def test_text_becomes_no_number_in_a_field_of_nested_values(file, value, text):
+    imported(file, {"id": [0], "a": [value]})
+    ran = imported(file, {"id": [1, 2, 3], "a": [text, None, "10115"]})
+    assert (ran.code, 'row 3, column "a"' in ran.err, column()) == (1, True, [value, value, None])
+
+
+def test_a_folder_with_naive_and_aware_times_needs_a_zone(tmp_path):
+    for number, zone in enumerate((None, UTC)):
+        pq.write_table(pa.table({"id": [number], "a": [datetime(2024, 1, 1, tzinfo=zone)]}), tmp_path / f"{number}.pq")
+    ran = run("table", "import", "it", str(tmp_path), "--key-column", "id")
+    assert (ran.code, "--zone" in ran.err, "nothing was written" in ran.err) == (1, True, True)
+    done("import", "it", tmp_path, "--key-column", "id", "--zone", "UTC")
+    assert column() == ["2024-01-01T00:00:00Z"] * 2
 
 
 def test_the_advice_for_nan_works(db, file):

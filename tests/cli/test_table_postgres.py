@@ -145,3 +145,10 @@ def test_months_are_refused(db, psql, tmp_path):
         psql("copy (select 1 id, interval '1 mon 2 days' c0) to stdout csv header")
     )
     assert "no fixed length" in run("table", "import", "it", str(file), "--format", "pgcsv").err
+
+
+def test_a_year_in_the_form_of_pydantic_is_not_taken_for_365_days_in_silence(db, psql, tmp_path):
+    filled(db, [(timedelta, "interval", [])])
+    query = "copy (select 1 id, interval '1 year' c0) to stdout csv header"
+    (file := tmp_path / "it.csv").write_bytes(psql("set intervalstyle = 'iso_8601'", query))
+    assert "365 days" in run("table", "import", "it", str(file), "--format", "pgcsv").err

@@ -51,6 +51,7 @@ _MARK = re.compile(r"\D{1,20}|#DIV/0!|0000-00-00[ 0:]*")
 """What else may stand for a missing value. If such a cell does not fit, its error suggests --null."""
 
 _BYTEA = re.compile(r"(?:\\x)?(?:[0-9a-fA-F]{2})*+")
+_LEADING_ZERO = re.compile(r"0\d")
 _HEX = re.compile(r"[0-9a-f]{8,}|[0-9A-F]{8,}")
 
 _TRUTHS = {word: at < 5 for at, word in enumerate(("true", "t", "yes", "y", "1", "false", "f", "no", "n", "0"))}
@@ -102,7 +103,7 @@ class Cells:
         if cell.isascii() and not (self._nulls or field.each or field.choices):  # the usual cells, without detours
             if field.type == "str" and cell and cell not in _NULL_TEXTS:
                 return str(cell)
-            if field.type == "int" and cell.isdigit() and len(cell) < 20:
+            if field.type == "int" and cell.isdigit() and len(cell) < 20 and not field.provisional:
                 return int(cell)
         is_text = field.type in _TEXTS and not field.each
         if self.is_empty(field, cell) or not (is_text or field.type == JSON or cell.strip()):
@@ -186,8 +187,11 @@ class Cells:
                 if field.detail == "timedelta" and type(value) in (int, float) and abs(value) < 1e13:
                     self.doubt = "seconds", "is taken as seconds"
                     return msgspec.to_builtins(timedelta(seconds=value))
-                read = time_of_day if field.detail == "time" else duration
-                return msgspec.to_builtins(read(text_of(value).strip()))
+                text = text_of(value).strip()
+                found = time_of_day(text) if field.detail == "time" else duration(text)
+                if self.marks_null and "Y" in text:  # an export of 0.9 has Pydantic's years
+                    self.doubt = "years", "has years, which are taken as 365 days, although PostgreSQL means 12 months"
+                return msgspec.to_builtins(found)
             if not isinstance(value, {"object": dict, "array": list}.get(field.detail, object)):
                 raise ValueError(f"is not a JSON {field.detail}")
         except ValueError:
@@ -218,6 +222,8 @@ class Cells:
 
     def _typed(self, field: Field, cell: str, spelling: Spelling) -> Any:
         text = cell.strip()
+        if field.provisional and field.type in ("int", "float") and _LEADING_ZERO.match(text):
+            self.doubt = "zeros", f"loses its leading zeros, because an empty column has made the field {field.type}"
         match field.type:
             case "int":
                 return spelling.integer(text)

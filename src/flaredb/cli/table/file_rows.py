@@ -65,6 +65,8 @@ class FileRows:
         """The options with which an import that skips so many lines finds the same header row."""
         self.unchecked: dict[int, list[str]] = {}
         """For lines that are not written yet: the fields that the file gives as they are to be stored."""
+        self.given: set[str] = set()
+        """The fields for which any line so far has had a column."""
         self._is_defined = table is not None
         self._has_rows = False
         self._left_out = {VERSION, EXPIRES}
@@ -104,10 +106,6 @@ class FileRows:
         for line, cells in records:
             yield self.entry(line, cells, form != "jsonl")
             self._has_rows = True
-
-    def has_column(self, field_name: str) -> bool:
-        """Whether the file has given values for this field."""
-        return any(field.name == field_name for field in self._columns.values())
 
     def _noting_quoted_empty(self, source: Lines) -> Iterator[bytes]:
         """A program that quotes empty cells, but not its headings, means something by that."""
@@ -291,6 +289,7 @@ class FileRows:
             if other := next((each for each, taken in self._columns.items() if taken.name == field.name), None):
                 raise bad(line, f'the columns "{other}" and "{name}" are both the field {field.name}')
             self._columns[name] = field
+            self.given.add(field.name)
         self._key_fields = [field for column in self.table.key if not (field := self._fields[column.name]).nullable]
 
     def _fields_named(self, name: str) -> Iterable[str]:

@@ -176,10 +176,10 @@ async def import_(call: Call, name: str, file: str, view: bytes | None, **given:
     with ExitStack() as stack:
         parquet = dry_run = None
         if form == PARQUET:
-            from flaredb.cli.table.parquet_import import ParquetRows, is_own_export, typed_columns
+            from flaredb.cli.table.parquet_import import ParquetRows, exported_columns, typed_columns
             from flaredb.cli.table.parquet_source import ParquetSource
 
-            parquet, is_export = ParquetSource(file, stack), False
+            parquet, exported = ParquetSource(file, stack), set[str]()
             with suppress(BadFile):  # the import reports it
                 parquet.open()
         async with call.database.snapshot(timeout=call.timeout_s) as moment:
@@ -190,7 +190,8 @@ async def import_(call: Call, name: str, file: str, view: bytes | None, **given:
                 columns |= {name: Field(name, kind) for name, kind in choices.types.items()}
                 retyped = await retyped_fields(moment, table, columns)
                 table = StoredTable(layout, with_types(table.stored, retyped))
-                is_export = parquet is not None and await is_own_export(moment, table, parquet)
+                if parquet is not None:
+                    exported = await exported_columns(moment, table, parquet)
         if given["is_dry"]:
             from flaredb.cli.table.dry_run import DryRun
 
@@ -202,7 +203,7 @@ async def import_(call: Call, name: str, file: str, view: bytes | None, **given:
 
         if parquet is not None:
             typed = ParquetRows(layout, table, choices, cells)
-            read_typed = partial(typed.read, skip=given["skip"], is_export=is_export)
+            read_typed = partial(typed.read, skip=given["skip"], exported=exported)
             return await import_file(file, None, read_typed, writing(typed, "row"), parquet)
         rows = FileRows(layout, table, choices, cells)
         return await import_file(file, given["encoding"], read, writing(rows, "line"))

@@ -44,10 +44,11 @@ def _with_zone_option(field: Field, cells: Cells) -> Field:
     return replace(field, zone="aware") if field.zone and cells.zone_of(field) else field
 
 
-async def is_own_export(moment: Any, table: StoredTable, source: ParquetSource) -> bool:
-    """Whether the stored rows prove that the file's text is JSON: a cell of its first rows is exactly that of its row.
+async def exported_columns(moment: Any, table: StoredTable, source: ParquetSource) -> set[str]:
+    """The columns whose text is JSON, if a cell of the file's first rows is exactly the JSON of its stored value.
 
     A data frame drops the mark of such columns from an export. Only a table without a class needs the proof.
+    A column is plain text all the same if one of its cells is the stored text itself.
     """
     fields = fields_of(table.stored)
     names = [
@@ -56,29 +57,30 @@ async def is_own_export(moment: Any, table: StoredTable, source: ParquetSource) 
     try:
         batch = None if table.stored.detailed or not names else source.head()
     except OSError:  # the import reports it
-        return False
+        return set()
     if batch is None or not (texts := {n: v for n in names if isinstance(v := batch.values(n), TextColumn)}):
-        return False
+        return set()
     parts = {c.name: ExactValues(fields[c.name]).column(batch.values(c.name) or []) for c in table.key}
     keys: dict[bytes, int] = {}
     for at, values in enumerate(zip(*parts.values(), strict=False)):
         with suppress(TypeError, ValueError):
             keys[table.layout.rows + key_of(table.key, dict(zip(parts, values, strict=True)))] = at
+    is_export, plain = False, set[str]()
     for key, data in (await moment.get_dict(keys)).items():
         with suppress(CodecError):
             row = table.decode(None, data)[1]
-            stored = ((name, msgspec.json.encode(row[name]).decode()) for name in texts if row.get(name) is not None)
-            if any(texts[name][keys[key]] == text for name, text in stored):
-                return True
-    return False
+            cells = {name: column[keys[key]] for name, column in texts.items() if row.get(name) is not None}
+            is_export |= any(cell == msgspec.json.encode(row[name]).decode() for name, cell in cells.items())
+            plain |= {name for name, cell in cells.items() if cell == row[name]}
+    return set(names) - plain if is_export else set()
 
 
 class ParquetRows(FileRows):
     """The rows of one Parquet file or folder. Without a stored table, its schema defines one."""
 
-    def read(self, source: ParquetSource, note: Note, skip: int, is_export: bool) -> Iterator[Entry]:
-        """As ``entries``. ``is_export``: see is_own_export. Errors: BadLine, OSError."""
-        self.note, self._is_export, self._noted = note, is_export, set[str]()
+    def read(self, source: ParquetSource, note: Note, skip: int, exported: set[str]) -> Iterator[Entry]:
+        """As ``entries``. ``exported``: see exported_columns. Errors: BadLine, OSError."""
+        self.note, self._exported, self._noted = note, exported, set[str]()
         source.open()
         self._match_schema(source)
         own = {VERSION: Field(VERSION, "int", nullable=True), EXPIRES: Field(EXPIRES, "datetime", nullable=True)}
@@ -120,7 +122,7 @@ class ParquetRows(FileRows):
                 self._note_once("index", index)
             elif not are_row_numbers(batch.values(name) or [], rows):
                 advice = f"--type {name}={self._given[name].type} stores it"
-                self._note_once("index", f"{index}, which is left out; {advice}")
+                self._note_once("left out", f"{index}, which is left out; {advice}")
 
     def _column(self, name: str, converter: ExactValues, batch: Batch, is_as_stored: bool) -> list[Any]:
         field = converter.field
@@ -137,7 +139,9 @@ class ParquetRows(FileRows):
             values = self._with_zone(field, values)
         if self.choices.types.get(name) == "str":
             values = [str(each) if type(each) is int else each for each in values]
-        if not (self.table.stored.detailed or self._is_export or self.choices.types.get(name) == JSON):
+        if not (self.table.stored.detailed or name in self._exported or self.choices.types.get(name) == JSON):
+            if isinstance(values, TextColumn) and field.detail in ("object", "array"):
+                converter = ExactValues(replace(field, strict=True))  # so that "10115" does not become a number
             values = list(values)  # no longer a TextColumn: without a class, nothing says that text stands for JSON
         values = converter.column(values)
         if converter.guesses_json:
@@ -174,6 +178,8 @@ class ParquetRows(FileRows):
     def _check_types(self, source: ParquetSource) -> None:
         """Errors: BadFile for a column whose values would all be misread."""
         for name, field in self._columns.items():
+            if self.is_new and source.rows:
+                self._check_new_field(name, field, source)
             if field.type == JSON:
                 if re.search(r"decimal\d|binary", str(source.types.get(name))):
                     self.note("nested", 0, f'decimals and bytes within "{name}" are stored as text in its JSON')
@@ -186,6 +192,18 @@ class ParquetRows(FileRows):
                     raise BadFile(0, "pyarrow cannot read intervals: convert them, or use --ignore-column", path)
                 if physical_type == "INT96":
                     self.note("int96", 0, f'the times in "{path}" are INT96, and are read to the microsecond')
+
+    def _check_new_field(self, name: str, field: Field, source: ParquetSource) -> None:
+        """Errors: BadFile."""
+        if source.zones >= {(name, "naive"), (name, "aware")} and not self.cells.zone_of(field):
+            raise BadFile(0, "the times of some files have a zone: name that of the others with --zone", name)
+        if field.provisional and field.type in ("int", "float"):
+            self.note(
+                "provisional",
+                0,
+                f'the column "{name}" has no values, so a later Parquet file can replace its type {field.type}; '
+                f'a csv or jsonl file does that only with --type "{name}=TYPE"',
+            )
 
     def _fields_named(self, name: str) -> list[str]:
         """The columns of ``to_arrow`` have the names of attributes, which a Struct may store under others."""

@@ -72,6 +72,8 @@ class ParquetSource:
         self.leaves: set[tuple[str, str, str]] = set()
         """Path, converted type and physical type of Parquet's own columns."""
         self.origins: list[Origin] = []
+        self.zones: set[tuple[str, str]] = set()
+        """The name and the zone of each column that has datetimes in some file."""
 
     def open(self) -> None:
         """Read the schemas, unless that is done. Errors: BadFile."""
@@ -86,6 +88,8 @@ class ParquetSource:
                     self.rows, self.size_bytes = self.rows + parquet.metadata.num_rows, self.size_bytes + size_bytes
                     for field in self._describe(parquet):
                         in_files[field.name] = _common(in_files.get(field.name, field), field)
+                        if field.zone and not field.provisional:
+                            self.zones.add((field.name, field.zone))
                         files_with[field.name] = files_with.get(field.name, 0) + 1
         except (pa.ArrowException, OSError, ValueError) as error:
             what = "folder" if self._file is None else "file"

@@ -44,7 +44,7 @@ class RowWrites(TablePairs):
         self._is_missing = rows.is_new
         self._dry_run = dry_run
         self._retyped, self._typed = retyped or {}, Retyped()
-        """The empty fields that may get a type with the first rows, and those that have got one."""
+        """The empty fields that may get a type with their first column, and those that have got one."""
         self._checks = None if rows.is_new else RowChecks(call, rows.table, rows.cells.spelling)
         self.existing = 0
         """How many lines had the key of a stored row, or of an earlier line."""
@@ -114,7 +114,7 @@ class RowWrites(TablePairs):
                     entry.line, *table.decode(None, entry.value), self._rows.unchecked.get(entry.line, ())
                 )
 
-        retyped = {name: pair for name, pair in self._retyped.items() if self._rows.has_column(name)}
+        retyped = {n: pair for n, pair in self._retyped.items() if n in self._rows.given and n not in self._typed}
 
         async def work(txn: Any) -> set[bytes]:
             if retyped:
@@ -130,7 +130,7 @@ class RowWrites(TablePairs):
         for entry in entries:
             self._rows.unchecked.pop(entry.line, None)
         same = repeating(entries, stored)
-        self._is_missing, self._retyped, self._typed = False, {}, self._typed | retyped
+        self._is_missing, self._typed = False, self._typed | retyped
         self.existing += 0 if self._if_absent else len(same)
         for entry in same if self._rows.is_new else ():
             self.note("same key", entry.line, _SAME_KEY)
