@@ -181,9 +181,8 @@ def test_a_partitioned_folder_is_loaded_by_its_path(db, tmp_path, write):
 
 @with_frames
 def test_bytes_in_the_name_of_a_folder_are_kept_or_refused(db, tmp_path):
-    pq.write_to_dataset(data := pa.table({"id": [1], "a": [b"a\xff"]}), tmp_path / "arrow", ["a"])
-    with duck() as sql:
-        sql.from_arrow(data).write_parquet(str(tmp_path / "duckdb"), partition_by=["a"])
+    pq.write_to_dataset(pa.table({"id": [1], "a": [b"a\xff"]}), tmp_path / "arrow", ["a"])
+    pq.write_to_dataset(pa.table({"id": [1], "a": [rb"a\xFF"]}), tmp_path / "duckdb", ["a"])  # as DuckDB spells them
     (table := table_of(db, bytes)).load(tmp_path / "arrow")
     assert table.get(1).a == b"a\xff"
     with pytest.raises(CodecError, match="escape"):
