@@ -12,7 +12,7 @@ from flaredb.client.core.steps import Admit
 from flaredb.client.core.txn.admission.limiter import DELAYS_PER_CALL, ConcurrencyLimiter
 from flaredb.client.core.txn.admission.line import Line, Permit
 from flaredb.client.core.txn.admission.permits import name_of
-from flaredb.client.core.txn.admission.rows import ROW_WAITERS, RowPermit, overloaded_row
+from flaredb.client.core.txn.admission.rows import ROW_WAITERS, RowLine, RowPermit, overloaded_row
 from flaredb.client.core.txn.shared.overload import ADMITTING_MS
 from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.plan_driver import PlanDriver, PlanRun, closed_error
@@ -82,7 +82,7 @@ class Admission:
         name = permit.kind, permit.is_single and permit.first_store, limit_ms.bit_length()
         if (line := self._lines.get(name)) is None:
             if type(permit) is RowPermit:
-                line = Line(self, ROW_WAITERS, self._core.now_ms, self._wake)
+                line = RowLine(self, ROW_WAITERS, self._core.now_ms, self._wake)
             else:
                 tag = tag_of(name_of(permit.kind), limit_ms)
                 line = ConcurrencyLimiter(self, tag, limit_ms, self._core.now_ms, self._wake)

@@ -216,14 +216,16 @@ class OverloadRun(Scenario):
         return since_us + int((ONSET_SECONDS + min(self._main.limit_s or 2, 4) - 1) * SECOND)
 
     def _check_flood(self) -> None:
-        since_us = self._begin(ONSET_SECONDS + 4 + MEASURED_SECONDS)
-        until_us = since_us + MEASURED_SECONDS * SECOND
-        self._world.run_until(until_us)
-        self._check_others(since_us, until_us)
-        served = [(kind, sum(it.has_succeeded for it in kind.between(since_us, until_us))) for kind in self._kinds]
-        self.goodput = sum(kind.cost_s * (calls + 1) for kind, calls in served) / MEASURED_SECONDS
-        if self.goodput < GOODPUT_MIN:
-            raise Violation(f"the goodput is only {self.goodput:.2f} of the capacity ({self.summary})")
+        """A low goodput is measured for twice as long: long calls end in waves, so much work may be under way."""
+        since_us = self._begin(ONSET_SECONDS + 4 + 2 * MEASURED_SECONDS)
+        for seconds in MEASURED_SECONDS, 2 * MEASURED_SECONDS:
+            self._world.run_until(until_us := since_us + seconds * SECOND)
+            self._check_others(since_us, until_us)
+            served = [(it, sum(call.has_succeeded for call in it.between(since_us, until_us))) for it in self._kinds]
+            self.goodput = sum(kind.cost_s * (calls + 1) for kind, calls in served) / seconds
+            if self.goodput >= GOODPUT_MIN:
+                return
+        raise Violation(f"the goodput is only {self.goodput:.2f} of the capacity ({self.summary})")
 
     def _check_others(self, since_us: int, until_us: int) -> None:
         for kind in self._free:

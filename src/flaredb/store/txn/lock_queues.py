@@ -21,9 +21,9 @@ LONG_QUEUE = 32
 """Up to this length, waiters that hold other locks are woken too, so that the deadlock detector learns the new holder.
 In a longer queue, it does so only when their waits expire."""
 
-TURN_AFTER = 0.5
-"""A kind gets its turn once a waiter has used this part of its time. It would else wait up to its very limit, behind
-another kind whose flood is hidden in its clients' lines."""
+TURN_AFTER_MS = 500
+"""A kind gets its turn once a waiter has waited so long, or for half of its time. It would else wait as long as another
+kind, whose flood may be hidden in its clients' lines."""
 
 REMEMBERED_MAX = 8_192
 
@@ -57,12 +57,14 @@ class _Waiter(NamedTuple):
 class _Row:
     """What is known of a lock that has a long queue."""
 
-    __slots__ = ("cancellations", "granted_ms", "served_ms", "turn_ms")
+    __slots__ = ("cancellations", "granted_ms", "holder", "served_ms", "turn_ms")
 
     def __init__(self) -> None:
         self.turn_ms = 0.0
         """The average time from one waiter's grant to the next; 0: unknown."""
         self.granted_ms = 0
+        self.holder: tuple[int, _Waiter] | None = None
+        """The start_ts of the last grant, and how that transaction had waited."""
         self.served_ms: dict[int, int] = {}
         """When each kind has last got the lock, by tag."""
         self.cancellations: dict[int, ObservedTimeouts] = {}
@@ -70,10 +72,19 @@ class _Row:
 
     def allowed_ms(self, waiter: _Waiter, now_ms: int) -> float:
         """How long a waiter can wait, and still have time for its own turn."""
+        if now_ms - waiter.since_ms > 1.25 * waiter.limit_ms:  # its client had only guessed that it would be cancelled
+            return math.inf
         cancellations = self.cancellations.get(waiter.tag)
         shortest_ms, patient_ms = (0, 0) if cancellations is None else cancellations.limits_ms(now_ms)
         limit_ms = min(waiter.limit_ms, shortest_ms) if now_ms - waiter.since_ms < patient_ms else waiter.limit_ms
         return limit_ms - self.turn_ms
+
+    def note_holder_left(self, start_ts: int, now_ms: int) -> None:
+        """A turn that a time limit has cut short counts as a long one. Else the next holder would be too late too."""
+        if self.holder is not None and self.holder[0] == start_ts:
+            (_, waiter), self.holder = self.holder, None
+            if now_ms - waiter.since_ms >= self.allowed_ms(waiter, now_ms):
+                self.granted_ms -= round(self.turn_ms)
 
 
 def _make_room(by_tag: dict[int, Any], tag: int) -> None:
@@ -106,6 +117,7 @@ class LockQueues:
         waiter = self._waiters.pop(start_ts, None)
         if waiter is None or (row := self._rows.get(waiter.key)) is None:
             return
+        row.holder = start_ts, waiter
         if waiter.since_ms <= row.granted_ms:
             turn_ms, usual_ms = max(now_ms - row.granted_ms, 1), row.turn_ms
             row.turn_ms = turn_ms
@@ -116,6 +128,8 @@ class LockQueues:
 
     def note_rollback(self, start_ts: int, now_ms: int) -> None:
         """Learn a time limit, if the transaction has left a long queue well before the one that it has stated."""
+        for each in self._rows.values():
+            each.note_holder_left(start_ts, now_ms)
         waiter = self._waiters.pop(start_ts, None)
         if waiter is not None and (row := self._rows.get(waiter.key)) is not None:
             if (waited_ms := now_ms - waiter.since_ms) < waiter.limit_ms / 2:
@@ -138,6 +152,6 @@ class LockQueues:
         kind = kinds[min(kinds, key=row.served_ms.__getitem__)]
         if is_in_time:
             oldest, waited_ms, allowed_ms = kind[0]
-            return oldest if waited_ms > allowed_ms * TURN_AFTER else queue[0]
+            return oldest if waited_ms > min(allowed_ms / 2, TURN_AFTER_MS) else queue[0]
         drain_ms = len(kind) * len(kinds) * row.turn_ms
         return next((each for each, *times in kind if not is_passed_over(times[0], times[1], drain_ms)), kind[-1][0])

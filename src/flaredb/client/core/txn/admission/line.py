@@ -218,7 +218,7 @@ class Line:
         if self.waiting:
             self._on_room()
 
-    def _learn(self, permit: Permit, busy_ms: int, weight: float, now_ms: int) -> None:
+    def _learn(self, permit: Permit, busy_ms: int, weight: float, now_ms: int, /) -> None:
         held_ms = now_ms - permit.admitted_ms
         self._held_ms += (held_ms - self._held_ms) * weight
         needed_ms, is_late = held_ms if permit.has_reruns else busy_ms / permit.plans, permit.is_late or permit.has_left

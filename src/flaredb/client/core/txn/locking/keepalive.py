@@ -145,8 +145,10 @@ def _send_beat(core: TxnCore, attempt: Attempt, number: int, command: TxnHeartBe
             yield from core.call_with_retry(
                 command.primary_key, lambda _: command, began_ms + RENEWAL_MS, fits=lambda _: attempt.beats == number
             )
-    finally:
+    except Exception:  # not GeneratorExit, which the garbage collector can raise in any thread
         core.kept.note_beat(began_ms, core.now_ms())
+        raise
+    core.kept.note_beat(began_ms, core.now_ms())
 
 
 def prolong(core: TxnCore, txn: TxnState, ttl_ms: int, is_needed: Callable[[], bool]) -> Background:

@@ -67,7 +67,9 @@ def lock_keys(
             # Others ask the primary whether the transaction lives, so it must be locked before any other key.
             attempt.primary = wanted[0]
             first = lock([(wanted[0],)])
-            yield from first if attempt.asked_ranges else in_line(core, txn, wanted[0], first, deadline_ms)
+            if not attempt.asked_ranges:
+                first = in_line(core, txn, wanted[0], first, deadline_ms, waits.expect_departure)
+            yield from first
         rest = [(key,) for key in wanted if key not in attempt.locks]
         if rest:
             yield from run_by_region(core, rest, lock, deadline_ms)
@@ -181,7 +183,7 @@ def _lock_part(
                 is_first_lock=not attempt.locks and not attempt.asked_ranges,
                 wait_timeout=wait_timeout(core, deadline_ms),
                 waited_ms=min(core.now_ms() - waits.since_ms, STATED_MS_MAX),
-                left_ms=min(max(deadline_ms - core.now_ms(), 1), STATED_MS_MAX),
+                left_ms=min(max(waits.left_ms(core.now_ms(), deadline_ms), 1), STATED_MS_MAX),
                 kind_tag=txn.kind_tag,
             )
 
