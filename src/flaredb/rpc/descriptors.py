@@ -9,21 +9,22 @@ from __future__ import annotations
 import os
 import socket
 from contextlib import suppress
-from weakref import WeakKeyDictionary
+from weakref import ref
 
-_sockets: WeakKeyDictionary[socket.socket, os.stat_result] = WeakKeyDictionary()
+_sockets: dict[ref[socket.socket], os.stat_result] = {}
+"""Not a WeakKeyDictionary: its callback is Python code, in which a caller's thread would lose a KeyboardInterrupt."""
 
 
 def own(sock: socket.socket) -> socket.socket:
     """Make a socket non-blocking, and keep it from forked children. Returns it."""
     sock.setblocking(False)
-    _sockets[sock] = os.fstat(sock.fileno())
+    _sockets[ref(sock, _sockets.pop)] = os.fstat(sock.fileno())
     return sock
 
 
 def is_own(sock: socket.socket) -> bool:
     """Whether the socket's descriptor still is the one that ``own`` has seen."""
-    known = _sockets.get(sock)
+    known = _sockets.get(ref(sock))
     try:
         return known is not None and os.path.samestat(os.fstat(sock.fileno()), known)
     except OSError as error:
@@ -45,7 +46,8 @@ def disown_all() -> None:
     A copy would keep a connection open after the parent has closed it. The numbers stay taken, by /dev/null, because
     an inherited event loop may still watch them.
     """
-    detached = [(is_own(sock), sock.detach()) for sock in list(_sockets) if sock.fileno() >= 0]
+    alive = [sock for weak in _sockets.copy() if (sock := weak()) is not None]
+    detached = [(is_own(sock), sock.detach()) for sock in alive if sock.fileno() >= 0]
     _sockets.clear()
     if inherited := [fd for is_ours, fd in detached if is_ours]:
         with suppress(OSError), open(os.devnull, "rb") as nothing:

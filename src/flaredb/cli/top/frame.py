@@ -126,9 +126,11 @@ def _relief(view: View, overloaded: list[int]) -> str:
         return "The cores of all stores are full: add stores."
     if full := [store_id for store_id in full if store_id in overloaded]:
         return f"The core of {named('store', full)} is full: ask flaredb ctl why region about the busiest region there."
+    quota = "raise the stores' CPU quota if they have one, or else run more client processes."
     if view.contention:
-        return "No core is full: shorten the transactions on the contended keys below, or spread them over more keys."
-    return "No core is full: raise the stores' CPU quota if they have one, or else run more client processes."
+        rows = "shorten the transactions on the contended keys below, or spread them over more keys"
+        return f"No core is full: {rows}. If the errors name no key, {quota}"
+    return f"No core is full: {quota}"
 
 
 @dataclass(frozen=True, slots=True)
