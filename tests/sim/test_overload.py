@@ -66,7 +66,7 @@ def test_a_quarter_of_the_seeds_have_the_scenario():
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("seed", nightly_after(8, (18, 24, 30, 17, 1011, 1017, 1237, 1251, *range(100, 140))))
+@pytest.mark.parametrize("seed", nightly_after(9, (18, 24, 30, 17, 1011, 1017, 1106, 1237, 1251, 1074, *range(100, 140))))
 def test_a_program_keeps_the_promises(seed):
     OverloadRun(seed).run()
 

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from flaredb.model.commands import TxnWrite
-from flaredb.server.kv.new_work import NewWork
+from flaredb.server.kv.new_work import KINDS_MAX, NewWork
 from flaredb.server.kv.pace import ROUND_SECONDS, Pace
 from flaredb.txn.commands import PessimisticLock, PessimisticRollback
 from flaredb.wire.load_notes import client_note, split_client_note, split_store_note, store_note
@@ -124,3 +124,12 @@ def test_the_bytes_of_notes_with_kinds():
     assert split_client_note(client_note(3, {9: (0, 7)}, True) + b"frame") == (3, {9: (0, 7)}, b"frame")
     with pytest.raises(struct.error):
         split_client_note(client_note(3, {9: (500, 7)}, True)[:-1])
+
+
+def test_a_store_tells_a_bounded_number_of_kinds_apart():
+    def arrive(work):
+        stream = Stream()
+        work.take(stream, list(map(stream.request, range(600))), {at: (60_000, 1 + at) for at in range(600)})
+        assert len(work._shares) == KINDS_MAX + 1
+
+    assert sorted(admitted(arrive)) == list(range(600))

@@ -71,7 +71,7 @@ class FirstRequest(RoutedCall):
         left_ms, self._retry_ms = self.due_ms - now_ms, None
         if now_ms < permit.arrived_ms + patient_ms < self.due_ms:  # its caller will probably cancel it
             left_ms, self._retry_ms = permit.arrived_ms + shortest_ms - now_ms, permit.arrived_ms + patient_ms
-        left_ms -= min(int(self._limiter.rest_ms), left_ms // 2)
+        left_ms -= min(int(self._limiter.rest_ms), left_ms * 7 // 8)
         spare_ms = left_ms - min(left_ms // 4, RESERVE_MS)
         self.wait_ms = max(min(spare_ms, MS_MAX), 1)
         if self._ttl_ms:

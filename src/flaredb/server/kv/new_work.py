@@ -30,6 +30,9 @@ YIELDING = 4
 STANDING_SECONDS = 0.2
 """A kind whose next request has waited so long wants more than it gets."""
 
+KINDS_MAX = 256
+"""Further kinds share a tag for each size of time limit, as the calls of older clients do."""
+
 EXPIRY_SECONDS = 0.05
 PROBE_SECONDS = 0.02
 """While requests arrive, a timer of this length measures how late the loop is."""
@@ -104,6 +107,8 @@ class NewWork:
     def _passes(self, stream: object, request: Request, described: Described) -> bool:
         _, (number, *_) = request.token
         wait_ms, tag = described.get(number, (0, UNTAGGED))
+        if len(self._shares) >= KINDS_MAX and tag not in self._shares:
+            tag = UNTAGGED
         if wait_ms and not tag:
             self._older_tags[stream] = tag_of("", wait_ms)
         tag = tag or self._older_tags.get(stream, UNTAGGED)

@@ -213,11 +213,12 @@ class OverloadRun(Scenario):
         since_us = self._world.now_us
         for kind in self._kinds:
             self._load.begin(kind, since_us + int(seconds * SECOND))
-        return since_us + int((ONSET_SECONDS + min(self._main.limit_s or 2, 4) - 1) * SECOND)
+        limits = 2 if self._main.is_cancelled else 1  # a limit that is not stated must run out once to be known
+        return since_us + int((ONSET_SECONDS + limits * min(self._main.limit_s or 2, 4) - 1) * SECOND)
 
     def _check_flood(self) -> None:
         """A low goodput is measured for twice as long: long calls end in waves, so much work may be under way."""
-        since_us = self._begin(ONSET_SECONDS + 4 + 2 * MEASURED_SECONDS)
+        since_us = self._begin(ONSET_SECONDS + 8 + 2 * MEASURED_SECONDS)
         for seconds in MEASURED_SECONDS, 2 * MEASURED_SECONDS:
             self._world.run_until(until_us := since_us + seconds * SECOND)
             self._check_others(since_us, until_us)
