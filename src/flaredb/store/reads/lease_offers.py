@@ -5,6 +5,7 @@ from __future__ import annotations
 from flaredb.txn.read_leases import OFFER_MS
 
 KEYS_MAX = 1_024
+"""With so many keys, all offers are forgotten."""
 
 
 class LeaseOffers:

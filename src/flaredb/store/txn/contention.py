@@ -15,6 +15,7 @@ V = TypeVar("V")
 
 MINUTES = 5
 WAITS_MAX = 4_096
+"""Lock waits that are timed. A wait that is forgotten counts twice."""
 RETURN_MS = 3_000
 """A transaction that meets a lock on the same key again within this time has been waiting all along."""
 
@@ -22,6 +23,7 @@ LOCKERS_MAX = 16_381
 """A prime, so that timestamps spread over all slots."""
 
 HOLDERS_MAX = 256
+"""Lasting transactions whose client is known. One that is forgotten is unknown until its next heartbeat."""
 
 
 class Contention:

@@ -10,6 +10,7 @@ from flaredb.txn.commands import CheckTxnStatus, Cleanup, TxnHeartBeat
 from flaredb.txn.requests import LOCK_TTL_MS_MAX
 
 TXNS_MAX = 4_096
+"""Transactions whose last heartbeat is remembered. For an older one, only the ttl in its lock counts."""
 
 ABOUT_LIFETIME = frozenset((CheckTxnStatus, Cleanup, TxnHeartBeat))
 

@@ -23,6 +23,7 @@ from flaredb.txn.versions import latest_version
 from flaredb.txn.view import Overlay, View
 
 SUCCESSORS_MAX = 63
+"""Writes that join the first write of their key in its log entry. The others wait for the next entry."""
 
 
 def decide_successors(

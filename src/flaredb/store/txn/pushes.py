@@ -15,6 +15,7 @@ PRIORITY_MS = 3_000
 """How long readers wait for the next try of such a commit. Its client may have died."""
 
 COMMITS_MAX = 1_024
+"""Commits that readers wait for. Beyond that, readers can push the oldest commit again."""
 
 
 class PushedCommits:

@@ -2,7 +2,8 @@
 
 A small command, such as a compare-and-swap, may read a value of megabytes. That value stays in memory, in the answer or
 in the log entry, until the request is answered. Its size is unknown before it is read. So a decision may read while the
-step has bytes left, and keep what it has read while any memory is left. Otherwise the command waits.
+step has bytes left, and keep what it has read while any memory is left. Otherwise the command waits
+without its latches. Two commands can exceed the limits: the one that reaches them, and the waiter whose turn it is.
 """
 
 from __future__ import annotations

@@ -70,6 +70,7 @@ class StoreChecks:
         self.scans: dict[ReadRange, None] = {}
         """The reads that the stores have not decided."""
         self._own_keys_left = CHECK_ROWS_MAX
+        """Own keys that the checks of all scans may still carry. Further scans with own keys are read again."""
         self._sorted_keys: dict[int, list[bytes]] = {}
         """By the id of an OwnKeys.since, which most scans of a transaction share."""
 
