@@ -60,13 +60,15 @@ FAULTS = {
 }
 """What makes the patches, a part of the violation, and the seed at which the search begins."""
 
+ONCE_BROKEN = 30, 1011, 1017, 1106, 1237, 1251, 1074
+
 
 def test_a_quarter_of_the_seeds_have_the_scenario():
     assert 70 <= sum(draw_plans(seed).overload for seed in range(400)) <= 130
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("seed", nightly_after(9, (18, 24, 30, 17, 1011, 1017, 1106, 1237, 1251, 1074, *range(100, 140))))
+@pytest.mark.parametrize("seed", nightly_after(9, (18, 24, 17, *ONCE_BROKEN, *range(100, 140))))
 def test_a_program_keeps_the_promises(seed):
     OverloadRun(seed).run()
 
