@@ -60,7 +60,7 @@ FAULTS = {
 }
 """What makes the patches, a part of the violation, and the seed at which the search begins."""
 
-ONCE_BROKEN = 30, 1011, 1017, 1106, 1237, 1251, 1074
+ONCE_BROKEN = 30, 1011, 1017, 1106, 1117, 1237, 1251, 2000, 1074, 2017
 
 
 def test_a_quarter_of_the_seeds_have_the_scenario():
@@ -68,7 +68,7 @@ def test_a_quarter_of_the_seeds_have_the_scenario():
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("seed", nightly_after(9, (18, 24, 17, *ONCE_BROKEN, *range(100, 140))))
+@pytest.mark.parametrize("seed", nightly_after(11, (18, 24, 17, *ONCE_BROKEN, *range(100, 140))))
 def test_a_program_keeps_the_promises(seed):
     OverloadRun(seed).run()
 

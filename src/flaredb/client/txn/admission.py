@@ -15,7 +15,7 @@ from flaredb.client.core.txn.admission.permits import name_of
 from flaredb.client.core.txn.admission.rows import ROW_WAITERS, RowLine, RowPermit, overloaded_row
 from flaredb.client.core.txn.shared.overload import ADMITTING_MS
 from flaredb.client.core.txn.shared.txn_core import TxnCore
-from flaredb.client.plan_driver import PlanDriver, PlanRun, closed_error
+from flaredb.client.plan_driver import CROWD, PlanDriver, PlanRun, closed_error
 from flaredb.client.txn.first_requests import FirstRequest
 from flaredb.model.call_kinds import HEAVY, MEMORY_MS, tag_of
 from flaredb.model.outcomes import BEHIND_MS
@@ -46,7 +46,7 @@ class Admission:
         """How late the ticks are."""
 
         self._last_given_up = driver.core.last_given_up
-        self._next_search_ms = self._behind_until_ms = 0
+        self._next_search_ms = self._behind_until_ms = self._queued_at_tick = 0
         core.local.backlog.follow(links.longest_delay_ms)
         links.on_delay = self._note_delay
 
@@ -74,6 +74,8 @@ class Admission:
             if line is None:
                 permit.is_given_up = _given_up(permit, run)
                 joined.join(permit, step.due_ms)
+            if driver.queued > self._queued_at_tick + CROWD:  # such a burst keeps the loop from its next tick
+                self._core.overload.note_queue(True)
 
     def _line_for(self, permit: Permit, due_ms: int) -> Line:
         now_ms, limit_ms = self._core.now_ms(), due_ms - permit.arrived_ms
@@ -127,7 +129,7 @@ class Admission:
         is_prewrite = run.method.name == "KvPrewrite"
         if is_new and self._core.now_ms() < self._behind_until_ms and not run.step.is_limited:
             command: object = run.step.command
-            if type(command) is Prewrite and self._links.longest_delay_ms() >= BEHIND_MS:
+            if type(command) is Prewrite and any((link.delay_ms or 0) >= BEHIND_MS for link in self._links.all()):
                 self._prewrites[permit] = [run]
                 self._core.local.backlog.begin_prewrite(command.start_ts)
                 self._loop.call_soon(self._send_prewrites, permit, limiter, command.start_ts)
@@ -147,7 +149,7 @@ class Admission:
 
         runs = self._prewrites[permit]
         candidates = (run for run in runs if not run.step.is_limited)
-        runs.remove(run := max(candidates, key=lambda each: self._links.delay_ms(each.step.route.store_id)))
+        runs.remove(run := max(candidates, key=lambda each: self._links.last_delay_ms(each.step.route.store_id)))
         FirstRequest(permit, limiter, run, self._links, self._paused, runs, end).send()
 
     def _wake(self) -> None:
@@ -186,6 +188,7 @@ class Admission:
         is_all_full = is_loop_full or all(links.delay_ms(link.store_id) >= BEHIND_MS for link in links.all())
         self._core.overload.note_queue(driver.queued > 0 and is_all_full)
         self._advance()
+        self._queued_at_tick = driver.queued
 
     def _tick_limiters(self, now_ms: int, kept: float) -> bool:
         """True if the client's own loop is full. It then is for the heavy kinds, as a store would be."""

@@ -32,6 +32,9 @@ DELAYS_PER_CALL = 32
 LOOP_FLOOR = 16
 """That alone lowers the limit no further, because the program's own code may cause the delay."""
 
+STORE_CALLS_MAX, CAPPED_MS = 512, 4_000
+"""The highest limit until so long after a store was full. More calls could fill the connection that all kinds share."""
+
 FULL_MS = 1_000
 """For so long after a store was full, the calls that use it count against the limit."""
 
@@ -83,6 +86,8 @@ class ConcurrencyLimiter(Line):
         else:
             growth = SLOW_GROWTH if now_ms < max(self._full_until_ms.values(), default=0) else GROWTH
             self.limit = max(self.limit, growth * len(self.running) + 1)
+        if any(at and now_ms < until_ms + CAPPED_MS for at, until_ms in self._full_until_ms.items()):
+            self.limit = min(self.limit, STORE_CALLS_MAX)
         stale_ms = now_ms - 8 * self.queued_ms(now_ms)
         while self.running and (oldest := next(iter(self.running))).admitted_ms < stale_ms:
             del self.running[oldest]  # it may be waiting for one of those behind it, or may never be ended
@@ -105,6 +110,6 @@ class ConcurrencyLimiter(Line):
         self._lateness += (lateness - self._lateness) * weight
         fitting = self._peers / self._lateness + 1
         if self._floor:
-            self.limit = min(max(fitting, self._floor), max(2 * self._peers, FIRST_LIMIT))
+            self.limit = min(max(fitting, self._floor), max(2 * self._peers, FIRST_LIMIT), STORE_CALLS_MAX)
         elif now_ms >= max(self._full_until_ms.values(), default=0):
             self.limit = max(self.limit, min(fitting, FIRST_LIMIT))

@@ -22,6 +22,9 @@ ROW_WAITERS = 4
 WAITS_AVERAGED = 24
 """A store serves its clients in spurts, so the time that it takes is an average over so many calls."""
 
+EXCUSED_UNTIL = 0.8
+"""A call that gets its lock later in its time limit is no sign that the line could have served older ones."""
+
 
 class RowPermit(Permit):
     """The claim of a transaction to ask for a row's lock. It ends with the response."""
@@ -45,7 +48,8 @@ class RowLine(Line):
     def _learn(self, permit: Permit, busy_ms: int, _weight: float, now_ms: int) -> None:
         """A store serves older transactions first. That wait must not count, or passing over would cause itself."""
         assert type(permit) is RowPermit
-        excused_ms = min(permit.skipped_ms, busy_ms // 2)
+        spare_ms = int(EXCUSED_UNTIL * self.limit_ms(permit, now_ms)) - (now_ms - permit.arrived_ms)
+        excused_ms = max(min(permit.skipped_ms, busy_ms // 2, spare_ms), 0)
         super()._learn(permit, busy_ms - excused_ms, 1 / min(self._samples, WAITS_AVERAGED), now_ms - excused_ms)
 
 
