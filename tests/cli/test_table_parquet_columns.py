@@ -178,6 +178,13 @@ def test_an_encrypted_file_is_not_called_damaged(file, has_plain_footer):
     assert (ran.code, "is encrypted" in ran.err, "damaged" in ran.err) == (1, True, False)
 
 
+def test_a_folder_whose_name_loses_leading_zeros_is_reported(tmp_path):
+    for number, code in enumerate(("80331", "01067")):
+        pq.write_to_dataset(pa.table({"id": [number], "code": [code]}), tmp_path / code, ["code"])
+        ran = run("table", "import", "it", f"{tmp_path}/{code}", "--key-column", "id")
+        assert (ran.code, '"code=01067" loses its leading zeros' in ran.err) == (0, code == "01067")
+
+
 def test_a_folder_is_imported_as_one_file(tmp_path):
     files = {
         "year=2023/code=01067/0.parquet": {"id": [1, 2], "a": [None, None], "n": [1, 2]},

@@ -26,6 +26,7 @@ from flaredb.client.tables.exact_values import (
     KEPT_JSON,
     ExactValues,
     JsonText,
+    PathText,
     TextColumn,
     Unreadable,
 )
@@ -143,6 +144,9 @@ class ParquetRows(FileRows):
             if isinstance(values, TextColumn) and field.detail in ("object", "array"):
                 converter = ExactValues(replace(field, strict=True))  # so that "10115" does not become a number
             values = list(values)  # no longer a TextColumn: without a class, nothing says that text stands for JSON
+        if field.type == "int" and not self.table.stored.detailed and values and type(values[0]) is PathText:
+            if re.fullmatch(r"0\d+", text := values[0]):
+                self._note_once("zeros", f'the folder "{name}={text}" loses its leading zeros: the field is an int')
         values = converter.column(values)
         if converter.guesses_json:
             self._note_once("json", f'the column "{name}" {GUESSED_JSON}')
