@@ -72,6 +72,8 @@ class Admission:
             joined = line or self._line_for(permit, step.due_ms)
             permit.waiters.append(partial(self._end_wait, step, run, joined))
             if line is None:
+                if type(permit) is RowPermit and run.permit is not None:  # a caller's limit counts from that arrival
+                    permit.arrived_ms = run.permit.arrived_ms
                 permit.is_given_up = _given_up(permit, run)
                 joined.join(permit, step.due_ms)
             if driver.queued > self._queued_at_tick + CROWD:  # such a burst keeps the loop from its next tick

@@ -20,6 +20,10 @@ GROWTH, SLOW_GROWTH = 1.5, 1.05
 TIME_SHARE = 0.4
 """Queues may take this part of the time that the fastest call has had to spare."""
 
+SLOWDOWN = 1.6
+"""The fastest call counts only if so many times its time exceeds that part of the whole limit. Clients that began
+under overload have seen no fast call, and would else take more than the others."""
+
 QUEUED_MS_MIN, QUEUED_MS_MAX = 25, 1_250
 """Bounds of that time. The upper one is for every four calls of a transaction."""
 
@@ -106,6 +110,7 @@ class ConcurrencyLimiter(Line):
                 self.rest_ms += (now_ms - permit.accepted_ms - self.rest_ms) * weight
         fastest_ms = min(self._fastest_ms, self.limit_ms(permit, permit.arrived_ms) * (1 - TIME_SHARE))
         target_ms = fastest_ms + min(self.queued_ms(now_ms, fastest_ms, permit.plans), self._queued_ms_max)
+        target_ms = min(target_ms, max(self.queued_ms(now_ms, 0, permit.plans), SLOWDOWN * fastest_ms))
         lateness = max(busy_ms / target_ms, self._delay_ms / DELAY_MS_MAX, 2 * permit.is_refused)
         self._lateness += (lateness - self._lateness) * weight
         fitting = self._peers / self._lateness + 1
