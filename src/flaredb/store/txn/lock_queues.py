@@ -25,6 +25,9 @@ TURN_AFTER_MS = 500
 """A kind gets its turn once a waiter has waited so long, or for half of its time. It would else wait as long as another
 kind, whose flood may be hidden in its clients' lines."""
 
+USABLE = 0.95
+"""The rest of a time limit is for the way of the grant and of the commit's response."""
+
 REMEMBERED_MAX = 8_192
 
 KINDS_MAX = 256
@@ -77,7 +80,7 @@ class _Row:
         cancellations = self.cancellations.get(waiter.tag)
         shortest_ms, patient_ms = (0, 0) if cancellations is None else cancellations.limits_ms(now_ms)
         limit_ms = min(waiter.limit_ms, shortest_ms) if now_ms - waiter.since_ms < patient_ms else waiter.limit_ms
-        return limit_ms - self.turn_ms
+        return USABLE * limit_ms - self.turn_ms
 
     def note_holder_left(self, start_ts: int, now_ms: int) -> None:
         """A turn that a time limit has cut short counts as a long one. Else the next holder would be too late too."""
