@@ -60,6 +60,8 @@ def in_finalizer(db, work):
         garbage.cycle = garbage
         del garbage
         gc.collect(1)
+        # That does nothing while another thread is collecting, and misses an object that has just become old.
+        wait_until(lambda: outcome or (gc.collect() and outcome), HANG_S)
         return
         yield
 
@@ -236,7 +238,7 @@ def test_the_fallback_shares_only_what_changes_in_a_single_step(db, key):
     with blocked(db):
         shared = [(name, value) for (name, value), (_, other) in zip(own, state(), strict=True) if value is other]
     names = {name for name, value in shared if not (value is None or isinstance(value, int | tuple) or callable(value))}
-    of_transactions = {"_client", "features", "overload", "kept", "running", "stable_keys"}
+    of_transactions = {"_client", "features", "overload", "kept", "running", "spare", "stable_keys"}
     assert names == {"options", "read_window", "rng", "txn", *of_transactions}
 
 

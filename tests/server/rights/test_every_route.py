@@ -171,6 +171,7 @@ def test_every_command_has_a_rule():
     kinds = {*get_args(commands.Command), *get_args(txn.ReadCommand), *get_args(txn.WriteCommand)}
     kinds |= {derived for kind in kinds for derived in kind.__subclasses__()}
     unsent = {"TxnRead", "TxnWrite", "ChangeMembers", "CollectGarbage", "CollectRange", "CollectScattered"}
+    unsent |= {"ReadIndex"}  # only a follower asks for it
     assert {kind.__name__ for kind in kinds - {txn.RangeQuery}} - unsent == {kind.__name__ for kind in RULES}
 
 
