@@ -106,6 +106,7 @@ def short_days(monkeypatch):
 @pytest.mark.thorough
 def test_a_full_core_is_relieved_within_30_s_and_the_regions_merge_long_after_the_load():
     loaded = Loaded(1)
+    loaded.run(11)  # PD can plan only with stores that have reported a measured load once
     alone = loaded.run(10, loaded.any_key)
     loaded.run(20, loaded.any_key, until=lambda: len(loaded.leading_stores()) == 4)
     assert len(loaded.leading_stores()) == 4
