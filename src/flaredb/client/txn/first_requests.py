@@ -20,7 +20,7 @@ from flaredb.txn.times import physical_ms
 from flaredb.wire.load_notes import MS_MAX
 
 RESERVE_MS = 500
-"""A request may wait for all the time that the rest of its call does not need, but this much or a sixth of it."""
+"""A request may wait for all the time that the rest of its call does not need, but this much or a quarter of it."""
 
 TTL_PARTS = 10
 """A ttl may count from the timestamp in its request, which therefore waits for at most one of so many parts of it."""
@@ -72,7 +72,7 @@ class FirstRequest(RoutedCall):
         if now_ms < permit.arrived_ms + patient_ms < self.due_ms:  # its caller will probably cancel it
             left_ms, self._retry_ms = permit.arrived_ms + shortest_ms - now_ms, permit.arrived_ms + patient_ms
         left_ms -= min(int(self._limiter.rest_ms), left_ms * 7 // 8)
-        spare_ms = left_ms - min(left_ms // 6, RESERVE_MS)
+        spare_ms = left_ms - min(left_ms // 4, RESERVE_MS)
         self.wait_ms = max(min(spare_ms, MS_MAX), 1)
         if self._ttl_ms:
             self.wait_ms = min(self.wait_ms, max(self._ttl_ms // TTL_PARTS, TOLERANCE_MS_MIN))

@@ -33,9 +33,6 @@ STANDING_SECONDS = 0.2
 KINDS_MAX = 256
 """Further kinds share a tag for each size of time limit, as the calls of older clients do."""
 
-STRAGGLERS = 0.2
-"""While nobody is refused, so large a part of a kind's calls may pass the pace at the end of their wait."""
-
 EXPIRY_SECONDS = 0.05
 PROBE_SECONDS = 0.02
 """While requests arrive, a timer of this length measures how late the loop is."""
@@ -139,18 +136,10 @@ class NewWork:
     def _refuse_all(self, stream: object, is_refused: Callable[[Waiter], bool]) -> None:
         _refuse([request for share in self._shares.values() for request in share.take_all(stream, is_refused)])
 
-    def _end_waits(self, now_s: float, admitted: list[Request], refused: list[Request]) -> None:
-        """Sort the requests that can wait no longer. A few stragglers are no overload, and can still finish."""
+    def _take_expired(self, now_s: float) -> list[Request]:
         self._next_expiry_s = now_s + EXPIRY_SECONDS
-        for tag, share, stream in [(tag, it, stream) for tag, it in self._shares.items() for stream in it.queues]:
-            for request in share.take_all(stream, lambda each: each.until_s <= now_s):
-                sink, slot = request.token
-                if self._refused < 1 and share.stragglers < STRAGGLERS * share.calls and not sink.is_given_up(slot):
-                    share.stragglers += 1
-                    admitted.append(request)
-                    self._count(tag, request, calls=1)
-                else:
-                    refused.append(request)
+        queues = [(share, stream) for share in self._shares.values() for stream in share.queues]
+        return [it for share, stream in queues for it in share.take_all(stream, lambda each: each.until_s <= now_s)]
 
     def _next_share(self, waiting: dict[int, Share], now_s: float) -> tuple[float, int]:
         """The use that counts of the kind whose turn it is, and its tag.
@@ -190,7 +179,7 @@ class NewWork:
                 admitted.append(request)
                 self._count(tag, request, calls=1)
         if waiting and now_s >= self._next_expiry_s:
-            self._end_waits(now_s, admitted, refused)
+            refused += self._take_expired(now_s)
         self._is_pacing = bool(waiting or admitted)
         if not waiting:
             self._emptied_s = now_s

@@ -49,8 +49,6 @@ class Share:
         self.waiting = 0
         self.calls = self._work = 0.0
         """The calls that were admitted, and the work of all requests, within MEMORY_SECONDS."""
-        self.stragglers = 0.0
-        """Those of the calls that were admitted only because they could wait no longer."""
         self._slow_calls = self._slow_work = self._slow_work_max = 0.0
         self._doubt = 3.0
         """The first calls have not brought all of their work yet, so they count with so many times more. This fades."""
@@ -77,7 +75,6 @@ class Share:
         """Let time pass, after which this part of the use still counts."""
         self._work *= kept
         self.calls *= kept
-        self.stragglers *= kept
         self._doubt *= kept
         self._slow_work *= kept**0.1
         self._slow_work_max *= kept**0.1
