@@ -103,7 +103,10 @@ class Share:
             for at, each in enumerate(queue)
             if not is_passed_over(now_s - each.since_s, each.until_s - each.since_s, drain_s)
         )
-        stream, at = next(in_turn, None) or (max(self.queues, key=lambda each: self.queues[each][-1].until_s), -1)
+        stream, at = min(self.queues, key=lambda each: self.queues[each][0].until_s), 0
+        urgent = self.queues[stream][0]
+        if not urgent.until_s - now_s <= drain_s <= urgent.until_s - urgent.since_s:  # or turns could make it late
+            stream, at = next(in_turn, None) or (max(self.queues, key=lambda each: self.queues[each][-1].until_s), -1)
         queue = self.queues.pop(stream)
         waiter = queue.pop(at)
         if queue:
