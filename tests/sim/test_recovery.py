@@ -48,7 +48,7 @@ BUGS = {
         [(abandoned, "BACKLOG_MAX", 1 << 30)],
         RecoveryRun,
         "calls succeed|backlog",
-        1015,
+        20448,
     ),
     "clients leave all proxies at once": (
         [(timestamp_proxy._Client, "_respond", send_away), (ProxyLink, "handle", avoid_all)],
@@ -66,7 +66,7 @@ BUGS = {
 """The patches, the scenario, a part of the violation, and the seed at which the search begins."""
 
 
-@pytest.mark.parametrize("seed", nightly_after(2, (1015, 1003, 1041, 1000, 1001, 1002, *range(1004, 1014))))
+@pytest.mark.parametrize("seed", nightly_after(2, (20448, 1003, 1015, 1041, 1000, 1001, 1002, *range(1004, 1014))))
 def test_a_service_recovers(seed):
     RecoveryRun(seed).run()
 
