@@ -31,16 +31,22 @@ class Spare(NamedTuple):
 class SpareTimestamps:
     """Any thread may call ``take``. Invariant: no timestamp is given twice, not even to a forked process."""
 
-    __slots__ = ("_batch", "_busy_until_ms", "_commit_ts")
+    __slots__ = ("_batch", "_busy_until_ms", "_commit_ts", "_crowded_until_ms")
 
     def __init__(self) -> None:
         self._batch: tuple[Iterator[int], int, int] = iter(()), 0, 0
         """The unused ones, when they were taken, and by which process."""
-        self._commit_ts = self._busy_until_ms = 0
+        self._commit_ts = self._busy_until_ms = self._crowded_until_ms = 0
 
     def is_busy(self, now_ms: int) -> bool:
         """True if the client writes often enough to use a batch."""
         return now_ms < self._busy_until_ms
+
+    def is_crowded(self, now_ms: int, has_many_commits: bool) -> bool:
+        """True if the client has lately had many commits at once. The first ones of its next batch are no exception."""
+        if has_many_commits:
+            self._crowded_until_ms = now_ms + BUSY_MS
+        return now_ms < self._crowded_until_ms
 
     def take(self, now_ms: int) -> Spare | None:
         """None if the write has to ask PD."""
