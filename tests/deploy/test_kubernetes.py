@@ -87,7 +87,8 @@ class Cluster:
         self._kubectl = [*kubectl, f"--namespace={self.namespace}"]
 
     def may_delete(self, pod: str) -> bool:
-        command = [*self._kubectl, "delete", "pod", pod, "--dry-run=server"]
+        """Also true if the controller has been quicker, and the pod is gone."""
+        command = [*self._kubectl, "delete", "pod", pod, "--dry-run=server", "--ignore-not-found"]
         return not subprocess.run(command, capture_output=True, timeout=HANG_S).returncode
 
     def run(self, *words: str, given: str = "") -> str:
