@@ -1,6 +1,7 @@
 """An overloaded store keeps its goodput, the excess fails before it begins, and nothing else has to wait."""
 
 import asyncio
+from operator import itemgetter
 
 import pytest
 
@@ -8,6 +9,7 @@ from flaredb import errors
 from flaredb.client.core.txn.admission.permits import BegunWork
 from flaredb.client.core.txn.commit import protocol
 from flaredb.recipes.aio import Lock, Queue
+from flaredb.server.kv.shares import Share
 from flaredb.sim.system.process import Costs
 from flaredb.sim.world import MS, SECOND
 from flaredb.status.store_rows import CPU_FULL
@@ -206,12 +208,21 @@ def test_writes_that_wait_at_the_store_do_not_fill_it_with_heartbeats():
         assert (len(ended), failures(ended)) == (450, [])
 
 
-def test_a_call_that_waits_to_be_sent_again_gets_closed_error():
+def test_a_call_that_waits_to_be_sent_again_gets_closed_error(monkeypatch):
     """The store has refused it before the age at which other calls were cancelled."""
+
+    def take_last(share, _now_s):
+        """The store would otherwise serve the urgent requests first, and refuse none."""
+        _, stream, last = max(
+            ((it.until_s, at, it) for at, its in share.queues.items() for it in its), key=itemgetter(0)
+        )
+        return share.take_all(stream, lambda each: each is last)[0]
+
     with Overload(30) as rig:
         client = rig.clients[0]
         rig.offer(rig.get, 600, 4, 5)
         rig.wait(1.5)
+        monkeypatch.setattr(Share, "take_next", take_last)
         rig.offer(rig.get, 40, 2, 0.06, cancels=True, clients=[client])
         ended = rig.offer(lambda db, _: rig.get(db, None), 40, 2, clients=[client])
         rig.wait(0.5)

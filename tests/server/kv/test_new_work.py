@@ -10,6 +10,7 @@ import pytest
 from flaredb.model.commands import TxnWrite
 from flaredb.server.kv.new_work import KINDS_MAX, NewWork
 from flaredb.server.kv.pace import ROUND_SECONDS, Pace
+from flaredb.server.kv.shares import Share, Waiter
 from flaredb.txn.commands import PessimisticLock, PessimisticRollback
 from flaredb.wire.load_notes import client_note, split_client_note, split_store_note, store_note
 
@@ -84,15 +85,41 @@ def test_a_store_is_full_only_for_its_heavy_kinds():
     assert asyncio.run(run()).full_for == {1}
 
 
-def rounds(other_s, request_s, requests=1, is_light=False):
-    """The admitted calls and the length of each round, once they have settled. A call has a request in several."""
+@pytest.mark.parametrize(("late", "refusals", "are_served"), [(3, 0, True), (40, 0, False), (3, 40, False)])
+def test_requests_that_can_wait_no_longer_are_served_if_they_are_few(late, refusals, are_served):
+    async def run():
+        work = NewWork(lambda _item: None)
+        work._shares[1].count(1, calls=100)
+        work.count_refusals(refusals)
+        work.take(stream, list(map(stream.request, range(late))), dict.fromkeys(range(late), (1, 1)))
+        work._end_waits(asyncio.get_running_loop().time() + 1, served, refused)
+
+    stream, served, refused = Stream(), [], []
+    asyncio.run(run())
+    assert (len(served), len(refused)) == ((late, 0) if are_served else (0, late))
+
+
+def test_a_request_that_has_waited_in_its_client_goes_first_while_the_queue_fits():
+    share = Share()
+    share.count(1, calls=10)
+    for number in range(30):
+        share.add("early", Waiter(number, "patient", 0, 4.5))
+    share.add("late", Waiter(30, "urgent", 0, 2))
+    assert share.take_next(1.5) == "urgent"
+
+
+def rounds(other_s, request_s, requests=1, is_light=False, gets=0):
+    """The admitted calls and the length of each round, once they have settled. A call has a request in several.
+
+    ``gets``: so many calls of a light kind arrive in each round, when the credit is spent.
+    """
     pace, running, seen = Pace(), [], [(0, 0.0)]
     for _ in range(1_200):
         pace.begin_round(seen[-1][1], True)
         running, calls = [left - 1 for left in running if left > 1], 0
         while pace.admits(requests, is_light) and calls < 10_000:
             calls += 1
-        running += [requests] * calls
+        running += [requests] * calls + [1 for _ in range(gets) if pace.admits(1, True)]
         for _ in running:
             pace.count(1)
         seen.append((calls, other_s + len(running) * request_s + 1e-5))
@@ -103,6 +130,27 @@ def rounds(other_s, request_s, requests=1, is_light=False):
 def test_the_pace_fills_a_round_without_waves(requests):
     lengths = [length / ROUND_SECONDS for _, length in rounds(0, ROUND_SECONDS / 100, requests)]
     assert 0.8 < min(lengths) <= max(lengths) < 1.2
+
+
+def test_a_light_kind_does_not_lengthen_the_rounds():
+    lengths = [length / ROUND_SECONDS for _, length in rounds(0, ROUND_SECONDS / 100, 6, gets=35)]
+    assert 0.9 < fmean(lengths) < 1.1
+
+
+def test_the_lag_of_a_loop_that_was_not_pacing_does_not_raise_the_target():
+    pace = Pace()
+    for _ in range(50):
+        pace.begin_round(2 * ROUND_SECONDS, False)
+    assert pace._target_s == ROUND_SECONDS
+
+
+def test_calls_that_only_an_idle_loop_has_admitted_take_from_later_credit():
+    pace = Pace()
+    pace.begin_round(1e-5, False)
+    assert pace.admits(20, False)
+    pace.count(1)
+    pace.begin_round(1e-5, True)
+    assert not pace.admits(20, False)
 
 
 def test_rounds_that_are_long_for_another_reason_do_not_starve_new_work():

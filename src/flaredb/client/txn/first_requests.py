@@ -13,7 +13,7 @@ from flaredb.client.core.txn.cluster.expiry import TOLERANCE_MS_MIN
 from flaredb.client.core.txn.commit.protocol import MAYBE_DONE, NO_CHOICE_TS
 from flaredb.client.plan_driver import PlanRun
 from flaredb.client.rescue import RoutedCall
-from flaredb.model.outcomes import FAILURES, OVERLOADED, Cause, NotSent, Refusal
+from flaredb.model.outcomes import BEHIND_MS, FAILURES, OVERLOADED, Cause, NotSent, Refusal
 from flaredb.rpc.kv import KvLinks
 from flaredb.txn.commands import ConditionalWrite, Prewrite
 from flaredb.txn.times import physical_ms
@@ -71,7 +71,8 @@ class FirstRequest(RoutedCall):
         left_ms, self._retry_ms = self.due_ms - now_ms, None
         if now_ms < permit.arrived_ms + patient_ms < self.due_ms:  # its caller will probably cancel it
             left_ms, self._retry_ms = permit.arrived_ms + shortest_ms - now_ms, permit.arrived_ms + patient_ms
-        left_ms -= min(int(self._limiter.rest_ms), left_ms * 7 // 8)
+        if permit.has_reruns:  # other calls need little after their first request, or have a timeout for each
+            left_ms -= min(self._limiter.rest_ms(now_ms), left_ms * 7 // 8)
         spare_ms = left_ms - min(left_ms // 4, RESERVE_MS)
         self.wait_ms = max(min(spare_ms, MS_MAX), 1)
         if self._ttl_ms:
@@ -97,7 +98,8 @@ class FirstRequest(RoutedCall):
     def answered(self, outcome: Any) -> None:
         """See KvCall."""
         if type(outcome) is not Refusal or not outcome.message.startswith(OVERLOADED):
-            self._permit.is_refused, self._permit.accepted_ms = False, self._limiter.now_ms()
+            is_behind = self._links.last_delay_ms(self.step.route.store_id) >= BEHIND_MS
+            self._permit.is_refused, self._permit.accepted_ms = False, is_behind * self._limiter.now_ms()
             self._end(outcome, NotSent("an earlier request has failed", Cause.STORE_SLOW))
         elif self._retry_ms is None or self.is_unwanted():
             self._refuse(outcome)

@@ -33,6 +33,9 @@ STANDING_SECONDS = 0.2
 KINDS_MAX = 256
 """Further kinds share a tag for each size of time limit, as the calls of older clients do."""
 
+STRAGGLERS = 0.2
+"""While at most this part of a kind's calls run out of time, its load fits, so those are admitted beyond the pace."""
+
 EXPIRY_SECONDS = 0.05
 PROBE_SECONDS = 0.02
 """While requests arrive, a timer of this length measures how late the loop is."""
@@ -136,10 +139,19 @@ class NewWork:
     def _refuse_all(self, stream: object, is_refused: Callable[[Waiter], bool]) -> None:
         _refuse([request for share in self._shares.values() for request in share.take_all(stream, is_refused)])
 
-    def _take_expired(self, now_s: float) -> list[Request]:
+    def _end_waits(self, now_s: float, admitted: list[Request], refused: list[Request]) -> None:
+        """Admit or refuse the requests that can wait no longer."""
         self._next_expiry_s = now_s + EXPIRY_SECONDS
-        queues = [(share, stream) for share in self._shares.values() for stream in share.queues]
-        return [it for share, stream in queues for it in share.take_all(stream, lambda each: each.until_s <= now_s)]
+        for tag, share in list(self._shares.items()):
+            late = [it for each in list(share.queues) for it in share.take_all(each, lambda it: it.until_s <= now_s)]
+            are_few = self._refused + share.dropped <= STRAGGLERS * share.calls
+            for request in late:
+                sink, slot = request.token
+                if are_few and not sink.is_given_up(slot):
+                    admitted.append(request)
+                    self._count(tag, request, calls=1)
+                else:
+                    refused.append(request)
 
     def _next_share(self, waiting: dict[int, Share], now_s: float) -> tuple[float, int]:
         """The use that counts of the kind whose turn it is, and its tag.
@@ -179,7 +191,7 @@ class NewWork:
                 admitted.append(request)
                 self._count(tag, request, calls=1)
         if waiting and now_s >= self._next_expiry_s:
-            refused += self._take_expired(now_s)
+            self._end_waits(now_s, admitted, refused)
         self._is_pacing = bool(waiting or admitted)
         if not waiting:
             self._emptied_s = now_s

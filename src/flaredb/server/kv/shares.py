@@ -49,6 +49,10 @@ class Share:
         self.waiting = 0
         self.calls = self._work = 0.0
         """The calls that were admitted, and the work of all requests, within MEMORY_SECONDS."""
+        self.dropped = 0.0
+        """The requests that have left the queue before their turn in that time."""
+        self._allowed_s = 0.0
+        """For how long its last requests may wait, on average."""
         self._slow_calls = self._slow_work = self._slow_work_max = 0.0
         self._doubt = 3.0
         """The first calls have not brought all of their work yet, so they count with so many times more. This fades."""
@@ -75,6 +79,7 @@ class Share:
         """Let time pass, after which this part of the use still counts."""
         self._work *= kept
         self.calls *= kept
+        self.dropped *= kept
         self._doubt *= kept
         self._slow_work *= kept**0.1
         self._slow_work_max *= kept**0.1
@@ -89,6 +94,7 @@ class Share:
         """Queue a request."""
         self.queues.setdefault(stream, []).append(waiter)
         self.waiting += 1
+        self._allowed_s += (waiter.until_s - waiter.since_s - self._allowed_s) / self.waiting
 
     def first(self) -> Waiter:
         """The oldest request of the stream whose turn it is. Pre: one waits."""
@@ -105,7 +111,8 @@ class Share:
         )
         stream, at = min(self.queues, key=lambda each: self.queues[each][0].until_s), 0
         urgent = self.queues[stream][0]
-        if not urgent.until_s - now_s <= drain_s <= urgent.until_s - urgent.since_s:  # or turns could make it late
+        fits = drain_s <= max(urgent.until_s - urgent.since_s, self._allowed_s)
+        if not (fits and urgent.until_s - now_s <= drain_s):  # or turns could make it late
             stream, at = next(in_turn, None) or (max(self.queues, key=lambda each: self.queues[each][-1].until_s), -1)
         queue = self.queues.pop(stream)
         waiter = queue.pop(at)
@@ -120,6 +127,7 @@ class Share:
         if taken := [each for each in queue if is_taken(each)]:
             queue[:] = [each for each in queue if not is_taken(each)]
             self.waiting -= len(taken)
+            self.dropped += len(taken)
             if not queue:
                 del self.queues[stream]
         return [each.request for each in taken]

@@ -36,6 +36,9 @@ DELAYS_PER_CALL = 32
 LOOP_FLOOR = 16
 """That alone lowers the limit no further, because the program's own code may cause the delay."""
 
+QUEUED_FLOOR = 8
+"""The lowest limit for calls that begin in a full store's queue, which orders them better than many short lines."""
+
 STORE_CALLS_MAX, CAPPED_MS = 512, 4_000
 """The highest limit until so long after a store was full. More calls could fill the connection that all kinds share."""
 
@@ -58,11 +61,13 @@ class ConcurrencyLimiter(Line):
         """The store that was last full for it; 0: the client's own loop was."""
         self.requests = 0.0
         """How many its calls have sent lately. The owner counts them, and lets them fade."""
-        self.rest_ms = 0.0
-        """The average time that a call needs, within its deadline, after a store has accepted its first request."""
+        self._rest_ms = 0.0
+        """The average time that a call needs, within its deadline, after a store that is behind has accepted it."""
         self._full_until_ms: dict[int, int] = {}
         """By store; 0 stands for the client's own loop."""
-        self._floor = 0
+        self._queued = 1.0
+        """The share of its calls whose first request has gone to a store that is behind."""
+        self._floor = 0.0
         """The limit falls no lower. That depends on what is full; 0: nothing is, and the limit does not fall."""
         self._queued_ms_max = math.inf
         """A bound on the time in queues, for the sake of other kinds that share a full event loop."""
@@ -77,11 +82,17 @@ class ConcurrencyLimiter(Line):
         limit_ms = min(self._limit_ms, self.cancellations.limits_ms(now_ms)[0] or self._limit_ms)
         return min(max((limit_ms - fastest_ms) * TIME_SHARE, QUEUED_MS_MIN), QUEUED_MS_MAX * max(plans / 4, 1))
 
+    def rest_ms(self, now_ms: int) -> int:
+        """The time that a call will need after its wait at a store. Until one has ended, the oldest one shows it."""
+        ages_ms = (now_ms - each.accepted_ms for each in self.running if each.accepted_ms)
+        return int(self._rest_ms) or next(ages_ms, 0)
+
     def tick(self, delay_for_ms: Callable[[int, int], int], loop_delay_ms: float, queued_ms_max: float) -> None:
         """``delay_for_ms``: see KvLinks. The others count if the client's own loop is full for it, and are else 0."""
         now_ms, self._queued_ms_max = self.now_ms(), queued_ms_max or math.inf
         delays_ms: dict[int, float] = {at: delay_for_ms(at, self.tag) for ids in self.stores.values() for at in ids}
-        self._floor = 1 if any(delays_ms.values()) else LOOP_FLOOR if loop_delay_ms else 0
+        store_floor = max(QUEUED_FLOOR * self._queued, 1)
+        self._floor = store_floor if any(delays_ms.values()) else LOOP_FLOOR if loop_delay_ms else 0
         delays_ms[0] = loop_delay_ms
         self._delay_ms = max(delays_ms.values())
         if self._floor:
@@ -104,10 +115,11 @@ class ConcurrencyLimiter(Line):
 
     def _learn(self, permit: Permit, busy_ms: int, weight: float, now_ms: int) -> None:
         super()._learn(permit, busy_ms, weight, now_ms)
+        self._queued += (bool(permit.accepted_ms or permit.is_refused) - self._queued) * weight
         if permit.requests and not (permit.is_refused or permit.has_left):
             self._fastest_ms = min(self._fastest_ms, busy_ms)
             if permit.has_reruns and permit.accepted_ms:
-                self.rest_ms += (now_ms - permit.accepted_ms - self.rest_ms) * weight
+                self._rest_ms += (now_ms - permit.accepted_ms - self._rest_ms) * (weight if self._rest_ms else 1)
         fastest_ms = min(self._fastest_ms, self.limit_ms(permit, permit.arrived_ms) * (1 - TIME_SHARE))
         target_ms = fastest_ms + min(self.queued_ms(now_ms, fastest_ms, permit.plans), self._queued_ms_max)
         target_ms = min(target_ms, max(self.queued_ms(now_ms, 0, permit.plans), SLOWDOWN * fastest_ms))

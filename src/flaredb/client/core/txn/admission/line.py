@@ -40,7 +40,7 @@ class Permit:
     """Its snapshot or scan may stay open for long, or never be ended, so it counts only until its first read."""
 
     due_ms = admitted_ms = accepted_ms = 0
-    """Its deadline, when it was admitted, and when a store responded to its first request."""
+    """Its deadline, when it was admitted, and when a store that is behind responded to its first request."""
 
     waited_ms = 0
     """See take_wait_ms."""
