@@ -193,6 +193,7 @@ class DirectLinks:
         if len(request) > REQUEST_BYTES_MAX:
             return UNSENT
         link: DirectLink | None = None
+        kept: DirectLink | None
         try:
             link = self._idle.pop(store_id, None)
             if link is None or link.beside is not self._links.working(store_id) or not link.is_open(is_write):
@@ -209,6 +210,7 @@ class DirectLinks:
                 self._pause(store_id)
             return outcome
         finally:
+            kept = None  # a traceback must not keep a lost link alive, or the store would get no new one
             if link is not None:
                 close_own(link.line.socket)
 
