@@ -60,7 +60,27 @@ FAULTS = {
 }
 """What makes the patches, a part of the violation, and the seed at which the search begins."""
 
-ONCE_BROKEN = 30, 1011, 1017, 1106, 1117, 1237, 1251, 2000, 1074, 2017, 3038, 3046, 4003, 5050, 5033, 5074, 4024, 7210
+ONCE_BROKEN = (
+    30,
+    1011,
+    1017,
+    1106,
+    1117,
+    1237,
+    1251,
+    2000,
+    1074,
+    2017,
+    3038,
+    3046,
+    4003,
+    5050,
+    5033,
+    5074,
+    4024,
+    7210,
+    8048,
+)
 
 
 def test_a_quarter_of_the_seeds_have_the_scenario():

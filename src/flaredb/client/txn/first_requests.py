@@ -69,6 +69,7 @@ class FirstRequest(RoutedCall):
         now_ms, permit = self._limiter.now_ms(), self._permit
         shortest_ms, patient_ms = self._limiter.cancellations.limits_ms(now_ms)
         left_ms, self._retry_ms = self.due_ms - now_ms, None
+        patient_ms = min(patient_ms, (shortest_ms + self.due_ms - permit.arrived_ms) // 2)  # time for a retry is left
         if now_ms < permit.arrived_ms + patient_ms < self.due_ms:  # its caller will probably cancel it
             left_ms, self._retry_ms = permit.arrived_ms + shortest_ms - now_ms, permit.arrived_ms + patient_ms
         if permit.has_reruns:  # other calls need little after their first request, or have a timeout for each
