@@ -20,7 +20,7 @@ from flaredb.txn.times import physical_ms
 from flaredb.wire.load_notes import MS_MAX
 
 RESERVE_MS = 500
-"""A request may wait for all the time that the rest of its call does not need, but this much or a quarter of it."""
+"""A request may wait for all the time that the rest of its call does not need, but for a reserve of up to this."""
 
 TTL_PARTS = 10
 """A ttl may count from the timestamp in its request, which therefore waits for at most one of so many parts of it."""
@@ -72,9 +72,9 @@ class FirstRequest(RoutedCall):
         patient_ms = min(patient_ms, (shortest_ms + self.due_ms - permit.arrived_ms) // 2)  # time for a retry is left
         if now_ms < permit.arrived_ms + patient_ms < self.due_ms:  # its caller will probably cancel it
             left_ms, self._retry_ms = permit.arrived_ms + shortest_ms - now_ms, permit.arrived_ms + patient_ms
-        if permit.has_reruns:  # other calls need little after their first request, or have a timeout for each
-            left_ms -= min(self._limiter.rest_ms(now_ms), left_ms * 7 // 8)
-        spare_ms = left_ms - min(left_ms // 4, RESERVE_MS)
+        # Other calls need little after their first request, or have a timeout for each.
+        rest_ms = self._limiter.rest_ms(now_ms) if permit.has_reruns else 0
+        spare_ms = max(left_ms - rest_ms - min(max(left_ms - rest_ms, rest_ms) // 4, RESERVE_MS), left_ms // 10)
         self.wait_ms = max(min(spare_ms, MS_MAX), 1)
         if self._ttl_ms:
             self.wait_ms = min(self.wait_ms, max(self._ttl_ms // TTL_PARTS, TOLERANCE_MS_MIN))

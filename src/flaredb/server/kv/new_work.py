@@ -18,6 +18,7 @@ from flaredb.model.call_kinds import HEAVY, HURRIED_MS, UNTAGGED, is_hurried, ta
 from flaredb.model.commands import Request
 from flaredb.model.errors import ServerIsBusy
 from flaredb.model.outcomes import BEHIND_MS, OVERLOADED
+from flaredb.model.queue_order import STRAGGLERS
 from flaredb.server.fair_queue.work import rolls_back, transaction_of
 from flaredb.server.kv.pace import ROUND_SECONDS, Pace
 from flaredb.server.kv.shares import MEMORY_SECONDS, Share, Waiter, work_of
@@ -32,9 +33,6 @@ STANDING_SECONDS = 0.2
 
 KINDS_MAX = 256
 """Further kinds share a tag for each size of time limit, as the calls of older clients do."""
-
-STRAGGLERS = 0.2
-"""While at most this part of a kind's calls run out of time, its load fits, so those are admitted beyond the pace."""
 
 EXPIRY_SECONDS = 0.05
 PROBE_SECONDS = 0.02

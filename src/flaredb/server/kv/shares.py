@@ -12,7 +12,7 @@ from flaredb.model.queue_order import is_passed_over
 from flaredb.store.footprints import WRITE, describe
 
 MEMORY_SECONDS = MEMORY_MS / 1000
-"""The cost of a call is an average over ten times as long."""
+"""The cost of a call is an average over four times as long."""
 
 REQUESTS_MAX = 32
 """A call costs at most so many of its first requests. Further work probably comes from calls that began elsewhere."""
@@ -81,9 +81,9 @@ class Share:
         self.calls *= kept
         self.dropped *= kept
         self._doubt *= kept
-        self._slow_work *= kept**0.1
-        self._slow_work_max *= kept**0.1
-        self._slow_calls *= kept**0.1
+        self._slow_work *= kept**0.25
+        self._slow_work_max *= kept**0.25
+        self._slow_calls *= kept**0.25
 
     @property
     def is_idle(self) -> bool:

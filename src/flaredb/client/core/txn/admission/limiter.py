@@ -12,6 +12,7 @@ from collections import defaultdict
 from collections.abc import Callable
 
 from flaredb.client.core.txn.admission.line import Line, Permit
+from flaredb.model.queue_order import STRAGGLERS
 
 FIRST_LIMIT = 128
 GROWTH, SLOW_GROWTH = 1.5, 1.05
@@ -33,14 +34,17 @@ DELAY_MS_MAX = 64
 DELAYS_PER_CALL = 32
 """The client's own loop counts as full if so many of its delays make up that time."""
 
-LOOP_FLOOR = 16
-"""That alone lowers the limit no further, because the program's own code may cause the delay."""
-
-QUEUED_FLOOR = 8
-"""The lowest limit for calls that begin in a full store's queue, which orders them better than many short lines."""
+FLOOR = 16
+"""The lowest limit if only the client's own loop is full, or if the calls begin in the queue of the full store."""
 
 STORE_CALLS_MAX, CAPPED_MS = 512, 4_000
 """The highest limit until so long after a store was full. More calls could fill the connection that all kinds share."""
+
+REST_WEIGHT = 0.25
+"""The last call's weight in ``rest_ms``. A small client gets few calls through, and must learn from those."""
+
+LATE_CALLS = 16
+"""The share of late calls is an average over so many."""
 
 FULL_MS = 1_000
 """For so long after a store was full, the calls that use it count against the limit."""
@@ -73,6 +77,8 @@ class ConcurrencyLimiter(Line):
         """A bound on the time in queues, for the sake of other kinds that share a full event loop."""
         self._delay_ms = 0.0
         """The longest delay of what is full for it."""
+        self._late = 0.0
+        """The share of its last calls that could wait no longer, or have run out of time."""
         self._fastest_ms = math.inf
         self._lateness = 0.0
         """The average of a call's busy time divided by its target. So 1 is on target."""
@@ -91,8 +97,8 @@ class ConcurrencyLimiter(Line):
         """``delay_for_ms``: see KvLinks. The others count if the client's own loop is full for it, and are else 0."""
         now_ms, self._queued_ms_max = self.now_ms(), queued_ms_max or math.inf
         delays_ms: dict[int, float] = {at: delay_for_ms(at, self.tag) for ids in self.stores.values() for at in ids}
-        store_floor = max(QUEUED_FLOOR * self._queued, 1)
-        self._floor = store_floor if any(delays_ms.values()) else LOOP_FLOOR if loop_delay_ms else 0
+        store_floor = max(FLOOR * self._queued, 1)
+        self._floor = store_floor if any(delays_ms.values()) else FLOOR if loop_delay_ms else 0
         delays_ms[0] = loop_delay_ms
         self._delay_ms = max(delays_ms.values())
         if self._floor:
@@ -113,13 +119,20 @@ class ConcurrencyLimiter(Line):
         needed = {0, permit.first_store, *self.stores.get(permit.first_store, ())}
         return bool(permit.first_store and full and now_ms < permit.due_ms) and full.isdisjoint(needed)
 
+    def _is_straggler(self, permit: Permit, now_ms: int, /) -> bool:
+        self._late += (1 - self._late) / LATE_CALLS
+        left_ms = permit.arrived_ms + self.limit_ms(permit, now_ms) - now_ms
+        return self._late <= STRAGGLERS and left_ms > self._needed_ms > 0
+
     def _learn(self, permit: Permit, busy_ms: int, weight: float, now_ms: int) -> None:
         super()._learn(permit, busy_ms, weight, now_ms)
         self._queued += (bool(permit.accepted_ms or permit.is_refused) - self._queued) * weight
-        if permit.requests and not (permit.is_refused or permit.has_left):
+        is_late, rest_ms = permit.is_late, now_ms - permit.accepted_ms
+        self._late += (is_late - self._late) / LATE_CALLS
+        if permit.requests and not (permit.is_refused or is_late):
             self._fastest_ms = min(self._fastest_ms, busy_ms)
-            if permit.has_reruns and permit.accepted_ms:
-                self._rest_ms += (now_ms - permit.accepted_ms - self._rest_ms) * (weight if self._rest_ms else 1)
+        if permit.has_reruns and permit.accepted_ms and (rest_ms > self._rest_ms or not is_late):
+            self._rest_ms += (rest_ms - self._rest_ms) * (REST_WEIGHT if self._rest_ms else 1)
         fastest_ms = min(self._fastest_ms, self.limit_ms(permit, permit.arrived_ms) * (1 - TIME_SHARE))
         target_ms = fastest_ms + min(self.queued_ms(now_ms, fastest_ms, permit.plans), self._queued_ms_max)
         target_ms = min(target_ms, max(self.queued_ms(now_ms, 0, permit.plans), SLOWDOWN * fastest_ms))

@@ -67,7 +67,7 @@ class Permit:
     """A store has refused its first request because of overload."""
 
     is_late = False
-    """One of its plans has run out of time, or was refused."""
+    """One of its plans has run out of time, was refused, or was left by its caller. A rollback does not change that."""
 
     peers = 0
     """How many permits ran once it was admitted, itself included. 0 if it does not count against the limit."""
@@ -160,11 +160,18 @@ class Line:
         """True if a call does not need what the others wait for."""
         return False
 
+    def _is_straggler(self, _permit: Permit, _now_ms: int, /) -> bool:
+        """True if a call that can wait no longer is admitted beyond the limit."""
+        return False
+
     def advance(self) -> None:
         """Refuse the calls that cannot finish any more, and admit others while there is room."""
         now_ms, waiting = self.now_ms(), self.waiting
         while waiting and self._is_too_late(waiting[0], now_ms):
-            _tell(waiting.popleft(), False)
+            if self._is_straggler(permit := waiting.popleft(), now_ms):
+                self._admit(permit, now_ms)
+            else:
+                _tell(permit, False)
         while waiting and len(self.running) + 1 <= self.limit:
             at = max(len(waiting) - self._fitting(self.limit_ms(waiting[0], now_ms)), 0)
             permit = waiting[at]
@@ -192,7 +199,7 @@ class Line:
     def notice_departure(self, permit: Permit) -> bool:
         """True if a call's caller has left. The first time, its age counts as a time limit."""
         if not permit.has_left and permit.is_given_up():
-            permit.has_left, now_ms = True, self.now_ms()
+            permit.has_left, permit.is_late, now_ms = True, True, self.now_ms()
             self.cancellations.note_limit(now_ms - permit.arrived_ms, now_ms)
         return permit.has_left
 
@@ -221,10 +228,10 @@ class Line:
     def _learn(self, permit: Permit, busy_ms: int, weight: float, now_ms: int, /) -> None:
         held_ms = now_ms - permit.admitted_ms
         self._held_ms += (held_ms - self._held_ms) * weight
-        needed_ms, is_late = held_ms if permit.has_reruns else busy_ms / permit.plans, permit.is_late or permit.has_left
-        if needed_ms > self._needed_ms or not is_late:
+        needed_ms = held_ms if permit.has_reruns else busy_ms / permit.plans
+        if needed_ms > self._needed_ms or not permit.is_late:
             self._needed_ms += (needed_ms - self._needed_ms) * weight
-        self._served += ((not is_late) - self._served) * weight
+        self._served += ((not permit.is_late) - self._served) * weight
         self._peers += (permit.peers - self._peers) * weight
 
     def close(self) -> None:
