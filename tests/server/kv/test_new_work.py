@@ -85,17 +85,19 @@ def test_a_store_is_full_only_for_its_heavy_kinds():
     assert asyncio.run(run()).full_for == {1}
 
 
-@pytest.mark.parametrize(("late", "refusals", "are_served"), [(3, 0, True), (40, 0, False), (3, 40, False)])
-def test_requests_that_can_wait_no_longer_are_served_if_they_are_few(late, refusals, are_served):
-    async def run():
-        work = NewWork(lambda _item: None)
-        work._shares[1].count(1, calls=100)
-        work.count_refusals(refusals)
-        work.take(stream, list(map(stream.request, range(late))), dict.fromkeys(range(late), (1, 1)))
-        work._end_waits(asyncio.get_running_loop().time() + 1, served, refused)
-
-    stream, served, refused = Stream(), [], []
-    asyncio.run(run())
+@pytest.mark.parametrize(
+    ("late", "refusals", "after_s", "are_served"),
+    [(3, 0, 0.1, True), (15, 15, 0.1, True), (40, 0, 0.1, False), (3, 40, 0.1, False), (3, 0, 5, False)],
+)
+def test_requests_that_can_wait_no_longer_are_served_if_they_are_few_and_not_long_overdue(
+    late, refusals, after_s, are_served
+):
+    work, stream, served, refused = NewWork(lambda _item: None), Stream(), [], []
+    work._shares[1].count(1, calls=100)
+    work.count_refusals(refusals)
+    for number in range(late):
+        work._shares[1].add(stream, Waiter(number, stream.request(number), 0, 0.5))
+    work._end_waits(0.5 + after_s, served, refused)
     assert (len(served), len(refused)) == ((late, 0) if are_served else (0, late))
 
 

@@ -69,9 +69,10 @@ class FirstRequest(RoutedCall):
         now_ms, permit = self._limiter.now_ms(), self._permit
         shortest_ms, patient_ms = self._limiter.cancellations.limits_ms(now_ms)
         left_ms, self._retry_ms = self.due_ms - now_ms, None
-        patient_ms = min(patient_ms, (shortest_ms + self.due_ms - permit.arrived_ms) // 2)  # time for a retry is left
         if now_ms < permit.arrived_ms + patient_ms < self.due_ms:  # its caller will probably cancel it
             left_ms, self._retry_ms = permit.arrived_ms + shortest_ms - now_ms, permit.arrived_ms + patient_ms
+        elif 3 * shortest_ms >= 2 * (self.due_ms - permit.arrived_ms):  # the same, with no time for a retry
+            left_ms = min(left_ms, permit.arrived_ms + shortest_ms - now_ms)
         # Other calls need little after their first request, or have a timeout for each.
         rest_ms = self._limiter.rest_ms(now_ms) if permit.has_reruns else 0
         spare_ms = max(left_ms - rest_ms - min(max(left_ms - rest_ms, rest_ms) // 4, RESERVE_MS), left_ms // 10)

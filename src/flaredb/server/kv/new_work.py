@@ -141,8 +141,9 @@ class NewWork:
         """Admit or refuse the requests that can wait no longer."""
         self._next_expiry_s = now_s + EXPIRY_SECONDS
         for tag, share in list(self._shares.items()):
-            late = [it for each in list(share.queues) for it in share.take_all(each, lambda it: it.until_s <= now_s)]
-            are_few = self._refused + share.dropped <= STRAGGLERS * share.calls
+            refused += share.take_everywhere(lambda each: each.is_overdue(now_s))
+            late = share.take_everywhere(lambda each: each.until_s <= now_s)
+            are_few = max(self._refused, share.dropped) <= STRAGGLERS * share.calls
             for request in late:
                 sink, slot = request.token
                 if are_few and not sink.is_given_up(slot):

@@ -17,6 +17,9 @@ MEMORY_SECONDS = MEMORY_MS / 1000
 REQUESTS_MAX = 32
 """A call costs at most so many of its first requests. Further work probably comes from calls that began elsewhere."""
 
+OVERDUE_SECONDS = 0.2
+"""A busy store may need so long to notice that a wait has ended."""
+
 WRITE_WORK = 1.5
 ROWS_PER_WORK = 8
 ROWS_MAX = 1_024
@@ -38,6 +41,10 @@ class Waiter:
     request: Request
     since_s: float
     until_s: float
+
+    def is_overdue(self, now_s: float) -> bool:
+        """True if it has waited too long even for a straggler, as after a stall. Its ttl might have run out."""
+        return now_s - self.until_s > min(self.until_s - self.since_s, OVERDUE_SECONDS)
 
 
 class Share:
@@ -120,6 +127,10 @@ class Share:
             self.queues[stream] = queue
         self.waiting -= 1
         return waiter.request
+
+    def take_everywhere(self, is_taken: Callable[[Waiter], bool]) -> list[Request]:
+        """Remove some requests of all streams."""
+        return [request for stream in list(self.queues) for request in self.take_all(stream, is_taken)]
 
     def take_all(self, stream: object, is_taken: Callable[[Waiter], bool]) -> list[Request]:
         """Remove some requests of a stream."""

@@ -10,6 +10,7 @@ from __future__ import annotations
 import math
 from collections import defaultdict
 from collections.abc import Callable
+from itertools import islice
 
 from flaredb.client.core.txn.admission.line import Line, Permit
 from flaredb.model.queue_order import STRAGGLERS
@@ -90,7 +91,7 @@ class ConcurrencyLimiter(Line):
 
     def rest_ms(self, now_ms: int) -> int:
         """The time that a call will need after its wait at a store. Until one has ended, the oldest one shows it."""
-        ages_ms = (now_ms - each.accepted_ms for each in self.running if each.accepted_ms)
+        ages_ms = (now_ms - each.accepted_ms for each in islice(self.running, FLOOR) if each.accepted_ms)
         return int(self._rest_ms) or next(ages_ms, 0)
 
     def tick(self, delay_for_ms: Callable[[int, int], int], loop_delay_ms: float, queued_ms_max: float) -> None:

@@ -126,7 +126,7 @@ def admit_part(core: TxnCore, permit: Permit, plan: Plan[T], due_ms: int, txn: T
     try:
         result = yield from plan
     except (Exception, GivenUp) as error:  # not GeneratorExit, which the garbage collector can raise in any thread
-        permit.is_late = permit.has_left or isinstance(error, TimeoutError)
+        permit.is_late |= isinstance(error, TimeoutError)
         permit.may_rerun = permit.is_deferred or (
             permit.has_reruns and isinstance(error, ConflictError | DeadlockError)
         )

@@ -75,7 +75,7 @@ def in_line(
             core.note_long_queue(key)
         yield from locking
     except (Exception, GivenUp) as error:  # not GeneratorExit, which the garbage collector can raise in any thread
-        permit.is_late = isinstance(error, TimeoutError)
+        permit.is_late |= isinstance(error, TimeoutError)
         permit.end_plan(True)
         raise
     permit.end_plan(True)
