@@ -74,6 +74,7 @@ class Admission:
             if line is None:
                 if type(permit) is RowPermit and run.permit is not None:  # a caller's limit counts from that arrival
                     permit.arrived_ms = run.permit.arrived_ms
+                    joined.cancellations = (run.permit.line or joined).cancellations  # also those of a lock's holders
                 permit.is_given_up = _given_up(permit, run)
                 joined.join(permit, step.due_ms)
             if driver.queued > self._queued_at_tick + CROWD:  # such a burst keeps the loop from its next tick

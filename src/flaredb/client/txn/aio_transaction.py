@@ -21,6 +21,7 @@ from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.admission.permits import (
     BegunWork,
     await_admission,
+    note_interruption,
     permit_for_block,
     permit_for_runs,
     runs_again,
@@ -278,6 +279,7 @@ class Transaction(_Reads, DictCalls, AsyncDictWrites):
     ) -> None:
         try:
             if kind is not None:
+                note_interruption(self._operations.permit, kind)
                 await self._end_after_error()
             elif self._operations.is_open:
                 await self.commit()

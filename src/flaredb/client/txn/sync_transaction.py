@@ -17,6 +17,7 @@ from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.admission.permits import (
     BegunWork,
     await_admission,
+    note_interruption,
     permit_for_block,
     permit_for_runs,
     runs_again,
@@ -274,6 +275,7 @@ class Transaction(_Reads, DictCalls, DictWrites):
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
         try:
             if kind is not None:
+                note_interruption(self._operations.permit, kind)
                 self._end_after_error()
             elif self._operations.is_open:
                 self.commit()

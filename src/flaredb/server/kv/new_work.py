@@ -174,8 +174,8 @@ class NewWork:
         admitted: list[Request] = []
         refused: list[Request] = []
         pace, heavy_use = self._pace, self._heavy_use()
-        pace.begin_round(now_s - last_s, had_backlog)
         waiting = {tag: share for tag, share in self._shares.items() if share.waiting}
+        pace.begin_round(now_s - last_s, had_backlog, any(it.is_long and it.is_flooded for it in waiting.values()))
         while waiting:
             use, tag = self._next_share(waiting, now_s)
             if not pace.admits((share := waiting[tag]).cost, use < heavy_use):

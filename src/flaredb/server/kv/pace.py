@@ -9,6 +9,9 @@ from __future__ import annotations
 
 ROUND_SECONDS = 0.03
 
+LONG_FLOOD_SHARE = 0.6
+"""The target counts with this part under a flood of long calls, which would else run out of time halfway."""
+
 IDLE_ROUNDS = 10
 """After so many rounds, a call is admitted in any case. An idle loop has many rounds, so it is never kept idle."""
 
@@ -38,7 +41,7 @@ class Pace:
         self._work += work
         self._requests += 1
 
-    def begin_round(self, round_s: float, has_backlog: bool) -> None:
+    def begin_round(self, round_s: float, has_backlog: bool, has_long_flood: bool = False) -> None:
         """Earn the credit for the next round, after one that took ``round_s`` and has left a backlog or not."""
         target_s = self._target_s
         self._round_s += (min(round_s, 3 * target_s) - self._round_s) * min(round_s / target_s, 1) / 2
@@ -48,7 +51,8 @@ class Pace:
             self._requests = 0
             if self._per_long_round < FEW_REQUESTS:  # holding requests back cannot shorten such rounds
                 self._target_s, self._per_long_round = 2 * min(round_s, 3 * target_s), 2.0 * FEW_REQUESTS
-        earned = max(self._work * (2 - self._round_s / target_s) - self._spared, 0)
+        length = self._round_s / target_s / (LONG_FLOOD_SHARE if has_long_flood else 1)
+        earned = max(self._work * (2 - length) - self._spared, 0)
         self._credit = max(self._credit, earned) if self._credit > 0 else self._credit + earned
         self._work, self._spare, self._spared = 0, self._work + 1, 0
         self._closed_rounds = self._closed_rounds + 1 if has_backlog else IDLE_ROUNDS * (self._round_s < target_s)

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from flaredb.model.call_kinds import MEMORY_MS
 from flaredb.model.commands import Request
-from flaredb.model.queue_order import is_passed_over
+from flaredb.model.queue_order import STRAGGLERS, is_passed_over
 from flaredb.store.footprints import WRITE, describe
 
 MEMORY_SECONDS = MEMORY_MS / 1000
@@ -16,6 +16,9 @@ MEMORY_SECONDS = MEMORY_MS / 1000
 
 REQUESTS_MAX = 32
 """A call costs at most so many of its first requests. Further work probably comes from calls that began elsewhere."""
+
+LONG_REQUESTS = 10
+"""A transfer has fewer requests than this, and a call with more counts as long."""
 
 OVERDUE_SECONDS = 0.2
 """A busy store may need so long to notice that a wait has ended."""
@@ -60,7 +63,7 @@ class Share:
         """The requests that have left the queue before their turn in that time."""
         self._allowed_s = 0.0
         """For how long its last requests may wait, on average."""
-        self._slow_calls = self._slow_work = self._slow_work_max = 0.0
+        self._slow_calls = self._slow_requests = self._slow_work = self._slow_work_max = 0.0
         self._doubt = 3.0
         """The first calls have not brought all of their work yet, so they count with so many times more. This fades."""
 
@@ -68,6 +71,16 @@ class Share:
     def cost(self) -> float:
         """The work that a call brings to this store in all."""
         return max(self._slow_work / max(self._slow_calls, 1), 1) * (1 + self._doubt)
+
+    @property
+    def is_flooded(self) -> bool:
+        """True if twice as many of its requests leave the queue unserved as a load that fits can explain."""
+        return self.dropped > 2 * STRAGGLERS * self.calls
+
+    @property
+    def is_long(self) -> bool:
+        """True if its calls make many requests, so that their time depends most on the length of the rounds."""
+        return self._slow_requests > LONG_REQUESTS * max(self._slow_calls, 1)
 
     @property
     def use(self) -> float:
@@ -81,6 +94,7 @@ class Share:
         self._slow_work = min(self._slow_work + work, self._slow_work_max)
         self.calls += calls
         self._slow_calls += calls
+        self._slow_requests += 1
 
     def fade(self, kept: float) -> None:
         """Let time pass, after which this part of the use still counts."""
@@ -91,6 +105,7 @@ class Share:
         self._slow_work *= kept**0.25
         self._slow_work_max *= kept**0.25
         self._slow_calls *= kept**0.25
+        self._slow_requests *= kept**0.25
 
     @property
     def is_idle(self) -> bool:
@@ -118,7 +133,7 @@ class Share:
         )
         stream, at = min(self.queues, key=lambda each: self.queues[each][0].until_s), 0
         urgent = self.queues[stream][0]
-        fits = drain_s <= max(urgent.until_s - urgent.since_s, self._allowed_s)
+        fits = drain_s <= max(urgent.until_s - urgent.since_s, self._allowed_s) and not self.is_flooded
         if not (fits and urgent.until_s - now_s <= drain_s):  # or turns could make it late
             stream, at = next(in_turn, None) or (max(self.queues, key=lambda each: self.queues[each][-1].until_s), -1)
         queue = self.queues.pop(stream)

@@ -81,6 +81,12 @@ def runs_again(permit: Permit | None, txn: TxnState, error: Exception) -> bool:
     return txn.phase is Phase.ROLLED_BACK and str(error).startswith(OVERLOADED)
 
 
+def note_interruption(permit: Permit | None, raised: type[BaseException]) -> None:
+    """Let the rollback tell the line of a caller who was cancelled in its own code, where no plan could see that."""
+    if permit is not None and not issubclass(raised, Exception):
+        permit.is_given_up = lambda: True
+
+
 def kind_of(work: Callable[..., object]) -> Hashable:
     """What all calls of a function share, even as a closure or partial."""
     work = getattr(work, "func", work)
