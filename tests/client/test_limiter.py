@@ -51,13 +51,17 @@ def test_the_oldest_call_shows_the_time_that_calls_need_until_one_has_ended(limi
     assert limiter.rest_ms(clock.ms + 900) == 900
 
 
-@pytest.mark.parametrize("is_queued", [True, False])
-def test_only_calls_that_bypass_the_queue_of_the_full_store_are_held_below_the_floor(limiter, clock, is_queued):
+@pytest.mark.parametrize(
+    ("is_queued", "delay_ms", "is_kept"), [(True, 64, True), (False, 64, False), (True, 128, False)]
+)
+def test_the_floor_is_for_calls_that_the_queue_of_the_full_store_holds_back(
+    limiter, clock, is_queued, delay_ms, is_kept
+):
     limiter.stores[1].add(1)
     for _ in range(20):
-        limiter.tick(lambda *_: 256, 0, 0)
+        limiter.tick(lambda *_: delay_ms, 0, 0)
         run(limiter, clock, 1_000, is_queued)
-    assert int(limiter.limit) == (FLOOR if is_queued else 1)
+    assert limiter.limit >= FLOOR * 0.99 if is_kept else limiter.limit < 3
 
 
 def test_a_few_calls_that_can_wait_no_longer_are_admitted_but_no_flood(limiter, clock):

@@ -131,10 +131,10 @@ class Share:
             for at, each in enumerate(queue)
             if not is_passed_over(now_s - each.since_s, each.until_s - each.since_s, drain_s)
         )
-        stream, at = min(self.queues, key=lambda each: self.queues[each][0].until_s), 0
+        stream, at = min(self.queues, key=lambda each: self._due_s(self.queues[each][0])), 0
         urgent = self.queues[stream][0]
         fits = drain_s <= max(urgent.until_s - urgent.since_s, self._allowed_s) and not self.is_flooded
-        if not (fits and urgent.until_s - now_s <= drain_s):  # or turns could make it late
+        if not (fits and self._due_s(urgent) - now_s <= drain_s):  # or turns could make it late
             stream, at = next(in_turn, None) or (max(self.queues, key=lambda each: self.queues[each][-1].until_s), -1)
         queue = self.queues.pop(stream)
         waiter = queue.pop(at)
@@ -142,6 +142,10 @@ class Share:
             self.queues[stream] = queue
         self.waiting -= 1
         return waiter.request
+
+    def _due_s(self, waiter: Waiter) -> float:
+        """One that may wait longer than the others probably comes from a client that has not learned the time yet."""
+        return min(waiter.until_s, waiter.since_s + self._allowed_s)
 
     def take_everywhere(self, is_taken: Callable[[Waiter], bool]) -> list[Request]:
         """Remove some requests of all streams."""

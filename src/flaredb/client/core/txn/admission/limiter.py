@@ -98,8 +98,9 @@ class ConcurrencyLimiter(Line):
         """``delay_for_ms``: see KvLinks. The others count if the client's own loop is full for it, and are else 0."""
         now_ms, self._queued_ms_max = self.now_ms(), queued_ms_max or math.inf
         delays_ms: dict[int, float] = {at: delay_for_ms(at, self.tag) for ids in self.stores.values() for at in ids}
-        store_floor = max(FLOOR * self._queued, 1)
-        self._floor = store_floor if any(delays_ms.values()) else FLOOR if loop_delay_ms else 0
+        longest_ms = max(delays_ms.values(), default=0)
+        store_floor = max(FLOOR * self._queued, 1) if longest_ms <= DELAY_MS_MAX else 1
+        self._floor = store_floor if longest_ms else FLOOR if loop_delay_ms else 0
         delays_ms[0] = loop_delay_ms
         self._delay_ms = max(delays_ms.values())
         if self._floor:
