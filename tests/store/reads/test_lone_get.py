@@ -106,7 +106,9 @@ def traffic_of(peer):
     return peer.stats.traffic.keys_read, peer.stats.traffic.bytes_read
 
 
-@pytest.mark.parametrize("seed", [1, 2, *(pytest.param(seed, marks=pytest.mark.nightly) for seed in range(3, 40))])
+@pytest.mark.parametrize(
+    "seed", [1, 24, *(pytest.param(seed, marks=pytest.mark.nightly) for seed in range(2, 40) if seed != 24)]
+)
 def test_twins_answer_and_remember_the_same(seed, monkeypatch):
     monkeypatch.setattr(single_gets, "KEYS_BEFORE_ASKING", 4)
     short, general = Twin(seed, True), Twin(seed, False)
