@@ -16,6 +16,7 @@ from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.core.txn import single_calls
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.resolving.old_locks import finish_old_locks
+from flaredb.client.core.txn.shared.spare_timestamps import Spare, SpareTimestamps
 from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.core.txn.state.key_ranges import Range
 from flaredb.client.core.txn.state.transaction import Phase, TxnState
@@ -44,6 +45,19 @@ SPLIT_MS = 1_500
 POLL_US = SECOND // 4
 
 
+class _NotedSpares(SpareTimestamps):
+    """Adds the timestamps that it gives to a set."""
+
+    def __init__(self, taken: set[int]) -> None:
+        super().__init__()
+        self._taken = taken
+
+    def take(self, now_ms: int) -> Spare | None:
+        if (spare := super().take(now_ms)) is not None:
+            self._taken.add(spare.ts)
+        return spare
+
+
 class RangeClients:
     """Runs the clients until the faults end, and checks what they saw."""
 
@@ -52,6 +66,8 @@ class RangeClients:
         self._rng = cluster.world.rng("ranges")
         self._attempts: list[tuple[Attempt, TxnState, bytes]] = []
         """Each with its receipt, if it has one."""
+        self._spares: set[int] = set()
+        """Such a start_ts only identifies a write that has read nothing. That write begins when its leader takes it."""
         self._running = 0
         self.replay: Replay | None = None
         self.counts = Counter[str]()
@@ -135,6 +151,8 @@ class RangeClients:
             raise Violation(f"R{record.number} was reported as {record.outcome.value} at {txn.commit_ts}: {found_ts}")
         elif found_ts and not record.commit_ts:
             raise Violation(f"R{record.number} was reported as {record.outcome.value}, but committed at {found_ts}")
+        if record.start_ts in self._spares:
+            record.locked_ts = max(record.locked_ts, record.commit_ts)
         return record
 
     # ------------------------------------------------ the clients
@@ -149,6 +167,7 @@ class RangeClients:
         workload = self._cluster.options.workload
         options = ClientOptions(timeout_ms=workload.operation_ms, read_try_ms=workload.read_try_ms)
         core = TxnCore(Core(options, lambda: self._world.now_us // MS, self._rng))
+        core.spare = _NotedSpares(self._spares)
         core.small_range_keys = self._rng.choice((0, 0, 0, 2))
         return core, TxnDriver(self._cluster, name, core).with_drawn_replica_reads()
 
