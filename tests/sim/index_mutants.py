@@ -64,7 +64,12 @@ INDEX_MUTANTS = tuple(
         ("a safe point that is only in memory", _safe_point_only_in_memory, "lacks|has safe point", COLLECTED),
         ("a log entry without its safe point", _returning(applying, "marked_safe_point", 0), "has safe", COLLECTED),
         ("a snapshot without its safe point", _returning(install, "decode_snapshot_safe_point", 0), "has safe", MOVED),
-        ("a snapshot whose old versions are not indexed", _snapshot_indexes_history(lambda *_: ()), "lacks", KEPT),
+        (
+            "a snapshot whose old versions are not indexed",
+            _snapshot_indexes_history(lambda *_: ()),
+            "lacks|lead to",
+            KEPT,
+        ),
         ("a snapshot whose garbage is not marked", _snapshot_indexes_history(rows_of_stored), "lead to", KEPT),
         ("a snapshot whose sample is not stored", _returning(ByteSample, "stage", None), "the sample", MOVED),
         ("a sample that keeps deleted rows", _returning(ByteSample, "delete", None), "the sample", COLLECTED),

@@ -63,6 +63,9 @@ class Transaction:
     first_ts: int = 0
     """That of the attempt which has read, whereas ``start_ts`` is that of the last attempt. 0: they are the same."""
 
+    is_blind: bool = False
+    """It has read nothing and has had a spare timestamp, so only its commit has a place in time."""
+
 
 Versions = Mapping[bytes, Sequence[Version]]
 """All committed versions of each key, in ascending order of ``commit_ts``."""
@@ -148,7 +151,8 @@ def _check_lost_updates(transactions: Sequence[Transaction], versions: Versions)
                 continue
             if key in writer.inserts and before.value is not None:
                 yield f"{writer.client}: transaction {writer.start_ts} inserted {key!r}, which existed"
-            if before.commit_ts > max(writer.first_ts or writer.start_ts, writer.locks.get(key, 0)):
+            seen_ts = max(writer.first_ts or writer.start_ts, writer.locks.get(key, 0))
+            if before.commit_ts > seen_ts and not writer.is_blind:
                 yield (
                     f"{writer.client}: transaction {writer.start_ts} overwrote {key!r} of {before.start_ts}, "
                     f"committed at {before.commit_ts}, without having seen it"
@@ -175,7 +179,8 @@ def _check_real_time(transactions: Sequence[Transaction]) -> Iterator[str]:
         while at < len(ended) and ended[at][0] < transaction.invoked:
             newest = max(newest, ended[at][1:])
             at += 1
-        if (transaction.first_ts or transaction.start_ts) < newest[0]:
+        began_ts = transaction.first_ts or transaction.start_ts
+        if ((transaction.commit_ts or newest[0]) if transaction.is_blind else began_ts) < newest[0]:
             yield (
                 f"{transaction.client}: transaction {transaction.start_ts} began after {newest[1]} "
                 f"had been reported as committed at {newest[0]}"

@@ -16,12 +16,12 @@ from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.core.txn import single_calls
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.resolving.old_locks import finish_old_locks
-from flaredb.client.core.txn.shared.spare_timestamps import Spare, SpareTimestamps
 from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.core.txn.state.key_ranges import Range
 from flaredb.client.core.txn.state.transaction import Phase, TxnState
 from flaredb.sim.checks.history import Outcome
 from flaredb.sim.checks.replay import Add, Attempt, Clear, Put, Replay, Seen
+from flaredb.sim.machines.noted_spares import NotedSpares
 from flaredb.sim.machines.reruns import run_transaction
 from flaredb.sim.machines.txn_driver import NEVER, TxnDriver
 from flaredb.sim.workloads.transactions import REGION_MS, SETTLE_SECONDS
@@ -45,19 +45,6 @@ SPLIT_MS = 1_500
 POLL_US = SECOND // 4
 
 
-class _NotedSpares(SpareTimestamps):
-    """Adds the timestamps that it gives to a set."""
-
-    def __init__(self, taken: set[int]) -> None:
-        super().__init__()
-        self._taken = taken
-
-    def take(self, now_ms: int) -> Spare | None:
-        if (spare := super().take(now_ms)) is not None:
-            self._taken.add(spare.ts)
-        return spare
-
-
 class RangeClients:
     """Runs the clients until the faults end, and checks what they saw."""
 
@@ -67,7 +54,6 @@ class RangeClients:
         self._attempts: list[tuple[Attempt, TxnState, bytes]] = []
         """Each with its receipt, if it has one."""
         self._spares: set[int] = set()
-        """Such a start_ts only identifies a write that has read nothing. That write begins when its leader takes it."""
         self._running = 0
         self.replay: Replay | None = None
         self.counts = Counter[str]()
@@ -167,7 +153,7 @@ class RangeClients:
         workload = self._cluster.options.workload
         options = ClientOptions(timeout_ms=workload.operation_ms, read_try_ms=workload.read_try_ms)
         core = TxnCore(Core(options, lambda: self._world.now_us // MS, self._rng))
-        core.spare = _NotedSpares(self._spares)
+        core.spare = NotedSpares(self._spares)
         core.small_range_keys = self._rng.choice((0, 0, 0, 2))
         return core, TxnDriver(self._cluster, name, core).with_drawn_replica_reads()
 
