@@ -16,6 +16,7 @@ from flaredb.pd.schedule.steps import (
     AddLearner,
     EnterJoint,
     LeaveJoint,
+    PeerAt,
     PromoteLearner,
     RemovePeer,
     Step,
@@ -199,3 +200,12 @@ def walk(roles: dict[int, PeerRole], leader: int, step: Step, dead: set[int]) ->
     for voters in configurations:
         assert sum(store not in dead for store in voters) * 2 > len(voters), (step, voters, dead)
     return leader
+
+
+@pytest.mark.parametrize(("leaving", "coming", "goes_on"), [(V, L, True), (L, L, False), (V, V, False)])
+def test_a_joint_change_is_given_up_if_another_order_has_done_a_part_of_it(leaving, coming, goes_on):
+    """The store would refuse it until it times out."""
+    step = EnterJoint((PeerAt(store_id=4, peer_id=104),), (PeerAt(store_id=2, peer_id=102),))
+    record = record_of({1: V, 2: leaving, 3: V, 4: coming}, 1)
+    assert not step.is_finished(record)
+    assert (step.problem(record) == "") == goes_on

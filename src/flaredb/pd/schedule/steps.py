@@ -261,10 +261,12 @@ class EnterJoint:
         return 0
 
     def problem(self, record: RegionRecord, /) -> str:
-        """One of the replicas no longer exists, or the leader would be demoted."""
+        """A replica no longer exists or has its new role already, or the leader would be demoted."""
         for at in (*self.promotes, *self.demotes):
             if at.role_in(record) is None:
                 return f"{at} no longer exists"
+            if at.role_in(record) == (PeerRole.VOTER if at in self.promotes else PeerRole.LEARNER):
+                return f"its members changed unexpectedly: {at} has its new role already, but the others have not"
         if record.leader is not None and any(at.peer_id == record.leader.id for at in self.demotes):
             return (
                 f"peer {record.leader.id} on store {record.leader.store_id}, which is to be removed, leads the region"
