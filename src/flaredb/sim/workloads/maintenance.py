@@ -10,7 +10,7 @@ from flaredb.sim.machines.server import ServerProcess
 from flaredb.sim.system.process import Process
 from flaredb.sim.world import SECOND, Violation
 from flaredb.status.gather import gather
-from flaredb.status.pd_http import Pd
+from flaredb.status.pd_http import Pd, PdRefused
 from flaredb.status.store_pages import ask_store, status_addresses
 from flaredb.status.verdict import judge
 from flaredb.status.why import explain
@@ -79,7 +79,19 @@ class Maintenance(Process):
         pd.post("/regions/split", {"split_keys": [key.hex()]})
         self._until("a split", lambda: len(pd.regions()) > count and not pd.operators() and not self.trouble())
         source, target = pd.regions_between(left, b"", 2)
-        pd.post("/operators", {"name": "merge-region", "source_region_id": source.id, "target_region_id": target.id})
+        order = {"name": "merge-region", "source_region_id": source.id, "target_region_id": target.id}
+
+        def is_accepted() -> bool:
+            """A follower of a healthy cluster can lag for a moment."""
+            try:
+                pd.post("/operators", order)
+            except PdRefused as refusal:
+                if "lag or do not vote" not in str(refusal):
+                    raise
+                return False
+            return True
+
+        self._until("the order of a merge", is_accepted)
         self._until("a merge", lambda: len(pd.regions()) == count)
 
     def _monitoring(self) -> None:
