@@ -2,7 +2,8 @@
 
 A round admits as much as the last one has done, times ``2 - length / target``. So the work under way stays the same
 while rounds are on target, doubles while they are short, and gets nothing new from twice the target on. A call counts
-with all the work that it will bring, so long transactions cause no waves.
+with all the work that it will bring, so long transactions cause no waves. What light kinds have got beyond the pace is
+subtracted, and a flood of long calls shortens the target.
 """
 
 from __future__ import annotations
