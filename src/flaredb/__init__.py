@@ -90,7 +90,7 @@ if TYPE_CHECKING:
     from flaredb.testing import ClusterError as ClusterError
     from flaredb.testing import MemoryDatabase as MemoryDatabase
 
-__version__ = "0.10.0"
+__version__ = "0.11.0"
 
 _HOMES = {
     "open": "flaredb.client.database.sync_opening",

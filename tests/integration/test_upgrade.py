@@ -43,9 +43,10 @@ RELEASES = {
     "0.7.0": "5dfb47d5ed3f0a597992a9c8eb7e89dc82d5b432",
     "0.8.0": "d4fa8b4207e099604f750cba9c4186a413af1852",
     "0.9.0": "46d2d80bd6bd7468260ec860ec879883cb9654bc",
+    "0.10.0": "ced5e27bf30db0ddd6bd68820dada08ee9f00904",
 }
 """The commits of the releases since then. Their processes, and those of SECOND, must serve together with today's."""
-NEWEST_FORMATS = {"0.3.0": 3, "0.4.0": 4, "0.5.0": 5, "0.6.0": 5, "0.7.0": 5, "0.8.0": 5, "0.9.0": 5}
+NEWEST_FORMATS = {"0.3.0": 3, "0.4.0": 4, "0.5.0": 5, "0.6.0": 5, "0.7.0": 5, "0.8.0": 5, "0.9.0": 5, "0.10.0": 5}
 """Of the data directories that each release opens."""
 
 

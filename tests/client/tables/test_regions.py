@@ -32,7 +32,7 @@ pytestmark = [pytest.mark.process, pytest.mark.thorough]
 CUTS = ["hex:" + encode_memcomparable(pack(("table", "issues", part))).hex() for part in ("index", "row")]
 
 
-@pytest.mark.parametrize("release", nightly_after(2, [None, "0.9.0", "0.8.0", "0.7.0", "0.6.0", "0.4.0", "0.5.0"]))
+@pytest.mark.parametrize("release", nightly_after(2, [None, *reversed([*RELEASES][1:])]))
 def test_indexes_are_built_beside_writers_that_hold_leases(release, tmp_path, monkeypatch):
     monkeypatch.setattr(read_leases, "USES_PER_S_MIN", 0)
     environment = os.environ | (environment_of(RELEASES[release], tmp_path) if release else {})
