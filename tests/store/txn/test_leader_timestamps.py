@@ -1,6 +1,7 @@
 """A write that takes its timestamp commits above all that PD had issued at its arrival, or is sent back soon."""
 
 from copy import deepcopy
+from dataclasses import replace
 
 import pytest
 
@@ -63,10 +64,14 @@ def test_copies_apply_once_in_any_order_and_search_only_recent_versions(rig, mon
     together(rig, map(increment, timestamps(rig, 2)))
     seen, decode = [], versions.decode_version
     monkeypatch.setattr(versions, "decode_version", lambda row: seen.append(row) or decode(row))
-    assert rig.do(deepcopy(write)) == first
+    (now_ts,) = timestamps(rig, 1)
+    again = rig.do(deepcopy(write))
+    assert (replace(again, min_commit_ts=0), again.min_commit_ts > now_ts) == (first, True), "it tells PD's time"
     new = rig.do(taking(old - 1, last_ts))
     assert len(seen) < 10
-    assert together(rig, [taking(*timestamps(rig, 1), last_ts), deepcopy(write), increment(old)])[1:] == [first] * 2
+    answers = together(rig, [taking(*timestamps(rig, 1), last_ts), deepcopy(write), increment(old)])
+    assert [replace(each, min_commit_ts=0) for each in answers[1:]] == [first] * 2
+    assert [bool(each.min_commit_ts) for each in answers] == [False, True, False]
     assert (first.result, new.result, rig.read(KEY)) == (b"31", b"34", b"35")
 
 

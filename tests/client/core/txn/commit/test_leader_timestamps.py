@@ -1,8 +1,10 @@
 """A busy client leaves the timestamps of its conditional writes to the leaders, and each write still applies once."""
 
 import os
+from concurrent.futures import ThreadPoolExecutor
 from copy import deepcopy
 from random import Random
+from threading import Barrier
 
 import pytest
 
@@ -19,6 +21,7 @@ from flaredb.txn.commands import ConditionalWrite
 from tests.client.core.txn.cluster.test_expiry import Clock
 from tests.client.core.txn.commit.test_conditional_writes import CALLS, LOST, Order, at_next_write, open_database
 from tests.client.core.txn.test_plans import Interrupted
+from tests.patience import HANG_S
 
 REFUSED = PrewriteAnswer([Abort("unknown assertion level 101")])
 
@@ -192,9 +195,83 @@ def test_after_a_refusal_the_client_takes_its_timestamps_for_a_while(db):
 
 def test_spare_timestamps_are_recent_and_belong_to_one_process(monkeypatch):
     spare = SpareTimestamps()
-    spare.fill(1_000, 0)
+    spare.fill(1_000, 0, 0)
     spare.note_commit(2_000, AGE_MS_MAX)
-    assert spare.take(AGE_MS_MAX) == (1_001 - BATCH, 0, 2_000)
+    assert spare.take(AGE_MS_MAX)[:3] == (1_001 - BATCH, 0, 2_000)
     assert spare.take(AGE_MS_MAX + 1) is None
     monkeypatch.setattr(os, "getpid", lambda: 0)
     assert spare.take(AGE_MS_MAX) is None
+
+
+def test_threads_get_different_spare_timestamps():
+    """Only a Python without the GIL lets the threads meet within one call."""
+    spare, taken = SpareTimestamps(), []
+    spare.note_commit(1, 0)
+
+    def take_all():
+        together.wait(HANG_S)
+        taken.extend(each.ts for each in iter(lambda: spare.take(0), None))
+
+    with ThreadPoolExecutor(4) as pool:
+        for number in range(1, 101):
+            spare.fill(number * BATCH, 0, 0)
+            together = Barrier(4)
+            for done in [pool.submit(take_all) for _ in range(4)]:
+                done.result()
+    assert len(taken) == len(set(taken)) == 100 * (BATCH - 1)
+
+
+# ---------------------------------------------------------------- copies of a process
+
+
+def resumed_copy(db, after_s):
+    """Returns a function that resumes a copy of the client as it is now. Its clock has stood still meanwhile."""
+    spare, clock = deepcopy(db._client._core.txn.spare), db.store.clock
+
+    def resume():
+        copy = client_of(db.store)
+        clock.now += after_s
+        copy._client._core.now_ms = copy._client._core.txn.now_ms = lambda: int((clock.now - after_s) * 1000)
+        copy._client._core.txn.spare = spare
+        return copy
+
+    return resume
+
+
+@pytest.mark.parametrize("after_s", [0, 0.2, 3_600])
+@pytest.mark.parametrize("write", ["increment", "put", "put_many"])
+def test_a_copy_does_not_take_the_commit_of_its_original_for_its_own(write, after_s, db):
+    def make(client, number):
+        if write == "increment":
+            return client.increment(b"n")
+        return client.put(b"n", number) if write == "put" else client.put_many({b"n": number, b"o": number})
+
+    resume = resumed_copy(db, after_s)
+    assert requests_of(db, lambda: make(db, b"1")) == ["taking"]
+    with resume() as copy:
+        make(copy, b"2")
+        assert db.get(b"n") == b"2"
+
+
+@pytest.mark.parametrize("after_s", [0.2, 3_600])
+def test_a_copy_whose_first_request_is_lost_cannot_tell_whose_commit_it_finds(after_s, db):
+    resume = resumed_copy(db, after_s)
+    db.increment(b"n")
+    db.increment(b"n")
+    with resume() as copy:
+        at_next_write(copy, lambda _command: LOST)
+        with pytest.raises(UndeterminedError, match="suspended"):
+            copy.increment(b"n")
+        assert (copy.get(b"n"), requests_of(copy, lambda: copy.put(b"other", b""))[0]) == (b"2", "timestamp")
+
+
+def test_a_copy_gives_up_its_batch_at_its_first_commit(db):
+    """Later it would not notice a version with the same ``start_ts``, and long values would share their row."""
+    resume = resumed_copy(db, 0.2)
+    db.put(b"first", b"")
+    db.put(b"long", b"1" * 1_000)
+    with db.snapshot() as before, resume() as copy:
+        before.get(b"first")
+        copy.put(b"other", b"")
+        copy.put(b"long", b"2" * 1_000)
+        assert (before.get(b"long"), db.get(b"long")) == (b"1" * 1_000, b"2" * 1_000)

@@ -1,13 +1,17 @@
 """Timestamps that a busy client has taken in advance, to identify conditional writes that have read nothing (ADR 87).
 
 They are unique, but order nothing: the leader takes the timestamp that does.
+
+A copy of the process has the same ones. A fork knows itself by its process id. A copy that was resumed from a snapshot
+may know nothing, not even that time has passed. But PD's timestamps show that time, and it then gives up its batch.
 """
 
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
 from typing import NamedTuple
+
+from flaredb.txn.times import physical_ms
 
 BATCH = 128
 AGE_MS_MAX = 1_000
@@ -16,9 +20,12 @@ AGE_MS_MAX = 1_000
 BUSY_MS = 100
 """A client uses them only so soon after its last conditional write. The leader searches a key's versions since then."""
 
+DRIFT_MS_MAX = 50
+"""How much PD's clock may gain on that of a client which has not been suspended, during a batch and a call."""
+
 
 class Spare(NamedTuple):
-    """A ``start_ts`` that no other request has."""
+    """A ``start_ts`` that no other request of this process has."""
 
     ts: int
     taken_ms: int
@@ -27,15 +34,23 @@ class Spare(NamedTuple):
     min_commit_ts: int
     """A bound that any later timestamp of PD reaches."""
 
+    lead_ms: int
+    """The most by which PD's clock can be ahead of the client's, as long as that has not stood still."""
+
+
+def has_stood_still(lead_ms: int, issued_ts: int, now_ms: int) -> bool:
+    """True if a timestamp that PD has issued shows time which the client's clock has missed."""
+    return physical_ms(issued_ts) - now_ms > lead_ms
+
 
 class SpareTimestamps:
-    """Any thread may call ``take``. Invariant: no timestamp is given twice, not even to a forked process."""
+    """Any thread may call ``take``, with or without the GIL. Invariant: no timestamp is given twice."""
 
     __slots__ = ("_batch", "_busy_until_ms", "_commit_ts", "_crowded_until_ms")
 
     def __init__(self) -> None:
-        self._batch: tuple[Iterator[int], int, int] = iter(()), 0, 0
-        """The unused ones, when they were taken, and by which process."""
+        self._batch: tuple[list[int], int, int, int] = [], 0, 0, 0
+        """The unused ones, when they were taken, their ``lead_ms``, and by which process."""
         self._commit_ts = self._busy_until_ms = self._crowded_until_ms = 0
 
     def is_busy(self, now_ms: int) -> bool:
@@ -50,16 +65,27 @@ class SpareTimestamps:
 
     def take(self, now_ms: int) -> Spare | None:
         """None if the write has to ask PD."""
-        unused, taken_ms, process = self._batch
+        commit_ts = self._commit_ts  # first, because ``note_commit`` gives up the batch before it raises this
+        unused, taken_ms, lead_ms, process = self._batch
         if now_ms >= self._busy_until_ms or now_ms - taken_ms > AGE_MS_MAX or process != os.getpid():
             return None
-        ts = next(unused, 0)
-        return Spare(ts, taken_ms, max(ts + 1, self._commit_ts)) if ts else None
+        try:
+            ts = unused.pop()  # atomic, unlike the next of an iterator
+        except IndexError:
+            return None
+        return Spare(ts, taken_ms, max(ts + 1, commit_ts), lead_ms)
 
-    def fill(self, last_ts: int, now_ms: int) -> None:
-        """Keep a BATCH that PD has just issued, except for its last timestamp."""
-        self._batch = iter(range(last_ts - BATCH + 1, last_ts)), now_ms, os.getpid()
+    def fill(self, last_ts: int, asked_ms: int, now_ms: int) -> None:
+        """Keep a BATCH that PD has issued since ``asked_ms``, except for its last timestamp."""
+        lead_ms = physical_ms(last_ts) - asked_ms + DRIFT_MS_MAX
+        self._batch = list(range(last_ts - 1, last_ts - BATCH, -1)), now_ms, lead_ms, os.getpid()
+
+    def discard(self) -> None:
+        """Give up the batch, because a copy of this process may be using it."""
+        self._batch[0].clear()
 
     def note_commit(self, commit_ts: int, now_ms: int) -> None:
         """Take the timestamp at which a leader has just committed a conditional write."""
+        if has_stood_still(self._batch[2], commit_ts, now_ms):
+            self.discard()
         self._commit_ts, self._busy_until_ms = commit_ts, now_ms + BUSY_MS
