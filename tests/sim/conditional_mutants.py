@@ -6,6 +6,7 @@ from flaredb.client.core.txn.shared.leased_keys import KnownValue
 from flaredb.client.core.txn.state.attempt import Attempt
 from flaredb.sim.options import Workload
 from flaredb.sim.system.network import Weather
+from flaredb.store import admission, store
 from flaredb.store.txn import hot_keys
 from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.txn import conditional, decide, prewriting, reads
@@ -24,6 +25,9 @@ def REPEATING(options):
 
 TABLES = lean(with_clients(with_faults(order_ms=0), table_writers=2), 2)
 """Only busy clients take read leases, so all is fast."""
+
+BURSTS = lean(with_clients(with_faults(order_ms=0), transactional=4, bursts=0.5), 2)
+
 
 CONDITIONAL_MUTANTS = tuple(
     Mutant(name, lambda patch=patch: [patch], 20, told, shape, seconds=4 if shape is DATABASE else 8)
@@ -55,6 +59,24 @@ CONDITIONAL_MUTANTS = tuple(
         ),
         ("an insert that checks nothing", (prewriting._Prewriting, "_exists", lambda *_: False), "twice", TABLES),
     ]
+)
+CONDITIONAL_MUTANTS += (
+    Mutant(
+        "a leader that does not wait for PD",
+        lambda: [(module, "takes_timestamp", lambda _request: False) for module in (admission, store)],
+        5,
+        "was issued before",
+        BURSTS,
+        seconds=4,
+    ),
+    Mutant(
+        "a leader that takes an earlier response of PD",
+        lambda: [(admission, "_needs_new_timestamp", lambda _request: False)],
+        20,
+        "was issued before",
+        BURSTS,
+        seconds=4,
+    ),
 )
 CONDITIONAL_MUTANTS += tuple(
     Mutant(name, lambda patch=patch: [patch], 30, told, TABLES, seconds=8, first_seed=seed)

@@ -26,6 +26,8 @@ FREQUENT = {
     "readers that ignore a prewritten range delete": 4,
     "a condition beside a commit under way": 0,
     "a hot key's writes that miss each other": 1,
+    "a leader that does not wait for PD": 0,
+    "a leader that takes an earlier response of PD": 5,
     "a page beside a commit under way": 0,
     "a proposal confirmed by its index alone": 4,
     "a destroyed replica whose rows stay": 1,

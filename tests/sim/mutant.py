@@ -50,7 +50,7 @@ class Mutant:
         }
         options = draw_plans(seed, self.seconds, dict.fromkeys(OPTIMISATIONS, True) | varied)
         options.faults.fill_ms, options.disk_spread = 0, 1
-        options.workload.continuous_backup, options.workload.table_writers = False, 0
+        options.workload.continuous_backup, options.workload.table_writers, options.workload.bursts = False, 0, 0
         options.timestamp_proxies, options.admission, options.workload.long_ttls = 0, False, False
         options.links, options.sizes = LinkSpeed(), dict.fromkeys(options.sizes, 0)
         return self.shape(replace(options.without_scenarios(), zones=0, replica_reads=False))

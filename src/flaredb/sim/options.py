@@ -203,6 +203,9 @@ class Workload:
     client_deaths: float = 0.0
     """Share of the transactions whose client dies before they end."""
 
+    bursts: float = 0.0
+    """Share of the transactions after which their client writes single keys without a pause, with spare timestamps."""
+
     collects_garbage: bool = False
     """Whether old versions of transactional data are removed (pd.schedule.gc_life_time_ms)."""
 
@@ -565,6 +568,7 @@ def _add_transactions(rng: Random, workload: Workload) -> None:
         workload.long_lived = rng.random() < 0.5
         workload.ranges = rng.choice((2, 3, 5))
         workload.continuous_backup = rng.random() < 1 / 3
+        workload.bursts = rng.choice((0.1, 0.3))
 
 
 def _collect_garbage(rng: Random, options: SimOptions) -> None:

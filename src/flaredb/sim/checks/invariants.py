@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 from zlib import crc32
 
 from flaredb.model.cluster import SplitIds
@@ -21,10 +21,12 @@ from flaredb.raft import check_invariants as check_raft
 from flaredb.sim.checks.owners import Owners
 from flaredb.sim.checks.quorum import QuorumRule
 from flaredb.sim.world import Violation, World
+from flaredb.store.admission import takes_timestamp
 from flaredb.store.invariants import check_members, check_peer, check_store
 from flaredb.store.messages import Effect, SendRaft
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.store import Store
+from flaredb.txn.answers import PrewriteAnswer
 from flaredb.wire.peers.envelopes import Beat, RaftEnvelope
 from flaredb.wire.peers.messages import (
     ExtraMessage,
@@ -293,13 +295,17 @@ class Invariants:
                 )
             self._last_vote[key] = (message.term, envelope.to_peer)
 
-    def after_answer(self, node: StoreNode, request: Request, result: object) -> None:
-        """Check that a request was served with the region's range as the client knew it.
+    def after_answer(self, node: StoreNode, request: Request, result: object, issued_ts: int) -> None:
+        """Check that a request was served with the region's range as the client knew it, and that a write whose
+        timestamp the leader takes commits above ``issued_ts``, which PD had issued before the request came.
 
         Call it before ``after_step``. Reads run at the end of a step. A write may come before a split of the same step.
         """
         if node.store is None or isinstance(result, RegionError):
             return
+        is_new = takes_timestamp(request) and isinstance(result, PrewriteAnswer) and not result.min_commit_ts
+        if is_new and 0 < (commit_ts := cast(PrewriteAnswer, result).one_pc_commit_ts) <= issued_ts:
+            raise Violation(f"{node.name} commits a write at {commit_ts}, but {issued_ts} was issued before it came")
         peer = node.store.peers.get(request.region_id)
         now = peer.region.epoch.version if peer is not None else None
         before = self._seen_epoch.get((request.region_id, request.peer_id))

@@ -66,6 +66,9 @@ class Transaction:
     is_blind: bool = False
     """It has read nothing and has had a spare timestamp, so only its commit has a place in time."""
 
+    issued_ts: int = 0
+    """The highest timestamp that PD had issued before its commit was called."""
+
 
 Versions = Mapping[bytes, Sequence[Version]]
 """All committed versions of each key, in ascending order of ``commit_ts``."""
@@ -113,6 +116,8 @@ def _check_atomic(transaction: Transaction, versions: Versions) -> Iterator[str]
         yield f"{name} was reported as committed at {transaction.commit_ts}, but is at {stamps}"
     if stamps[0] <= transaction.start_ts:
         yield f"{name} is committed at {stamps[0]}, before it started"
+    elif stamps[0] <= transaction.issued_ts:
+        yield f"{name} is committed at {stamps[0]}, but {transaction.issued_ts} was issued before its call"
     for key, version in found.items():
         if version.value != transaction.writes[key]:
             yield f"{name} wrote {transaction.writes[key]!r} to {key!r}, but {version.value!r} is there"

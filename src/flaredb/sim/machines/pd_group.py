@@ -39,6 +39,8 @@ class PdGroup:
         self._asked: dict[str, int] = {}
         """Member that a caller asks first."""
 
+        self.issued_ts = 0
+        """The highest timestamp that any member has given out."""
         self.collected_ts = 0
         """Up to here versions may be gone: the highest GC safe point that PD was asked to set."""
         self.bootstraps = 0

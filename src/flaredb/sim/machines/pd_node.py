@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, cast
 
 from flaredb.model.cluster import SplitIds
-from flaredb.pd.cluster.messages import Answer, Called, FinishGc
+from flaredb.model.timestamps import LOGICAL_BITS
+from flaredb.pd.cluster.messages import Answer, Called, FinishGc, Timestamps
 from flaredb.pd.cluster.messages import Fatal as PdFatal
 from flaredb.pd.cluster.messages import Note as PdNote
 from flaredb.pd.cluster.schedule_messages import SendOrder
@@ -109,6 +110,8 @@ class _Member(PdMember):
             if isinstance(effect, Answer):
                 if isinstance(effect.result, tuple) and effect.result and isinstance(effect.result[0], SplitIds):
                     cluster.invariants.after_grant(effect.result)
+                elif isinstance(stamp := effect.result, Timestamps):
+                    group.issued_ts = max(group.issued_ts, stamp.physical_ms << LOGICAL_BITS | stamp.logical)
             elif isinstance(effect, SendOrder):
                 order = effect.order
                 cluster.invariants.after_order(order)

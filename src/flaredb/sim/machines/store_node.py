@@ -159,8 +159,8 @@ class _Core(Store):
     def __init__(self, _config: StoreConfig, store_id: StoreId, *more: Any) -> None:
         node = self._node = _node()
         super().__init__(node.cluster.options.store, store_id, *more)
-        self._requests: dict[int, Request] = {}
-        """By the id of their tokens: the requests that have no answer yet."""
+        self._requests: dict[int, tuple[Request, int]] = {}
+        """By the id of their tokens: the requests that have no answer yet, and PD's last timestamp before they came."""
         self.parts.check_txns = partial(node.check, self._check_txns)
         node.store, node.store_id = self, store_id
         node.check(node.cluster.on_store_opened, node)
@@ -169,7 +169,7 @@ class _Core(Store):
         node = self._node
         for item in inputs:
             if type(item) is RequestsReceived:
-                self._requests.update((id(request.token), request) for request in item.requests)
+                self._note(item)
         node.cluster.drift.check(node, self)
         effects = super().step(now_ms, inputs, *more)
         node.cluster.drift.check(node, self)
@@ -188,10 +188,14 @@ class _Core(Store):
 
     def park_at_once(self, now_ms: int, item: RequestsReceived) -> list[Effect] | None:
         if (effects := super().park_at_once(now_ms, item)) is not None:
-            self._requests.update((id(request.token), request) for request in item.requests)
+            self._note(item)
             self._node.check(self._check_step, effects)
             self._node.charge_step([item], effects)
         return effects
+
+    def _note(self, item: RequestsReceived) -> None:
+        issued_ts = self._node.cluster.pd.issued_ts
+        self._requests.update((id(request.token), (request, issued_ts)) for request in item.requests)
 
     def _check_txns(self, txns: list[Pending]) -> None:
         decide_again(self._node.disk.engine, txns)
@@ -205,8 +209,9 @@ class _Core(Store):
         cluster.wall_clocks.check_store(node.name, self)
         for effect in effects:
             for token, result in effect.answers if type(effect) is Reply else ():
-                if (request := self._requests.pop(id(token), None)) is not None and not isinstance(result, InDoubt):
-                    cluster.invariants.after_answer(node, request, result)
+                if (noted := self._requests.pop(id(token), None)) is not None and not isinstance(result, InDoubt):
+                    request, issued_ts = noted
+                    cluster.invariants.after_answer(node, request, result, issued_ts)
                     cluster.upgrades.after_answer(node, request, result)
         cluster.invariants.after_step(node, self, effects)
 
