@@ -98,6 +98,33 @@ while not seen:
 assert seen == [2]
 """
 
+REAL_THREADS = """
+import threading
+db, lock, inside = connect(), new_key(), []
+
+def hold():
+    with db.transaction(pessimistic=True) as txn:  # the others wait for it without blocking this greenlet
+        txn.lock(lock)
+        green.sleep(0.02)
+        txn.increment(lock)
+    with Lock(db, lock + b"/lock"):
+        inside.append(1)
+        green.sleep(0.02)
+        assert inside.pop() and not inside
+    for _ in range(40):
+        db.increment(lock)
+
+def work():
+    green.joinall([green.spawn(hold) for _ in range(3)] + [green.spawn(use, db)], raise_error=True)
+
+thread = threading.Thread(target=lambda: [db.increment(lock) for _ in range(100)])
+thread.start()
+work()
+thread.join()
+assert db.get(lock) == b"223"
+db.close()
+"""
+
 FROZEN = """
 db = connect()
 use(db)
@@ -177,6 +204,7 @@ PROGRAMS = {
     "gevent": GEVENT + GREEN,
     "gevent after the import": "import flaredb; flaredb.Client\n" + GEVENT + GREEN,
     "gevent and Ctrl-C": GEVENT + "green.get_hub().exception_stream = None" + ENDED_GREENLET,
+    "gevent with real threads": GEVENT.replace("patch_all()", "patch_all(thread=False)") + REAL_THREADS,
     "eventlet": "import eventlet as green; green.monkey_patch()\n" + PRELUDE + GREEN,
     "freezegun": "from freezegun import freeze_time as frozen\n" + PRELUDE + FROZEN,
     "time_machine": "import time_machine; frozen = lambda at: time_machine.travel(at, tick=False)\n" + PRELUDE + FROZEN,

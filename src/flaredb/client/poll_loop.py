@@ -24,7 +24,7 @@ from math import ceil
 from typing import Any, ClassVar
 
 from flaredb.client.clock import now_s
-from flaredb.client.green_threads import blocking_poll, is_in_hub
+from flaredb.client.green_threads import blocking_poll, has_real_threads, is_in_hub
 from flaredb.rpc.descriptors import close_own, is_own, own
 from flaredb.rpc.sockets import NO_SIGNAL
 
@@ -111,7 +111,7 @@ class PollLoop(asyncio.AbstractEventLoop):
         self._ready: deque[_Handle] = deque()
         self._gathered: deque[Callable[[], None]] = deque()
         self.before_waiting = self._gathered.append
-        self._poll: Any = blocking_poll() if is_in_hub() else getattr(select, "poll", _Select)()
+        self._poll: Any = blocking_poll() if is_in_hub() or has_real_threads() else getattr(select, "poll", _Select)()
         self._masks: dict[int, int] = {}
         self._tasks: set[asyncio.Task[Any]] = set()
         self._readers: dict[int, Callable[[], object]] = {}
