@@ -1,8 +1,12 @@
 """Puts synchronous databases on the direct path, counts its requests, and disturbs them."""
 
+import gc
 import select
+import sys
 from contextlib import contextmanager
+from itertools import count
 from operator import length_hint
+from traceback import walk_stack
 from types import SimpleNamespace
 from unittest import mock
 
@@ -15,6 +19,7 @@ from flaredb.model.outcomes import FAILURES
 from flaredb.rpc import direct_links, kv
 from flaredb.rpc.direct_links import DirectLink
 from flaredb.wire.load_notes import split_store_note
+from tests.client.test_reentrance import in_thread
 from tests.patience import HANG_S
 
 
@@ -142,3 +147,41 @@ def delaying(delay_ms):
 
     with mock.patch.object(DirectLink, "ask", delayed_ask):
         yield
+
+
+class Exit(ValueError):
+    """What a signal handler raises. Plans could mistake it for an error of their own."""
+
+
+def _exit():
+    raise Exit
+
+
+def at_bytecode(number, work, handler=_exit):
+    """Run ``handler`` before one bytecode of ``work``. Returns its Exit, True if it has returned, or None if the work
+    has fewer bytecodes. This can leave a thread's current exception wrong, so it has a thread of its own.
+    """
+    places, has_returned = count(), []
+
+    def trace(frame, event, _argument):
+        if event == "call" and any(each.f_code.co_name == "__del__" for each, _ in walk_stack(frame)):
+            return None  # an exception in a finalizer is ignored
+        frame.f_trace_opcodes = True
+        if event == "opcode" and next(places) == number:
+            has_returned.append(handler() or True)
+        return trace
+
+    def run():
+        gc.disable()
+        sys.settrace(trace)
+        try:
+            work()
+        except Exit as raised:
+            return raised
+        finally:
+            sys.settrace(None)
+            gc.enable()
+        assert has_returned or next(places) <= number, "the error was swallowed"
+        return bool(has_returned) or None
+
+    return in_thread(run)

@@ -1,12 +1,10 @@
 """A synchronous caller sends a lone request itself, and keeps every promise of the general path (ADR 116)."""
 
 import asyncio
-import gc
 import os
 import secrets
 import select
 import signal
-import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext
@@ -32,7 +30,7 @@ from flaredb.rpc.channels import Channel
 from flaredb.testing import Cluster
 from flaredb.txn.commands import ConditionalWrite
 from flaredb.wire.load_notes import KINDS_MARK, split_store_note
-from tests.client.direct_rig import delaying, direct, holding  # noqa: F401
+from tests.client.direct_rig import at_bytecode, delaying, direct, holding  # noqa: F401
 from tests.client.test_interruptions import Interrupt, interrupt_at
 from tests.client.test_reentrance import blocked, in_finalizer, in_thread
 from tests.integrations.test_opentelemetry import traces  # noqa: F401
@@ -407,33 +405,6 @@ def test_no_direct_write_passes_an_abandoned_one(db, direct, key, monkeypatch):
     kept[0]()
     db.append(key, b"2")
     assert db.get(key) == b"12"
-
-
-def at_bytecode(number, work):
-    """Like interrupt_at, before any bytecode. That can leave a thread's current exception wrong, so it has its own."""
-    return in_thread(lambda: _raise_at(number, work, ValueError))
-
-
-def _raise_at(number, work, error):
-    places = count()
-
-    def trace(frame, event, _argument):
-        frame.f_trace_opcodes = True
-        if event == "opcode" and next(places) == number:
-            raise error
-        return trace
-
-    gc.disable()  # an exception in a finalizer is ignored
-    sys.settrace(trace)
-    try:
-        work()
-    except error as raised:
-        return raised
-    finally:
-        sys.settrace(None)
-        gc.enable()
-    assert next(places) <= number, "the error was swallowed"
-    return None
 
 
 @pytest.mark.parametrize(

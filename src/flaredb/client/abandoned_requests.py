@@ -1,6 +1,7 @@
 """Keeps a raw write back while an abandoned one of the same keys has no response (ADR 80).
 
 A raw call that is given up sends nothing more. But what it has sent could be overtaken, on another stream or store.
+The same holds for a call that is interrupted, until its caller is back.
 """
 
 from __future__ import annotations
@@ -28,10 +29,20 @@ class AbandonedRequests:
         if self._seen is not (last := self._core.last_given_up):
             self._seen = last
             for run in (call for link in self._links.all() for call in link.sent() if call not in self.pending.writes):
-                if isinstance(run, PlanRun) and type(run.step.command) is Write and run.is_given_up():
+                if isinstance(run, PlanRun) and type(run.step.command) is Write and _has_left(run):
+                    run.is_followed = True
                     self.pending.add(run, _written(run.step.command))
         waiting = self.pending.writes
         return bool(waiting) and any(run in waiting for run, _ in self.pending.index.overlapping(_written(write)))
+
+    def discard(self, run: PlanRun) -> None:
+        """Note that one of them has its outcome."""
+        run.is_followed = False
+        self.pending.discard(run)
+
+
+def _has_left(run: PlanRun) -> bool:
+    return run.is_given_up() or run.is_interrupted()
 
 
 def _written(write: Write) -> WriteSet:

@@ -26,7 +26,7 @@ _UNHEARD = ResponseLost("its caller has stopped waiting for the response")
 def run_directly(runner: Runner, request: OneRequest[T], timeout: Timeout) -> T:
     """Like Runner.run."""
     thread = runner.only_thread()
-    if thread is None or (path := thread.direct) is None or not _may_begin(thread, path, request):
+    if thread is None or (path := thread.direct) is None or not _may_begin(runner, thread, path, request):
         return runner.run(request.general(), timeout)
     step = request.begin()
     if type(step) is AskTxnStore and path.links.has_link(step.route.store_id):
@@ -43,10 +43,12 @@ def run_directly(runner: Runner, request: OneRequest[T], timeout: Timeout) -> T:
     return runner.run(request.continued(lambda: step), timeout)
 
 
-def _may_begin(thread: IoThread, path: DirectPath, request: OneRequest[T]) -> bool:
-    """A write must follow those that were given up (locking/abandoned.py), and only an I/O thread can wait for them."""
+def _may_begin(runner: Runner, thread: IoThread, path: DirectPath, request: OneRequest[T]) -> bool:
+    """A write must follow abandoned ones (locking/abandoned.py), and only an I/O thread can wait for them."""
     core: Any = path.driver.core
-    if request.settles and not (thread.known_given_up is core.last_given_up and core.txn.running.is_empty()):
+    if request.settles and not (
+        runner.outer_call() is None and thread.known_given_up is core.last_given_up and core.txn.running.is_empty()
+    ):
         return False
     return path.driver.calls() <= BESIDE_MAX
 
@@ -57,28 +59,35 @@ def _write(
     """Returns a response that settles the write, or UNSENT; or else the call that an I/O thread has finished.
 
     Before the request leaves, there is a call that goes on as if the response were lost. Whoever takes its plan
-    decides the write: the caller once it has such a response, or else an I/O thread.
+    decides the write: the caller once it has such a response, or else an I/O thread. One takes it as soon as the
+    caller gives up, or makes another call from a signal handler. The write is then among the running commits.
     """
     assert request.settles is not None
     heard = _UNHEARD
     call = runner.new_call(request.continued(lambda: request.advance(heard)))
-    call.offered_to, call.is_in_flight = thread, True
+    call.offered_to, call.is_in_flight, call.due_ms, token = thread, True, step.due_ms, None
     try:
+        token = runner.current.set(call)  # first, or a handler would overlook a write that goes on after it
         runner.in_flight[call] = None
         outcome = _ask(path, request, step, call.unstarted.__len__) if runner.is_open() else UNSENT
         if outcome is not UNSENT and not request.settles(outcome):
             heard = outcome
         elif call.take() is not None:
+            call.is_over = True
             runner.in_flight.pop(call, None)
             request.continued(None)  # or it would refer to itself, and wait for the garbage collector
             return outcome, None
         runner.finish(call, timeout)
+        runner.in_flight.pop(call, None)
         return None, call
     except BaseException:
         call.is_given_up = True
         path.driver.core.last_given_up = call.lock  # any new object; making one would let a second signal in
         thread.wake()
         raise
+    finally:
+        if token is not None:
+            runner.current.reset(token)
 
 
 def _ask(path: DirectPath, request: OneRequest[T], step: AskTxnStore, is_wanted: Callable[[], object]) -> Any:

@@ -79,7 +79,7 @@ class Driver(PlanDriver):
         if type(step) is AskStore:
             route = step.route
             if type(step.command) is Write:
-                if self._abandoned.overlap(step.command):
+                if run.is_interrupted() or self._abandoned.overlap(step.command):
                     run.answered(KEPT_BACK)
                     return
                 if step.command.operations[0][1] != CF_DEFAULT and route.store_id not in self.flaredb_stores:
@@ -98,9 +98,9 @@ class Driver(PlanDriver):
         """See PlanDriver."""
         self.loop.call_later(delay_ms / 1000, callback, None)
 
-    def note_given_up(self, run: PlanRun, /) -> None:
+    def note_answered(self, run: PlanRun, /) -> None:
         """See PlanDriver."""
-        self._abandoned.pending.discard(run)
+        self._abandoned.discard(run)
 
     def is_idle(self) -> bool:
         """True if no plan is under way but the one that looks after open transactions."""

@@ -40,12 +40,15 @@ class Call:
     """A plan on its way to an I/O thread, and then its outcome."""
 
     __slots__ = (
+        "due_ms",
         "error",
+        "is_caller_away",
         "is_given_up",
         "is_in_flight",
         "is_over",
         "lock",
         "offered_to",
+        "outer",
         "taken_by",
         "unstarted",
         "value",
@@ -54,14 +57,23 @@ class Call:
     offered_to: IoThread
     """The last thread that it was offered to."""
 
-    def __init__(self, plan: Plan[Any], lock: Any) -> None:
-        """``lock``: a new one. It is held until the plan ends."""
+    due_ms: int
+    """The deadline of a write that is in flight."""
+
+    def __init__(self, plan: Plan[Any], lock: Any, outer: Call | None = None) -> None:
+        """``lock``: a new one. It is released when the caller should look at the call, at the latest when that is over.
+
+        ``outer``: the call that its thread is in, if a signal handler or a finalizer makes this one.
+        """
         self.unstarted = [plan]
         """Whoever pops the plan has it, so a call can be offered to several threads and still runs once."""
 
         self.taken_by: IoThread | None = None
-        self.lock = lock
+        self.lock, self.outer = lock, outer
         self.is_over = self.is_given_up = False
+        self.is_caller_away = False
+        """Its thread has made another call since it last waited for this one."""
+
         self.is_in_flight = False
         """Its caller may have sent a write, and the plan that settles that has not begun. Nothing may drop it."""
 
@@ -89,16 +101,28 @@ class Call:
         """True if the caller has stopped waiting."""
         return self.is_given_up and not self.is_in_flight
 
+    @property
+    def is_interrupted(self) -> bool:
+        """True if it must begin no write, because that could come after those which its caller is making."""
+        return self.is_caller_away and not self.is_in_flight
+
     def set_result(self, result: Any, /) -> None:
         """Take the plan's result."""
         self.value = result
         self.is_over = True
-        self.lock.release()
+        self.wake_caller()
 
     def set_exception(self, error: BaseException, /) -> None:
         """Take the error that the plan raised."""
         self.error = error
         self.set_result(None)
+
+    def wake_caller(self) -> None:
+        """Let the caller look at the call."""
+        try:  # noqa: SIM105 - suppress would take five times as long
+            self.lock.release()
+        except RuntimeError:  # it has not looked since the last time
+            pass
 
 
 class DirectPath(NamedTuple):
@@ -225,6 +249,8 @@ class IoThread:
         except Exception as error:
             call.set_exception(unknown_outcome(error) if call.is_in_flight else error)
             return
+        if call.outer is not None:
+            self._interrupt(call.outer)
         if not call.is_in_flight:
             driver.start(plan, call)
             return
@@ -233,6 +259,18 @@ class IoThread:
         self._in_flight.pop(call, None)
         if call.is_given_up:
             self._core.last_given_up = object()
+
+    def _interrupt(self, call: Call) -> None:
+        """Have later writes follow those of a call whose caller is busy with another, as if that had given up.
+
+        A write that has timed out cannot come after a later one. It stays with its caller, who may have the response.
+        """
+        if call.outer is not None:
+            self._interrupt(call.outer)
+        if call.is_in_flight and self._core.now_ms() < call.due_ms:
+            self._start(call)
+        call.is_caller_away, self._core.last_given_up = True, object()
+        call.wake_caller()
 
     def _connect(self) -> Driver:
         """Errors: ConfigError."""

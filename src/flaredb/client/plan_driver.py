@@ -8,6 +8,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol
 
 from flaredb.client.core.errors import BusyError, ClientError, ClosedError
@@ -26,7 +27,7 @@ _WITHOUT_REQUEST = frozenset((Wait, AnyOf, Together, Background))
 
 
 class Answer(Protocol):
-    """Receives a plan's result or error; asyncio.Future is one."""
+    """Receives a plan's result or error; asyncio.Future is one. That of a thread also has ``is_interrupted``."""
 
     def done(self) -> bool:
         """True if the caller does not wait any more."""
@@ -41,7 +42,7 @@ class Answer(Protocol):
 class PlanRun(RoutedCall):
     """One plan that is running. It takes the outcome of each step by ``answered``."""
 
-    __slots__ = ("_driver", "_group", "_plan", "answer", "permit", "tag")
+    __slots__ = ("_driver", "_group", "_plan", "answer", "is_followed", "permit", "tag")
 
     def __init__(
         self, driver: PlanDriver, plan: Plan[object], answer: Answer, permit: Permit | None = None, tag: int = 0
@@ -52,10 +53,14 @@ class PlanRun(RoutedCall):
         self.answer = answer
         self.permit = permit
         """That of the call to which the plan belongs, if it has needed admission."""
+        self.is_followed = False
+        """Later writes wait for the outcome of its step."""
 
     def answered(self, outcome: Any) -> None:
         """Send the step's outcome to the plan, and carry out the step that it yields next."""
         answer, driver = self.answer, self._driver
+        if self.is_followed:
+            driver.note_answered(self)
         if answer.done():
             self._give_up()
             return
@@ -90,6 +95,7 @@ class PlanRun(RoutedCall):
                 self._group = step.group  # or the garbage collector, by closing a part of the plan, frees the whole
                 if type(step.group) is Shield:
                     step.group.is_given_up = self.answer.done
+                    step.group.is_interrupted = partial(_is_interrupted, self.answer)
                     if self.answer.done():  # in another thread, while the plan ran
                         driver.core.last_given_up = object()
                 driver.await_any(step, self.answered, self.permit, self.tag)
@@ -112,7 +118,6 @@ class PlanRun(RoutedCall):
 
     def _give_up(self) -> None:
         """Stop a plan whose caller has left. It may still begin plans in the background, to clean up."""
-        self._driver.note_given_up(self)
         try:
             with suppress(GivenUp, StopIteration):
                 step = self._plan.throw(GivenUp())
@@ -140,6 +145,10 @@ class PlanRun(RoutedCall):
         """True if the caller does not wait for the plan any more."""
         return self.answer.done()
 
+    def is_interrupted(self) -> bool:
+        """See Shield."""
+        return _is_interrupted(self.answer)
+
     def end(self, error: Exception | None) -> None:
         """Stop the plan; the caller gets ``error``, which is None only if it has given up."""
         answer = self.answer
@@ -149,6 +158,10 @@ class PlanRun(RoutedCall):
             answer.set_exception(error)
         elif type(answer) is _Part:
             answer.set_result(None)  # the plan that waits for its parts has to end too
+
+
+def _is_interrupted(answer: Answer) -> bool:
+    return getattr(answer, "is_interrupted", False)
 
 
 class _ParallelPlans:
@@ -189,6 +202,10 @@ class _Part:
         self._group = group
         self._number = number
         self.done = group.run.answer.done
+
+    @property
+    def is_interrupted(self) -> bool:
+        return self._group.run.is_interrupted()
 
     def set_result(self, result: Any, /) -> None:
         self._group.finish(self._number, result)
@@ -266,8 +283,8 @@ class PlanDriver:
         """Call ``callback(None)`` after a delay."""
         raise NotImplementedError
 
-    def note_given_up(self, _run: PlanRun, /) -> None:
-        """Note that the last step of a plan has ended after its caller had left."""
+    def note_answered(self, _run: PlanRun, /) -> None:
+        """Note that a step has ended which later writes follow."""
 
     def must_raise(self, _error: Exception, _answer: Answer | None, /) -> bool:
         """Whether an error goes to the code that runs the driver, instead of ending its plan.

@@ -92,12 +92,15 @@ class DirectLink:
             before_ms, now_ms = now_ms, self._now_ms()
             if now_ms - before_ms > FRESH_MS and not is_own(self.line.socket):
                 break
-            if is_readable:
+            # A signal handler can take any time, at any point. So only a look after ``now_ms`` may find nothing.
+            if is_readable or self._poll.poll(0):
                 self.line.read()
                 if response := self._response():
                     self.used_ms = now_ms
                     return _outcome(method, response), True
                 heard_ms = now_ms
+                if self._poll.poll(0):
+                    continue
             is_late = now_ms >= due_ms and not (is_extended and self._downloads)
             # Shortly before the deadline, only this request can still succeed.
             is_lost = now_ms - heard_ms >= self._quiet_ms and not 0 < due_ms - now_ms <= self._quiet_ms

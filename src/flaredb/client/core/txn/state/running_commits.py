@@ -1,4 +1,7 @@
-"""The commits that a client has under way, and which of them their callers have given up."""
+"""The commits that a client has under way, and which of them their callers have abandoned.
+
+A caller abandons a commit if it gives up, and also if it makes other calls meanwhile, as a signal handler does.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,8 @@ class RunningCommit:
     """All attempts of one commit."""
 
     is_queued = False
-    """It waits behind a backlog, and is dropped if its caller gives up. So no other write needs to wait for it."""
+    """It has sent nothing, waits behind a backlog or for its interrupted caller, and is dropped if that gives up. So no
+    other write needs to wait for it."""
     has_waited = False
     """It has waited for a cancelled commit, whose waiters wake together."""
     ended_at = 0
@@ -32,6 +36,8 @@ class RunningCommit:
     def set_queued(self, is_queued: bool) -> None:
         """Say after a wait whether it is still behind a backlog. Errors: ClientError if it is dropped."""
         was_queued, self.is_queued = self.is_queued, is_queued
+        if was_queued and self.shield.is_interrupted():
+            self.is_queued = True
         if was_queued and self.shield.is_given_up():  # last, because another thread may have seen it as queued
             raise ClientError("its caller has left while it was queued")
 
@@ -83,7 +89,7 @@ class RunningCommits:
         """Those that are abandoned and have not ended."""
         if self.last_given_up is not (last := self._client.last_given_up):
             for commit in self._awaited.copy():
-                if commit.shield.is_given_up():
+                if commit.shield.is_given_up() or (commit.shield.is_interrupted() and not commit.is_queued):
                     self.abandon(commit)
             self.last_given_up = last
         return self._abandoned
