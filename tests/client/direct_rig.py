@@ -87,7 +87,7 @@ class Held:
         self.has_begun, self.socket = False, None
 
     def take(self, link):
-        self._real, self._unsent = link._poll, []
+        self.link, self._real, self._unsent = link, link._poll, []
         link._poll = self
         if self._is_request:
             self.socket = link.line.socket.dup()

@@ -122,6 +122,21 @@ thread.start()
 work()
 thread.join()
 assert db.get(lock) == b"223"
+
+shared = Lock(db, new_key())
+
+def share(txn):
+    assert txn.get(lock) == b"223"
+    with shared:
+        green.sleep(0.01)
+
+with db.transaction() as txn:
+    green.joinall([green.spawn(share, txn) for _ in range(3)], raise_error=True)
+descriptors = len(os.listdir("/dev/fd"))
+for _ in range(20):
+    with shared:
+        pass
+assert len(os.listdir("/dev/fd")) < descriptors + 10, "the threads of recipes have hubs"
 db.close()
 """
 

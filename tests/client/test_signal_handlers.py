@@ -196,10 +196,53 @@ def test_a_retry_on_the_general_path_does_not_overwrite_the_handler(name, db, ke
 
 
 @pytest.mark.thorough
-def test_a_commit_that_has_waited_for_its_caller_goes_on(db, key):
-    with delayed_first_step(lambda: (db.get(key), linger())):
+def test_a_commit_waits_for_its_caller_only_if_that_has_written_its_keys(db, key):
+    with delayed_first_step(lambda: (db.put(key, b"beat"), linger(), seen.append(db.get(key)))):
+        seen = []
         db.delete_range(prefix=key)
-    assert db.get(key) is None
+    assert (seen, db.get(key)) == ([b"beat"], None)
+
+    def wait_for_delete():
+        db.put(b"A" + key, b"beat")
+        assert wait_until(lambda: db.get(key) is None, HANG_S)
+
+    db.put(key, b"0")
+    with delayed_first_step(wait_for_delete):
+        db.delete_range(prefix=key)
+
+
+@pytest.mark.thorough
+def test_a_second_signal_cannot_hide_that_the_write_was_given_up(db, key):
+    def raise_both():
+        signal.pthread_sigmask(signal.SIG_BLOCK, both)
+        for each in both:
+            signal.raise_signal(each)
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, both)
+
+    both, before = {signal.SIGINT, signal.SIGUSR2}, signal.signal(signal.SIGUSR2, lambda *_: stopping(db, key)())
+    try:
+        with delayed_first_step(raise_both), pytest.raises((Exit, KeyboardInterrupt)):
+            db.put(key, b"running")
+    finally:
+        signal.signal(signal.SIGUSR2, before)
+    settle(db)
+    assert db.get(key) == b"stopped"
+
+
+def test_a_recipe_in_a_handler_follows_the_recipe_that_it_has_interrupted():
+    def slow():
+        signal.pthread_kill(main, signal.SIGUSR1)
+        assert has_begun.wait(HANG_S)
+        threading.Event().wait(0.05)
+        done.append("interrupted")
+
+    main, has_begun, done = threading.get_ident(), threading.Event(), []
+    before = signal.signal(signal.SIGUSR1, lambda *_: (has_begun.set(), whole(done.append, "handler")))
+    try:
+        whole(slow)
+    finally:
+        signal.signal(signal.SIGUSR1, before)
+    assert done == ["interrupted", "handler"]
 
 
 @pytest.mark.thorough
@@ -227,6 +270,27 @@ def test_a_handler_does_not_wait_for_a_write_of_another_key(db, direct, key, sha
 
 
 # ---------------------------------------------------------------- slow handlers
+
+
+def test_a_response_counts_although_a_handler_has_had_the_write_repeated(db, direct, key):
+    """The repetition gets no response."""
+    perform, kept = Driver.perform, []
+
+    def keep(driver, step, run):
+        if isinstance(step, AskStore) and step.command.primary == key:
+            kept.append(lambda: driver.loop.call_soon_threadsafe(perform, driver, step, run))
+        else:
+            perform(driver, step, run)
+
+    def beat():
+        with mock.patch.object(Driver, "perform", keep):
+            db.put(key + b"/beat", b"1")
+        held.link._poll = held._real
+
+    with holding("response", beat, quiet_ms=HANG_S * 1000) as held:
+        assert db.increment(key) == 1
+    kept[0]()
+    assert db.increment(key) == 2
 
 
 @pytest.mark.parametrize("uses_client", [False, True])

@@ -1,12 +1,13 @@
 """Keeps a raw write back while an abandoned one of the same keys has no response (ADR 80).
 
 A raw call that is given up sends nothing more. But what it has sent could be overtaken, on another stream or store.
-The same holds for a call that is interrupted, until its caller is back.
+The same holds for a call whose thread makes other calls meanwhile, as a signal handler does.
 """
 
 from __future__ import annotations
 
 from flaredb.client.core.retry import Core
+from flaredb.client.core.txn.state.callers import OVERTAKEN, Caller
 from flaredb.client.core.txn.state.key_ranges import PendingWrites, WriteSet
 from flaredb.client.plan_driver import PlanRun
 from flaredb.model.commands import DELETE_RANGE, Write
@@ -24,12 +25,22 @@ class AbandonedRequests:
         self._seen = core.last_given_up
         self.pending: PendingWrites[PlanRun] = PendingWrites()
 
-    def overlap(self, write: Write) -> bool:
+    def keep_back(self, write: Write, caller: Caller | None) -> NotSent | None:
+        """The outcome of a write that must not be sent now."""
+        if caller is not None and (caller.outer is not None or caller.later_writes):
+            caller.note_write(written := _written(write))
+            if caller.is_overtaken(written):
+                return NotSent(OVERTAKEN, Cause.STORE_SLOW)
+        return KEPT_BACK if self._overlap(write) else None
+
+    def _overlap(self, write: Write) -> bool:
         """True if one of them shares a key with this write."""
         if self._seen is not (last := self._core.last_given_up):
             self._seen = last
-            for run in (call for link in self._links.all() for call in link.sent() if call not in self.pending.writes):
-                if isinstance(run, PlanRun) and type(run.step.command) is Write and _has_left(run):
+            calls = [(call, True) for link in self._links.all() for call in link.sent()]
+            calls += [(call, False) for link in self._links.all() for call in link.unsent()]
+            for run, is_sent in (each for each in calls if each[0] not in self.pending.writes):
+                if isinstance(run, PlanRun) and type(run.step.command) is Write and _has_left(run, is_sent):
                     run.is_followed = True
                     self.pending.add(run, _written(run.step.command))
         waiting = self.pending.writes
@@ -41,8 +52,11 @@ class AbandonedRequests:
         self.pending.discard(run)
 
 
-def _has_left(run: PlanRun) -> bool:
-    return run.is_given_up() or run.is_interrupted()
+def _has_left(run: PlanRun, is_sent: bool) -> bool:
+    """A request that is given up while it waits in its link is dropped there."""
+    if run.is_given_up():
+        return is_sent
+    return (caller := run.caller()) is not None and caller.later_writes is not None
 
 
 def _written(write: Write) -> WriteSet:

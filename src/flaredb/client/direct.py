@@ -6,6 +6,7 @@ at any other step or outcome the plan moves to the I/O thread, and goes on there
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from typing import Any
 
@@ -33,7 +34,7 @@ def run_directly(runner: Runner, request: OneRequest[T], timeout: Timeout) -> T:
         if request.settles:
             outcome, moved = _write(runner, thread, path, request, step, timeout)
             if moved is not None:
-                return moved.result()  # type: ignore[no-any-return]
+                return moved.result() if outcome is None else request.conclude(outcome)
         elif type(outcome := _ask(path, request, step, runner.is_open)) in FAILURES:
             return runner.run(request.continued(lambda: request.advance(outcome)), timeout)
         if outcome is not UNSENT:
@@ -56,7 +57,7 @@ def _may_begin(runner: Runner, thread: IoThread, path: DirectPath, request: OneR
 def _write(
     runner: Runner, thread: IoThread, path: DirectPath, request: OneRequest[T], step: AskTxnStore, timeout: Timeout
 ) -> tuple[Any, Call | None]:
-    """Returns a response that settles the write, or UNSENT; or else the call that an I/O thread has finished.
+    """Returns a response that settles the write, or UNSENT, or None; and its call, if an I/O thread has taken that.
 
     Before the request leaves, there is a call that goes on as if the response were lost. Whoever takes its plan
     decides the write: the caller once it has such a response, or else an I/O thread. One takes it as soon as the
@@ -71,12 +72,15 @@ def _write(
         runner.in_flight[call] = None
         outcome = _ask(path, request, step, call.unstarted.__len__) if runner.is_open() else UNSENT
         if outcome is not UNSENT and not request.settles(outcome):
-            heard = outcome
+            call.due_ms, heard = math.inf, outcome  # a commit in another form may follow
         elif call.take() is not None:
             call.is_over = True
             runner.in_flight.pop(call, None)
             request.continued(None)  # or it would refer to itself, and wait for the garbage collector
             return outcome, None
+        elif outcome is not UNSENT and outcome.one_pc_commit_ts:  # a handler has had it taken, and that will find this
+            call.is_given_up = True
+            return outcome, call
         runner.finish(call, timeout)
         runner.in_flight.pop(call, None)
         return None, call

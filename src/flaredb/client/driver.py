@@ -12,7 +12,7 @@ from functools import cache
 from types import ModuleType
 from typing import TYPE_CHECKING, Any
 
-from flaredb.client.abandoned_requests import KEPT_BACK, AbandonedRequests
+from flaredb.client.abandoned_requests import AbandonedRequests
 from flaredb.client.clock import now_ms
 from flaredb.client.core.errors import NotSupportedError
 from flaredb.client.core.limits import ClientOptions
@@ -79,8 +79,8 @@ class Driver(PlanDriver):
         if type(step) is AskStore:
             route = step.route
             if type(step.command) is Write:
-                if run.is_interrupted() or self._abandoned.overlap(step.command):
-                    run.answered(KEPT_BACK)
+                if (refusal := self._abandoned.keep_back(step.command, run.caller())) is not None:
+                    run.answered(refusal)
                     return
                 if step.command.operations[0][1] != CF_DEFAULT and route.store_id not in self.flaredb_stores:
                     self.check_store(route.store_id, step, run)

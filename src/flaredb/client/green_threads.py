@@ -10,7 +10,6 @@ import select
 import sys
 import threading
 import time
-from collections.abc import Callable
 from importlib import import_module
 from types import BuiltinFunctionType
 from typing import Any
@@ -30,8 +29,13 @@ def is_in_hub() -> bool:
     """True if this code runs in the hub."""
     if not (name := library()):
         return False
-    hub = sys.modules["gevent"].get_hub() if name == "gevent" else sys.modules["eventlet.hubs"].get_hub().greenlet
+    hub = _gevent_hub() if name == "gevent" else sys.modules["eventlet.hubs"].get_hub().greenlet
     return sys.modules["greenlet"].getcurrent() is hub
+
+
+def _gevent_hub() -> object:
+    """That of this thread, or None. ``get_hub`` would make one, whose descriptors outlast the thread."""
+    return sys.modules["gevent.hub"]._get_hub()
 
 
 def has_real_threads() -> bool:
@@ -39,9 +43,24 @@ def has_real_threads() -> bool:
     return _patcher_of(select.select) == "gevent" and isinstance(_thread.start_new_thread, BuiltinFunctionType)
 
 
-def lock_type() -> Callable[[], Any]:
-    """Makes locks that any thread may release, and for which a greenlet waits without blocking the others."""
-    return import_module("gevent.thread").allocate_lock if has_real_threads() else threading.Lock
+def would_block_greenlets() -> bool:
+    """True if a wait by ``threading`` would stop other greenlets of this thread."""
+    return has_real_threads() and _gevent_hub() is not None
+
+
+def new_lock() -> Any:
+    """A ``threading.Lock`` for which this caller can wait without that."""
+    return import_module("gevent.thread").allocate_lock() if would_block_greenlets() else threading.Lock()
+
+
+def new_reentrant_lock() -> Any:
+    """The same for ``threading.RLock``."""
+    return import_module("gevent.lock").RLock() if would_block_greenlets() else threading.RLock()
+
+
+def caller_id() -> int:
+    """Identifies this thread or greenlet."""
+    return id(sys.modules["greenlet"].getcurrent()) if has_real_threads() else threading.get_ident()
 
 
 def blocking_poll() -> Any:

@@ -20,6 +20,8 @@ from flaredb.client.collector import collect_if_due_within
 from flaredb.client.core.errors import UndeterminedError
 from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import Plan
+from flaredb.client.core.txn.state.callers import Caller
+from flaredb.client.core.txn.state.key_ranges import WriteSet
 from flaredb.client.driver import Driver
 from flaredb.client.plan_driver import CROWD
 from flaredb.client.poll_loop import DescriptorsClosedError, PollLoop
@@ -36,19 +38,17 @@ def unknown_outcome(why: object) -> UndeterminedError:
     return UndeterminedError(f"{why}; the outcome of this call is unknown")
 
 
-class Call:
+class Call(Caller):
     """A plan on its way to an I/O thread, and then its outcome."""
 
     __slots__ = (
         "due_ms",
         "error",
-        "is_caller_away",
         "is_given_up",
         "is_in_flight",
         "is_over",
         "lock",
         "offered_to",
-        "outer",
         "taken_by",
         "unstarted",
         "value",
@@ -57,8 +57,9 @@ class Call:
     offered_to: IoThread
     """The last thread that it was offered to."""
 
-    due_ms: int
-    """The deadline of a write that is in flight."""
+    outer: Call | None
+    due_ms: float
+    """From then on a write that is in flight cannot commit any more, and its plan would send nothing."""
 
     def __init__(self, plan: Plan[Any], lock: Any, outer: Call | None = None) -> None:
         """``lock``: a new one. It is released when the caller should look at the call, at the latest when that is over.
@@ -69,11 +70,8 @@ class Call:
         """Whoever pops the plan has it, so a call can be offered to several threads and still runs once."""
 
         self.taken_by: IoThread | None = None
-        self.lock, self.outer = lock, outer
+        self.lock, self.outer, self.later_writes = lock, outer, None
         self.is_over = self.is_given_up = False
-        self.is_caller_away = False
-        """Its thread has made another call since it last waited for this one."""
-
         self.is_in_flight = False
         """Its caller may have sent a write, and the plan that settles that has not begun. Nothing may drop it."""
 
@@ -101,10 +99,9 @@ class Call:
         """True if the caller has stopped waiting."""
         return self.is_given_up and not self.is_in_flight
 
-    @property
-    def is_interrupted(self) -> bool:
-        """True if it must begin no write, because that could come after those which its caller is making."""
-        return self.is_caller_away and not self.is_in_flight
+    def is_overtaken(self, writes: WriteSet) -> bool:
+        """See Caller. A write that may have been sent has to be settled in any case."""
+        return not self.is_in_flight and super().is_overtaken(writes)
 
     def set_result(self, result: Any, /) -> None:
         """Take the plan's result."""
@@ -269,7 +266,7 @@ class IoThread:
             self._interrupt(call.outer)
         if call.is_in_flight and self._core.now_ms() < call.due_ms:
             self._start(call)
-        call.is_caller_away, self._core.last_given_up = True, object()
+        call.later_writes, self._core.last_given_up = call.later_writes or [], object()
         call.wake_caller()
 
     def _connect(self) -> Driver:

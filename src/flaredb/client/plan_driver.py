@@ -8,12 +8,12 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 from contextlib import suppress
-from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol
 
 from flaredb.client.core.errors import BusyError, ClientError, ClosedError
 from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import AnyOf, Background, GivenUp, Group, Plan, Shield, Together, Wait
+from flaredb.client.core.txn.state.callers import Caller
 from flaredb.client.rescue import RoutedCall
 
 if TYPE_CHECKING:
@@ -27,7 +27,7 @@ _WITHOUT_REQUEST = frozenset((Wait, AnyOf, Together, Background))
 
 
 class Answer(Protocol):
-    """Receives a plan's result or error; asyncio.Future is one. That of a thread also has ``is_interrupted``."""
+    """Receives a plan's result or error; asyncio.Future is one. That of a thread is also a Caller."""
 
     def done(self) -> bool:
         """True if the caller does not wait any more."""
@@ -95,7 +95,7 @@ class PlanRun(RoutedCall):
                 self._group = step.group  # or the garbage collector, by closing a part of the plan, frees the whole
                 if type(step.group) is Shield:
                     step.group.is_given_up = self.answer.done
-                    step.group.is_interrupted = partial(_is_interrupted, self.answer)
+                    step.group.caller = self.caller()
                     if self.answer.done():  # in another thread, while the plan ran
                         driver.core.last_given_up = object()
                 driver.await_any(step, self.answered, self.permit, self.tag)
@@ -145,9 +145,12 @@ class PlanRun(RoutedCall):
         """True if the caller does not wait for the plan any more."""
         return self.answer.done()
 
-    def is_interrupted(self) -> bool:
-        """See Shield."""
-        return _is_interrupted(self.answer)
+    def caller(self) -> Caller | None:
+        """The thread that waits for the plan, if it is one of a synchronous call."""
+        answer = self.answer
+        if type(answer) is _Part:
+            return answer.group.run.caller()
+        return answer if isinstance(answer, Caller) else None
 
     def end(self, error: Exception | None) -> None:
         """Stop the plan; the caller gets ``error``, which is None only if it has given up."""
@@ -158,10 +161,6 @@ class PlanRun(RoutedCall):
             answer.set_exception(error)
         elif type(answer) is _Part:
             answer.set_result(None)  # the plan that waits for its parts has to end too
-
-
-def _is_interrupted(answer: Answer) -> bool:
-    return getattr(answer, "is_interrupted", False)
 
 
 class _ParallelPlans:
@@ -196,22 +195,18 @@ class _ParallelPlans:
 class _Part:
     """Receives the result of one of the parallel plans."""
 
-    __slots__ = ("_group", "_number", "done")
+    __slots__ = ("_number", "done", "group")
 
     def __init__(self, group: _ParallelPlans, number: int) -> None:
-        self._group = group
+        self.group = group
         self._number = number
         self.done = group.run.answer.done
 
-    @property
-    def is_interrupted(self) -> bool:
-        return self._group.run.is_interrupted()
-
     def set_result(self, result: Any, /) -> None:
-        self._group.finish(self._number, result)
+        self.group.finish(self._number, result)
 
     def set_exception(self, error: Exception, /) -> None:
-        self._group.finish(self._number, error)
+        self.group.finish(self._number, error)
 
 
 class _Member:

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import math
 import threading
+import time
 from collections.abc import Callable
-from contextvars import copy_context
+from contextvars import ContextVar, copy_context
 from threading import Event as Event
 from typing import Any, TypeVar
 
+from flaredb.client.clock import now_s
 from flaredb.client.database.sync_database import Database
-from flaredb.client.green_threads import is_in_hub
+from flaredb.client.green_threads import caller_id as caller_id
+from flaredb.client.green_threads import is_in_hub, new_lock, would_block_greenlets
 from flaredb.client.poll_loop import start_thread
 from flaredb.client.sync_calls import SyncCalls
 
@@ -17,7 +21,14 @@ T = TypeVar("T")
 
 Db = Database | SyncCalls
 
-caller_id = threading.get_ident
+HANDLER_CHECK_S = 0.1
+"""How soon a caller goes on if its signal handler has taken the lock for which both have waited."""
+
+GREEN_POLL_S = 0.005
+"""How often a greenlet looks at an event of real threads."""
+
+_finishing: ContextVar[Callable[[], None] | None] = ContextVar("flaredb_whole_work", default=None)
+"""While this thread is in ``whole``: what waits for the end of that work."""
 
 
 def check_client(db: Any) -> Db:
@@ -32,25 +43,37 @@ def check_client(db: Any) -> Db:
 
 def is_set_within(event: Event, timeout: float | None) -> bool:
     """Wait for an event. False after ``timeout`` seconds."""
-    return event.wait(timeout)
+    if not would_block_greenlets():
+        return event.wait(timeout)
+    due_s = math.inf if timeout is None else now_s() + timeout
+    while not event.is_set() and (left_s := due_s - now_s()) > 0:
+        time.sleep(min(left_s, GREEN_POLL_S))  # noqa: TID251
+    return event.is_set()
 
 
 def whole(work: Callable[..., T], *arguments: Any) -> T:
     """Run ``work`` to its end even if the caller is interrupted meanwhile, as by Ctrl-C; only then that is raised.
 
     A write whose caller is interrupted may still be applied, and later than what the caller does to undo it. A second
-    interruption ends the wait.
+    interruption ends the wait. A signal handler that comes here first waits for the work that it has interrupted.
     """
     results: list[T] = []
     errors: list[BaseException] = []
+    is_over = False
     try:
-        unstarted, ended = [copy_context()], threading.Lock()
+        if (finish_outer := _finishing.get()) is not None and not is_in_hub():
+            finish_outer()
+        unstarted, ended, caller = [copy_context()], new_lock(), caller_id()
+        unstarted[0].run(_finishing.set, None)
         ended.acquire()
     except BaseException:
         work(*arguments)
         raise
 
     def run() -> None:
+        nonlocal is_over
+        if caller_id() == caller:  # a handler could not wait for it
+            _finishing.set(None)
         try:
             context = unstarted.pop()
         except IndexError:
@@ -59,21 +82,27 @@ def whole(work: Callable[..., T], *arguments: Any) -> T:
             results.append(context.run(work, *arguments))
         except BaseException as error:
             errors.append(error)
+        is_over = True
         ended.release()
 
     def start() -> None:
         if is_in_hub() or not start_thread(run):
             run()
 
-    try:
-        start()
-        ended.acquire()
-    except BaseException:
+    def finish() -> None:
         if unstarted:
             start()
-        if not (results or errors):
-            ended.acquire()
+        while not is_over:
+            ended.acquire(True, HANDLER_CHECK_S)
+
+    try:
+        _finishing.set(finish)
+        finish()
+    except BaseException:
+        finish()
         raise
+    finally:
+        _finishing.set(None)
     if errors:
         raise errors.pop()
     return results[0]

@@ -34,7 +34,8 @@ class OneRequest(Generator[Step, Any, T]):
     In that case ``admit`` puts it behind its admission.
 
     A write has ``settles``, which tells whether an outcome ends the call. The caller's thread passes only such a one
-    on. After any other, and without one, the whole plan runs even if the caller gives up.
+    on. After any other, and without one, the whole plan runs even if the caller gives up. Its ``conclude`` also
+    takes a response that has committed the write, for the case that another thread has the plan.
     """
 
     __slots__ = ("_begun", "_plan", "_resume", "admit", "conclude", "first", "on_outcome", "settles", "whole")

@@ -6,7 +6,6 @@ A call that writes or locks waits for servers between its read and its write, so
 from __future__ import annotations
 
 import asyncio
-import threading
 from collections.abc import Iterator
 from contextlib import AbstractAsyncContextManager, contextmanager
 from typing import TYPE_CHECKING, Any
@@ -15,6 +14,7 @@ from flaredb.client.core.errors import TimeoutError, WrongLoopError
 from flaredb.client.core.limits import Timeout
 from flaredb.client.core.steps import Plan, T
 from flaredb.client.core.txn.operations import TxnOperations
+from flaredb.client.green_threads import new_reentrant_lock
 
 if TYPE_CHECKING:
     from flaredb.client.txn.aio_runner import AsyncRunner
@@ -97,7 +97,7 @@ class SyncCallOrder:
     def __init__(self, client: SyncRunner, operations: TxnOperations) -> None:
         self._client = client
         self._operations = operations
-        self._lock = threading.RLock()
+        self._lock = new_reentrant_lock()
         self._is_running = False
 
     def change(self, plan: Plan[T], timeout: Timeout = None) -> T:

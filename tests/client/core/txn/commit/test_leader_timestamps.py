@@ -197,7 +197,7 @@ def test_spare_timestamps_are_recent_and_belong_to_one_process(monkeypatch):
     spare = SpareTimestamps()
     spare.fill(1_000, 0, 0)
     spare.note_commit(2_000, AGE_MS_MAX)
-    assert spare.take(AGE_MS_MAX)[:3] == (1_001 - BATCH, 0, 2_000)
+    assert spare.take(AGE_MS_MAX) == (1_001 - BATCH, 0, 2_000)
     assert spare.take(AGE_MS_MAX + 1) is None
     monkeypatch.setattr(os, "getpid", lambda: 0)
     assert spare.take(AGE_MS_MAX) is None
@@ -253,21 +253,23 @@ def test_a_copy_does_not_take_the_commit_of_its_original_for_its_own(write, afte
         assert db.get(b"n") == b"2"
 
 
+@pytest.mark.parametrize("is_refused", [False, True], ids=["by its retry", "by its cancel"])
 @pytest.mark.parametrize("after_s", [0.2, 3_600])
-def test_a_copy_whose_first_request_is_lost_cannot_tell_whose_commit_it_finds(after_s, db):
+def test_a_copy_whose_first_request_is_lost_cannot_tell_whose_commit_it_finds(after_s, is_refused, db):
     resume = resumed_copy(db, after_s)
     db.increment(b"n")
     db.increment(b"n")
     with resume() as copy:
-        at_next_write(copy, lambda _command: LOST)
+        at_next_write(copy, lambda _command: setattr(db.store, "is_old", is_refused) or LOST)
         with pytest.raises(UndeterminedError, match="suspended"):
             copy.increment(b"n")
         assert (copy.get(b"n"), requests_of(copy, lambda: copy.put(b"other", b""))[0]) == (b"2", "timestamp")
 
 
-def test_a_copy_gives_up_its_batch_at_its_first_commit(db):
-    """Later it would not notice a version with the same ``start_ts``, and long values would share their row."""
-    resume = resumed_copy(db, 0.2)
+@pytest.mark.parametrize("after_s", [0, 0.2], ids=["the store declines", "it drops its batch"])
+def test_a_copy_does_not_overwrite_the_row_of_a_long_value(after_s, db):
+    """After a commit of its own, the store no longer searches the versions of its original."""
+    resume = resumed_copy(db, after_s)
     db.put(b"first", b"")
     db.put(b"long", b"1" * 1_000)
     with db.snapshot() as before, resume() as copy:

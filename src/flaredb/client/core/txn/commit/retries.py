@@ -269,7 +269,7 @@ class RetryPolicy:
                 core.count_wait(busiest, since_ms)
                 own_ms = since_ms - self._began_ms  # its place protects a quick rerun, so only a slow one needs locks
                 self._began_ms = core.now_ms() - (own_ms if own_ms >= HOLD_MS // 2 else 0)
-                running.set_queued(False)
+                yield from core.running.set_queued(running, False)
             if has_read and (key := latches.changed_since(buffer.writes, attempt.start_ts)) is not None:
                 raise changed_since_start(key)
 

@@ -34,9 +34,6 @@ class Spare(NamedTuple):
     min_commit_ts: int
     """A bound that any later timestamp of PD reaches."""
 
-    lead_ms: int
-    """The most by which PD's clock can be ahead of the client's, as long as that has not stood still."""
-
 
 def has_stood_still(lead_ms: int, issued_ts: int, now_ms: int) -> bool:
     """True if a timestamp that PD has issued shows time which the client's clock has missed."""
@@ -53,6 +50,11 @@ class SpareTimestamps:
         """The unused ones, when they were taken, their ``lead_ms``, and by which process."""
         self._commit_ts = self._busy_until_ms = self._crowded_until_ms = 0
 
+    @property
+    def lead_ms(self) -> int:
+        """The most by which PD's clock is ahead of the client's, unless that has stood still since the last batch."""
+        return self._batch[2]
+
     def is_busy(self, now_ms: int) -> bool:
         """True if the client writes often enough to use a batch."""
         return now_ms < self._busy_until_ms
@@ -66,14 +68,14 @@ class SpareTimestamps:
     def take(self, now_ms: int) -> Spare | None:
         """None if the write has to ask PD."""
         commit_ts = self._commit_ts  # first, because ``note_commit`` gives up the batch before it raises this
-        unused, taken_ms, lead_ms, process = self._batch
+        unused, taken_ms, _, process = self._batch
         if now_ms >= self._busy_until_ms or now_ms - taken_ms > AGE_MS_MAX or process != os.getpid():
             return None
         try:
             ts = unused.pop()  # atomic, unlike the next of an iterator
         except IndexError:
             return None
-        return Spare(ts, taken_ms, max(ts + 1, commit_ts), lead_ms)
+        return Spare(ts, taken_ms, max(ts + 1, commit_ts))
 
     def fill(self, last_ts: int, asked_ms: int, now_ms: int) -> None:
         """Keep a BATCH that PD has issued since ``asked_ms``, except for its last timestamp."""
@@ -86,6 +88,6 @@ class SpareTimestamps:
 
     def note_commit(self, commit_ts: int, now_ms: int) -> None:
         """Take the timestamp at which a leader has just committed a conditional write."""
-        if has_stood_still(self._batch[2], commit_ts, now_ms):
+        if has_stood_still(self.lead_ms, commit_ts, now_ms):
             self.discard()
         self._commit_ts, self._busy_until_ms = commit_ts, now_ms + BUSY_MS

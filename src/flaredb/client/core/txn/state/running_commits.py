@@ -8,18 +8,22 @@ from __future__ import annotations
 from functools import cached_property
 
 from flaredb.client.core.deadlines import Deadline
-from flaredb.client.core.errors import ClientError
+from flaredb.client.core.errors import ClientError, TimeoutError
 from flaredb.client.core.retry import Core
-from flaredb.client.core.steps import Group, Shield
+from flaredb.client.core.steps import Group, Plan, Shield, Wait
+from flaredb.client.core.txn.state.callers import OVERTAKEN
 from flaredb.client.core.txn.state.key_ranges import PendingWrites, WriteSet
 from flaredb.client.core.txn.state.write_buffer import WriteBuffer
+
+OVERTAKEN_POLL_MS = 5
+"""How often a commit that its caller has overtaken looks whether that is back."""
 
 
 class RunningCommit:
     """All attempts of one commit."""
 
     is_queued = False
-    """It has sent nothing, waits behind a backlog or for its interrupted caller, and is dropped if that gives up. So no
+    """It has sent nothing, waits behind a backlog or for its caller, and is dropped if that gives up. So no
     other write needs to wait for it."""
     has_waited = False
     """It has waited for a cancelled commit, whose waiters wake together."""
@@ -33,13 +37,10 @@ class RunningCommit:
         self.shield = Shield()
         self.waiters: list[Group] = []
 
-    def set_queued(self, is_queued: bool) -> None:
-        """Say after a wait whether it is still behind a backlog. Errors: ClientError if it is dropped."""
-        was_queued, self.is_queued = self.is_queued, is_queued
-        if was_queued and self.shield.is_interrupted():
-            self.is_queued = True
-        if was_queued and self.shield.is_given_up():  # last, because another thread may have seen it as queued
-            raise ClientError("its caller has left while it was queued")
+    @property
+    def is_interrupted(self) -> bool:
+        """True if its caller is making other calls. It may come back, or give up."""
+        return self.shield.caller is not None and self.shield.caller.later_writes is not None
 
     @cached_property
     def writes(self) -> WriteSet:
@@ -66,6 +67,37 @@ class RunningCommits:
     def add(self, commit: RunningCommit) -> None:
         """Note that a commit begins."""
         self._awaited[commit] = None
+        if (caller := commit.shield.caller) is not None:
+            if caller.outer is not None:
+                caller.note_write(commit.writes)
+            self._hold_if_overtaken(commit)
+
+    def set_queued(self, commit: RunningCommit, is_queued: bool) -> Plan[None]:
+        """Say after a wait whether it is still behind a backlog. It also waits here for a caller who has overtaken it.
+
+        Errors: ClientError if it is dropped; TimeoutError.
+        """
+        while commit.is_queued:
+            commit.is_queued = is_queued  # first, because another thread may have seen it as queued
+            if commit.shield.is_given_up():
+                raise ClientError("its caller has left while it was queued")
+            if not self._hold_if_overtaken(commit):
+                return
+            if self._client.now_ms() >= commit.deadline.ms:
+                raise TimeoutError(f"the deadline passed: {OVERTAKEN}; nothing of this call was applied")
+            yield Wait(OVERTAKEN_POLL_MS)
+        commit.is_queued = is_queued
+
+    def _hold_if_overtaken(self, commit: RunningCommit) -> bool:
+        """Queue a commit that its caller has overtaken. If that is only away, its next writes follow the commit."""
+        if not commit.is_interrupted or commit not in self._awaited:  # else they follow it already
+            return False
+        if commit.shield.caller.is_overtaken(commit.writes):
+            commit.is_queued = True
+            return True
+        if not commit.is_queued:
+            self.abandon(commit)
+        return False
 
     def abandon(self, commit: RunningCommit) -> None:
         """Note that its caller does not wait for it any more."""
@@ -89,7 +121,7 @@ class RunningCommits:
         """Those that are abandoned and have not ended."""
         if self.last_given_up is not (last := self._client.last_given_up):
             for commit in self._awaited.copy():
-                if commit.shield.is_given_up() or (commit.shield.is_interrupted() and not commit.is_queued):
+                if commit.shield.is_given_up() or (commit.is_interrupted and not commit.is_queued):
                     self.abandon(commit)
             self.last_given_up = last
         return self._abandoned
