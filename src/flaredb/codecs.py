@@ -13,7 +13,7 @@ from typing import Any, Generic, Literal, TypeVar, cast, overload
 import msgspec
 
 from flaredb.tuples import Key, pack, unpack
-from flaredb.values.formats import checker, decoder, encode_json, encode_msgpack
+from flaredb.values.formats import checker, decoder, encode_json, encode_msgpack_value
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -60,8 +60,11 @@ def json(kind: type[V] = cast(Any, object)) -> Codec[str, V]:
 
 
 def msgpack(kind: type[V] = cast(Any, object)) -> Codec[str, V]:
-    """Like json, but as MessagePack: smaller, and it holds bytes, datetimes and integer keys without a ``kind``."""
-    return _typed(kind, encode_msgpack, decoder(msgspec.msgpack, kind))
+    """Like json, but as MessagePack: smaller, and it holds bytes, datetimes and integer keys without a ``kind``.
+
+    An aware datetime reads back in UTC, so writing one with another offset gives a ConversionWarning.
+    """
+    return _typed(kind, encode_msgpack_value, decoder(msgspec.msgpack, kind))
 
 
 @overload

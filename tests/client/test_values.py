@@ -3,7 +3,6 @@
 import datetime
 import subprocess
 import sys
-from contextlib import nullcontext
 from dataclasses import dataclass, field, make_dataclass
 from decimal import Decimal
 from enum import Enum
@@ -155,7 +154,7 @@ everywhere = pytest.mark.parametrize("through", [through_table, through_view, th
         (datetime.datetime, Moment(2026, 1, 5, tzinfo=datetime.UTC)),
         (Moment, Moment(2026, 1, 5, 1, 2, 3, 4)),
         (frozenset[UUID], frozenset(UUID(int=n) for n in range(9))),
-        (set[datetime.datetime], {NOON, NOON.replace(hour=13, tzinfo=datetime.timezone(datetime.timedelta(hours=2)))}),
+        (set[datetime.datetime], {NOON, NOON.replace(hour=13)}),
         (float, 3),
         (Loaded, Loaded()),
     ],
@@ -179,8 +178,8 @@ def test_a_value_reads_back_equal(db, through, kind, value):
 )
 def test_a_value_that_would_lose_data_is_refused(db, through, kind, value):
     if through is through_cache and not isinstance(value, pydantic.BaseModel):
-        with nullcontext() if kind == list[Line] else pytest.warns(flaredb.ConversionWarning, match="another value"):
-            through(db, kind, value)  # a Line says that it equals anything
+        with pytest.warns(flaredb.ConversionWarning, match="another value"):
+            through(db, kind, value)
         return
     with pytest.raises(TypeError if through is through_cache else flaredb.CodecError, match="would be lost") as raised:
         through(db, kind, value)
@@ -205,6 +204,31 @@ def test_a_value_that_only_changes_its_type_is_written_with_a_warning(db, throug
     with pytest.warns(flaredb.ConversionWarning, match="in place of") as caught:
         assert through(db, kind, value) == read
     assert caught[0].filename == __file__
+
+
+@pytest.mark.parametrize("wrap", [lambda at: at, lambda at: {at: 1}, lambda at: [NOON] * 200 + [{"a": {at}}], Line])
+def test_messagepack_warns_of_an_offset_and_keeps_its_bytes(db, wrap):
+    local, view = NOON.astimezone(datetime.timezone(datetime.timedelta(hours=2))), db.view("view/", "msgpack")
+    view["utc"] = wrap(NOON)
+    for write in (lambda it: view.put("local", it), Queue(db, b"jobs/", codec="msgpack").put):
+        with pytest.warns(flaredb.ConversionWarning, match="back in UTC") as caught:
+            write(wrap(local))
+        assert caught[0].filename == __file__
+    assert db[b"view/local"] == db[b"view/utc"]
+    view["model"] = Box(item=local)
+    assert view["model"] == {"item": "2026-01-05T14:00:00+02:00"}
+
+
+@everywhere
+def test_nanoseconds_are_not_dropped_in_silence(db, through):
+    class Precise(datetime.datetime):
+        nanosecond, __hash__ = 1, None
+
+        def __eq__(self, other):
+            return False
+
+    with pytest.warns(flaredb.ConversionWarning):
+        through(db, datetime.datetime, Precise(2026, 1, 5))
 
 
 def test_equal_models_have_equal_bytes():

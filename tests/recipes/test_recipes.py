@@ -321,7 +321,8 @@ def test_a_cache_gives_the_first_caller_what_the_others_get(rig: Rig) -> None:
     def wrong() -> int:
         return "text"  # type: ignore[return-value]
 
-    assert [unannotated() for _ in range(2)] == [[{"day": "mon", "lines": [7]}, 1]] * 2
+    with pytest.warns(RuntimeWarning, match="list in place of tuple"):
+        assert [unannotated() for _ in range(2)] == [[{"day": "mon", "lines": [7]}, 1]] * 2
     with pytest.raises(TypeError, match=r"the result of .*wrong cannot be cached: Expected `int`, got `str`"):
         wrong()
 

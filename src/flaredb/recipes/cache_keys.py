@@ -9,7 +9,7 @@ from __future__ import annotations
 import copy
 import inspect
 import secrets
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from enum import Enum
 from functools import cached_property
 from pathlib import PurePath
@@ -18,7 +18,7 @@ from typing import Any, NamedTuple
 from msgspec.msgpack import Ext
 
 from flaredb.recipes.closures import SCALARS, Captured, Closure, digest, is_global, name_of, value_in
-from flaredb.values.comparing import field_names
+from flaredb.values.comparing import field_names, zone_of
 from flaredb.values.formats import encode_msgpack
 
 MARKER = b"\xc1"
@@ -98,8 +98,9 @@ class CacheKeys:
             names = enumerate(self._signature.parameters)
             passed = [at < len(args) or name in named for at, name in names if name in self._defaults]
         scalars = self._scalars if self._is_global else []  # the arguments of its decorator
-        results = self._stem + b"result/" + digest((full, short, passed, scalars, *_classes_in(full)))
-        is_plain = self._is_plain and len(markers) == 1 and not (self._is_wrapper or any(_classes_in(full)))
+        unencoded = [*_classes_in(full), *_zones_in(full)]
+        results = self._stem + b"result/" + digest((full, short, passed, scalars, *unencoded))
+        is_plain = self._is_plain and len(markers) == 1 and not (self._is_wrapper or unencoded)
         return Call(results, markers, markers[0] if is_plain else None)
 
     def forgotten(self, args: tuple[Any, ...], named: dict[str, Any]) -> set[bytes]:
@@ -158,8 +159,24 @@ def _fixed(default: Any) -> Any:
         return OMITTED
 
 
-def _classes_in(value: Any) -> Iterator[str]:
+def _classes_in(value: Any) -> list[str]:
     """The classes of records and enums, which MessagePack encodes by their values alone."""
+    return list(_described(value, _class_name))
+
+
+def _class_name(value: Any) -> str | None:
+    kind: Any = type(value)
+    return name_of(kind) if field_names(kind) is not None or isinstance(value, Enum) else None
+
+
+def _zones_in(value: Any) -> list[str]:
+    """The zones of all times, which MessagePack encodes in UTC, unless that is the only one."""
+    zones = list(_described(value, lambda each: zone_of(each) if hasattr(each, "tzinfo") else None))
+    return zones if any(zones) else []
+
+
+def _described(value: Any, describe: Callable[[Any], str | None]) -> Iterator[str]:
+    """What ``describe`` says of the parts of a value, in an order that all processes agree on."""
     kind: Any = type(value)
     if isinstance(value, int | float | str | bytes):
         return
@@ -169,9 +186,8 @@ def _classes_in(value: Any) -> Iterator[str]:
     elif isinstance(value, list | tuple):
         members = value
     elif isinstance(value, set | frozenset):
-        yield from sorted(_classes_in(list(value)))
-    elif (names := field_names(kind)) is not None or isinstance(value, Enum):
-        yield name_of(kind)
-        members = [getattr(value, name, None) for name in names or ()]
-    for member in members:
-        yield from _classes_in(member)
+        yield from sorted(_described(list(value), describe))
+    elif (text := describe(value)) is not None:
+        yield text
+    for member in members or [getattr(value, name, None) for name in field_names(kind) or ()]:
+        yield from _described(member, describe)

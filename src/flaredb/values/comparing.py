@@ -5,13 +5,14 @@ from __future__ import annotations
 import dataclasses
 from collections import deque
 from collections.abc import Hashable, Iterator, Mapping
-from datetime import date, datetime
+from contextlib import suppress
+from datetime import date, datetime, time
 from decimal import Decimal
 from enum import Enum
 from functools import lru_cache
-from itertools import compress, count, islice
+from itertools import chain, compress, count, islice
 from operator import ne
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 from uuid import UUID
 
 import msgspec
@@ -26,6 +27,7 @@ LEAVES = frozenset({str, int, float, bool, bytes, type(None), datetime, date, UU
 SAMPLE_ITEMS = 100
 """Comparing all dataclasses of a list costs as much as encoding them, which a mere warning is not worth."""
 
+_PLAIN = LEAVES - {datetime}
 _BYTES = (bytes, bytearray, memoryview)
 _SEQUENCES = (list, tuple, deque)
 COLLECTIONS = (*_SEQUENCES, set, frozenset)
@@ -42,6 +44,8 @@ class Difference(NamedTuple):
         """Without the values, which may be secrets."""
         given, read = type(self.given).__name__, type(self.read).__name__
         where = f" of {self.path.removeprefix('.')}" if self.path else ""
+        if given == read and isinstance(self.given, datetime | time):
+            given, read = (f"the time zone {zone_of(it) or it.tzinfo}" for it in (self.given, self.read))
         return f"it reads back with another value{where}" + (f" ({read} in place of {given})" if given != read else "")
 
 
@@ -108,6 +112,57 @@ def differences(given: Any, read: Any, path: str = "", is_quick: bool = False) -
         yield Difference(path, given, read)
 
 
+def first_change(given: Any, read: Any) -> Difference | None:
+    """The first part that a program could tell from its copy, even if they are equal: by its type or its time zone."""
+    try:
+        return _first_change(given, read)
+    except (RecursionError, ArithmeticError):  # a private attribute leads back to its record; a signalling NaN
+        return None
+
+
+def _first_change(given: Any, read: Any) -> Difference | None:
+    kind: Any = type(given)
+    if given is read or (kind is type(read) and kind in _PLAIN and given == read):
+        return None
+    is_same, pairs, step = _class_of(given) is _class_of(read), cast(Any, ()), "[{!r:.40}]"
+    if isinstance(given := python_scalar(given), date | time) or (kind, type(read)) == (int, float):
+        is_same = is_equal(given, read) and zone_of(given) == zone_of(read)  # annotations allow subclasses, and ints
+    elif not is_same:
+        is_same = type(given) is not kind and _first_change(given, read) is None  # a scalar of NumPy
+    elif (names := field_names(kind)) is not None:
+        names += ("__pydantic_extra__", "__pydantic_private__") * hasattr(kind, "__pydantic_fields__")
+        pairs, step = [(name, getattr(given, name, None), getattr(read, name, None)) for name in names], ".{}"
+        if ignored := _ignored_names(kind):  # the class may give these new values
+            pairs = [(n, a, b) for n, a, b in pairs if n not in ignored or type(a) is not type(b) or is_equal(a, b)]
+    elif isinstance(given, _SEQUENCES):
+        is_same, pairs = len(given) == len(read), zip(count(), given, read)
+    elif isinstance(given, Mapping | set | frozenset):
+        keys = {key: key for key in read}
+        is_same, pairs = keys.keys() == set(given), ((key, key, keys[key]) for key in given)
+        if isinstance(given, Mapping):
+            pairs = chain(pairs, ((key, given[key], read[key]) for key in given))
+    else:
+        is_same = is_equal(given, read)
+    for name, part, other in pairs if is_same else ():
+        if found := _first_change(part, other):
+            return found._replace(path=step.format(name) + found.path)
+    return None if is_same else Difference("", given, read)
+
+
+def zone_of(value: Any) -> str:
+    """What == ignores of a time: its offset and the name of its zone. "" for UTC, and for a value without a zone."""
+    if isinstance(value, datetime) and value.fold and value.tzinfo is None:
+        with suppress(ValueError, OverflowError):
+            return "of the repeated hour" * (value.timestamp() != value.replace(fold=0).timestamp())
+    if not isinstance(value, datetime | time) or value.tzinfo is None:
+        return ""
+    with suppress(NotImplementedError):
+        if value.tzname() == "UTC":
+            return ""
+    offset, name = value.strftime("%z"), str(value.tzinfo).removeprefix("UTC")
+    return name if name.replace(":", "") == offset else f"{name} {offset}".strip()
+
+
 def fields_of(value: Any) -> dict[str, Any] | None:
     """The fields that count when a record is compared; None if it is no record."""
     kind: Any = type(value)
@@ -130,6 +185,11 @@ def field_names(kind: Any, only_compared: bool = False) -> tuple[str, ...] | Non
     return None
 
 
+@lru_cache(maxsize=1024)
+def _ignored_names(kind: Any) -> set[str]:
+    return set(field_names(kind) or ()) - set(field_names(kind, True) or ())
+
+
 def _class_of(record: Any) -> Any:
     """Pydantic's Box[int] is a Box."""
     return getattr(record, "__pydantic_generic_metadata__", {}).get("origin") or type(record)
@@ -139,7 +199,8 @@ def is_equal(given: Any, read: Any) -> bool:
     """Like ==, but NaN equals itself, and objects without a value count by their type."""
     given = python_scalar(given)
     if isinstance(given, datetime) and isinstance(read, datetime):
-        return given == read or pack((given,)) == pack((read,))  # == is false in an hour that the zone repeats
+        is_same = given == read or pack((given,)) == pack((read,))  # == is false in an hour that the zone repeats
+        return is_same and getattr(given, "nanosecond", 0) == getattr(read, "nanosecond", 0)
     has_value = (
         isinstance(given, (Hashable, Mapping, *_BYTES, *COLLECTIONS)) and type(given).__eq__ is not object.__eq__
     )

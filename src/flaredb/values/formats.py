@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+import re
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import is_dataclass
@@ -15,6 +16,7 @@ import msgspec
 from flaredb.numpy_scalars import python_scalar
 from flaredb.values.comparing import field_names, warn_if_converted
 from flaredb.values.declared import declared_type
+from flaredb.values.errors import ConversionWarning, warn_caller
 from flaredb.values.models import Model, is_model, model_of
 
 TIMES: tuple[Any, ...] = tuple(
@@ -24,6 +26,11 @@ TIMES: tuple[Any, ...] = tuple(
 
 _FINITE = JSONEncoder(allow_nan=False, skipkeys=True, check_circular=False, default=bool)
 """Raises ValueError for infinity and NaN, at any depth."""
+
+_TIMESTAMP = re.compile(rb"\xd6\xff|\xd7\xff|\xc7\x0c\xff")
+"""How MessagePack begins an aware datetime, which it stores without its offset."""
+
+_OFFSET = re.compile(rb'[+-]\d\d:[\d:.]+"')
 
 
 def to_builtin(value: Any) -> Any:
@@ -67,13 +74,14 @@ def decoder(protocol: Any, kind: Any) -> Callable[[bytes], Any]:
     return declared.reading_own_names(protocol, decode) if declared.renamed else decode
 
 
-def checker(kind: Any) -> Callable[[Any, Any], None]:
+def checker(kind: Any, warns: bool = True) -> Callable[[Any, Any], None]:
     """What compares a value with what it reads back as. It raises ChangedError for a loss, and warns of the rest."""
     check_fields, encode = declared_type(kind).check_fields, msgspec.json.Encoder(enc_hook=to_builtin).encode
 
     def check(given: Any, read: Any) -> None:
         check_fields(given, read, encode)
-        warn_if_converted(given, read)
+        if warns:
+            warn_if_converted(given, read)
 
     return check
 
@@ -106,6 +114,33 @@ def encode_msgpack(given: Any) -> bytes:
         return _MSGPACK.encode(given)
     except TypeError:
         return msgspec.msgpack.encode(_ordered(given), enc_hook=to_builtin)
+
+
+def encode_msgpack_value(given: Any) -> bytes:
+    """``encode_msgpack``, with a warning if a time loses its offset. As text, equal times would get unequal bytes."""
+    data = encode_msgpack(given)
+    if _TIMESTAMP.search(data) and _may_have_offset(given) and _has_offset(given):
+        text = f"this {type(given).__name__} is written, but MessagePack reads its times back in UTC"
+        warn_caller(f"{text}: convert them to UTC first, or keep their offsets with codecs.json", ConversionWarning)
+    return data
+
+
+def _may_have_offset(given: Any) -> bool:
+    """Searches the value's JSON, which takes a tenth of the time of visiting its parts."""
+    try:
+        return bool(_OFFSET.search(msgspec.json.encode(given, enc_hook=lambda it: it.isoformat())))
+    except (AttributeError, TypeError, ValueError):
+        return True
+
+
+def _has_offset(given: Any) -> bool:
+    kind: Any = type(given)
+    if isinstance(given, TIMES[0]):
+        return bool(given.utcoffset())
+    if isinstance(given, dict | list | tuple | set | frozenset):
+        return any(map(_has_offset, given.items() if isinstance(given, dict) else given))
+    is_json = is_model(kind) and not is_dataclass(kind)
+    return not is_json and any(_has_offset(getattr(given, name, None)) for name in field_names(kind) or ())
 
 
 def _from_builtin(kind: Any, plain: Any) -> Any:
