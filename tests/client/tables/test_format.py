@@ -151,6 +151,18 @@ def test_stored_encodings_are_compared_with_the_class(db):
         parcels(db, "S M L").get(1)
 
 
+def test_declared_digits_and_places_are_stored(db):
+    """The file never changes."""
+    pydantic = pytest.importorskip("pydantic")
+    pairs = json.loads(Path(__file__).with_name("format-1-places.json").read_text())
+    db.put_many({bytes.fromhex(key): value.encode() for key, value in pairs.items()})
+    kind = pydantic.create_model("Rate", id=int, rate=pydantic.condecimal(max_digits=12, decimal_places=8))
+    table, stored = db.table("rates", kind, key="id"), list(db.scan())
+    table.put(rate := table.get(1))
+    table.build_indexes()
+    assert (str(rate.rate), list(db.scan())) == ("1.50", stored)
+
+
 def test_a_later_format_is_refused(db):
     fill(db)
     db.put(pack(("table", "sales", "definition")), b'{"format": 3}')

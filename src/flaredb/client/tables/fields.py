@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import lru_cache
 from typing import Any
@@ -23,6 +23,7 @@ _DETAILS: dict[str, Any] = {
 }
 _JSON_SAMPLES: dict[str, Any] = {"time": "01:00:00", "timedelta": "PT1S", "object": {}, "array": []}
 _CONSTRAINTS = ("gt", "ge", "lt", "le", "multiple_of", "min_length", "max_length", "pattern")
+_ONLY_DETAILED: dict[str, Any] = {"aliases": (), "encodings": {}, "digits": 0, "places": None}
 _ZONES = {True: "aware", False: "naive", "AwareDatetime": "aware", "NaiveDatetime": "naive"}
 
 
@@ -100,9 +101,7 @@ def is_outdated(definition: Definition, own: tuple[Field, ...]) -> bool:
         if (known := stored.get(field.name)) is None:
             return True
         both = _common(known, field)
-        if (
-            both if definition.detailed else replace(both, validated=known.validated, aliases=(), encodings={})
-        ) != known:
+        if (both if definition.detailed else replace(both, validated=known.validated, **_ONLY_DETAILED)) != known:
             return True
     return False
 
@@ -145,6 +144,8 @@ def _common(stored: Field, own: Field) -> Field:
         validated=stored.validated or own.validated or differs,
         strict=stored.strict and own.strict and stored.detail == own.detail,
         aliases=tuple(sorted({*stored.aliases, *own.aliases})),
+        digits=max(stored.digits, own.digits),
+        places=max({stored.places, own.places} - {None}, default=None),  # type: ignore[type-var]
     )
 
 
@@ -163,9 +164,24 @@ def _detailed(field: Field, annotation: Any, kind: Any) -> Field:
     elif field.type == "datetime" and len(items) == 1:
         said = asdict(items[0])
         zone = _ZONES.get(said["cls"].__name__ if "cls" in said else said.get("tz"), "")
+    elif field.type == "decimal" and is_model(kind):
+        own = kind.__pydantic_fields__[field.name]
+        limits = dict(_decimal_limits([own.annotation, own]))
+        field = replace(field, digits=limits.get("max_digits", 0), places=limits.get("decimal_places"))
     has_validators |= any(getattr(info, name, None) is not None for info in infos + items for name in _CONSTRAINTS)
     has_validators |= not zone and not field.choices and any(hasattr(info, "cls") for info in items)
     return replace(field, detail=detail, zone=zone, validated=has_validators, strict=strict)
+
+
+def _decimal_limits(parts: Iterable[Any]) -> Iterator[tuple[str, int]]:
+    """Pydantic's constraints on digits at any depth of annotations, the outer ones last."""
+    for part in parts:
+        for name in ("__args__", "__metadata__", "metadata"):
+            yield from _decimal_limits(getattr(part, name, None) or ())
+        yield from _decimal_limits([part.__value__] if hasattr(part, "__value__") else ())
+        for name in ("max_digits", "decimal_places"):
+            if type(limit := getattr(part, name, None)) is int:
+                yield name, limit
 
 
 def _detail(info: inspect.Type) -> str:

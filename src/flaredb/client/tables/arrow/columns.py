@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from contextlib import suppress
 from datetime import MAXYEAR, MINYEAR, UTC, datetime
-from itertools import chain
+from itertools import chain, filterfalse
 from operator import attrgetter
 from typing import Any
 
@@ -21,9 +21,13 @@ METADATA = b"flaredb"
 DIGITS_MAX = 38
 """Polars has no wider decimals, and DuckDB reads them as floats."""
 
-DIGITS = (18, 28, DIGITS_MAX)
+DIGITS = (18, 19, 28, DIGITS_MAX)
 """A column of decimals has the first of these that holds it. Arrow's arithmetic widens its result, and fails above
 DIGITS_MAX; with 18, two columns can be multiplied and divided, also by an int64."""
+
+NARROW_PLACES = 4
+"""With more places, a column has more than 18 digits. DuckDB keeps the product of two such columns within 18 digits,
+and all their places count."""
 
 PLACES_MIN = 2
 """So that prices have one type, whether a result has none, whole ones or others."""
@@ -99,6 +103,9 @@ class ColumnEncoder:
         self._are_aware: set[bool] = set()
         self._whole_digits = self._places = self._needed_places = 0
         """Of the decimals so far. The last leaves out their trailing zeros."""
+        self._has_decimals = False
+        if self.kind == "decimal":
+            self._fit_decimals(())
 
     @property
     def type(self) -> Any:
@@ -121,17 +128,25 @@ class ColumnEncoder:
     def needs_examples(self) -> bool:
         """Whether the type depends on values that the column has not had, such as those of a table's other rows."""
         is_open = self.kind == "time" or (self.kind == "datetime" and not self.field.zone)
-        return not self.why_text and (self.kind == "decimal" or (is_open and not self._are_aware))
+        lacks_places = self.kind == "decimal" and self.field.places is None
+        return not self.why_text and (lacks_places or (is_open and not self._are_aware))
 
     def fit_examples(self, values: list[Any]) -> None:
-        """Take the type that these values need too. An exception among decimals affects only its own results."""
+        """Take the type that these values need too, except for a few decimals that would make the column wide.
+
+        Those are the widest tenth of the examples. It is rounded up unless the column has no decimals to compute with.
+        """
         items = [each for each in self._items(values) if each is not None]
         if self.kind != "decimal":
             self.array([items[:1]] if self.field.each else items[:1])
             return
+        items = [each for each in items if each.is_finite()]
+        wide = sorted(filter(_excess, items), key=_excess)
+        odd = (len(items) + 9 * self._has_decimals) // 10
+        usual = [each for each in wide[: max(len(wide) - odd, 0)] if _needed_places(each) <= PLACES_MAX]
         before = self._whole_digits, self._places, self._needed_places
         try:
-            self._fit_decimals(each for each in items if each.is_finite() and _needed_places(each) <= PLACES_MAX)
+            self._fit_decimals([*filterfalse(_excess, items), *usual])
         except _UntypedError:
             self._whole_digits, self._places, self._needed_places = before
 
@@ -182,7 +197,7 @@ class ColumnEncoder:
                     if not number.is_finite():
                         raise _UntypedError(f"Arrow's decimals cannot hold {number}")
                     last, places = number, -number.as_tuple().exponent
-                    self._places = max(self._places, places)
+                    self._places, self._has_decimals = max(self._places, places), True
                 if places > self._needed_places:
                     self._needed_places = max(self._needed_places, _needed_places(number))
                 if number.adjusted() >= self._whole_digits:
@@ -190,9 +205,12 @@ class ColumnEncoder:
         whole, scale = self._whole_digits, max(self._places, PLACES_MIN)
         if whole + self._places > DIGITS_MAX:
             raise _UntypedError(f"its decimals need more than {DIGITS_MAX} digits")
-        if whole + scale > DIGITS[0]:
+        if self.field.places is not None and whole + self.field.places <= DIGITS_MAX:
+            scale = max(self._needed_places, self.field.places)
+        elif whole + scale > DIGITS[0]:
             scale = max(self._needed_places, min(PLACES_MIN, DIGITS_MAX - whole))
-        self._item_type = pa.decimal128(next(each for each in DIGITS if each >= whole + scale), scale)
+        digits = max(whole + scale, min(self.field.digits, DIGITS_MAX), DIGITS[scale > NARROW_PLACES])
+        self._item_type = pa.decimal128(next(each for each in DIGITS if each >= digits), scale)
 
     def _times(self, values: list[Any], zones: set[Any]) -> Any:
         self._are_aware.update(zone is not None for zone in zones)
@@ -216,6 +234,12 @@ class ColumnEncoder:
 
 class _UntypedError(Exception):
     """No Arrow type holds all values of a column."""
+
+
+def _excess(number: Any) -> int:
+    """How many digits a finite Decimal has beyond those that every column of 18 digits can be widened to."""
+    places, whole = -number.as_tuple().exponent, number.adjusted() + 1
+    return int(max(places - NARROW_PLACES, 0) + max(whole + NARROW_PLACES - DIGITS[0], 0))
 
 
 def _needed_places(number: Any) -> int:

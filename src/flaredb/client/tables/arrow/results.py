@@ -100,10 +100,14 @@ class ArrowResult:
                     rows.append((version, row))
         for column in [column for column in self._arrays if column.needs_examples]:
             name, values = column.field.name, []
-            changes = {version: versions.changes(version, {name}) for version, _ in rows}
-            for value in (row.get(name) for version, row in rows if not changes[version]):
-                with suppress(ValueError):  # another class has written it
-                    values += [] if value is None else typed_values(column.field, [value])
+            changes = {version: versions.changes(version, {name}) for version in {version for version, _ in rows}}
+            found = [row[name] for version, row in rows if not changes[version] and row.get(name) is not None]
+            try:
+                values = typed_values(column.field, found)
+            except ValueError:  # another class has written some
+                for value in found:
+                    with suppress(ValueError):
+                        values += typed_values(column.field, [value])
             column.fit_examples(values)
 
     def table(self) -> Any:
