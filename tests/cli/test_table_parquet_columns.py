@@ -114,7 +114,8 @@ def test_a_named_type_and_that_of_a_class_stay(db, file):
 def test_text_stays_text_without_a_class_unless_an_option_says_otherwise(rig, file):
     load(rig, '{"id": 0, "a": 5}\n', "--key-column", "id", "--format", "jsonl", name="it")
     assert imported(file, {"id": [1, 2], "a": ["10115", "01067"]}).code == 0
-    assert '--type "a=json"' in imported(file, {"id": [3], "a": ['"x"']}).err
+    assert "--type a=json" in imported(file, {"id": [3], "a": ['"x"']}).err
+    imported(file, {"id": [3], "a": ['"x"']}, "--type", "a=str")
     imported(file, {"id": [4], "a": ['"x"']}, "--type", "a=json")
     assert column() == [5, "10115", "01067", '"x"', "x"]
 
@@ -183,6 +184,19 @@ def test_a_folder_whose_name_loses_leading_zeros_is_reported(tmp_path):
         pq.write_to_dataset(pa.table({"id": [number], "code": [code]}), tmp_path / code, ["code"])
         ran = run("table", "import", "it", f"{tmp_path}/{code}", "--key-column", "id")
         assert (ran.code, '"code=01067" loses its leading zeros' in ran.err) == (0, code == "01067")
+
+
+def test_one_partition_keeps_its_column_and_other_folders_above_it_add_none(tmp_path):
+    pq.write_to_dataset(pa.table({"id": [1, 2], "a": ["DE", "NULL"]}), folder := tmp_path / "run=7" / "sales", ["a"])
+    assert "(id: int, a: str)" in done("import", "it", folder / "a=DE", "--key-column", "id")
+    done("import", "it", next((folder / "a=NULL").iterdir()), "--type", "run=int")
+    assert rows_of("it") == [{"id": 1, "a": "DE"}, {"id": 2, "a": "NULL", "run": 7}]
+    assert "--null a=NULL" in run("table", "import", "other", str(folder), "--key-column", "id").err
+    done("import", "other", folder, "--key-column", "id", "--null", "a=NULL")
+    assert rows_of("other") == [{"id": 1, "a": "DE"}, {"id": 2, "a": None}]
+    (folder / "_delta_log").mkdir()
+    ran = run("table", "import", "it", str(folder / "a=DE"))
+    assert (ran.code, "Delta Lake" in ran.err, "nothing was written" in ran.err) == (1, True, True)
 
 
 def test_a_folder_is_imported_as_one_file(tmp_path):

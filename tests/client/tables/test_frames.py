@@ -1,20 +1,24 @@
 """Each type of field goes through pandas, Polars and DuckDB and back, and they can compute with it on the way."""
 
 import enum
-from dataclasses import make_dataclass
+from dataclasses import dataclass, make_dataclass, replace
 from datetime import UTC, date, datetime, time, timedelta, timezone
 from decimal import Decimal
+from fractions import Fraction
 from typing import Annotated, Any
 from uuid import UUID
 
 import msgspec
+import pydantic
 import pytest
 from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import strategies as st
 
 from flaredb.errors import TableWarning
+from flaredb.recipes import Cache
 from tests.client.tables.test_load import Note, table_of
 from tests.frames import duck, pa, pd, pl
+from tests.patience import HANG_S
 
 pytestmark = [pytest.mark.thorough, pytest.mark.filterwarnings("ignore:the column .* is read as JSON")]
 
@@ -56,6 +60,19 @@ FIRST = Row(0, 0, moment=NOON, moment_list=[NOON])
 NO_ROWS, ONLY_NONE, MIXED = 1, 2, 3
 
 
+def for_drawn_rows(examples):
+    """Runs a function with lists of rows, as dicts without their key."""
+    row = st.fixed_dictionaries({name: values | st.none() for name, (_, values) in FIELDS.items()})
+    seeded = settings(
+        max_examples=examples,
+        deadline=None,
+        derandomize=True,
+        phases=[Phase.generate],
+        suppress_health_check=list(HealthCheck),
+    )
+    return lambda check: seeded(given(st.lists(row, min_size=2, max_size=4))(check))()
+
+
 def computed(row):
     changes = {"count": 1, "share": 1, "price": row.price, "moment": HOUR, "local": HOUR, "took": HOUR}
     values = vars(row) | {
@@ -66,6 +83,7 @@ def computed(row):
 
 def by_pandas(data, _):
     frame = data.to_pandas(types_mapper=pd.ArrowDtype)
+    frame["rate"] = frame["rate"].astype(pd.ArrowDtype(pa.decimal128(18, 6)))  # as it has more than four places
     assert len(frame[(frame["moment"] < NOON).fillna(False)]) <= len(frame["price"] * frame["rate"] > 0)
     assert len(frame["price"] / 3) == len(frame)
     for name, by in {
@@ -102,16 +120,7 @@ def by_duckdb(data, sql):
 @pytest.mark.parametrize("through", [by_pandas, by_polars, by_duckdb])
 def test_every_type_comes_back_after_a_calculation(db, through):
     table, copy = (db.table(name, Row, key=("part", "id")) for name in ("rows", "copy"))
-    some_rows = st.fixed_dictionaries({name: values | st.none() for name, (_, values) in FIELDS.items()})
 
-    @settings(
-        max_examples=10,
-        deadline=None,
-        derandomize=True,
-        phases=[Phase.generate],
-        suppress_health_check=list(HealthCheck),
-    )
-    @given(st.lists(some_rows, min_size=2, max_size=4))
     def check(rows):
         table.drop()
         table.put_many([FIRST, Row(ONLY_NONE, 1), *(Row(MIXED, at, **row) for at, row in enumerate(rows))])
@@ -120,10 +129,27 @@ def test_every_type_comes_back_after_a_calculation(db, through):
             assert (data := table.to_arrow(part)).schema == table.to_arrow().schema
             assert copy.load(through(data, sql)) == len(data)
             assert list(copy.scan()) == list(map(computed, table.scan(part)))
+        stored = list(db.scan())
+        table.load(table.to_arrow())
+        assert list(db.scan()) == stored
 
     with duck() as sql:
         sql.sql("set timezone = 'UTC'")
-        check()
+        for_drawn_rows(10)(check)
+
+
+def test_every_type_comes_back_from_a_cache(db):
+    results = []
+
+    @Cache(db, b"cache/", ttl=3600, timeout=HANG_S, ignore="results")
+    def cached() -> list[Row]:
+        return results.pop()
+
+    @for_drawn_rows(10)
+    def _(rows):
+        cached.forget()
+        results.append(records := [Row(0, at, **row) for at, row in enumerate(rows)])
+        assert repr(cached()) == repr(cached()) == repr(records).replace(", fold=1", "")  # it has no effect here
 
 
 def event_table(db, kind=datetime):
@@ -162,6 +188,9 @@ def test_keys_and_a_table_without_rows_have_their_zone(db):
         (["5", "19.99"], 18, 2),
         (["1.5", "0.125"], 18, 3),
         (["9.995000000000000000000000", "1"], 18, 3),
+        (["0.0001"], 18, 4),
+        (["0.00001", "1"], 19, 5),
+        (["1e16", "0.5"], 19, 2),
         (["1e17", "0.5"], 28, 2),
         (["1", "1e37"], 38, 0),
     ],
@@ -181,3 +210,81 @@ def test_a_quotient_that_is_not_rounded_is_named_and_widens_only_its_own_results
     with pytest.warns(TableWarning, match="26 places"):
         assert table.to_arrow()["a"].to_pylist() == [Decimal("19.99"), Decimal(100) / 3]
     assert table.to_arrow(1)["a"].type == pa.decimal128(18, 2)
+
+
+@pytest.mark.parametrize("odd", ["0.30000000000000004", "0.12345", "1.50000000", "1e20"])
+@pytest.mark.parametrize(("usual", "digits", "places"), [("19.99", 18, 2), ("0.125", 18, 3), ("0.0150001", 19, 7)])
+@pytest.mark.parametrize(("rows", "odd_rows"), [(3, 1), (30, 3)])
+def test_the_usual_rows_decide_a_type_and_odd_ones_do_not(db, odd, usual, digits, places, rows, odd_rows):
+    table = table_of(db, Decimal)
+    table.load({"id": at, "a": each} for at, each in enumerate(["5", *[usual] * rows, *[odd] * odd_rows]))
+    assert table.to_arrow(0)["a"].type == table.to_arrow(1)["a"].type == pa.decimal128(digits, places)
+
+
+@pytest.mark.parametrize("places", range(13))
+def test_duckdb_multiplies_amounts_with_any_places(db, places):
+    (table := table_of(db, Decimal)).load([{"id": 1, "a": (amount := 9_999 + Decimal(1).scaleb(-places))}])
+    with duck() as sql:
+        ((square, doubled),) = sql.from_arrow(table.to_arrow()).select("a * a, a * (id + 1)").fetchall()
+    assert (Fraction(square), doubled) == (Fraction(amount) ** 2, 2 * amount)
+
+
+@pytest.mark.parametrize(
+    ("kind", "digits", "places"),
+    [
+        ((Decimal, pydantic.Field(max_digits=10, decimal_places=3)), 18, 3),
+        (pydantic.condecimal(max_digits=12, decimal_places=8) | None, 19, 8),
+        (Annotated[Decimal, pydantic.Field(max_digits=30, decimal_places=0)], 38, 0),
+        (list[Annotated[Decimal, pydantic.Field(decimal_places=4)]], 18, 4),
+    ],
+)
+def test_declared_digits_and_places_decide_without_other_rows(db, monkeypatch, kind, digits, places):
+    table = db.table("it", it := pydantic.create_model("It", id=int, a=kind), key="id")
+    is_list, wanted = getattr(kind, "__origin__", None) is list, pa.decimal128(digits, places)
+    table.put(it(id=1, a=["5.000000000"] if is_list else "5.000000000"))
+    monkeypatch.setattr(type(table), "_examples", None)
+    assert {table.to_arrow(key)["a"].type for key in (0, 1)} == {pa.list_(wanted) if is_list else wanted}
+
+
+@dataclass
+class Offer:
+    id: int
+    price: Decimal
+    at: datetime
+    steps: list[Decimal]
+    label: str = ""
+
+    def __post_init__(self):
+        self.label = f"{self.price} at {self.at:%H:%M}"
+
+
+@pytest.mark.parametrize(
+    "through",
+    [
+        lambda data, _: data,
+        lambda data, _: data.to_pandas(),
+        lambda data, _: pl.from_arrow(data),
+        lambda data, sql: sql.from_arrow(data),
+    ],
+)
+def test_a_result_that_is_loaded_back_keeps_the_stored_zeros_and_offsets(db, through):
+    offers, local = db.table("offers", Offer, key="id", indexes={"label": "label"}), NOON.astimezone(timezone(HOUR))
+    prices = list(map(Decimal, ["1.5", "1.500", "1E+2", "-0", "0.30000000000000004"]))
+    offers.put_many(Offer(at, price, local, prices) for at, price in enumerate(prices))
+    stored = list(db.scan())
+    with duck() as sql:
+        offers.load(through(offers.to_arrow(), sql))
+        assert list(db.scan()) == stored
+        offers.load(through(pa.table({"id": [0], "price": [prices[1]], "at": [NOON], "steps": [[100, 7]]}), sql))
+    assert (offers.get(0).label, list(map(str, offers.get(0).steps))) == ("1.5 at 13:00", ["1E+2", "7"])
+
+
+def test_text_dicts_and_records_can_change_a_spelling(db):
+    (table := table_of(db, Decimal)).load([{"id": 1, "a": "1.5"}])
+    for text, source in (
+        ("1.50", pa.table({"id": [1], "a": ["1.50"]})),
+        ("1.500", [{"id": 1, "a": Decimal("1.500")}]),
+        ("1.5", [replace(table.get(1), a=Decimal("1.5"))]),
+    ):
+        table.load(source)
+        assert str(table.get(1).a) == text

@@ -1,5 +1,6 @@
 """load changes and drops nothing in silence, and reads folders and datasets with little memory."""
 
+from contextlib import nullcontext
 from dataclasses import dataclass, make_dataclass
 from datetime import UTC, date, datetime, time, timedelta
 from typing import Any
@@ -193,7 +194,7 @@ def test_bytes_in_the_name_of_a_folder_are_kept_or_refused(db, tmp_path):
 
 
 @with_frames
-def test_each_file_of_a_folder_has_its_own_columns_and_a_stranger_is_named(db, tmp_path):
+def test_each_file_of_a_folder_has_its_own_columns_and_a_stranger_is_named(db, tmp_path, monkeypatch):
     notes = db.table("notes", Note, key="id")
     with pytest.raises(ValueError, match="no Parquet files"):
         notes.load(tmp_path)
@@ -201,11 +202,92 @@ def test_each_file_of_a_folder_has_its_own_columns_and_a_stranger_is_named(db, t
     pq.write_table(pa.table({"id": [2], "text": ["b"]}), tmp_path / "b.parquet")
     assert (notes.load(tmp_path), list(notes.scan())) == (2, [Note(1), Note(2, "b")])
     (tmp_path / "c.txt").write_text("no Parquet")
-    with pytest.raises(ValueError, match=r"c\.txt"):
+    notes.drop()
+    monkeypatch.setattr("flaredb.client.tables.sync_loading.BATCH_ROWS", 1)
+    with pytest.raises(ValueError, match=r"(?s)after 0 rows.*c\.txt|c\.txt.*after 0 rows"):
         notes.load(tmp_path)
-    (tmp_path / "_delta_log").mkdir()
-    with pytest.raises(ValueError, match="deleted rows"):
-        notes.load(tmp_path)
+
+
+def write(path, **columns):
+    path.parent.mkdir(parents=True, exist_ok=True)
+    pq.write_table(pa.table(columns), path)
+    return path
+
+
+@with_frames
+@pytest.mark.parametrize(
+    ("kind", "own"),
+    [
+        ("Delta Lake", "_delta_log/00000000000000000000.json"),
+        ("Hudi", ".hoodie/hoodie.properties"),
+        ("Iceberg", "metadata/00003-942e7772-0f1c-4e64-8f8b-8dc49b00820e.metadata.json"),
+        ("Iceberg", "metadata/v2.gz.metadata.json"),
+        ("Hive", "data/text=a/base_0000002/000000_0"),
+        ("DuckLake", "data/text=a/ducklake-019730fb-8510-7b83-82a4-28f994559bb6-delete.parquet"),
+    ],
+)
+def test_a_table_that_keeps_deleted_rows_is_refused_from_any_folder(db, tmp_path, monkeypatch, kind, own):
+    notes, root = db.table("notes", Note, key="id"), tmp_path / "lake" / "notes"
+    file = write(root / "data" / "text=a" / "0.parquet", id=[1])
+    write(root / own, id=[2])
+    (links := tmp_path / "links").mkdir()
+    (links / "latest").symlink_to(file.parent)
+    monkeypatch.chdir(file.parent)
+    for folder in (*file.parents[:4], ".", links, links / "latest"):
+        with pytest.raises(ValueError, match=f"table of {kind}, whose files also hold deleted rows"):
+            notes.load(folder)
+    assert (notes.count(), notes.load(file)) == (0, 1)
+
+
+@with_frames
+def test_folders_with_similar_names_are_loaded(db, tmp_path):
+    write(tmp_path / "metadata" / "notes.metadata.json", id=[1])
+    write(tmp_path / "data" / "base_20240101" / "0.parquet", id=[1])
+    assert db.table("notes", Note, key="id").load(tmp_path / "data") == 1
+
+
+@with_frames
+def test_a_file_that_a_stream_of_spark_has_not_committed_is_refused(db, tmp_path):
+    notes, file = db.table("notes", Note, key="id"), write(tmp_path / "out" / "text=a" / "part-0.parquet", id=[1])
+    (log := tmp_path / "out" / "_spark_metadata").mkdir()
+    (log / "9.compact").write_text(f'v1\n{{"path":"{file.as_uri()}","size":1,"action":"add"}}')
+    assert notes.load(tmp_path) == 1
+    write(file.with_name("part-1.parquet"), id=[2])
+    for folder in file.parents[:3]:
+        with pytest.raises(ValueError, match=r"not committed .*part-1"):
+            notes.load(folder)
+
+
+@with_frames
+def test_a_part_of_a_partitioned_folder_has_the_columns_of_its_path(db, tmp_path, monkeypatch):
+    folder = tmp_path / "run=7" / "id=9" / "postcode=01067" / "month=1" / "day=2024-01-02" / "paid=true" / "first"
+    file, sales = write(folder / "0.parquet", id=[1]), db.table("sales", Sale, key="id")
+    monkeypatch.chdir(folder.parent)
+    for source in (*file.parents[:5], file, "."):
+        sales.drop()
+        assert (sales.load(source), list(sales.scan())) == (1, SALES[:1])
+
+
+@with_frames
+@pytest.mark.parametrize(
+    ("writer", "name", "value"),
+    [
+        ("DuckDB version v1.4.5", "NULL", None),
+        ("DuckDB version v1.5.0", "NULL", "NULL"),
+        ("DuckDB version v1.4.5", "None", "None"),
+        ("parquet-mr version 1.15", "__HIVE_DEFAULT_PARTITION__", None),
+        ("parquet-mr version 1.15", "__DEFAULT_PARTITION__", None),
+        ("parquet-mr version 1.15", "null", "null"),
+    ],
+)
+def test_a_null_partition_is_read_as_its_writer_spells_it(db, tmp_path, writer, name, value):
+    file, table = write(tmp_path / f"a={name}" / "0.parquet", id=[1]), table_of(db, str | None)
+    own = pq.read_metadata(file).created_by.encode()
+    file.write_bytes(file.read_bytes().replace(own, writer.encode().ljust(len(own))))
+    for folder in (tmp_path, file.parent):
+        with pytest.warns(ConversionWarning, match=f"a={name} is read as text") if value else nullcontext():
+            table.load(folder)
+        assert table.get(1).a == value
 
 
 @with_frames
@@ -245,12 +327,12 @@ def test_a_source_is_not_read_ahead(db, tmp_path, monkeypatch, source, group_row
     pq.write_table(data, tmp_path / "a.parquet", row_group_size=group_rows, use_dictionary=False)
     notes, before, held = db.table("notes", Note, key="id"), pa.total_allocated_bytes(), []
 
-    def write(*_, **__):
+    def put_rows(*_, **__):
         held.append(pa.total_allocated_bytes() - before)
         if len(held) == 8:
             raise InterruptedError
 
-    monkeypatch.setattr(type(notes), "_put_rows", write)
+    monkeypatch.setattr(type(notes), "_put_rows", put_rows)
     with pytest.raises(InterruptedError):
         notes.load(source(tmp_path))
     assert max(held) < data.nbytes / 3

@@ -52,6 +52,9 @@ _MARK = re.compile(r"\D{1,20}|#DIV/0!|0000-00-00[ 0:]*")
 
 _BYTEA = re.compile(r"(?:\\x)?(?:[0-9a-fA-F]{2})*+")
 _LEADING_ZERO = re.compile(r"0\d")
+_OF_PANDAS = re.compile(r"True|False|-?\d+\.0")
+"""How pandas writes booleans, and integers beside missing values."""
+
 _HEX = re.compile(r"[0-9a-f]{8,}|[0-9A-F]{8,}")
 
 _TRUTHS = {word: at < 5 for at, word in enumerate(("true", "t", "yes", "y", "1", "false", "f", "no", "n", "0"))}
@@ -81,6 +84,8 @@ class Cells:
         self.doubt: tuple[str, str] | None = None
         """A topic and the rest of a sentence, about a cell that was converted all the same. The caller resets it."""
         self._decode_json = msgspec.json.Decoder(float_hook=self._float).decode
+        self.stored_types: dict[str, set[type]] = {}
+        """For the fields of any type: the types that they have in some stored rows."""
         self.has_zone: dict[str, bool] = {}
         """By field: whether its times have a zone. The two kinds do not sort together."""
 
@@ -125,6 +130,14 @@ class Cells:
     def _filled(self, field: Field, cell: str) -> Any:
         if field.each and self.marks_null and cell.startswith("{"):
             return self.of_json(field, [None if each is None else Escaped(each) for each in pgcsv.items_of(cell)])
+        if field.type == JSON and not field.detail and _OF_PANDAS.fullmatch(cell):
+            types = self.stored_types.get(field.name, set())
+            if cell.isalpha() and bool in types and str not in types:
+                return cell == "True"
+            if cell.isalpha() and types != {str}:
+                self.doubt = "truth", f"is kept as text: for a boolean, write {cell.lower()}"
+            elif types == {int}:
+                self.doubt = "float", "is stored as a float beside integers: in pandas, give the column the type Int64"
         if field.each or field.type == JSON:
             try:
                 return self.of_json(field, exact_json.load(cell))
@@ -306,5 +319,5 @@ def _looks_like_json(text: str) -> bool:
     try:
         exact_json.load(text)
     except ValueError:
-        return text.lstrip().startswith(("[", "{"))
+        return text.lstrip().startswith(("[", "{")) or text in ("True", "False")
     return True

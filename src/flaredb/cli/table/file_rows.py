@@ -67,6 +67,8 @@ class FileRows:
         """For lines that are not written yet: the fields that the file gives as they are to be stored."""
         self.given: set[str] = set()
         """The fields for which any line so far has had a column."""
+        self.unspelled: list[Field] = []
+        """The fields of decimals and times whose columns are typed, and so have no spelling of their own."""
         self._is_defined = table is not None
         self._has_rows = False
         self._left_out = {VERSION, EXPIRES}

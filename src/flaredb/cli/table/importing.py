@@ -32,6 +32,7 @@ from flaredb.cli.table.empty_fields import Retyped, retyped_fields, with_types
 from flaredb.cli.table.file_rows import Choices, FileRows
 from flaredb.cli.table.formats import PARQUET, format_of_folder, format_option, is_parquet
 from flaredb.cli.table.header import numbered
+from flaredb.cli.table.json_columns import stored_types
 from flaredb.cli.table.opening import opened, table_command
 from flaredb.cli.table.pgcsv import PGCSV
 from flaredb.cli.table.row_writes import RowWrites
@@ -176,10 +177,10 @@ async def import_(call: Call, name: str, file: str, view: bytes | None, **given:
     with ExitStack() as stack:
         parquet = dry_run = None
         if form == PARQUET:
-            from flaredb.cli.table.parquet_import import ParquetRows, exported_columns, typed_columns
+            from flaredb.cli.table.parquet_import import ParquetRows, typed_columns
             from flaredb.cli.table.parquet_source import ParquetSource
 
-            parquet, exported = ParquetSource(file, stack), set[str]()
+            parquet = ParquetSource(file, stack)
             with suppress(BadFile):  # the import reports it
                 parquet.open()
         async with call.database.snapshot(timeout=call.timeout_s) as moment:
@@ -190,8 +191,11 @@ async def import_(call: Call, name: str, file: str, view: bytes | None, **given:
                 columns |= {name: Field(name, kind) for name, kind in choices.types.items()}
                 retyped = await retyped_fields(moment, table, columns)
                 table = StoredTable(layout, with_types(table.stored, retyped))
-                if parquet is not None:
-                    exported = await exported_columns(moment, table, parquet)
+                if form != "jsonl":
+                    cells.stored_types = await stored_types(moment, table)
+            if parquet is not None:
+                typed = ParquetRows(layout, table, choices, cells, retyped)
+                await typed.compare(moment, parquet, given["skip"])
         if given["is_dry"]:
             from flaredb.cli.table.dry_run import DryRun
 
@@ -202,8 +206,7 @@ async def import_(call: Call, name: str, file: str, view: bytes | None, **given:
             return Writing(call, given["is_dry"], given["skip"], writes, noun="row", unit=unit)
 
         if parquet is not None:
-            typed = ParquetRows(layout, table, choices, cells)
-            read_typed = partial(typed.read, skip=given["skip"], exported=exported)
+            read_typed = partial(typed.read, skip=given["skip"])
             return await import_file(file, None, read_typed, writing(typed, "row"), parquet)
         rows = FileRows(layout, table, choices, cells)
         return await import_file(file, given["encoding"], read, writing(rows, "line"))

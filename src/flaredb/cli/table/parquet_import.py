@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import dataclasses
 import re
-from collections.abc import Iterator
-from contextlib import suppress
-from datetime import datetime
+import shlex
+from collections.abc import Container, Iterator
+from contextlib import closing, suppress
+from datetime import datetime, timedelta
 from typing import Any
 
-import msgspec
 import pyarrow as pa
 from msgspec import UNSET
 from msgspec.structs import replace
@@ -17,7 +18,8 @@ from flaredb.cli.kv.csv_layout import EXPIRES, Note, columns_named
 from flaredb.cli.kv.formats import Entry, read_expiry
 from flaredb.cli.kv.lines import BadFile, BadLine
 from flaredb.cli.table.cells import AS_JSON, JSON, Cells
-from flaredb.cli.table.file_rows import FileRows
+from flaredb.cli.table.file_rows import Choices, FileRows
+from flaredb.cli.table.json_columns import TextCells, is_open, json_columns
 from flaredb.cli.table.opening import VERSION
 from flaredb.cli.table.parquet_source import Batch, ParquetSource
 from flaredb.client.core.errors import CodecError
@@ -32,8 +34,10 @@ from flaredb.client.tables.exact_values import (
 )
 from flaredb.client.tables.fields import folded
 from flaredb.client.tables.row_labels import UNNAMED_INDEX, are_row_numbers
-from flaredb.client.tables.stored import Field, key_of
+from flaredb.client.tables.stored import Field, Layout, Row, key_of
 from flaredb.client.tables.untyped import StoredTable, fields_of
+
+_READINGS = (JSON, "", "str"), (JSON, "timedelta", "int")
 
 
 def typed_columns(source: ParquetSource, cells: Cells) -> dict[str, Field]:
@@ -45,45 +49,79 @@ def _with_zone_option(field: Field, cells: Cells) -> Field:
     return replace(field, zone="aware") if field.zone and cells.zone_of(field) else field
 
 
-async def exported_columns(moment: Any, table: StoredTable, source: ParquetSource) -> set[str]:
-    """The columns whose text is JSON, if a cell of the file's first rows is exactly the JSON of its stored value.
-
-    A data frame drops the mark of such columns from an export. Only a table without a class needs the proof.
-    A column is plain text all the same if one of its cells is the stored text itself.
-    """
-    fields = fields_of(table.stored)
-    names = [
-        name for name, field in fields.items() if field.type == JSON and not field.detail and name in source.fields
-    ]
-    try:
-        batch = None if table.stored.detailed or not names else source.head()
-    except OSError:  # the import reports it
-        return set()
-    if batch is None or not (texts := {n: v for n in names if isinstance(v := batch.values(n), TextColumn)}):
-        return set()
-    parts = {c.name: ExactValues(fields[c.name]).column(batch.values(c.name) or []) for c in table.key}
-    keys: dict[bytes, int] = {}
-    for at, values in enumerate(zip(*parts.values(), strict=False)):
-        with suppress(TypeError, ValueError):
-            keys[table.layout.rows + key_of(table.key, dict(zip(parts, values, strict=True)))] = at
-    is_export, plain = False, set[str]()
-    for key, data in (await moment.get_dict(keys)).items():
-        with suppress(CodecError):
-            row = table.decode(None, data)[1]
-            cells = {name: column[keys[key]] for name, column in texts.items() if row.get(name) is not None}
-            is_export |= any(cell == msgspec.json.encode(row[name]).decode() for name, cell in cells.items())
-            plain |= {name for name, cell in cells.items() if cell == row[name]}
-    return set(names) - plain if is_export else set()
-
-
 class ParquetRows(FileRows):
     """The rows of one Parquet file or folder. Without a stored table, its schema defines one."""
 
-    def read(self, source: ParquetSource, note: Note, skip: int, exported: set[str]) -> Iterator[Entry]:
-        """As ``entries``. ``exported``: see exported_columns. Errors: BadLine, OSError."""
-        self.note, self._exported, self._noted = note, exported, set[str]()
+    def __init__(
+        self, layout: Layout, table: StoredTable | None, choices: Choices, cells: Cells, retyped: Container[str]
+    ) -> None:
+        """For a field of the type json, --type may also say that its column has plain text, or microseconds."""
+        self._retyped = retyped
+        fields = fields_of(table.stored) if table else {}
+        self._readings = {
+            name: kind
+            for name, kind in choices.types.items()
+            if name in fields and (fields[name].type, fields[name].detail, kind) in _READINGS
+        }
+        types = {name: kind for name, kind in choices.types.items() if name not in self._readings}
+        super().__init__(layout, table, dataclasses.replace(choices, types=types), cells)
+        self._stored: list[tuple[dict[str, str], Row]] = []
+        """For the first rows of the file whose key the table has: their cells of text by field, and the stored row."""
+
+    async def compare(self, moment: Any, source: ParquetSource, skip: int) -> None:
+        """Read the stored rows that can show whether the file's text is JSON."""
+        if self.is_new:
+            return
+        table, columns = self.table, {each: name for name in source.fields for each in self._fields_named(name)}
+        names = [name for name in columns if is_open(self._fields[name])]
+        if table.stored.detailed or not names or not all(column.name in columns for column in table.key):
+            return
+        with closing(source.preview(skip)) as batches:
+            if (batch := next(batches, None)) is None:
+                return
+        texts = {name: cells for name in names if isinstance(cells := batch.values(columns[name]), TextColumn)}
+        given = {column.name: batch.values(columns[column.name]) or [] for column in table.key}
+        parts = {name: ExactValues(self._fields[name]).column(values) for name, values in given.items()}
+        keys: dict[bytes, int] = {}
+        for at, values in enumerate(zip(*parts.values(), strict=False) if texts else ()):
+            with suppress(TypeError, ValueError):
+                keys[table.layout.rows + key_of(table.key, dict(zip(parts, values, strict=True)))] = at
+        for key, data in (await moment.get_dict(keys)).items():
+            with suppress(CodecError):
+                self._stored.append(({n: cells[keys[key]] for n, cells in texts.items()}, table.decode(None, data)[1]))
+
+    def _json_columns(self, source: ParquetSource, skip: int) -> set[str]:
+        """The columns of text that are read as JSON. It reads them whole, to refuse before a write. Errors: BadFile."""
+        columns: dict[str, TextCells] = {}
+        for name, field in self._columns.items():
+            kind, is_new = self._named_type(name, field), self.is_new or field.name in self._retyped
+            is_declared = kind == JSON or self.table.stored.detailed
+            is_text = name in source.unmarked or (is_declared and self._given.get(name, field).type == "str")
+            may_be_json = is_open(field) or (is_new and field.type == "str")
+            if is_text and may_be_json and kind != "str" and name != field.name + AS_JSON:
+                pairs = [(texts.get(field.name), row.get(field.name)) for texts, row in self._stored]
+                columns[name] = TextCells(is_declared, is_new)
+                types = self.cells.stored_types.get(field.name, set())
+                columns[name].compare([pair for pair in pairs if pair[1] is not None], types)
+        for batch in source.preview(skip, list(columns)) if columns else ():
+            for name, cells in columns.items():
+                if isinstance(values := batch.values(name), TextColumn):
+                    cells.add(v for v in values if type(v) is str and not self.cells.is_null(self._columns[name], v))
+        return json_columns(columns, self._note_once)
+
+    def _named_type(self, name: str, field: Field) -> str | None:
+        """What --type says of a column."""
+        types = self.choices.types | self._readings
+        return next((kind for wanted, kind in types.items() if columns_named(wanted, [name, field.name])), None)
+
+    def read(self, source: ParquetSource, note: Note, skip: int) -> Iterator[Entry]:
+        """As ``entries``. Errors: BadLine, OSError."""
+        self.note, self._noted = note, set[str]()
         source.open()
         self._match_schema(source)
+        self._json = self._json_columns(source, skip)
+        typed = {name for name in self._columns if name not in source.types or self._given[name].type != "str"}
+        self.unspelled = [f for n, f in self._columns.items() if n in typed and f.type in ("decimal", "datetime")]
         own = {VERSION: Field(VERSION, "int", nullable=True), EXPIRES: Field(EXPIRES, "datetime", nullable=True)}
         own = {name: field for name, field in own.items() if name in self._given and name not in self.choices.ignored}
         as_stored = {name: field.name for name, field in self._columns.items() if name == field.name + AS_JSON}
@@ -138,19 +176,24 @@ class ParquetRows(FileRows):
             values[:] = (None if self.cells.is_null(field, "NaN" if v != v else str(v)) else v for v in values)
         if field.type == "datetime" and self.cells.zone_of(field):
             values = self._with_zone(field, values)
-        if self.choices.types.get(name) == "str":
+        if (kind := self._named_type(name, field)) == "str":
             values = [str(each) if type(each) is int else each for each in values]
-        if not (self.table.stored.detailed or name in self._exported or self.choices.types.get(name) == JSON):
+        elif kind == "int" and field.detail == "timedelta":
+            values = [timedelta(microseconds=each) if type(each) is int else each for each in values]
+        if name not in self._json and (is_open(field) or not (self.table.stored.detailed or kind == JSON)):
             if isinstance(values, TextColumn) and field.detail in ("object", "array"):
                 converter = ExactValues(replace(field, strict=True))  # so that "10115" does not become a number
-            values = list(values)  # no longer a TextColumn: without a class, nothing says that text stands for JSON
+            values = list(values)  # no longer a TextColumn, whose text may stand for JSON
         if field.type == "int" and not self.table.stored.detailed and values and type(values[0]) is PathText:
             if re.fullmatch(r"0\d+", text := values[0]):
                 self._note_once("zeros", f'the folder "{name}={text}" loses its leading zeros: the field is an int')
         values = converter.column(values)
+        if null := converter.null_as_text:
+            advice = f"add --null {shlex.quote(f'{name}={null}')} if it stands for null"
+            self._note_once("kept", f'the folder "{name}={null}" is read as text: {advice}')
         if converter.guesses_json:
             self._note_once("json", f'the column "{name}" {GUESSED_JSON}')
-        if converter.keeps_json:
+        if converter.keeps_json and kind != "str":
             self._note_once("text", f'the column "{name}" {KEPT_JSON}; --type "{name}=json" reads it as JSON')
         return values
 
@@ -172,6 +215,9 @@ class ParquetRows(FileRows):
         for name in self._labels:  # a filter leaves the numbers of its rows as int64
             if not self.is_new or source.types.get(name, pa.int64()) in (pa.int64(), pa.null()):
                 self._left_out.add(name)
+        for name, is_own in source.outer.items():
+            if not (any(columns_named(each, [name]) for each in asked) or self._fields_named(name)):
+                self._left_out.update(() if is_own and self.is_new else [name])
         self._match(0, self._with_line(0, dict.fromkeys(names, ""), True), True)
         self._note_unknown_columns(0, names)
         for column in self.table.key:
@@ -184,7 +230,11 @@ class ParquetRows(FileRows):
         for name, field in self._columns.items():
             if self.is_new and source.rows:
                 self._check_new_field(name, field, source)
-            if field.type == JSON:
+            if field.detail == "timedelta" and source.types.get(name) == pa.int64():
+                if self._named_type(name, field) != "int" and not self._given[name].provisional:
+                    advice = f'if they are microseconds, as DuckDB makes of an export, add --type "{name}=int"'
+                    raise BadFile(0, f"the field takes durations, but the column has integers: {advice}", name)
+            elif field.type == JSON:
                 if re.search(r"decimal\d|binary", str(source.types.get(name))):
                     self.note("nested", 0, f'decimals and bytes within "{name}" are stored as text in its JSON')
             elif name in source.types and not self.is_new and not all(each.is_stored for each in source.origins):

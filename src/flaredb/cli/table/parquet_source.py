@@ -7,7 +7,7 @@ import re
 import shutil
 import sys
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -18,10 +18,11 @@ from msgspec.structs import replace
 
 from flaredb.cli.kv.lines import BadFile
 from flaredb.client.tables.arrow.columns import METADATA, Origin, field_of, origin_of
-from flaredb.client.tables.arrow.folders import Part, parts_of
+from flaredb.client.tables.arrow.folders import Part, outer_partition, parts_of
 from flaredb.client.tables.arrow.pandas_index import index_values, range_index
 from flaredb.client.tables.arrow.sources import group_batches, is_about_encryption, open_parquet
 from flaredb.client.tables.arrow.values import python_values
+from flaredb.client.tables.exact_values import LIKE_NULL
 from flaredb.client.tables.stored import Field
 
 
@@ -72,6 +73,10 @@ class ParquetSource:
         self.leaves: set[tuple[str, str, str]] = set()
         """Path, converted type and physical type of Parquet's own columns."""
         self.origins: list[Origin] = []
+        self.unmarked: set[str] = set()
+        """The columns of text for which a file does not say whether that is JSON."""
+        self.outer: dict[str, bool] = {}
+        """The columns that only the source's own path has, and whether the source is a partition by them."""
         self.zones: set[tuple[str, str]] = set()
         """The name and the zone of each column that has datetimes in some file."""
 
@@ -83,8 +88,11 @@ class ParquetSource:
         try:
             parts = [Part(Path(self._name), {})] if self._file else parts_of(self._name)
             in_files, files_with = dict[str, Field](), dict[str, int]()
-            for part in parts:
+            outer, inner = outer_partition(self._name) if self._name != "-" else {}, set[str]()
+            for at, part in enumerate(parts):
                 with self._opened(part) as (parquet, size_bytes):
+                    parts[at] = Part(part.path, outer | part.partition).written_by(parquet.metadata.created_by)
+                    inner.update(part.partition)
                     self.rows, self.size_bytes = self.rows + parquet.metadata.num_rows, self.size_bytes + size_bytes
                     for field in self._describe(parquet):
                         in_files[field.name] = _common(in_files.get(field.name, field), field)
@@ -98,6 +106,8 @@ class ParquetSource:
         self.fields = {n: replace(f, nullable=f.nullable or files_with[n] < len(parts)) for n, f in in_files.items()}
         for name in dict.fromkeys(name for part in parts for name in part.partition if name not in in_files):
             self.fields[name] = self._field_of_paths(name, {part.partition.get(name) for part in parts}, parts[0])
+        own = outer_partition(self._name, only_own=True)
+        self.outer = {name: name in own for name in outer if name not in in_files and name not in inner}
         self._parts, self.where = parts, ""
 
     @contextmanager
@@ -123,6 +133,8 @@ class ParquetSource:
             field, is_own = field_of(column), METADATA in (column.metadata or {})
             if not (is_empty := column.name in empty) or column.name not in self.types:
                 self.types[column.name] = column.type
+            if (field.type, field.each, is_own) == ("str", False, False):
+                self.unmarked.add(column.name)
             may_have_nan = field.type == "float" and not field.each  # --null NaN must be able to settle that
             yield field if is_own else replace(field, provisional=is_empty, nullable=field.nullable or may_have_nan)
 
@@ -132,34 +144,37 @@ class ParquetSource:
         with suppress(TypeError, ValueError, KeyError), self._opened(part) as (parquet, _):
             types = {each["name"]: each["pandas_type"] for each in parquet.schema_arrow.pandas_metadata["columns"]}
             are_numbers &= types[name] not in ("unicode", "object")
-        return Field(name, "int" if are_numbers else "str", nullable=None in values, provisional=values == {None})
+        nullable = None in values or not LIKE_NULL.isdisjoint(values)  # --null must be able to settle those
+        return Field(name, "int" if are_numbers else "str", nullable=nullable, provisional=values == {None})
 
-    def head(self) -> Batch | None:
-        """The first rows, which do not count as read. Errors: OSError."""
-        batch = next(self.batches(0), None)
-        self.lines_read = self.bytes_read = 0
-        return batch
+    def preview(self, skip: int, names: list[str] | None = None) -> Generator[Batch]:
+        """As ``batches``, but with only some columns, and its rows do not count as read. It stops at an error."""
+        try:
+            with suppress(OSError):  # the import reports it
+                yield from self.batches(skip, names)
+        finally:
+            self.lines_read, self.bytes_read, self.where = 0, 0, ""
 
-    def batches(self, skip: int) -> Iterator[Batch]:
+    def batches(self, skip: int, names: list[str] | None = None) -> Iterator[Batch]:
         """The rows after the first ``skip``. Errors: OSError."""
         for part in self._parts:
             try:
                 with self._opened(part) as (parquet, _):
-                    yield from self._batches_of(parquet, part, skip)
+                    yield from self._batches_of(parquet, part, skip, names)
             except (pa.ArrowException, OSError) as error:
                 why = _ENCRYPTED if is_about_encryption(error) else error
                 state = "" if is_about_encryption(error) else " seems damaged, and"
                 text = f"the file{state} cannot be read after row {self.lines_read:,}: {why}{self.where}"
                 raise OSError(text) from None
 
-    def _batches_of(self, parquet: Any, part: Part, skip: int) -> Iterator[Batch]:
+    def _batches_of(self, parquet: Any, part: Part, skip: int, names: list[str] | None) -> Iterator[Batch]:
         metadata, begun = parquet.metadata, self.lines_read
         indexes = range_index(parquet.schema_arrow, metadata.num_rows)
         for number in range(metadata.num_row_groups):
             if (end := self.lines_read + metadata.row_group(number).num_rows) <= skip:
                 self.lines_read = end
                 continue
-            for data in group_batches(parquet, number):
+            for data in group_batches(parquet, number, names):
                 before, self.lines_read = self.lines_read, self.lines_read + data.num_rows
                 self.bytes_read = self.size_bytes * self.lines_read // max(self.rows, end)
                 if (count := self.lines_read - (at := max(before, skip))) > 0:

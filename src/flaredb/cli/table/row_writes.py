@@ -18,6 +18,7 @@ from flaredb.cli.table.opening import VERSION
 from flaredb.cli.table.row_checks import RowChecks
 from flaredb.client.core.errors import TableError
 from flaredb.client.tables.aio_rows import Change
+from flaredb.client.tables.exact_values import with_stored_spelling
 from flaredb.client.tables.stored import Field, Row, encode_row
 from flaredb.client.tables.untyped import StoredTable, fields_of
 
@@ -153,6 +154,7 @@ class RowWrites(TablePairs):
     def _merged(self, table: StoredTable, key: bytes, version: int, row: Row, stored: bytes) -> Row:
         """The row with the other fields of the stored one, if that has the same version. Errors: CodecError."""
         old_version, old = table.decode(key, stored)
+        row = with_stored_spelling(self._rows.unspelled, row, old)
         if old | row != old and any(column.name == self._rows.choices.line_column for column in table.key):
             why = "has other values: to add this file's lines behind the stored rows, import it with --line-offset"
         elif old_version == version:

@@ -115,7 +115,15 @@ class TableWrites(TableReads[R], RangeUpdates[R]):
     async def _put(self, records: Iterable[R], ttl: Ttl | None, timeout: Timeout, is_insert: bool) -> None:
         await self._put_rows(map(self._declared.row, records), ttl, timeout, is_insert)
 
-    async def _put_rows(self, new: Iterable[Row], ttl: Ttl | None, timeout: Timeout, is_insert: bool) -> None:
+    async def _put_rows(
+        self,
+        new: Iterable[Row],
+        ttl: Ttl | None,
+        timeout: Timeout,
+        is_insert: bool,
+        replacing: Callable[[Row, Row], Row] | None = None,
+    ) -> None:
+        """``replacing``: is given a new row and the stored one, and returns the row to write."""
         check_exact_ttl(ttl)
         declared = self._declared
         given: dict[bytes, Row] = {}
@@ -149,7 +157,8 @@ class TableWrites(TableReads[R], RangeUpdates[R]):
                 rows.assume_new(given, assumed)
             try:
                 for key, row in given.items():
-                    rows.put(key, row, ttl, is_insert)
+                    old = rows.changes[key].old
+                    rows.put(key, replacing(row, old) if replacing and old else row, ttl, is_insert)
                 await rows.write()
             except Exception as error:
                 if assumed is None:

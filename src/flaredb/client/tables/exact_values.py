@@ -5,7 +5,7 @@ from __future__ import annotations
 import binascii
 import math
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, time, timedelta
@@ -16,7 +16,7 @@ from typing import Any
 import msgspec
 
 from flaredb.client.tables.shapes import Shape
-from flaredb.client.tables.stored import TYPES, Field
+from flaredb.client.tables.stored import TYPES, Field, Row
 from flaredb.numpy_scalars import python_scalar
 from flaredb.values.formats import encode_json, real_time
 
@@ -30,6 +30,10 @@ _MISSING = ("NAType", "NaTType", "MaskedConstant")
 
 _UNKNOWN = Shape()
 _NO_NULL = ": make it null", ", and the field cannot be None: give it a number"
+
+HIVE_NULL = "__HIVE_DEFAULT_PARTITION__"
+LIKE_NULL = frozenset(("NULL", "null", "None", "nan", "NaN", "<NA>"))
+"""What a program that names folders by itself may make of null."""
 
 GUESSED_JSON = "is read as JSON, as FlareDB writes it, although its field could also hold this very text"
 KEPT_JSON = "is stored as text, although it looks like the JSON that FlareDB writes for such a field"
@@ -80,6 +84,8 @@ class ExactValues:
         self._takes_json = field.each or (self._kind == "json" and bool(field.detail or not may_be_text))
         self.guesses_json: bool | None = None
         """Whether the texts of a TextColumn are taken for JSON, of which the caller warns. None before the first."""
+        self.null_as_text = ""
+        """A value in the name of a folder that was kept as text, but may stand for null. The caller warns of it."""
         self._json_texts = self._other_values = 0
         self._has_kept_quotes = False
 
@@ -102,7 +108,7 @@ class ExactValues:
 
     def _note_kept(self, values: list[Any]) -> None:
         for each in values:
-            if isinstance(each, str) and not isinstance(each, JsonText | PathText) and _is_json(each):
+            if isinstance(each, str) and not isinstance(each, JsonText | PathText) and is_json(each):
                 self._json_texts += 1
                 self._has_kept_quotes |= each.startswith(('"', "[", "{"))
             elif not self._is_null(each) and not (isinstance(each, float) and each != each):
@@ -110,12 +116,12 @@ class ExactValues:
 
     def _json_or_text(self, text: str) -> Any:
         """A field of any type has JSON in a column that ``to_arrow`` has made, but data frames drop that mark."""
-        is_json = _is_json(text)
+        is_valid = is_json(text)
         if self.guesses_json is None:
-            self.guesses_json = is_json
-        if is_json != self.guesses_json:
+            self.guesses_json = is_valid
+        if is_valid != self.guesses_json:
             return Unreadable(f"with {text!r:.60}, the column mixes JSON and plain text: put all text in JSON's quotes")
-        return JsonText(text) if is_json else text
+        return JsonText(text) if is_valid else text
 
     def value(self, given: Any) -> Any:
         """The value in a row, or else an Unreadable."""
@@ -128,10 +134,11 @@ class ExactValues:
             why = str(error).replace(*_NO_NULL) if is_required else str(error)
             return Unreadable(f"{'null' if given is None else repr(given):.80} {why}")
 
-    def _value(self, value: Any) -> Any:
-        shape = self._shape
+    def _value(self, given: Any) -> Any:
+        value, shape = given, self._shape
         if type(value) is PathText:
-            value = _of_path(value, self._kind)
+            if type(value := _of_path(value, self._kind)) in (str, bytes) and self.field.nullable:
+                self.null_as_text = str(given) if given in LIKE_NULL else self.null_as_text
         if isinstance(value, str) and (self._takes_json or (type(value) is JsonText and self._kind != "str")):
             try:
                 value, shape = _DECODE(value.encode()), _UNKNOWN  # it has the stored form
@@ -184,7 +191,8 @@ class ExactValues:
         return value if type(value) in (str, int, float, bool) else msgspec.json.decode(encode_json(None, value))
 
 
-def _is_json(text: str) -> bool:
+def is_json(text: str) -> bool:
+    """Whether a text is valid JSON."""
     try:
         return bool(msgspec.json.decode(text.encode(), type=msgspec.Raw))
     except (ValueError, RecursionError):
@@ -193,11 +201,11 @@ def _is_json(text: str) -> bool:
 
 def _of_path(text: str, kind: str) -> Any:
     """The value for a field of this kind, unless that takes text. Errors: ValueError."""
-    if text == "NULL" and kind not in ("str", "bytes", "json"):  # as older versions of DuckDB write it
+    if text == "NULL" and kind not in ("str", "bytes", "json"):
         return None
     if kind in ("int", "float", "bool") and re.fullmatch(r"-?\d+", text, re.ASCII):  # such as month=01
         return int(text)
-    if kind in ("int", "float", "bool") and _is_json(text.lower()):
+    if kind in ("int", "float", "bool") and is_json(text.lower()):
         return _DECODE(text.lower())
     data = text.encode(errors="surrogateescape")
     if kind == "bytes" and re.search(r"\\x[0-9A-F]{2}", text):
@@ -316,6 +324,29 @@ def _json_float(text: str) -> float:
 
 
 _DECODE = msgspec.json.Decoder(float_hook=_json_float).decode
+
+
+def with_stored_spelling(fields: Iterable[Field], row: Row, old: Row) -> Row:
+    """``row`` with those decimals and times of ``old`` that it has in another spelling.
+
+    A typed column has one number of places and one time zone, so it says nothing about those of a single value.
+    """
+    same = {f.name: _spelled(f.type, row[f.name], old.get(f.name)) for f in fields if f.name in row}
+    return row | same
+
+
+def _spelled(kind: str, new: Any, old: Any) -> Any:
+    if new == old or kind not in ("decimal", "datetime"):
+        return new
+    with suppress(ValueError, TypeError, ArithmeticError):  # another class or a serializer has written it
+        if type(new) is not list:
+            is_equal: bool = msgspec.convert(new, TYPES[kind]) == msgspec.convert(old, TYPES[kind])
+            return old if is_equal and (kind == "decimal" or new.endswith("Z")) else new
+        new_values, old_values = ([each and msgspec.convert(each, TYPES[kind]) for each in it] for it in (new, old))
+        known = dict(zip(old_values, old, strict=True))
+        others = old if new_values == old_values else map(known.get, new_values)
+        return [_spelled(kind, *pair) for pair in zip(new, others, strict=True)]
+    return new
 
 
 def _encoding(field: Field, path: str) -> object:

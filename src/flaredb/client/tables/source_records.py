@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from functools import lru_cache
 from pathlib import Path
 from typing import Any, Generic, TypeVar
@@ -14,12 +15,20 @@ from msgspec import NODEFAULT, UNSET, inspect
 from flaredb.client.core.errors import CodecError
 from flaredb.client.tables.arrow import require_pyarrow
 from flaredb.client.tables.declaration import Declaration
-from flaredb.client.tables.exact_values import GUESSED_JSON, KEPT_JSON, ExactValues, Unreadable, kind_of
+from flaredb.client.tables.exact_values import (
+    GUESSED_JSON,
+    HIVE_NULL,
+    KEPT_JSON,
+    ExactValues,
+    Unreadable,
+    kind_of,
+    with_stored_spelling,
+)
 from flaredb.client.tables.fields import other_names
 from flaredb.client.tables.records import record_type, suggestion
 from flaredb.client.tables.row_labels import UNNAMED_INDEX, are_row_numbers
 from flaredb.client.tables.shapes import Shape
-from flaredb.client.tables.stored import VERSION, Row
+from flaredb.client.tables.stored import VERSION, Field, Row
 from flaredb.values.errors import ConversionWarning, warn_caller
 from flaredb.values.models import is_model, model_of
 
@@ -44,6 +53,13 @@ def items_of(source: Any, kind: type) -> Any:
 
 def _is_columnar(source: Any) -> bool:
     return any(hasattr(type(source), name) for name in _COLUMNAR)
+
+
+class _ColumnRow(Row):
+    """A row of Arrow data or of a frame."""
+
+    unspelled: list[Field]
+    """The fields of decimals and times whose columns are not text."""
 
 
 class SourceRecords(Generic[R]):
@@ -93,13 +109,29 @@ class SourceRecords(Generic[R]):
             for columns, origin in slices(item, self._known):
                 if origin and origin.table == self._declared.layout.name:
                     self._check_version(origin.version)
-                yield from self._of_columns(columns, bool(origin and origin.is_stored))
+                typed = {self._known.get(name) for name, values in columns if not _has_text(values)}
+                unspelled = [f for f in self._declared.fields if f.type in ("decimal", "datetime") and f.name in typed]
+                for row in self._of_columns(columns, bool(origin and origin.is_stored)):
+                    if unspelled:
+                        (row := _ColumnRow(row)).unspelled = unspelled
+                    yield row
         elif hasattr(item, "keys"):
             yield from self._of_columns([(name, [item[name]]) for name in item.keys()])  # noqa: SIM118 - sqlite3.Row
         else:
             wanted = f"a record of {self._records.kind.__name__}, a dict or Arrow data"
             advice = ": give a cursor a row_factory with names, or pass a frame itself" * isinstance(item, tuple)
             raise TypeError(f"{place(self._rows)} is {type(item).__name__}, but load needs {wanted}{advice}")
+
+    def replacing(self, row: Row, old: Row) -> Row:
+        """What to write for a result of ``of`` if the table has a row with its key."""
+        if not isinstance(row, _ColumnRow) or (kept := with_stored_spelling(row.unspelled, row, old)) == row:
+            return row
+        if not self._records.has_hooks or kept == old:
+            return kept
+        with suppress(Exception):  # the class may compute other fields from these, or refuse the stored form
+            kept = self._declared.row(self._records.decode(msgspec.json.encode(kept)))
+            return kept if self._declared.key_of(kept) == self._declared.key_of(row) else row
+        return row
 
     def _row(self, record: R) -> Row:
         try:
@@ -150,6 +182,9 @@ class SourceRecords(Generic[R]):
     def _converted(self, name: str, given: list[Any], is_stored: bool) -> list[Any]:
         converter = self._converters[name]
         values = converter.column(given)
+        if converter.null_as_text:
+            advice = f"if it stands for null, rename it to {name}={HIVE_NULL}"
+            self._warn_once(f"the folder {name}={converter.null_as_text} is read as text: {advice}")
         if converter.guesses_json:
             self._warn_once(f"the column {name!r} {GUESSED_JSON}: if it is plain text, load records")
         if name in self._unset:
@@ -193,6 +228,15 @@ class SourceRecords(Generic[R]):
     def _refusal(self, name: str | None, why: str) -> CodecError:
         column = "" if name is None else f", column {self._columns.get(name, name)!r}"
         return CodecError(f"table {self._declared.layout.name!r} cannot load {place(self._rows)}{column}: {why}")
+
+
+def _has_text(values: list[Any]) -> bool:
+    """Whether the first value of a column, or of its lists, is text. A folder's name does not count."""
+    for each in values:
+        for item in each if isinstance(each, list) or getattr(each, "ndim", 0) > 0 else [each]:
+            if item is not None:
+                return type(item) is str
+    return False
 
 
 def place(row: int) -> str:

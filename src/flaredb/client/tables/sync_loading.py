@@ -82,7 +82,7 @@ class Loading(Generic[R]):
         """Halves a batch that is too large or is refused, which leads to the row that is the cause."""
         try:
             if rows:
-                self._table._put_rows(rows, self._ttl, self._timeout, is_insert=False)
+                self._table._put_rows(rows, self._ttl, self._timeout, False, self._records.replacing)
                 self._written += len(rows)
             return
         except (TransactionTooLargeError, CodecError, LimitError, UniqueError, TypeError) as error:

@@ -6,46 +6,110 @@ pyarrow's datasets would take the columns of the first file for all, and read th
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
+import re
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from itertools import takewhile
 from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import unquote
 
-from flaredb.client.tables.exact_values import PathText
+from flaredb.client.tables.exact_values import HIVE_NULL, PathText
 
-_NULL = "__HIVE_DEFAULT_PARTITION__"
+Partition = dict[str, PathText | None]
+"""The values that all rows of a file have, from folders such as year=2024."""
+
+_NULLS = HIVE_NULL, "__DEFAULT_PARTITION__"  # the second is Flink's
+_WRITES_NULL = re.compile(r"DuckDB($| version v(0|1\.[0-4])\.)")
+"""The writers whose folder for null is name=NULL, as their files name them."""
+
+_ICEBERG_METADATA = re.compile(r"(v?\d|[\da-f]{8}-).*\.metadata\.json(\.gz)?")
+_OWN_NAMES = {
+    "Hive": re.compile(r"base_\d{7}(_v\d+)?|(delete_)?delta_\d{7}_\d{7}(_v?\d+)*"),
+    "DuckLake": re.compile(r"ducklake-[\da-f-]{36}(-delete)?\.parquet"),
+}
+"""The folders or files of transactional tables whose catalog is elsewhere."""
 
 
 class Part(NamedTuple):
     """One file."""
 
     path: Path
-    partition: dict[str, PathText | None]
-    """The values that all its rows have, from folders such as year=2024."""
+    partition: Partition
+
+    def written_by(self, writer: str | None) -> Part:
+        """The part with null wherever the file's writer means that."""
+        if not _WRITES_NULL.match(writer or ""):
+            return self
+        return Part(self.path, {name: None if text == "NULL" else text for name, text in self.partition.items()})
 
 
 def parts_of(path: str | os.PathLike[str]) -> list[Part]:
     """A file, or the files below a folder in the order of their names. Errors: OSError, ValueError."""
     if not os.path.isdir(path):
         return [Part(Path(path), {})]
-    if not (parts := list(_below(Path(path), {}))):
+    if not (parts := list(_below(Path(path), {}, _lineage(path)))):
         raise ValueError(f"the folder {os.fspath(path)} has no Parquet files")
+    for folder in _lineage(path):
+        _check_stream(folder, parts)
     return parts
 
 
-def _below(folder: Path, partition: dict[str, PathText | None]) -> Iterator[Part]:
+def outer_partition(path: str | os.PathLike[str], only_own: bool = False) -> Partition:
+    """From the name of a folder and those above it, or above a file. They may have nothing to do with the rows.
+
+    ``only_own``: only as far up as every folder is a partition, and none for a file.
+    """
+    folders = [each for each in _lineage(path) if only_own or each.is_dir()]
+    named = takewhile(lambda each: each.is_dir() and "=" in each.name, folders) if only_own else folders
+    return {name: text for each in reversed(list(named)) for name, text in _partition(each).items()}
+
+
+def _lineage(path: str | os.PathLike[str]) -> list[Path]:
+    """A path and the folders above it, first as it is spelled and then without links."""
+    forms = Path(os.path.abspath(path)), Path(os.path.realpath(path))
+    return list(dict.fromkeys(each for form in forms for each in (form, *form.parents)))
+
+
+def _partition(folder: Path) -> Partition:
+    name, has_value, value = folder.name.partition("=")
+    text = None if value in _NULLS else PathText(unquote(value, errors="surrogateescape"))
+    return {unquote(name): text} if has_value else {}
+
+
+def _below(folder: Path, partition: Partition, unchecked: list[Path]) -> Iterator[Part]:
     """Writers begin the names of their own notes, and of unfinished files, with a dot or an underscore."""
     paths = sorted(folder.iterdir())
-    if any(path.name in ("_delta_log", ".hoodie") for path in paths):
-        raise ValueError(f"{folder} is a table of Delta Lake or Hudi, whose files also hold deleted rows: export it")
+    for each in unchecked:
+        if kind := _table_format(each, paths if each is unchecked[0] else ()):
+            advice = f"read it with a library for {kind}, and load the result or write that as plain Parquet"
+            raise ValueError(f"{each} is a table of {kind}, whose files also hold deleted rows: {advice}")
     for path in paths:
-        name, has_value, value = path.name.partition("=")
-        if name.startswith(".") or (name.startswith("_") and not has_value):
+        if path.name.startswith(".") or (path.name.startswith("_") and "=" not in path.name):
             continue
-        if not path.is_dir():
-            yield Part(path, partition)
-        elif has_value:
-            text = None if value == _NULL else PathText(unquote(value, errors="surrogateescape"))
-            yield from _below(path, partition | {unquote(name): text})
+        if path.is_dir():
+            parts = list(_below(path, partition | _partition(path), _lineage(path) if path.is_symlink() else [path]))
+            _check_stream(path, parts)
+            yield from parts
         else:
-            yield from _below(path, partition)
+            yield Part(path, partition)
+
+
+def _table_format(folder: Path, paths: Iterable[Path]) -> str | None:
+    """The format of the table whose root this folder is. ``paths``: what it holds, if that is to be read."""
+    for kind, name in (("Delta Lake", "_delta_log"), ("Hudi", ".hoodie")):
+        if os.path.isdir(folder / name):
+            return kind
+    with suppress(OSError):
+        if any(map(_ICEBERG_METADATA.fullmatch, os.listdir(folder / "metadata"))):
+            return "Iceberg"
+    return next((kind for path in paths for kind, own in _OWN_NAMES.items() if own.fullmatch(path.name)), None)
+
+
+def _check_stream(folder: Path, parts: list[Part]) -> None:
+    """A streaming job of Spark keeps a log of its files, and leaves those of failed tasks behind."""
+    if os.path.isdir(log := folder / "_spark_metadata"):
+        texts = (each.read_text() for each in log.glob("[0-9]*"))
+        names = {unquote(name) for text in texts for name in re.findall(r'"path": ?"[^"]*/([^"/]+)"', text)}
+        for part in (each for each in parts if each.path.name not in names):
+            raise ValueError(f"Spark has not committed {part.path}, because {log} lacks it: move the file away")

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 import sys
-from collections.abc import Container, Iterator, Mapping
-from contextlib import suppress
+from collections.abc import Collection, Container, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from os import PathLike
 from typing import Any
 
@@ -13,10 +13,11 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from flaredb.client.tables.arrow.columns import Origin, origin_of
-from flaredb.client.tables.arrow.folders import parts_of
+from flaredb.client.tables.arrow.folders import Part, outer_partition, parts_of
 from flaredb.client.tables.arrow.pandas_index import index_values, level_name, range_index
 from flaredb.client.tables.arrow.values import ERRORS, python_values
 from flaredb.client.tables.exact_values import TextColumn
+from flaredb.client.tables.fields import folded
 from flaredb.client.tables.row_labels import UNNAMED_INDEX, are_row_numbers
 from flaredb.model.limits import MIB
 
@@ -32,7 +33,7 @@ _INEXACT_TYPES = re.compile(r"(Object|U?Int128|UHUGEINT|BIGNUM|BIT|TIME WITH TIM
 _NO_READ_AHEAD = {"batch_readahead": 0, "fragment_readahead": 0, "use_threads": False}
 
 
-def slices(source: Any, fields: Container[str]) -> Iterator[tuple[Slice, Origin | None]]:
+def slices(source: Any, fields: Collection[str]) -> Iterator[tuple[Slice, Origin | None]]:
     """The rows of a data frame, a dataset, a Parquet file or folder, or anything with Arrow's PyCapsule interface.
 
     An index of pandas without a name is a column, unless it only numbers the rows or repeats another column.
@@ -41,15 +42,27 @@ def slices(source: Any, fields: Container[str]) -> Iterator[tuple[Slice, Origin 
         frame: Any = source
         yield from ((_without_row_numbers(each, len(frame), fields), None) for each in _frame_slices(frame))
     elif isinstance(source, str | PathLike):
-        for path, partition in parts_of(source):
-            try:
-                with open(path, "rb") as file:
-                    yield from _arrow_slices(open_parquet(file), fields, partition)
-            except (pa.ArrowException, OSError) as error:
-                error.add_note(f"in {path}" + ", which is encrypted" * is_about_encryption(error))
-                raise
+        known = set(map(folded, fields))
+        outer = {name: text for name, text in outer_partition(source).items() if folded(name) in known}
+        parts = [Part(path, outer | partition) for path, partition in parts_of(source)]
+        for part in parts[1:]:  # a file that is no Parquet is refused before any row is written
+            with _opened(part):
+                pass
+        for part in parts:
+            with _opened(part) as parquet:
+                yield from _arrow_slices(parquet, fields, part.written_by(parquet.metadata.created_by).partition)
     else:
         yield from _arrow_slices(source, fields, {})
+
+
+@contextmanager
+def _opened(part: Part) -> Iterator[Any]:
+    try:
+        with open(part.path, "rb") as file:
+            yield open_parquet(file)
+    except (pa.ArrowException, OSError) as error:
+        error.add_note(f"in {part.path}" + ", which is encrypted" * is_about_encryption(error))
+        raise
 
 
 def _arrow_slices(
