@@ -194,6 +194,9 @@ def test_one_partition_keeps_its_column_and_other_folders_above_it_add_none(tmp_
     assert "--null a=NULL" in run("table", "import", "other", str(folder), "--key-column", "id").err
     done("import", "other", folder, "--key-column", "id", "--null", "a=NULL")
     assert rows_of("other") == [{"id": 1, "a": "DE"}, {"id": 2, "a": None}]
+    pq.write_to_dataset(pa.table({"id": [3], "a": pa.nulls(1, pa.string())}), folder, ["a"])
+    ran = run("table", "import", "it", str(folder))
+    assert ("in the name of a folder" in ran.err, "nothing was written" in ran.err) == (True, True)
     (folder / "_delta_log").mkdir()
     ran = run("table", "import", "it", str(folder / "a=DE"))
     assert (ran.code, "Delta Lake" in ran.err, "nothing was written" in ran.err) == (1, True, True)

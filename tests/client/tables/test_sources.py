@@ -240,6 +240,18 @@ def test_a_table_that_keeps_deleted_rows_is_refused_from_any_folder(db, tmp_path
 
 
 @with_frames
+@pytest.mark.parametrize("name", ["__HIVE_DEFAULT_PARTITION__", "x"])
+def test_a_partition_that_its_field_cannot_hold_is_refused_before_a_write(db, tmp_path, monkeypatch, name):
+    monkeypatch.setattr("flaredb.client.tables.sync_loading.BATCH_ROWS", 1)
+    write(tmp_path / "a=1" / "0.parquet", id=[1, 2])
+    write(tmp_path / f"a={name}" / "0.parquet", id=[3])
+    with pytest.raises(CodecError, match="in the name of a folder"):
+        (table := table_of(db, int)).load(tmp_path)
+    write(tmp_path / f"a={name}" / "0.parquet", id=[3], a=[7])
+    assert (table.count(), table.load(tmp_path), table.get(3).a) == (0, 3, 7)
+
+
+@with_frames
 def test_folders_with_similar_names_are_loaded(db, tmp_path):
     write(tmp_path / "metadata" / "notes.metadata.json", id=[1])
     write(tmp_path / "data" / "base_20240101" / "0.parquet", id=[1])

@@ -134,6 +134,10 @@ class ParquetRows(FileRows):
             note("unfit", 0, f"not verified: {', '.join(as_stored):.200}, which are stored as they are")
         if self.is_new and not source.rows:
             note("empty", 0, "the file has no rows, so no table is created")
+        for name, text in sorted((each for each in source.of_folders if each[0] in converters and not skip), key=str):
+            (value,) = self._column(name, converters[name], Batch(0, pa.table({}), {name: [text]}), False)
+            if type(value) is Unreadable:
+                raise BadFile(0, f"in the name of a folder, {value.why}", name)
         for batch in source.batches(skip):
             self._note_labels(batch, source.rows)
             columns = [self._column(name, each, batch, name in as_stored) for name, each in converters.items()]

@@ -75,6 +75,8 @@ class ParquetSource:
         self.origins: list[Origin] = []
         self.unmarked: set[str] = set()
         """The columns of text for which a file does not say whether that is JSON."""
+        self.of_folders: set[tuple[str, Any]] = set()
+        """The names and values of the partitions that have rows."""
         self.outer: dict[str, bool] = {}
         """The columns that only the source's own path has, and whether the source is a partition by them."""
         self.zones: set[tuple[str, str]] = set()
@@ -91,7 +93,8 @@ class ParquetSource:
             outer, inner = outer_partition(self._name) if self._name != "-" else {}, set[str]()
             for at, part in enumerate(parts):
                 with self._opened(part) as (parquet, size_bytes):
-                    parts[at] = Part(part.path, outer | part.partition).written_by(parquet.metadata.created_by)
+                    parts[at] = Part(part.path, outer | part.partition).as_meant(parquet)
+                    self.of_folders.update(parts[at].partition.items() if parquet.metadata.num_rows else ())
                     inner.update(part.partition)
                     self.rows, self.size_bytes = self.rows + parquet.metadata.num_rows, self.size_bytes + size_bytes
                     for field in self._describe(parquet):

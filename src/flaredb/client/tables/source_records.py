@@ -106,7 +106,7 @@ class SourceRecords(Generic[R]):
             require_pyarrow()
             from flaredb.client.tables.arrow.sources import slices
 
-            for columns, origin in slices(item, self._known):
+            for columns, origin in slices(item, self._known, self._check_folder):
                 if origin and origin.table == self._declared.layout.name:
                     self._check_version(origin.version)
                 typed = {self._known.get(name) for name, values in columns if not _has_text(values)}
@@ -144,6 +144,10 @@ class SourceRecords(Generic[R]):
             raise
         self._rows += 1
         return row
+
+    def _check_folder(self, name: str, text: str | None) -> None:
+        if name in self._known and type(value := self._converted(self._known[name], [text], False)[0]) is Unreadable:
+            raise self._refusal(name, f"in the name of a folder, {value.why}")
 
     def _check_version(self, version: object) -> None:
         if version != self._declared.versions.current:

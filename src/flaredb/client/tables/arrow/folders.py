@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from itertools import takewhile
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 from urllib.parse import unquote
 
 from flaredb.client.tables.exact_values import HIVE_NULL, PathText
@@ -37,11 +37,11 @@ class Part(NamedTuple):
     path: Path
     partition: Partition
 
-    def written_by(self, writer: str | None) -> Part:
-        """The part with null wherever the file's writer means that."""
-        if not _WRITES_NULL.match(writer or ""):
-            return self
-        return Part(self.path, {name: None if text == "NULL" else text for name, text in self.partition.items()})
+    def as_meant(self, parquet: Any) -> Part:
+        """With only the values that the rows of its ParquetFile lack, and with null where its writer means that."""
+        null = "NULL" if _WRITES_NULL.match(parquet.metadata.created_by or "") else None
+        names = [name for name in self.partition if name not in parquet.schema_arrow.names]
+        return Part(self.path, {name: None if self.partition[name] == null else self.partition[name] for name in names})
 
 
 def parts_of(path: str | os.PathLike[str]) -> list[Part]:

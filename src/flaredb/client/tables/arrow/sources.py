@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import sys
-from collections.abc import Collection, Container, Iterator, Mapping
+from collections.abc import Callable, Collection, Container, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from os import PathLike
 from typing import Any
@@ -33,10 +33,13 @@ _INEXACT_TYPES = re.compile(r"(Object|U?Int128|UHUGEINT|BIGNUM|BIT|TIME WITH TIM
 _NO_READ_AHEAD = {"batch_readahead": 0, "fragment_readahead": 0, "use_threads": False}
 
 
-def slices(source: Any, fields: Collection[str]) -> Iterator[tuple[Slice, Origin | None]]:
+def slices(
+    source: Any, fields: Collection[str], check_folder: Callable[[str, Any], None]
+) -> Iterator[tuple[Slice, Origin | None]]:
     """The rows of a data frame, a dataset, a Parquet file or folder, or anything with Arrow's PyCapsule interface.
 
     An index of pandas without a name is a column, unless it only numbers the rows or repeats another column.
+    ``check_folder`` is given each name and value of a partition before the first slice.
     """
     if isinstance(source, getattr(sys.modules.get("pandas"), "DataFrame", ())):
         frame: Any = source
@@ -44,24 +47,26 @@ def slices(source: Any, fields: Collection[str]) -> Iterator[tuple[Slice, Origin
     elif isinstance(source, str | PathLike):
         known = set(map(folded, fields))
         outer = {name: text for name, text in outer_partition(source).items() if folded(name) in known}
-        parts = [Part(path, outer | partition) for path, partition in parts_of(source)]
-        for part in parts[1:]:  # a file that is no Parquet is refused before any row is written
-            with _opened(part):
-                pass
-        for part in parts:
-            with _opened(part) as parquet:
-                yield from _arrow_slices(parquet, fields, part.written_by(parquet.metadata.created_by).partition)
+        parts = []
+        for path, partition in parts_of(source):  # a file that is no Parquet is refused before any row is written
+            with _opened(path) as parquet:
+                parts.append(Part(path, outer | partition).as_meant(parquet))
+                for name, text in parts[-1].partition.items() if parquet.metadata.num_rows else ():
+                    check_folder(name, text)
+        for path, partition in parts:
+            with _opened(path) as parquet:
+                yield from _arrow_slices(parquet, fields, partition)
     else:
         yield from _arrow_slices(source, fields, {})
 
 
 @contextmanager
-def _opened(part: Part) -> Iterator[Any]:
+def _opened(path: PathLike[str]) -> Iterator[Any]:
     try:
-        with open(part.path, "rb") as file:
+        with open(path, "rb") as file:
             yield open_parquet(file)
     except (pa.ArrowException, OSError) as error:
-        error.add_note(f"in {part.path}" + ", which is encrypted" * is_about_encryption(error))
+        error.add_note(f"in {path}" + ", which is encrypted" * is_about_encryption(error))
         raise
 
 
@@ -73,11 +78,10 @@ def _arrow_slices(
     for batch in _batches(source):
         size = rows_per_slice(batch.num_rows, _size_bytes(batch))
         indexes = [each for each in range_index(batch.schema, file_rows).items() if each[0] in fields or file_rows]
-        constants = [each for each in partition.items() if each[0] not in batch.schema.names]
         for part in (batch.slice(at, size) for at in range(0, batch.num_rows, size)):
             columns = [(c.name, python_values(c, array)) for c, array in zip(part.schema, part.columns, strict=True)]
             columns += [(name, index_values(index, file_rows, done, len(part))) for name, index in indexes]
-            columns += [(name, [value] * len(part)) for name, value in constants]
+            columns += [(name, [value] * len(part)) for name, value in partition.items()]
             done += len(part)
             yield _without_row_numbers(columns, max(rows, done), fields), origin_of(batch.schema)
 
