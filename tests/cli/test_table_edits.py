@@ -102,7 +102,7 @@ def test_one_corrected_cell_needs_its_type_named(db, file, users, name, cell):
 
 
 @pytest.mark.parametrize("target", ["new", "emptied", "without values"])
-def test_a_table_without_such_values_needs_the_types_named(rig, db, file, users, target):
+def test_for_a_table_without_such_values_the_options_are_named(rig, file, users, target):
     users.to_parquet(file)
     if target == "new":
         done("drop", "it", "--yes")
@@ -112,7 +112,9 @@ def test_a_table_without_such_values_needs_the_types_named(rig, db, file, users,
     else:
         nulls = "\n".join(json.dumps(dict.fromkeys(row) | {"id": row["id"]}) for row in USERS)
         load(rig, nulls, "--format", "jsonl", name="it")
-    assert len(import_as_advised(db, "it", file, "--key-column", "id")) == 8
+    ran = run("table", "import", "it", file, "--key-column", "id", "--dry-run")
+    assert ran.code == (target == "emptied")  # the file may be that of another program
+    done("import", "it", file, "--key-column", "id", *shlex.split(re.search(r"add (--type [^;]*)", ran.err)[1]))
     assert rows_of("it") == USERS
 
 
@@ -127,7 +129,7 @@ def test_plain_text_among_json_is_refused_before_any_row_is_written(file, users,
 
 def test_plain_text_stays_text(file, users):
     users.assign(zip=["10115", "20095"]).to_parquet(file)
-    done("import", "it", file)
+    assert "stored as plain text: zip" in run("table", "import", "it", file).err
     pd.DataFrame({"id": [3, 4, 5], "name": ['"Heroes"', "true", "Low"], "zip": ["1", "2", "3"]}).to_parquet(file)
     done("import", "it", file)
     assert [row["zip"] for row in rows_of("it")] == ["10115", "20095", "1", "2", "3"]
@@ -145,7 +147,23 @@ def test_each_file_of_a_folder_counts(db, tmp_path, users):
 def test_a_new_table_names_text_that_may_be_json(file, users):
     users[["id", "age", "admin"]].to_parquet(file)
     said = run("table", "import", "copy", file, "--key-column", "id").err
-    assert ("--type admin=json" in said, "age" in said) == (True, False)
+    assert "--type age=json --type admin=json" in said
+    pd.DataFrame({"id": [1], "etag": ['"9b2c"'], "path": ["a/b"]}).to_parquet(file)
+    ran = run("table", "import", "files", file, "--key-column", "id")
+    assert ("--type etag=json" in ran.err, rows_of("files")[0]["etag"]) == (True, '"9b2c"')
+
+
+def test_rows_beyond_the_sample_count(rig, file, monkeypatch):
+    monkeypatch.setattr("flaredb.cli.table.json_columns.SAMPLE_ROWS", 2)
+    monkeypatch.setattr("flaredb.client.tables.arrow.sources.SLICE_ROWS", 2)
+    rows = [{"id": n, "code": "x", "phone": None} for n in range(3)] + [{"id": 3, "code": 7, "phone": "110"}]
+    load(rig, "\n".join(map(json.dumps, rows)), "--key-column", "id", "--format", "jsonl", name="it")
+    done("export", "it", file)
+    pd.read_parquet(file).to_parquet(file)
+    done("import", "it", file)
+    pd.DataFrame({"id": [4], "phone": ["112"]}).to_parquet(file)
+    done("import", "it", file)
+    assert rows_of("it") == [*rows, {"id": 4, "phone": "112"}]
 
 
 def test_a_csv_of_pandas_keeps_booleans(rig, tmp_path, users):
@@ -153,7 +171,7 @@ def test_a_csv_of_pandas_keeps_booleans(rig, tmp_path, users):
     stored = rows_of("it")
     done("export", "it", path := tmp_path / "it.csv")
     ran = load(rig, pd.read_csv(path).to_csv(index=False), name="it")
-    assert (rows_of("it"), "float beside integers" in ran.err) == (stored, True)
+    assert (rows_of("it"), "float beside integers" in ran.err, "as a boolean" in ran.err) == (stored, True, True)
     assert "kept as text" in load(rig, "id,age\n1,True\n", name="it").err
 
 
@@ -168,8 +186,8 @@ def test_an_import_keeps_the_stored_zeros_and_offsets(rig, db, file):
     assert rows_of("it")[0]["a"] == "1.50"
 
 
-def test_an_export_has_the_digits_and_places_that_a_class_has_declared(db, file):
-    for places, wanted in ((None, (18, 2)), (6, (28, 6)), (3, (28, 6)), (None, (28, 6))):
+def test_an_export_has_the_places_that_a_class_has_declared(db, file):
+    for places, wanted in ((None, (18, 2)), (6, (19, 6)), (3, (19, 6)), (None, (19, 6))):
         limits = pydantic.Field(max_digits=places and 20, decimal_places=places)
         kind = pydantic.create_model("It", id=int, a=(Decimal, limits))
         (table := db.table("it", kind, key="id")).put(kind(id=table.count(), a=1))

@@ -189,8 +189,14 @@ def test_a_folder_whose_name_loses_leading_zeros_is_reported(tmp_path):
 def test_one_partition_keeps_its_column_and_other_folders_above_it_add_none(tmp_path):
     pq.write_to_dataset(pa.table({"id": [1, 2], "a": ["DE", "NULL"]}), folder := tmp_path / "run=7" / "sales", ["a"])
     assert "(id: int, a: str)" in done("import", "it", folder / "a=DE", "--key-column", "id")
-    done("import", "it", next((folder / "a=NULL").iterdir()), "--type", "run=int")
-    assert rows_of("it") == [{"id": 1, "a": "DE"}, {"id": 2, "a": "NULL", "run": 7}]
+    (drops := tmp_path / "a=FR").mkdir()
+    pq.write_table(pa.table({"id": [1]}), drops / "0.parquet")
+    assert "no column to a single file" in run("table", "import", "it", f"{drops}/0.parquet").err
+    assert rows_of("it") == [{"id": 1, "a": "DE"}]
+    pq.write_table(pa.table({"id": [1], "A": ["IT"]}), drops / "0.parquet")
+    assert "(id: int, A: str)" in done("import", "new", drops, "--key-column", "id")
+    done("import", "it", drops)
+    assert rows_of("it") == [{"id": 1, "a": "IT"}]
     assert "--null a=NULL" in run("table", "import", "other", str(folder), "--key-column", "id").err
     done("import", "other", folder, "--key-column", "id", "--null", "a=NULL")
     assert rows_of("other") == [{"id": 1, "a": "DE"}, {"id": 2, "a": None}]

@@ -2,7 +2,7 @@
 
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
-from datetime import UTC, datetime, time, timedelta, timezone
+from datetime import UTC, datetime, time, timedelta, timezone, tzinfo
 from http import HTTPStatus
 from time import tzset
 from typing import Any
@@ -92,9 +92,10 @@ def test_an_entry_with_a_timestamp_is_still_read(db):
 @pytest.mark.parametrize(
     ("kind", "value", "read", "said"),
     [
-        (datetime, IN_BERLIN, LOCAL, r"\+02:00 in place of the time zone Europe/Berlin"),
+        (datetime, IN_BERLIN, LOCAL, r"\+0200 in place of the time zone Europe/Berlin"),
+        (datetime, LOCAL.replace(tzinfo=timezone(timedelta(hours=2), "CEST")), LOCAL, "CEST"),
         (time, IN_BERLIN.timetz(), time(10), "Europe/Berlin"),
-        (Any, [LOCAL], [IN_UTC], r"of \[0\] \(the time zone UTC in place of the time zone \+02:00"),
+        (Any, [LOCAL], [IN_UTC], r"of \[0\] \(the time zone UTC in place of the time zone \+0200"),
         (Slot, Slot(IN_UTC, more=LOCAL), Slot(IN_UTC, more=IN_UTC), "of more"),
         (Any, Slot(LOCAL), vars(Slot(LOCAL)) | {"at": IN_UTC}, "dict in place of Slot"),
         (Any, [0] * 200 + [HTTPStatus.OK], [0] * 200 + [200], "int in place of HTTPStatus"),
@@ -120,6 +121,13 @@ def test_the_second_of_two_equal_local_times_is_named(db, monkeypatch):
                 cached(db, datetime, datetime(2030, 10, 27, 2, 30, fold=1))()
     finally:
         tzset()
+
+
+def test_a_fixed_zone_of_another_class_is_its_offset(db):
+    class Fixed(tzinfo):
+        utcoffset, tzname, dst = (lambda *_, it=it: it for it in (timedelta(hours=2), None, None))
+
+    assert repr(cached(db, datetime, LOCAL.replace(tzinfo=Fixed()))()) == repr(LOCAL)
 
 
 def test_a_model_keeps_its_offset_without_a_warning(db):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import re
 from collections import deque
 from collections.abc import Hashable, Iterator, Mapping
 from contextlib import suppress
@@ -125,7 +126,7 @@ def _first_change(given: Any, read: Any) -> Difference | None:
     if given is read or (kind is type(read) and kind in _PLAIN and given == read):
         return None
     is_same, pairs, step = _class_of(given) is _class_of(read), cast(Any, ()), "[{!r:.40}]"
-    if isinstance(given := python_scalar(given), date | time) or (kind, type(read)) == (int, float):
+    if isinstance(given := python_scalar(given), date | time) or (kind is int and type(read) in (float, Decimal)):
         is_same = is_equal(given, read) and zone_of(given) == zone_of(read)  # annotations allow subclasses, and ints
     elif not is_same:
         is_same = type(given) is not kind and _first_change(given, read) is None  # a scalar of NumPy
@@ -156,11 +157,11 @@ def zone_of(value: Any) -> str:
             return "of the repeated hour" * (value.timestamp() != value.replace(fold=0).timestamp())
     if not isinstance(value, datetime | time) or value.tzinfo is None:
         return ""
-    with suppress(NotImplementedError):
-        if value.tzname() == "UTC":
-            return ""
-    offset, name = value.strftime("%z"), str(value.tzinfo).removeprefix("UTC")
-    return name if name.replace(":", "") == offset else f"{name} {offset}".strip()
+    offset, name = value.strftime("%z"), str(value.tzinfo)
+    with suppress(NotImplementedError, AttributeError):  # a program's own class may need a date, or have no names
+        if value.tzinfo.utcoffset(None) is not None:  # it is fixed
+            name = re.sub(r"^(UTC|Z$)?([+-][\d:.]+)?$", "", value.tzname() or "")
+    return f"{name} {offset}".strip() if name or value.utcoffset() else ""
 
 
 def fields_of(value: Any) -> dict[str, Any] | None:

@@ -151,7 +151,7 @@ def test_stored_encodings_are_compared_with_the_class(db):
         parcels(db, "S M L").get(1)
 
 
-def test_declared_digits_and_places_are_stored(db):
+def test_declared_places_are_stored(db):
     """The file never changes."""
     pydantic = pytest.importorskip("pydantic")
     pairs = json.loads(Path(__file__).with_name("format-1-places.json").read_text())

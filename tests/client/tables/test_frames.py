@@ -212,13 +212,28 @@ def test_a_quotient_that_is_not_rounded_is_named_and_widens_only_its_own_results
     assert table.to_arrow(1)["a"].type == pa.decimal128(18, 2)
 
 
-@pytest.mark.parametrize("odd", ["0.30000000000000004", "0.12345", "1.50000000", "1e20"])
-@pytest.mark.parametrize(("usual", "digits", "places"), [("19.99", 18, 2), ("0.125", 18, 3), ("0.0150001", 19, 7)])
-@pytest.mark.parametrize(("rows", "odd_rows"), [(3, 1), (30, 3)])
-def test_the_usual_rows_decide_a_type_and_odd_ones_do_not(db, odd, usual, digits, places, rows, odd_rows):
+@pytest.mark.parametrize(
+    ("usual", "odd", "odd_rows", "digits", "places"),
+    [
+        *(("19.99", odd, 1, 18, 2) for odd in ("0.12345", "1.50000000", "1e15")),
+        *(("0.125", odd, 9, 18, 3) for odd in ("0.30000000000000004", "1e20")),
+        ("0.0150001", "0.30000000000000004", 9, 19, 7),
+        ("19.99", "0.125", 1, 18, 3),
+        ("19.99", "0.123456", 2, 19, 6),
+        ("19.99", "0.123456789012", 15, 19, 12),
+    ],
+)
+def test_other_rows_decide_a_type_unless_they_are_wide_and_rare(db, usual, odd, odd_rows, digits, places):
     table = table_of(db, Decimal)
-    table.load({"id": at, "a": each} for at, each in enumerate(["5", *[usual] * rows, *[odd] * odd_rows]))
+    table.load({"id": at, "a": each} for at, each in enumerate(["5", *[usual] * 30, *[odd] * odd_rows]))
     assert table.to_arrow(0)["a"].type == table.to_arrow(1)["a"].type == pa.decimal128(digits, places)
+
+
+def test_limits_that_only_leave_room_spoil_no_product(db):
+    money, coins = (pydantic.condecimal(max_digits=d, decimal_places=p) for d, p in ((19, 4), (36, 18)))
+    table = db.table("it", it := pydantic.create_model("It", id=int, a=money, b=coins), key="id")
+    table.put(it(id=2, a="1.5", b="2500.25"))
+    assert table.to_arrow().schema.types[1:] == [pa.decimal128(18, 4), pa.decimal128(18, 2)]
 
 
 @pytest.mark.parametrize("places", range(13))
@@ -234,11 +249,11 @@ def test_duckdb_multiplies_amounts_with_any_places(db, places):
     [
         ((Decimal, pydantic.Field(max_digits=10, decimal_places=3)), 18, 3),
         (pydantic.condecimal(max_digits=12, decimal_places=8) | None, 19, 8),
-        (Annotated[Decimal, pydantic.Field(max_digits=30, decimal_places=0)], 38, 0),
+        (Annotated[Decimal, pydantic.Field(max_digits=30, decimal_places=0)], 18, 2),
         (list[Annotated[Decimal, pydantic.Field(decimal_places=4)]], 18, 4),
     ],
 )
-def test_declared_digits_and_places_decide_without_other_rows(db, monkeypatch, kind, digits, places):
+def test_declared_places_decide_without_other_rows(db, monkeypatch, kind, digits, places):
     table = db.table("it", it := pydantic.create_model("It", id=int, a=kind), key="id")
     is_list, wanted = getattr(kind, "__origin__", None) is list, pa.decimal128(digits, places)
     table.put(it(id=1, a=["5.000000000"] if is_list else "5.000000000"))

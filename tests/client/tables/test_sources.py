@@ -236,7 +236,10 @@ def test_a_table_that_keeps_deleted_rows_is_refused_from_any_folder(db, tmp_path
     for folder in (*file.parents[:4], ".", links, links / "latest"):
         with pytest.raises(ValueError, match=f"table of {kind}, whose files also hold deleted rows"):
             notes.load(folder)
-    assert (notes.count(), notes.load(file)) == (0, 1)
+    if kind != "DuckLake":
+        with pytest.raises(ValueError, match=kind):
+            notes.load((root / own).parent)
+    assert (notes.count(), notes.load(write(file, id=[1], text=["a"]))) == (0, 1)
 
 
 @with_frames
@@ -259,25 +262,24 @@ def test_folders_with_similar_names_are_loaded(db, tmp_path):
 
 
 @with_frames
-def test_a_file_that_a_stream_of_spark_has_not_committed_is_refused(db, tmp_path):
-    notes, file = db.table("notes", Note, key="id"), write(tmp_path / "out" / "text=a" / "part-0.parquet", id=[1])
-    (log := tmp_path / "out" / "_spark_metadata").mkdir()
-    (log / "9.compact").write_text(f'v1\n{{"path":"{file.as_uri()}","size":1,"action":"add"}}')
-    assert notes.load(tmp_path) == 1
-    write(file.with_name("part-1.parquet"), id=[2])
-    for folder in file.parents[:3]:
-        with pytest.raises(ValueError, match=r"not committed .*part-1"):
-            notes.load(folder)
+def test_a_part_of_a_partitioned_folder_has_the_columns_of_its_path(db, tmp_path, monkeypatch):
+    folder = (
+        tmp_path / "note=x" / "out" / "run=7" / "Id=9" / "PostCode=01067" / "month=1" / "day=2024-01-02" / "paid=true"
+    )
+    file, sales = write(folder / "0.parquet", id=[1]), db.table("sales", Sale, key="id")
+    monkeypatch.chdir(folder)
+    for source in (*file.parents[:4], "."):
+        sales.drop()
+        assert (sales.load(source), list(sales.scan())) == (1, SALES[:1])
 
 
 @with_frames
-def test_a_part_of_a_partitioned_folder_has_the_columns_of_its_path(db, tmp_path, monkeypatch):
-    folder = tmp_path / "run=7" / "id=9" / "postcode=01067" / "month=1" / "day=2024-01-02" / "paid=true" / "first"
-    file, sales = write(folder / "0.parquet", id=[1]), db.table("sales", Sale, key="id")
-    monkeypatch.chdir(folder.parent)
-    for source in (*file.parents[:5], file, "."):
-        sales.drop()
-        assert (sales.load(source), list(sales.scan())) == (1, SALES[:1])
+def test_a_single_file_gets_no_column_from_its_folder_and_says_so(db, tmp_path):
+    notes = db.table("notes", Note, key="id")
+    notes.load(write(tmp_path / "Text=a" / "0.parquet", id=[1], text=["b"]))
+    with pytest.warns(ConversionWarning, match="text gives no column to a single file"):
+        notes.load(write(tmp_path / "text=a" / "0.parquet", id=[2]))
+    assert list(notes.scan()) == [Note(1, "b"), Note(2)]
 
 
 @with_frames

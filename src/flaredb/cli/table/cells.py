@@ -133,6 +133,7 @@ class Cells:
         if field.type == JSON and not field.detail and _OF_PANDAS.fullmatch(cell):
             types = self.stored_types.get(field.name, set())
             if cell.isalpha() and bool in types and str not in types:
+                self.doubt = "boolean", "is taken as a boolean, as in the stored rows: text needs JSON's quotes"
                 return cell == "True"
             if cell.isalpha() and types != {str}:
                 self.doubt = "truth", f"is kept as text: for a boolean, write {cell.lower()}"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 import re
 import shlex
-from collections.abc import Container, Iterator
+from collections.abc import Container, Iterable, Iterator
 from contextlib import closing, suppress
 from datetime import datetime, timedelta
 from typing import Any
@@ -23,6 +23,7 @@ from flaredb.cli.table.json_columns import TextCells, is_open, json_columns
 from flaredb.cli.table.opening import VERSION
 from flaredb.cli.table.parquet_source import Batch, ParquetSource
 from flaredb.client.core.errors import CodecError
+from flaredb.client.tables.arrow.folders import NOT_FOR_A_FILE
 from flaredb.client.tables.exact_values import (
     GUESSED_JSON,
     KEPT_JSON,
@@ -31,12 +32,14 @@ from flaredb.client.tables.exact_values import (
     PathText,
     TextColumn,
     Unreadable,
+    is_json,
 )
 from flaredb.client.tables.fields import folded
 from flaredb.client.tables.row_labels import UNNAMED_INDEX, are_row_numbers
 from flaredb.client.tables.stored import Field, Layout, Row, key_of
 from flaredb.client.tables.untyped import StoredTable, fields_of
 
+COMPARED_ROWS = 4_096
 _READINGS = (JSON, "", "str"), (JSON, "timedelta", "int")
 
 
@@ -66,7 +69,7 @@ class ParquetRows(FileRows):
         types = {name: kind for name, kind in choices.types.items() if name not in self._readings}
         super().__init__(layout, table, dataclasses.replace(choices, types=types), cells)
         self._stored: list[tuple[dict[str, str], Row]] = []
-        """For the first rows of the file whose key the table has: their cells of text by field, and the stored row."""
+        """For some rows of the file whose key the table has: their cells of text by field, and the stored row."""
 
     async def compare(self, moment: Any, source: ParquetSource, skip: int) -> None:
         """Read the stored rows that can show whether the file's text is JSON."""
@@ -76,19 +79,32 @@ class ParquetRows(FileRows):
         names = [name for name in columns if is_open(self._fields[name])]
         if table.stored.detailed or not names or not all(column.name in columns for column in table.key):
             return
+        of_text, left = [name for name in names if self.cells.stored_types.get(name) == {str}], COMPARED_ROWS
         with closing(source.preview(skip)) as batches:
-            if (batch := next(batches, None)) is None:
-                return
-        texts = {name: cells for name in names if isinstance(cells := batch.values(columns[name]), TextColumn)}
-        given = {column.name: batch.values(columns[column.name]) or [] for column in table.key}
-        parts = {name: ExactValues(self._fields[name]).column(values) for name, values in given.items()}
-        keys: dict[bytes, int] = {}
-        for at, values in enumerate(zip(*parts.values(), strict=False) if texts else ()):
+            for batch in batches:
+                texts = {name: cells for name in names if isinstance(cells := batch.values(columns[name]), TextColumn)}
+                rows: Any = range(len(batch) if texts else 0)
+                if self._stored:  # later rows matter only if a field of text would get another type
+                    later = (pair for name in of_text for pair in enumerate(texts.get(name, ())))
+                    rows = {at for at, cell in later if type(cell) is str and cell[:1] != '"' and is_json(cell)}
+                keys = self._keys({column.name: batch.values(columns[column.name]) for column in table.key}, rows)
+                for key, data in (await moment.get_dict(keys)).items():
+                    with suppress(CodecError):
+                        self._stored.append(
+                            ({n: it[keys[key]] for n, it in texts.items()}, table.decode(None, data)[1])
+                        )
+                if not (of_text and self._stored) or (left := left - len(keys)) <= 0:
+                    break
+
+    def _keys(self, parts: dict[str, Any], rows: Iterable[int]) -> dict[bytes, int]:
+        """The stored keys for some rows of these columns."""
+        keys = {}
+        converters = {name: ExactValues(self._fields[name]) for name in parts}
+        for at in rows:
             with suppress(TypeError, ValueError):
-                keys[table.layout.rows + key_of(table.key, dict(zip(parts, values, strict=True)))] = at
-        for key, data in (await moment.get_dict(keys)).items():
-            with suppress(CodecError):
-                self._stored.append(({n: cells[keys[key]] for n, cells in texts.items()}, table.decode(None, data)[1]))
+                row = {name: converters[name].value(values[at]) for name, values in parts.items()}
+                keys[self.table.layout.rows + key_of(self.table.key, row)] = at
+        return keys
 
     def _json_columns(self, source: ParquetSource, skip: int) -> set[str]:
         """The columns of text that are read as JSON. It reads them whole, to refuse before a write. Errors: BadFile."""
@@ -97,7 +113,7 @@ class ParquetRows(FileRows):
             kind, is_new = self._named_type(name, field), self.is_new or field.name in self._retyped
             is_declared = kind == JSON or self.table.stored.detailed
             is_text = name in source.unmarked or (is_declared and self._given.get(name, field).type == "str")
-            may_be_json = is_open(field) or (is_new and field.type == "str")
+            may_be_json = is_open(field) or (is_new and field.type == "str" and field not in self._key_fields)
             if is_text and may_be_json and kind != "str" and name != field.name + AS_JSON:
                 pairs = [(texts.get(field.name), row.get(field.name)) for texts, row in self._stored]
                 columns[name] = TextCells(is_declared, is_new)
@@ -219,15 +235,30 @@ class ParquetRows(FileRows):
         for name in self._labels:  # a filter leaves the numbers of its rows as int64
             if not self.is_new or source.types.get(name, pa.int64()) in (pa.int64(), pa.null()):
                 self._left_out.add(name)
-        for name, is_own in source.outer.items():
-            if not (any(columns_named(each, [name]) for each in asked) or self._fields_named(name)):
-                self._left_out.update(() if is_own and self.is_new else [name])
+        self._choose_outer(source)
         self._match(0, self._with_line(0, dict.fromkeys(names, ""), True), True)
         self._note_unknown_columns(0, names)
         for column in self.table.key:
             if all(field.name != column.name for field in self._columns.values()):
                 raise BadFile(0, f'there is no column "{column.name}" for the key, only {", ".join(names):.200}')
         self._check_types(source)
+
+    def _choose_outer(self, source: ParquetSource) -> None:
+        """A column in the source's own path counts if an option names it, or if the source is a folder that lacks it.
+
+        A table that exists must have a field for it.
+        """
+        others = [name for name in source.fields if name not in source.outer]
+        given = {folded(each) for name in others for each in (name, *self._fields_named(name))}
+        for name in sorted(source.outer):
+            fields = self._fields_named(name)
+            if not given.isdisjoint(map(folded, (name, *fields))):
+                self._left_out.add(name)
+            elif not any(columns_named(each, [name]) for each in (*self.choices.key, *self.choices.types)):
+                if not (source.is_folder and (fields or self.is_new)):
+                    self._left_out.add(name)
+                if fields and not source.is_folder:
+                    self.note("partition", 0, f'the folder for "{name}" {NOT_FOR_A_FILE}')
 
     def _check_types(self, source: ParquetSource) -> None:
         """Errors: BadFile for a column whose values would all be misread."""

@@ -18,7 +18,7 @@ from msgspec.structs import replace
 
 from flaredb.cli.kv.lines import BadFile
 from flaredb.client.tables.arrow.columns import METADATA, Origin, field_of, origin_of
-from flaredb.client.tables.arrow.folders import Part, outer_partition, parts_of
+from flaredb.client.tables.arrow.folders import Part, own_partition, parts_of
 from flaredb.client.tables.arrow.pandas_index import index_values, range_index
 from flaredb.client.tables.arrow.sources import group_batches, is_about_encryption, open_parquet
 from flaredb.client.tables.arrow.values import python_values
@@ -77,8 +77,9 @@ class ParquetSource:
         """The columns of text for which a file does not say whether that is JSON."""
         self.of_folders: set[tuple[str, Any]] = set()
         """The names and values of the partitions that have rows."""
-        self.outer: dict[str, bool] = {}
-        """The columns that only the source's own path has, and whether the source is a partition by them."""
+        self.outer: set[str] = set()
+        """The columns that only the source's own path has."""
+        self.is_folder = self._file is None
         self.zones: set[tuple[str, str]] = set()
         """The name and the zone of each column that has datetimes in some file."""
 
@@ -90,7 +91,7 @@ class ParquetSource:
         try:
             parts = [Part(Path(self._name), {})] if self._file else parts_of(self._name)
             in_files, files_with = dict[str, Field](), dict[str, int]()
-            outer, inner = outer_partition(self._name) if self._name != "-" else {}, set[str]()
+            outer, inner = own_partition(self._name) if self._name != "-" else {}, set[str]()
             for at, part in enumerate(parts):
                 with self._opened(part) as (parquet, size_bytes):
                     parts[at] = Part(part.path, outer | part.partition).as_meant(parquet)
@@ -109,8 +110,7 @@ class ParquetSource:
         self.fields = {n: replace(f, nullable=f.nullable or files_with[n] < len(parts)) for n, f in in_files.items()}
         for name in dict.fromkeys(name for part in parts for name in part.partition if name not in in_files):
             self.fields[name] = self._field_of_paths(name, {part.partition.get(name) for part in parts}, parts[0])
-        own = outer_partition(self._name, only_own=True)
-        self.outer = {name: name in own for name in outer if name not in in_files and name not in inner}
+        self.outer = {name for name in outer if name not in in_files and name not in inner}
         self._parts, self.where = parts, ""
 
     @contextmanager

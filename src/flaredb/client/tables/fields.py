@@ -23,7 +23,7 @@ _DETAILS: dict[str, Any] = {
 }
 _JSON_SAMPLES: dict[str, Any] = {"time": "01:00:00", "timedelta": "PT1S", "object": {}, "array": []}
 _CONSTRAINTS = ("gt", "ge", "lt", "le", "multiple_of", "min_length", "max_length", "pattern")
-_ONLY_DETAILED: dict[str, Any] = {"aliases": (), "encodings": {}, "digits": 0, "places": None}
+_ONLY_DETAILED: dict[str, Any] = {"aliases": (), "encodings": {}, "places": None}
 _ZONES = {True: "aware", False: "naive", "AwareDatetime": "aware", "NaiveDatetime": "naive"}
 
 
@@ -144,7 +144,6 @@ def _common(stored: Field, own: Field) -> Field:
         validated=stored.validated or own.validated or differs,
         strict=stored.strict and own.strict and stored.detail == own.detail,
         aliases=tuple(sorted({*stored.aliases, *own.aliases})),
-        digits=max(stored.digits, own.digits),
         places=max({stored.places, own.places} - {None}, default=None),  # type: ignore[type-var]
     )
 
@@ -166,22 +165,20 @@ def _detailed(field: Field, annotation: Any, kind: Any) -> Field:
         zone = _ZONES.get(said["cls"].__name__ if "cls" in said else said.get("tz"), "")
     elif field.type == "decimal" and is_model(kind):
         own = kind.__pydantic_fields__[field.name]
-        limits = dict(_decimal_limits([own.annotation, own]))
-        field = replace(field, digits=limits.get("max_digits", 0), places=limits.get("decimal_places"))
+        field = replace(field, places=max(_declared_places([own.annotation, own]), default=None))
     has_validators |= any(getattr(info, name, None) is not None for info in infos + items for name in _CONSTRAINTS)
     has_validators |= not zone and not field.choices and any(hasattr(info, "cls") for info in items)
     return replace(field, detail=detail, zone=zone, validated=has_validators, strict=strict)
 
 
-def _decimal_limits(parts: Iterable[Any]) -> Iterator[tuple[str, int]]:
-    """Pydantic's constraints on digits at any depth of annotations, the outer ones last."""
+def _declared_places(parts: Iterable[Any]) -> Iterator[int]:
+    """Pydantic's ``decimal_places`` at any depth of annotations."""
     for part in parts:
         for name in ("__args__", "__metadata__", "metadata"):
-            yield from _decimal_limits(getattr(part, name, None) or ())
-        yield from _decimal_limits([part.__value__] if hasattr(part, "__value__") else ())
-        for name in ("max_digits", "decimal_places"):
-            if type(limit := getattr(part, name, None)) is int:
-                yield name, limit
+            yield from _declared_places(getattr(part, name, None) or ())
+        yield from _declared_places([part.__value__] if hasattr(part, "__value__") else ())
+        if type(places := getattr(part, "decimal_places", None)) is int:
+            yield places
 
 
 def _detail(info: inspect.Type) -> str:

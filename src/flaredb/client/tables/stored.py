@@ -141,9 +141,8 @@ class Field(Struct, frozen=True, omit_defaults=True):
     encodings: dict[str, Encoding] = {}
     """By the path within the field, such as "" or "parts.*.digest". Lists take no step, and "*" is any key."""
 
-    digits: int = 0
     places: int | None = None
-    """The most that a class allows its decimals, as Pydantic's ``max_digits`` and ``decimal_places`` do."""
+    """The most that a class allows its decimals, as by Pydantic's ``decimal_places``."""
 
     provisional: bool = False
     """An import has made it of a column without values. Until a row has one, a later import may change its type."""

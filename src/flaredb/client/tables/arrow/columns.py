@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from contextlib import suppress
 from datetime import MAXYEAR, MINYEAR, UTC, datetime
-from itertools import chain, filterfalse
+from itertools import chain
 from operator import attrgetter
 from typing import Any
 
@@ -34,6 +34,13 @@ PLACES_MIN = 2
 
 PLACES_MAX = 18
 """A decimal with more places is usually a quotient that was not rounded. Its square would not fit DIGITS_MAX."""
+
+_RARE = (4, 4), (0, 100)
+"""Examples are ignored if at most one in 4 has more than 4 digits in excess, as a float's decimal has, or one in 100
+any. That number is rounded up, unless the column has no decimals to compute with."""
+
+DECLARED_PLACES_MAX = 12
+"""A class declares more places, or any digits, just to leave room. Such a column could not be multiplied."""
 
 _TYPES = {
     **dict.fromkeys(("str", "uuid", "json"), pa.string()),
@@ -104,6 +111,7 @@ class ColumnEncoder:
         self._whole_digits = self._places = self._needed_places = 0
         """Of the decimals so far. The last leaves out their trailing zeros."""
         self._has_decimals = False
+        self._declared_places = None if (field.places or 0) > DECLARED_PLACES_MAX else field.places
         if self.kind == "decimal":
             self._fit_decimals(())
 
@@ -128,25 +136,23 @@ class ColumnEncoder:
     def needs_examples(self) -> bool:
         """Whether the type depends on values that the column has not had, such as those of a table's other rows."""
         is_open = self.kind == "time" or (self.kind == "datetime" and not self.field.zone)
-        lacks_places = self.kind == "decimal" and self.field.places is None
+        lacks_places = self.kind == "decimal" and self._declared_places is None
         return not self.why_text and (lacks_places or (is_open and not self._are_aware))
 
     def fit_examples(self, values: list[Any]) -> None:
-        """Take the type that these values need too, except for a few decimals that would make the column wide.
-
-        Those are the widest tenth of the examples. It is rounded up unless the column has no decimals to compute with.
-        """
+        """Take the type that these values need too, except for rare decimals that would make the column wide."""
         items = [each for each in self._items(values) if each is not None]
         if self.kind != "decimal":
             self.array([items[:1]] if self.field.each else items[:1])
             return
         items = [each for each in items if each.is_finite()]
-        wide = sorted(filter(_excess, items), key=_excess)
-        odd = (len(items) + 9 * self._has_decimals) // 10
-        usual = [each for each in wide[: max(len(wide) - odd, 0)] if _needed_places(each) <= PLACES_MAX]
+        for excess, share in _RARE:
+            usual = [each for each in items if _excess(each) <= excess]
+            if len(items) - len(usual) <= (len(items) + (share - 1) * self._has_decimals) // share:
+                items = usual
         before = self._whole_digits, self._places, self._needed_places
         try:
-            self._fit_decimals([*filterfalse(_excess, items), *usual])
+            self._fit_decimals(each for each in items if _needed_places(each) <= PLACES_MAX)
         except _UntypedError:
             self._whole_digits, self._places, self._needed_places = before
 
@@ -205,11 +211,11 @@ class ColumnEncoder:
         whole, scale = self._whole_digits, max(self._places, PLACES_MIN)
         if whole + self._places > DIGITS_MAX:
             raise _UntypedError(f"its decimals need more than {DIGITS_MAX} digits")
-        if self.field.places is not None and whole + self.field.places <= DIGITS_MAX:
-            scale = max(self._needed_places, self.field.places)
+        if self._declared_places is not None and whole + max(self._declared_places, PLACES_MIN) <= DIGITS_MAX:
+            scale = max(self._needed_places, self._declared_places, PLACES_MIN)
         elif whole + scale > DIGITS[0]:
             scale = max(self._needed_places, min(PLACES_MIN, DIGITS_MAX - whole))
-        digits = max(whole + scale, min(self.field.digits, DIGITS_MAX), DIGITS[scale > NARROW_PLACES])
+        digits = max(whole + scale, DIGITS[scale > NARROW_PLACES])
         self._item_type = pa.decimal128(next(each for each in DIGITS if each >= digits), scale)
 
     def _times(self, values: list[Any], zones: set[Any]) -> Any:

@@ -19,6 +19,8 @@ from flaredb.client.tables.exact_values import HIVE_NULL, PathText
 Partition = dict[str, PathText | None]
 """The values that all rows of a file have, from folders such as year=2024."""
 
+NOT_FOR_A_FILE = "gives no column to a single file: if it is a partition, name the folder instead"
+
 _NULLS = HIVE_NULL, "__DEFAULT_PARTITION__"  # the second is Flink's
 _WRITES_NULL = re.compile(r"DuckDB($| version v(0|1\.[0-4])\.)")
 """The writers whose folder for null is name=NULL, as their files name them."""
@@ -50,19 +52,14 @@ def parts_of(path: str | os.PathLike[str]) -> list[Part]:
         return [Part(Path(path), {})]
     if not (parts := list(_below(Path(path), {}, _lineage(path)))):
         raise ValueError(f"the folder {os.fspath(path)} has no Parquet files")
-    for folder in _lineage(path):
-        _check_stream(folder, parts)
     return parts
 
 
-def outer_partition(path: str | os.PathLike[str], only_own: bool = False) -> Partition:
-    """From the name of a folder and those above it, or above a file. They may have nothing to do with the rows.
-
-    ``only_own``: only as far up as every folder is a partition, and none for a file.
-    """
-    folders = [each for each in _lineage(path) if only_own or each.is_dir()]
-    named = takewhile(lambda each: each.is_dir() and "=" in each.name, folders) if only_own else folders
-    return {name: text for each in reversed(list(named)) for name, text in _partition(each).items()}
+def own_partition(path: str | os.PathLike[str]) -> Partition:
+    """From the name of a folder, or of a file's folder, and those above it as far as each is a partition."""
+    folder = Path(os.path.abspath(path if os.path.isdir(path) else os.path.dirname(path)))
+    named = list(takewhile(bool, map(_partition, (folder, *folder.parents))))
+    return {name: text for each in reversed(named) for name, text in each.items()}
 
 
 def _lineage(path: str | os.PathLike[str]) -> list[Path]:
@@ -88,9 +85,7 @@ def _below(folder: Path, partition: Partition, unchecked: list[Path]) -> Iterato
         if path.name.startswith(".") or (path.name.startswith("_") and "=" not in path.name):
             continue
         if path.is_dir():
-            parts = list(_below(path, partition | _partition(path), _lineage(path) if path.is_symlink() else [path]))
-            _check_stream(path, parts)
-            yield from parts
+            yield from _below(path, partition | _partition(path), _lineage(path) if path.is_symlink() else [path])
         else:
             yield Part(path, partition)
 
@@ -103,13 +98,6 @@ def _table_format(folder: Path, paths: Iterable[Path]) -> str | None:
     with suppress(OSError):
         if any(map(_ICEBERG_METADATA.fullmatch, os.listdir(folder / "metadata"))):
             return "Iceberg"
-    return next((kind for path in paths for kind, own in _OWN_NAMES.items() if own.fullmatch(path.name)), None)
-
-
-def _check_stream(folder: Path, parts: list[Part]) -> None:
-    """A streaming job of Spark keeps a log of its files, and leaves those of failed tasks behind."""
-    if os.path.isdir(log := folder / "_spark_metadata"):
-        texts = (each.read_text() for each in log.glob("[0-9]*"))
-        names = {unquote(name) for text in texts for name in re.findall(r'"path": ?"[^"]*/([^"/]+)"', text)}
-        for part in (each for each in parts if each.path.name not in names):
-            raise ValueError(f"Spark has not committed {part.path}, because {log} lacks it: move the file away")
+    return next(
+        (kind for path in (folder, *paths) for kind, own in _OWN_NAMES.items() if own.fullmatch(path.name)), None
+    )

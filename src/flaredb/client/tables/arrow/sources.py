@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import os
 import re
 import sys
-from collections.abc import Callable, Collection, Container, Iterator, Mapping
+from collections.abc import Callable, Container, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from os import PathLike
 from typing import Any
@@ -13,13 +14,14 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from flaredb.client.tables.arrow.columns import Origin, origin_of
-from flaredb.client.tables.arrow.folders import Part, outer_partition, parts_of
+from flaredb.client.tables.arrow.folders import NOT_FOR_A_FILE, Part, own_partition, parts_of
 from flaredb.client.tables.arrow.pandas_index import index_values, level_name, range_index
 from flaredb.client.tables.arrow.values import ERRORS, python_values
 from flaredb.client.tables.exact_values import TextColumn
 from flaredb.client.tables.fields import folded
 from flaredb.client.tables.row_labels import UNNAMED_INDEX, are_row_numbers
 from flaredb.model.limits import MIB
+from flaredb.values.errors import ConversionWarning, warn_caller
 
 SLICE_ROWS = 1_024
 SLICE_BYTES = 2 * MIB
@@ -34,23 +36,28 @@ _NO_READ_AHEAD = {"batch_readahead": 0, "fragment_readahead": 0, "use_threads": 
 
 
 def slices(
-    source: Any, fields: Collection[str], check_folder: Callable[[str, Any], None]
+    source: Any, fields: Mapping[str, str], check_folder: Callable[[str, Any], None]
 ) -> Iterator[tuple[Slice, Origin | None]]:
     """The rows of a data frame, a dataset, a Parquet file or folder, or anything with Arrow's PyCapsule interface.
 
     An index of pandas without a name is a column, unless it only numbers the rows or repeats another column.
-    ``check_folder`` is given each name and value of a partition before the first slice.
+    ``fields``: their stored names, by every name. ``check_folder`` is given each name and value of a partition
+    before the first slice.
     """
     if isinstance(source, getattr(sys.modules.get("pandas"), "DataFrame", ())):
         frame: Any = source
         yield from ((_without_row_numbers(each, len(frame), fields), None) for each in _frame_slices(frame))
     elif isinstance(source, str | PathLike):
-        known = set(map(folded, fields))
-        outer = {name: text for name, text in outer_partition(source).items() if folded(name) in known}
-        parts = []
+        known, parts = {folded(name): field for name, field in fields.items()}, []
+        own = {known[folded(name)]: text for name, text in own_partition(source).items() if folded(name) in known}
         for path, partition in parts_of(source):  # a file that is no Parquet is refused before any row is written
             with _opened(path) as parquet:
-                parts.append(Part(path, outer | partition).as_meant(parquet))
+                schema = parquet.schema_arrow
+                given = set(map(fields.get, (*schema.names, *range_index(schema, None), *partition)))
+                lacking = {name: text for name, text in own.items() if name not in given}
+                while lacking and not os.path.isdir(source):  # a dated folder may have nothing to do with the rows
+                    warn_caller(f"the folder for {lacking.popitem()[0]} {NOT_FOR_A_FILE}", ConversionWarning)
+                parts.append(Part(path, lacking | partition).as_meant(parquet))
                 for name, text in parts[-1].partition.items() if parquet.metadata.num_rows else ():
                     check_folder(name, text)
         for path, partition in parts:
