@@ -245,6 +245,23 @@ def test_a_recipe_in_a_handler_follows_the_recipe_that_it_has_interrupted():
     assert done == ["interrupted", "handler"]
 
 
+def test_a_child_that_a_handler_forks_does_not_wait_for_the_recipe_of_its_parent(monkeypatch):
+    def slow():
+        signal.pthread_kill(main, signal.SIGUSR1)
+        assert has_ended.wait(HANG_S)
+
+    def as_child(*_):
+        with monkeypatch.context() as patch:
+            patch.setattr("os.getpid", lambda: 0)
+            whole(has_ended.set)
+
+    main, has_ended, before = threading.get_ident(), threading.Event(), signal.signal(signal.SIGUSR1, as_child)
+    try:
+        whole(slow)
+    finally:
+        signal.signal(signal.SIGUSR1, before)
+
+
 @pytest.mark.thorough
 def test_a_raw_write_is_not_retried_after_that_of_the_handler(shared_cluster, key):
     with flaredb.connect(shared_cluster.address, timeout=HANG_S) as raw:

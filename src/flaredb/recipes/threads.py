@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import os
 import threading
 import time
 from collections.abc import Callable
@@ -12,6 +13,7 @@ from typing import Any, TypeVar
 
 from flaredb.client.clock import now_s
 from flaredb.client.database.sync_database import Database
+from flaredb.client.forks import fork_error
 from flaredb.client.green_threads import caller_id as caller_id
 from flaredb.client.green_threads import is_in_hub, new_lock, would_block_greenlets
 from flaredb.client.poll_loop import start_thread
@@ -63,7 +65,7 @@ def whole(work: Callable[..., T], *arguments: Any) -> T:
     try:
         if (finish_outer := _finishing.get()) is not None and not is_in_hub():
             finish_outer()
-        unstarted, ended, caller = [copy_context()], new_lock(), caller_id()
+        unstarted, ended, caller, pid = [copy_context()], new_lock(), caller_id(), os.getpid()
         unstarted[0].run(_finishing.set, None)
         ended.acquire()
     except BaseException:
@@ -90,9 +92,9 @@ def whole(work: Callable[..., T], *arguments: Any) -> T:
             run()
 
     def finish() -> None:
-        if unstarted:
+        if unstarted and os.getpid() == pid:
             start()
-        while not is_over:
+        while not is_over and os.getpid() == pid:  # a forked child lacks the thread
             ended.acquire(True, HANDLER_CHECK_S)
 
     try:
@@ -105,6 +107,8 @@ def whole(work: Callable[..., T], *arguments: Any) -> T:
         _finishing.set(None)
     if errors:
         raise errors.pop()
+    if not results:
+        raise fork_error()
     return results[0]
 
 
