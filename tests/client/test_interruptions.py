@@ -204,7 +204,7 @@ def test_recipes_free_what_they_get_after_a_second_interruption(make, db, key, m
     has_left, is_taken, occupy = threading.Event(), threading.Event(), lease.Lease.take_any
 
     def interrupt(*_):
-        if sys._getframe(1).f_code.co_name == "whole" and not has_left.is_set() and next(sent) < 2:
+        if sys._getframe(1).f_code.co_qualname == "whole.<locals>.finish" and not has_left.is_set() and next(sent) < 2:
             raise Interrupt
 
     def occupy_late(*arguments):
