@@ -176,7 +176,7 @@ def at_bytecode(number, work, handler=_exit):
         sys.settrace(trace)
         try:
             work()
-        except Exit as raised:
+        except (Exit, SystemExit) as raised:
             return raised
         finally:
             sys.settrace(None)

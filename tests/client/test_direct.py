@@ -84,6 +84,7 @@ def test_each_call_that_is_one_request_stays_on_its_thread(db, direct, key):
     view = db.view(key + b"/", codec="json")
     notes = db.view(key + b"/").table("notes", Note, key="id", indexes={"author": "author"})
     notes.insert(note := Note(1, "Ada"))
+    ids = count(2)
     calls = [
         (lambda: db.get(key), b"0"),
         (lambda: db.get(key + b"?", 7), 7),
@@ -107,6 +108,7 @@ def test_each_call_that_is_one_request_stays_on_its_thread(db, direct, key):
         (lambda: notes.get(1), note),
         (lambda: notes.page().records, [note]),
         (lambda: notes.index("author").page("Ada").records, [note]),
+        (lambda: notes.insert(Note(next(ids), "Bob")), None),
     ]
     for number, (call, expected) in enumerate(calls):
         assert wait_until(lambda call=call: direct.warm(db, key) or direct.is_direct(call), HANG_S), number

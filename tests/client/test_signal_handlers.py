@@ -5,6 +5,7 @@ import secrets
 import signal
 import threading
 from contextlib import contextmanager
+from dataclasses import dataclass
 from itertools import count
 from unittest import mock
 
@@ -13,6 +14,7 @@ import pytest
 import flaredb
 from flaredb.client.core.steps import AskStore
 from flaredb.client.core.txn.commit import conditional
+from flaredb.client.core.txn.guesses import Guess
 from flaredb.client.driver import Driver
 from flaredb.client.txn.cores import txn_core
 from flaredb.local.waiting import wait_until
@@ -38,6 +40,7 @@ DIRECT_WRITES = {
     "get_and_set": lambda db, key: db.get_and_set(key, b"1"),
     "compare_and_swap": lambda db, key: db.compare_and_swap(key, b"0", b"1"),
     "expire": lambda db, key: db.expire(key, 3_600),
+    "guess": lambda db, key: db._write_if(Guess({key: b"1"}, {key + b"!": None}), "guess", None, None),
     "view": lambda db, key: db.view(key[:1], codec="json").put(key[1:].decode(), 1),
 }
 """Each changes the value 0."""
@@ -103,6 +106,34 @@ def test_a_handler_that_writes_and_raises_has_the_last_word(name, stride, db, di
         settle(db)
         assert (db.get(key), db.ttl(key)) == (b"0", math.inf), number
     assert number > 300
+
+
+@dataclass
+class Worker:
+    id: int
+    state: str
+
+
+@pytest.mark.parametrize(("name", "stride"), strides("insert", 0, 53))
+def test_a_handler_has_the_last_word_on_a_row_that_is_being_inserted(name, stride, db, direct, key):
+    def stop():
+        workers.put(Worker(number, "stopped"))
+        raise SystemExit  # a ValueError of a record's class would be a CodecError
+
+    workers = db.view(key + b"/").table("workers", Worker, key="id", indexes={"state": "state"})
+    for number in (-2, -1):
+        workers.insert(Worker(number, "stopped"))
+    for number in count(0, stride):
+        direct.warm(db, key)
+        moved = direct.moved
+        if at_bytecode(number, lambda n=number: getattr(workers, name)(Worker(n, "running")), stop) is None:
+            is_direct = direct.moved == moved
+            workers.delete(number)
+            if is_direct:
+                break
+        settle(db)
+    assert not workers.index("state").count("running")
+    assert {worker.state for worker in workers.scan()} == {"stopped"}
 
 
 @pytest.mark.parametrize(("name", "stride"), strides("increment", 97, 11))

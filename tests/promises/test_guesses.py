@@ -5,7 +5,8 @@ Each situation is played twice: by an object whose earlier calls let it guess, a
 
 import asyncio
 import re
-from dataclasses import replace
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -18,6 +19,12 @@ from tests.promises.kinds import HOUR, TABLE_BOUNDS, Page, many_pages, pages, pa
 from tests.promises.rig import Rig, outcome, shape
 
 LOCKED_S = 2
+
+
+@dataclass
+class Visit:
+    id: int
+    at: datetime
 
 
 def row(number):
@@ -71,7 +78,7 @@ async def next_job_is_taken(rig, db, guesses):
     return claimed(jobs if guesses else jobs_of(db)), [b"jobs/state/" + taken.id]
 
 
-async def own_job_is_locked(rig, db, guesses):
+async def next_job_is_locked(rig, db, guesses):
     jobs = await queue(db)
     return claimed(jobs if guesses else jobs_of(db)), [key async for key in rig.other.keys(b"jobs/due/")]
 
@@ -98,7 +105,7 @@ SITUATIONS = {
     ),
     "a load meets a new index": table_write("put_many", many_pages(500), meanwhile=add_index),
     "another worker has the next job": next_job_is_taken,
-    "the worker's own job is locked": own_job_is_locked,
+    "the next job is locked": next_job_is_locked,
     "a finished job has moved": finished_job_has_moved,
 }
 
@@ -120,8 +127,8 @@ def test_a_guess_changes_nothing(name, off, bounds):
 
 def test_every_module_that_guesses_has_situations():
     files = Path(flaredb.__file__).parent.rglob("*.py")
-    guessing = {file.name for file in files if re.search(r"\.assume_(value|absent)\(", file.read_text())}
-    assert guessing == {"aio_rows.py", "sync_rows.py", "database_jobs.py"}
+    guessing = {file.name for file in files if re.search(r"\._write_if\(", file.read_text())}
+    assert guessing == {"aio_writes.py", "sync_writes.py", "database_jobs.py"}
 
 
 def test_a_wrong_guess_waits_for_only_one_try_in_a_region_that_is_silent():
@@ -134,3 +141,51 @@ def test_a_wrong_guess_waits_for_only_one_try_in_a_region_that_is_silent():
         assert rig.now_s - began_s < 2
 
     Rig(bounds=TABLE_BOUNDS).run(test)
+
+
+@pytest.mark.parametrize("what", ["insert", "done"])
+def test_a_wrong_guess_does_not_start_the_timeout_again(what):
+    """The guess is refused after a second, and nothing after it gets a response."""
+
+    async def test(rig):
+        db = await rig.open(timeout=5)
+        if what == "insert":
+            call = (await pages(db)).insert(Page(1, "/9"), timeout=5)
+        else:
+            call, _ = await finished_job_has_moved(rig, db, True)
+        sent, before, began_s = db.link.sent, len(db.link.sent), rig.now_s
+        db.link.prewrite_delay_s, db.link.holds = 1, lambda: len(sent) > before + 1
+        assert isinstance(await outcome(call), TimeoutError)
+        assert [isinstance(command, Prewrite) for command in sent[before : before + 2]] == [True, False]
+        assert rig.now_s - began_s < 5.5
+
+    Rig().run(test)
+
+
+@pytest.mark.parametrize(("bounds", "size_bytes"), [((b"jobs/job/",), 10), ((), 300_000)], ids=["split", "large"])
+def test_a_claim_after_a_poll_checks_no_reads(bounds, size_bytes):
+    async def test(rig):
+        db = await rig.open()
+        jobs = jobs_of(db)
+        await jobs.claim(0)  # it moves the head
+        db.link.sent.clear()
+        for _ in range(3):
+            await jobs_of(rig.other).put(bytes(size_bytes))
+            assert len(await claimed(jobs)) == size_bytes
+        assert "CheckReads" not in {type(command).__name__ for command in db.link.sent}
+
+    Rig(bounds=bounds).run(test)
+
+
+def test_an_outdated_definition_causes_no_warning():
+    async def test(rig):
+        db = await rig.open()
+        table = db.table("visits", Visit, key="id", indexes={"at": "at"})
+        for number in range(3):
+            await table.insert(Visit(number, datetime(2027, 1, 1)))
+        other = rig.other.table("visits", Visit, key="id", indexes={"at": "at"})
+        await other.drop()
+        await other.insert(Visit(3, datetime(2027, 1, 1, tzinfo=UTC)))
+        await table.insert(Visit(4, datetime(2027, 1, 1, tzinfo=UTC)))
+
+    Rig().run(test)

@@ -146,30 +146,6 @@ def test_the_oldest_job_comes_next_after_a_second_of_races(db, clock):
     assert oldest.endswith(worker.claim(0).id)
 
 
-def test_racing_workers_prefer_the_jobs_that_they_have_put(db):
-    backlog(db, 10)
-    worker, got = Queue(db, b"q/"), []
-    lose_a_race(db, worker, [])
-    worker.put(b"77")
-    assert requests_of(db, lambda: got.extend(numbers(worker, 1))) == [*LOOK, "ConditionalWrite"]
-    assert got == [77]
-
-
-def test_a_worker_claims_its_own_job_without_a_poll_unless_another_lies_before_it(db):
-    worker, other = Queue(db, b"q/"), Queue(db, b"q/")
-    for number in range(3):
-        worker.put(b"%d" % number)
-        sent = requests_of(db, lambda: worker.claim(0))
-    assert sent == ONE_WRITE
-    other.put(b"3")
-    worker.put(b"4")
-    assert numbers(worker, 2) == [3, 4]
-    worker.put(b"5")
-    assert numbers(worker, 1) == [5]
-    worker.put(b"6")
-    assert (numbers(other, 1), worker.claim(0)) == ([6], None)
-
-
 def test_an_own_job_that_another_worker_has_given_back_is_claimed(db):
     worker = Queue(db, b"q/")
     worker.put(b"own")

@@ -7,12 +7,19 @@ import math
 import random
 import secrets
 import time
-from typing import NamedTuple
+from collections.abc import Callable
+from functools import partial
+from typing import NamedTuple, TypeVar
 
 from flaredb.client.clock import now_s
 from flaredb.client.core.limits import prefix_end
+from flaredb.client.core.scan_spec import KEYS_ONLY, ScanSpec
+from flaredb.client.core.steps import Plan
+from flaredb.client.core.txn.guesses import Guess
+from flaredb.client.core.txn.operations import TxnOperations
+from flaredb.client.core.txn.single_calls import once
 from flaredb.client.database.sync_database import Database
-from flaredb.client.txn.sync_transaction import Snapshot, Transaction
+from flaredb.client.txn.sync_transaction import Transaction
 from flaredb.errors import ClientError, ConflictError, LockTimeoutError, TransactionError
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.recipes.calls import Alarm, seconds_until
@@ -20,6 +27,8 @@ from flaredb.recipes.claims import Claim
 from flaredb.recipes.errors import LeaseLostError
 from flaredb.recipes.queue_stats import QueueStats
 from flaredb.recipes.threads import whole
+
+T = TypeVar("T")
 
 SECOND = 1000 << LOGICAL_BITS
 """In timestamps."""
@@ -61,6 +70,7 @@ ID_ERROR_S = 1
 """An id begins with the time at which its job should be due. The search for its place starts this much earlier."""
 
 DEADLINE_PASSED = "its worker did not finish before the deadline"
+OVERTAKEN = "another worker was quicker"
 PIN_S = 120
 TS_DIGITS, ID_AT = 16, 24
 
@@ -87,7 +97,30 @@ class _Offer(NamedTuple):
     data: bytes | None
 
 
-_NO_OFFER = _Offer(b"", None, None, None)
+class _Run(NamedTuple):
+    """Jobs that were read together, at ``ts``."""
+
+    ts: int
+    first: _Offer
+    rest: list[_Offer]
+    """In reverse, and only those that are still listed."""
+
+
+class _Poll(NamedTuple):
+    """What a worker has seen at one timestamp."""
+
+    ts: int
+    head: bytes | None
+    """None: it has begun further on."""
+
+    due: list[bytes]
+    next_ts: int
+    """When the next job will be due, as far as it has looked."""
+
+    untried: list[bytes]
+    """The places of the due jobs, without the first of ``run``."""
+
+    run: _Run | None
 
 
 def _state_in(value: bytes | None) -> _State:
@@ -105,12 +138,27 @@ def _place(ts: int, job_id: bytes = b"", number: int = 0) -> bytes:
     return b"%016x%08x%b" % (ts, number, job_id)
 
 
+def _new_id(delay: float) -> bytes:
+    return b"%016x%b" % (time.time_ns() + int(delay * 10**9), secrets.token_hex(8).encode())
+
+
 def _later(ts: int, seconds: float) -> int:
     return ((ts >> LOGICAL_BITS) + int(seconds * 1000)) << LOGICAL_BITS if seconds else ts
 
 
 def _ts_of(place: bytes) -> int:
     return int(place[:TS_DIGITS] or b"0", 16)
+
+
+def _ends_of_keys(
+    txn: TxnOperations, stem: bytes, low: bytes, high: bytes | None, limit: int, reverse: bool = False
+) -> Plan[list[bytes]]:
+    """What follows ``stem`` in the first keys from ``low`` up to ``high``."""
+    end, found = prefix_end(stem) if high is None else stem + high, list[bytes]()
+    cursor = txn.cursor(ScanSpec(stem + low, end, limit=limit, reverse=reverse, projection=KEYS_ONLY))
+    while stem + low < end and not cursor.finished:
+        found += [key.removeprefix(stem) for key, _ in (yield from txn.page(cursor))]
+    return found
 
 
 class _Arrivals:
@@ -174,30 +222,27 @@ class DatabaseJobs:
         """Counts claims, and is halved at each sweep."""
         self._ahead: list[_Offer] = []
         """The rest of the last run, in reverse. Nothing is reserved: other workers can claim these jobs."""
-        self._own = _NO_OFFER
-        """The last job that this object has put."""
-        self._finds_only_own = False
-        """The last poll has found that job, and no other."""
 
     # ------------------------------------------------ adding
 
     def put(self, data: bytes, delay: float) -> bytes:
         """See Queue."""
+        job_id = _new_id(delay)
 
-        def work(txn: Transaction) -> bytes:
-            if not txn.start_ts:  # else it has waited for its retry locks
-                txn.join().make_one_call(txn.new_id())
-            job_id = self.put_in(txn, data, delay)
-            if not delay and len(data) <= AHEAD_BYTES_MAX:
-                self._own = _Offer(_place(txn.start_ts, job_id), b"job", None, data)
-            return job_id
+        def guess(ts: int) -> Guess:
+            place = _place(ts + math.ceil(delay * SECOND), job_id)
+            return Guess({self._job + job_id: data, self._due + place: b"job"}, empty=[self._heads_after(place)])
 
-        return self._db.run_transaction(work, timeout=self._timeout)
+        add = partial(self._add, job_id=job_id, data=data, delay=delay)
+        if len(data) < SLOW_COMMIT_BYTES // 2:
+            self._db._write_if(guess, "put a job", add, self._timeout)
+        else:
+            self._db.run_transaction(add, timeout=self._timeout)
+        return job_id
 
     def put_in(self, txn: Transaction, data: bytes, delay: float) -> bytes:
         """See Queue."""
-        job_id = b"%016x%b" % (time.time_ns() + int(delay * 10**9), secrets.token_hex(8).encode())
-        self._add(txn, job_id, data, delay)
+        self._add(txn, job_id := _new_id(delay), data, delay)
         return job_id
 
     def revive(self, job_id: bytes) -> None:
@@ -221,7 +266,7 @@ class DatabaseJobs:
 
     def line_up(self, txn: Transaction, delays: dict[bytes, float], tries: dict[bytes, int]) -> None:
         """Give new and retried jobs their places. Pre: the commit follows."""
-        now_ts = txn.start_ts if txn.join().is_one_call else self._db.new_id()
+        now_ts = self._db.new_id()
         due = {job_id: now_ts + math.ceil(delay * SECOND) for job_id, delay in delays.items()}
         first = _place(min(due.values()))
         if txn.join().commit_bytes > SLOW_COMMIT_BYTES:
@@ -233,10 +278,10 @@ class DatabaseJobs:
             if job_id in tries
         }
         txn.put_many({self._due + place: b"job" for place in places} | states)
-        self._require_ahead(txn, first)
+        txn.join().require_empty(*self._heads_after(first))
 
-    def _require_ahead(self, txn: Transaction, place: bytes) -> None:
-        txn.join().require_empty(self._head + place + b"\x00", prefix_end(self._head))
+    def _heads_after(self, place: bytes) -> tuple[bytes, bytes]:
+        return self._head + place + b"\x00", prefix_end(self._head)
 
     @property
     def _timeout(self) -> float:
@@ -250,17 +295,19 @@ class DatabaseJobs:
 
         def work(txn: Transaction) -> None:
             txn.join().make_one_call()
-            if (state := self._claimed.pop(owner, None)) is None:
-                state = _state_in(txn.get(self._state + job_id))
-            else:
-                txn.join().assume_value(self._state + job_id, state.encoded())
+            state = _state_in(txn.get(self._state + job_id))
             if not state.place:
                 txn.delete(self._dead + job_id)
                 if txn.get(self._job + job_id) is not None:  # it was revived
                     state = state._replace(place=self._find_place(job_id))
             self._remove(txn, job_id, state.place, with_reason=state.tries > 1 or state.owner != owner)
 
-        self._db.run_transaction(work, timeout=self._timeout)
+        if (known := self._claimed.pop(owner, None)) is None:
+            self._db.run_transaction(work, timeout=self._timeout)
+        else:
+            gone = dict.fromkeys(self._keys_to_remove(job_id, known.place, with_reason=known.tries > 1))
+            guess = Guess(gone, {self._state + job_id: known.encoded()})
+            self._db._write_if(guess, "end a job", work, self._timeout)
 
     def finish_in(self, txn: Transaction, job_id: bytes, owner: bytes) -> None:
         """Whoever else claims or finishes the job writes its state too, so only one of them commits."""
@@ -325,18 +372,24 @@ class DatabaseJobs:
             place = _place(_later(txn.start_ts, after), job_id)
             self._move(txn, state.place, _State(place, state.tries + more_tries, new_owner))
             if place < state.place:
-                self._require_ahead(txn, place)
+                txn.join().require_empty(*self._heads_after(place))
             return True
 
         return self._db.run_transaction(work, timeout=self._timeout)
 
     def _move(self, txn: Transaction, place: bytes, state: _State) -> None:
         txn.delete(self._due + place)
-        txn.put_many({self._due + state.place: b"job", self._state + place[ID_AT:]: state.encoded()})
+        txn.put_many(self._rows_of(state))
+
+    def _rows_of(self, state: _State) -> dict[bytes, bytes]:
+        return {self._due + state.place: b"job", self._state + state.place[ID_AT:]: state.encoded()}
 
     def _remove(self, txn: Transaction, job_id: bytes, place: bytes, with_reason: bool = True) -> None:
+        txn.delete_many(self._keys_to_remove(job_id, place, with_reason))
+
+    def _keys_to_remove(self, job_id: bytes, place: bytes, with_reason: bool) -> list[bytes]:
         keys = [self._job + job_id, self._state + job_id, *([self._due + place] if place else [])]
-        txn.delete_many([*keys, self._reason + job_id] if with_reason else keys)
+        return [*keys, self._reason + job_id] if with_reason else keys
 
     # ------------------------------------------------ operating
 
@@ -405,7 +458,7 @@ class DatabaseJobs:
 
     def claim(self, claims: list[Claim], due_s: float | None) -> None:
         """Wait until a job is claimed and added to ``claims``, or until ``due_s``."""
-        if self._take_ahead(claims) or self._take_own(claims):
+        if self._take_ahead(claims):
             return
         alarm = Alarm(self._db, self._due, prefix_end(self._due))
         search = _Search(self._due, self._position)
@@ -435,16 +488,9 @@ class DatabaseJobs:
     def _poll(self, claims: list[Claim], search: _Search, looks_ahead: bool) -> bool:
         """Claim a job that is due, from ``search.start`` on. False if there is none."""
         while True:
-            limit = PAGE_JOBS * (self._run_jobs if self._is_crowded else 1)
-            with self._db.snapshot() as now:
-                head = self._head_in(now) if search.start is None else None
-                search.ts = now.ts
-                search.next_ts = now.ts + (HORIZON_S * SECOND if looks_ahead else 1)
-                low, high = self._due + (search.start or head or b""), self._due + _place(search.next_ts)
-                keys = now.scan(low, high, keys_only=True, limit=limit)
-                places = [key.removeprefix(self._due) for key in keys]
-            due = [place for place in places if _ts_of(place) <= search.ts]
-            is_sweep = head is not None and now_s() >= self._sweep_s
+            is_sweep = search.start is None and now_s() >= self._sweep_s
+            poll = self._read(partial(self._look, start=search.start, looks_ahead=looks_ahead))
+            search.ts, search.next_ts, head, due = poll.ts, poll.next_ts, poll.head, poll.due
             if head is not None:
                 checks = looks_ahead or 0 < self._sweep_s <= now_s()
                 if is_sweep:
@@ -454,13 +500,28 @@ class DatabaseJobs:
                 if checks and self._move_head_back(head):
                     continue
             self._position = search.start = due[0] if due else _place(search.ts)
-            self._finds_only_own = due == [self._own.place]
-            if self._take_one(claims, due, search.ts if head is None else 0, is_sweep):
+            if self._take_one(claims, poll, is_sweep):
                 return True
             if not due:
-                search.next_ts = _ts_of(places[0]) if places else search.next_ts
                 return False
             search.start = due[-1] + b"\x00"
+
+    def _read(self, call: Callable[[TxnOperations], Plan[T]]) -> T:
+        """Make reads at one timestamp. As one plan, they cost a synchronous caller only one change of thread."""
+        return self._db._run(once(self._db._operations.core(), call, None), None)
+
+    def _look(self, txn: TxnOperations, start: bytes | None, looks_ahead: bool) -> Plan[_Poll]:
+        ts, head = (yield from txn.begin()), None
+        if start is None:
+            head = b"".join((yield from _ends_of_keys(txn, self._head, b"", None, 1, reverse=True)))
+        next_ts = ts + (HORIZON_S * SECOND if looks_ahead else 1)
+        limit = PAGE_JOBS * (self._run_jobs if self._is_crowded else 1)
+        places = yield from _ends_of_keys(txn, self._due, start or head or b"", _place(next_ts), limit)
+        due = [place for place in places if _ts_of(place) <= ts]
+        untried = [place for place in due if place[ID_AT:]]
+        is_next = head is None and 0 < len(untried) == len(due)  # no write comes between this and the claim
+        run = (yield from self._read_run(txn, untried, is_sweep=False)) if is_next else None
+        return _Poll(ts, head, due, _ts_of(places[0]) if places and not due else next_ts, untried, run)
 
     @property
     def _is_crowded(self) -> bool:
@@ -477,8 +538,9 @@ class DatabaseJobs:
         except IndexError:
             return False
         if now_s() < self._sweep_s:
+            run = _Run(0, offer, [])
             try:
-                if whole(self._take, claims, offer, 0):
+                if whole(self._take, claims, run):
                     return True
             except (ConflictError, LockTimeoutError):
                 if self._is_crowded:
@@ -488,102 +550,98 @@ class DatabaseJobs:
         self._ahead = []
         return False
 
-    def _take_own(self, claims: list[Claim]) -> bool:
-        """Claim the job that this object has put, without a poll. The commit checks that a poll would find it first."""
-        own, position = self._own, self._position
-        if not (self._finds_only_own and position and position < own.place and now_s() < self._sweep_s):
-            return False
-        self._own = _NO_OFFER
-        with contextlib.suppress(ConflictError, LockTimeoutError):
-            if whole(self._take, claims, own, 0, position):
-                self._position = own.place
-                return True
-        self._own, self._finds_only_own = own, False
-        return False
-
-    def _take_one(self, claims: list[Claim], due: list[bytes], fresh_ts: int, is_sweep: bool) -> bool:
-        """``fresh_ts``: that of the poll, if the first try can begin with it."""
-        places = [place for place in due if place[ID_AT:]]
-        pins = {_place(_ts_of(place)) for place in places}.intersection(due) if len(places) < len(due) else ()
-        if pins:  # their jobs have come
+    def _take_one(self, claims: list[Claim], poll: _Poll, is_sweep: bool) -> bool:
+        """Claim one of the jobs that a poll has found."""
+        run, times = poll.run, {_place(_ts_of(place)) for place in poll.due if place[ID_AT:]}
+        if pins := times.intersection(poll.due):  # their jobs have come
             self._db.delete_many([self._due + pin for pin in pins])
-        while places:
-            wanted = self._choose(places, is_sweep)
-            start_ts, fresh_ts, is_sweep = 0 if pins else fresh_ts, 0, False
+        while run is not None or poll.untried:
             try:
-                if whole(self._take, claims, wanted, start_ts):
+                if run is None:
+                    run = self._read(partial(self._read_run, places=poll.untried, is_sweep=is_sweep))
+                if whole(self._take, claims, run):
                     return True
             except (ConflictError, LockTimeoutError):
                 self._crowded_until_s = now_s() + SWEEP_S
+            run, is_sweep = None, False
         return False
 
-    def _choose(self, places: list[bytes], is_sweep: bool) -> _Offer | list[bytes]:
-        """What to try next; its first place is removed from ``places``. A sweep tries the oldest job."""
-        at, size, own = 0, self._run_jobs, self._own
+    def _read_run(self, txn: TxnOperations, places: list[bytes], is_sweep: bool) -> Plan[_Run]:
+        """Read the jobs to try next, and remove the first from ``places``. A sweep tries the oldest job."""
+        at, size = 0, self._run_jobs
         if self._is_crowded:
             size = max(1, min(size, len(places) // PAGE_JOBS))
-            if not is_sweep:
-                at = places.index(own.place) if own.place in places else self._random.randrange(0, len(places), size)
+            at = 0 if is_sweep else self._random.randrange(0, len(places), size)
         run = [places.pop(at), *places[at : at + size - 1]]
-        if run != [own.place]:
-            return run
-        self._own = _NO_OFFER
-        return own
+        values = yield from txn.get_many([key for place in run for key in self._keys_of(place)])
+        first, *rest = (_Offer(place, *values[3 * at : 3 * at + 3]) for at, place in enumerate(run))
+        return _Run(txn.txn.start_ts, first, [offer for offer in reversed(rest) if offer.listed is not None])
 
     def _keys_of(self, place: bytes) -> list[bytes]:
         return [self._due + place, self._state + place[ID_AT:], self._job + place[ID_AT:]]
 
-    def _read_run(self, txn: Transaction, run: list[bytes]) -> tuple[_Offer, list[_Offer]]:
-        """The offer of the first place, and in reverse those of the others that are still listed."""
-        values = txn.get_many([key for place in run for key in self._keys_of(place)])
-        first, *rest = (_Offer(place, *values[3 * at : 3 * at + 3]) for at, place in enumerate(run))
-        return first, [offer for offer in reversed(rest) if offer.listed is not None]
+    def _take(self, claims: list[Claim], run: _Run) -> bool:
+        """Claim the first job of a run. False if its place has only been tidied up. Errors: also ConflictError."""
+        offer, owner = run.first, secrets.token_hex(8).encode()
+        if offer.listed is None:
+            raise ConflictError(OVERTAKEN)
+        if offer.state is None and offer.data is not None:
+            claim, state = Claim(offer.place[ID_AT:], offer.data, 1, owner), self._take_new(offer, owner, run.ts)
+        elif (taken := self._take_again(offer.place, owner)) is not None:
+            claim, state = taken
+        else:
+            return False
+        claims.append(claim)
+        self._pace = self._pace + 1 if len(claim.data) <= AHEAD_BYTES_MAX else 0
+        self._ahead = run.rest or self._ahead
+        if len(self._claimed) >= CLAIMED_MAX:
+            self._claimed.clear()
+        self._claimed[owner] = state
+        return True
 
-    def _take(self, claims: list[Claim], wanted: _Offer | list[bytes], start_ts: int, after: bytes = b"") -> bool:
-        """Claim an offer if it still holds, or read a run of places and claim the first.
+    def _take_new(self, offer: _Offer, owner: bytes, read_ts: int) -> _State:
+        """Claim a job for its first try, if the offer still holds.
 
-        ``after``: the offer holds only if there is no place from this one up to its own.
+        ``read_ts``: that at which it has just been read, or 0. Whoever has changed the job since has written its state.
         """
+        place, states = offer.place, list[_State]()
+
+        def guess(ts: int) -> Guess:
+            states.append(state := _State(_place(_later(ts, self._deadline), place[ID_AT:]), 1, owner))
+            values = {} if read_ts else dict(zip(self._keys_of(place), offer[1:], strict=True))
+            return Guess({self._due + place: None, **self._rows_of(state)}, values, start_ts=ts)
+
+        if not self._db._write_if(guess(read_ts) if read_ts else guess, "claim a job", None, self._timeout):
+            raise ConflictError(OVERTAKEN)
+        return states[0]
+
+    def _take_again(self, place: bytes, owner: bytes) -> tuple[Claim, _State] | None:
+        """Claim a job that has been tried, or tidy up its place."""
+        job_id = place[ID_AT:]
         with self._db.transaction(isolation="snapshot") as txn:
-            if isinstance(wanted, _Offer):
-                offer, ahead = wanted, None
-                txn.join().make_one_call(start_ts or txn.new_id())
-                for key, value in zip(self._keys_of(offer.place), offer[1:], strict=True):
-                    txn.join().assume_value(key, value)
-                if after:
-                    txn.join().require_empty(self._due + after, self._due + offer.place)
-            else:
-                txn.join().make_one_call(start_ts)
-                offer, ahead = self._read_run(txn, wanted)
-            place, listed, state, data = offer
-            job_id, owner = place[ID_AT:], secrets.token_hex(8).encode()
+            txn.join().make_one_call()
+            listed, state, data, noted = txn.get_many([*self._keys_of(place), self._reason + job_id])
             if listed is None:
-                raise ConflictError("another worker was quicker")
+                raise ConflictError(OVERTAKEN)
             known = _state_in(state)
             if known.place not in (b"", place) and txn.get(self._due + known.place):
                 txn.delete(self._due + place)  # a former place was copied back
-                return False
+                return None
             if data is None:
                 self._postpone(txn, place, listed)
-                return False
+                return None
             tries = known.tries + 1
-            failed_try, reason = _reason_in(txn.get(self._reason + job_id) if known.tries else None)
+            failed_try, reason = _reason_in(noted if known.tries else None)
             if known.owner and failed_try != known.tries:
                 reason = DEADLINE_PASSED
                 self._note(txn, job_id, known.tries, reason)
             if tries > self._tries_max:
                 self._remove(txn, job_id, place, with_reason=False)
                 txn.put(self._dead + job_id, data)
-                return False
-            later = _place(_later(txn.start_ts, self._deadline), job_id)
-            self._move(txn, place, _State(later, tries, owner))
-        claims.append(Claim(job_id, data, tries, owner, reason))
-        self._pace = self._pace + 1 if len(data) <= AHEAD_BYTES_MAX else 0
-        self._ahead = ahead or self._ahead
-        if len(self._claimed) >= CLAIMED_MAX:
-            self._claimed.clear()
-        self._claimed[owner] = _State(later, tries, owner)
-        return True
+                return None
+            claimed = _State(_place(_later(txn.start_ts, self._deadline), job_id), tries, owner)
+            self._move(txn, place, claimed)
+        return Claim(job_id, data, tries, owner, reason), claimed
 
     def _postpone(self, txn: Transaction, place: bytes, listed: bytes) -> None:
         """Move a place whose job is missing. Its value gets the timestamp at which that was first seen."""
@@ -597,8 +655,8 @@ class DatabaseJobs:
 
     # ------------------------------------------------ the head
 
-    def _head_in(self, reads: Snapshot | Transaction) -> bytes:
-        for key in reads.scan(prefix=self._head, reverse=True, keys_only=True, limit=1):
+    def _head_in(self, txn: Transaction) -> bytes:
+        for key in txn.scan(prefix=self._head, reverse=True, keys_only=True, limit=1):
             return key.removeprefix(self._head)
         return b""
 

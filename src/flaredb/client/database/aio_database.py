@@ -18,10 +18,14 @@ from flaredb.client.core.results import RangeChecksum, RangeSize
 from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn import single_calls
+from flaredb.client.core.txn.admission.permits import BegunWork
+from flaredb.client.core.txn.commit.outside_writes import outside_call
+from flaredb.client.core.txn.commit.retries import RetryPolicy
+from flaredb.client.core.txn.guesses import Guess, GuessAt, write_if
 from flaredb.client.database.aio_watch import DatabaseWatch
 from flaredb.client.database.isolation import Isolation, is_serializable
 from flaredb.client.dict_syntax import AsyncDictReads, AsyncDictWrites
-from flaredb.client.txn.aio_transaction import Snapshot, Transaction, run
+from flaredb.client.txn.aio_transaction import Snapshot, Transaction, run, run_deadline
 from flaredb.client.txn.cores import txn_core
 from flaredb.client.views.aio_viewing import Viewing
 from flaredb.lazy_types import lazy_types
@@ -120,6 +124,22 @@ class Database(DictCalls, AsyncDictReads, AsyncDictWrites, Paging, Viewing):
     async def _first_rows(self, spec: ScanSpec, extra_key: bytes, timeout: Timeout) -> PairsAnswer | None:
         """Read the rows of a page, if that needs no timestamp."""
         return await self._run(self._operations.first_rows(spec, extra_key, timeout), timeout)
+
+    async def _write_if(
+        self,
+        guess: Guess | GuessAt,
+        kind: str,
+        otherwise: Callable[[Transaction], Awaitable[None]] | None,
+        timeout: Timeout,
+    ) -> bool:
+        """Commit a guess, or else run ``otherwise`` as a transaction, all within ``timeout``. True: it was right."""
+        core, retries = txn_core(self._client._core), RetryPolicy(outside_call())
+        retries.start(core, deadline := run_deadline(core, timeout))
+        is_right = await self._run(write_if(core, guess, kind, retries), (deadline.ms - core.now_ms()) / 1000)
+        if not is_right and otherwise is not None:
+            with BegunWork():  # the guess was admitted
+                await run(self._client, otherwise, False, timeout, is_serializable(self.isolation), retries)
+        return is_right
 
     async def _repeated(self, call: single_calls.Call[T], timeout: Timeout, cf: str | None = None) -> T:
         """Run a call that the class lacks, as a view needs some."""

@@ -7,6 +7,7 @@ from typing import Protocol, TypeVar
 
 from flaredb.client.core.limits import Timeout
 from flaredb.client.core.scan_spec import ScanSpec
+from flaredb.client.core.txn.guesses import Guess
 from flaredb.client.database.aio_watch import DatabaseWatch
 from flaredb.client.database.isolation import Isolation
 from flaredb.client.txn.aio_transaction import Snapshot, Transaction
@@ -26,6 +27,11 @@ class Source(Protocol):
 
     async def _first_rows(self, spec: ScanSpec, extra_key: bytes, timeout: Timeout) -> PairsAnswer | None:
         """As Database._first_rows."""
+
+    async def _write_if(
+        self, guess: Guess, kind: str, otherwise: Callable[[Transaction], Awaitable[None]], timeout: Timeout
+    ) -> bool:
+        """As Database._write_if."""
 
     async def ttl(self, key: bytes, *, timeout: Timeout = ...) -> float | None:
         """As Database.ttl."""

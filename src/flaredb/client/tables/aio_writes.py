@@ -9,7 +9,6 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from flaredb.client.core.errors import ConflictError
 from flaredb.client.core.limits import Timeout, check_exact_ttl
 from flaredb.client.core.txn.state.write_buffer import WriteBuffer
 from flaredb.client.tables.aio_deletes import DELETED_AT_ONCE, Deletion
@@ -17,6 +16,7 @@ from flaredb.client.tables.aio_reads import TableReads
 from flaredb.client.tables.aio_rows import Rows
 from flaredb.client.tables.aio_trial import Purpose
 from flaredb.client.tables.aio_updates import IndexWrites, RangeUpdates
+from flaredb.client.tables.new_rows import guess_new
 from flaredb.client.tables.stored import Row
 from flaredb.client.txn.aio_transaction import Transaction
 from flaredb.client.views.joining import client_of
@@ -29,7 +29,7 @@ Ttl = float | timedelta
 
 ASSUMED_ROWS_MAX = 32
 NEW_PUTS_MIN = 4
-"""An insert first tries to commit without reading (Rows.assume_new). So does a put of a few rows, after so many that
+"""An insert first tries to commit without reading (new_rows.py). So does a put of a few rows, after so many that
 replaced none. A put of more rows is a load. Loads are counted apart, and guess up to WRITTEN_ROWS_MAX rows."""
 
 NEW_LOADS_MAX = 16
@@ -133,45 +133,39 @@ class TableWrites(TableReads[R], RangeUpdates[R]):
                 given[key := declared.key_of(row)] = row
                 yield declared.layout.rows + key, msgspec.json.encode(row)
 
-        self._buffer().collect(pairs())
-
-        is_own = not isinstance(self._source, Transaction) and 0 < len(given) <= WRITTEN_ROWS_MAX
+        collected = self._buffer().collect(pairs())
         is_load = len(given) > ASSUMED_ROWS_MAX
         if is_load:
             expects_new = declared.new_loads >= declared.new_loads_min
         else:
             expects_new = is_insert or declared.new_puts >= NEW_PUTS_MIN
-        guesses = [declared.assumed if is_own and expects_new else None]
-        assumed: bytes | None = None
+
+        def count(has_replaced: bool) -> None:
+            declared.new_puts = 0 if has_replaced else declared.new_puts + 1
+            if is_load:
+                declared.new_loads = 0 if has_replaced else declared.new_loads + 1
 
         async def work(txn: Transaction) -> None:
-            nonlocal assumed
-            if is_load and assumed is not None:  # the attempt before has guessed
-                declared.new_loads, declared.new_loads_min = 0, min(2 * declared.new_loads_min, NEW_LOADS_MAX)
-            rows, assumed = Rows(txn, declared), guesses.pop() if guesses else None
-            if is_load and not txn.join().may_assume_many:
-                assumed = None
-            if assumed is None:
-                await rows.read(given, "write" if is_insert else "put")
-            else:
-                rows.assume_new(given, assumed)
-            try:
-                for key, row in given.items():
-                    old = rows.changes[key].old
-                    rows.put(key, replacing(row, old) if replacing and old else row, ttl, is_insert)
-                await rows.write()
-            except Exception as error:
-                if assumed is None:
-                    raise
-                raise ConflictError(
-                    "the table's definition may have changed", key=declared.layout.definition
-                ) from error
+            rows = Rows(txn, declared)
+            await rows.read(given, "write" if is_insert else "put")
+            for key, row in given.items():
+                old = rows.changes[key].old
+                rows.put(key, replacing(row, old) if replacing and old else row, ttl, is_insert)
+            await rows.write()
             declared.assumed = rows.settled_definition()
-            declared.new_puts = 0 if any(each.data for each in rows.changes.values()) else declared.new_puts + 1
-            if is_load:
-                declared.new_loads = declared.new_loads + 1 if declared.new_puts else 0
+            count(any(each.data for each in rows.changes.values()))
 
-        await self._transact(work, timeout)
+        async def after_wrong_guess(txn: Transaction) -> None:
+            if is_load and declared.new_loads:
+                declared.new_loads, declared.new_loads_min = 0, min(2 * declared.new_loads_min, NEW_LOADS_MAX)
+            txn.join().make_one_call()
+            await work(txn)
+
+        source, may_guess = self._source, expects_new and 0 < len(given) <= WRITTEN_ROWS_MAX
+        if isinstance(source, Transaction) or not (may_guess and (guess := guess_new(declared, given, collected, ttl))):
+            await self._transact(work, timeout)
+        elif await source._write_if(guess, "load" if is_load else "insert", after_wrong_guess, timeout):
+            count(has_replaced=False)
 
     def _buffer(self) -> WriteBuffer:
         """Counts what a call is given, so that it reads no more than a transaction can hold."""

@@ -350,9 +350,12 @@ class Declaration(Generic[R]):
 
     def with_defaults(self, key: bytes, row: Row, defaults: Row) -> Row:
         """A row with the defaults of indexed fields that it lacks. Errors: CodecError if they change its record."""
-        if self.records.differ(row, row | defaults):
+        if row.keys() >= defaults.keys():
+            return row
+        whole = row | {name: value for name, value in defaults.items() if name not in row}
+        if self.records.differ(row, whole):
             raise self.layout.unfit(key, "would read back as another record with the defaults of its indexed fields")
-        return row | defaults
+        return whole
 
     def key_of(self, row: Row) -> bytes:
         """The primary key of a row."""

@@ -6,6 +6,7 @@ Entries follow from a row's JSON and the stored definition alone, so any program
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from decimal import Decimal
 from enum import Enum
 from functools import lru_cache
@@ -331,6 +332,11 @@ class Layout:
         if key is None:
             return CodecError(f"the row of table {self.name!r} {why}")
         return CodecError(f"row {shown_key(key)} of table {self.name!r} {why}", key=self.rows + key)
+
+
+def defaults_of(indexes: Iterable[StoredIndex]) -> Row:
+    """What the indexed fields hold in a row that lacks them."""
+    return {c.name: c.default for index in indexes for c in index.columns if c.default is not msgspec.UNSET}
 
 
 def encode_row(version: int, row: Row) -> bytes:

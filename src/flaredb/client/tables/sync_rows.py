@@ -17,7 +17,7 @@ from flaredb.client.core.errors import (
     TransactionError,
 )
 from flaredb.client.tables.declaration import Declaration
-from flaredb.client.tables.stored import Definition, Row, StoredIndex, encode_row, shown_key, span
+from flaredb.client.tables.stored import Definition, Row, StoredIndex, defaults_of, encode_row, shown_key, span
 from flaredb.client.tables.sync_definition import store_definition
 from flaredb.client.tables.sync_trial import Purpose, require_trial
 from flaredb.client.tables.traps import warn_of_traps
@@ -68,7 +68,9 @@ class Rows(Generic[R]):
     definition: Definition
     _guard: _Guard
     _stored = b""
-    _is_assumed = False
+    _has_admitted = False
+    """The definition lets this class write new rows."""
+
     _must_write = False
     """The version may rise only if ``write`` replaces the rows that the trial has skipped."""
 
@@ -111,22 +113,13 @@ class Rows(Generic[R]):
             self._guard.unfinished += self._must_write
         self.redefine(upgraded)
 
-    def assume_new(self, keys: Iterable[bytes], stored: bytes) -> None:
-        """In place of ``read``: take it that the table has this definition, and lacks these rows and their unique
-        values. Otherwise the commit fails with a conflict."""
-        joined, layout = self._txn.join(), self._layout
-        self.definition, self._stored, self._is_assumed = layout.parse(stored), stored, True
-        self._guard = joined.add(layout.definition, _Guard(layout.definition, stored))
-        self.changes = {key: Change(None, None, None, None) for key in keys}
-        joined.assume_absent([layout.rows + key for key in self.changes])
-
     def settled_definition(self) -> bytes | None:
-        """The definition for ``assume_new``; None if this write has changed it, or an index has yet to be built."""
+        """The definition for ``guess_new``; None if this write has changed it, or an index has yet to be built."""
         ready = {index.name for index in self.definition.indexes if index.ready}
         is_settled = ready >= self._declared.indexes.keys() and not self._txn.join().has_written(
             self._layout.definition
         )
-        return self._stored if is_settled else None
+        return self._stored if is_settled and (self._has_admitted or self._stored == self._declared.assumed) else None
 
     def _upgraded(self, key: bytes, data: bytes) -> tuple[Row, CodecError | None]:
         declared = self._declared
@@ -217,6 +210,7 @@ class Rows(Generic[R]):
         is_written = self._txn.join().has_written(self._layout.definition)
         self.redefine(declared.with_fields(self.definition, changed, is_written))
         self.note_derived(changed[0])
+        self._has_admitted = True
 
     def note_derived(self, row: Row) -> None:
         """Let the definition say which indexed fields the class computes, as found with one of its rows."""
@@ -233,15 +227,15 @@ class Rows(Generic[R]):
         if built is not None:  # the build may have changed its fields, which complete indexes can have too
             names = {column.name for column in built.columns}
             indexes = (built, *(each for each in indexes if each.ready and any(c.name in names for c in each.columns)))
-        defaults = {c.name: c.default for index in indexes for c in index.columns if c.default is not msgspec.UNSET}
+        defaults = defaults_of(indexes)
         puts: defaultdict[Any, dict[bytes, bytes]] = defaultdict(dict)
         deletes: set[bytes] = set()
         released: set[tuple[bytes, bytes]] = set()
         claims: list[tuple[bytes, bytes, StoredIndex, bool]] = []
         for key, change in self.changes.items():
             name, row = layout.rows + key, change.new
-            if defaults and row and change.version is None and not row.keys() >= defaults.keys():
-                row = self._declared.with_defaults(key, row, {c: v for c, v in defaults.items() if c not in row})
+            if defaults and row and change.version is None:
+                row = self._declared.with_defaults(key, row, defaults)
             if row is not None and change.old is None and change.version is None:  # a new row: nothing to compare
                 pairs = puts[change.ttl]
                 pairs[name] = encode_row(self.definition.version, row)
@@ -288,12 +282,8 @@ class Rows(Generic[R]):
         although it is a duplicate: the build has yet to reach it.
         """
         entries = {entry for entry, _ in released} | {claim[0] for claim in claims}
-        held: dict[bytes, bytes] = {}
-        if self._is_assumed:
-            self._txn.join().assume_absent(entries)
-        else:
-            self._txn.lock(*entries)
-            held = self._txn.get_dict(entries)
+        self._txn.lock(*entries)
+        held = self._txn.get_dict(entries)
         changed: dict[bytes, bytes | None] = {entry: None for entry, key in released if held.get(entry) == key}
         for entry, key, index, is_older in claims:
             holder = changed.get(entry, held.get(entry))

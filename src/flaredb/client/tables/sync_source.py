@@ -7,6 +7,7 @@ from typing import Protocol, TypeVar
 
 from flaredb.client.core.limits import Timeout
 from flaredb.client.core.scan_spec import ScanSpec
+from flaredb.client.core.txn.guesses import Guess
 from flaredb.client.database.isolation import Isolation
 from flaredb.client.database.sync_watch import DatabaseWatch
 from flaredb.client.txn.sync_transaction import Snapshot, Transaction
@@ -26,6 +27,9 @@ class Source(Protocol):
 
     def _first_rows(self, spec: ScanSpec, extra_key: bytes, timeout: Timeout) -> PairsAnswer | None:
         """As Database._first_rows."""
+
+    def _write_if(self, guess: Guess, kind: str, otherwise: Callable[[Transaction], None], timeout: Timeout) -> bool:
+        """As Database._write_if."""
 
     def ttl(self, key: bytes, *, timeout: Timeout = ...) -> float | None:
         """As Database.ttl."""

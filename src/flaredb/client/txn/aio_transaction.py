@@ -29,6 +29,7 @@ from flaredb.client.core.txn.admission.permits import (
 from flaredb.client.core.txn.commit.outside_writes import OutsideWrites, outside_call
 from flaredb.client.core.txn.commit.retries import RetryPolicy
 from flaredb.client.core.txn.operations import TxnOperations
+from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.dict_syntax import AsyncDictReads, AsyncDictWrites
 from flaredb.client.txn.aio_runner import AsyncRunner
 from flaredb.client.txn.call_order import AsyncCallOrder
@@ -294,11 +295,14 @@ async def run(
     pessimistic: bool,
     timeout: Timeout,
     serializable: bool = False,
+    retries: RetryPolicy | None = None,
 ) -> T:
-    """See AsyncBegin.run_transaction."""
-    core, retries = txn_core(client._core), RetryPolicy(outside_call())
-    deadline = Deadline(core.now_ms, RUN_MS, is_fixed=False) if timeout is None else core.deadline(timeout)
-    retries.start(core, deadline)
+    """See AsyncBegin.run_transaction. ``retries``: those of a call that has begun with a guess."""
+    core = txn_core(client._core)
+    if retries is None:
+        retries = RetryPolicy(outside_call())
+        retries.start(core, run_deadline(core, timeout))
+    deadline = retries.deadline
     if (permit := permit_for_runs(core, work)) is not None and core.overload.waits_early:
         if refusal := await client._run(await_admission(permit, deadline.ms), (deadline.ms - core.now_ms()) / 1000):
             raise refusal()
@@ -327,6 +331,11 @@ async def run(
     except Exception as error:
         outside.explain(error)
         raise
+
+
+def run_deadline(core: TxnCore, timeout: Timeout) -> Deadline:
+    """The deadline of all attempts of a transaction that is run again after conflicts."""
+    return Deadline(core.now_ms, RUN_MS, is_fixed=False) if timeout is None else core.deadline(timeout)
 
 
 def _finished(result: T) -> T:

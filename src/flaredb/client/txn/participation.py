@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any, Generic, Protocol, TypeVar, cast
 
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClosedError, ConflictError, shown
 from flaredb.client.core.limits import Timeout, check_timeout
-from flaredb.client.core.scan_spec import KEYS_ONLY, ScanSpec
+from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.txn.cluster.expiry import expiry_of
 from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.core.txn.state.key_errors import AGAIN
@@ -17,7 +17,6 @@ from flaredb.client.core.txn.state.own_rows import NO_ROWS
 from flaredb.client.core.txn.state.read_set import ReadRange, ReadSet
 from flaredb.client.core.txn.state.read_view import Expiry
 from flaredb.client.core.txn.state.transaction import Phase, TxnState
-from flaredb.model.features import Feature
 from flaredb.txn.terms import mark_of
 
 
@@ -85,18 +84,9 @@ class Participation(Generic[Order]):
         """Let full stores take this transaction like a delete."""
         self._txn.may_use_reserve = True
 
-    def make_one_call(self, start_ts: int = 0) -> None:
-        """Say that the whole transaction runs within one call of the program. That saves its commit a timestamp.
-
-        ``start_ts``: one to begin with, which that call has just taken, and has used only to read.
-        """
+    def make_one_call(self) -> None:
+        """Say that the whole transaction runs within one call of the program. That saves its commit a timestamp."""
         self._txn.is_one_call = True
-        self._txn.attempt.begin(start_ts, self._core.now_ms())
-
-    @property
-    def is_one_call(self) -> bool:
-        """True after ``make_one_call``."""
-        return self._txn.is_one_call
 
     def prefetch(self, key: bytes) -> None:
         """Let the next get also fetch this key, if that takes no other request. This is no read of the key."""
@@ -132,26 +122,9 @@ class Participation(Generic[Order]):
         if reads.keys[key] != mark_of(value):
             raise ConflictError(f"key {shown(key)} has changed since this transaction read it: {AGAIN}", key=key)
 
-    def assume_value(self, key: bytes, value: bytes | None) -> None:
-        """Like require_value, for a guess that saves a read. After ConflictError the caller reads instead."""
-        self.require_value(key, value)
-        self._reads().has_guesses = True
-
-    def assume_absent(self, keys: Collection[bytes]) -> None:
-        """Like assume_value with None. Pre: the keys are distinct, and the transaction has not read them."""
-        reads = self._reads()
-        reads.note_absent(keys)
-        reads.required.update(keys)
-        reads.has_guesses = True
-
-    @property
-    def may_assume_many(self) -> bool:
-        """False while a store is known to refuse the one request that would commit a load of absent keys."""
-        return not self._core.features.is_refused(Feature.CONDITIONAL_INSERTS, self._core.now_ms())
-
     def require_empty(self, low: bytes, high: bytes) -> None:
         """Let the commit fail if [low, high) has a key then."""
-        self._reads().note_page(ReadRange(ScanSpec(low, high, projection=KEYS_ONLY), NO_ROWS.keys), [], is_last=True)
+        self._reads().require_empty(low, high)
 
     def require_none(self, low: bytes, high: bytes, matches: Callable[[bytes], bool]) -> None:
         """Let the commit fail if [low, high) has such a value then. It reads the whole range for that."""

@@ -354,6 +354,11 @@ class TxnOperations:
             yield from keep_alive(self.core, txn)
         return txn.fix_view()
 
+    def begin(self) -> Plan[int]:
+        """Take its ``start_ts``, unless it has one. Result: that."""
+        yield from self._begin(self._deadline_ms())
+        return self.txn.attempt.start_ts
+
     def _begin(self, deadline_ms: int) -> Plan[None]:
         attempt = self.txn.attempt
         if not attempt.start_ts:

@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Iterable
 from dataclasses import field
 from hashlib import blake2b
 
 from msgspec import Struct
 
 from flaredb.client.core.results import Row
-from flaredb.client.core.scan_spec import ScanSpec
-from flaredb.client.core.txn.state.key_ranges import NO_RANGES, KeyRanges
-from flaredb.client.core.txn.state.own_rows import OwnKeys, OwnRows
+from flaredb.client.core.scan_spec import KEYS_ONLY, ScanSpec
+from flaredb.client.core.txn.state.key_ranges import NO_RANGES, KeyRanges, Range
+from flaredb.client.core.txn.state.own_rows import NO_ROWS, OwnKeys, OwnRows
+from flaredb.client.core.txn.state.read_view import Changes
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.txn.terms import ROW_OVERHEAD_BYTES, Mark, RangeCondition, RowsDigest, ValueCondition, mark_of
 
@@ -103,10 +104,24 @@ class ReadSet:
             self.keys[key] = mark_of(value)
             self.key_bytes += len(key) + len(value or b"") + ROW_OVERHEAD_BYTES
 
-    def note_absent(self, keys: Collection[bytes]) -> None:
-        """Remember that many keys have no value. Pre: they are distinct, and were not read."""
-        self.keys.update(dict.fromkeys(keys))
-        self.key_bytes += sum(map(len, keys)) + len(keys) * ROW_OVERHEAD_BYTES
+    @classmethod
+    def guessed(cls, values: Changes, empty: Iterable[Range], stable: bytes | None) -> ReadSet:
+        """What a Guess with these fields would have read."""
+        reads = cls(dict.fromkeys(values), required=set(values), has_guesses=bool(values))
+        reads.key_bytes = sum(map(len, values)) + len(values) * ROW_OVERHEAD_BYTES
+        for key, value in values.items():
+            if value is not None:
+                reads.keys[key] = mark_of(value)
+                reads.key_bytes += len(value)
+        for low, high in empty:
+            reads.require_empty(low, high)
+        if stable is not None:
+            reads.stable.add(stable)
+        return reads
+
+    def require_empty(self, low: bytes, high: bytes) -> None:
+        """Let the commit fail if [low, high) has a key then."""
+        self.note_page(ReadRange(ScanSpec(low, high, projection=KEYS_ONLY), NO_ROWS.keys), [], is_last=True)
 
     def conditions(self, keys: list[bytes]) -> list[ValueCondition]:
         """That these keys are as they were read."""

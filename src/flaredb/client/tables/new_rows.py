@@ -1,0 +1,42 @@
+"""Turns rows that are expected to be new into a guessed write. After a wrong guess, aio_rows.py reads and decides."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from flaredb.client.core.errors import CodecError
+from flaredb.client.core.txn.guesses import Guess
+from flaredb.client.core.txn.state.read_view import Changes
+from flaredb.client.tables.declaration import Declaration
+from flaredb.client.tables.stored import Row, defaults_of, encode_row
+from flaredb.client.tables.traps import traps
+
+
+def guess_new(declared: Declaration[Any], given: dict[bytes, Row], pairs: Changes, ttl: Any) -> Guess | None:
+    """The write that is right if the table has the assumed definition, and lacks these rows and their unique values.
+
+    ``pairs``: the stored key and the JSON of each row. None: a row may be refused or warned of, or may change the
+    definition.
+    """
+    layout, stored = declared.layout, declared.assumed
+    if stored is None or declared.newly_derived(definition := layout.parse(stored), next(iter(given.values()))):
+        return None
+    rows, defaults = given, defaults_of(definition.indexes)
+    try:
+        if defaults:
+            rows = {key: declared.with_defaults(key, row, defaults) for key, row in given.items()}
+        if defaults or definition.version > 1:
+            pairs = {layout.rows + key: encode_row(definition.version, row) for key, row in rows.items()}
+        writes, values = dict(pairs), dict.fromkeys(pairs)
+        for index in definition.indexes:
+            made = [(entry, key) for key, row in rows.items() for entry in layout.entries(index, key, row)]
+            writes |= (entries := dict(made))
+            if index.unique:
+                if len(entries) < len(set(made)):
+                    return None
+                values |= dict.fromkeys(entries)
+    except CodecError:
+        return None
+    if any(traps(layout.name, declared.indexes.values(), definition, list(given.values()))):
+        return None
+    return Guess(writes, values | {layout.definition: stored}, stable=layout.definition, ttl=ttl)
