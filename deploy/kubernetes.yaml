@@ -7,56 +7,6 @@ metadata:
   name: flaredb
 
 ---
-# A rolling update of pods that start in parallel ignores sick pods of lower numbers, and disruption budgets.
-# This policy makes it wait for them. It needs Kubernetes 1.30.
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicy
-metadata:
-  name: flaredb-rollout
-  labels: {app: rollout}
-spec:
-  paramKind: {apiVersion: apps/v1, kind: StatefulSet}
-  matchConstraints:
-    resourceRules:
-      - {apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [DELETE]}
-  matchConditions:
-    - name: of-this-set
-      expression: oldObject.metadata.?ownerReferences.orValue([]).exists(owner, owner.uid == params.metadata.uid)
-    - name: ready
-      expression: oldObject.status.?conditions.orValue([]).exists(it, it.type == 'Ready' && it.status == 'True')
-    - name: outdated
-      expression: >-
-        params.metadata.generation != params.status.?observedGeneration.orValue(0) ||
-        oldObject.metadata.labels['controller-revision-hash'] != params.status.updateRevision
-  variables:
-    - name: ready
-      expression: params.status.?readyReplicas.orValue(0)
-    - name: leaves
-      expression: >-
-        int(oldObject.metadata.name.split('-')[1]) >= params.spec.replicas || has(oldObject.metadata.deletionTimestamp) ||
-        has(params.metadata.deletionTimestamp) || namespaceObject.status.phase == 'Terminating'
-  validations:
-    - expression: variables.leaves || variables.ready >= params.spec.replicas && variables.ready >= params.status.replicas
-      message: the rollout waits until all pods of this set are ready
-
----
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: flaredb-rollout
-  labels: {app: rollout}
-spec:
-  policyName: flaredb-rollout
-  validationActions: [Deny]
-  paramRef: {selector: {}, parameterNotFoundAction: Allow}
-  matchResources:
-    namespaceSelector:
-      matchLabels: {kubernetes.io/metadata.name: flaredb}
-    objectSelector:
-      matchExpressions:
-        - {key: app, operator: In, values: [pd, store]}
-
----
 apiVersion: v1
 kind: Service
 metadata:

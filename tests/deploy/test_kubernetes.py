@@ -6,9 +6,13 @@ import contextlib
 import itertools
 import json
 import re
+import select
+import shlex
 import shutil
 import subprocess
 from collections.abc import Iterator
+from pathlib import Path
+from subprocess import PIPE
 
 import pytest
 
@@ -20,6 +24,7 @@ from tests.tidy.sources import ROOT
 
 PROGRAMS = ("etcd", "kube-apiserver", "kube-controller-manager", "kubectl")
 MANIFESTS = (ROOT / "deploy/kubernetes.yaml").read_text(encoding="utf-8")
+GUIDE = (ROOT / "docs/reference/containers.md").read_text(encoding="utf-8")
 PODS = ["pd-2", "pd-1", "pd-0", "store-2", "store-1", "store-0"]
 NUMBERS = itertools.count()
 
@@ -84,15 +89,10 @@ class Cluster:
 
     def __init__(self, kubectl: list[str]) -> None:
         self.namespace = f"flaredb-{next(NUMBERS)}"
-        self._kubectl = [*kubectl, f"--namespace={self.namespace}"]
-
-    def may_delete(self, pod: str) -> bool:
-        """Also true if the controller has been quicker, and the pod is gone."""
-        command = [*self._kubectl, "delete", "pod", pod, "--dry-run=server", "--ignore-not-found"]
-        return not subprocess.run(command, capture_output=True, timeout=HANG_S).returncode
+        self.kubectl = [*kubectl, f"--namespace={self.namespace}"]
 
     def run(self, *words: str, given: str = "") -> str:
-        ran = subprocess.run([*self._kubectl, *words], input=given, capture_output=True, text=True, timeout=HANG_S)
+        ran = subprocess.run([*self.kubectl, *words], input=given, capture_output=True, text=True, timeout=HANG_S)
         assert ran.returncode == 0, ran.stderr
         return ran.stdout
 
@@ -105,11 +105,13 @@ class Cluster:
     def having(self, image: str) -> set[str]:
         return {name for name, its in self.images().items() if its == image}
 
+    def manifests(self, image: str) -> str:
+        text = re.sub(r"([nN]ame|namespace): flaredb", rf"\1: {self.namespace}", MANIFESTS)
+        return text.replace("image: flaredb", f"image: {image}")
+
     def apply(self, image: str) -> None:
         """Returns once the controller has acted on the change."""
-        text = re.sub(r"([nN]ame|namespace): flaredb", rf"\1: {self.namespace}", MANIFESTS)
-        text = text.replace("image: flaredb", f"image: {image}")
-        self.run("apply", "--validate=strict", "--filename=-", given=text)
+        self.run("apply", "--validate=strict", "--filename=-", given=self.manifests(image))
 
         def is_seen() -> bool:
             sets = self.items("statefulsets").values()
@@ -129,23 +131,6 @@ class Cluster:
 
         assert wait_until(lambda: counted() == counts, HANG_S)
 
-    def await_policy(self) -> None:
-        """The API server needs a moment to load it. A ready pod with another revision shows that it has."""
-        pod = self.items("pods")["pd-1"]
-        owners, labels = pod["metadata"]["ownerReferences"], {"app": "pd", "controller-revision-hash": "other"}
-        owners[0]["controller"] = False
-        metadata = {"name": "probe-0", "labels": labels, "ownerReferences": owners}
-        self.run("create", "--filename=-", given=json.dumps({**pod, "metadata": metadata}))
-        self.set_ready("probe-0")
-        assert wait_until(lambda: not self.may_delete("probe-0"), HANG_S)
-        self.set_ready("probe-0", is_ready=False)
-        self.run("delete", "pod", "probe-0")
-
-    def await_refusal(self, pod: str) -> None:
-        """Wait until the controller has tried in vain to delete this pod."""
-        refusal = rf"(?i)delete pod {pod} .* waits until all"
-        assert wait_until(lambda: re.search(refusal, self.run("get", "events")), HANG_S), self.images()
-
     def await_image(self, image: str, *pods: str) -> None:
         assert wait_until(lambda: self.having(image) == {*pods}, HANG_S), self.images()
 
@@ -161,17 +146,60 @@ def cluster(kubectl: list[str]) -> Cluster:
     return cluster
 
 
-@pytest.fixture
-def held(cluster: Cluster) -> Cluster:
-    """A rollout of the image "new" waits for pd-0 and store-0."""
-    cluster.set_ready("pd-0", "store-0", is_ready=False)
-    cluster.await_ready(pd=2, store=2)
-    cluster.await_policy()
-    cluster.apply("new")
-    cluster.await_refusal("pd-2")
-    cluster.await_refusal("store-2")
-    assert cluster.having("old") == set(PODS)
-    return cluster
+class Rollout:
+    """The guide's commands in a shell. In place of ``flaredb status`` in a pod, the test gives each verdict."""
+
+    def __init__(self, cluster: Cluster, shell: subprocess.Popen[str]) -> None:
+        self._cluster, self._shell = cluster, shell
+
+    def asks(self) -> bool:
+        """Wait until the commands ask for a verdict; False if they have ended instead."""
+        assert select.select([self._shell.stdout], [], [], HANG_S)[0]
+        return bool(self._shell.stdout.readline())
+
+    def answer(self, exit_status: int) -> bool:
+        """Returns whether they ask again."""
+        print(exit_status, file=self._shell.stdin, flush=True)
+        return self.asks()
+
+    def finish(self, image: str) -> None:
+        """Approve each pod, once the one before is back."""
+        while self.answer(0):
+            assert wait_until(lambda: len(self._cluster.images()) == len(PODS), HANG_S)
+            self._cluster.set_ready(*PODS)
+        assert self._shell.wait(HANG_S) == 0
+        for name in ("pd", "store"):
+            self._cluster.run("rollout", "status", f"statefulset/{name}")
+        assert self._cluster.having(image) == set(PODS)
+
+
+@contextlib.contextmanager
+def rollout(cluster: Cluster, image: str, directory: Path) -> Iterator[Rollout]:
+    """Begins once the commands ask for the first verdict."""
+    (directory / "deploy").mkdir(exist_ok=True)
+    (directory / "deploy/kubernetes.yaml").write_text(cluster.manifests(image), encoding="utf-8")
+    stand_ins = f"""
+        sleep() {{ :; }}
+        kubectl() {{
+            case "$*" in "exec "*" status") echo >&3; read -r verdict; return "$verdict";; esac
+            {shlex.join(cluster.kubectl)} "$@" < /dev/null
+        }}
+        exec 3>&1 1>&2
+    """
+    script = stand_ins + commands_with("OnDelete").replace("--namespace flaredb", "")
+    with subprocess.Popen(["sh", "-c", script], cwd=directory, stdin=PIPE, stdout=PIPE, text=True) as shell:
+        try:
+            running = Rollout(cluster, shell)
+            assert running.asks()
+            yield running
+        finally:
+            shell.kill()
+
+
+def commands_with(word: str) -> str:
+    """The commands of the guide's block that has this word."""
+    (block,) = (block for block in re.findall(r"```console\n(.*?)```", GUIDE, re.DOTALL) if word in block)
+    return re.sub(r"(?m)^\$ ", "", block)
 
 
 def test_applying_a_change_replaces_the_pods_and_kubectl_follows_that(cluster: Cluster) -> None:
@@ -184,13 +212,11 @@ def test_applying_a_change_replaces_the_pods_and_kubectl_follows_that(cluster: C
         cluster.run("rollout", "status", f"statefulset/{name}")
 
 
-def test_a_rollout_goes_on_once_the_sick_pod_is_ready_or_replaced(held: Cluster) -> None:
-    held.set_ready("pd-0")
-    held.await_image("new", "pd-2")
-    held.run("delete", "pod", "store-0")
-    held.await_image("new", "pd-2", "store-0")
-    held.set_ready("store-0")
-    held.await_image("new", "pd-2", "store-0", "store-2")
+def test_applying_alone_stops_a_ready_pod_while_another_is_down(cluster: Cluster) -> None:
+    cluster.set_ready("pd-0", "store-0", is_ready=False)
+    cluster.await_ready(pd=2, store=2)
+    cluster.apply("new")
+    cluster.await_image("new", "pd-2", "store-2")
 
 
 def test_a_broken_image_reaches_one_pod_of_a_set_and_can_be_taken_back(cluster: Cluster) -> None:
@@ -201,20 +227,48 @@ def test_a_broken_image_reaches_one_pod_of_a_set_and_can_be_taken_back(cluster: 
     cluster.await_image("old", *PODS)
 
 
-def test_without_a_rollout_any_pod_can_be_deleted(cluster: Cluster) -> None:
-    cluster.set_ready("store-0", is_ready=False)
-    cluster.await_ready(pd=3, store=2)
-    cluster.run("delete", "pod", "store-1", "store-2")
+def test_the_guide_replaces_one_pod_for_each_healthy_verdict(cluster: Cluster, tmp_path: Path) -> None:
+    with rollout(cluster, "new", tmp_path) as running:
+        for count in range(len(PODS)):
+            assert running.answer(1)
+            assert running.answer(2)
+            assert cluster.having("new") == set(sorted(PODS)[:count])
+            assert running.answer(0)
+            cluster.await_image("new", *sorted(PODS)[: count + 1])
+            cluster.set_ready(*PODS)
+        assert running.answer(1)
+        running.finish("new")
+    cluster.apply("newer")
+    cluster.await_image("newer", "pd-2", "store-2")
 
 
-def test_a_rollout_that_waits_does_not_keep_the_cluster_from_being_removed(held: Cluster) -> None:
-    held.run("scale", "statefulset/pd", "--replicas=0")
-    held.await_image("old", *PODS[3:])
-    held.run("delete", "statefulset/store", "--cascade=foreground", "--wait=false")
-    assert wait_until(lambda: held.may_delete("store-2"), HANG_S)
+def test_a_rollout_that_waits_locks_nobody_out(cluster: Cluster, tmp_path: Path) -> None:
+    """The change cures a sick pod, breaks the next one, and is taken back."""
+    cluster.set_ready("store-1", is_ready=False)
+    with rollout(cluster, "broken", tmp_path) as running:
+        assert running.answer(1)
+        cluster.run("delete", "pod", "store-1")
+        cluster.await_image("broken", "store-1")
+        assert running.answer(0)
+        cluster.await_image("broken", "store-1", "pd-0")
+    cluster.apply("old")
+    cluster.run("delete", "pod", "pd-0")
+    assert wait_until(lambda: cluster.images().get("pd-0") == "old", HANG_S)
+    with rollout(cluster, "old", tmp_path) as running:
+        running.finish("old")
 
 
-def test_a_rollout_that_waits_does_not_keep_the_namespace_from_being_removed(held: Cluster) -> None:
-    assert not held.may_delete("store-2")
-    held.run("delete", "namespace", held.namespace, "--wait=false")
-    assert wait_until(lambda: held.may_delete("store-2"), HANG_S)
+def test_the_guide_removes_the_policy_of_0_10(cluster: Cluster) -> None:
+    shown = subprocess.run(["git", "show", "ced5e27b:deploy/kubernetes.yaml"], cwd=ROOT, capture_output=True, text=True)
+    if shown.returncode:
+        pytest.skip("needs the project's history")
+    policy = shown.stdout.replace("metadata.name: flaredb", f"metadata.name: {cluster.namespace}")
+    cluster.run("apply", "--selector=app=rollout", "--filename=-", given=policy.replace("  namespace: flaredb\n", ""))
+    kinds = "validatingadmissionpolicies,validatingadmissionpolicybindings"
+    cluster.apply("old")
+    assert cluster.items(kinds)
+    for _ in range(2):
+        cluster.run(*commands_with("flaredb-rollout").split()[1:])
+    cluster.apply("new")
+    assert not cluster.items(kinds)
+    cluster.await_image("new", "pd-2", "store-2")
