@@ -38,7 +38,7 @@ def test_a_certificate_that_expires_is_found_although_the_old_connections_work(t
         cluster.stop(1)
         file.write_text(dump_toml(tables))
         cluster.restart(1)
-        await_status(cluster, 0)
+        await_status(cluster, 0, '"notes": []')
         with long_ago():
             create_node(own, ["127.0.0.1"], days=1, overwrite=True)
         await_status(cluster, 1, "certificate has expired")

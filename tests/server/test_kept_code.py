@@ -102,7 +102,7 @@ def test_pd_and_a_store_serve_their_pages_after_their_release_was_removed(releas
             assert wait_until(lambda ready=ready: ready.exists() or servers[-1].poll() is not None, HANG_S)
         shutil.rmtree(release[0])
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        for page in (f"{pd}/pd/api/v1/stores", f"{pd}/", f"{status}/metrics"):
+        for page in (f"{pd}/pd/api/v1/stores", f"{pd}/", f"{pd}/console/data/overview", f"{status}/metrics"):
             with opener.open(f"http://{page}", timeout=HANG_S) as answer:
                 assert answer.read()
     finally:

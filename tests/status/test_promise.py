@@ -6,8 +6,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from flaredb.model.cluster import StoreMeta, StoreProcess
-from flaredb.server.roll_call.leader import choose_witnesses
 from flaredb.status import gather, store_pages
 from flaredb.status.facts import PdMemberFacts, Reach
 from flaredb.status.poller import Poller
@@ -24,7 +22,8 @@ def failure(server, kind="refused", *, is_member=False, is_peer=False):
 
 def report(unheard=(), **more):
     empty = dict.fromkeys(("lacking_regions", "behind_regions", "lagging", "failures"), ())
-    return {"report": {"heard": {1, 2, 3} - {*unheard}, "unheard": unheard, "is_stopping": False, **empty, **more}}
+    empty |= {"is_stopping": False, "has_proof": True}
+    return {"report": {"heard": {1, 2, 3} - {*unheard}, "unheard": unheard, **empty, **more}}
 
 
 def failed(server, kind="refused", *, is_member=False, **signs_of_life):
@@ -67,6 +66,14 @@ CASES = {
     "a wrong peer address": ({1: report(failures=[failure(2, is_peer=True)])}, {}, 1, "advertise-peer-addr of store 2"),
     "a store cannot reach a member": ({1: report(failures=[failure(2, is_member=True)])}, {}, 1, "of PD's member p2"),
     "a member's wrong address": ({}, {2: failed(2, is_member=True)}, 1, "advertise-client-urls of PD's member p2"),
+    "its peer URL": ({}, {1: report(failures=[failure(2, is_member=True, is_peer=True)])}, 1, "advertise-peer-urls of"),
+    "its URL for raw clients": (
+        {},
+        {1: report(failures=[failure(2, is_member=True) | {"setting": "x"}])},
+        1,
+        "x of PD",
+    ),
+    "a reason with control characters": ({1: report(failures=[failure(2) | {"reason": "\x1b[2J"}])}, {}, 1, r"\x1b[2J"),
     "a dead store": ({2: failed(2), **MISS_2}, {}, 1, "store 2 does not answer"),
     "a frozen store": ({2: failed(2, "silent"), **MISS_2}, {}, 1, "store 2 does not answer"),
     "all stores are dead": ({n: failed(n) for n in (1, 2, 3)}, {}, 2, "stores 1, 2 and 3 do not answer"),
@@ -174,19 +181,39 @@ def test_with_any_cuts_the_failures_that_are_promised_leave_a_connected_majority
             assert any(cuts.isdisjoint(permutations(each, 2)) for each in majorities), (cuts, lost)
 
 
-@pytest.mark.parametrize("machines", ["abc", "aaaabbbbcccc", "aaa", "aaaab", "a"])
-def test_each_store_has_one_witness_and_if_possible_on_another_machine(machines):
-    process = StoreProcess(1, 1, release="0.10.0")
-    stores = [StoreMeta(n, f"{at}:{n}", process=process) for n, at in enumerate(machines)]
-    pairs = [(witness, seen.id) for witness, others in choose_witnesses(stores).items() for seen in others]
-    assert sorted(seen for _, seen in pairs) == (list(range(len(machines))) if len(machines) > 1 else [])
-    for witness, seen in pairs:
-        assert witness != seen
-        assert (machines[witness] != machines[seen]) == (len({*machines}) > 1)
+@pytest.mark.parametrize(
+    ("stores", "members", "said"),
+    [
+        ({}, {}, ""),
+        ({2: report(has_proof=False), 3: {}}, {}, "every address of stores 2 and 3, nor"),
+        ({}, {2: report(has_proof=False)}, "every address of PD's member p2, nor"),
+        ({1: {}}, {1: {}, 2: {}}, "every address of store 1, and of PD's members p1 and p2, nor"),
+    ],
+)
+def test_what_an_older_server_has_passed_is_said_to_be_unchecked(stores, members, said):
+    verdict = gather.check_health(pd_with(stores, members))[1]
+    assert not verdict.level
+    assert [said in note for note in verdict.notes if "large packets" in note] == [True] * bool(said)
 
 
-def test_an_older_store_is_no_witness():
-    stores = [
-        StoreMeta(n, f"h{n}:1", process=StoreProcess(1, 1, release=at)) for n, at in enumerate(("0.9.0", "0.10.0"))
-    ]
-    assert choose_witnesses(stores) == {1: [stores[0]]}
+@pytest.mark.parametrize(
+    ("page", "said"),
+    [
+        (Page("store 2 of cluster 7\n", True), ""),
+        (Page("store 2 of cluster 8\n", True), "Another server answers at the advertise-status-addr of store 2 (h2:3)"),
+        (Page("store 1 of cluster 7\n", True), "Another server answers"),
+        (Page("<html>", True), "Another server answers"),
+        (Page(error_status=403), "Another server answers"),
+        (Page("", True), "Could not try the advertise-status-addr of store 2"),
+        (Page(refused=True), "Could not try the advertise-status-addr of store 2"),
+    ],
+)
+def test_a_status_address_without_proof_gets_a_note(monkeypatch, page, said):
+    pd = pd_with()
+    pd.pages["/cluster"] = {"id": 7, "max_peer_count": 3}
+    pages = {f"h{n}:3": Page(f"store {n} of cluster 7\n", True) for n in (1, 3)}
+    monkeypatch.setattr(store_pages, "ask_store", lambda address, *_: pages.get(address, page))
+    verdict = gather.check_health(pd)[1]
+    assert not verdict.level
+    assert [said in note for note in verdict.notes if "status-addr" in note] == [True] * bool(said)
+    assert not Poller(pd).poll().verdict.level

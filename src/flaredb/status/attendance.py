@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
+from flaredb.status.clients import printable
 from flaredb.status.facts import Reach, Unready
 from flaredb.status.pd_answers import AddressFailure, Called, Member, RollCall, Store
 
 CLIENT_SETTING, PEER_SETTING, MEMBER_SETTING = "advertise-addr", "advertise-peer-addr", "advertise-client-urls"
+REASON_CHARACTERS_MAX = 200
 
 
 @dataclass(slots=True)
@@ -35,6 +37,9 @@ class Attendance:
     unchecked_stores: list[int] = field(default_factory=list)
     """Those of them that cannot be asked from here either whether they are ready."""
 
+    proven: set[int | str] = field(default_factory=set)
+    """The stores and members, by id and by name, that have tried their targets with proof."""
+
 
 def attendance_of(roll: RollCall | None, stores: Sequence[Store], members: Sequence[Member]) -> Attendance:
     """The facts of a roll call. ``roll`` is None if PD holds none."""
@@ -53,6 +58,7 @@ def attendance_of(roll: RollCall | None, stores: Sequence[Store], members: Seque
             for region_id, store_id in (*report.lagging, *((each, store.id) for each in report.behind_regions)):
                 found.behind.setdefault(store_id, set()).add(region_id)
             is_unready = report.is_stopping
+            found.proven.update([store.id] * report.has_proof)
         else:
             is_unready = store.is_stopping or store.is_behind
             if called is None or called.failure is None:
@@ -63,6 +69,7 @@ def attendance_of(roll: RollCall | None, stores: Sequence[Store], members: Seque
         called = roll.members.get(member.id, Called())
         if (report := called.report) is not None:
             found.unheard_members[member.id] = frozenset(names[other] for other in report.unheard if other in names)
+            found.proven.update([member.name] * report.has_proof)
             unready = [other for _, other in report.lagging if other in names]
             unready += [member.id] if report.is_stopping or report.behind_regions else []
             found.unready += (Unready(0, names[key]) for key in unready)
@@ -89,8 +96,10 @@ def _failed_addresses(roll: RollCall, names: Mapping[int, str]) -> list[Unready]
     failures += [(name, failure) for name, at in callers.items() if at.report for failure in at.report.failures]
     found: dict[tuple[int, str], Unready] = {}
     for caller, failure in failures:
-        setting = MEMBER_SETTING if failure.is_member else PEER_SETTING if failure.is_peer_address else CLIENT_SETTING
+        settings = (MEMBER_SETTING, "advertise-peer-urls") if failure.is_member else (CLIENT_SETTING, PEER_SETTING)
+        setting = failure.setting or settings[failure.is_peer_address]
         if not failure.is_member or failure.id in names:
             server = (0, names[failure.id]) if failure.is_member else (failure.id, "")
-            found.setdefault((failure.id, setting), Unready(*server, setting, failure.address, caller, failure.reason))
+            reason = printable(failure.reason[:REASON_CHARACTERS_MAX])  # it may quote a foreign server
+            found.setdefault((failure.id, failure.address), Unready(*server, setting, failure.address, caller, reason))
     return list(found.values())

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from flaredb.status.store_pages import Page
+from flaredb.status.store_pages import Page, items_in
 
 _SUMMED = ("work_per_s", "requests_per_s", "bytes_read_per_s", "bytes_written_per_s", "connections", "waiting")
 
@@ -35,7 +34,7 @@ def busiest_clients(pages: Iterable[Page]) -> tuple[ClientLoad, ...]:
     """Add up the stores' answers to /clients, the busiest first. Stores before 0.4 have no such page."""
     found: dict[str, ClientLoad] = {}
     for page in pages:
-        for each in json.loads(page.text) if page.answered else ():
+        for each in items_in(page):
             load = found.setdefault(each["client"], ClientLoad(each["client"]))
             load.limited |= each["limited"]
             for name in _SUMMED:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable
 from typing import Any
 
@@ -12,7 +11,7 @@ from flaredb.model.notation import readable_key
 from flaredb.status.clients import printable
 from flaredb.status.gather import list_stores
 from flaredb.status.pd_http import Pd
-from flaredb.status.store_pages import Page, ask_stores, status_addresses
+from flaredb.status.store_pages import Page, ask_stores, items_in, status_addresses
 
 SHOWN_MAX = 20
 
@@ -24,7 +23,7 @@ def ask_all_stores(pd: Pd, path: str) -> Iterable[Page]:
 
 def contended_keys(pages: Iterable[Page]) -> list[KeyContention]:
     """Add up the stores' responses to /contention, the most contended key first."""
-    return ranked(contention_in(each) for page in pages if page.answered for each in json.loads(page.text))
+    return ranked(contention_in(each) for page in pages for each in items_in(page))
 
 
 def contention_in(found: dict[str, Any]) -> KeyContention:
@@ -41,7 +40,7 @@ def contention_json(each: KeyContention) -> dict[str, Any]:
 
 def lock_holds(pages: Iterable[Page]) -> list[Hold]:
     """The stores' responses to /lock-holders, the oldest transaction first."""
-    found = [each for page in pages if page.answered for each in json.loads(page.text)]
+    found = [each for page in pages for each in items_in(page)]
     by_txn = {each["start_ts"]: each for each in sorted(found, key=lambda each: bool(each["client"]))}
     holds = []
     for start_ts, each in sorted(by_txn.items()):

@@ -274,5 +274,12 @@ class ClusterFacts:
     unchecked_members: tuple[str, ...] = ()
     """Members of PD that are too old to report their links."""
 
+    unproven_stores: tuple[int, ...] = ()
+    unproven_members: tuple[str, ...] = ()
+    """Those whose addresses and links may have passed without proof, because they or PD's leader predate 0.11."""
+
+    status_failures: tuple[Unready, ...] = ()
+    """Status addresses at which the store has not named itself; without a reason, nothing has responded."""
+
     untried_addresses: tuple[str, ...] = ()
     """The client addresses that are out of this machine's reach. They do not change the verdict."""

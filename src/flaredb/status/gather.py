@@ -16,7 +16,7 @@ from flaredb.model.notation import readable_key
 from flaredb.model.pd_errors import NO_LEADER
 from flaredb.status.attendance import Attendance, attendance_of
 from flaredb.status.damage import still_damaged
-from flaredb.status.facts import BackupFacts, ClusterFacts, Move, PdMemberFacts, Reach, RegionFacts, StoreFacts
+from flaredb.status.facts import BackupFacts, ClusterFacts, Move, PdMemberFacts, Reach, RegionFacts, StoreFacts, Unready
 from flaredb.status.older_servers import ask_older_servers, let_pd_notice
 from flaredb.status.operator_line import ended_at_s, parse_operator, stalled_s
 from flaredb.status.pd_answers import (
@@ -47,12 +47,14 @@ _B = TypeVar("_B")
 def check_health(pd: Pd) -> tuple[ClusterFacts, Verdict]:
     """The facts and the verdict of ``status`` and ``doctor``. Errors: PdUnreachable, PdRefused."""
     began_s = time.monotonic()
-    facts, untried = _side_by_side(partial(gather, pd), partial(_out_of_reach, pd))
+    from_here = partial(_side_by_side, partial(_out_of_reach, pd), partial(_status_failures, pd))
+    facts, (untried, unconfirmed) = _side_by_side(partial(gather, pd), from_here)
     if facts.unchecked_stores or not facts.has_roll_call:
         facts = _confirmed(pd, facts, began_s)
     failing = {*gone_stores(facts.stores), *missing(facts.pd_members)}
     failing.update(each.member or each.store_id for each in facts.unready if each.setting)
     facts = replace(facts, untried_addresses=tuple(sorted(untried[key] for key in untried.keys() - failing)))
+    facts = replace(facts, status_failures=tuple(each for each in unconfirmed if each.store_id not in failing))
     return facts, judge(facts)
 
 
@@ -117,6 +119,20 @@ def _out_of_reach(pd: Pd) -> dict[int | str, str]:
     addresses = without_foreign_loopback(pd.hosts, {at: address for at, (_, address) in enumerate(servers)})
     pages = ask_stores(addresses, "", pd.tls)
     return {key: address for at, (key, address) in enumerate(servers) if not pages.get(at, Page()).answered}
+
+
+def _status_failures(pd: Pd) -> list[Unready]:
+    """The status addresses at which this machine does not find their stores. One before 0.11 sends an empty page."""
+    addresses = status_addresses([store for store in list_stores(pd) if store.release], pd.hosts)
+    try:
+        cluster_id, found = pd.cluster().id, []
+    except PdRefused:  # it has no regions yet
+        return []
+    for store_id, page in ask_stores(addresses, "/status?id", pd.tls).items():
+        if page.text != f"store {store_id} of cluster {cluster_id}\n":
+            reason = "another server answers there" if page.text or page.error_status else ""
+            found.append(Unready(store_id, address=addresses[store_id], reason=reason))
+    return found
 
 
 def _side_by_side(first: Callable[[], _A], second: Callable[[], _B]) -> tuple[_A, _B]:
@@ -219,6 +235,8 @@ def facts_of(
         has_roll_call=found.has_roll_call,
         unchecked_stores=tuple(found.unchecked_stores),
         unchecked_members=tuple(at.name for at in found.unasked_members if at.is_well and is_flaredb),
+        unproven_stores=tuple(at.id for at in listed if at.release and at.id not in found.proven),
+        unproven_members=tuple(at.name for at in members if at.is_well and is_flaredb and at.name not in found.proven),
     )
 
 

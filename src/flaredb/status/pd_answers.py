@@ -285,6 +285,7 @@ class AddressFailure(NamedTuple):
     is_peer_address: bool
     kind: str
     reason: str
+    setting: str = ""
 
 
 class ServerReport(NamedTuple):
@@ -297,6 +298,7 @@ class ServerReport(NamedTuple):
     lagging: tuple[tuple[int, int], ...]
     is_stopping: bool
     failures: tuple[AddressFailure, ...]
+    has_proof: bool = False
 
 
 class Called(NamedTuple):
@@ -330,11 +332,12 @@ def _called(raw: Json) -> Called:
     lacking, behind = frozenset(said["lacking_regions"]), frozenset(said["behind_regions"])
     lagging = tuple((region_id, other) for region_id, other in said["lagging"])
     failures = tuple(map(_failure, said["failures"]))
-    return Called(ServerReport(heard, unheard, lacking, behind, lagging, said["is_stopping"], failures))
+    has_proof = said.get("has_proof", False)
+    return Called(ServerReport(heard, unheard, lacking, behind, lagging, said["is_stopping"], failures, has_proof))
 
 
 def _failure(raw: Json) -> AddressFailure:
-    return AddressFailure(*(raw[name] for name in AddressFailure._fields))
+    return AddressFailure(**{name: raw[name] for name in AddressFailure._fields if name in raw})
 
 
 class Cluster(NamedTuple):

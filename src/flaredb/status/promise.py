@@ -98,7 +98,7 @@ def _failed_address(who: str, found: list[Unready]) -> Stall:
     where = f"the {first.setting} of {who} ({first.address if len(found) == 1 else f'such as {first.address}'})"
     return Stall(
         f"{where} fails for {first.tried_by}: {first.reason}" if first.tried_by else f"nothing answers at {where}",
-        "correct that setting, the address on which the server listens, its certificate, or the firewall",
+        "correct that setting, the address on which the server listens, its certificate, or the network",
     )
 
 

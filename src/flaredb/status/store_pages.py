@@ -9,6 +9,7 @@ import time
 from collections.abc import Collection, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from typing import Any
 
 from flaredb.model.address import Address
 from flaredb.security.dialling import http_connection
@@ -83,12 +84,18 @@ def ask_store(address: str, path: str, tls: Tls = NO_TLS, timeout_s: float = TIM
     return Page(text, answered=True, at_s=time.monotonic())
 
 
+def items_in(page: Page) -> list[Any]:
+    """The items of a store's page with a JSON list; none if it has another form, as from another program."""
+    try:
+        found = json.loads(page.text)
+    except ValueError:
+        return []
+    return found if isinstance(found, list) else []
+
+
 def region_ids_in(page: Page) -> frozenset[int]:
     """The ids in a store's page /regions; none if it has another form."""
-    try:
-        return frozenset(map(int, json.loads(page.text)))
-    except (TypeError, ValueError):
-        return frozenset()
+    return frozenset(each for each in items_in(page) if isinstance(each, int))
 
 
 def status_addresses(listed: Iterable[Store], pd_hosts: Collection[str]) -> dict[int, str]:

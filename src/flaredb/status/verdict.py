@@ -570,3 +570,17 @@ def _unchecked_notes(facts: ClusterFacts, gone: Collection[int]) -> Iterable[str
         )
     if len(names := sorted(facts.unchecked_members)) > 1:
         yield f"Could not check the links between PD's members {listed(names)}: they or their leader predate 0.10."
+    failing = {*gone, *(each.member or each.store_id for each in facts.unready if each.setting)}
+    stores, names = {*facts.unproven_stores} - failing, sorted({*facts.unproven_members} - failing)
+    servers = [named_stores(facts, stores)] if stores else []
+    if servers := servers + ([f"PD's member{'s' * (len(names) > 1)} {listed(names)}"] if names else []):
+        yield (
+            f"Could not check that the right server answers at every address of {', and of '.join(servers)}, nor that "
+            "their links carry large packets: that needs 0.11 there and at PD's leader."
+        )
+    if wrong := [each for each in facts.status_failures if each.reason]:
+        who = named_stores(facts, (each.store_id for each in wrong))
+        where = f"the advertise-status-addr of {who} ({'such as ' * (len(wrong) > 1)}{wrong[0].address})"
+        yield f"Another server answers at {where}. Clients do not need that address, but top and Prometheus do."
+    if silent := {each.store_id for each in facts.status_failures if not each.reason} - stores:
+        yield f"Could not try the advertise-status-addr of {named_stores(facts, silent)} from this machine."

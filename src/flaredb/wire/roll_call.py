@@ -10,10 +10,13 @@ from typing import Literal
 import msgspec
 
 IDENTIFY_PATH = "/flaredb.RollCall/Identify"
-"""Takes nothing, and returns a ServerId."""
+"""Takes any bytes as padding, and returns a ServerId. From 0.11 on, that has the same bytes in a field "padding"."""
 
 REPORT_PATH = "/flaredb.RollCall/Report"
 """Takes a Question, and returns a Report."""
+
+MEMBER_ID_PATH, STORE_ID_PATH = "/etcdserverpb.Cluster/MemberList", "/tikvpb.Tikv/GetHealthFeedback"
+"""Calls whose responses have the server's id in every release."""
 
 
 class ServerId(msgspec.Struct, frozen=True):
@@ -31,7 +34,10 @@ class Target(msgspec.Struct, frozen=True):
     address: str
     is_peer_address: bool = False
     must_identify: bool = False
-    """The server is known to have roll calls, so one that lacks them is another."""
+    """For a caller of 0.10: the server is known to have roll calls, so one that lacks them is another."""
+
+    setting: str = ""
+    """The setting that advertises the address, if the other fields do not imply it."""
 
 
 class Failure(msgspec.Struct, frozen=True):
@@ -53,6 +59,9 @@ class Question(msgspec.Struct, frozen=True):
     max_age_ms: int = 0
     """A link or an address that has worked within this time need not be tried again. Only 0 measures lags."""
 
+    own_addresses: tuple[str, ...] = ()
+    """For a member: its addresses as the others try them. Just after a restart, those may be its former ones."""
+
 
 class Report(msgspec.Struct, frozen=True):
     """What a server knows. Its *partners* are the stores that share a region with it, or the other members of PD."""
@@ -71,4 +80,8 @@ class Report(msgspec.Struct, frozen=True):
     """(region, partner) for each voter of a region led here that has not received in time what was committed."""
 
     is_stopping: bool = False
+    """It is stopping, or it is a member whose new addresses the leader does not know yet."""
+
     failures: tuple[Failure, ...] = ()
+    has_proof: bool = False
+    """Its other targets have named themselves, and were sent a large packet. A server of 0.10 also passes a refusal."""

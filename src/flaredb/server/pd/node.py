@@ -71,6 +71,7 @@ from flaredb.server.peers.snapshot_limits import SnapshotLimits
 from flaredb.server.process import run_server
 from flaredb.server.ready_file import write_ready_file
 from flaredb.server.rights.at_pd import PdRights
+from flaredb.server.roll_call.plan import member_targets
 from flaredb.server.roll_call.service import RollCallService
 from flaredb.server.settings.addresses import read_address
 from flaredb.server.settings.settings import PdSettings
@@ -235,6 +236,7 @@ class PdNode:
             is_connected=service.is_connected,
             tls=security.tls,
             backups=self.backup_worker,
+            group_id=me.group_id,
         )
         health = HealthService("pdpb.PD")
         coroutines = Coroutines()
@@ -246,6 +248,7 @@ class PdNode:
             self.loop.member.store,
             self.loop.submit,
             security.outgoing,
+            lambda: [target.address for target in member_targets(self.loop.member.me, 0, 0)],
         )
         self._closers += [
             roll_call.stop,

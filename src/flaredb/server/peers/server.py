@@ -25,6 +25,7 @@ from flaredb.wire.peers.peer_stream import (
     EXTENDED_WELCOME,
     FRAME_SIZE_BYTES_MAX,
     MAGIC,
+    PADDING,
     FrameKind,
     FrameReader,
     Hello,
@@ -175,6 +176,7 @@ class _Inbound(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
         self._hello_timer: asyncio.TimerHandle | None = None
         self._remote = "?"
+        self._has_identified = False
         self._has_snapshot = False
         """The connection carries a snapshot, and another protocol reads it."""
 
@@ -247,8 +249,12 @@ class _Inbound(asyncio.Protocol):
             self._server.on_envelopes(self.from_store, envelopes)
 
     def _greet(self, kind: int, body: bytes) -> None:
-        if kind == FrameKind.IDENTIFY and body == MAGIC:
-            self._write(self._server.identity.encode())
+        if kind == FrameKind.IDENTIFY and body == MAGIC and not self._has_identified:
+            self._has_identified, self._reader.size_bytes_max = True, len(PADDING) + 1
+            self._write(self._server.identity.encode() + encode_frame(FrameKind.PING))
+            return
+        if self._has_identified:
+            self._write(encode_frame(FrameKind.PONG, body))
             if self._transport is not None:
                 self._transport.close()
             return
@@ -293,7 +299,10 @@ class _Inbound(asyncio.Protocol):
         self._server.counters.bytes_received += size_bytes
 
     def _on_silence(self) -> None:
-        self._close_with_line(f"no hello within {self._server.hello_timeout_ms} ms")
+        if self._has_identified:
+            self.abort()
+        else:
+            self._close_with_line(f"no hello within {self._server.hello_timeout_ms} ms")
 
     def _close_with_line(self, reason: str) -> None:
         self._server.counters.refused_inbound += 1

@@ -1,49 +1,119 @@
-"""Tries an advertised address as a newly started process would: on a new connection, with TLS if that is on."""
+"""Tries an advertised address as a newly started process would: on a new connection, with TLS if that is on.
+
+An address passes only if the right server names itself there, and the connection has carried more than any MTU.
+"""
 
 from __future__ import annotations
 
+import asyncio
+import math
+import random
 import ssl
+from collections.abc import AsyncIterator, Sequence
+from typing import TypeVar
+
+from google.protobuf.message import DecodeError
 
 from flaredb.rpc.channels import Channel, open_channel
 from flaredb.rpc.errors import RpcError
 from flaredb.security.tls import Tls
-from flaredb.server.peers.identify import identify
+from flaredb.server.peers.identify import LargeFrameLost, identify
 from flaredb.wire.http2 import Status
+from flaredb.wire.pb import etcdserverpb_pb2 as etcd
+from flaredb.wire.pb import kvrpcpb_pb2 as kvrpcpb
+from flaredb.wire.peers.peer_stream import PADDING
 from flaredb.wire.records import StateCorrupted, load_record
-from flaredb.wire.roll_call import IDENTIFY_PATH, Failure, ServerId, Target
+from flaredb.wire.roll_call import IDENTIFY_PATH, MEMBER_ID_PATH, STORE_ID_PATH, Failure, ServerId, Target
 
 STEP_SECONDS = 2.5
 """The time for each step of connecting, and for the response."""
 
+PAUSE_SECONDS, PAUSES_SECONDS_MAX = 0.01, 2.0
+"""The pause between the starts of two calls, and the most for all pauses together."""
+
+_LARGE_LOST = "it responds, but not to a large packet (check the MTU)"
+_T = TypeVar("_T")
+
+
+class Successes:
+    """When addresses have last worked. Each is trusted for a random share of the time, so that few expire together."""
+
+    def __init__(self) -> None:
+        self._rng = random.Random()
+        self._worked: dict[Target, tuple[float, float]] = {}
+
+    def due(self, targets: Sequence[Target], max_age_ms: int) -> list[Target]:
+        """Those of the targets that have to be tried again. All others are forgotten."""
+        now_s, known = asyncio.get_running_loop().time(), self._worked
+        self._worked = {target: known.get(target, (-math.inf, 1)) for target in targets}
+        return [target for target, (at_s, share) in self._worked.items() if now_s - at_s >= share * max_age_ms / 1000]
+
+    def note(self, target: Target, failure: Failure | None) -> None:
+        """Remember the result of a try."""
+        self._worked[target] = -math.inf if failure else asyncio.get_running_loop().time(), self._rng.uniform(0.5, 1)
+
+
+async def paced(items: Sequence[_T]) -> AsyncIterator[_T]:
+    """The items with pauses between them, so that the TLS handshakes for them do not pile up in the event loop."""
+    for at, item in enumerate(items):
+        if at:
+            await asyncio.sleep(min(PAUSE_SECONDS, PAUSES_SECONDS_MAX / len(items)))
+        yield item
+
 
 async def try_address(target: Target, tls: Tls) -> Failure | None:
     """Why the target's server does not answer at its address; None if it does."""
-    if target.is_peer_address:
-        found = await identify(target.address, STEP_SECONDS, tls)
-        if found is None:
-            return Failure(target, "silent", "no store answers there")
-        return _compare(target, ServerId(found.cluster_id, found.store_id))
-    async with open_channel(target.address, tls) as channel:
-        return await check_identity(channel, target)
+    if not target.is_peer_address:
+        async with open_channel(target.address, tls) as channel:
+            return await check_identity(channel, target)
+    try:
+        found = await identify(target.address, STEP_SECONDS, tls, tries_large=True)
+    except LargeFrameLost:
+        return Failure(target, "silent", _LARGE_LOST)
+    if found is None:
+        return Failure(target, "silent", "no server answers there")
+    return _compare(target, ServerId(found.cluster_id, found.store_id))
 
 
 async def check_identity(channel: Channel, target: Target) -> Failure | None:
-    """As ``try_address``, on a new channel to a client address. A server before 0.10 cannot say which one it is."""
+    """As ``try_address``, on a channel to a client address. Only a new connection has to carry large packets."""
+    padding = b"" if channel.is_connected else PADDING
     try:
-        data = await channel.unary_unary(IDENTIFY_PATH)(b"", timeout=STEP_SECONDS, is_extended=True)
-        return _compare(target, load_record(data, ServerId))
+        return _compare(target, await _ask_identity(channel, target.server, padding))
     except RpcError as error:
+        if padding and channel.is_connected and error.code is Status.DEADLINE_EXCEEDED:
+            return Failure(target, "silent", _LARGE_LOST)
         return failure_of(target, error)
-    except StateCorrupted:
+    except (StateCorrupted, DecodeError):
         return Failure(target, "unusable", "another program answers there")
 
 
-def failure_of(target: Target, error: RpcError) -> Failure | None:
-    """What the error of a call says about the address. None if a server only lacks the call, or denies it."""
-    if error.code is Status.UNIMPLEMENTED and target.must_identify:
-        return Failure(target, "unusable", "another server answers there")
-    if error.code is Status.UNIMPLEMENTED or error.is_denied:
-        return None
+async def _ask_identity(channel: Channel, wanted: ServerId, padding: bytes) -> ServerId:
+    """A server that lacks the call, as before 0.10, or denies it, gets one that every release answers with its id."""
+    try:
+        data = await channel.unary_unary(IDENTIFY_PATH)(padding, timeout=STEP_SECONDS, is_extended=True)
+        return load_record(data, ServerId)
+    except RpcError as error:
+        if not _is_declined(error):
+            raise
+    if wanted.is_member:
+        data = await channel.unary_unary(MEMBER_ID_PATH)(b"", timeout=STEP_SECONDS)
+        found_id = etcd.MemberListResponse.FromString(data).header.member_id
+    else:  # a store of another cluster refuses this request
+        request = kvrpcpb.GetHealthFeedbackRequest(context=kvrpcpb.Context(cluster_id=wanted.cluster_id))
+        data = await channel.unary_unary(STORE_ID_PATH)(request.SerializeToString(), timeout=STEP_SECONDS)
+        found_id = kvrpcpb.GetHealthFeedbackResponse.FromString(data).health_feedback.store_id
+    return ServerId(wanted.cluster_id, found_id, wanted.is_member)
+
+
+def _is_declined(error: RpcError) -> bool:
+    return error.code is Status.UNIMPLEMENTED or error.is_denied
+
+
+def failure_of(target: Target, error: RpcError) -> Failure:
+    """What the error of a call says about the address."""
+    if _is_declined(error):
+        return Failure(target, "unusable", f"whatever answers there refuses the call ({error})")
     if isinstance(error.dial, ConnectionRefusedError):
         return Failure(target, "refused", "nothing is listening there")
     if error.code is Status.DEADLINE_EXCEEDED or isinstance(error.dial, TimeoutError):
@@ -59,8 +129,8 @@ def _compare(target: Target, found: ServerId) -> Failure | None:
     if found == target.server:
         return None
     who = "a member of PD" if found.is_member else f"store {found.id}"
-    if found.cluster_id != target.server.cluster_id:
+    if not found.id or target.is_peer_address or (found.is_member and target.server.is_member):
+        who = "another server"
+    elif found.cluster_id != target.server.cluster_id:
         who += " of another cluster"
-    elif found.is_member and target.server.is_member:
-        who = "another member"
     return Failure(target, "unusable", f"{who} answers there")

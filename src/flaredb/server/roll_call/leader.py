@@ -1,33 +1,36 @@
-"""Holds a roll call at PD's leader: it calls every server at its client address, and collects the reports.
-
-Each server in turn tries the client addresses of PD's members. Each store's addresses are also tried by a *witness*, a
-store on another machine, because some work only on their own machine, and only stores need to reach a peer address.
-"""
+"""Holds a roll call at PD's leader: it calls every server at its client address, and collects the reports."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Coroutine
 from typing import NamedTuple
 
-from flaredb.model.cluster import StoreMeta, StoreState
-from flaredb.model.features import Feature, version_numbers
-from flaredb.pd.cluster.stores import machine_of
-from flaredb.rpc.channels import address_of_url, open_channel
+from flaredb.model.cluster import StoreState
+from flaredb.model.ids import StoreId
+from flaredb.rpc.channels import Channel, open_channel
 from flaredb.rpc.errors import RpcError
 from flaredb.security.tls import Tls
 from flaredb.server.pd.loop import PdLoop
-from flaredb.server.roll_call.addresses import STEP_SECONDS, check_identity, failure_of, try_address
+from flaredb.server.roll_call.addresses import STEP_SECONDS, Successes, check_identity, failure_of, paced, try_address
+from flaredb.server.roll_call.plan import Witnesses, member_targets, store_targets
 from flaredb.server.store.loop import monotonic_ms
+from flaredb.wire.http2 import Status
 from flaredb.wire.records import dump_record, load_record
-from flaredb.wire.roll_call import REPORT_PATH, Failure, Question, Report, ServerId, Target
+from flaredb.wire.roll_call import REPORT_PATH, Failure, Question, Report, Target
 
-REPORT_SECONDS = 3 * STEP_SECONDS
+REPORT_SECONDS = 4 * STEP_SECONDS
 """A server first waits for its own targets."""
+
+RECENT_MS_MIN, RECENT_MS_PER_SERVER = 30_000, 1_000
+"""How long a repeated roll call trusts what has worked. So a server opens about a connection a second at any size."""
+
+IDLE_SECONDS = 60.0
+"""The connections of repeated roll calls stay open for this long."""
 
 
 class Outcome(NamedTuple):
-    """The result of calling one server. One before 0.10 that answers has neither a failure nor a report."""
+    """The result of calling one server. One that lacks or denies reports has neither a failure nor a report."""
 
     target: Target
     failure: Failure | None = None
@@ -35,61 +38,97 @@ class Outcome(NamedTuple):
     answers_peers: bool = False
     """Despite the failure, the store answers at its peer address."""
 
-
-async def call_roll(loop: PdLoop, tls: Tls, max_age_ms: int) -> list[Outcome]:
-    """Call the members, and the stores that name a release of FlareDB. Errors: LeadershipLost."""
-    known, now_ms = loop.core.stores, monotonic_ms()
-    records = [at for at in known if at.meta.process.release and at.meta.state != StoreState.TOMBSTONE]
-    members = [
-        Target(ServerId(loop.cluster_id, record.id, True), address_of_url(record.client_urls[0]))
-        for record in loop.member.members()
-        if record.client_urls
-    ]
-    witnessed = choose_witnesses([record.meta for record in records if known.may_be_alive(record, now_ms)])
-
-    def call_store(store: StoreMeta) -> asyncio.Task[Outcome]:
-        own, *peer = _targets_of(store, loop.cluster_id)
-        others = (target for other in witnessed.get(store.id, ()) for target in _targets_of(other, loop.cluster_id))
-        return group.create_task(_call(own, Question((*members, *others), max_age_ms), tls, *peer))
-
-    def call_member(own: Target) -> asyncio.Task[Outcome]:
-        return group.create_task(_call(own, Question(tuple(at for at in members if at != own), max_age_ms), tls))
-
-    async with asyncio.TaskGroup() as group:
-        calls = [*(call_store(record.meta) for record in records), *map(call_member, members)]
-    return [call.result() for call in calls]
+    lacking_regions: tuple[int, ...] = ()
+    """Those that the store should have had throughout the call, and of which it has no sound replica."""
 
 
-def choose_witnesses(stores: Sequence[StoreMeta]) -> dict[int, list[StoreMeta]]:
-    """By witness, the stores whose addresses it tries. On a single machine, any other store is a witness."""
-    able = [(store.id, machine_of(store)) for store in stores if _has_roll_calls(store)]
-    witnessed: dict[int, list[StoreMeta]] = {store_id: [] for store_id, _ in able}
-    for store in stores:
-        machine = machine_of(store)
-        if others := [(at == machine, len(witnessed[other]), other) for other, at in able if other != store.id]:
-            witnessed[min(others)[-1]].append(store)
-    return witnessed
+class RollCaller:
+    """Holds one roll call at a time. Use it on the event loop's thread only."""
 
+    def __init__(self, loop: PdLoop, group_id: int, tls: Tls) -> None:
+        self._loop = loop
+        self._group_id = group_id
+        self._tls = tls
+        self._successes = Successes()
+        self._channels: dict[Target, Channel] = {}
+        self._idle: asyncio.TimerHandle | None = None
 
-def _has_roll_calls(store: StoreMeta) -> bool:
-    return tuple(version_numbers(store.process.release)[:2]) >= Feature.ROLL_CALLS.release
+    def close(self) -> None:
+        """Close the connections that are kept."""
+        if self._idle is not None:
+            self._idle.cancel()
+        while self._channels:
+            self._channels.popitem()[1].abort()
 
+    async def call(self, *, trusts_recent: bool) -> list[Outcome]:
+        """Call the members, and the stores that name a release of FlareDB. Errors: LeadershipLost."""
+        loop, known, now_ms = self._loop, self._loop.core.stores, monotonic_ms()
+        records = [at for at in known if at.meta.process.release and at.meta.state != StoreState.TOMBSTONE]
+        witnesses = Witnesses([at.meta for at in records if known.may_be_alive(at, now_ms)], loop.cluster_id)
+        members = [
+            member_targets(at, loop.cluster_id, self._group_id) for at in loop.member.members() if at.client_urls
+        ]
+        servers = [*members, *(store_targets(at.meta, loop.cluster_id) for at in records)]
+        max_age_ms = max(RECENT_MS_MIN, RECENT_MS_PER_SERVER * len(servers)) if trusts_recent else 0
+        called = [own[0] for own in servers]
+        for target in (*self._successes.due(called, max_age_ms), *self._channels.keys() - called):
+            self._drop(target)
 
-def _targets_of(store: StoreMeta, cluster_id: int) -> list[Target]:
-    """Its client address, and then any peer address."""
-    server = ServerId(cluster_id, store.id)
-    client = Target(server, store.address, must_identify=_has_roll_calls(store))
-    return [client, Target(server, store.peer_address, is_peer_address=True)] if store.peer_address else [client]
+        def call_server(own: list[Target]) -> Coroutine[None, None, Outcome]:
+            if own[0].server.is_member:
+                # A single member has no use for its peer URL.
+                tried = [target for other in members if other is not own for target in other] or own[1:-1]
+                return self._call(own[0], Question(tuple(tried), max_age_ms, tuple(at.address for at in own)))
+            tried = [*(member[0] for member in members), *witnesses.targets_of(own[0].server.id)]
+            return self._call_store(Question(tuple(tried), max_age_ms), *own)
 
+        if self._idle is not None:
+            self._idle.cancel()
+        try:
+            async with asyncio.TaskGroup() as group:
+                calls = [group.create_task(call_server(own)) async for own in paced(servers)]
+            return [call.result() for call in calls]
+        finally:
+            if trusts_recent:
+                self._idle = asyncio.get_running_loop().call_later(IDLE_SECONDS, self.close)
+            else:
+                self.close()
 
-async def _call(target: Target, question: Question, tls: Tls, peer_target: Target | None = None) -> Outcome:
-    async with open_channel(target.address, tls) as channel:
-        if (failure := await check_identity(channel, target)) is None:
+    async def _call_store(self, question: Question, target: Target, peer_target: Target | None = None) -> Outcome:
+        earlier_regions = self._regions_of(target)
+        outcome = await self._call(target, question)
+        if outcome.report is not None:
+            lacking = (earlier_regions & self._regions_of(target)).difference(outcome.report.sound_regions)
+            return outcome._replace(lacking_regions=tuple(sorted(lacking)))
+        if outcome.failure is not None and outcome.failure.kind == "refused" and peer_target is not None:
+            return outcome._replace(answers_peers=await try_address(peer_target, self._tls) is None)
+        return outcome
+
+    def _regions_of(self, target: Target) -> set[int]:
+        if not self._loop.serves:
+            return set()
+        tally = self._loop.core.regions.tallies.of(StoreId(target.server.id))
+        return {*tally.leaders, *tally.followers}
+
+    async def _call(self, target: Target, question: Question) -> Outcome:
+        """A connection that was kept may have broken unnoticed, so only a new one can fail an address."""
+        channel, failure = self._channels.get(target), None
+        if channel is None or await check_identity(channel, target):
+            self._drop(target)
+            channel = self._channels[target] = open_channel(target.address, self._tls)
+            failure = await check_identity(channel, target)
+            self._successes.note(target, failure)
+        if failure is None:
             try:
                 data = await channel.unary_unary(REPORT_PATH)(dump_record(question), timeout=REPORT_SECONDS)
                 return Outcome(target, report=load_record(data, Report))
             except RpcError as error:
+                if error.code is Status.UNIMPLEMENTED or error.is_denied:
+                    return Outcome(target)
                 failure = failure_of(target, error)
-    if failure is not None and failure.kind == "refused" and peer_target is not None:
-        return Outcome(target, failure, answers_peers=await try_address(peer_target, tls) is None)
-    return Outcome(target, failure)
+        self._drop(target)
+        return Outcome(target, failure)
+
+    def _drop(self, target: Target) -> None:
+        if (channel := self._channels.pop(target, None)) is not None:
+            channel.abort()

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import math
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import replace
+
+import msgspec
 
 from flaredb.model.ids import StoreId
 from flaredb.security.rights import Right
@@ -13,7 +14,7 @@ from flaredb.security.tls import Tls
 from flaredb.server.grpc.call import Reply, Route, Status
 from flaredb.server.grpc.coroutines import CallFailed, Coroutines
 from flaredb.server.grpc.stream import Stream
-from flaredb.server.roll_call.addresses import STEP_SECONDS, try_address
+from flaredb.server.roll_call.addresses import STEP_SECONDS, Successes, paced, try_address
 from flaredb.store.health.report import Lag, lags_now, lasting_lags, unheard_stores
 from flaredb.store.messages import LinksDoubted
 from flaredb.store.state import StoreState
@@ -27,7 +28,12 @@ class RollCallService:
     """Costs nothing until it is asked, and wakes no region. Use it on the event loop's thread only."""
 
     def __init__(
-        self, own_id: Callable[[], ServerId], store: StoreState, submit: Callable[[LinksDoubted], None], tls: Tls
+        self,
+        own_id: Callable[[], ServerId],
+        store: StoreState,
+        submit: Callable[[LinksDoubted], None],
+        tls: Tls,
+        own_addresses: Callable[[], Iterable[str]] = tuple,
     ) -> None:
         """``store`` is the store's core, or the one below a member of PD. ``submit`` gives it an input."""
         self._own_id = own_id
@@ -35,8 +41,8 @@ class RollCallService:
         self._submit = submit
         self._tls = tls
         self._coroutines = Coroutines()
-        self._worked_s: dict[Target, float] = {}
-        """When each target of the last question has last worked."""
+        self._own_addresses = own_addresses
+        self._successes = Successes()
 
     def routes(self) -> dict[str, Route]:
         """The routes by path."""
@@ -49,32 +55,32 @@ class RollCallService:
         """End all calls."""
         await self._coroutines.stop()
 
-    def _identify(self, _data: bytes, reply: Reply) -> None:
-        reply.answer(dump_record(self._own_id()))
+    def _identify(self, data: bytes, reply: Reply) -> None:
+        reply.answer(dump_record(msgspec.structs.asdict(self._own_id()) | {"padding": data}))
 
     async def _report(self, data: bytes, _stream: Stream) -> bytes:
         try:
             question = load_record(data, Question)
         except StateCorrupted as error:
             raise CallFailed(Status.INVALID_ARGUMENT, str(error)) from error
-        self._worked_s = {target: self._worked_s.get(target, -math.inf) for target in question.targets}
         store = self._store
         recent_tick = store.liveness.tick_before(0)
-        tried = asyncio.gather(*(self._try(target, question.max_age_ms) for target in question.targets))
         unheard, lags, failures = await asyncio.gather(
             self._find_unheard(recent_tick, question.max_age_ms),
             self._await_catching_up([] if question.max_age_ms else lags_now(store)),
-            tried,
+            self._try_all(self._successes.due(question.targets, question.max_age_ms)),
         )
         partners, unconfirmed = store.liveness.silent_for(0), store.liveness.unheard_since(recent_tick) | unheard
+        has_moved = bool(question.own_addresses) and {*question.own_addresses} != {*self._own_addresses()}
         report = Report(
             heard=tuple(other for other in partners if other not in unconfirmed),
             unheard=tuple(other for other in partners if other in unheard),
             sound_regions=tuple(store.sound_region_ids()),
             behind_regions=tuple(peer.region.id for peer in store.readiness.behind()),
             lagging=tuple((lag.region_id, lag.voter.store_id) for lag in lags),
-            is_stopping=store.is_leaving or store.is_closing,
-            failures=tuple(filter(None, failures)),
+            is_stopping=store.is_leaving or store.is_closing or has_moved,
+            failures=failures,
+            has_proof=True,
         )
         return dump_record(report)
 
@@ -101,10 +107,12 @@ class RollCallService:
             lags = lasting_lags(self._store, lags)
         return lags
 
-    async def _try(self, target: Target, max_age_ms: int) -> Failure | None:
-        began_s = asyncio.get_running_loop().time()
-        if began_s - self._worked_s.get(target, -math.inf) < max_age_ms / 1000:
-            return None
-        failure = await try_address(target, self._tls)
-        self._worked_s[target] = -math.inf if failure else began_s
-        return failure
+    async def _try_all(self, targets: list[Target]) -> tuple[Failure, ...]:
+        async def try_one(target: Target) -> Failure | None:
+            failure = await try_address(target, self._tls)
+            self._successes.note(target, failure)
+            return failure
+
+        async with asyncio.TaskGroup() as group:
+            tries = [group.create_task(try_one(target)) async for target in paced(targets)]
+        return tuple(failure for each in tries if (failure := each.result()))

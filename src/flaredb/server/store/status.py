@@ -83,9 +83,9 @@ class StatusPages:
         text = render_store_metrics(self._sources.counters, self._sources.measure(), self._tls)
         return web.Response(body=text.encode(), headers={"Content-Type": CONTENT_TYPE})
 
-    async def status(self, _request: web.Request) -> web.Response:
-        """200 with an empty body: the process is alive."""
-        return web.Response()
+    async def status(self, request: web.Request) -> web.Response:
+        """200 with an empty body: the process is alive. With ?id the body says which store this is."""
+        return web.Response(text=f"{self._sources.identity()}\n") if "id" in request.query else web.Response()
 
     async def ready(self, request: web.Request) -> web.Response:
         """200 if the store can serve, else 500. With ?verbose all conditions as JSON."""

@@ -51,6 +51,10 @@ class Sources(Protocol):
         """The settings in force, as tables of a configuration file."""
         ...
 
+    def identity(self) -> str:
+        """As in "store 1 of cluster 7"."""
+        ...
+
     def ready(self) -> dict[str, bool]:
         """The conditions for serving, in words, and whether each is met."""
         ...

@@ -5,7 +5,8 @@ sends Hello; the accepting store answers Welcome or Refusal. After Welcome the d
 envelopes (frames.py), whole or in pieces, and tagged messages. The accepting store only confirms that bytes arrive.
 
 A connection that begins with SnapshotHello carries one snapshot instead
-(wire/peers/snapshot_stream.py). To Identify the accepting store answers with its Identity, and closes the connection.
+(wire/peers/snapshot_stream.py). To Identify the accepting store answers with its Identity and a Ping. It echoes
+one Pong, by which the caller tests the link with a large frame, and closes the connection.
 """
 
 from __future__ import annotations
@@ -35,6 +36,9 @@ FRAME_SIZE_BYTES_MAX = 64 * 1024 * 1024
 
 GREETING_SIZE_BYTES_MAX = 1024
 """Longest kind + body during the handshake. It limits the memory that an unknown peer can use."""
+
+PADDING = bytes(16 * 1024)
+"""More than any MTU, jumbo frames included. A link that loses large packets fails to carry it."""
 
 ADDRESS_BYTES_MAX = 512
 """Longest host:port in a hello."""

@@ -41,7 +41,7 @@ async def texts(page, selector):
 
 async def test_stores_are_grouped_by_machine(tmp_path):
     overview = json_of_view(view(changed(many(), M2, state="Down", host=NAME), rates=RATES))
-    keys = key_space([record(1)], [(b"00001", [60.0]), (b"000015", [60.0])], 1) | {"until_s": 120, "since_s": 60}
+    keys = await key_space([record(1)], [(b"00001", [60.0]), (b"000015", [60.0])], 1) | {"until_s": 120, "since_s": 60}
     async with console_of(tmp_path, {"overview": overview, "keys": keys, "why": {"text": "Because."}}) as page:
         assert await texts(page, "#stores td:first-child") == [NAME, "m0", "m1", "m3", "47"]
         assert await texts(page, "#heads span") == [NAME, "m0", "m1", "m3"]

@@ -1,10 +1,11 @@
 """The key space for the console: regions in the order of their keys, where their replicas are, and their traffic.
 
-Pure: the page calls it in a thread, because a large cluster takes some tens of milliseconds.
+A large cluster takes some tens of milliseconds, so every loop lets PD's other work run between its steps.
 """
 
 from __future__ import annotations
 
+import asyncio
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 from itertools import pairwise
@@ -29,10 +30,12 @@ History = Sequence[tuple[bytes, Sequence[float]]]
 """Ranges of keys, and what was read or written there in each minute (pd/cluster/heat.py)."""
 
 
-def key_space(records: Sequence[RegionRecord], history: History, minutes: int, end: bytes = b"") -> dict[str, Any]:
+async def key_space(
+    records: Sequence[RegionRecord], history: History, minutes: int, end: bytes = b""
+) -> dict[str, Any]:
     """Rows of regions or their parts up to ``end``, with the rate of each column of minutes in units per second."""
     per_row = max(1, -(-len(records) // ROWS_MAX))
-    bounds = _inner_bounds(history, minutes, DIVIDED_ROWS_MAX - len(records))
+    bounds = await _inner_bounds(history, minutes, DIVIDED_ROWS_MAX - len(records))
     starts, rows = [], []
     for group in (records[at : at + per_row] for at in range(0, len(records), per_row)):
         low, high = max(group[0].region.start_key, history[0][0]), group[-1].region.end_key
@@ -40,8 +43,9 @@ def key_space(records: Sequence[RegionRecord], history: History, minutes: int, e
         facts, inner = _row(group), [key for key in bounds if low < key and (not high or key < high)]
         starts += [low, *inner]
         rows += [facts | _keys(*part) for part in pairwise([low, *inner, high])]
+        await asyncio.sleep(0)
     per_column = max(1, -(-minutes // COLUMNS_MAX))
-    heat = _heat(starts, history, minutes, per_column)
+    heat = await _heat(starts, history, minutes, per_column)
     return {
         "regions": len(records),
         "column_minutes": per_column,
@@ -49,7 +53,7 @@ def key_space(records: Sequence[RegionRecord], history: History, minutes: int, e
     }
 
 
-def _inner_bounds(history: History, minutes: int, most: int) -> list[bytes]:
+async def _inner_bounds(history: History, minutes: int, most: int) -> list[bytes]:
     """Where ranges begin, after the neighbours with no traffic, or the least, have been joined."""
     if most <= 0:
         return []
@@ -60,6 +64,7 @@ def _inner_bounds(history: History, minutes: int, most: int) -> list[bytes]:
             break
         sums[at : at + 2] = [least]
         del bounds[at]
+        await asyncio.sleep(0)
     return bounds
 
 
@@ -108,13 +113,14 @@ def _per_s(records: Sequence[RegionRecord], field: str) -> float:
     return round(total, 1)
 
 
-def _heat(starts: Sequence[bytes], history: History, minutes: int, per_column: int) -> list[list[float]]:
+async def _heat(starts: Sequence[bytes], history: History, minutes: int, per_column: int) -> list[list[float]]:
     """Rates by row and column, the newest column last. A range that touches several rows is divided equally."""
     columns = -(-minutes // per_column)
     heat = [[0.0] * columns for _ in starts]
     if not starts:
         return heat
     for index, (start, amounts) in enumerate(history):
+        await asyncio.sleep(0)
         low = max(0, bisect_right(starts, start) - 1)
         is_last = index + 1 == len(history)
         high = len(starts) if is_last else max(low + 1, bisect_left(starts, history[index + 1][0]))
@@ -126,4 +132,7 @@ def _heat(starts: Sequence[bytes], history: History, minutes: int, per_column: i
         for row in heat[low:high]:
             for at, amount in enumerate(sums):
                 row[at] += amount * weight
-    return [[round(rate, 1) if 0 < rate < 10 else round(rate) for rate in row] for row in heat]
+    for row in heat:
+        row[:] = (round(rate, 1) if 0 < rate < 10 else round(rate) for rate in row)
+        await asyncio.sleep(0)
+    return heat

@@ -2,30 +2,26 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 import time
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
+import msgspec
 from aiohttp import web
 
 from flaredb import __version__
 from flaredb.model.ids import RegionId
 from flaredb.model.keys import encode_memcomparable, parse_key, plain_key_from
 from flaredb.pd.cluster.heat import MINUTES, Traffic
-from flaredb.security.tls import Tls
 from flaredb.server.kept_code import files_in
 from flaredb.server.pd.console.key_space import key_label, key_space
-from flaredb.server.pd.console.overview import Overview
-from flaredb.server.pd.console.own_pd import OwnPd
+from flaredb.server.pd.console.looking import Looker
 from flaredb.server.pd.pages.answers import CONSOLE, CONSOLE_DATA, json_answer
 from flaredb.server.pd.pages.api import PdApi
 from flaredb.server.pd.pages.bodies import BadRequest, hex_key, limit
 from flaredb.status.pd_http import key_path
-from flaredb.status.slow import slow_requests
-from flaredb.status.why import explain
 
 DEFAULT_MINUTES = 60
 YOUNG_MINUTES = 15
@@ -54,15 +50,9 @@ _HEADERS = {
 class ConsolePages:
     """One method per page."""
 
-    def __init__(self, api: PdApi, tls: Tls) -> None:
-        """``tls`` is for calls to this member itself and to the stores."""
+    def __init__(self, api: PdApi, looker: Looker) -> None:
         self._api = api
-        self._tls = tls
-        self._overview = Overview(self._pd)
-
-    async def stop(self, _app: web.Application) -> None:
-        """End what runs in the background."""
-        self._overview.stop()
+        self._looker = looker
 
     def routes(self) -> Iterator[web.RouteDef]:
         """The page's files, and what it asks about the cluster."""
@@ -75,7 +65,8 @@ class ConsolePages:
     async def overview(self, _request: web.Request) -> web.Response:
         """The verdict, stores with their rates, and moves: as ``flaredb top -o json``."""
         cluster_id = str(self._api.loop.cluster_id)  # as text: JavaScript rounds numbers of 64 bits
-        return json_answer({**await self._overview.read(), "cluster_id": cluster_id, "release": __version__})
+        body = await self._looker.look("overview", {"cluster_id": cluster_id, "release": __version__})
+        return web.Response(body=body, content_type="application/json")
 
     async def keys(self, request: web.Request) -> web.Response:
         """Regions and traffic of the keys from ?start= to ?end= (hexadecimal), in ?minutes= up to ?until= (unix s).
@@ -97,14 +88,14 @@ class ConsolePages:
         past = [(key, amounts[: len(amounts) - (now_minute - until)]) for key, amounts in history]
         times = {"minutes": minutes, "until_s": until * 60, "since_s": core.heat.since_minute * 60}
         records = core.regions.scan(start, end)
-        text = await asyncio.to_thread(lambda: json.dumps({**key_space(records, past, minutes, end), **times}))
-        answer = web.Response(text=text, content_type="application/json")
+        body = msgspec.json.encode(await key_space(records, past, minutes, end) | times)
+        answer = web.Response(body=body, content_type="application/json")
         answer.enable_compression()
         return answer
 
     async def slow(self, _request: web.Request) -> web.Response:
         """The slowest requests of the last minutes, and in which keys they were."""
-        calls = await asyncio.to_thread(slow_requests, self._pd(), SLOW_MAX)
+        calls = json.loads(await self._looker.look("slow", SLOW_MAX))
         for call in calls:
             record = self._api.core.regions.by_id(call["region_id"])
             call["start"] = key_label(record.region.start_key) if record and record.region.start_key else ""
@@ -124,7 +115,7 @@ class ConsolePages:
                 raise BadRequest(str(error)) from error
         elif not value.isascii() or not value.isdigit():
             raise BadRequest(f'"{value}" is not a {kinds[0]} id: write a number')
-        answer, text = await asyncio.to_thread(explain, self._pd(), f"/why/{kinds[0]}/{value}")
+        answer, text = json.loads(await self._looker.look("why", f"/why/{kinds[0]}/{value}"))
         region = self._api.core.regions.by_id(answer.get("region_id") or RegionId(0))
         start_hex = region.region.start_key.hex() if region else ""
         key_hex = key.hex() if region and region.region.contains(key) else start_hex
@@ -136,9 +127,6 @@ class ConsolePages:
         starts = [record.region.start_key for record in core.regions.scan(encoded, encoded + b"\x00")]
         is_database = core.heat.is_transactional(encoded) or any(map(_is_encoded, starts))
         return encoded if key and is_database and not _is_encoded(key) else key
-
-    def _pd(self) -> OwnPd:
-        return OwnPd(self._api, self._tls, asyncio.get_running_loop())
 
 
 def file_routes() -> Iterator[web.RouteDef]:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
-from collections.abc import Awaitable, Callable
-from typing import Any
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from typing import Any, TypeVar
 
+import msgspec
 from aiohttp import web
 
 from flaredb.model.pd_errors import OUTCOME_UNKNOWN
@@ -25,10 +27,32 @@ _STATUS = {
 }
 """HTTP status by kind of error. All others are 400: the request does not fit the cluster's state."""
 
+SLICE = 32
+"""Items of a list that are encoded in one round of the event loop."""
+
+_T = TypeVar("_T")
+
 
 def json_answer(value: Any) -> web.Response:
     """Respond 200 with a value as JSON."""
-    return web.Response(text=json.dumps(value, indent=2) + "\n", content_type="application/json")
+    text = msgspec.json.format(json.dumps(value))  # json's own indenting is several times slower
+    return web.Response(text=f"{text}\n", content_type="application/json")
+
+
+async def json_list(name: str, items: Sequence[_T], shape: Callable[[_T], Any]) -> web.Response:
+    """Respond with a count and a list. A long one is encoded and sent in slices, so that it delays no other calls."""
+    if len(items) <= SLICE:
+        return json_answer({"count": len(items), name: [*map(shape, items)]})
+
+    async def slices() -> AsyncIterator[bytes]:
+        lead = f'{{\n  "count": {len(items)},\n  "{name}": [\n    '.encode()
+        for start in range(0, len(items), SLICE):
+            yield lead + b",\n    ".join(msgspec.json.encode(shape(item)) for item in items[start : start + SLICE])
+            lead = b",\n    "
+            await asyncio.sleep(0)
+        yield b"\n  ]\n}\n"
+
+    return web.Response(body=slices(), content_type="application/json")
 
 
 def refusal(status: int, sentence: str) -> web.Response:

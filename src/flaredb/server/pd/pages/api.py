@@ -41,9 +41,11 @@ class PdApi:
         is_connected: Callable[[StoreId], bool] = lambda _: False,
         tls: Tls = NO_TLS,
         backups: BackupWorker | None = None,
+        group_id: int = 0,
     ) -> None:
         """``now_ms`` is the core's clock; ``started_at_s`` is a Unix time."""
         self.loop = loop
+        self.group_id = group_id
         self._orders = orders
         self.client_url = client_url
         """The URL given to clients."""

@@ -10,11 +10,13 @@ from aiohttp import web
 
 from flaredb.model.pd_errors import NO_LEADER
 from flaredb.pd.cluster.messages import PdError
+from flaredb.rpc.channels import address_of_url
 from flaredb.server.browser_guard import guard
 from flaredb.server.http_rights import check_rights
 from flaredb.server.listener_access import NO_SECURITY, Security
 from flaredb.server.observe.prometheus import CONTENT_TYPE, render_metrics
 from flaredb.server.pd.console.browse.at_pd import PdBrowsing
+from flaredb.server.pd.console.looking import Looker
 from flaredb.server.pd.console.pages import ConsolePages, file_routes
 from flaredb.server.pd.loop import LeadershipLost
 from flaredb.server.pd.pages.answers import API, Ask, interrupted, json_answer, not_found, refusal, refused_by_core
@@ -59,6 +61,10 @@ def make_app(
     """Make the HTTP application. It reads from ``api`` and passes calls to the core by ``ask``."""
     policies = policies or PolicyService(api.loop)
     browsing = PdBrowsing(api, security)
+    looker, roll_calls = (
+        Looker(address_of_url(api.client_url), security.outgoing),
+        RollCallPages(api, security.outgoing),
+    )
     guards = [
         guard([api.host]),
         browsing.check_access,
@@ -67,7 +73,7 @@ def make_app(
         relay(api.loop, security),
     ]
     app = web.Application(middlewares=guards, client_max_size=BODY_BYTES_MAX)
-    app.add_routes(_routes_of(api, HealthMetric(api, security.outgoing)))
+    app.add_routes(_routes_of(api, HealthMetric(api, looker)))
     for pages in (
         StorePages(ask, api),
         RegionPages(api),
@@ -76,19 +82,19 @@ def make_app(
         ConfigPages(ask, api),
         RegionOrderPages(ask, api),
         TrafficPages(api),
-        ContentionPages(api, security),
-        RollCallPages(api, security.outgoing),
+        ContentionPages(api, security, looker),
+        roll_calls,
         GcPages(ask),
         HoldPages(ask, api, security.outgoing),
         RightsPages(api.loop, policies, security),
         ClientLimitPages(api.loop, policies, security),
         MemberPages(ask, api.loop, security.outgoing),
+        ConsolePages(api, looker),
     ):
         app.add_routes(pages.routes())
-    console = ConsolePages(api, security.outgoing)
-    app.add_routes(console.routes())
     app.add_routes([browsing.route()])
-    app.on_shutdown.extend([console.stop, browsing.stop])
+    app.on_shutdown.extend([looker.stop, browsing.stop])
+    app.on_cleanup.append(roll_calls.stop)
     return app
 
 

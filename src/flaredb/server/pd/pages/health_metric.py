@@ -4,17 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import math
-import threading
 import time
 
-from flaredb.security.tls import Tls
 from flaredb.server.observe.prometheus import Metric
-from flaredb.server.pd.console.own_pd import OwnPd
+from flaredb.server.pd.console.looking import Looker
 from flaredb.server.pd.pages.api import PdApi
 from flaredb.server.pd.pages.metrics import verdict_metrics
-from flaredb.status.gather import gather
-from flaredb.status.pd_http import Pd, PdRefused, PdUnreachable
-from flaredb.status.verdict import Level, judge
+from flaredb.status.pd_http import PdRefused
+from flaredb.status.verdict import Level
 
 PAUSE_S = 10.0
 """The least time between two checks, however many clients ask."""
@@ -25,10 +22,10 @@ VALID_S = 300.0
 class HealthMetric:
     """A check can take longer than a scrape may, so each scrape gets the result of the previous one."""
 
-    def __init__(self, api: PdApi, tls: Tls) -> None:
+    def __init__(self, api: PdApi, looker: Looker) -> None:
         self._api = api
-        self._tls = tls
-        self._thread: threading.Thread | None = None
+        self._looker = looker
+        self._checking: asyncio.Task[None] | None = None
         self._result = Level.UNAVAILABLE, -math.inf
 
     def scrape(self) -> list[Metric]:
@@ -37,15 +34,13 @@ class HealthMetric:
             return []
         level, at_s = self._result
         age_s = time.monotonic() - at_s
-        if age_s >= PAUSE_S and not (self._thread and self._thread.is_alive()):
-            pd = OwnPd(self._api, self._tls, asyncio.get_running_loop())
-            self._thread = threading.Thread(target=self._check, args=(pd,), name="flaredb-health", daemon=True)
-            self._thread.start()
+        if age_s >= PAUSE_S and (self._checking is None or self._checking.done()):
+            self._checking = asyncio.create_task(self._check())
         return verdict_metrics(int(level)) if age_s < VALID_S else []
 
-    def _check(self, pd: Pd) -> None:
+    async def _check(self) -> None:
         try:
-            level = judge(gather(pd, trusts_recent=True)).level
-        except (PdUnreachable, PdRefused, TimeoutError):
+            level = Level(int(await self._looker.look("health")))
+        except PdRefused:
             level = Level.UNAVAILABLE
         self._result = level, time.monotonic()

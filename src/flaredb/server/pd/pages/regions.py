@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-import json
 from collections.abc import Callable, Iterator
 
 from aiohttp import web
@@ -12,15 +10,13 @@ from flaredb.model.cluster import StoreState
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.region import PeerRole
 from flaredb.pd.cluster.region_tree import RegionRecord
-from flaredb.server.pd.pages.answers import API, json_answer, not_found
+from flaredb.server.pd.pages.answers import API, json_answer, json_list, not_found
 from flaredb.server.pd.pages.api import PdApi
 from flaredb.server.pd.pages.bodies import BadRequest, limit, path_id, path_key, query_key
 from flaredb.server.pd.pages.shapes import MIB, region_shape
 
 LIST_DEFAULT = 16
 LIST_MAX = 10_240
-SLICE = 256
-"""Regions encoded in one round of the event loop: about 5 ms."""
 
 _TOP: dict[str, Callable[[RegionRecord], int]] = {
     "confver": lambda record: record.region.epoch.conf_ver,
@@ -148,15 +144,7 @@ class RegionPages:
 
 
 async def _list(records: list[RegionRecord]) -> web.Response:
-    """Respond with a list of regions. A long list is encoded in slices, so that it does not delay other calls."""
-    if len(records) <= SLICE:
-        return json_answer({"count": len(records), "regions": [region_shape(record) for record in records]})
-    parts = []
-    for start in range(0, len(records), SLICE):
-        parts.append(",\n    ".join(json.dumps(region_shape(record)) for record in records[start : start + SLICE]))
-        await asyncio.sleep(0)
-    text = f'{{\n  "count": {len(records)},\n  "regions": [\n    ' + ",\n    ".join(parts) + "\n  ]\n}\n"
-    return web.Response(text=text, content_type="application/json")
+    return await json_list("regions", records, region_shape)
 
 
 def _hex(key: bytes) -> str:

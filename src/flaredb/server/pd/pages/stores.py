@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterator
 from dataclasses import asdict
 
@@ -24,7 +25,7 @@ from flaredb.pd.cluster.schedule_messages import (
     StoreStatus,
 )
 from flaredb.server.pd.pages import bodies
-from flaredb.server.pd.pages.answers import API, Ask, json_answer
+from flaredb.server.pd.pages.answers import API, SLICE, Ask, json_answer, json_list
 from flaredb.server.pd.pages.api import PdApi
 from flaredb.server.pd.pages.bodies import BadRequest
 from flaredb.server.pd.pages.shapes import limit_shape, store_shape
@@ -72,14 +73,14 @@ class StorePages:
         if not all(state in ("0", "1", "2") for state in states):
             raise BadRequest("state is 0 (Up), 1 (Offline) or 2 (Tombstone)")
         wanted = {int(state) for state in states} or {StoreState.UP, StoreState.OFFLINE}
-        return _list([status for status in await self._ask(GetStoreStatus()) if status.meta.state in wanted])
+        return await _list([status for status in await self._statuses() if status.meta.state in wanted])
 
     async def check(self, request: web.Request) -> web.Response:
         """Stores in the states named by ?state=, ignoring case."""
         names = {name.lower() for name in request.query.getall("state", [])}
         if not names or not names <= set(STATE_NAMES):
             raise BadRequest(f"state is one of {', '.join(STATE_NAMES)}")
-        return _list([status for status in await self._ask(GetStoreStatus()) if status.state_name.lower() in names])
+        return await _list([status for status in await self._statuses() if status.state_name.lower() in names])
 
     async def damage(self, _request: web.Request) -> web.Response:
         """The stores that are damaged, or were lately."""
@@ -110,10 +111,10 @@ class StorePages:
     async def with_label(self, request: web.Request) -> web.Response:
         """Stores with a label whose key contains ?name= and whose value contains ?value=, ignoring case."""
         name, value = (request.query.get(part, "").lower() for part in ("name", "value"))
-        return _list(
+        return await _list(
             [
                 status
-                for status in await self._ask(GetStoreStatus())
+                for status in await self._statuses()
                 if any(name in key.lower() and value in text.lower() for key, text in status.meta.labels)
             ]
         )
@@ -173,7 +174,7 @@ class StorePages:
         """Limits of all stores in peers per minute, by store id."""
         kind = request.query.get("type", "")
         _check_kind(kind)
-        statuses: list[StoreStatus] = await self._ask(GetStoreStatus())
+        statuses: list[StoreStatus] = await self._statuses()
         with_tombstones = request.query.get("include_tombstone") == "true"
         shown = {}
         for status in statuses:
@@ -206,6 +207,16 @@ class StorePages:
         await self._ask(BuryStores(tuple(map(StoreId, ids))))
         return json_answer("The stores are tombstones now.")
 
+    async def _statuses(self) -> list[StoreStatus]:
+        """Of all stores. Many are asked for in slices, without those that are forgotten meanwhile."""
+        stores, found = self._api.core.stores, []
+        if len(ids := [store.meta.id for store in stores]) <= SLICE:
+            return [*await self._ask(GetStoreStatus())]
+        for start in range(0, len(ids), SLICE):
+            calls = (self._ask(GetStoreStatus(each)) for each in ids[start : start + SLICE] if stores.find(each))
+            found += [status for (status,) in await asyncio.gather(*calls)]
+        return found
+
     async def _limit(self, store_id: StoreId | None, request: web.Request) -> None:
         body = await bodies.read_object(request)
         if body.get("labels"):
@@ -229,5 +240,5 @@ def _check_kind(kind: str) -> None:
         raise BadRequest(f'type "{kind}" is not known: write {" or ".join(LIMIT_KINDS)}, or leave it out for both')
 
 
-def _list(statuses: list[StoreStatus]) -> web.Response:
-    return json_answer({"count": len(statuses), "stores": [store_shape(status) for status in statuses]})
+async def _list(statuses: list[StoreStatus]) -> web.Response:
+    return await json_list("stores", statuses, store_shape)

@@ -1,4 +1,4 @@
-"""The process in which PD runs a Reader, so that large values and long scans never occupy PD's event loop.
+"""A process that works for the console, so that large values and long scans never occupy PD's event loop.
 
 Each line of standard input is a request and each line of standard output a response: a number that pairs them, for a
 response the status, and the body in base64. The process ends with its input, and so with PD.
@@ -10,6 +10,7 @@ import asyncio
 import os
 import sys
 from base64 import b64decode, b64encode
+from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 
 from flaredb.security.tls import TlsFiles
@@ -25,8 +26,9 @@ _NICENESS = 5
 class Worker:
     """Starts the process at the first request, and ends it when it is idle."""
 
-    def __init__(self, address: str, files: TlsFiles) -> None:
-        """``address`` is that of PD."""
+    def __init__(self, address: str, files: TlsFiles, module: str = __name__) -> None:
+        """``address`` is that of PD. ``module`` is the program; this one runs a Reader."""
+        self._module = module
         self._address = address
         self._files = files
         self._process: asyncio.subprocess.Process | None = None
@@ -67,7 +69,7 @@ class Worker:
             if self._process is None:
                 files, pipe = self._files, asyncio.subprocess.PIPE
                 self._process = await asyncio.create_subprocess_exec(
-                    *(sys.executable, "-P", "-m", __name__, self._address),
+                    *(sys.executable, "-P", "-m", self._module, self._address),
                     env={**os.environ, "FLAREDB_CA": files.ca, "FLAREDB_CERT": files.cert, "FLAREDB_KEY": files.key},
                     stdin=pipe,
                     stdout=pipe,
@@ -103,28 +105,39 @@ class Worker:
             await process.wait()
 
 
-async def _serve(address: str) -> None:
+async def serve_requests(answer: Callable[[bytes], Awaitable[tuple[int, bytes]]]) -> None:
+    """In the process: respond to PD's requests until its input ends."""
+
+    async def respond(number: bytes, body: bytes) -> None:
+        status, result = await answer(b64decode(body))
+        sys.stdout.buffer.write(b"%s %d %s\n" % (number, status, b64encode(result)))
+        sys.stdout.buffer.flush()
+
+    requests = asyncio.StreamReader(_LINE_BYTES_MAX)
+    # Event loops give a child a socket or a pipe, and this takes both.
+    await asyncio.get_running_loop().connect_read_pipe(lambda: asyncio.StreamReaderProtocol(requests), sys.stdin)
+    async with asyncio.TaskGroup() as tasks:
+        async for line in requests:
+            tasks.create_task(respond(*line.split(b" ")))
+
+
+def run_worker(main: Coroutine[None, None, None]) -> None:
+    """Run the process's work at a low priority."""
+    os.nice(_NICENESS)
+    with suppress(BrokenPipeError):
+        asyncio.run(main)
+
+
+async def _read_data(address: str) -> None:
     from flaredb.client.aio_client import Client  # here, because PD itself needs neither
     from flaredb.rpc.heads import name_program
     from flaredb.server.observe.slow_calls import CONSOLE_AGENT
     from flaredb.server.pd.console.browse.reader import Reader
 
     name_program(CONSOLE_AGENT)
-
-    async def respond(number: bytes, body: bytes) -> None:
-        status, result = await reader.answer(b64decode(body))
-        sys.stdout.buffer.write(b"%s %d %s\n" % (number, status, b64encode(result)))
-        sys.stdout.buffer.flush()
-
-    async with Client(address) as client, asyncio.TaskGroup() as tasks:
-        reader, requests = Reader(client), asyncio.StreamReader(_LINE_BYTES_MAX)
-        # Event loops give a child a socket or a pipe, and this takes both.
-        await asyncio.get_running_loop().connect_read_pipe(lambda: asyncio.StreamReaderProtocol(requests), sys.stdin)
-        async for line in requests:
-            tasks.create_task(respond(*line.split(b" ")))
+    async with Client(address) as client:
+        await serve_requests(Reader(client).answer)
 
 
 if __name__ == "__main__":
-    os.nice(_NICENESS)
-    with suppress(BrokenPipeError):
-        asyncio.run(_serve(sys.argv[1]))
+    run_worker(_read_data(sys.argv[1]))

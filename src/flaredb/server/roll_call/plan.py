@@ -1,0 +1,69 @@
+"""Decides which server tries which addresses in a roll call. Pure.
+
+Every server tries the client URLs of PD's members, and the members try each other's remaining URLs. A store's addresses
+are tried by a *witness*, a store on another machine, because some work only on their own machine. The stores of each
+machine also try one peer address on every other machine, because any single link may lose large packets.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import lru_cache
+
+from flaredb.model.cluster import StoreMeta
+from flaredb.model.features import Feature, version_numbers
+from flaredb.pd.cluster.stores import machine_of
+from flaredb.rpc.channels import address_of_url
+from flaredb.wire.pd_members import MemberRecord
+from flaredb.wire.roll_call import ServerId, Target
+
+
+def store_targets(store: StoreMeta, cluster_id: int) -> list[Target]:
+    """Its client address, and then any peer address."""
+    server = ServerId(cluster_id, store.id)
+    client = Target(server, store.address, must_identify=_has_roll_calls(store.process.release))
+    return [client, Target(server, store.peer_address, is_peer_address=True)] if store.peer_address else [client]
+
+
+def member_targets(member: MemberRecord, cluster_id: int, group_id: int) -> list[Target]:
+    """Its client URL, then those for one kind of client, and last its peer URL, where it poses as a store."""
+    urls = [(url, "") for url in member.client_urls]
+    urls += [(member.raw_url, "advertise-raw-client-urls"), (member.txn_url, "advertise-txn-client-urls")]
+    server = ServerId(cluster_id, member.id, is_member=True)
+    found = [Target(server, address_of_url(url), setting=setting) for url, setting in urls if url]
+    return [*found, Target(ServerId(group_id, member.id), address_of_url(member.peer_url), is_peer_address=True)]
+
+
+class Witnesses:
+    """Shares out the stores' addresses. Making it, and each question, takes linear time."""
+
+    def __init__(self, stores: Sequence[StoreMeta], cluster_id: int) -> None:
+        by_machine: dict[str, list[StoreMeta]] = {}
+        for store in stores:
+            by_machine.setdefault(machine_of(store), []).append(store)
+        machines = [*by_machine.values()] if len(by_machine) > 1 else [[store] for store in stores]
+        self._targets = [[store_targets(store, cluster_id) for store in machine] for machine in machines]
+        reporters = ([store.id for store in its if _has_roll_calls(store.process.release)] for its in machines)
+        able = {at: ids for at, ids in enumerate(reporters) if ids}
+        self._places: dict[int, tuple[int, int, int]] = {
+            key: (at, rank, len(ids)) for at, ids in able.items() for rank, key in enumerate(ids)
+        }
+        self._able = able.keys()
+
+    def targets_of(self, store_id: int) -> list[Target]:
+        """What a store has to try. A machine is the witness of those after it, up to the next one that has reports."""
+        if store_id not in self._places:
+            return []
+        at, rank, count = self._places[store_id]
+        found: list[Target] = []
+        is_witness = True
+        for other in (*range(at + 1, len(self._targets)), *range(at)):
+            stores = self._targets[other]
+            found += [target for each in stores for target in each] if is_witness else stores[at % len(stores)][-1:]
+            is_witness = is_witness and other not in self._able
+        return found[rank::count]
+
+
+@lru_cache(maxsize=16)
+def _has_roll_calls(release: str) -> bool:
+    return tuple(version_numbers(release)[:2]) >= Feature.ROLL_CALLS.release
