@@ -4,21 +4,35 @@ from dataclasses import replace
 
 import pytest
 
-from flaredb.server.roll_call import addresses, service
+from flaredb.rpc.errors import RpcError
+from flaredb.server.peers import identify
+from flaredb.server.roll_call import addresses, leader, plan, service
 from flaredb.sim.options import draw_plans
 from flaredb.sim.scenarios.restart_gate import FAULTS, LAYOUTS, RestartGate
 from flaredb.sim.world import Violation
 from flaredb.status import gather, promise
 from flaredb.status.facts import Reach
+from flaredb.wire.http2 import Status
 
 pytestmark = pytest.mark.thorough
 
 REGION_OF, CHECK_HEALTH = gather.region_of, gather.check_health
 UNSERVED, FALSE_ALARM = "a client is not served", "flaredb status (still )?fails"
+OVERLOOKED = f"{UNSERVED}|flaredb status overlooks"
+ASK_IDENTITY, MEMBER_TARGETS = addresses._ask_identity, plan.member_targets
 
 
 async def nothing_fails(*_):
     return None
+
+
+async def refusal_passes(channel, wanted, padding):
+    try:
+        return await ASK_IDENTITY(channel, wanted, padding)
+    except RpcError as error:
+        if error.code is Status.UNIMPLEMENTED or error.is_denied:
+            return wanted
+        raise
 
 
 def by_own_view(pd):
@@ -36,7 +50,16 @@ BUGS = {
         (promise, "_store_cuts", lambda *_: {}),
     ),
     "members do not report their links": ("member_cut", UNSERVED, NO_WITNESS, (promise, "_member_cuts", lambda _: {})),
-    "any answer at an address counts": ("client_address", UNSERVED, (addresses, "_compare", lambda *_: None)),
+    "any answer at an address counts": ("client_address", OVERLOOKED, (addresses, "_compare", lambda *_: None)),
+    "a refusal counts for a store": ("foreign_server", OVERLOOKED, (addresses, "_ask_identity", refusal_passes)),
+    "a refusal counts for a member": ("member_address", OVERLOOKED, (addresses, "_ask_identity", refusal_passes)),
+    "only a member's first URL is tried": (
+        "member_address",
+        OVERLOOKED,
+        (leader, "member_targets", lambda *given: MEMBER_TARGETS(*given)[:1]),
+        ("flaredb.server.pd.node.member_targets", lambda *given: MEMBER_TARGETS(*given)[:1]),
+    ),
+    "probes are small": ("large_packets", UNSERVED, (addresses, "PADDING", b""), (identify, "PADDING", bytes(64))),
     "readiness is skipped": ("lag", UNSERVED, (gather, "region_of", lambda item, down, _: REGION_OF(item, down))),
     "two members are enough": ("removed_member", UNSERVED, (promise, "lacks_third_member", lambda _: False)),
     "a refused connection means a dead store": (

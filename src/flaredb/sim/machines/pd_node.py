@@ -40,6 +40,8 @@ class PdNode(ServerProcess):
         self.wall_offset_ms = 0
         """Sum of all jumps of the wall clock."""
         self.member: PdMember | None = None
+        self.server_settings: dict[str, str] = {}
+        """More settings, from the next start on."""
 
     def _make_server(self) -> real.PdNode:
         times, names = self.cluster.options.pd_group, [node.name for node in self.group.nodes]
@@ -54,7 +56,7 @@ class PdNode(ServerProcess):
             "labels": dict(self.cluster.zones.labels_of(self.name)),
             "security": {"insecure": True},
         }
-        server = _Server(load_pd_settings(None, flags))
+        server = _Server(load_pd_settings(None, flags | self.server_settings))
         server._config = self.cluster.options.pd
         return server
 

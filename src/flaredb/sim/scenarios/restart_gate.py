@@ -2,7 +2,8 @@
 
 While nothing is wrong, the verdict must be healthy, also during splits and moves. Under a fault, the scenario follows
 the guide's loop of restarts: whenever the verdict is healthy, it stops a machine or server, and a new client must be
-served in every region. Some seeds ask from a computer that reaches only PD.
+served in every region. A wrong address, or a link that loses large packets, must fail the verdict even if the cluster
+happens to survive those stops. Some seeds ask from a computer that reaches only PD.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
+from itertools import product
 
 from flaredb.model.limits import KIB
 from flaredb.pd.cluster.config import PdConfig
@@ -18,6 +20,9 @@ from flaredb.pd_member.start import REGION_ID
 from flaredb.sim.machines import snapshots
 from flaredb.sim.machines.client import STORE_PORT
 from flaredb.sim.machines.cluster import SimCluster
+from flaredb.sim.machines.foreign_server import KINDS, start_foreign_server
+from flaredb.sim.machines.pd_node import PORT as PD_PORT
+from flaredb.sim.machines.pd_node import PdNode
 from flaredb.sim.machines.server import ServerProcess
 from flaredb.sim.machines.store_node import StoreNode
 from flaredb.sim.options import SimOptions, txn_split_keys
@@ -37,12 +42,15 @@ SMALL_LAYOUTS = ((1, 3, 3, 3), (2, 4, 3, 1))
 """Machines, stores, replicas and members of PD. The small ones cannot survive the loss of a machine."""
 
 CUTS = ("store_cut", "member_cut", "mixed_cut", "firewall")
-FAULTS = (*CUTS, "client_address", "peer_address", "lag", "freeze", "removed_member")
+ADDRESSES = ("client_address", "peer_address", "foreign_server", "member_address")
+FAULTS = (*CUTS, *ADDRESSES, "large_packets", "lag", "freeze", "removed_member")
 REGIONS = 4
 CHANGES = 3
 STOPS = 3
 SERVICE_SECONDS = 12
 RECOVERY_SECONDS = 90
+VALUE_BYTES = 10 * KIB
+MTUS = (1_280, 1_400, 8_900)
 LAG_BYTES, SLOW_BYTES_PER_S = 1_000 * KIB, 100 * KIB
 
 Layout = tuple[int, int, int, int]
@@ -68,7 +76,8 @@ class RestartGate(Scenario):
         self._world.patched.patches.append((snapshots, "BREAK_CHANCE", 0))
         self._service = Service(self._cluster, 0, Costs())
         self._operator = Process(self._cluster.network, "status")
-        self.fault = fault or rng.choice([name for name in FAULTS if members > 1 or "member" not in name])
+        faults = [name for name in FAULTS if members > 1 or "member" not in name]
+        self.fault = fault or rng.choice([name for name in faults if machines > 1 or name != "large_packets"])
         self.is_afar = rng.random() < 0.5
         self._faulty: set[str] = set()
         """The servers that the fault concerns."""
@@ -89,6 +98,8 @@ class RestartGate(Scenario):
         undo: Undo | None = getattr(self, f"_{self.fault}")()
         world.run_until(world.now_us + self._rng.choice((300, 1_000, 5_000)) * MS)
         self._follow_guide()
+        if self.fault in (*ADDRESSES, "large_packets") and not self._poll(3).level:
+            raise Violation(f"flaredb status overlooks the {self.fault} of {sorted(self._faulty)} ({self._summary})")
         if undo is not None:
             undo()
             self._faulty.clear()
@@ -176,7 +187,7 @@ class RestartGate(Scenario):
 
     def _require_service(self, when: str) -> None:
         keys = [b"k%03d/gate" % (number * 1_000 // (2 * REGIONS)) for number in range(2 * REGIONS)]
-        if errors := self._write(dict.fromkeys(keys, b"x")):
+        if errors := self._write(dict.fromkeys(keys, self._rng.randbytes(VALUE_BYTES))):
             raise Violation(f"a client is not served {when}: {errors[0]}")
 
     def _write(self, pairs: dict[bytes, bytes]) -> list[str]:
@@ -230,19 +241,52 @@ class RestartGate(Scenario):
         """A closed port, or the address of another server."""
         own, other = self._rng.sample(self._cluster.stores, 2)
         wrong = (f"{own.name}:1", f"{other.name}{ALIAS}:{STORE_PORT}", self._cluster.pd.addresses[0])
-        return self._restart_with(own.name, {"advertise-addr": self._rng.choice(wrong)})
+        return self._restart_with(own, {"advertise-addr": self._rng.choice(wrong)})
 
     def _peer_address(self) -> Undo:
         own, other = self._rng.sample(self._cluster.stores, 2)
         wrong = (f"{own.name}:1", f"{other.name}{ALIAS}:{STORE_PORT + 10}")
-        return self._restart_with(own.name, {"advertise-peer-addr": self._rng.choice(wrong)})
+        return self._restart_with(own, {"advertise-peer-addr": self._rng.choice(wrong)})
 
-    def _restart_with(self, name: str, settings: dict[str, str]) -> Undo:
-        node = next(node for node in self._cluster.stores if node.name == name)
-        self._faulty.add(name)
+    def _foreign_server(self) -> Undo:
+        """An address of a store leads to another program."""
+        setting = self._rng.choice(("advertise-addr", "advertise-addr", "advertise-peer-addr"))
+        return self._restart_with(self._rng.choice(self._cluster.stores), {setting: self._foreign_address()})
+
+    def _member_address(self) -> Undo:
+        """One of a member's URLs leads to another program, to another member, or nowhere."""
+        own, other = self._rng.sample(self._cluster.pd.nodes, 2)
+        kind = self._rng.choice(("client", "client", "peer", "raw-client", "txn-client"))
+        wrong = (f"{own.name}:1", f"{other.name}{ALIAS}:{PD_PORT + (kind == 'peer')}")
+        address = self._foreign_address() if self._rng.random() < 0.7 else self._rng.choice(wrong)
+        settings = {f"advertise-{kind}-urls": f"http://{address}", "initial-cluster": ""}
+        if kind.endswith("-client"):
+            settings[f"{kind}-urls"] = f"http://{own.name}:{PD_PORT + 2}"
+        return self._restart_with(own, settings)
+
+    def _foreign_address(self) -> str:
+        kind = self._rng.choice(KINDS)
+        self._world.trace("all", "fault", f"another program {kind}")
+        return start_foreign_server(self._cluster.network, "other", kind)
+
+    def _large_packets(self) -> Undo:
+        """Large packets vanish between two machines, in one direction or both. Mostly, no leader uses that link."""
+        cluster, rng = self._cluster, self._rng
+        machines = rng.sample(sorted({cluster.zones.machine_of(node.name) for node in cluster.stores}), 2)
+        nodes: list[ServerProcess] = [*cluster.stores, *cluster.pd.nodes]
+        ends = [[node.name for node in nodes if cluster.zones.machine_of(node.name) == each] for each in machines]
+        self._faulty.update(*ends)
+        if cluster.options.machines > 2 and rng.random() < 0.7:
+            self._keep_leaders_off(*(node for node in cluster.stores if node.name in self._faulty))
+        directions = [*product(*ends), *(product(*ends[::-1]) if rng.random() < 0.6 else ())]
+        cluster.network.mtus |= dict.fromkeys(directions, rng.choice(MTUS))
+        return cluster.network.mtus.clear
+
+    def _restart_with(self, node: StoreNode | PdNode, settings: dict[str, str]) -> Undo:
+        self._faulty.add(node.name)
         node.server_settings = settings
         self._restart(node)
-        return partial(self._restart_with, name, {})
+        return partial(self._restart_with, node, {})
 
     def _restart(self, node: ServerProcess) -> None:
         world = self._world

@@ -93,6 +93,8 @@ class Network:
         """Processes that reach only each other."""
         self.rejected: set[tuple[str, str]] = set()
         """The directions in which a firewall refuses new connections."""
+        self.mtus: dict[tuple[str, str], int] = {}
+        """The directions that lose all segments above a size, and tell nobody."""
         self.powerless: set[str] = set()
         self.sent = 0
         self._descriptors = 0
@@ -101,6 +103,10 @@ class Network:
         """True if nothing arrives in this direction."""
         is_apart = (source in self.isolated) != (target in self.isolated)
         return is_apart or (source, target) in self._cut or target in self.powerless
+
+    def is_too_large(self, source: str, target: str, size_bytes: int) -> bool:
+        """True if such a segment never arrives in this direction."""
+        return size_bytes > self.mtus.get((source, target), size_bytes)
 
     def cut(self, source: str, target: str) -> None:
         """Lose all messages in this direction."""

@@ -254,12 +254,16 @@ class Socket:
     def _land(self) -> None:
         """Deliver the segments that are due, or try again later if the link is cut."""
         flying, now_us, network = self._flying, self._world.now_us, self._network
-        if flying and network.is_cut(self._address[0], self._peer_address[0]):
+        ends = self._address[0], self._peer_address[0]
+        if flying and network.is_cut(*ends):
             self._retransmit(flying[0][1] is _SYN)
             return
-        self._retransmit_us = self._stuck_us = 0
         while flying and flying[0][0] <= now_us:
             segment = flying[0][1]
+            if network.mtus and type(segment) is bytes and network.is_too_large(*ends, len(segment)):
+                self._retransmit(False)
+                return
+            self._retransmit_us = self._stuck_us = 0
             if segment is _SYN:
                 self._knock()
             elif self._peer is not None:
