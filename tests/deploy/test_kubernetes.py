@@ -228,6 +228,10 @@ def test_a_broken_image_reaches_one_pod_of_a_set_and_can_be_taken_back(cluster: 
 
 
 def test_the_guide_replaces_one_pod_for_each_healthy_verdict(cluster: Cluster, tmp_path: Path) -> None:
+    def strategies() -> list[dict]:
+        return [each["spec"]["updateStrategy"] for each in cluster.items("statefulsets").values()]
+
+    before = strategies()
     with rollout(cluster, "new", tmp_path) as running:
         for count in range(len(PODS)):
             assert running.answer(1)
@@ -238,6 +242,7 @@ def test_the_guide_replaces_one_pod_for_each_healthy_verdict(cluster: Cluster, t
             cluster.set_ready(*PODS)
         assert running.answer(1)
         running.finish("new")
+    assert strategies() == before
     cluster.apply("newer")
     cluster.await_image("newer", "pd-2", "store-2")
 
