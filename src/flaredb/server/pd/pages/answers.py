@@ -39,15 +39,22 @@ def json_answer(value: Any) -> web.Response:
     return web.Response(text=f"{text}\n", content_type="application/json")
 
 
-async def json_list(name: str, items: Sequence[_T], shape: Callable[[_T], Any]) -> web.Response:
+async def json_list(
+    name: str, items: Sequence[_T], shape: Callable[[_T], Any], *, is_indented: bool = True
+) -> web.Response:
     """Respond with a count and a list. A long one is encoded and sent in slices, so that it delays no other calls."""
     if len(items) <= SLICE:
         return json_answer({"count": len(items), name: [*map(shape, items)]})
 
+    def encode(item: _T) -> bytes:
+        if is_indented:
+            return msgspec.json.format(json.dumps(shape(item)).encode()).replace(b"\n", b"\n    ")
+        return msgspec.json.format(msgspec.json.encode(shape(item)), indent=0)
+
     async def slices() -> AsyncIterator[bytes]:
         lead = f'{{\n  "count": {len(items)},\n  "{name}": [\n    '.encode()
         for start in range(0, len(items), SLICE):
-            yield lead + b",\n    ".join(msgspec.json.encode(shape(item)) for item in items[start : start + SLICE])
+            yield lead + b",\n    ".join(map(encode, items[start : start + SLICE]))
             lead = b",\n    "
             await asyncio.sleep(0)
         yield b"\n  ]\n}\n"

@@ -17,6 +17,8 @@ from flaredb.server.pd.pages.shapes import MIB, region_shape
 
 LIST_DEFAULT = 16
 LIST_MAX = 10_240
+INDENTED_MAX = 256
+"""A longer list has a line for each region."""
 
 _TOP: dict[str, Callable[[RegionRecord], int]] = {
     "confver": lambda record: record.region.epoch.conf_ver,
@@ -144,7 +146,7 @@ class RegionPages:
 
 
 async def _list(records: list[RegionRecord]) -> web.Response:
-    return await json_list("regions", records, region_shape)
+    return await json_list("regions", records, region_shape, is_indented=len(records) <= INDENTED_MAX)
 
 
 def _hex(key: bytes) -> str:
