@@ -217,3 +217,18 @@ def test_a_status_address_without_proof_gets_a_note(monkeypatch, page, said):
     assert not verdict.level
     assert [said in note for note in verdict.notes if "status-addr" in note] == [True] * bool(said)
     assert not Poller(pd).poll().verdict.level
+
+
+def test_the_loopback_status_address_of_another_machine_is_not_tried(monkeypatch):
+    pd = pd_with(status_address="127.0.0.1:3", address="192.0.2.1:1")
+    pd.pages["/cluster"] = {"id": 7, "max_peer_count": 3}
+    pages = {"h3:3": Page("store 3 of cluster 7\n", True)}
+    monkeypatch.setattr(store_pages, "ask_store", lambda at, *_: pages.get(at, Page("store 1 of cluster 7\n", True)))
+    assert "status-addr" not in str(gather.check_health(pd)[1].notes)
+
+
+def test_a_url_that_only_applications_may_reach_gets_a_note():
+    unreached = [failure(2, is_member=True) | {"setting": "advertise-raw-client-urls"}]
+    verdict = gather.check_health(pd_with(members={2: report(unreached=unreached)}))[1]
+    assert not verdict.level
+    assert "Could not check the advertise-raw-client-urls of PD's member p2 (h2:1)" in " ".join(verdict.notes)

@@ -37,6 +37,7 @@ class Attendance:
     unchecked_stores: list[int] = field(default_factory=list)
     """Those of them that cannot be asked from here either whether they are ready."""
 
+    unreached: list[Unready] = field(default_factory=list)
     proven: set[int | str] = field(default_factory=set)
     """The stores and members, by id and by name, that have tried their targets with proof."""
 
@@ -70,6 +71,7 @@ def attendance_of(roll: RollCall | None, stores: Sequence[Store], members: Seque
         if (report := called.report) is not None:
             found.unheard_members[member.id] = frozenset(names[other] for other in report.unheard if other in names)
             found.proven.update([member.name] * report.has_proof)
+            found.unreached += (Unready(0, member.name, at.setting, at.address) for at in report.unreached)
             unready = [other for _, other in report.lagging if other in names]
             unready += [member.id] if report.is_stopping or report.behind_regions else []
             found.unready += (Unready(0, names[key]) for key in unready)

@@ -278,6 +278,9 @@ class ClusterFacts:
     unproven_members: tuple[str, ...] = ()
     """Those whose addresses and links may have passed without proof, because they or PD's leader predate 0.11."""
 
+    unreached_urls: tuple[Unready, ...] = ()
+    """Members' URLs for one kind of client at which nothing responds to the member itself."""
+
     status_failures: tuple[Unready, ...] = ()
     """Status addresses at which the store has not named itself; without a reason, nothing has responded."""
 

@@ -11,6 +11,7 @@ from datetime import datetime
 from functools import partial
 from typing import Any, TypeVar
 
+from flaredb.model.address import Address
 from flaredb.model.labels import HOST_LABEL, ZONE_LABEL, label_value
 from flaredb.model.notation import readable_key
 from flaredb.model.pd_errors import NO_LEADER
@@ -28,7 +29,14 @@ from flaredb.status.pd_answers import (
 from flaredb.status.pd_http import Pd, PdRefused
 from flaredb.status.pd_members import missing
 from flaredb.status.promise import weaknesses
-from flaredb.status.store_pages import Page, ask_stores, status_addresses, without_foreign_loopback
+from flaredb.status.store_pages import (
+    Page,
+    ask_stores,
+    is_loopback,
+    is_own_host,
+    status_addresses,
+    without_foreign_loopback,
+)
 from flaredb.status.verdict import Verdict, gone_stores, judge
 
 HISTORY_S = 300
@@ -123,7 +131,13 @@ def _out_of_reach(pd: Pd) -> dict[int | str, str]:
 
 def _status_failures(pd: Pd) -> list[Unready]:
     """The status addresses at which this machine does not find their stores. One before 0.11 sends an empty page."""
-    addresses = status_addresses([store for store in list_stores(pd) if store.release], pd.hosts)
+
+    def is_meant_for_here(store: Store) -> bool:
+        return not is_loopback(Address.given(store.status_address).host) or is_own_host(
+            Address.given(store.address).host
+        )
+
+    addresses = status_addresses([at for at in list_stores(pd) if at.release and is_meant_for_here(at)], pd.hosts)
     try:
         cluster_id, found = pd.cluster().id, []
     except PdRefused:  # it has no regions yet
@@ -235,6 +249,7 @@ def facts_of(
         has_roll_call=found.has_roll_call,
         unchecked_stores=tuple(found.unchecked_stores),
         unchecked_members=tuple(at.name for at in found.unasked_members if at.is_well and is_flaredb),
+        unreached_urls=tuple(found.unreached),
         unproven_stores=tuple(at.id for at in listed if at.release and at.id not in found.proven),
         unproven_members=tuple(at.name for at in members if at.is_well and is_flaredb and at.name not in found.proven),
     )

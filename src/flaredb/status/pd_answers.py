@@ -299,6 +299,7 @@ class ServerReport(NamedTuple):
     is_stopping: bool
     failures: tuple[AddressFailure, ...]
     has_proof: bool = False
+    unreached: tuple[AddressFailure, ...] = ()
 
 
 class Called(NamedTuple):
@@ -332,8 +333,8 @@ def _called(raw: Json) -> Called:
     lacking, behind = frozenset(said["lacking_regions"]), frozenset(said["behind_regions"])
     lagging = tuple((region_id, other) for region_id, other in said["lagging"])
     failures = tuple(map(_failure, said["failures"]))
-    has_proof = said.get("has_proof", False)
-    return Called(ServerReport(heard, unheard, lacking, behind, lagging, said["is_stopping"], failures, has_proof))
+    since_0_11 = said.get("has_proof", False), tuple(map(_failure, said.get("unreached", ())))
+    return Called(ServerReport(heard, unheard, lacking, behind, lagging, said["is_stopping"], failures, *since_0_11))
 
 
 def _failure(raw: Json) -> AddressFailure:

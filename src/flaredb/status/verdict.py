@@ -578,6 +578,8 @@ def _unchecked_notes(facts: ClusterFacts, gone: Collection[int]) -> Iterable[str
             f"Could not check that the right server answers at every address of {', and of '.join(servers)}, nor that "
             "their links carry large packets: that needs 0.11 there and at PD's leader."
         )
+    if urls := [f"the {at.setting} of PD's member {at.member} ({at.address})" for at in facts.unreached_urls]:
+        yield f"Could not check {listed(urls)}: nothing responds there to the member itself."
     if wrong := [each for each in facts.status_failures if each.reason]:
         who = named_stores(facts, (each.store_id for each in wrong))
         where = f"the advertise-status-addr of {who} ({'such as ' * (len(wrong) > 1)}{wrong[0].address})"

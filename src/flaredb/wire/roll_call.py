@@ -37,7 +37,10 @@ class Target(msgspec.Struct, frozen=True):
     """For a caller of 0.10: the server is known to have roll calls, so one that lacks them is another."""
 
     setting: str = ""
-    """The setting that advertises the address, if the other fields do not imply it."""
+    """For a member's URL for one kind of client: the setting that advertises it."""
+
+    is_small: bool = False
+    """It needs no padding, because another try tests this link."""
 
 
 class Failure(msgspec.Struct, frozen=True):
@@ -84,4 +87,4 @@ class Report(msgspec.Struct, frozen=True):
 
     failures: tuple[Failure, ...] = ()
     has_proof: bool = False
-    """Its other targets have named themselves, and were sent a large packet. A server of 0.10 also passes a refusal."""
+    """Its other targets have named themselves, and were sent their padding. A server of 0.10 also passes a refusal."""

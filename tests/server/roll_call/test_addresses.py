@@ -1,6 +1,7 @@
 """An address passes only if the right server names itself there, and large packets arrive in both directions."""
 
 import asyncio
+import socket
 from contextlib import asynccontextmanager, suppress
 
 import pytest
@@ -14,6 +15,7 @@ from flaredb.server.roll_call.addresses import Successes, try_address
 from flaredb.server.roll_call.service import RollCallService
 from flaredb.server.settings.settings import load_store_settings
 from flaredb.server.store.node import StoreNode
+from flaredb.status.pd_http import Pd
 from flaredb.wire.peers.peer_stream import Identity
 from flaredb.wire.records import dump_record, load_record
 from flaredb.wire.roll_call import (
@@ -28,7 +30,7 @@ from flaredb.wire.roll_call import (
     Target,
 )
 from tests.patience import HANG_S
-from tests.server.pd_rig import running_pd
+from tests.server.pd_rig import running_pd, until
 
 MTU = 9_216
 DENIED = Route("unary", None, "forbidden", Status.PERMISSION_DENIED)
@@ -79,7 +81,10 @@ async def test_only_the_right_server_passes(tmp_path, monkeypatch, routes):
         for target in targets.values():
             own, address, is_peer = target.server, target.address, target.is_peer_address
             assert await try_address(target, NO_TLS) is None
-            wrong = [ServerId(own.cluster_id, own.id + 1, own.is_member), ServerId(own.cluster_id, own.id, not own.is_member)]
+            wrong = [
+                ServerId(own.cluster_id, own.id + 1, own.is_member),
+                ServerId(own.cluster_id, own.id, not own.is_member),
+            ]
             if not own.is_member:  # a member's id has 64 bits
                 wrong.append(ServerId(own.cluster_id + 1, own.id))
             for server in wrong:
@@ -147,6 +152,24 @@ async def test_a_member_is_not_ready_while_the_others_try_its_former_address(tmp
             question = dump_record(Question(own_addresses=(known, peer)))
             report = load_record(await channel.unary_unary(REPORT_PATH)(question, timeout=HANG_S), Report)
             assert report.is_stopping == is_unready
+
+
+async def test_a_url_for_raw_clients_fails_only_if_something_else_responds_there(tmp_path):
+    other = Http2Server({})
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        ports = {"raw": closed.getsockname()[1], "txn": other.start("127.0.0.1", 0)}
+        flags = {f"advertise-{kind}-client-urls": f"http://127.0.0.1:{port}" for kind, port in ports.items()}
+        try:
+            async with running_pd(
+                tmp_path, **flags, **{f"{kind}-client-urls": "http://127.0.0.1:0" for kind in ports}
+            ) as pd:
+                await until(lambda: pd.node.loop.member.members()[0].raw_url)
+                (called,) = (await asyncio.to_thread(Pd(pd.node.address).roll_call)).members.values()
+        finally:
+            await other.stop(0)
+    assert [each.setting for each in called.report.failures] == ["advertise-txn-client-urls"]
+    assert [each.setting for each in called.report.unreached] == ["advertise-raw-client-urls"]
 
 
 async def test_only_a_recent_success_spares_a_try():

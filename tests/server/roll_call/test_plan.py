@@ -5,19 +5,22 @@ from itertools import permutations
 from random import Random
 
 from flaredb.model.cluster import StoreMeta, StoreProcess
-from flaredb.server.roll_call.plan import Witnesses, member_targets
+from flaredb.server.roll_call.plan import Witnesses, member_targets, tried_by_member
 from flaredb.wire.pd_members import MemberRecord
+from flaredb.wire.roll_call import ServerId, Target
 
 
-def tries(machines, older=()):
-    """(witness, store, whether it is the peer address), for stores numbered by their place in ``machines``."""
+def tries(machines, older=(), members=()):
+    """(witness, store, is it the peer address, is it padded), for stores numbered by their place in ``machines``."""
     releases = ["0.9.0" if n in older else "0.10.0" for n in range(len(machines))]
     stores = [
         StoreMeta(n, f"{at}:{n}", f"{at}:1{n}", process=StoreProcess(1, 1, releases[n]))
         for n, at in enumerate(machines)
     ]
-    plan = Witnesses(stores, 7)
-    return [(at.id, target.server.id, target.is_peer_address) for at in stores for target in plan.targets_of(at.id)]
+    plan = Witnesses(stores, members, 7)
+    return [
+        (at.id, to.server.id, to.is_peer_address, not to.is_small) for at in stores for to in plan.targets_of(at.id)
+    ]
 
 
 def test_every_address_is_tried_from_another_machine_and_every_link_in_both_directions():
@@ -28,17 +31,34 @@ def test_every_address_is_tried_from_another_machine_and_every_link_in_both_dire
         places = machines if len({*machines}) > 1 else range(len(machines))
         able = {at for n, at in enumerate(places) if n not in older}
         found = tries(machines, older)
-        assert not older & {witness for witness, _, _ in found}
-        links = {(places[witness], places[seen]) for witness, seen, is_peer in found if is_peer}
-        assert links == {pair for pair in permutations({*places}, 2) if pair[0] in able}
+        assert not older & {witness for witness, *_ in found}
+        links = [
+            (places[witness], places[seen]) for witness, seen, is_peer, is_padded in found if is_peer and is_padded
+        ]
+        if places is machines:
+            assert sorted(links) == sorted(pair for pair in permutations({*places}, 2) if pair[0] in able)
         wanted = {(n, is_peer) for n, at in enumerate(places) if able - {at} for is_peer in (False, True)}
-        assert {(seen, is_peer) for _, seen, is_peer in found} >= wanted
+        assert {(seen, is_peer) for _, seen, is_peer, _ in found} >= wanted
 
 
 def test_the_stores_of_a_machine_share_its_work():
     found = tries([f"m{n // 10}" for n in range(200)])
-    assert max(Counter(witness for witness, _, _ in found).values()) <= 4
-    assert max(Counter(seen for _, seen, _ in found).values()) <= 4
+    assert max(Counter(witness for witness, *_ in found).values()) <= 4
+    assert max(Counter(seen for _, seen, *_ in found).values()) <= 4
+
+
+def test_padding_does_not_grow_with_the_stores_of_a_machine():
+    member = Target(ServerId(7, 999, True), "pd:1")
+    found = tries("abc" * 32, members=[member])
+    assert sum(seen == 999 for _, seen, *_ in found) == 96
+    assert sum(is_padded for *_, is_padded in found) == 3 * 4  # the member, two peer addresses and a client address
+    assert len(tries("a" * 64)) == 2 * 64
+
+
+def test_a_member_tries_its_own_urls_for_one_kind_of_client_and_the_remaining_ones_of_others():
+    records = [MemberRecord(n, "", f"h{n}:1", (f"h{n}:2",), raw_url=f"localhost:{n}") for n in (1, 2)]
+    members = [member_targets(record, 7, 8) for record in records]
+    assert [target.address for target in tried_by_member(members[0], members)] == ["localhost:1", "h2:2", "h2:1"]
 
 
 def test_a_member_has_a_target_for_each_of_its_urls():

@@ -1,6 +1,6 @@
 """Tries an advertised address as a newly started process would: on a new connection, with TLS if that is on.
 
-An address passes only if the right server names itself there, and the connection has carried more than any MTU.
+An address passes only if the right server names itself there, and echoes any padding.
 """
 
 from __future__ import annotations
@@ -65,9 +65,9 @@ async def try_address(target: Target, tls: Tls) -> Failure | None:
     """Why the target's server does not answer at its address; None if it does."""
     if not target.is_peer_address:
         async with open_channel(target.address, tls) as channel:
-            return await check_identity(channel, target)
+            return await check_identity(channel, target, b"" if target.is_small else PADDING)
     try:
-        found = await identify(target.address, STEP_SECONDS, tls, tries_large=True)
+        found = await identify(target.address, STEP_SECONDS, tls, tries_large=not target.is_small)
     except LargeFrameLost:
         return Failure(target, "silent", _LARGE_LOST)
     if found is None:
@@ -75,9 +75,8 @@ async def try_address(target: Target, tls: Tls) -> Failure | None:
     return _compare(target, ServerId(found.cluster_id, found.store_id))
 
 
-async def check_identity(channel: Channel, target: Target) -> Failure | None:
-    """As ``try_address``, on a channel to a client address. Only a new connection has to carry large packets."""
-    padding = b"" if channel.is_connected else PADDING
+async def check_identity(channel: Channel, target: Target, padding: bytes = b"") -> Failure | None:
+    """As ``try_address``, on a channel to a client address."""
     try:
         return _compare(target, await _ask_identity(channel, target.server, padding))
     except RpcError as error:

@@ -6,6 +6,8 @@ import asyncio
 from collections.abc import Coroutine
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from flaredb.model.cluster import StoreState
 from flaredb.model.ids import StoreId
 from flaredb.rpc.channels import Channel, open_channel
@@ -13,7 +15,7 @@ from flaredb.rpc.errors import RpcError
 from flaredb.security.tls import Tls
 from flaredb.server.pd.loop import PdLoop
 from flaredb.server.roll_call.addresses import STEP_SECONDS, Successes, check_identity, failure_of, paced, try_address
-from flaredb.server.roll_call.plan import Witnesses, member_targets, store_targets
+from flaredb.server.roll_call.plan import Witnesses, member_targets, store_targets, tried_by_member
 from flaredb.server.store.loop import monotonic_ms
 from flaredb.wire.http2 import Status
 from flaredb.wire.records import dump_record, load_record
@@ -41,6 +43,9 @@ class Outcome(NamedTuple):
     lacking_regions: tuple[int, ...] = ()
     """Those that the store should have had throughout the call, and of which it has no sound replica."""
 
+    unreached: tuple[Failure, ...] = ()
+    """A member's own URLs for one kind of client at which nothing responds. They may be open only to applications."""
+
 
 class RollCaller:
     """Holds one roll call at a time. Use it on the event loop's thread only."""
@@ -64,10 +69,11 @@ class RollCaller:
         """Call the members, and the stores that name a release of FlareDB. Errors: LeadershipLost."""
         loop, known, now_ms = self._loop, self._loop.core.stores, monotonic_ms()
         records = [at for at in known if at.meta.process.release and at.meta.state != StoreState.TOMBSTONE]
-        witnesses = Witnesses([at.meta for at in records if known.may_be_alive(at, now_ms)], loop.cluster_id)
         members = [
             member_targets(at, loop.cluster_id, self._group_id) for at in loop.member.members() if at.client_urls
         ]
+        alive = [at.meta for at in records if known.may_be_alive(at, now_ms)]
+        witnesses = Witnesses(alive, [member[0] for member in members], loop.cluster_id)
         servers = [*members, *(store_targets(at.meta, loop.cluster_id) for at in records)]
         max_age_ms = max(RECENT_MS_MIN, RECENT_MS_PER_SERVER * len(servers)) if trusts_recent else 0
         called = [own[0] for own in servers]
@@ -76,11 +82,9 @@ class RollCaller:
 
         def call_server(own: list[Target]) -> Coroutine[None, None, Outcome]:
             if own[0].server.is_member:
-                # A single member has no use for its peer URL.
-                tried = [target for other in members if other is not own for target in other] or own[1:-1]
-                return self._call(own[0], Question(tuple(tried), max_age_ms, tuple(at.address for at in own)))
-            tried = [*(member[0] for member in members), *witnesses.targets_of(own[0].server.id)]
-            return self._call_store(Question(tuple(tried), max_age_ms), *own)
+                question = Question(tuple(tried_by_member(own, members)), max_age_ms, tuple(at.address for at in own))
+                return self._call_member(question, own[0])
+            return self._call_store(Question(tuple(witnesses.targets_of(own[0].server.id)), max_age_ms), *own)
 
         if self._idle is not None:
             self._idle.cancel()
@@ -93,6 +97,16 @@ class RollCaller:
                 self._idle = asyncio.get_running_loop().call_later(IDLE_SECONDS, self.close)
             else:
                 self.close()
+
+    async def _call_member(self, question: Question, target: Target) -> Outcome:
+        outcome = await self._call(target, question)
+        if outcome.report is None:
+            return outcome
+        asked = {(at.server, at.address): at for at in question.targets}  # a member of 0.10 drops the setting
+        found = [replace(at, target=asked[at.target.server, at.target.address]) for at in outcome.report.failures]
+        unreached = tuple(each for each in found if each.target.setting and each.kind != "unusable")
+        failures = tuple(each for each in found if each not in unreached)
+        return outcome._replace(report=replace(outcome.report, failures=failures), unreached=unreached)
 
     async def _call_store(self, question: Question, target: Target, peer_target: Target | None = None) -> Outcome:
         earlier_regions = self._regions_of(target)

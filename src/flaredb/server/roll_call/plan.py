@@ -1,14 +1,17 @@
 """Decides which server tries which addresses in a roll call. Pure.
 
-Every server tries the client URLs of PD's members, and the members try each other's remaining URLs. A store's addresses
-are tried by a *witness*, a store on another machine, because some work only on their own machine. The stores of each
-machine also try one peer address on every other machine, because any single link may lose large packets.
+Every server tries the client URLs of PD's members, and the members try each other's peer URLs. A store's addresses are
+tried by a *witness*, a store on another machine, because some work only on their own machine. The stores of each
+machine also try one peer address on every other machine, because any single link may lose large packets. Only one try
+of each kind between two machines is padded, so that many stores do not flood a slow link.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import lru_cache
+
+from msgspec.structs import replace
 
 from flaredb.model.cluster import StoreMeta
 from flaredb.model.features import Feature, version_numbers
@@ -34,14 +37,21 @@ def member_targets(member: MemberRecord, cluster_id: int, group_id: int) -> list
     return [*found, Target(ServerId(group_id, member.id), address_of_url(member.peer_url), is_peer_address=True)]
 
 
-class Witnesses:
-    """Shares out the stores' addresses. Making it, and each question, takes linear time."""
+def tried_by_member(own: list[Target], members: Sequence[list[Target]]) -> list[Target]:
+    """The others' URLs, but its own for one kind of client: no server uses those, so they may be loopback addresses."""
+    return [target for other in members for target in other if (other is own) == bool(target.setting)]
 
-    def __init__(self, stores: Sequence[StoreMeta], cluster_id: int) -> None:
+
+class Witnesses:
+    """Shares out the addresses between the stores. Making it, and each question, takes linear time."""
+
+    def __init__(self, stores: Sequence[StoreMeta], members: Sequence[Target], cluster_id: int) -> None:
         by_machine: dict[str, list[StoreMeta]] = {}
         for store in stores:
             by_machine.setdefault(machine_of(store), []).append(store)
-        machines = [*by_machine.values()] if len(by_machine) > 1 else [[store] for store in stores]
+        self._has_links = len(by_machine) > 1
+        machines = [*by_machine.values()] if self._has_links else [[store] for store in stores]
+        self._members = members
         self._targets = [[store_targets(store, cluster_id) for store in machine] for machine in machines]
         reporters = ([store.id for store in its if _has_roll_calls(store.process.release)] for its in machines)
         able = {at: ids for at, ids in enumerate(reporters) if ids}
@@ -53,15 +63,24 @@ class Witnesses:
     def targets_of(self, store_id: int) -> list[Target]:
         """What a store has to try. A machine is the witness of those after it, up to the next one that has reports."""
         if store_id not in self._places:
-            return []
+            return [*self._members]
         at, rank, count = self._places[store_id]
         found: list[Target] = []
         is_witness = True
         for other in (*range(at + 1, len(self._targets)), *range(at)):
             stores = self._targets[other]
-            found += [target for each in stores for target in each] if is_witness else stores[at % len(stores)][-1:]
-            is_witness = is_witness and other not in self._able
-        return found[rank::count]
+            padded = stores[at % len(stores)]
+            if is_witness:
+                found += [*padded, *(_small(target) for each in stores if each is not padded for target in each)]
+                is_witness = other not in self._able
+            elif self._has_links:
+                found.append(padded[-1])
+        pads_members = not rank and (self._has_links or not at)
+        return [*(self._members if pads_members else map(_small, self._members)), *found[rank::count]]
+
+
+def _small(target: Target) -> Target:
+    return replace(target, is_small=True)
 
 
 @lru_cache(maxsize=16)

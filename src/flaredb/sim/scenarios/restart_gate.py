@@ -8,6 +8,7 @@ happens to survive those stops. Some seeds ask from a computer that reaches only
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -98,8 +99,8 @@ class RestartGate(Scenario):
         undo: Undo | None = getattr(self, f"_{self.fault}")()
         world.run_until(world.now_us + self._rng.choice((300, 1_000, 5_000)) * MS)
         self._follow_guide()
-        if self.fault in (*ADDRESSES, "large_packets") and not self._poll(3).level:
-            raise Violation(f"flaredb status overlooks the {self.fault} of {sorted(self._faulty)} ({self._summary})")
+        if self.fault in (*ADDRESSES, "large_packets"):
+            self._require_finding()
         if undo is not None:
             undo()
             self._faulty.clear()
@@ -129,6 +130,12 @@ class RestartGate(Scenario):
     def _await_health(self, when: str) -> None:
         if (verdict := self._poll(RECOVERY_SECONDS)).level:
             raise Violation(f"flaredb status still fails {when} ({self._summary}): {verdict.sentence}")
+
+    def _require_finding(self) -> None:
+        """A note is enough for a URL that only applications use, because a firewall may hide it from the servers."""
+        verdict = self._poll(3)
+        if not verdict.level and not re.search("Could not check the advertise-(raw|txn)-", " ".join(verdict.notes)):
+            raise Violation(f"flaredb status overlooks the {self.fault} of {sorted(self._faulty)} ({self._summary})")
 
     def _change_regions(self) -> None:
         """Order a split, a move or a transfer, and require a healthy verdict meanwhile."""

@@ -78,6 +78,7 @@ class RollCallPages:
                 "is_stopping": report.is_stopping,
                 "failures": [_failure_shape(failure, server.is_member) for failure in report.failures],
                 "has_proof": report.has_proof,
+                "unreached": [_failure_shape(failure, server.is_member) for failure in outcome.unreached],
             },
         }
 
