@@ -7,6 +7,7 @@ import ssl
 import subprocess
 import sys
 from collections.abc import Iterator
+from importlib import import_module
 from pathlib import Path
 
 import pytest
@@ -133,6 +134,7 @@ def test_only_operators_back_up_and_restore(
     with flaredb.connect(cluster.url, timeout=HANG_S) as db:
         db.put(b"kept", b"1")
     assert backup("an operator's", "create").code == 0
+    import_module("flaredb.backup.committing")  # it imports one of these constants
     monkeypatch.delattr("flaredb.backup.create.ATTEMPT_PAUSE_S")  # so that a second attempt fails
     monkeypatch.delattr("flaredb.backup.cluster_rows.RETRY_PAUSE_S")
     for words in (["create"], ["restore", "--replace"]):
