@@ -1,4 +1,4 @@
-"""A list that is sent in slices has the same text as one that is encoded at once."""
+"""A list that is encoded in slices has the same text as one that is encoded at once."""
 
 import json
 

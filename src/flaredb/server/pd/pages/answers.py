@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, TypeVar
 
 import msgspec
@@ -42,7 +42,7 @@ def json_answer(value: Any) -> web.Response:
 async def json_list(
     name: str, items: Sequence[_T], shape: Callable[[_T], Any], *, is_indented: bool = True
 ) -> web.Response:
-    """Respond with a count and a list. A long one is encoded and sent in slices, so that it delays no other calls."""
+    """Respond with a count and a list. A long one is encoded in slices, so that it delays no other calls."""
     if len(items) <= SLICE:
         return json_answer({"count": len(items), name: [*map(shape, items)]})
 
@@ -51,15 +51,12 @@ async def json_list(
             return msgspec.json.format(json.dumps(shape(item)).encode()).replace(b"\n", b"\n    ")
         return msgspec.json.format(msgspec.json.encode(shape(item)), indent=0)
 
-    async def slices() -> AsyncIterator[bytes]:
-        lead = f'{{\n  "count": {len(items)},\n  "{name}": [\n    '.encode()
-        for start in range(0, len(items), SLICE):
-            yield lead + b",\n    ".join(map(encode, items[start : start + SLICE]))
-            lead = b",\n    "
-            await asyncio.sleep(0)
-        yield b"\n  ]\n}\n"
-
-    return web.Response(body=slices(), content_type="application/json")
+    parts = []
+    for start in range(0, len(items), SLICE):
+        parts.append(b",\n    ".join(map(encode, items[start : start + SLICE])))
+        await asyncio.sleep(0)
+    body = b'{\n  "count": %d,\n  "%b": [\n    %b\n  ]\n}\n' % (len(items), name.encode(), b",\n    ".join(parts))
+    return web.Response(body=body, content_type="application/json", charset="utf-8")
 
 
 def refusal(status: int, sentence: str) -> web.Response:
