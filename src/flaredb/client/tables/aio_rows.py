@@ -235,7 +235,7 @@ class Rows(Generic[R]):
         for key, change in self.changes.items():
             name, row = layout.rows + key, change.new
             if defaults and row and change.version is None:
-                row = self._declared.with_defaults(key, row, defaults)
+                row = self._declared.completed(key, row, defaults)
             if row is not None and change.old is None and change.version is None:  # a new row: nothing to compare
                 pairs = puts[change.ttl]
                 pairs[name] = encode_row(self.definition.version, row)

@@ -348,14 +348,16 @@ class Declaration(Generic[R]):
             error.args = (f"{row}table {self.layout.name!r}: {error}",)
             raise
 
+    def completed(self, key: bytes, row: Row, defaults: Row) -> Row:
+        """A row with those of the defaults that it needs. Errors: CodecError."""
+        missing = {name: value for name, value in defaults.items() if name not in row}
+        return self.with_defaults(key, row, missing) if missing else row
+
     def with_defaults(self, key: bytes, row: Row, defaults: Row) -> Row:
         """A row with the defaults of indexed fields that it lacks. Errors: CodecError if they change its record."""
-        if row.keys() >= defaults.keys():
-            return row
-        whole = row | {name: value for name, value in defaults.items() if name not in row}
-        if self.records.differ(row, whole):
+        if self.records.differ(row, row | defaults):
             raise self.layout.unfit(key, "would read back as another record with the defaults of its indexed fields")
-        return whole
+        return row | defaults
 
     def key_of(self, row: Row) -> bytes:
         """The primary key of a row."""

@@ -24,7 +24,7 @@ def guess_new(declared: Declaration[Any], given: dict[bytes, Row], pairs: Change
     rows, defaults = given, defaults_of(definition.indexes)
     try:
         if defaults:
-            rows = {key: declared.with_defaults(key, row, defaults) for key, row in given.items()}
+            rows = {key: declared.completed(key, row, defaults) for key, row in given.items()}
         if defaults or definition.version > 1:
             pairs = {layout.rows + key: encode_row(definition.version, row) for key, row in rows.items()}
         writes, values = dict(pairs), dict.fromkeys(pairs)

@@ -200,7 +200,7 @@ def test_a_wrong_assumption_leaves_no_index_wrong(db, is_conditional):
 def test_a_job_takes_eight_requests_at_most(db, monkeypatch, is_own):
     monkeypatch.setattr("flaredb.recipes.database_jobs.SWEEP_S", 3_600)
     jobs = Queue(db, b"jobs/")
-    producer, reads = (jobs, []) if is_own else (Queue(db, b"jobs/"), ["KvScan", "KvBatchGet"])
+    producer, reads = jobs if is_own else Queue(db, b"jobs/"), ["KvScan", "KvBatchGet"]
 
     def work():
         producer.put(b"data")
