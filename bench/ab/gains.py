@@ -48,11 +48,9 @@ GAINS: dict[str, tuple[Workload, str]] = {
     "steady_proposals": (PUTS, "calls"),
     "steady_appends": (PUTS, "calls"),
     "steady_readys": (PUTS, "calls"),
-    "batched_apply": (PUTS, "calls"),
     "log_cache": (PUTS, "engine reads"),
     "steady_heartbeats": (SPREAD, "calls"),
     "steady_responses": (SPREAD, "calls"),
-    "fewer_heartbeats": (SPREAD, "calls, Raft bytes"),
     "hibernation": (QUIET, "calls, ms"),
     "unsynced_apply": (SLOW_DISK, "ms"),
     "early_messages": (Workload("puts and gets while regions split", splits), "longest ms"),
@@ -87,8 +85,6 @@ TIMED: dict[str, list[tuple[str, int]]] = {
     "lists": [("feeds", 0)],
     "read_leases": [("inserts", 0)],
     "outcome_cache": [("locked_gets", 20)],
-    "batched_apply": [("puts", 0), ("busy_puts", 0)],
-    "fewer_heartbeats": [("spread_puts", 0)],
 }
 """Those that are timed on real processes: names in LOADS, each with the delay of the client's link in milliseconds."""
 

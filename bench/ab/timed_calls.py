@@ -17,7 +17,6 @@ from unittest.mock import patch
 
 from bench.ab.workloads import BATCH, VALUE, even_bounds, key
 from bench.applications.orders_app import SCHEMAS, FlareShop, Item, Scale, draw_kind
-from bench.harness.demo import pause
 from bench.harness.reporting import times_ms
 
 import flaredb
@@ -28,8 +27,6 @@ Call = Callable[[], object]
 
 SCANNED_ROWS, SUMMED_ROWS, LOCKED_ROWS = 16_000, 1_000, 320
 KEYS = 100_000
-MANY_BOUNDS = even_bounds(KEYS, 100)
-HIBERNATION_SECONDS = 3
 
 
 class Load(NamedTuple):
@@ -59,12 +56,6 @@ def _puts(db: flaredb.Database, rng: Random) -> Call:
 def _gets(db: flaredb.Database, rng: Random) -> Call:
     _fill(db, SUMMED_ROWS)
     return lambda: db.get(key(rng.randrange(SUMMED_ROWS)))
-
-
-def _wake_regions(db: flaredb.Database) -> None:
-    """The other side's regions must hibernate first, or their heartbeats would take this side's CPU time."""
-    pause(HIBERNATION_SECONDS)
-    db.put_many(dict.fromkeys(MANY_BOUNDS, VALUE))
 
 
 def _no_steps(*_arguments: object) -> Iterator[None]:
@@ -118,8 +109,6 @@ def _feeds(db: flaredb.Database, rng: Random) -> Call:
 LOADS = {
     "puts": Load("puts", _puts, 30),
     "gets": Load("gets", _gets, 200),
-    "busy_puts": Load("puts in 16 regions, 8 clients", _puts, 15, even_bounds(KEYS, 16), clients=8),
-    "spread_puts": Load("puts in 100 regions, 8 clients", _puts, 12, MANY_BOUNDS, 8, _wake_regions),
     "locked_gets": Load(
         "gets in 16 regions that a dead client has left locked",
         _locked_gets,

@@ -16,7 +16,6 @@ from flaredb.client.core.txn.shared.outcomes import Outcomes
 from flaredb.client.core.txn.state.read_cache import ReadCache
 from flaredb.engine.memory import MemoryEngine
 from flaredb.pd_member.member import PdMember
-from flaredb.raft import RawNode
 from flaredb.raft.raft_log import RaftLog
 from flaredb.raft.steady import SteadyNode
 from flaredb.sim.machines.txn_driver import TxnDriver
@@ -31,7 +30,7 @@ from flaredb.store.reads.empty_ranges import EmptyRanges
 from flaredb.store.reads.skipping import SkippingView
 from flaredb.store.reads.survey import Survey
 from flaredb.store.ready import ReadyStep
-from flaredb.store.replication import incoming, steady
+from flaredb.store.replication import incoming
 from flaredb.store.replication.early_messages import EarlyMessages
 from flaredb.store.replication.outbox import Outbox
 from flaredb.store.replication.raft_storage import RaftStorage
@@ -61,12 +60,6 @@ USES: dict[str, tuple[Any, str, Callable[..., Any]]] = {
     "steady_readys": (ReadyStep, "stage_steady", succeeded),
     "steady_heartbeats": (Outbox, "add_heartbeats", called),
     "steady_responses": (incoming, "respond", lambda _, _peer, beat, *_more: not beat.hibernate),
-    "fewer_heartbeats": (RawNode, "postpone_heartbeat", called),
-    "batched_apply": (
-        steady,
-        "_take_append",
-        lambda is_taken, _, peer, flat: is_taken and peer.node.committed < min(flat.commit, flat.index),
-    ),
     "unsynced_apply": (RaftLog, "_applicable_to", lambda index, log: index > log.persisted),
     "early_messages": (EarlyMessages, "take", succeeded),
     "log_cache": (RaftStorage, "written", lambda _, storage: len(storage._cache) > 1),
@@ -169,6 +162,8 @@ def test_seeds_mix_them_and_some_have_all() -> None:
 
 def test_the_switches_of_removed_ones_change_nothing() -> None:
     assert drawn(1, 10, ["optimisations.early_acks=false", "promises_early=true"]) == drawn(1, 10)
+    removed = ["optimisations.batched_apply=false", "optimisations.fewer_heartbeats=true", "store.lease_kept_ms=50"]
+    assert drawn(1, 10, removed) == drawn(1, 10)
 
 
 def test_a_run_names_those_that_are_off() -> None:

@@ -35,7 +35,6 @@ WRITERS = {
     "replication/compact_log.py": "snapshot_backlog",
     "replication/incoming.py": "heard_conf_ver",
     "replication/leadership.py": "eager leader_id transfer_was_running",
-    "replication/steady.py": "small_writes_until",
     "snapshots/install.py": "install received_snapshot replaced",
     "store.py": "is_closing is_leaving is_started now_ms wall_ms",
     "txn/admission.py": "txns",

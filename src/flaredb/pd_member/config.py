@@ -34,7 +34,6 @@ class GroupConfig:
             region_split_size_bytes=0,
             flow_control=_NEVER,
             heeds_space=False,
-            applied_together_max=0,  # members that do not lead read their own rows
         )
 
 

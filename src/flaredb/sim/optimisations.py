@@ -69,8 +69,6 @@ OPTIMISATIONS = {
     "steady_responses": Switch(
         (incoming, "_take_beat", lambda store, beat: beat.hibernate and _take_beat(store, beat))
     ),
-    "fewer_heartbeats": Switch(store={"beatless_regions_min": sys.maxsize}),
-    "batched_apply": Switch(store={"applied_together_max": 0}),
     "unsynced_apply": Switch(store={"apply_unsynced_max": 0}),
     "early_messages": Switch((EarlyMessages, "keep", _decline)),
     "log_cache": Switch(store={"log_cache_bytes_max": 0}),
@@ -112,7 +110,7 @@ OPTIMISATIONS = {
     "async_commit": Switch(client=_with_options(async_commit=False)),
 }
 
-REMOVED = ("early_acks",)
+REMOVED = ("early_acks", "fewer_heartbeats", "batched_apply")
 """Optimisations of earlier releases. Their switches are accepted, and change nothing."""
 
 

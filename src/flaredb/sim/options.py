@@ -546,13 +546,9 @@ def _replicate_pd(rng: Random, options: SimOptions) -> None:
 
 
 def _gather(rng: Random, options: SimOptions) -> None:
-    """Let writes wait for each other with fewer concurrent clients than by default, and in some seeds for long. In
-    some, let appends replace heartbeats with fewer regions, and soon after a read; followers then apply together.
-    """
+    """Let writes wait for each other with fewer concurrent clients than by default, and in some seeds for long."""
     crowd, wait_ms = rng.choice((1, 1, 4, 16)), rng.choice((5, 5, 50, 500))
     options.store = options.store.changed(coalesce_requests_min=crowd, coalesce_ms=wait_ms)
-    if crowd == 4:
-        options.store = options.store.changed(beatless_regions_min=1, lease_kept_ms=wait_ms)
 
 
 def _add_transactions(rng: Random, workload: Workload) -> None:

@@ -22,6 +22,9 @@ from flaredb.sim.options import Sickness, SimOptions, draw, split_keys
 ALIASES = {"promises_early": "optimisations.early_acks"}
 """Names that earlier releases have for an option."""
 
+IGNORED = ("store.applied_together_max", "store.beatless_regions_min", "store.lease_kept_ms")
+"""The numbers that tuned removed optimisations."""
+
 
 def drawn(seed: int, seconds: int, settings: Iterable[str] = ()) -> SimOptions:
     """The options of a seed, some of them set by "name=value". Errors: ConfigError that names the nearest option."""
@@ -42,8 +45,8 @@ def with_setting(options: SimOptions, setting: str) -> SimOptions:
     if not equals:
         raise ConfigError(f'--set "{setting}": write name=value, such as faults.crash_ms=0')
     name = ALIASES.get(name, name)
-    if name in (f"optimisations.{each}" for each in REMOVED):
-        _parsed(setting, False, text)
+    if name in IGNORED or name in (f"optimisations.{each}" for each in REMOVED):
+        _parsed(setting, 0 if name in IGNORED else False, text)
         return options
     known = dict(_values(options, towards=name))
     if name not in known:

@@ -40,16 +40,6 @@ class StoreConfig(Section, frozen=True, kw_only=True):
     coalesce_ms: int = 10
     """How long writes are delayed at most while the region's last entry is not committed; 0: not at all."""
 
-    beatless_regions_min: int = 32
-    """With at least this many awake regions, those that are not read send fewer heartbeats (proposing.py,
-    ticks.py)."""
-
-    applied_together_max: int = 8
-    """A follower collects so many small writes before it applies them (replication/steady.py)."""
-
-    lease_kept_ms: int = 2_000
-    """For this long after a read, a region sends all heartbeats, which renew its lease."""
-
     apply_size_bytes_max: int = 1 * MIB
     """About how much of its committed entries one region applies in a step. Requests of others wait that long."""
 

@@ -93,10 +93,7 @@ class Twin(Rig):
 
 
 def remembered(store):
-    peers = [
-        (at, peer.idle.ticks, peer.reads.lease_wanted_until_ms, repr(peer.reads.counts), traffic_of(peer))
-        for at, peer in store.awake.items()
-    ]
+    peers = [(at, peer.idle.ticks, repr(peer.reads.counts), traffic_of(peer)) for at, peer in store.awake.items()]
     times, load = store.read_times, store.load
     gets = dict(store.single_gets._keys), store.pd_time._wanted, times.max_ts, times.issued_ts
     return peers, gets, store.waiting_requests, load._steps, [*load.sampler._samples], store.upkeep._active_until_ms

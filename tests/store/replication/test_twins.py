@@ -7,7 +7,6 @@ from copy import deepcopy
 from random import Random
 
 import pytest
-from msgspec import structs
 
 from flaredb.engine.base import ALL_CFS
 from flaredb.model.commands import Get, Split
@@ -26,7 +25,6 @@ from flaredb.store.messages import (
 from flaredb.store.ready import ReadyStep
 from flaredb.store.replication import incoming, steady
 from flaredb.store.replication.outbox import Outbox
-from flaredb.wire.peers.envelopes import Flat
 from flaredb.wire.peers.frames import decode_envelopes, encode_envelopes
 from tests.raft.twins import differences, with_bug
 from tests.store.harness import CONFIG, Cluster, put, region
@@ -74,17 +72,15 @@ class Twins(Cluster):
 
     steps_idle_stores = True
 
-    def __init__(self, seed, shortcuts, has_many_regions):
+    def __init__(self, seed, shortcuts):
         config = CONFIG.changed(
             hibernate_regions=False,
-            beatless_regions_min=1 if has_many_regions else 99,
-            lease_kept_ms=50,
             raft_log_gc_count_limit=30,
             max_unsynced_size_bytes=1_500,
         )
         super().__init__([region(1)], stores=4, config=config, seed=seed)
         self.twins = Cluster([region(1)], stores=4, config=config, seed=seed).nodes
-        self.shortcuts, self.has_many_regions = shortcuts, has_many_regions
+        self.shortcuts = shortcuts
         self.syncs = {node_id: [] for node_id in self.nodes}
         for node in self.nodes.values():
             node.sync_at_once = False
@@ -101,8 +97,6 @@ class Twins(Cluster):
         if inputs and isinstance(inputs[0], SnapshotReceived):
             copies = [SnapshotReceived(copies[0].envelope, twin.files.save(list(inputs[0].file.chunks())))]
         effects = node.store.step(self.now_ms, inputs)
-        if inputs and isinstance(inputs[0], RaftReceived):
-            self._put_off_commit(node, copies[0].envelopes)
         self.shortcuts.are_on = False
         expected = twin.store.step(self.now_ms, copies)
         self.shortcuts.are_on = True
@@ -116,24 +110,11 @@ class Twins(Cluster):
             if isinstance(effect, Sync):
                 self.syncs[node.id].append(SyncDone(effect.sequence))
 
-    def _put_off_commit(self, node, envelopes):
-        """Applying together is the same as getting an append with a lower commit index."""
-        [envelope] = envelopes
-        peer = node.store.awake.get(envelope.region_id) if type(envelope) is Flat else None
-        if peer is not None and envelope.entries and peer.last_index == envelope.index + 1:
-            if peer.node.committed < min(envelope.commit, peer.last_index) and peer.term == envelope.term:
-                assert envelope.commit - peer.node.committed < self.config.applied_together_max
-                envelopes[0] = structs.replace(envelope, commit=peer.node.committed)
-                self.shortcuts.taken["applied together"] += 1
-
     def _compare(self, store, general, inputs):
         assert store.awake.keys() == general.awake.keys()
         for region_id, peer in store.awake.items():
             other = general.awake[region_id]
             raft = other.node.raft
-            if self.has_many_regions and peer.node.raft.heartbeat_elapsed == -raft.heartbeat_timeout and not inputs:
-                self.shortcuts.taken["slow heartbeat"] += raft.heartbeat_elapsed == 0
-                raft.heartbeat_elapsed = raft.heartbeat_elapsed or -raft.heartbeat_timeout
             found = differences(raft, peer.node.raft) + differences(other.contacts, peer.contacts, "contacts")
             found += differences(other.storage.hard_state, peer.storage.hard_state, "hard state")
             for name in ("region", "applied_index", "synced_applied_index", "heard_conf_ver"):
@@ -164,7 +145,7 @@ def order(rng, cluster, node, peer):
 
 
 def run(seed, shortcuts):
-    rng, cluster = Random(seed), Twins(seed, shortcuts, has_many_regions=seed % 2 == 1)
+    rng, cluster = Random(seed), Twins(seed, shortcuts)
     cut_off = slow = None
     cluster.drop = lambda envelope: cut_off in (envelope.from_store, envelope.to_store) or rng.random() < 0.02
     for number in range(ROUNDS):

@@ -69,7 +69,7 @@ class ReadIndexes:
 class ReadQueue:
     """Invariant: a request is in exactly one of waiting, round and confirmed."""
 
-    __slots__ = ("confirmed", "counts", "lease_wanted_until_ms", "round", "waiting")
+    __slots__ = ("confirmed", "counts", "round", "waiting")
 
     def __init__(self, counts: ReadCounts) -> None:
         self.counts = counts
@@ -77,16 +77,10 @@ class ReadQueue:
         self.round: Round | None = None
         self.confirmed: deque[tuple[int, list[Request]]] = deque()
         """(index, reads) that wait until the index is applied; indexes ascend."""
-        self.lease_wanted_until_ms = 0
-        """Until then more reads are expected."""
 
     def add(self, request: Request) -> None:
         """Queue a read that is not confirmed yet."""
         self.waiting.append(request)
-
-    def want_lease(self, until_ms: int) -> None:
-        """Note that more reads are expected until then."""
-        self.lease_wanted_until_ms = until_ms
 
     def is_idle(self) -> bool:
         """True if no read waits."""

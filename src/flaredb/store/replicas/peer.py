@@ -220,7 +220,6 @@ class Peer(Replica):
         "record_proposal",
         "removal",
         "replaced",
-        "small_writes_until",
         "snapshot_backlog",
         "split",
         "storage",
@@ -264,8 +263,6 @@ class Peer(Replica):
         self.unsynced: list[Unsynced] = []
         self.snapshot_backlog = (0, 0)
         """Entries and bytes by which the log may exceed its limits, because a snapshot took long (compact_log.py)."""
-        self.small_writes_until = 0
-        """The entries after the commit index and up to this one are small writes (replication/steady.py)."""
         self.eager = eager
         """True for the intended first leader of a new region: it campaigns at once."""
         self.split: SplitUnderWay | None = None

@@ -1,27 +1,19 @@
 """The shortcut for the next entry of a steady region, and for its acknowledgement (raft/steady.py, docs/adr/0061).
 
 It takes only messages that incoming.py and sanity.py would pass on to Raft as they are.
-
-A follower applies small writes several at a time, which costs little more than one, and delays fewer acknowledgements.
-To do so it ignores the commit index of appends for a while, which is always safe. A heartbeat, a read on the follower
-and any other kind of entry end the wait.
 """
 
 from __future__ import annotations
 
-from flaredb.model.limits import KIB
 from flaredb.raft import EntryType, MessageType
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
-from flaredb.wire.entries import TIMED_WRITE, WRITE, EntryCorrupted
+from flaredb.wire.entries import EntryCorrupted
 from flaredb.wire.long_writes import check_received
 from flaredb.wire.peers.envelopes import Flat
 
-SMALL_WRITE_BYTES_MAX = 4 * KIB
-
 _APPEND = MessageType.MsgAppend
 _NORMAL = EntryType.EntryNormal
-_WRITES = (WRITE, TIMED_WRITE)
 
 
 def take_steady_message(store: StoreState, flat: Flat) -> bool:
@@ -63,16 +55,10 @@ def _take_append(store: StoreState, peer: Peer, flat: Flat) -> bool:
         check_received(data)
     except EntryCorrupted:
         return False
-    commit, committed = flat.commit, peer.node.committed
-    small_until = peer.small_writes_until
-    if commit <= small_until and commit - committed < config.applied_together_max:
-        commit = committed
-    if not peer.node.hear_append(flat.from_peer, term, index, data, commit):
+    committed = peer.node.committed
+    if not peer.node.hear_append(flat.from_peer, term, index, data, flat.commit):
         return False
-    if len(data) <= SMALL_WRITE_BYTES_MAX and data[1] in _WRITES:
-        if small_until == flat.index or commit >= flat.index:
-            peer.small_writes_until = index
-    if commit > committed:
+    if flat.commit > committed:
         store.touched.add(flat.region_id)
     else:
         store.appended.append(flat.region_id)

@@ -1,7 +1,4 @@
-"""A tick of every awake replica. There may be thousands, many times a second, so it does as little as possible.
-
-In a store with many awake regions, those that are not read send half as many heartbeats (docs/adr/0061).
-"""
+"""A tick of every awake replica. There may be thousands, many times a second, so it does as little as possible."""
 
 from __future__ import annotations
 
@@ -26,11 +23,10 @@ def tick_replicas(store: StoreState) -> None:
     config, now_ms, sizes = store.config.raftstore, store.now_ms, store.outgoing_snapshots.sizes
     missing_ticks = max(config.abnormal_leader_missing_duration_ms // config.raft_base_tick_interval_ms, 1)
     idle_ticks = store.config.idle_elections * config.election_timeout_ticks_min
-    saves_beats = len(store.awake) >= store.config.beatless_regions_min
     for region_id, peer in list(store.awake.items()):
         raft = peer.node.raft
         if raft.state is _LEADER and raft.heartbeat_elapsed + 1 >= raft.heartbeat_timeout and peer.install is None:
-            heartbeat = peer.node.beat_steady(saves_beats and now_ms >= peer.reads.lease_wanted_until_ms)
+            heartbeat = peer.node.beat_steady(False)
             if heartbeat is not None:
                 store.outbox.add_heartbeats(peer, heartbeat)
         if peer.install is not None:

@@ -2,9 +2,6 @@
 
 Writes may be delayed (batching.py). By the time a raw write is proposed, the region or its leader may have changed
 since the write was checked. In that case it is checked again (checks.py); it has had no effect so far.
-
-In a store with many awake regions, heartbeats cost as much as the entries. So there an entry replaces the next
-heartbeats of its region, unless the region is being read and needs them for its lease (docs/adr/0061).
 """
 
 from __future__ import annotations
@@ -33,12 +30,10 @@ def propose(store: StoreState) -> None:
     store.value_budget.start_step(store.awake, touched)
     if delays.delayed:
         touched.update(delays.due(store.now_ms))
-    saves_beats = len(store.awake) >= store.config.beatless_regions_min
     for region_id in touched:
         peer = store.awake.get(region_id)
         if peer is None:
             continue
-        last_index = peer.last_index if saves_beats else 0
         if peer.writes.requests or (peer.txns is not None and peer.txns.has_work()):
             if not must_wait(store, peer):
                 delays.end(region_id)
@@ -49,11 +44,8 @@ def propose(store: StoreState) -> None:
         elif delays.delayed:
             delays.end(region_id)
         if peer.reads.waiting:
-            peer.reads.want_lease(store.now_ms + store.config.lease_kept_ms)
             rounds.confirm_by_lease(peer)
             follower_reads.start_round(store, peer)
-        elif saves_beats and peer.last_index > last_index and store.now_ms >= peer.reads.lease_wanted_until_ms:
-            peer.node.postpone_heartbeat()
 
 
 def can_propose(store: StoreState, peer: Peer) -> bool:
