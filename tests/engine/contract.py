@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable
+from random import Random
 
 import pytest
 
@@ -194,6 +195,16 @@ class EngineContract:
             assert list(engine.scan(CF_DEFAULT, b"", None, reverse=reverse, limit=limit)) == expected[:limit]
         inner = [row for row in expected if b"000010" <= row[0] < b"000060"]
         assert list(engine.scan(CF_DEFAULT, b"000010", b"000060", reverse=reverse)) == inner
+
+    def test_scan_each_gives_what_the_scans_of_its_ranges_give(self, engine):
+        chance, points = Random(1), [bytes([first, *rest]) for first in range(12) for rest in ((), (0,), (255,))]
+        put_all(engine, {key: key * 2 for key in chance.sample(points, 20)})
+        for _ in range(200):
+            bounds = sorted(chance.choices(points, k=2 * chance.randint(1, 5)))
+            ranges, limit = list(zip(bounds[::2], bounds[1::2], strict=True)), chance.choice((1, 2, 50))
+            for reverse in (False, True):
+                each = [list(engine.scan(CF_DEFAULT, *one, reverse=reverse, limit=limit)) for one in ranges]
+                assert engine.scan_each(CF_DEFAULT, ranges, reverse, limit, 64) == each
 
     def test_a_scan_shows_the_moment_of_its_call(self, engine):
         rows = {b"%04d" % i: b"old" for i in range(300)}

@@ -242,6 +242,15 @@ class RangeReader(Protocol):
 class Engine(Reader, Protocol):
     """An ordered key-value engine with the column families `ALL_CFS`. The module states the contract."""
 
+    def scan_each(
+        self, cf: str, ranges: Sequence[tuple[bytes, bytes]], reverse: bool, limit: int, deleted_max: int
+    ) -> list[list[tuple[bytes, bytes]]]:
+        """What `scan` returns for each of several ascending ranges, by one iterator. Pre: `limit` is at least 1.
+
+        Errors: those of `scan`, also for deleted rows and bad blocks beside the ranges.
+        """
+        ...
+
     @property
     def path(self) -> str:
         """Directory of the data; a made-up name for an engine in memory."""

@@ -197,6 +197,11 @@ class _TableReader:
         self._check_usable()
         return _table(self._tables, cf).rows.get(key)
 
+    def scan_each(
+        self, cf: str, ranges: Sequence[tuple[bytes, bytes]], reverse: bool, limit: int, deleted_max: int
+    ) -> list[list[tuple[bytes, bytes]]]:
+        return [list(self.scan(cf, *each, reverse=reverse, limit=limit, deleted_max=deleted_max)) for each in ranges]
+
     def multi_get(self, cf: str, keys: Sequence[bytes]) -> list[bytes | None]:
         self._check_usable()
         rows = _table(self._tables, cf).rows

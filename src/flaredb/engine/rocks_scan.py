@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import chain, islice
 from typing import Any, ClassVar, NoReturn
 from weakref import WeakSet
@@ -13,6 +13,9 @@ from flaredb.engine.rocks_errors import raise_read_error
 _CHUNK_ROWS = 64
 _CHUNK_BYTES = 256 * 1024
 """A scan reads at most this far ahead of its caller, and one row more."""
+
+_QUICK_ROWS_MIN, _QUICK_CHUNK_ROWS = 16, 256
+"""From so many rows on, LiveScan.quick pays for its second iterator; and the rows of its chunks."""
 
 _SHORT_VALUES_CF = "txn-latest"
 """Its values have at most a few hundred bytes, so a chunk needs no limit in bytes."""
@@ -184,16 +187,45 @@ class Reader:
         if end is not None and start >= end:
             return iter(())
         live = LiveScan(iterator, bounds, start, end, reverse, keys_only, self._SHARED_ITERATORS)
+        if cf == _SHORT_VALUES_CF and not keys_only and (limit is None or limit >= _QUICK_ROWS_MIN):
+            live.quick = self._quick_rows(cf, start, end, reverse, deleted_max, bounds)
         if limit is not None and limit <= _CHUNK_ROWS:
             rows = self._take(live, limit)
             if live.is_over or len(rows) == limit:
                 return iter(rows)
             self._scans.add(live)
             return chain(rows, self._rows(live, limit - len(rows)))
-        if cf == _SHORT_VALUES_CF and not keys_only:
-            live.quick = self._quick_rows(cf, start, end, reverse, deleted_max, bounds)
         self._scans.add(live)
         return self._rows(live, limit)
+
+    def scan_each(
+        self, cf: str, ranges: Sequence[tuple[bytes, bytes]], reverse: bool, limit: int, deleted_max: int
+    ) -> list[list[tuple[bytes, bytes]]]:
+        self._check_usable()
+        iterator, _bounds = self._iterator(cf, ranges[-1][1], deleted_max, 0)
+        seek, step = (iterator.seek_for_prev, iterator.prev) if reverse else (iterator.seek, iterator.next)
+        key, value, found = iterator.key, iterator.value, []
+        try:
+            for start, end in ranges:
+                seek(end if reverse else start)
+                if (at := key()) == end and reverse:
+                    step()
+                    at = key()
+                rows = []
+                while at is not None and start <= at < end:
+                    rows.append((at, value()))
+                    if len(rows) == limit:
+                        break
+                    step()
+                    at = key()
+                if at is None:
+                    iterator.status()
+                found.append(rows)
+        except Exception as error:
+            raise_read_error(self.path, error)
+        finally:
+            del iterator, seek, step, key, value  # before its bounds
+        return found
 
     def _rows(self, live: LiveScan, limit: int | None) -> Iterator[tuple[bytes, bytes]]:
         return chain.from_iterable(self._chunks(live, limit))
@@ -201,7 +233,8 @@ class Reader:
     def _chunks(self, live: LiveScan, limit: int | None) -> Iterator[list[tuple[bytes, bytes]]]:
         left = limit
         while not live.is_over and (left is None or left > 0):
-            chunk = self._take(live, _CHUNK_ROWS if left is None else min(left, _CHUNK_ROWS))
+            rows = _CHUNK_ROWS if live.quick is None else _QUICK_CHUNK_ROWS
+            chunk = self._take(live, rows if left is None else min(left, rows))
             yield chunk
             if left is not None:
                 left -= len(chunk)

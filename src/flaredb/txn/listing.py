@@ -23,7 +23,7 @@ HeadedRange = tuple[bytes, bytes, bytes]
 Position = tuple[bytes, bytes]
 """Orders the keys of several ranges: the rest of a key after its head, and then the head."""
 
-_LOW = itemgetter(1)
+_LOW = _VALUE = itemgetter(1)
 
 
 class Listing(Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -39,9 +39,14 @@ class Listing(Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
     followed: int = 0
     """The rows of so many entries are wanted, after the first ``skipped``."""
 
+    @property
+    def low(self) -> bytes:
+        """Where the first range begins."""
+        return self.ranges[0][1]
+
     def bounds(self) -> tuple[bytes, bytes]:
         """The smallest range with all entries. Pre: there is a range."""
-        return self.ranges[0][1], self.ranges[-1][2]
+        return self.low, self.ranges[-1][2]
 
     def range_of(self, key: bytes) -> int:
         """The number of the range that an entry lies in."""
@@ -58,4 +63,4 @@ class Listing(Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
     def row_keys(self, entries: list[tuple[bytes, bytes]]) -> list[bytes]:
         """The keys of the wanted rows, each once. ``entries``: the first of the list."""
         stem, wanted = self.stem, entries[self.skipped : self.skipped + self.followed]
-        return list(dict.fromkeys([stem + value for _, value in wanted]))
+        return list(map(stem.__add__, dict.fromkeys(map(_VALUE, wanted))))

@@ -15,7 +15,7 @@ from flaredb.model.limits import KEY_SIZE_BYTES_MAX, MIB
 from flaredb.model.pages import has_only_values, rows_in_page, size_of_rows
 from flaredb.txn.answers import Listed, PairsAnswer
 from flaredb.txn.commands import KvBatchGet, KvScan, ListEntries
-from flaredb.txn.rows import encode_key
+from flaredb.txn.rows import encode_keys
 
 STEP_RANGES, STEP_ROWS = 32, 512
 """One step of a merge reads no more."""
@@ -23,13 +23,13 @@ STEP_RANGES, STEP_ROWS = 32, 512
 PASSED_ROWS_MAX, READ_BYTES_MAX = 32_768, 4 * MIB
 """A merge is given up after so much. That takes very many deleted entries, or very long ones."""
 
-Rest = tuple[bytes, bytes | None]
+Rest = tuple[bytes, bytes]
 """The encoded bounds of what is left of a range."""
 
 ScanEach = Callable[[KvScan, list[Rest], int, PairsAnswer], Generator[int, None, list[Rest | None]]]
 BatchGet = Callable[[KvBatchGet], Generator[int, None, Any]]
 
-_KEY = itemgetter(0)
+_KEY, _PAIR = itemgetter(0), itemgetter(2)
 
 _Entry = tuple[bytes, int, Any]
 """The rest of a key after its head, the number of its range, and its pair. These sort as positions do."""
@@ -45,7 +45,7 @@ def list_entries(
         if (read_bytes := read_bytes + size_bytes) > READ_BYTES_MAX or merge.passed_rows > PASSED_ROWS_MAX:
             return PairsAnswer([], rest=command.start_key)
 
-    first, passed = [pair for _, _, pair in merge.entries[: merge.limit]], merge.limit - 1
+    first, passed = list(map(_PAIR, merge.entries[: merge.limit])), merge.limit - 1
     if (room_bytes := command.page_bytes - size_of_rows(first)) <= 0:
         passed = rows_in_page(first, command.page_bytes) - 1
     stops: dict[int, Any] = {}
@@ -67,6 +67,10 @@ def list_entries(
 def _readable(keys: list[bytes], command: ListEntries, region: tuple[bytes, bytes]) -> list[bytes]:
     """The keys whose values this region can tell now. The client asks for the others itself."""
     low, high, committing = plain_key_from(region[0]), plain_key_from(region[1]), command.committing
+    stem = command.listing.stem
+    has_stem = low <= stem and (not region[1] or (stem < high and not high.startswith(stem)))
+    if has_stem and not committing and max(map(len, keys), default=0) <= KEY_SIZE_BYTES_MAX:
+        return keys
     return [
         key
         for key in keys
@@ -80,9 +84,8 @@ class _Merge:
     def __init__(self, command: ListEntries) -> None:
         self._listing = listing = command.listing
         self._scan = command.scan(b"", b"", listing.limit, reverse=listing.reverse, key_only=listing.keys_only)
-        self._open: dict[int, Rest] = {
-            number: (encode_key(low), encode_key(high)) for number, (_, low, high) in enumerate(listing.ranges)
-        }
+        _, lows, highs = zip(*listing.ranges, strict=True)
+        self._open: dict[int, Rest] = dict(enumerate(zip(encode_keys(lows), encode_keys(highs), strict=True)))
         """The ranges that must give more, by their numbers."""
         self.entries: list[_Entry] = []
         """All that were read, in the list's order."""
@@ -114,7 +117,8 @@ class _Merge:
         for number, rest in zip(numbers, rests, strict=True):
             head, _, high = self._listing.ranges[number]
             begin, end = len(head), bisect_left(found.pairs, high, at, key=_KEY)  # the ranges ascend, in reverse too
-            self.entries += [(pair[0][begin:], number, pair) for pair in found.pairs[at:end]]
+            for pair in found.pairs[at:end]:
+                self.entries.append((pair[0][begin:], number, pair))
             at = end
             if rest is None:
                 del self._open[number]

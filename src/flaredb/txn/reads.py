@@ -6,8 +6,9 @@ import sys
 from bisect import bisect_left
 from collections.abc import Generator, Iterable, Iterator
 from functools import partial
-from itertools import groupby
-from typing import NamedTuple
+from itertools import chain, compress, groupby
+from operator import itemgetter
+from typing import Any, NamedTuple
 
 from flaredb.model.errors import BEHIND_SAFE_POINT
 from flaredb.model.features import STORE_VERSION
@@ -60,14 +61,15 @@ from flaredb.txn.rows import (
     decode_keys,
     decode_lock,
     encode_key,
+    encode_keys,
     expiry_of,
     has_value,
 )
 from flaredb.txn.span_view import spans_in
-from flaredb.txn.spans import END, Span
+from flaredb.txn.spans import Span
 from flaredb.txn.times import physical_ms
 from flaredb.txn.versions import long_value, value_of, value_of_lock, version_row
-from flaredb.txn.view import View
+from flaredb.txn.view import View, first_rows
 
 CHUNK_ROWS = 512
 """Rows that a scan takes at once. They have short values: long ones are read one by one."""
@@ -102,6 +104,8 @@ SLICE_BYTES = 256 * 1024
 """Long values are read up to this size before the next pause."""
 
 _RC, _RC_CHECK_TS = Isolation.RC, Isolation.RC_CHECK_TS  # looked up here, because the enum takes its time for it
+
+_KEY, _ROW, _VALUE, _NO_VALUE = map(itemgetter, (0, 1, slice(HEAD_BYTES, None), slice(0)))
 
 _Bounds = tuple[bytes, bytes]
 _Met = tuple[bytes | TxnKeyError | None, int, int]
@@ -335,7 +339,7 @@ def _page(
 def _batch_get(command: KvBatchGet, view: View, answer: PairsAnswer) -> Iterator[int]:
     for at in range(0, len(command.keys), CHUNK_KEYS):
         keys = command.keys[at : at + CHUNK_KEYS]
-        encoded_keys = [encode_key(key) for key in keys]
+        encoded_keys = encode_keys(keys)
         rows, locks = view.multi_get("txn-latest", encoded_keys), view.multi_get("txn-lock", encoded_keys)
         locked = _relevant_locks(command, view, zip(encoded_keys, locks, strict=True)) if any(locks) else {}
         yield from _add_pairs(command, view, keys, encoded_keys, rows, locked, answer)
@@ -354,8 +358,7 @@ def _scan(
         count = min(max(wanted - len(answer.pairs), least), CHUNK_ROWS)
         least = 2 * count
         chunk = _take_chunk(command, view, start, end, count)
-        encoded_keys, rows = [row[0] for row in chunk.rows], [row[1] for row in chunk.rows]
-        yield from _add_pairs(command, view, decode_keys(encoded_keys), encoded_keys, rows, chunk.locked, answer)
+        yield from _add_rows(command, view, chunk.rows, chunk.locked, answer)
         if chunk.rest is None:
             break
         start, end = chunk.rest
@@ -367,21 +370,24 @@ def _scan_each(
 ) -> Generator[int, None, list[Rest | None]]:
     """Add one chunk of each of several ascending ranges to the answer. Result: what is left of each."""
     chunks = [
-        _take_chunk(command, view, start, end, count, may_have_locks)
-        for (start, end), may_have_locks in zip(ranges, _may_have_locks(view, ranges), strict=True)
+        _chunk_of(command, view, start, end, count, rows, may_have_locks)
+        for (start, end), rows, may_have_locks in zip(
+            ranges, first_rows(view, ranges, command.reverse, count), _may_have_locks(view, ranges), strict=True
+        )
     ]
-    encoded_keys = [row[0] for chunk in chunks for row in chunk.rows]
-    rows = [row[1] for chunk in chunks for row in chunk.rows]
-    locked = {key: met for chunk in chunks for key, met in chunk.locked.items()}
-    yield from _add_pairs(command, view, decode_keys(encoded_keys), encoded_keys, rows, locked, answer)
-    return [chunk.rest for chunk in chunks]
+    rows, locked, rests = zip(*chunks, strict=True)
+    met = {key: each for some in locked for key, each in some.items()} if any(locked) else {}
+    yield from _add_rows(command, view, list(chain.from_iterable(rows)), met, answer)
+    return list(rests)
 
 
 def _may_have_locks(view: View, ranges: list[Rest]) -> list[bool]:
     if len(ranges) > 1:
         keys = [key for key, _ in view.scan("txn-lock", ranges[0][0], ranges[-1][1], limit=SHARED_LOCKS_MAX)]
+        if not keys:
+            return [False] * len(ranges)
         if len(keys) < SHARED_LOCKS_MAX:
-            return [bisect_left(keys, start) < bisect_left(keys, end or END) for start, end in ranges]
+            return [bisect_left(keys, start) < bisect_left(keys, end) for start, end in ranges]
     return [True] * len(ranges)
 
 
@@ -417,8 +423,7 @@ def _count(count: CountKeys, view: View, region: _Bounds) -> Generator[int, None
             keys += lasting
             yield QuickStep(lasting * HEAD_BYTES, lasting * 3 // 4)
         if others or not lasting:
-            encoded_keys, rows = [row[0] for row in others], [row[1] for row in others]
-            yield from _add_pairs(command, view, decode_keys(encoded_keys), encoded_keys, rows, chunk.locked, found)
+            yield from _add_rows(command, view, others, chunk.locked, found)
         pairs = [pair for pair in found.pairs if pair[0] not in count.left_out] if count.left_out else found.pairs
         if errors := [pair for pair in pairs if type(pair[1]) is not bytes]:
             return PairsAnswer(errors, tally=Tally(keys + pairs.index(errors[0]), rest=errors[0][0]))
@@ -450,11 +455,16 @@ class _Chunk(NamedTuple):
     """The range that is left; None: the scan is over."""
 
 
-def _take_chunk(
-    command: KvScan, view: View, start: bytes, end: bytes | None, count: int, may_have_locks: bool = True
+def _take_chunk(command: KvScan, view: View, start: bytes, end: bytes | None, count: int) -> _Chunk:
+    rows = list(view.scan("txn-latest", start, end, reverse=command.reverse, limit=count))
+    return _chunk_of(command, view, start, end, count, rows, may_have_locks=True)
+
+
+def _chunk_of(
+    command: KvScan, view: View, start: bytes, end: bytes | None, count: int, rows: list[Any], may_have_locks: bool
 ) -> _Chunk:
+    """Add the locks to the first ``count`` rows of a range."""
     reverse = command.reverse
-    rows: list[tuple[bytes, bytes | None]] = list(view.scan("txn-latest", start, end, reverse=reverse, limit=count))
     last = rows[-1][0] if len(rows) == count else None
     locks = []
     if may_have_locks:
@@ -500,6 +510,14 @@ def _relevant_locks(
     return found
 
 
+def _add_rows(
+    command: KvScan, view: View, found: list[Any], locked: dict[bytes, _Met], answer: PairsAnswer
+) -> Generator[int, None, None]:
+    """Like _add_pairs, for the rows of a scan."""
+    encoded_keys = list(map(_KEY, found))
+    return _add_pairs(command, view, decode_keys(encoded_keys), encoded_keys, list(map(_ROW, found)), locked, answer)
+
+
 def _add_pairs(
     command: KvBatchGet | KvScan,
     view: View,
@@ -511,19 +529,19 @@ def _add_pairs(
 ) -> Generator[int, None, None]:
     """Append what the read sees of the keys, whose rows of txn-latest are given. Yields the bytes that were read."""
     is_plain = not locked and not command.need_commit_ts
-    pairs, version = answer.pairs, command.version.to_bytes(8, "big")
-    key_only = isinstance(command, KvScan) and command.key_only
-    now_ms = physical_ms(judged_at(command))
-    size_bytes = sum(map(len, encoded_keys)) + sum(map(len, filter(None, rows)))
-    if is_plain and max(filter(None, rows), default=b"") < _bound_of(PUT, command.version):
-        value = slice(0) if key_only else slice(HEAD_BYTES, None)
-        pairs += [(key, row[value]) for key, row in zip(keys, rows, strict=True) if row]
+    pairs, key_only = answer.pairs, isinstance(command, KvScan) and command.key_only
+    stored: list[Any] = rows if all(rows) else list(filter(None, rows))
+    size_bytes = len(b"".join(encoded_keys)) + len(b"".join(stored))
+    if is_plain and max(stored, default=b"") < _bound_of(PUT, command.version):
+        values = map(_NO_VALUE if key_only else _VALUE, stored)
+        pairs += zip(keys if stored is rows else compress(keys, rows), values, strict=True)
         if len(rows) >= QUICK_ROWS_MIN and isinstance(command, KvScan):
             size_bytes = QuickStep(size_bytes, len(rows))
         elif len(rows) >= QUICK_ROWS_MIN and command.version == MAX_TS:  # other batches can go on in a later step
             size_bytes = QuickStep(size_bytes, len(rows) * ROWS_PER_GET)
         yield size_bytes
         return
+    version, now_ms = command.version.to_bytes(8, "big"), physical_ms(judged_at(command))
     for key, encoded, row in zip(keys, encoded_keys, rows, strict=True):
         if is_plain and row is not None and row[1:9] <= version:
             kind = row[0]

@@ -15,7 +15,8 @@ The kinds that expire have the Unix time in milliseconds, in 8 bytes, before the
 from __future__ import annotations
 
 import struct
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
+from operator import itemgetter
 from typing import Any, NamedTuple
 
 import msgspec
@@ -40,7 +41,8 @@ SUFFIX_BYTES = 9
 
 _GROUP_BYTES = 9
 _FAST_KEYS_BYTES = 512
-_ALIKE_KEYS_MIN = 16
+_ALIKE_KEYS_MIN = 12
+_ONLY = itemgetter(0)
 
 _pack_ts = struct.Struct(">Q").pack
 
@@ -63,6 +65,18 @@ def decode_key(encoded: bytes) -> bytes:
     return b"".join(_groups[len(encoded)](encoded))[: encoded[-1] - 0xFF]
 
 
+def encode_keys(keys: Sequence[bytes]) -> list[bytes]:
+    """Like ``encode_key``, for many keys. Those of one length are encoded together."""
+    if len(keys) < _ALIKE_KEYS_MIN or len(sizes := set(map(len, keys))) > 1:
+        return list(map(encode_key, keys))
+    groups, rest = divmod(sizes.pop() + 8, 8)
+    padded, size = bytes(8 - rest).join([*keys, b""]), groups * _GROUP_BYTES
+    joined = bytearray((b"\xff" * (size - 1) + bytes([0xF7 + rest])) * len(keys))
+    for at in range(8):
+        joined[at::_GROUP_BYTES] = padded[at::8]
+    return list(map(_ONLY, struct.iter_unpack(f"{size}s", joined)))
+
+
 def decode_keys(encoded_keys: Collection[bytes]) -> list[bytes]:
     """Like :func:`decode_key`, for many keys."""
     joined, count = bytearray().join(encoded_keys), len(encoded_keys)
@@ -71,7 +85,7 @@ def decode_keys(encoded_keys: Collection[bytes]) -> list[bytes]:
     # Only the last marker of a key is below 0xFF. So if the markers repeat for each key, all keys have one length.
     if count >= _ALIKE_KEYS_MIN and markers == markers[: len(markers) // count] * count:
         padding = 0xFF - markers[-1]
-        return [key for (key,) in struct.iter_unpack(f"{len(joined) // count - padding}s{padding}x", joined)]
+        return list(map(_ONLY, struct.iter_unpack(f"{len(joined) // count - padding}s{padding}x", joined)))
     padded, end = bytes(joined), 0
     return [padded[end : (end := end + len(each) // _GROUP_BYTES * 8) + each[-1] - 0xFF] for each in encoded_keys]
 

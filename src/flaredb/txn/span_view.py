@@ -28,7 +28,7 @@ from flaredb.txn.rows import (
     version_key,
 )
 from flaredb.txn.spans import END, NO_SPANS, Span, Spans
-from flaredb.txn.view import View
+from flaredb.txn.view import Ranges, RangesView, View, first_rows
 
 Row = tuple[bytes, bytes]
 
@@ -157,7 +157,7 @@ class SpanView:
         return islice(sorted([*rows, (hidden[0][2], hidden[0][3])]), limit)
 
 
-class ReadersView(SpanView):
+class ReadersView(SpanView, RangesView):
     """What a read at ``ts`` sees: the locks of range deletes, too. Its scans skip what is known to be deleted."""
 
     __slots__ = ("_checks_newer", "_ts")
@@ -202,6 +202,12 @@ class ReadersView(SpanView):
             for (key, latest), row in zip(found, real, strict=True):
                 locks[key] = lock_for_readers(self.spans, key, row, latest) or harmless
         return islice(sorted(locks.items(), reverse=reverse), limit)
+
+    def rows_together(self, ranges: Ranges, reverse: bool, limit: int) -> list[list[Row]] | None:
+        """See RangesView."""
+        bounds = ranges[0][0], ranges[-1][1]
+        is_plain = not any(self.spans.tombstones.find(*bounds)) and not any(self.spans.trackers.find(*bounds))
+        return first_rows(self.rows, ranges, reverse, limit) if is_plain else None
 
     def _latest(self, start: bytes, end: bytes, reverse: bool, limit: int | None) -> list[Row]:
         pieces = self.spans.to_read(start, end, self._ts, reverse)

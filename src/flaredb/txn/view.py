@@ -14,6 +14,9 @@ from flaredb.model.commands import CHANGE_SPANS, DATA_CFS, DELETE, DELETE_RANGE,
 INDEX_CF = "meta"
 """The column family with the index of changes (change_index.py)."""
 
+Rows = list[tuple[bytes, bytes]]
+Ranges = Sequence[tuple[bytes, bytes]]
+
 
 class View(Protocol):
     """Rows by column family. An engine and its snapshots are views; so is MemoryRows."""
@@ -38,6 +41,22 @@ class View(Protocol):
     ) -> Iterator[tuple[bytes, bytes]]:
         """Rows (key, value) of [start, end), ascending, or descending when ``reverse``; None is no upper bound."""
         ...
+
+
+class RangesView:
+    """The base of the Views that may have a faster way to ``first_rows`` than a scan of each range."""
+
+    __slots__ = ()
+
+    def rows_together(self, ranges: Ranges, reverse: bool, limit: int) -> list[Rows] | None:
+        """The result of ``first_rows``; None: each range must be scanned."""
+        raise NotImplementedError
+
+
+def first_rows(view: View, ranges: Ranges, reverse: bool, limit: int) -> list[Rows]:
+    """What a scan of ``txn-latest`` returns for each of several ascending ranges."""
+    found = view.rows_together(ranges, reverse, limit) if len(ranges) > 1 and isinstance(view, RangesView) else None
+    return found or [list(view.scan("txn-latest", *each, reverse=reverse, limit=limit)) for each in ranges]
 
 
 class MemoryRows:

@@ -14,7 +14,7 @@ from flaredb.store.reads.sparse_ranges import SparseRanges
 from flaredb.txn import rows
 from flaredb.txn.commands import CountKeys, KvBatchGet, KvGet, KvScan
 from flaredb.txn.reads import read, read_slices
-from flaredb.txn.rows import decode_keys, encode_key, encode_version
+from flaredb.txn.rows import decode_keys, encode_key, encode_keys, encode_version
 from tests.engine.test_rocks_damage import LENIENT, flip
 
 LATEST, TS = "txn-latest", 100 << LOGICAL_BITS
@@ -128,6 +128,7 @@ def test_damage_fails_the_reads_that_need_its_rows_and_no_others(engine, tmp_pat
 
 
 @pytest.mark.parametrize("sizes", [[0], [7], [8], [17], [3, 4], [3, 11, 19], [11, 3, 19], [8, 0]])
-def test_many_keys_are_decoded_whatever_their_lengths(sizes):
+def test_many_keys_are_encoded_and_decoded_whatever_their_lengths(sizes):
     keys = [bytes([0xFF - at]) * size for at in range(20) for size in sizes]
     assert decode_keys(list(map(encode_key, keys))) == keys
+    assert encode_keys(keys) == list(map(encode_key, keys))

@@ -35,6 +35,11 @@ class BadBlocks:
     def scan(self, cf: str, start: bytes, end: bytes | None, **options: Any) -> Iterator[tuple[bytes, bytes]]:
         return ((self._checked(cf, key), value) for key, value in self._sound.scan(cf, start, end, **options))
 
+    def scan_each(
+        self, cf: str, ranges: Sequence[tuple[bytes, bytes]], reverse: bool, limit: int, deleted_max: int
+    ) -> list[list[tuple[bytes, bytes]]]:
+        return [list(self.scan(cf, *each, reverse=reverse, limit=limit, deleted_max=deleted_max)) for each in ranges]
+
     def snapshot(self, *args: Any, **options: Any) -> Any:
         return BadBlocks(self._sound.snapshot(*args, **options), self._cf, self._bad)
 

@@ -14,8 +14,7 @@ from flaredb.txn import reads
 from flaredb.txn.rows import DELETE, PUT, gone_since
 from flaredb.txn.span_view import deleted_at
 from flaredb.txn.spans import Spans
-
-Rows = list[tuple[bytes, bytes]]
+from flaredb.txn.view import Ranges, RangesView, Rows
 
 TRACES_MAX = 64
 """Removed rows in a row that make a range worth remembering. The engine skips so many in about the time of a seek."""
@@ -28,7 +27,7 @@ _LATEST, _LOCKS = "txn-latest", "txn-lock"
 _ABOVE_EVERY_KEY = b"\xff" * (KEY_SIZE_BYTES_MAX + 1)
 
 
-class SkippingView:
+class SkippingView(RangesView):
     """A txn.view.View for one read at ``ts``. Its scans may leave out rows in which that read would find nothing.
 
     The store's ranges tell of the engine's present. A read that goes on in a snapshot calls ``keep`` first.
@@ -125,6 +124,17 @@ class SkippingView:
         if len(rows) >= SCAN_ROWS_MIN and cf == _LATEST and not reverse:
             self._values_due = end or _ABOVE_EVERY_KEY, len(rows)
         return iter(rows)
+
+    def rows_together(self, ranges: Ranges, reverse: bool, limit: int) -> list[Rows] | None:
+        """See RangesView. Only ``scan`` uses and remembers sparse ranges, so it gets whatever may be one."""
+        bounds = ranges[0][0], ranges[-1][1]
+        if self._is_kept or next(self._sparse.latest.pieces(*bounds, False), None) != (*bounds, None):
+            return None
+        try:
+            found = self._engine.scan_each(_LATEST, ranges, reverse, limit, TRACES_MAX)
+        except (TooManyDeleted, BadBlock):  # perhaps between the ranges
+            return None
+        return None if limit >= GONE_MIN and any(self._is_sparse(rows, rows) for rows in found) else found
 
     def _look_up(self, cf: str, known: SparseRange, low: bytes, high: bytes, reverse: bool, limit: int) -> Rows:
         keys = known.keys(low, high, self._ts)
