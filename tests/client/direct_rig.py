@@ -4,6 +4,7 @@ import gc
 import select
 import sys
 from contextlib import contextmanager
+from dataclasses import dataclass
 from itertools import count
 from operator import length_hint
 from traceback import walk_stack
@@ -77,6 +78,30 @@ def _spy_on_eager_links(monkeypatch):
     monkeypatch.setattr(DirectLink, "ask", counted_ask)
     monkeypatch.setattr(Runner, "_offer", counted_offer)
     return spy
+
+
+@dataclass
+class Note:
+    id: int
+    author: str
+
+
+LISTS = ("scan", "page", "index", "feed")
+
+
+def prepare_list(name, db, direct, key):
+    """Write some rows below the key. Returns a read of them that is direct by now, and its result."""
+    notes = db.view(key + b"/").table("notes", Note, key="id", indexes={"author": "author"})
+    notes.put_many(records := [Note(1, "Ada"), Note(2, "Bob"), Note(3, "Ada")])
+    db.put_many(pairs := [(key + b"/plain/%d" % number, b"v") for number in range(3)])
+    read, expected = {
+        "scan": (lambda: list(db.scan(prefix=key + b"/plain/", limit=5)), pairs),
+        "page": (lambda: notes.page().records, records),
+        "index": (lambda: notes.index("author").page("Ada").records, records[::2]),
+        "feed": (lambda: notes.index("author").page(prefixes=["Ada", "Bob"]).records, records),
+    }[name]
+    assert wait_until(lambda: direct.is_direct(read), HANG_S)
+    return read, expected
 
 
 class Held:

@@ -8,7 +8,6 @@ import signal
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext
-from dataclasses import dataclass
 from itertools import count
 from unittest import mock
 
@@ -30,7 +29,7 @@ from flaredb.rpc.channels import Channel
 from flaredb.testing import Cluster
 from flaredb.txn.commands import ConditionalWrite
 from flaredb.wire.load_notes import KINDS_MARK, split_store_note
-from tests.client.direct_rig import at_bytecode, delaying, direct, holding  # noqa: F401
+from tests.client.direct_rig import LISTS, Note, at_bytecode, delaying, direct, holding, prepare_list  # noqa: F401
 from tests.client.test_interruptions import Interrupt, interrupt_at
 from tests.client.test_reentrance import blocked, in_finalizer, in_thread
 from tests.integrations.test_opentelemetry import traces  # noqa: F401
@@ -71,12 +70,6 @@ def interrupt():
     raise Interrupt
 
 
-@dataclass
-class Note:
-    id: int
-    author: str
-
-
 # ---------------------------------------------------------------- what is direct
 
 
@@ -91,6 +84,8 @@ def test_each_call_that_is_one_request_stays_on_its_thread(db, direct, key):
         (lambda: db.get_many([key + b"?", key]), [None, b"0"]),
         (lambda: db.get_dict([key + b"?", key]), {key: b"0"}),
         (lambda: db.page(start=key, end=key + b"\0").records, [(key, b"0")]),
+        (lambda: list(db.scan(key, key + b"\0", limit=5)), [(key, b"0")]),
+        (lambda: list(db.scan(prefix=key + b"?", limit=5, keys_only=True)), []),
         (lambda: db.put(key, b"1", ttl=60), None),
         (lambda: db.delete(key), None),
         (lambda: db.put_many({key: b"1", key + b"!": b"2"}), None),
@@ -108,6 +103,8 @@ def test_each_call_that_is_one_request_stays_on_its_thread(db, direct, key):
         (lambda: notes.get(1), note),
         (lambda: notes.page().records, [note]),
         (lambda: notes.index("author").page("Ada").records, [note]),
+        (lambda: notes.index("author").page(prefixes=["Ada", "Bob"], reverse=True).records, [note]),
+        (lambda: notes.index("author").page("Ada", keys_only=True).records, [1]),
         (lambda: notes.insert(Note(next(ids), "Bob")), None),
     ]
     for number, (call, expected) in enumerate(calls):
@@ -186,10 +183,15 @@ def test_after_a_sign_of_overload_a_lone_caller_is_direct_again_and_others_take_
     monkeypatch.setattr(overload, "ADMITTING_MS", HANG_S * 2_000)
     monkeypatch.setattr(overload, "CALM_MS", 20)
     monkeypatch.setattr(TxnPerformer, "take", lambda *given: (admitted.append(type(given[1]) is Admit), take(*given)))
+    feed, _ = prepare_list("feed", db, direct, key)
     core.start_admitting()
     direct.warm(db, key)
+
+    def scan(key):
+        return list(db.scan(prefix=key, limit=1))
+
     monkeypatch.setattr("flaredb.client.direct.BESIDE_MAX", -1)
-    for call in (db.get, db.increment, db.add, db.page, lambda key: db.get_many([key])):
+    for call in (db.get, db.increment, db.add, db.page, lambda key: db.get_many([key]), lambda _: feed(), scan):
         admitted.clear()
         call(key)
         assert any(admitted)
@@ -272,6 +274,14 @@ def test_a_read_without_a_response_is_sent_again(db, direct, key):
     for read in (db.get, lambda key: db.get_many([key])[0], lambda key: db.page(key).records[0][1]):
         with held("response", direct, db, key):
             assert read(key) == b"0"
+
+
+@pytest.mark.parametrize("name", LISTS)
+def test_a_list_without_a_response_is_sent_again(name, db, direct, key):
+    read, expected = prepare_list(name, db, direct, key)
+    with holding("response") as late:
+        assert read() == expected
+    assert late.has_begun
 
 
 @pytest.mark.parametrize("call", ["get", "increment"])
@@ -446,6 +456,26 @@ def test_a_read_may_be_interrupted_anywhere_and_never_gets_the_response_of_anoth
         assert direct.result == b"other"
         if interrupt_at(number, lambda: db.get_many([key])) is None and number > 50:
             break
+
+
+@pytest.mark.parametrize("stride", [29, pytest.param(1, marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("name", LISTS)
+def test_a_list_may_be_interrupted_anywhere(name, stride, db, direct, key):
+    read, expected = prepare_list(name, db, direct, key)
+    for number in count(0, stride):
+        is_interrupted = interrupt_at(number, read) is not None
+        assert wait_until(lambda: direct.is_direct(read), HANG_S)
+        assert direct.result == expected
+        if not is_interrupted and number > 50:
+            break
+
+
+def test_a_scan_goes_on_after_an_interruption_of_its_request(db, direct, key):
+    _, expected = prepare_list("scan", db, direct, key)
+    rows = db.scan(prefix=key + b"/plain/", limit=5)
+    with holding("response", interrupt), pytest.raises(Interrupt):
+        next(rows)
+    assert list(rows) == expected
 
 
 @pytest.mark.parametrize("by", [lambda work: work(), in_thread], ids=["itself", "by a thread"])

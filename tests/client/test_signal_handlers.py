@@ -22,7 +22,7 @@ from flaredb.model.outcomes import Cause, NotSent
 from flaredb.recipes import Queue
 from flaredb.recipes.threads import whole
 from flaredb.rpc.direct_links import DirectLink
-from tests.client.direct_rig import Exit, at_bytecode, direct, holding  # noqa: F401
+from tests.client.direct_rig import LISTS, Exit, at_bytecode, direct, holding, prepare_list  # noqa: F401
 from tests.patience import HANG_S
 
 # ruff: noqa: F811
@@ -148,6 +148,22 @@ def test_a_write_goes_on_after_a_handler_that_writes_and_returns(name, stride, d
         elif direct.moved == moved:
             break
     assert not db._client._runner.in_flight
+
+
+@pytest.mark.parametrize(("name", "stride"), [each for name in LISTS for each in strides(name, 197, 23)])
+def test_a_list_goes_on_after_a_handler_that_reads_and_writes(name, stride, db, direct, key):
+    (read, expected), results = prepare_list(name, db, direct, key), []
+
+    def note():
+        results.append(read())
+
+    for number in count(0, stride):
+        assert wait_until(lambda: direct.is_direct(read), HANG_S)
+        results.clear()
+        if not at_bytecode(number, note, lambda: (db.put(key, b"1"), note())):
+            break
+        assert results == [expected, expected], number
+    assert number > 300
 
 
 # ---------------------------------------------------------------- while the write waits

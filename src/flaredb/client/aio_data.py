@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Literal, overload
 from flaredb.client.aio_scan import AsyncScan, Pending
 from flaredb.client.core.limits import Buffer, Timeout, scan_bounds
 from flaredb.client.core.results import Row, SwapResult
-from flaredb.client.core.scan_spec import check_scan
+from flaredb.client.core.scan_spec import ScanSpec, check_scan
 from flaredb.client.core.steps import Plan, T
 from flaredb.client.usage import warns_of_lone_start
 from flaredb.lazy_types import lazy_types
@@ -145,6 +145,9 @@ class AsyncReads:
         spec = check_scan(
             low, high, prefix, self._operations.options, limit=limit, reverse=reverse, keys_only=keys_only
         )
+        return self._scan(spec, cf, timeout)
+
+    def _scan(self, spec: ScanSpec, cf: str | None, timeout: Timeout) -> AsyncScan:
         cursor, page = self._operations.scan(spec, cf, timeout)
         return AsyncScan(lambda: self._begin(page(), timeout), cursor)
 

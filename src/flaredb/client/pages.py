@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from typing import Generic, TypeVar
 
 from flaredb.client.core.limits import ClientOptions, check_range, prefix_end
+from flaredb.model.keys import shared_bytes
 
 T = TypeVar("T")
 Keyed = TypeVar("Keyed", bound=tuple[bytes, ...])
@@ -91,5 +92,5 @@ def _common_prefix(low: bytes, high: bytes) -> bytes:
     """What all keys of [low, high) begin with."""
     if not high:
         return b""
-    size = next((at for at, (one, other) in enumerate(zip(low, high, strict=False)) if one != other), len(low))
+    size = shared_bytes(low, high)
     return low[: size + 1] if prefix_end(low[: size + 1]) == high else low[:size]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from flaredb.client.core.limits import Buffer, Timeout, in_seconds
+from flaredb.client.core.limits import Buffer, Timeout
 from flaredb.client.core.results import Row
 from flaredb.client.core.scan_spec import ScanSpec, check_flag
 from flaredb.lazy_types import lazy_types
@@ -54,11 +54,11 @@ def read_page(
     query = PageQuery(start, end, prefix, reverse, limit, client_of(calls).options)
     last = query.last_key(after)
     if hasattr(calls, "_first_rows") and last != b"":
-        began_ms = (now_ms := client_of(calls)._core.now_ms)()
+        deadline = client_of(calls)._core.deadline(timeout)
         spec = ScanSpec(*query.rest(last, reverse), limit=limit + 1, reverse=check_flag("reverse", reverse))
-        if (newest := calls._first_rows(spec, b"", timeout)) is not None:
+        if (newest := calls._first_rows(spec, b"", deadline)) is not None:
             return query.page(newest.pairs)
-        timeout = timeout and max(in_seconds(timeout) - (now_ms() - began_ms) / 1000, 0.001)
-        calls = calls.snapshot()  # its own scan would try the same again
+        calls = calls.snapshot(timeout=deadline.seconds_left())  # its own scan would try the same again
+        timeout = timeout and deadline.seconds_left()
     rows = calls.scan(query.low, query.high, start_after=last, reverse=reverse, limit=limit + 1, timeout=timeout)
     return query.page(list(rows))

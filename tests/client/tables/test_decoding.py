@@ -19,6 +19,8 @@ class Item:
         MADE.append(self.id)
         if self.size < 0:
             raise ValueError("too small")
+        if self.size == 13:
+            raise StopIteration
 
 
 def items(db, version, bad):
@@ -54,3 +56,16 @@ def test_validators_and_errors_come_with_their_row(db, version, bad):
 def test_a_row_that_only_begins_like_a_current_one_is_refused(db, bad):
     with pytest.raises(CodecError, match="does not decode"):
         items(db, 2, bad).get(80)
+
+
+@pytest.mark.parametrize("bad", [b'{"id":80,"size":-1}', b'{"id":80,"size":13}', b"{", b"null"])
+def test_a_page_makes_each_record_once_and_names_its_invalid_row(db, bad):
+    table = items(db, 1, bad)
+    table.get(0)
+    with pytest.raises(CodecError) as alone:
+        table.get(80)
+    MADE.clear()
+    with pytest.raises(CodecError) as raised:
+        table.page()
+    assert (str(raised.value), raised.value.data) == (str(alone.value), bad)
+    assert [number for number in MADE if number != 80] == list(range(80))

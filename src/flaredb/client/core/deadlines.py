@@ -48,6 +48,10 @@ class Deadline:
         """True if no caller has fixed it, so that it does not end a page which is arriving."""
         return not self.is_fixed and (self._limit is None or self._limit.follows_progress)
 
+    def seconds_left(self) -> float:
+        """The timeout of what continues the call. It is never 0, so that this reports the end as any timeout."""
+        return max(self.ms - self._now_ms(), 1) / 1000
+
     def note_progress(self) -> None:
         """Note that a part of a range has been read, and that more is left."""
         self._has_progressed = True

@@ -11,7 +11,8 @@ from typing import TYPE_CHECKING, Self, TypeVar
 from flaredb.client.aio_calls import AsyncCalls
 from flaredb.client.aio_dict_calls import DictCalls
 from flaredb.client.aio_paging import Paging
-from flaredb.client.aio_scan import Pending
+from flaredb.client.aio_scan import AsyncScan, Pending
+from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import RequestRefusedError
 from flaredb.client.core.limits import Buffer, Timeout
 from flaredb.client.core.results import RangeChecksum, RangeSize
@@ -30,6 +31,7 @@ from flaredb.client.txn.cores import txn_core
 from flaredb.client.views.aio_viewing import Viewing
 from flaredb.lazy_types import lazy_types
 from flaredb.txn.answers import PairsAnswer
+from flaredb.txn.listing import Listing
 
 if TYPE_CHECKING:
     from flaredb.client.tables.aio_table import Table
@@ -121,9 +123,14 @@ class Database(DictCalls, AsyncDictReads, AsyncDictWrites, Paging, Viewing):
     def _begin(self, plan: Plan[T], timeout: Timeout = None) -> Pending[T]:
         return self._client._begin(plan, timeout)
 
-    async def _first_rows(self, spec: ScanSpec, extra_key: bytes, timeout: Timeout) -> PairsAnswer | None:
+    async def _first_rows(self, spec: ScanSpec | Listing, extra_key: bytes, deadline: Deadline) -> PairsAnswer | None:
         """Read the rows of a page, if that needs no timestamp."""
-        return await self._run(self._operations.first_rows(spec, extra_key, timeout), timeout)
+        timeout = deadline.seconds_left() if deadline.is_fixed else None
+        return await self._run(self._operations.first_rows(spec, extra_key, deadline), timeout)
+
+    def _scan(self, spec: ScanSpec, cf: str | None, timeout: Timeout) -> AsyncScan:
+        cursor, page = self._operations.scan(spec, cf, timeout)
+        return AsyncScan(lambda: self._begin(page(), timeout), cursor, lambda: self._run(page.whole(), timeout))
 
     async def _write_if(
         self,

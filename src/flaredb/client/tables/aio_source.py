@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Protocol, TypeVar
 
+from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.limits import Timeout
 from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.txn.guesses import Guess
@@ -12,6 +13,7 @@ from flaredb.client.database.aio_watch import DatabaseWatch
 from flaredb.client.database.isolation import Isolation
 from flaredb.client.txn.aio_transaction import Snapshot, Transaction
 from flaredb.txn.answers import PairsAnswer
+from flaredb.txn.listing import Listing
 
 T = TypeVar("T")
 
@@ -25,7 +27,7 @@ class Source(Protocol):
     async def get_many(self, keys: Iterable[bytes], *, timeout: Timeout = ...) -> list[bytes | None]:
         """As Database.get_many."""
 
-    async def _first_rows(self, spec: ScanSpec, extra_key: bytes, timeout: Timeout) -> PairsAnswer | None:
+    async def _first_rows(self, spec: ScanSpec | Listing, extra_key: bytes, deadline: Deadline) -> PairsAnswer | None:
         """As Database._first_rows."""
 
     async def _write_if(

@@ -5,9 +5,9 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Iterable
 from datetime import UTC, datetime
-from functools import cached_property
+from functools import cached_property, partial
 from itertools import islice
-from operator import attrgetter
+from operator import attrgetter, is_
 from typing import Any
 
 from flaredb.client.core.limits import prefix_end
@@ -17,6 +17,8 @@ from flaredb.tuples import pack, pack_part, unpack_leading
 from flaredb.txn.listing import HeadedRange, Position
 
 PREFIXES_MAX = 1_000
+
+_NO_LIMITS = None, None, None, False
 
 _NAIVE, _AWARE = (pack((datetime(1970, 1, 1, tzinfo=zone),))[:-2] for zone in (None, UTC))
 """What all packed datetimes of a kind begin with."""
@@ -118,17 +120,28 @@ class Selection:
         """``limits``: the further arguments of Bounds."""
         self.is_merged = prefixes is not None
         given = [prefix] if prefixes is None else _listed(declared.layout.name, prefix, prefixes)
-        by_prefix = {(each := Bounds(declared, columns, one, *limits)).prefix: each for one in given}
-        self.parts = [by_prefix[each] for each in sorted(by_prefix)]
+        self._bounds = partial(Bounds, declared, columns), given, limits
         self._fields = len(as_tuple(given[0])) if given else 0
-        self.repeats = any(column.each for column in columns[0 if len(self.parts) > 1 else self._fields :])
+        self.incomparable: dict[bytes, str] = {}
+        # The prefix, low and high of each part. Plain values need no Bounds, which would be much of the cost of a feed.
+        if all(map(is_, limits, _NO_LIMITS)) and set(map(type, given)) == {declared.own_type(columns[0])}:
+            self._spans = [(stem, *span(stem)) for stem in sorted(set(map(pack_part, given)))]
+        else:
+            self._spans = [(part.prefix, part.low, part.high) for part in self.parts]
+            self.incomparable = {stem: why for part in self.parts for stem, why in part.incomparable.items()}
+        self.repeats = any(column.each for column in columns[0 if len(self._spans) > 1 else self._fields :])
         """A record can have several entries in these ranges."""
 
-        self.incomparable = {stem: why for part in self.parts for stem, why in part.incomparable.items()}
+    @cached_property
+    def parts(self) -> list[Bounds]:
+        """In the order of their prefixes."""
+        make, given, limits = self._bounds
+        by_prefix = {(each := make(one, *limits)).prefix: each for one in given}
+        return [by_prefix[each] for each in sorted(by_prefix)]
 
     def ranges(self, stem: bytes, after: bytes | None = None, reverse: bool = False) -> list[HeadedRange]:
         """The ranges below the stem of rows or entries, or what a scan has left of them after a stored key."""
-        ranges = [(stem + part.prefix, stem + part.low, stem + part.high) for part in self.parts]
+        ranges = [(stem + prefix, stem + low, stem + high) for prefix, low, high in self._spans]
         if after is None:
             return ranges
         begin = len(stem) + len(self._prefix_of(after[len(stem) :]))
@@ -139,7 +152,7 @@ class Selection:
         return [(head, min(high, max(low, head + rest + b"\x00" * (head <= own))), high) for head, low, high in ranges]
 
     def _prefix_of(self, key: bytes) -> bytes:
-        return pack(unpack_leading(key)[0][: self._fields]) if self.is_merged else self.parts[0].prefix
+        return pack(unpack_leading(key)[0][: self._fields]) if self.is_merged else self._spans[0][0]
 
     def first(self, stem: bytes, entries: list[bytes], reverse: bool) -> bytes | None:
         """Which of a row's entries a scan meets first; None if it covers none."""
@@ -157,7 +170,7 @@ class Selection:
         With ``prefixes``, a cursor is a position in their common order, so the next page may have other prefixes.
         """
         if not self.is_merged:
-            return stem + self.parts[0].low, stem + self.parts[0].high, b""
+            return stem + self._spans[0][1], stem + self._spans[0][2], b""
         return *span(stem), b"merged"
 
 
@@ -169,6 +182,6 @@ def _listed(table: str, prefix: Any, prefixes: Iterable[Any]) -> list[Any]:
     given = list(islice(prefixes, PREFIXES_MAX + 1))
     if len(given) > PREFIXES_MAX:
         raise ValueError(f"table {table!r}: a query can have at most {PREFIXES_MAX:,} prefixes")
-    if len({len(as_tuple(each)) for each in given}) > 1:
+    if len({len(each) if isinstance(each, tuple) else 1 for each in given}) > 1:
         raise ValueError(f"table {table!r}: all prefixes of a query must have the same number of values")
     return given

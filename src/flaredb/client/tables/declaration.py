@@ -119,6 +119,8 @@ class Declaration(Generic[R]):
         self._plain_kind: type[R] | None = None
         """The class, once it is known that such rows need nothing but its decoder."""
         self._complete: Definition | None = None
+        self._ready: dict[str, tuple[Definition, StoredIndex]] = {}
+        """The last result of ``ready_index`` for each name."""
         self._derives: dict[str, bool] = {}
         self._former_names: dict[str, str] = {}
         self._misread: tuple[int, list[tuple[Field, Field]]] = 1, []
@@ -297,11 +299,14 @@ class Declaration(Generic[R]):
 
     def ready_index(self, definition: Definition, name: str) -> StoredIndex:
         """Like stored_index, for a query. Errors: also IndexNotReadyError."""
+        if (known := self._ready.get(name)) is not None and known[0] is definition:
+            return known[1]
         stored = self.stored_index(definition, name)
         if stored is None or not stored.ready:
             state = "was dropped, or never built" if stored is None else "is not complete yet"
             state += " after an upgrade that may change its fields" * bool(stored and stored.rebuilding)
             raise IndexNotReadyError(f"index {name!r} of table {self.layout.name!r} {state}: call build_indexes()")
+        self._ready[name] = definition, stored
         return stored
 
     def packed_key(self, key: Any) -> bytes:
@@ -439,6 +444,24 @@ class Declaration(Generic[R]):
         except CodecError as error:
             error.data = data
             raise
+
+    def decode_all(self, keys: list[bytes], rows: list[bytes]) -> list[R]:
+        """``decode`` for each row; in one pass if they need nothing but the decoder of their class."""
+        kind = self._plain_kind
+        if kind is None or self._head != b"{" or not rows or not b"{" <= min(rows) <= max(rows) < b"|":
+            return list(map(self.decode, keys, rows))
+        records: list[R] = []
+        try:
+            records.extend(map(self.records.decode, rows))
+            if len(records) < len(rows):
+                raise StopIteration  # a validator has raised it, and so has ended the map
+        except Exception as error:
+            at = min(len(records), len(rows) - 1)
+            raise self._invalid(keys[at], rows[at], self.records, error) from error
+        for record, row in zip(records, rows, strict=True) if set(map(type, records)) != {kind} else ():
+            if type(record) is not kind:
+                self.warn_of_factories(record, row)
+        return records
 
     def _upgraded_json(self, key: bytes | None, data: bytes) -> bytes:
         if self.versions.current == 1 and not data.startswith(b"[") and not self._misread[1]:

@@ -1,41 +1,72 @@
-"""Compares the rows of a page with their entries all at once, and decodes only the indexed fields for that."""
+"""Makes the entries of many rows column by column, and compares the rows of a page with theirs."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import lru_cache
-from operator import add
-from typing import Any, TypedDict
+from itertools import repeat
+from operator import add, attrgetter, itemgetter
+from typing import Any
 
 import msgspec
 
-from flaredb.client.tables.stored import StoredIndex
+from flaredb.client.core.errors import CodecError
+from flaredb.client.tables.stored import Column, Layout, StoredIndex
+from flaredb.tuples import pack_part
+
+
+def packed_column(column: Column, values: list[Any]) -> Iterable[bytes]:
+    """``Column.packed`` for the values of many rows. Errors: TypeError, ValueError."""
+    if set(map(type, values)) != {column.own_type}:
+        return [column.packed({column.name: value}) for value in values]
+    distinct = set(values)
+    if len(distinct) == len(values):
+        return map(pack_part, values)
+    return map(dict(zip(distinct, map(pack_part, distinct), strict=True)).__getitem__, values)
+
+
+def entries_of_all(index: StoredIndex, stem: bytes, keys: Iterable[bytes], columns: list[list[Any]]) -> list[bytes]:
+    """The entry of each row. ``columns``: their values. Errors: TypeError, ValueError, also for an unusual entry."""
+    made: Iterable[bytes] = repeat(stem)
+    for column, values in zip(index.columns, columns, strict=True):
+        if column.each or (index.unique and None in values):
+            raise ValueError("see Layout.entries")
+        made = map(add, made, packed_column(column, values))
+    return list(made if index.unique else map(add, made, keys))
 
 
 def have_entries(index: StoredIndex, stem: bytes, entries: list[tuple[bytes, bytes]], rows: list[Any]) -> bool:
     """True if each stored row has its entry, and no other in the index. False says nothing: see Layout.entries."""
-    if not rows or any(column.each for column in index.columns):
-        return False
-    decode = _decoder(tuple([(column.name, column.own_type) for column in index.columns]))
-    made = [stem] * len(rows)
+    kind, decode, getters = _decoder(tuple([column.name for column in index.columns]))
     try:
-        fields = [each if type(each) is dict else each[1] for each in map(decode, rows)]
-        for column in index.columns:
-            values = [each[column.name] for each in fields]
-            if index.unique and None in values:
-                return False
-            is_prefix = column.own_type and values.count(values[0]) == len(values)
-            parts = [column.packed(fields[0])] * len(rows) if is_prefix else map(column.packed, fields)
-            made = list(map(add, made, parts))
+        fields = list(map(decode, rows))
+        if set(map(type, fields)) != {kind}:
+            fields = [each if type(each) is kind else each[1] for each in fields]
+        made = entries_of_all(index, stem, map(itemgetter(1), entries), [list(map(each, fields)) for each in getters])
+        return made == list(map(itemgetter(0), entries))
     except (TypeError, ValueError):
         return False
-    names, keys = zip(*entries, strict=True)
-    return names == tuple(made if index.unique else map(add, made, keys))
+
+
+def entries_of(layout: Layout, index: StoredIndex, key: bytes, data: bytes) -> list[bytes] | None:
+    """The entries of a stored row. None for a value that is no row, which must match, so that decoding reports it."""
+    try:
+        return layout.entries_if_any(index, key, layout.row(key, data))
+    except CodecError:
+        return None
+
+
+def are_matches(layout: Layout, index: StoredIndex, entries: list[tuple[bytes, bytes]], rows: list[bytes]) -> bool:
+    """Whether each stored row matches the entry that has led to it."""
+    return have_entries(index, layout.stem_of(index), entries, rows) or all(
+        (own := entries_of(layout, index, key, row)) is None or entry in own
+        for (entry, key), row in zip(entries, rows, strict=True)
+    )
 
 
 @lru_cache(maxsize=256)
-def _decoder(types: tuple[tuple[str, type | None], ...]) -> Callable[[bytes], Any]:
+def _decoder(names: tuple[str, ...]) -> tuple[type, Callable[[bytes], Any], list[Callable[[Any], Any]]]:
     """Decodes these fields of a stored row, with its version if it has one."""
-    typed_dict: Any = TypedDict
-    fields = typed_dict("Fields", {name: Any if kind is None else kind | None for name, kind in types})
-    return msgspec.json.Decoder(fields | tuple[int, fields]).decode  # type: ignore[valid-type]
+    own = {f"field{at}": name for at, name in enumerate(names)}
+    kind: Any = msgspec.defstruct("Fields", list(own), rename=own, gc=False)
+    return kind, msgspec.json.Decoder(kind | tuple[int, kind]).decode, list(map(attrgetter, own))

@@ -180,12 +180,12 @@ def send(core: TxnCore, command: ListEntries, extra_key: bytes, deadline: Deadli
 
 def _first_of(listing: Listing, answers: _Answers) -> FirstEntries:
     if len(answers) == 1 and answers[0][0].ranges == listing.ranges and has_only_values(answers[0][1].pairs):
-        return first_in(answers[0][1])
+        return _first_in(answers[0][1])
     pages = {page.high if listing.reverse else page.low: page for each in answers for page in _pages(*each)}
     return _merged(listing, [pages.get(high if listing.reverse else low) for _, low, high in listing.ranges])
 
 
-def first_in(answer: PairsAnswer) -> FirstEntries:
+def _first_in(answer: PairsAnswer) -> FirstEntries:
     """The entries of an answer, as the store has merged them. Pre: it has only values."""
     assert answer.listed is not None
     passed, stops = answer.listed
