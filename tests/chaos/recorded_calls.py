@@ -3,6 +3,7 @@
 import itertools
 import random
 import time
+from dataclasses import dataclass
 from functools import partial
 
 import flaredb
@@ -15,6 +16,9 @@ BOUNDS = [*KEYS, b"key0"]
 CLIENTS = 5
 READS = ("get", "get_many", "scan", "page")
 WRITES = ("put", "put_many", "delete", "delete_range", "increment", "compare_and_swap")
+TABLE_CALLS = ("put_record", "delete_record", "index_page", "feed")
+RECORDS = range(len(KEYS), 2 * len(KEYS))
+"""The ids of a table's records, which the model takes for further keys."""
 VALUE_STEP = 1000
 """Each write has a value of its own, with room for the increments that follow it."""
 IMPATIENT_S, PATIENT_S = 0.4, 20.0
@@ -23,6 +27,18 @@ LOCK_WAIT_S = 1.0
 The wait grows while they fail, because on a slow machine a holder needs longer than this."""
 UNKNOWN_WANTED = 4
 """Two clients give up early until so many outcomes are unknown. Each of those can double Porcupine's search."""
+
+
+@dataclass
+class Record:
+    id: int
+    value: int
+    half: int
+    parity: int
+
+
+def _table(db):
+    return db.table("records", Record, key="id", indexes={"half": "half", "parity": "parity"})
 
 
 def now_us():
@@ -39,7 +55,7 @@ class RecordedCalls(Workload):
     A refused call is left out, so its writes must never be seen.
     """
 
-    KINDS = (*READS, *WRITES, "snapshot", "optimistic", "pessimistic")
+    KINDS = (*READS, *WRITES, *TABLE_CALLS, "snapshot", "optimistic", "pessimistic")
 
     def __init__(self, setting):
         super().__init__(setting, [(f"client-{n}", partial(self._run_client, n)) for n in range(CLIENTS)])
@@ -52,17 +68,23 @@ class RecordedCalls(Workload):
         """The last call reads all keys, so that the loss of a late write shows too."""
         self.stop()
         began = now_us()
-        steps = [{"op": "scan", "key": 0, "end": len(KEYS), "result": _rows(self.db.scan(timeout=HANG_S))}]
+        steps = [
+            {"op": "scan", "key": 0, "end": len(KEYS), "result": _rows(self.db.scan(prefix=b"key/", timeout=HANG_S))}
+        ]
+        records = [[each.id, each.value] for each in _table(self.db).scan(timeout=HANG_S)]
+        steps.append({"op": "scan", "key": RECORDS.start, "end": RECORDS.stop, "result": records})
         self.calls.append({"client": 0, "kind": "scan", "began": began, "ended": now_us(), "steps": steps})
 
     def _run_client(self, number, _name, chance):
         kinds = itertools.chain.from_iterable(chance.sample(self.KINDS, len(self.KINDS)) for _ in itertools.count())
         with flaredb.open(self.setting.address, timeout=PATIENT_S, replica_read=number % 2 == 0) as db:
+            table = _table(db)
             while self._goes_on():
                 kind, steps, began = next(kinds), [], now_us()
                 is_impatient = number < 2 and self._unknown < UNKNOWN_WANTED
                 timeout = IMPATIENT_S if is_impatient else PATIENT_S
-                outcome, _ = self._attempt(kind, self._call, db, kind, chance, steps, timeout)
+                make, target = (self._table_step, table) if kind in TABLE_CALLS else (self._call, db)
+                outcome, _ = self._attempt(kind, make, target, kind, chance, steps, timeout)
                 call = {"client": number, "kind": kind, "began": began, "ended": now_us(), "steps": steps}
                 if outcome is not Outcome.REFUSED:
                     self._unknown += outcome is Outcome.UNKNOWN
@@ -90,6 +112,26 @@ class RecordedCalls(Workload):
             self._lock_failures = 0
         else:
             self._step(db, kind, chance, steps, timeout=timeout)
+
+    def _table_step(self, table, kind, chance, steps, timeout):
+        """Records with the same value in an index are in the order of their ids, so a list is a scan of the model."""
+        number, value, size = chance.choice(RECORDS), next(self._values), len(RECORDS) // 2
+        if kind == "put_record":
+            steps.append({"op": "put", "key": number, "value": value})
+            table.put(Record(number, value, number // size, number % 2), timeout=timeout)
+        elif kind == "delete_record":
+            steps.append({"op": "delete", "key": number, "end": number + 1})
+            table.delete(number, timeout=timeout)
+        else:
+            shape = {"reverse": chance.random() < 0.5, "limit": chance.choice([1, 2, 100])}
+            if kind == "feed":
+                start, end = RECORDS.start, RECORDS.stop
+                page = table.index("parity").page(prefixes=[0, 1], timeout=timeout, **shape)
+            else:
+                start, end = number // size * size, (number // size + 1) * size
+                page = table.index("half").page(number // size, timeout=timeout, **shape)
+            result = [[each.id, each.value] for each in page.records]
+            steps.append({"op": "scan", "key": start, "end": end, "result": result, **shape})
 
     def _step(self, target, kind, chance, steps, **options):
         """A write is recorded before it is sent, because it may take effect although it raises."""

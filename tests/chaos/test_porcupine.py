@@ -9,9 +9,11 @@ from collections import Counter
 from functools import partial
 from itertools import pairwise
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
+from flaredb.client.tables import sync_reads
 from flaredb.testing import Cluster
 from tests.chaos.recorded_calls import KEYS, RecordedCalls, now_us
 from tests.chaos.region_changes import RegionChanges
@@ -25,6 +27,7 @@ from tests.tidy.sources import ROOT
 pytestmark = [pytest.mark.thorough, pytest.mark.skipif(not shutil.which("go"), reason="Porcupine needs Go")]
 
 FAILURES = ROOT / "build" / "porcupine"
+PUTS = ("put", "put_record")
 FAULTS = ("kill", "pause", "isolate", "kill_pd")
 PLAN = [
     *((change, None) for change in ("split", "split", "move", "merge", "split")),
@@ -85,7 +88,7 @@ def with_stale_read(calls, kind):
         if read["kind"] != kind or read.get("unknown") or not first.get("result"):
             continue
         (key, _), *rows = first["result"]
-        puts = [c for c in calls[:at] if c["kind"] == "put" and not c["unknown"] and c["steps"][0]["key"] == key]
+        puts = [c for c in calls[:at] if c["kind"] in PUTS and not c["unknown"] and c["steps"][0]["key"] == key]
         for old, new in reversed(list(pairwise(puts))):
             if old["ended"] < new["began"] and new["ended"] < read["began"]:
                 stale = first | {"result": [[key, old["steps"][0]["value"]], *rows]}
@@ -104,6 +107,7 @@ def test_calls_are_strictly_serializable_while_regions_change_and_servers_fail(
     direct,  # noqa: F811
 ):
     monkeypatch.setattr("flaredb.testing.cluster.START_DEADLINE_S", HANG_S)
+    monkeypatch.setattr(sync_reads, "are_matches", newest_lists := Mock(wraps=sync_reads.are_matches))
     events = []
     with Cluster(4, pds=3, partitions=True, directory=tmp_path / "cluster") as cluster:
         workload = RecordedCalls(Setting(cluster.url, seed, pace_s=0.02))
@@ -112,8 +116,9 @@ def test_calls_are_strictly_serializable_while_regions_change_and_servers_fail(
             workload.finish()
     check(FAILURES / f"seed-{seed}", workload.calls, events)
     assert {"KvGet", "KvBatchGet", "KvScan", "KvPrewrite"} <= {*direct.answered}, "callers have sent these themselves"
+    assert newest_lists.called, "lists have been read without a timestamp"
     assert direct.failed, "and have met changes or faults"
-    for kind in ("get", "page", "optimistic"):
+    for kind in ("get", "page", "feed", "optimistic"):
         with pytest.raises(AssertionError, match="is Illegal"):
             check(tmp_path / kind, with_stale_read(workload.calls, kind), events)
         assert "kill_pd" in (tmp_path / f"{kind}.html").read_text(encoding="utf-8")

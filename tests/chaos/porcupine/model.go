@@ -10,7 +10,7 @@ import (
 
 // A database has a value for each numbered key; 0 means none. It is one object, and a transaction is one
 // operation on it, so a linearizable history is strictly serializable.
-type database [8]int64
+type database [16]int64
 
 // A row is a key and its value.
 type row [2]int64

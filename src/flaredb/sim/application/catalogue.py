@@ -42,16 +42,19 @@ class Catalogue(Part):
         expect(not editions & self._replaced, f"a write is lost: the catalogue has the earlier edition {editions}")
 
     async def browse(self, on: Connection) -> None:
-        """Read a page of a random range, and perhaps count that."""
+        """Read a page or scan of a random range, and perhaps count that."""
         rng = self.rng
         (first, end), limit, reverse = sorted(rng.sample(range(len(KEYS)), 2)), rng.choice((3, 50)), rng.random() < 0.3
         replaced = set(self._replaced)
-        page = await on.db.page(start=KEYS[first], end=KEYS[end], limit=limit, reverse=reverse)
-        rows, cursor = page.records, page.cursor
-        about = f"a page of the catalogue from {first} to {end} ({reverse=}, {limit=}) gives {rows}"
-        wanted = sorted(KEYS[first:end], reverse=reverse)
+        wanted, kind = sorted(KEYS[first:end], reverse=reverse), "scan" if (first + end) % 3 == 0 else "page"
+        if kind == "scan":
+            rows = [row async for row in on.db.scan(KEYS[first], KEYS[end], limit=limit, reverse=reverse)]
+        else:
+            page = await on.db.page(start=KEYS[first], end=KEYS[end], limit=limit, reverse=reverse)
+            rows, cursor = page.records, page.cursor
+            expect(bool(cursor) == (len(wanted) > limit), f"a list has the wrong cursor, {cursor}: {wanted}, {limit=}")
+        about = f"a {kind} of the catalogue from {first} to {end} ({reverse=}, {limit=}) gives {rows}"
         expect([key for key, _ in rows] == wanted[:limit], f"a list has the wrong rows: {about}")
-        expect(bool(cursor) == (len(wanted) > limit), f"a list has the wrong cursor, {cursor}: {about}")
         expect(len({value for _, value in rows}) == 1, f"a list has several editions: {about}")
         expect(rows[0][1] not in replaced, f"a write is lost, or a read is stale: {about}")
         if rng.random() < 0.3:
