@@ -4,16 +4,18 @@ FlareDB has three stores with the demo's settings. PostgreSQL has two standbys, 
 --mongodb adds a replica set of three members with majority writes, and --etcd three members for work on plain keys.
 The sides take turns. A ratio is the median over the rounds, with the lowest and highest round beside it.
 The first ratio is to the first side, and the last is FlareDB's rate divided by that of the row.
+The works in three regions have a new cluster. Their last ratio is that cluster's, and the peers are not divided.
 
 get, put     one of 20,000 keys
 increment    all workers on one counter
 transfer     a serializable transaction that reads and writes two of 20,000 accounts
-regions      the same with the accounts in three regions, against one region
+regions      the same with the accounts in three regions
 contended    transfers among 20 accounts
-queue        put, claim and done of a job; in PostgreSQL by SKIP LOCKED; there and in MongoDB without deadlines
+queue        put of a job by one Queue, claim and done by another; the peers have no deadlines, PostgreSQL SKIP LOCKED
 insert       a record into a table with two indexes, one of them unique
-spread       the same with the definition, the indexes and the rows in three regions, against one region
+spread       the same with the definition, the indexes and the rows in three regions
 page         50 records by an index
+spread_page  the same in those three regions
 feed         the newest 20 records of 15 customers, by that index; before 0.8, from a scan of each
 put+scan     the puts of half the workers, while the others scan the same keys
 insert+page  the inserts of half the workers, while the others read pages of the same table
@@ -51,7 +53,7 @@ from flaredb.model.keys import encode_memcomparable
 from flaredb.tuples import pack
 
 IN_BATCHES = ("scan", "load", "load_table")
-IN_REGIONS = {"regions": "transfer", "spread": "insert"}
+IN_REGIONS = {"regions": "transfer", "spread": "insert", "spread_page": "page"}
 WORKS = (
     "get",
     "put",
@@ -60,17 +62,21 @@ WORKS = (
     "contended",
     "queue",
     "insert",
-    *IN_REGIONS,
+    "regions",
+    "spread",
     "page",
+    "spread_page",
     "feed",
     "put+scan",
     "insert+page",
     *IN_BATCHES,
 )
 ETCD_WORKS = ("get", "put", "transfer", "contended", "scan")
+TABLE_PARTS = [pack(("table", "orders", part)) for part in ("index", "row")]
 SPLIT_KEYS = {
     "transfer": [account(ACCOUNTS // 3), account(ACCOUNTS * 2 // 3)],
-    "insert": [pack(("table", "orders", part)) for part in ("index", "row")],
+    "insert": TABLE_PARTS,
+    "page": TABLE_PARTS,
 }
 SOURCE = ROOT / "src"
 RESPONSE_SECONDS_MAX = 180
@@ -262,15 +268,15 @@ def main(argv: list[str] | None = None) -> None:
         print(f"{versions}; {processes} processes, {rounds} rounds of {seconds:g} s")
         TABLE.print_head()
         for work in arguments.work:
+            able = [side for side in theirs if side.name != "etcd" or work in ETCD_WORKS]
             if work not in IN_REGIONS:
-                able = [side for side in theirs if side.name != "etcd" or work in ETCD_WORKS]
                 compare(work, [*able, *ours], rounds, seconds, ours[0])
                 continue
             for side in ours:
                 with ExitStack() as briefly:  # even an idle cluster takes CPU time from the others
                     name, source = f"{side.name}, 3 regions", sources[side.name]
                     split = flare_side(briefly, name, source, processes, IN_REGIONS[work])
-                    compare(work, [side, split], rounds, seconds)
+                    compare(work, [side, split, *(able if side is ours[0] else ())], rounds, seconds, split)
 
 
 if __name__ == "__main__":

@@ -79,7 +79,7 @@ class FlareCalls(Calls):
     def __init__(self, worker: int, url: str) -> None:
         super().__init__(worker)
         self._db = flaredb.open(url, timeout=CALL_SECONDS_MAX)
-        self._jobs = Queue(self._db, b"jobs/")
+        self._producer, self._worker = Queue(self._db, b"jobs/"), Queue(self._db, b"jobs/")  # as in two programs
         self._table = self._db.table(
             "orders", Order, key="id", indexes={"reference": flaredb.Unique("reference"), "customer": "customer"}
         )
@@ -111,8 +111,8 @@ class FlareCalls(Calls):
         self._db.run_transaction(work)
 
     def queue(self) -> None:
-        self._jobs.put(VALUE)
-        job = self._jobs.claim(timeout=CALL_SECONDS_MAX)
+        self._producer.put(VALUE)
+        job = self._worker.claim(timeout=CALL_SECONDS_MAX)
         assert job is not None
         job.done()
 

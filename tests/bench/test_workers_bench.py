@@ -43,7 +43,9 @@ def test_every_work_has_a_ratio(capsys):
     peers = installed_peers()
     workers.main(["--processes=2", "--rounds=1", "--seconds=0.05", f"--before={workers.SOURCE}", *peers.values()])
     rows = [line.replace(",", "").split()[:2] for line in capsys.readouterr().out.splitlines() if " to " in line]
-    lacks = {"PostgreSQL": workers.IN_REGIONS, "MongoDB": workers.IN_REGIONS}
-    lacks["etcd"] = set(workers.WORKS) - set(workers.ETCD_WORKS)
-    sides = ("PostgreSQL", *peers, "FlareDB", "before")
-    assert rows == [[work, side] for work in workers.WORKS for side in sides if work not in lacks.get(side, ())]
+    expected = []
+    for work in workers.WORKS:
+        able = [side for side in ("PostgreSQL", *peers) if side != "etcd" or work in workers.ETCD_WORKS]
+        sides = ["FlareDB", "FlareDB", *able, "before", "before"] if work in workers.IN_REGIONS else None
+        expected += [[work, side] for side in sides or (*able, "FlareDB", "before")]
+    assert rows == expected
