@@ -475,7 +475,9 @@ def test_a_scan_goes_on_after_an_interruption_of_its_request(db, direct, key):
     rows = db.scan(prefix=key + b"/plain/", limit=5)
     with holding("response", interrupt), pytest.raises(Interrupt):
         next(rows)
+    answered = len(direct.answered)
     assert list(rows) == expected
+    assert len(direct.answered) == answered, "a page goes on while its caller is away, so no caller is starved"
 
 
 @pytest.mark.parametrize("by", [lambda work: work(), in_thread], ids=["itself", "by a thread"])

@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any
 
+from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClosedError
 from flaredb.client.core.scans import Paged
 from flaredb.client.pending import AsyncPending as Pending
 
 __all__ = ["AsyncScan", "Pending"]
 
-_Whole = list[Any] | None
+_Whole = list[Any] | Deadline | None
 
 
 class AsyncScan(AsyncIterator[Any]):
@@ -19,12 +20,13 @@ class AsyncScan(AsyncIterator[Any]):
 
     def __init__(
         self,
-        fetch: Callable[[], Pending[list[Any]]],
+        fetch: Callable[..., Pending[list[Any]]],
         cursor: Paged,
         whole: Callable[[], Awaitable[_Whole]] | None = None,
     ) -> None:
-        """``whole`` is tried before the first page, and gives all rows or None. It does not move the cursor, so it may
-        be interrupted anywhere.
+        """``whole`` is tried once, before the first page. It gives all rows, or the argument of that page's ``fetch``.
+
+        It does not move the cursor, so it may be interrupted anywhere. Pages then follow, which outlast interruptions.
         """
         self._fetch, self._whole, self._has_all = fetch, whole, False
         self._cursor = cursor
@@ -49,13 +51,15 @@ class AsyncScan(AsyncIterator[Any]):
         """A page moves the cursor, so it must not get lost if the caller is interrupted and asks again."""
         if self._is_beginning:
             raise ClosedError("this scan was interrupted, and may have lost a page: begin another")
-        if self._whole is not None and self._pending is None and not self._has_all:
-            if (whole := await self._whole()) is not None:
-                self._rows, self._has_all = self._reversed(whole), True
-                if whole:
+        whole, self._whole = self._whole, None
+        if whole is not None:
+            if not isinstance(found := await whole(), list):
+                self._begin_page(found)
+            else:
+                self._rows, self._has_all = self._reversed(found), True
+                if found:
                     return
         pending = None if self._has_all else self._pending or self._begin_page()
-        self._whole = None
         if pending is None:
             raise StopAsyncIteration
         try:
@@ -72,8 +76,8 @@ class AsyncScan(AsyncIterator[Any]):
     def _reversed(self, rows: list[Any]) -> list[Any]:
         return [key for key, _ in reversed(rows)] if self._cursor.spec.projection.keys_only else rows[::-1]
 
-    def _begin_page(self) -> Pending[list[Any]] | None:
-        if not self._cursor.finished:
+    def _begin_page(self, *given: Deadline | None) -> Pending[list[Any]] | None:
+        if not self._cursor.finished and self._pending is None:
             self._is_beginning = True
-            self._pending, self._is_beginning = self._fetch(), False
+            self._pending, self._is_beginning = self._fetch(*given), False
         return self._pending

@@ -130,7 +130,9 @@ class Database(DictCalls, AsyncDictReads, AsyncDictWrites, Paging, Viewing):
 
     def _scan(self, spec: ScanSpec, cf: str | None, timeout: Timeout) -> AsyncScan:
         cursor, page = self._operations.scan(spec, cf, timeout)
-        return AsyncScan(lambda: self._begin(page(), timeout), cursor, lambda: self._run(page.whole(), timeout))
+        return AsyncScan(
+            lambda *deadline: self._begin(page(*deadline), timeout), cursor, lambda: self._run(page.whole(), timeout)
+        )
 
     async def _write_if(
         self,
