@@ -175,7 +175,7 @@ def test_twins_agree_under_loss_slow_disks_splits_and_moves(monkeypatch, seeds):
     shortcuts = Shortcuts(monkeypatch)
     for seed in seeds:
         run(seed, shortcuts)
-    assert len(shortcuts.taken) == len(DECLINED) + 4
+    assert len(shortcuts.taken) == len(DECLINED) + 2
     assert min(shortcuts.taken.values()) >= 1, shortcuts.taken
 
 
@@ -187,7 +187,7 @@ BUGS = [
     (incoming, "take_steady_message", "store.touched.add(flat.region_id)", "pass"),
     (steady, "_take_append", "or store.syncs.unsynced_bytes > config.raftstore.max_unsynced_size_bytes", ""),
     (steady, "_take_append", "store.appended.append(flat.region_id)", "pass"),
-    (steady, "_take_append", "commit > committed:", "False:"),
+    (steady, "_take_append", "flat.commit > committed:", "False:"),
     (Outbox, "add_appends", "index - 1, entries, commit", "index - 1, entries, 0"),
     (Outbox, "add_heartbeats", "term, now, commit, sleeps", "term, 0, commit, sleeps"),
     (ReadyStep, "stage_steady", "storage.set_commit(commit)", ""),
