@@ -18,6 +18,7 @@ from flaredb.client import runner
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.steps import Admit
 from flaredb.client.core.txn.commit import conditional
+from flaredb.client.core.txn.reads.single_reads import PAGE_BYTES
 from flaredb.client.core.txn.shared import overload
 from flaredb.client.txn.cores import txn_core
 from flaredb.client.txn.performer import TxnPerformer
@@ -195,6 +196,17 @@ def test_after_a_sign_of_overload_a_lone_caller_is_direct_again_and_others_take_
         admitted.clear()
         call(key)
         assert any(admitted)
+
+
+def test_a_scan_that_does_not_fit_one_response_takes_a_permit_for_its_first_page(db, key, monkeypatch):
+    take, steps = TxnPerformer.take, []
+    db.put_many(rows := {key + b"/%d" % number: bytes(PAGE_BYTES // 2) for number in range(3)})
+    monkeypatch.setattr(overload, "ADMITTING_MS", HANG_S * 2_000)
+    monkeypatch.setattr("flaredb.client.direct.BESIDE_MAX", -1)
+    monkeypatch.setattr(TxnPerformer, "take", lambda *given: (steps.append(type(given[1])), take(*given)))
+    txn_core(db._client._core).start_admitting()
+    assert dict(db.scan(prefix=key + b"/", limit=5)) == rows
+    assert steps.count(Admit) == 2
 
 
 def test_replica_reads_take_the_general_path(shared_cluster, direct, key):

@@ -51,3 +51,9 @@ def test_a_refusal_does_not_start_the_timeout_again(read, timeout):
         assert store.client_ms == began_ms + REFUSAL_MS
         assert len(store.dues) >= 3
         assert max(store.dues) <= began_ms + (timeout * 1000 if timeout else core.options.timeout_ms)
+
+
+def test_a_scan_of_no_rows_needs_no_client(monkeypatch):
+    with MemoryDatabase() as db:
+        monkeypatch.setattr(type(db), "_run", None)
+        assert list(db.scan(prefix=b"k", limit=0)) == []

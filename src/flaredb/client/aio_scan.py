@@ -52,7 +52,7 @@ class AsyncScan(AsyncIterator[Any]):
         if self._is_beginning:
             raise ClosedError("this scan was interrupted, and may have lost a page: begin another")
         whole, self._whole = self._whole, None
-        if whole is not None:
+        if whole is not None and not self._cursor.finished:
             if not isinstance(found := await whole(), list):
                 self._begin_page(found)
             else:

@@ -1,5 +1,6 @@
 """A page assumes the index that it has seen last, and checks that with its rows. A scan asks for no spare rows."""
 
+import pydantic
 import pytest
 
 import flaredb
@@ -130,3 +131,11 @@ def test_a_value_that_is_no_row_is_an_invalid_record(db, index, value):
     assert (numbers(index.page("web", limit=3, on_invalid=errors.append).records), len(errors)) == ([0, 2], 1)
     with pytest.raises(flaredb.CodecError):
         index.page("web")
+
+
+def test_an_indexed_field_may_have_any_name(db):
+    name = 'size "in"'
+    kind = pydantic.create_model("Part", id=(int, ...), **{name: (int, ...)})
+    table = db.table("parts", kind, key="id", indexes={"size": name})
+    table.put_many(parts := [kind(id=number, **{name: 1}) for number in range(3)])
+    assert table.index("size").page(1).records == list(table.index("size").scan(1)) == parts

@@ -37,8 +37,8 @@ def entries_of_all(index: StoredIndex, stem: bytes, keys: Iterable[bytes], colum
 
 def have_entries(index: StoredIndex, stem: bytes, entries: list[tuple[bytes, bytes]], rows: list[Any]) -> bool:
     """True if each stored row has its entry, and no other in the index. False says nothing: see Layout.entries."""
-    kind, decode, getters = _decoder(tuple([column.name for column in index.columns]))
     try:
+        kind, decode, getters = _decoder(tuple([column.name for column in index.columns]))
         fields = list(map(decode, rows))
         if set(map(type, fields)) != {kind}:
             fields = [each if type(each) is kind else each[1] for each in fields]
@@ -66,7 +66,7 @@ def are_matches(layout: Layout, index: StoredIndex, entries: list[tuple[bytes, b
 
 @lru_cache(maxsize=256)
 def _decoder(names: tuple[str, ...]) -> tuple[type, Callable[[bytes], Any], list[Callable[[Any], Any]]]:
-    """Decodes these fields of a stored row, with its version if it has one."""
+    """Decodes these fields of a stored row, with its version if it has one. Errors: ValueError for an odd name."""
     own = {f"field{at}": name for at, name in enumerate(names)}
     kind: Any = msgspec.defstruct("Fields", list(own), rename=own, gc=False)
     return kind, msgspec.json.Decoder(kind | tuple[int, kind]).decode, list(map(attrgetter, own))

@@ -213,7 +213,10 @@ class Definition(Struct, frozen=True, omit_defaults=True):
 
     def index(self, name: str) -> StoredIndex | None:
         """The index of this name."""
-        return next((index for index in self.indexes if index.name == name), None)
+        for index in self.indexes:  # an interruption would get lost in the finalizer of a generator
+            if index.name == name:
+                return index
+        return None
 
     def with_derived(self, names: set[str]) -> Definition:
         """The definition in which the indexed fields of these names are derived."""
