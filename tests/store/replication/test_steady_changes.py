@@ -1,4 +1,4 @@
-"""Entries that took the shortcut, or that followers have put off, meet a change of leader or of range."""
+"""Entries that took the shortcut meet a change of leader or of range."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def newer_append(append):
 @pytest.mark.parametrize("same_step", [True, False], ids=["before it is staged", "before it is synced"])
 def test_an_entry_that_is_replaced_is_not_applied_and_its_sync_does_not_count_for_the_other(same_step):
     cluster = Steady()
-    cluster.lags(2, b"old")
+    assert cluster.put(REGION, b"a", b"old") is None
     append, follower = cluster.next_append(), cluster.follower
     follower.sync_at_once = False
     store, envelopes = follower.store, [append, newer_append(append)]
@@ -40,15 +40,16 @@ def test_an_entry_that_is_replaced_is_not_applied_and_its_sync_does_not_count_fo
     assert cluster.rows(follower.id) == [(b"a", b"other")]
 
 
-def test_a_follower_that_has_put_off_writes_serves_them_as_leader():
+def test_a_follower_that_has_not_applied_the_last_write_serves_it_as_leader():
     cluster = Steady()
-    assert cluster.lags(3, b"last")[-1] == 3
+    assert cluster.put(REGION, b"a", b"last") is None
+    assert cluster.rows(cluster.follower.id) != [(b"a", b"last")]
     cluster.order(1, TransferLeader((REGION.peer_on(cluster.follower.id),)))
     cluster.run_until(lambda: cluster.leader_of(1) is cluster.follower)
     assert cluster.get(REGION, b"a") == b"last"
 
 
-def test_a_merge_takes_the_writes_that_were_put_off_even_without_heartbeats():
+def test_a_merge_takes_the_last_write_even_without_heartbeats():
     cluster = Steady()
     cluster.split(REGION, b"m")
     left, right = (cluster.run_until(lambda key=key: cluster.holder(key)) for key in (b"a", b"z"))

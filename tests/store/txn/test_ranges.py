@@ -121,7 +121,7 @@ def test_garbage_collection_frees_the_rows_on_all_replicas_and_is_no_gap_for_wat
     safe_point = rig.take_ts()
     rig.put(b"k2")
     raise_safe_point(rig, safe_point)
-    rig.run_until(lambda: not any(spans_of_replicas(rig)) and not rig.rows(1, "txn-history"))
+    rig.run_until(lambda: not any(spans_of_replicas(rig)) and not any(rig.rows(n, "txn-history") for n in (1, 2, 3)))
     assert [len(rig.rows(store, "txn-latest")) for store in (1, 2, 3)] == [3, 3, 3]
     assert keys(read(rig, rig.region, safe_point)) == [b"k2"]
 
