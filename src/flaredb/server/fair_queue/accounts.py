@@ -1,7 +1,6 @@
 """What a store knows of its clients: what each has asked for lately, and what waits.
 
-The unit of *work* is the writing of one byte. A request costs its bytes, the bytes of its answer, and a fixed amount
-for itself and for each row (work.py).
+*Work* is counted in bytes here: the weight of a request (work.py), and the bytes of its answer.
 
 The gate shares a store by start-time fair queueing, on two levels: between clients (Account), and between the
 connections of one client (Flow). Virtual time is measured in work. Whoever has the lowest finish tag is served next,

@@ -22,10 +22,12 @@ from flaredb.model.errors import ServerIsBusy
 from flaredb.model.limits import KIB, MIB
 from flaredb.model.watch import Watch
 from flaredb.server.fair_queue.accounts import IDLE_SECONDS, Account, Accounts, Flow, Running, Waiting
-from flaredb.server.fair_queue.work import REQUEST_WORK, ends_locks, scan_work, transaction_of, work_of
+from flaredb.server.fair_queue.work import ends_locks, transaction_of, weight_of
+from flaredb.store.costs import is_open_ended, read_work, work_of, write_work
 from flaredb.store.footprints import footprint_of
 from flaredb.store.messages import Input, RequestsReceived
 
+GET_WORK = weight_of(read_work(1))
 SMALL_WORK = 32 * KIB
 ROUND_WORK = 256 * KIB
 """The work that one round passes on. Its last request may exceed it."""
@@ -33,7 +35,7 @@ ROUND_WORK = 256 * KIB
 RUNNING_WORK = MIB
 RUNNING_SECONDS = 0.1
 """A client's next large request waits while the store has this much of its large work, unless that is older than this:
-then it probably waits for a lock or for other stores."""
+then it probably waits for a lock or for other stores. A read of unknown length counts as all of it."""
 
 LIGHTER = 4
 """A connection queues beside another of the same client if it sends this many times the work at once."""
@@ -82,7 +84,7 @@ class Gate:
         assert isinstance(item, RequestsReceived)
         requests = item.requests
         connection = requests[0].client
-        work = guessed = size_bytes = 0
+        work = size_bytes = 0
         for request in requests:
             if request.client is not connection:
                 for _, group in groupby(requests, attrgetter("client")):
@@ -90,14 +92,13 @@ class Gate:
                 return
             command = request.command
             if type(command) is Get:  # the two most frequent commands take a shortcut
-                work += REQUEST_WORK
+                work += GET_WORK
             elif type(command) is Write:
-                work += REQUEST_WORK * len(command.operations) + command.size_bytes
+                work += weight_of(write_work(len(command.operations), command.size_bytes), command.size_bytes)
                 size_bytes += command.size_bytes
             else:
                 footprint = footprint_of(request)
-                work += work_of(footprint)
-                guessed += scan_work(footprint)
+                work += weight_of(work_of(footprint), footprint.size_bytes)
                 size_bytes += footprint.size_bytes
         if connection is None or self._is_closed:
             self._submit(item)
@@ -105,8 +106,7 @@ class Gate:
         now_s = self._loop.time()
         flow = self._accounts.flows.get(connection) or self._add(connection, now_s)
         flow.count_answers()
-        if not size_bytes:
-            guessed = max(guessed, len(requests) * flow.mean_answer_bytes)
+        guessed = 0 if size_bytes else len(requests) * flow.mean_answer_bytes
         self._note_active(flow, work + guessed, now_s)
         account = flow.account
         if flow in account.waiting or (work + guessed > SMALL_WORK and self._is_contended(flow, now_s)):
@@ -154,8 +154,8 @@ class Gate:
                 self._submit(RequestsReceived([request]))
                 continue
             footprint = footprint_of(request)
-            size_bytes, start_ts, work = footprint.size_bytes, transaction_of(command), work_of(footprint)
-            guessed = 0 if size_bytes else max(scan_work(footprint), flow.mean_answer_bytes)
+            size_bytes, start_ts = footprint.size_bytes, transaction_of(command)
+            work, guessed = weight_of(work_of(footprint), size_bytes), 0 if size_bytes else flow.mean_answer_bytes
             waiting = Waiting(request, work + guessed, work, size_bytes, start_ts)
             if ends_locks(command):
                 self._hasten(flow, start_ts)
@@ -228,9 +228,10 @@ class Gate:
             if is_shared and waiting.work > SMALL_WORK:
                 if account.running_work >= RUNNING_WORK:
                     return work, next(iter(account.running)).until_s
-                running = Running(waiting.work, now_s + RUNNING_SECONDS)
+                runs_alone = is_open_ended(footprint_of(waiting.request))
+                running = Running(RUNNING_WORK if runs_alone else waiting.work, now_s + RUNNING_SECONDS)
                 account.running[running] = None
-                account.running_work += waiting.work
+                account.running_work += running.work
                 waiting.request.token = (self, (waiting.request.token, account, running))
             if flow.urgent:
                 flow.urgent.popleft()

@@ -1,4 +1,4 @@
-"""Estimates the work of a command before it runs. The unit is the work of writing one byte."""
+"""What the fair queue needs to know of a command. It weighs requests in bytes, at the prices of store/costs.py."""
 
 from __future__ import annotations
 
@@ -6,15 +6,11 @@ from collections.abc import Container
 from typing import Any
 
 from flaredb.model.commands import BatchGet, BatchScan, Get, Scan, TxnRead, TxnWrite
-from flaredb.model.limits import KIB, MIB
 from flaredb.model.watch import Watch
-from flaredb.store.footprints import GET, SCAN, TALLY, WRITE, Footprint
 from flaredb.txn import commands as txn
 
-REQUEST_WORK = 512
-ROW_WORK = KIB
-READ_WORK_MAX = MIB
-"""A read counts as no more than this, because long ones run in slices, and most end before their limit."""
+WEIGHT_PER_WORK = 512
+"""The bytes that weigh as much as one unit of work."""
 
 _ENDINGS = frozenset(
     (
@@ -42,19 +38,9 @@ def answer_bytes(result: Any) -> int:
     return sum(answer_bytes(getattr(result, name, None)) for name in _DATA_FIELDS)
 
 
-def work_of(footprint: Footprint) -> int:
-    """The work that a command is sure to cause, without that of sending its answer."""
-    access, rows = footprint.access, footprint.rows
-    if access is WRITE:
-        return (REQUEST_WORK + ROW_WORK * rows if footprint.is_txn else REQUEST_WORK * rows) + footprint.size_bytes
-    if access is GET and rows > 1:
-        return min(ROW_WORK * rows, READ_WORK_MAX)
-    return READ_WORK_MAX if access is TALLY else REQUEST_WORK
-
-
-def scan_work(footprint: Footprint) -> int:
-    """The further work of a scan if it finds as many rows as it asks for; 0 for other commands."""
-    return min(ROW_WORK * footprint.rows, READ_WORK_MAX) if footprint.access is SCAN else 0
+def weight_of(work: float, size_bytes: int = 0) -> int:
+    """The weight of a request: its work, or the bytes that it writes if they are more, because those fill the disk."""
+    return max(int(WEIGHT_PER_WORK * work), size_bytes)
 
 
 def ends_locks(command: Any) -> bool:

@@ -21,7 +21,9 @@ from flaredb.model.outcomes import BEHIND_MS, OVERLOADED
 from flaredb.model.queue_order import STRAGGLERS
 from flaredb.server.fair_queue.work import rolls_back, transaction_of
 from flaredb.server.kv.pace import ROUND_SECONDS, Pace
-from flaredb.server.kv.shares import MEMORY_SECONDS, Share, Waiter, work_of
+from flaredb.server.kv.shares import MEMORY_SECONDS, Share, Waiter
+from flaredb.store.costs import work_of
+from flaredb.store.footprints import describe
 from flaredb.store.messages import Input, RequestsReceived
 from flaredb.wire.load_notes import Described
 
@@ -101,7 +103,7 @@ class NewWork:
         self._refused += calls
 
     def _count(self, tag: int, request: Request, calls: int = 0) -> None:
-        self._shares[tag].count(work := work_of(request), calls)
+        self._shares[tag].count(work := work_of(describe(request.command)), calls)
         if self._is_pacing:
             self._pace.count(work)
 

@@ -9,7 +9,6 @@ from dataclasses import dataclass
 from flaredb.model.call_kinds import MEMORY_MS
 from flaredb.model.commands import Request
 from flaredb.model.queue_order import STRAGGLERS, is_passed_over
-from flaredb.store.footprints import WRITE, describe
 
 MEMORY_SECONDS = MEMORY_MS / 1000
 """The cost of a call is an average over four times as long."""
@@ -22,18 +21,6 @@ LONG_REQUESTS = 10
 
 OVERDUE_SECONDS = 0.2
 """A busy store may need so long to notice that a wait has ended."""
-
-WRITE_WORK = 1.5
-ROWS_PER_WORK = 8
-ROWS_MAX = 1_024
-"""A read of one row is the unit of work. Longer reads than this run in slices, and most end before their limit."""
-
-
-def work_of(request: Request) -> float:
-    """Roughly how many gets a request is worth."""
-    footprint = describe(request.command)
-    rows = footprint.rows if footprint.access is WRITE else min(footprint.rows, ROWS_MAX)
-    return (1 + max(rows - 1, 0) / ROWS_PER_WORK) * (WRITE_WORK if footprint.access is WRITE else 1)
 
 
 @dataclass(slots=True, eq=False)

@@ -17,9 +17,10 @@ from typing import NamedTuple
 from flaredb.model.cpu_load import WINDOW_MS, CpuLoad, Obstacle, RegionLoad
 from flaredb.model.ids import RegionId
 from flaredb.model.region import Region
+from flaredb.store.costs import BYTES_PER_WORK, ROW_WRITE_WORK
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.placement.cuts import SAMPLES_MIN, find_cuts
-from flaredb.store.placement.samples import BYTES_PER_WORK, ROW_WRITE_WORK, Sample, Sampler
+from flaredb.store.placement.samples import Sample, Sampler
 from flaredb.store.replicas.peer import Peer
 from flaredb.txn.rows import encode_key
 

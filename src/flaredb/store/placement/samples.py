@@ -1,7 +1,4 @@
-"""Samples the requests that a store takes: their region, their keys and an estimate of their work.
-
-Work is counted in gets of one small row. The estimates only have to compare requests with each other.
-"""
+"""Samples the requests that a store takes: their region, their keys and their work (store/costs.py)."""
 
 from __future__ import annotations
 
@@ -16,19 +13,12 @@ from flaredb.model.commands import Command, Request, TxnRead, TxnWrite
 from flaredb.model.ids import RegionId
 from flaredb.model.keys import encode_memcomparable
 from flaredb.model.limits import KEY_SIZE_BYTES_MAX
-from flaredb.store.footprints import GET, WRITE, describe, footprint_of
+from flaredb.store.costs import READ_WORK, WRITE_WORK, scanned_rows, work_of
+from flaredb.store.footprints import SCAN, WRITE, describe, footprint_of
 from flaredb.txn.commands import CheckReads, ConditionalWrite, Prewrite
 
 SAMPLES_MAX = 256
 """In one period. Beyond that, half of them are dropped and requests are sampled half as often."""
-
-READ_WORK, WRITE_WORK = 1.0, 2.0
-"""Of a request, without its rows."""
-
-ROW_READ_WORK, ROW_WRITE_WORK = 0.25, 0.5
-BYTES_PER_WORK = 4_096
-SCANNED_ROWS_MAX = 256
-"""A scan's limit is often far above the rows that it finds."""
 
 SHOWN_KEY_BYTES_MAX = 128
 """Longer keys are cut for the console."""
@@ -129,11 +119,8 @@ def _sample_of(request: Request, rng: Random, *, is_alone: bool) -> Sample | Non
     keys, rows, is_txn, is_write = footprint.keys, footprint.rows, footprint.is_txn, footprint.access is WRITE
     if not keys:
         return None
-    if is_write:
-        work, spanning_work = WRITE_WORK + ROW_WRITE_WORK * rows + footprint.size_bytes / BYTES_PER_WORK, WRITE_WORK
-    else:
-        rows = rows if footprint.access is GET else min(rows, SCANNED_ROWS_MAX * len(keys))
-        work, spanning_work = READ_WORK + ROW_READ_WORK * rows, READ_WORK
+    work, spanning_work = work_of(footprint), WRITE_WORK if is_write else READ_WORK
+    rows = scanned_rows(footprint) if footprint.access is SCAN else rows
     spanned = keys
     if isinstance(command, TxnWrite) and isinstance(command.command, Prewrite) and command.command.try_one_pc:
         spanning_work += work  # it would need a second phase
