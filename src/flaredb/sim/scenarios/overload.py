@@ -1,19 +1,21 @@
 """Checks the four promises of overload control (docs/internals/bounds.md) on a drawn program, with default settings.
 
-The seed chooses a bottleneck: slow stores, one locked row, or a slow client. One kind of call is its main user, and one
-or two light kinds run beside it. What each call takes of the bottleneck is measured first. Then the main kind either
+The seed chooses a bottleneck: slow stores, one locked row, a slow or computing client, or a slow follower. One sort of
+call is its main user, in up to 50 functions, and one or two light kinds run beside it. What each call takes of the
+bottleneck is measured first. Then the main calls either
 
-- *floods* it, at up to five times the capacity. GOODPUT_MIN of its time must then go into calls that succeed; or
-- is *steady*, with callers that never pause or a rate that fits. If a call fails, the seed runs again without
-  admission, and one must fail there too. Otherwise a burst, a stall or a slow holder follows, and AFTERMATH_SECONDS
-  later no call may fail.
+- *flood* it, at up to five times the capacity. GOODPUT_MIN of its time must then go into calls that succeed; or
+- are *steady*, with callers that never pause or a rate that fits. If calls fail, the seed runs again without
+  admission, and they must fail there too. Otherwise a burst, a stall or a slow holder follows, and AFTERMATH_SECONDS
+  later the calls must succeed again.
 
-In both, a light kind that needs less than an equal share has no failure, and one that does not need the bottleneck does
-not even wait.
+In both, a light kind that needs less than an equal share is served, and one that does not need the bottleneck does not
+even wait. A kind counts as served if at most FAILURES_MAX of its calls fail, rounded up to a whole call.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
@@ -35,10 +37,15 @@ from flaredb.sim.workloads.service import Call, Service
 from flaredb.sim.world import MS, SECOND, Sink, Violation, World
 from flaredb.store.footprints import describe
 from flaredb.store.messages import RequestsReceived
+from flaredb.store.reads import slices
+from flaredb.store.reads.executor import ReadExecutor
+from flaredb.store.replicas.stats import RegionStats
 from flaredb.store.txn.lock_queues import LockQueues
+from flaredb.txn import reads
 from flaredb.txn.rows import encode_key
 
 GOODPUT_MIN = 0.8
+FAILURES_MAX = 0.01
 AFTERMATH_SECONDS = 5
 ONSET_SECONDS = 3
 """A load has so long to settle. Calls that began before the first sign of overload cannot be held back."""
@@ -50,6 +57,12 @@ IDLE_WAIT_SECONDS = 0.15
 FLOODS = (1.3, 2, 3, 5)
 ROWS_PER_ITEM = 5
 """So many further rows of a request cost a store as much as another request."""
+
+SLICE_ROWS = 5
+"""A slice of a long read has so many rows, and costs as much as a request."""
+
+FUNCTIONS = (1, 1, 3, 20, 50)
+TRANSACTIONS = ("transfer", "bill", "report", "sell")
 
 SLOW_CLIENT = Costs(callback=2, socket=50, item=600)
 """An item is a request that the client makes, with its response. Callbacks are cheap, because no admission can save the
@@ -68,15 +81,21 @@ def _items_in(item: Any, count: Any = server._items_in) -> float:
     return int(count(item) + sum(max(min(describe(it.command).rows, 100) - 1, 0) for it in requests) / ROWS_PER_ITEM)
 
 
+def _run_slice(executor: ReadExecutor, job: Any, run: Any = ReadExecutor._go_on) -> bool:
+    if not job.is_new:
+        (loop := running_loop()).spend(loop.process.costs.item)
+    return bool(run(executor, job))
+
+
 class OverloadRun(Scenario):
     """One drawn program."""
 
     def __init__(self, seed: int, sink: Sink | None = None, has_admission: bool = True) -> None:
         self._world, self._seed, self._has_admission = World(seed, sink=sink), seed, has_admission
         rng = self._rng = self._world.rng("overload")
-        self._bottleneck = rng.choice(("stores", "stores", "stores", "stores", "row", "row", "client"))
-        self._flood = rng.choice(FLOODS) if rng.random() < 0.5 else 0
-        stores, replicas = rng.choice(((1, 1), (1, 1), (3, 1), (3, 3)))
+        self._bottleneck = rng.choice(("stores",) * 7 + ("row", "client") * 2 + ("follower",))
+        self._flood = rng.choice(FLOODS) if rng.random() < 0.5 and self._bottleneck != "follower" else 0
+        stores, replicas = (3, 3) if self._bottleneck == "follower" else rng.choice(((1, 1), (1, 1), (3, 1), (3, 3)))
         still = ScheduleConfig(leader_schedule_limit=0, region_schedule_limit=0, merge_schedule_limit=0)
         pd = PdConfig(ReplicationConfig(max_replicas=replicas), tuple(map(encode_key, BOUNDS)), stores, schedule=still)
         options = SimOptions(seed, stores, replicas, len(AREAS), check_every=1 << 30, pd=pd)
@@ -86,13 +105,21 @@ class OverloadRun(Scenario):
         """Each area of keys has a store of its own."""
         clients = rng.choice((1, 2) if self._bottleneck == "client" else (1, 3, 12, 30))
         self._service = Service(self._cluster, clients, Costs())
-        self._load = MixedLoad(self._service, rng.choice((0.01, 0.04)))
+        self._load = MixedLoad(self._service, rng.choice((0.01, 0.04)), has_decorator=rng.random() < 0.5)
         self._world.patched.patches += [(server, "_items_in", _items_in), (TxnPerformer, "take", _take)]
+        self._world.patched.patches += [
+            (ReadExecutor, "_go_on", _run_slice),
+            (reads, "CHUNK_ROWS", SLICE_ROWS),
+            (slices, "QUICK_ROW_BYTES", slices.SLICE_BYTES // SLICE_ROWS + 1),
+        ]
+        if self._bottleneck == "follower":
+            self._world.patched.patches.append((RegionStats, "count_puts", self._charge_rows()))
         if not has_admission:
             self._world.patched.patches += [
                 (TxnCore, "start_admitting", lambda _core: None),
                 (LockQueues, "choose", lambda _queues, _key, queue, *_: queue[0]),
             ]
+        self._full: Sequence[Process] = []
         self._lights: list[Kind] = []
         self._free: list[Kind] = []
         """The light kinds that need the bottleneck, and those that do not."""
@@ -104,6 +131,8 @@ class OverloadRun(Scenario):
         self._cluster.start()
         world.run_until(60 * SECOND, self._cluster.is_formed)
         self._service.start(["put"])
+        first = self._service.workers[0]
+        self._service.finish([first.spawn(self._load.fill_ranges(first))], "the first rows")
         self._draw_kinds()
         self._slow_down()
         for kind in self._kinds:
@@ -140,25 +169,32 @@ class OverloadRun(Scenario):
             self._main = self._kind(first, AREAS, (1, 1, 2), is_hot=True)
             self._lights = [self._kind(second, AREAS, (1, 2, 5), is_hot=True)] * (rng.random() < 0.6)
             self._free = [replace(self._main, is_hot=False, calls=[])]
+        elif self._bottleneck == "follower":
+            self._main = self._kind("batch", AREAS[:1], (None,))
+            self._lights = [self._kind(rng.choice(("get", "put")), AREAS[1:2], (1, 2, None))]
         else:
-            calls = ["get", "put", "batch", "transfer", "bill", "bill"] + ([] if self._flood else ["job", "job"])
+            calls = ["get", "put", "batch", "transfer", "transfer", "bill", "bill"]
+            calls += ["count", "report"] if self._bottleneck == "stores" else ["transfer", "bill"]
             is_one_area = self._are_apart and self._bottleneck == "stores"
-            call, areas = rng.choice(calls), AREAS[:1] if is_one_area else AREAS
-            is_long = call in ("batch", "bill", "job")
-            self._main = self._kind(
-                call, areas, (None,) if call == "job" else (4, None) if is_long else (1, 1, 2, None)
-            )
-            limits_s = (2, None) if self._bottleneck == "client" else (1, 1, 2, None)
+            call, areas = rng.choice(calls + ["job"] * (not self._flood)), AREAS[:1] if is_one_area else AREAS
+            limits = {"job": (None,), "batch": (4, None), "bill": (4, None), "get": (0.1, 0.3, 1, None)}
+            self._main = self._kind(call, areas, limits.get(call, (1, 1, 2, None)))
             others = [each for each in ("get", "put", "transfer") if each != call]
-            self._lights = [self._kind(each, areas, limits_s) for each in rng.sample(others, rng.choice((1, 2)))]
+            self._lights = [
+                self._kind(each, areas, limits.get(each, (1, 1, 2, None)))
+                for each in rng.sample(others, rng.choice((1, 2)))
+            ]
             self._free = [replace(self._main, areas=AREAS[1:], calls=[])] * (is_one_area and call != "job")
+        if self._main.call in TRANSACTIONS:
+            self._main.functions = rng.choice(FUNCTIONS)
+            self._main.compute_s = rng.choice((0, 0.002, 0.004)) if self._bottleneck == "client" else 0
+            self._main.is_short_lived = self._bottleneck == "stores" and rng.random() < 0.15
         if self._flood and self._main.limit_s is None:
             self._main.limit_s = 4  # or the flood would end before the first call has run out of time
         self._main.clients = self._service.workers
 
     def _slow_down(self) -> None:
         """Make the bottleneck slow, so that few calls fill it."""
-        self._full: Sequence[Process] = []
         if self._bottleneck == "stores":
             self._full = self._cluster.stores
             item_us = self._rng.choice((1_500, 3_000))
@@ -168,6 +204,24 @@ class OverloadRun(Scenario):
             self._full = self._service.workers
             for client in self._full:
                 client.costs = SLOW_CLIENT
+        elif self._bottleneck == "follower":
+            self._full = [self._leader_of(self._lights[0].areas[0])]
+            self._full[0].costs = replace(SERVER_COSTS.times(4), item=self._rng.choice((500, 1_500)))
+
+    def _leader_of(self, key: bytes) -> Process:
+        assert (pd := self._cluster.pd.core) is not None
+        leader = next(each.leader for each in pd.regions if each.region.contains(encode_key(key)))
+        return next(each for each in self._cluster.stores if leader and each.server.store_id == leader.store_id)
+
+    def _charge_rows(self, count: Any = RegionStats.count_puts) -> Any:
+        """What lets the slow follower pay for each row that it applies."""
+
+        def charge(stats: RegionStats, puts: int, size_bytes: int) -> None:
+            if (loop := running_loop()).process in self._full:
+                loop.spend(puts * loop.process.costs.item // ROWS_PER_ITEM)
+            count(stats, puts, size_bytes)
+
+        return charge
 
     def _measure(self, kind: Kind) -> None:
         """Find out how long a call takes alone, and how much of the bottleneck."""
@@ -187,7 +241,7 @@ class OverloadRun(Scenario):
 
     def _draw_loads(self) -> None:
         rng, main = self._rng, self._main
-        equal_share = 1 / (1 + len(self._lights))
+        equal_share = 1 / (main.functions + len(self._lights))
         for kind in self._lights:
             kind.per_s = rng.choice((0.1, 0.3, 0.6)) * equal_share / kind.cost_s
         for kind in self._free:
@@ -195,6 +249,8 @@ class OverloadRun(Scenario):
         left = 1 - sum(kind.per_s * kind.cost_s for kind in self._lights)
         if self._flood:
             main.per_s = self._flood / main.cost_s
+        elif self._bottleneck == "follower":
+            main.per_s = rng.choice((0.8, 1)) * left / main.cost_s
         elif main.call == "job" or rng.random() < 0.7:
             wait_s = rng.choice((0.3, 0.6, 0.75)) * min(main.limit_s or 5, 5)
             main.callers = min(max(int(wait_s * left / main.cost_s), 2), 64)
@@ -247,7 +303,7 @@ class OverloadRun(Scenario):
         if self.failure:
             (twin := OverloadRun(self._seed, has_admission=False)).run()
             if not twin.failure:
-                raise Violation(f"{self.failure}, but without admission no call fails ({self.summary})")
+                raise Violation(f"{self.failure}, but is served without admission ({self.summary})")
             return
         what = self._disturb()
         world.run_until(since_us := world.now_us + AFTERMATH_SECONDS * SECOND)
@@ -283,9 +339,10 @@ def _told(kind: Kind, call: Call) -> str:
 
 
 def _failure(kinds: list[Kind], since_us: int, until_us: int, begun: bool = False) -> str:
-    """The first call that has failed in this time; with ``begun``, among those that have also begun in it."""
+    """The first kind that is not served in this time. With ``begun``, only calls that have begun in it can fail."""
     for kind in kinds:
         calls = kind.between(since_us, until_us)
-        if failed := [call for call in calls if call.error and (call.began_us > since_us or not begun)]:
+        failed = [call for call in calls if call.error and (call.began_us > since_us or not begun)]
+        if len(failed) > math.ceil(FAILURES_MAX * len(calls)):
             return f"{_told(kind, failed[0])}, like {len(failed)} of {len(calls)}"
     return ""

@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
+from types import FunctionType
+from typing import Any
 
 from flaredb import aio
 from flaredb.recipes.aio import Queue
+from flaredb.sim.system.threads import running_loop
 from flaredb.sim.workloads.service import Call, Service, Worker
 from flaredb.sim.world import SECOND
 
@@ -17,6 +21,10 @@ BOUNDS = b"h", b"p"
 HOT_ROW = b"a/hot"
 LONG_READS = 20
 BATCH_KEYS = 40
+RANGE_ROWS = 100
+"""Each area has a range of so many rows, for counts and scans."""
+
+Work = Callable[[aio.Transaction], Awaitable[None]]
 
 
 @dataclass(eq=False)
@@ -35,6 +43,15 @@ class Kind:
     is_hot: bool = False
     """It locks HOT_ROW, and no row of its own."""
 
+    functions: int = 1
+    """Its transactions have so many functions with the same code. The n-th gets 1/n as many calls as the first."""
+
+    compute_s: float = 0
+    """Its transactions compute for so long after each read."""
+
+    is_short_lived: bool = False
+    """Each of its transactions opens a client of its own."""
+
     per_s: float = 0
     callers: int = 0
     """Either its calls arrive at random at this rate, or so many callers never pause."""
@@ -52,21 +69,40 @@ class Kind:
         load = f"{self.callers} callers" if self.callers else f"{self.per_s:.1f}/s"
         limit = f"{'cancelled after' if self.is_cancelled else 'timeout'} {self.limit_s}"
         where = "the hot row" if self.is_hot else b"".join(self.areas).decode()
-        return f"{self.call} on {where} ({load}, {len(self.clients)} clients, {limit})"
+        clients = f"{len(self.clients)}{' short-lived' * self.is_short_lived} clients"
+        code = f", {self.functions} functions" * (self.functions > 1) + ", computing" * (self.compute_s > 0)
+        return f"{self.call} on {where} ({load}, {clients}, {limit}{code})"
 
     def between(self, from_us: int, until_us: int) -> list[Call]:
         """The calls that have ended in this time."""
         return [call for call in self.calls if from_us < call.ended_us <= until_us]
 
 
+def _in_function(name: str, work: Work) -> Work:
+    """The same work as a function of this name."""
+
+    async def function(txn: aio.Transaction) -> None:
+        await work(txn)
+
+    code = function.__code__.replace(co_name=name, co_qualname=name)
+    return FunctionType(code, function.__globals__, closure=function.__closure__)
+
+
+def _decorated(work: Work) -> Work:
+    async def logged(txn: aio.Transaction) -> None:
+        await work(txn)
+
+    return logged
+
+
 class MixedLoad:
     """Makes the calls of kinds."""
 
-    def __init__(self, service: Service, hold_s: float) -> None:
-        """``hold_s``: for how long a sale keeps its lock."""
+    def __init__(self, service: Service, hold_s: float, has_decorator: bool = False) -> None:
+        """``hold_s``: for how long a sale keeps its lock. ``has_decorator``: one function wraps all transactions."""
         self._service, self._world = service, service.cluster.world
         self._rng = self._world.rng("mixed load")
-        self._hold_s = hold_s
+        self._hold_s, self._has_decorator = hold_s, has_decorator
         self.slow_holds_s: list[float] = []
         """The next holders of HOT_ROW take so much longer."""
         self._queues: dict[Worker, Queue[bytes]] = {}
@@ -103,6 +139,25 @@ class MixedLoad:
     def _key(self, kind: Kind) -> bytes:
         return HOT_ROW if kind.is_hot else b"%b/%d" % (self._rng.choice(kind.areas), self._rng.getrandbits(40))
 
+    async def fill_ranges(self, client: Worker) -> None:
+        """Write the rows for counts and scans."""
+        await client.db.put_many({b"%br/%d" % (area, at): b"" for area in AREAS for at in range(RANGE_ROWS)})
+
+    async def _run(self, kind: Kind, client: Worker, work: Work, **options: Any) -> None:
+        (number,) = self._rng.choices(range(kind.functions), [1 / (at + 1) for at in range(kind.functions)])
+        work = _in_function(f"{kind.call}{number}", work)
+        work = _decorated(work) if self._has_decorator else work
+        if kind.is_short_lived:
+            async with aio.open(f"flaredb://{','.join(self._service.cluster.pd.addresses)}") as db:
+                await db.run_transaction(work, **options)
+        else:
+            await client.db.run_transaction(work, **options)
+
+    async def _read(self, kind: Kind, txn: aio.Transaction, key: bytes) -> bytes:
+        value = await txn.get(key, b"")
+        running_loop().spend(int(kind.compute_s * SECOND))
+        return value
+
     # ------------------------------------------------ the calls
 
     async def get(self, kind: Kind, client: Worker, timeout: float | None) -> None:
@@ -122,19 +177,33 @@ class MixedLoad:
 
         async def work(txn: aio.Transaction) -> None:
             for key in self._key(kind), self._key(kind):
-                await txn.put(key, await txn.get(key, b""))
+                await txn.put(key, await self._read(kind, txn, key))
 
-        await client.db.run_transaction(work, timeout=timeout)
+        await self._run(kind, client, work, timeout=timeout)
 
     async def bill(self, kind: Kind, client: Worker, timeout: float | None) -> None:
         """Read many keys one after another, and write one."""
 
         async def work(txn: aio.Transaction) -> None:
             for _ in range(LONG_READS):
-                await txn.get(self._key(kind))
+                await self._read(kind, txn, self._key(kind))
             await txn.put(self._key(kind), b"")
 
-        await client.db.run_transaction(work, timeout=timeout)
+        await self._run(kind, client, work, timeout=timeout)
+
+    async def count(self, kind: Kind, client: Worker, timeout: float | None) -> None:
+        """Count the rows of a long range."""
+        await client.db.count(prefix=self._rng.choice(kind.areas) + b"r/", timeout=timeout)
+
+    async def report(self, kind: Kind, client: Worker, timeout: float | None) -> None:
+        """Read a key, and then scan a long range."""
+
+        async def work(txn: aio.Transaction) -> None:
+            await self._read(kind, txn, self._key(kind))
+            async for _ in txn.scan(prefix=self._rng.choice(kind.areas) + b"r/"):
+                pass
+
+        await self._run(kind, client, work, timeout=timeout)
 
     async def job(self, kind: Kind, client: Worker, _timeout: float | None) -> None:
         """Put a job into a queue, claim one, and end it."""
@@ -149,7 +218,7 @@ class MixedLoad:
 
     async def sell(self, kind: Kind, client: Worker, timeout: float | None) -> None:
         """Lock a row for a while."""
-        await client.db.run_transaction(lambda txn: self._hold(kind, txn), pessimistic=True, timeout=timeout)
+        await self._run(kind, client, lambda txn: self._hold(kind, txn), pessimistic=True, timeout=timeout)
 
     async def restock(self, kind: Kind, client: Worker, timeout: float | None) -> None:
         """The same in a block, whose timeout is that of each of its calls."""
