@@ -25,6 +25,8 @@ from flaredb.client.rescue import Rescue
 from flaredb.model.commands import Write
 from flaredb.model.errors import FlareDBError
 from flaredb.model.ids import StoreId
+from flaredb.model.load_control import FEW
+from flaredb.model.outcomes import BEHIND_MS
 from flaredb.rpc.kv import KvLinks
 from flaredb.rpc.pd import PdClient, PdClientTimes, PdUnavailable
 from flaredb.rpc.pd_errors import not_sent
@@ -63,7 +65,7 @@ class Driver(PlanDriver):
 
         self.links = KvLinks(self._address_of, now_ms, tls=tls)
         self._rescue = Rescue(core, self.links, self.pd, self.begin)
-        self.links.on_sweep = self._rescue.poll
+        self.links.on_sweep, self._was_late = self._on_sweep, False
         self._abandoned = AbandonedRequests(core, self.links)
         self.lookups = Lookups(self.pd, core, now_ms)
         self.flaredb_stores: set[int] = set()
@@ -93,6 +95,16 @@ class Driver(PlanDriver):
             self.lookups.ask(step, run.answered)
         else:
             self.transactional().take(step, run)
+
+    def _on_sweep(self, elapsed_ms: int) -> None:
+        """Move calls away from failed stores, and notice an overload. A loop that is late twice in a row is behind."""
+        self._rescue.poll(elapsed_ms)
+        was_late, self._was_late = self._was_late, elapsed_ms - self.links.settings.sweep_ms >= BEHIND_MS
+        if was_late and self._was_late and self.calls() - self.parts > FEW:
+            self.core.strain.note_loop(now_ms())
+            self.on_crowd()
+        if any(link.full_for and self.links.delay_ms(link.store_id) for link in self.links.all()):
+            self.core.strain.note_store(now_ms())
 
     def call_later(self, delay_ms: int, callback: Callable[[None], None]) -> None:
         """See PlanDriver."""

@@ -180,6 +180,7 @@ class _ParallelPlans:
         self._is_beginning = True
         while self._begun < min(len(plans), self._ended + self._step.at_once):
             self._begun += 1
+            self._driver.parts += 1
             self._driver.begin(plans[self._begun - 1], _Part(self, self._begun - 1), self.run.permit, self.run.tag)
         self._is_beginning = False
         if self._ended == len(plans):
@@ -188,6 +189,7 @@ class _ParallelPlans:
     def finish(self, number: int, outcome: Any) -> None:
         self._outcomes[number] = outcome
         self._ended += 1
+        self._driver.parts -= 1
         if not self._is_beginning:
             self.go_on()
 
@@ -265,10 +267,12 @@ class PlanDriver:
         self._under_way = 0
         self.members = 0
         """Those of the plans under way that run in a group. They are no calls: a watch has one for each region."""
+        self.parts = 0
+        """Those that are parts of another one."""
         self.queued = 0
         """Those that wait for admission. They must not keep the calls of open transactions out."""
         self.on_crowd: Callable[[], None] = lambda: None
-        """Called for each call that starts beside CROWD or more plans."""
+        """Called for each call that starts beside CROWD or more plans, and while the event loop is behind."""
 
     def perform(self, step: Any, run: PlanRun) -> None:
         """Send a step's request to a store or to PD, and call ``run.answered`` once with the outcome."""

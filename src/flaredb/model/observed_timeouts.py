@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-PERIOD_MS = 2_000
-"""A caller who has given up is remembered for one to two periods."""
+from flaredb.model.load_control import MARGIN, MEMORY_MS
 
 LIMIT_MS_MIN = 50
 """A caller who leaves sooner had another reason than a time limit."""
@@ -16,15 +15,18 @@ class ObservedTimeouts:
     who are close to such a limit. Those who outlast all these limits are patient, and get their place back.
     """
 
-    __slots__ = ("_period_ms", "_periods")
+    __slots__ = ("_alike", "_period_ms", "_periods")
 
-    def __init__(self, period_ms: int = PERIOD_MS) -> None:
-        self._period_ms = period_ms
+    def __init__(self, period_ms: int = MEMORY_MS, alike: ObservedTimeouts | None = None) -> None:
+        """A limit counts for one to two periods. ``alike`` learns it too, and stands in while this knows none."""
+        self._period_ms, self._alike = period_ms, alike
         self._periods: dict[int, tuple[int, int]] = {}
         """The shortest and the longest limit, by the number of each period in which they count."""
 
     def note_limit(self, limit_ms: int, now_ms: int) -> None:
         """Note that a caller has given up after so long."""
+        if self._alike is not None:
+            self._alike.note_limit(limit_ms, now_ms)
         if limit_ms >= LIMIT_MS_MIN:
             earlier, self._periods = self._periods, {}
             for period in (now_ms // self._period_ms, now_ms // self._period_ms + 1):
@@ -34,4 +36,6 @@ class ObservedTimeouts:
     def limits_ms(self, now_ms: int) -> tuple[int, int]:
         """The shortest limit, and the age from which a waiter counts as patient. Both are 0 without an overload."""
         shortest_ms, longest_ms = self._periods.get(now_ms // self._period_ms, (0, 0))
-        return shortest_ms, longest_ms + longest_ms // 4
+        if not shortest_ms and self._alike is not None:
+            return self._alike.limits_ms(now_ms)
+        return shortest_ms, int(MARGIN * longest_ms)

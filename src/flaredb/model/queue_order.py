@@ -7,9 +7,6 @@ before. So a load that fits is served in order again as soon as the excess has l
 
 from __future__ import annotations
 
-STRAGGLERS = 0.2
-"""While at most this part of a kind's calls can wait no longer, its load fits, so those are admitted all the same."""
-
 
 def is_passed_over(waited: float, allowed: float, drain: float) -> bool:
     """True if a waiter that may wait for ``allowed`` gives way, in a queue that takes ``drain`` to serve everybody.

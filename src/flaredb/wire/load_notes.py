@@ -11,11 +11,15 @@ metadata asks for, and a client answers in the version that it has received. All
 
 A request with a time begins new work, and one with only a tag continues work. A client withdraws a request that may
 still be waiting by a note with neither. The frame behind a note can be empty.
+
+A client sends no note in a frame before it has received one, because TiKV would not understand it. So the note for a
+stream's first frame is in the metadata instead, in version 2 and in hexadecimal digits.
 """
 
 from __future__ import annotations
 
-from struct import Struct, pack, unpack_from
+from collections.abc import Iterable
+from struct import Struct, error, pack, unpack_from
 
 from flaredb.model.features import Feature
 
@@ -59,6 +63,19 @@ def client_note(refused: int, described: Described, has_kinds: bool) -> bytes:
         rows = [_NEW_WORK.pack(number, min(ms, MS_MAX)) for number, (ms, tag) in described.items() if ms or not tag]
     head = _CLIENT_HEAD.pack(KINDS_MARK if has_kinds else NOTE_MARK, min(refused, 0xFFFFFFFF), len(rows))
     return head + b"".join(rows)
+
+
+def first_note(described: Described) -> tuple[str, str]:
+    """The entry of a stream's metadata that describes its first frame."""
+    return Feature.FIRST_NOTES.mark, client_note(0, described, True).hex()
+
+
+def first_note_in(metadata: Iterable[tuple[str, str]]) -> Described | None:
+    """What a stream's metadata says of its first frame, if it says anything that makes sense."""
+    try:
+        return split_client_note(bytes.fromhex(dict(metadata)[Feature.FIRST_NOTES.mark]))[1]
+    except (KeyError, ValueError, error):
+        return None
 
 
 def split_client_note(data: bytes) -> tuple[int, Described, bytes]:

@@ -36,6 +36,7 @@ from flaredb.client.core.limits import ClientOptions, Timeout, check_timeout, va
 from flaredb.client.core.read_window import ReadWindow
 from flaredb.client.core.region_cache import RegionCache, Route
 from flaredb.client.core.steps import AskPd, AskStore, Plan, Query, T, Wait
+from flaredb.client.core.strain import Strain
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.commands import TIMED_FROM, Command, GetTtl, Write
 from flaredb.model.errors import DENIED, TIMEOUT_CLAUSE, TIMEOUT_SENTENCE, TTL_FAMILY
@@ -108,6 +109,8 @@ class Core:
     """A caller was told UndeterminedError while its plan could not run (client/runner.py). That plan may go on."""
     last_given_up: object = None
     """Replaced whenever a caller has stopped waiting, so that only then writes need to look for abandoned ones."""
+    has_admission: bool | None = None
+    """The argument ``admission`` of ``open``. None: it was not made by that, and waits for a sign of overload."""
     txn: Core | None = None
     """The same for transactions; made by the first one (client/txn/cores.py)."""
 
@@ -128,6 +131,7 @@ class Core:
         self.row_bytes = 0
         """Approximate size of the rows that recent batches of gets have found; 0: none yet."""
         self.read_window = ReadWindow()
+        self.strain = Strain()
         self.now_ms = now_ms
         self.rng = rng
         self.on_drop_store = on_drop_store
@@ -301,6 +305,9 @@ class Core:
 
     def _at_deadline(self, error: ClientError, history: History, deadline_ms: int) -> ClientError:
         """``error``, which blames no server if the request had next to no time."""
+        if self._has_met_pd and (now_ms := self.now_ms()) >= deadline_ms:
+            if (told := self.strain.explain(error, history, deadline_ms, now_ms)) is not None:
+                return told
         had_ms = history.had_ms(deadline_ms)
         if had_ms is None or self.now_ms() < deadline_ms or (had_ms > 0 and not self._has_met_pd):
             return error

@@ -37,6 +37,7 @@ class OpenOptions(TypedDict, total=False):
     cert: str | None
     key: str | None
     replica_read: bool
+    admission: bool
 
 
 @overload
@@ -62,6 +63,7 @@ def open(
     cert: str | None = None,
     key: str | None = None,
     replica_read: bool = False,
+    admission: bool = True,
 ) -> Database | TypedDatabase[Any, Any]:
     """Open the database at ``location``. Use it in a ``with`` block, or close it.
 
@@ -77,10 +79,14 @@ def open(
     ``replica_read``: spread reads over all healthy replicas of their regions, for keys that are read more often than
     one store can serve. They stay linearizable, but a follower must first ask its leader, so each takes longer.
 
+    ``admission``: False turns overload control off for this client. Its calls then never wait and are never refused,
+    like those of TiKV's clients, so the program has to limit its concurrency itself.
+
     Errors: ConfigError, ValueError; ConnectionError if the servers of a directory cannot be started.
     """
     # The imports are here so that the servers of a directory can be launched before the client is loaded.
     named = OpenOptions(isolation=isolation, timeout=timeout, options=options, ca=ca, cert=cert, key=key)
+    named["admission"] = admission
     if codec is not None:
         from flaredb.codecs import codec_of  # most programs store bytes
 
@@ -103,7 +109,9 @@ def open(
 
         transaction_code()  # in the first call, a finalizer that uses the database would wait for this import
         assert not isinstance(location, os.PathLike)
-        return Database(Client(location, timeout=timeout, options=options, ca=ca, cert=cert, key=key), isolation)
+        client = Client(location, timeout=timeout, options=options, ca=ca, cert=cert, key=key)
+        client._core.has_admission = bool(admission)
+        return Database(client, isolation)
     from flaredb.client.directory.aio_opening import open_directory
 
     is_serializable(isolation)  # wrong arguments make no directory
@@ -116,4 +124,6 @@ def open(
 
         options = options or ClientOptions()
         options = replace(options, timeout_ms=check_timeout(timeout, options))
-    return open_directory(path, isolation, options)
+    db = open_directory(path, isolation, options)
+    db._client._core.has_admission = bool(admission)
+    return db

@@ -1,52 +1,55 @@
-"""A client's side of admission: runs the lines of one driver, and tells them what is full (ADR 109)."""
+"""A client's side of admission: runs the limiters of one driver, and tells them what is full (ADR 109)."""
 
 from __future__ import annotations
 
 import asyncio
-import math
-from collections.abc import Callable, Hashable
+from collections import Counter
+from collections.abc import Callable
 from functools import partial
 
 from flaredb.client.core.retry import overloaded
 from flaredb.client.core.steps import Admit
-from flaredb.client.core.txn.admission.limiter import DELAYS_PER_CALL, ConcurrencyLimiter
-from flaredb.client.core.txn.admission.line import Line, Permit
-from flaredb.client.core.txn.admission.permits import name_of
-from flaredb.client.core.txn.admission.rows import ROW_WAITERS, RowLine, RowPermit, overloaded_row
-from flaredb.client.core.txn.shared.overload import ADMITTING_MS
+from flaredb.client.core.txn.admission.kinds import name_of
+from flaredb.client.core.txn.admission.limiter import Limiter, LoopLimiter, StoreLimiter
+from flaredb.client.core.txn.admission.line import Permit
+from flaredb.client.core.txn.admission.rows import RowPermit, overloaded_row
 from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.plan_driver import CROWD, PlanDriver, PlanRun, closed_error
-from flaredb.client.txn.first_requests import FirstRequest
-from flaredb.model.call_kinds import HEAVY, MEMORY_MS, tag_of
+from flaredb.client.txn.first_requests import FirstRequest, note_sent
+from flaredb.model.call_kinds import size_of, tag_of
+from flaredb.model.load_control import FEW, LONG_MEMORY_MS, TICK_MS
+from flaredb.model.observed_timeouts import ObservedTimeouts
 from flaredb.model.outcomes import BEHIND_MS
 from flaredb.rpc.kv import KvLinks
 from flaredb.txn.commands import Prewrite
 
-TICK_MS = 20
 SEARCHED_PER_MS = 200
 """The search for cancelled calls looks at no more waiting calls than this, on average."""
 
 
 class Admission:
-    """The lines of one driver: a concurrency limiter for each kind of call, and a line for each overloaded row.
+    """The limiters of one driver: one for its loop, and one for each kind of call at each store and overloaded row.
 
-    It finds each permit's line, and ticks the lines while they have calls. Use it on the driver's event loop.
+    It finds each permit's limiter, and ticks them while they have calls. Use it on the driver's event loop.
     """
 
     def __init__(self, driver: PlanDriver, core: TxnCore, links: KvLinks) -> None:
         self._driver, self._core, self._links = driver, core, links
         self._loop = asyncio.get_running_loop()
-        self._lines: dict[Hashable, Line] = {}
-        self._prewrites: dict[Permit, list[PlanRun]] = {}
-        """Those that wait until a store has accepted the first one of their commit."""
+        self._calls = LoopLimiter(CROWD, core.now_ms, self._wake)
+        self._stores: dict[tuple[int, int], StoreLimiter] = {}
+        self._rows: dict[tuple[bytes, int], Limiter] = {}
+        """By store or key, and by tag."""
+        self._cancellations: dict[int, ObservedTimeouts] = {}
+        """By tag, and by the negative size of a time limit."""
+        self._held: dict[Permit, tuple[PlanRun, list[PlanRun]]] = {}
+        """For a call whose first request waits: the plan that has asked first, and the requests that follow it."""
         self._paused: dict[FirstRequest, Callable[[], None]] = {}
         """What ends each first request that waits to be sent again."""
-        self._is_ticking = self._is_woken = self._is_closed = False
-        self._delay_ms = 0.0
-        """How late the ticks are."""
-
+        self._woken: dict[Limiter, None] = {}
+        self._is_ticking = self._is_closed = False
         self._last_given_up = driver.core.last_given_up
-        self._next_search_ms = self._behind_until_ms = self._queued_at_tick = 0
+        self._next_search_ms = self._behind_until_ms = 0
         core.local.backlog.follow(links.longest_delay_ms)
         links.on_delay = self._note_delay
 
@@ -55,168 +58,182 @@ class Admission:
             self._core.start_admitting()
             self._behind_until_ms = self._core.overload.admits_until_ms
 
+    # ------------------------------------------------ calls and rows
+
     def admit(self, step: Admit, run: PlanRun) -> None:
         """Answer the step, at once if its permit is admitted already or there is room."""
         permit: Permit = step.permit
         line, driver = permit.line, self._driver
-        if permit.is_exempt or (line is not None and line.owner is not self):  # or a fallback runs it
+        if permit.is_exempt or (line is not None and line.limiter is not self._calls):  # or a fallback runs it
             run.tag = permit.tag
             run.answered(False)
         elif line is not None and permit.is_admitted:
-            line.notice_departure(permit)
+            self._calls.charge(permit)
+            permit.notice_departure(self._core.now_ms())
             self._begin(permit, run)
         elif self._is_closed or not (type(permit) is RowPermit or driver.admits(driver.queued - 1)):
             run.answered(closed_error if self._is_closed else driver.busy_error)
         else:
             driver.queued += 1
-            joined = line or self._line_for(permit, step.due_ms)
-            permit.waiters.append(partial(self._end_wait, step, run, joined))
+            permit.waiters.append(partial(self._end_wait, step, run))
             if line is None:
-                if type(permit) is RowPermit and run.permit is not None:  # a caller's limit counts from that arrival
-                    permit.arrived_ms = run.permit.arrived_ms
-                    joined.cancellations = (run.permit.line or joined).cancellations  # also those of a lock's holders
-                permit.is_given_up = _given_up(permit, run)
-                joined.join(permit, step.due_ms)
-            if driver.queued > self._queued_at_tick + CROWD:  # such a burst keeps the loop from its next tick
-                self._core.overload.note_queue(True)
+                permit.due_ms, permit.is_given_up = step.due_ms, run.answer.done
+                self._limiter_for(permit, run).join(permit)
+                self._core.overload.note_queue(self._calls.waiting > 0)
+                self._keep_ticking()
 
-    def _line_for(self, permit: Permit, due_ms: int) -> Line:
-        now_ms, limit_ms = self._core.now_ms(), due_ms - permit.arrived_ms
-        route = None if permit.key is None else self._core.cache.find(permit.key, now_ms)
-        permit.first_store = 0 if route is None else route.store_id
-        name = permit.kind, permit.is_single and permit.first_store, limit_ms.bit_length()
-        if (line := self._lines.get(name)) is None:
-            if type(permit) is RowPermit:
-                line = RowLine(self, ROW_WAITERS, self._core.now_ms, self._wake)
+    def _limiter_for(self, permit: Permit, run: PlanRun) -> Limiter:
+        if type(permit) is RowPermit:
+            if (call := run.permit) is not None:  # a caller's limit counts from the arrival of its call
+                permit.call, permit.arrived_ms, permit.cancellations = call, call.arrived_ms, call.cancellations
             else:
-                tag = tag_of(name_of(permit.kind), limit_ms)
-                line = ConcurrencyLimiter(self, tag, limit_ms, self._core.now_ms, self._wake)
-            self._lines[name] = line
-        if type(line) is ConcurrencyLimiter:
-            permit.tag = line.tag
-        if not self._is_ticking:
-            self._is_ticking = True
-            self._loop.call_later(TICK_MS / 1000, self._tick, now_ms + TICK_MS)
-        return line
+                permit.cancellations = ObservedTimeouts()
+            if (name := (permit.key, permit.tag)) not in self._rows:
+                self._rows[name] = Limiter(FEW, self._core.now_ms, self._wake)
+            return self._rows[name]
+        limit_ms, known = permit.due_ms - permit.arrived_ms, self._cancellations
+        permit.tag = tag_of(name_of(permit.kind), limit_ms)
+        if permit.tag not in known:
+            alike = known.setdefault(-size_of(limit_ms), ObservedTimeouts(LONG_MEMORY_MS))
+            known[permit.tag] = ObservedTimeouts(LONG_MEMORY_MS, alike)
+        permit.cancellations = known[permit.tag]
+        return self._calls
 
     def _begin(self, permit: Permit, run: PlanRun) -> None:
-        permit.begin_plan(self._core.now_ms())
-        permit.is_given_up = _given_up(permit, run)
+        permit.plans, permit.has_left, permit.is_given_up = permit.plans + 1, False, run.answer.done
         if type(permit) is not RowPermit:
             run.permit, run.tag = permit, permit.tag
         run.answered(True)
 
-    def _end_wait(self, step: Admit, run: PlanRun, line: Line, is_admitted: bool) -> None:
+    def _end_wait(self, step: Admit, run: PlanRun, is_admitted: bool) -> None:
         permit = step.permit
         self._driver.queued -= 1
         if is_admitted:
             self._begin(permit, run)
         elif self._is_closed:
             run.answered(closed_error)
-        elif type(line) is not ConcurrencyLimiter:
-            self._links.count_refusal(permit.first_store)
-            run.answered(partial(overloaded_row, permit.key or b""))
+        elif type(permit) is RowPermit:
+            route = self._core.cache.find(permit.key, self._core.now_ms())
+            self._links.count_refusal(0 if route is None else route.store_id)
+            run.answered(partial(overloaded_row, permit.key))
         elif (permit.has_left or step.due_ms > permit.due_ms) and not run.is_given_up():
             self._loop.call_soon(self.admit, step, run)  # it was about another call of its transaction
         else:
-            self._links.count_refusal(line.full_store or min(set().union(*line.stores.values()), default=0))
-            run.answered(partial(overloaded, permit.key if permit.is_single else None, line.full_store))
+            self._links.count_refusal(min((link.store_id for link in self._links.all()), default=0))
+            run.answered(partial(overloaded, None, 0))
+
+    # ------------------------------------------------ requests
 
     def send(self, permit: Permit, run: PlanRun) -> None:
-        """Send a request of an admitted call. Under overload, the store may let its first one wait."""
-        store_id, limiter = run.step.route.store_id, permit.line
-        assert type(limiter) is ConcurrencyLimiter
-        limiter.stores[permit.first_store].add(store_id)
-        limiter.requests += 1
-        is_new, permit.requests = not permit.requests, permit.requests + 1
-        is_prewrite = run.method.name == "KvPrewrite"
-        if is_new and self._core.now_ms() < self._behind_until_ms and not run.step.is_limited:
-            command: object = run.step.command
-            if type(command) is Prewrite and any((link.delay_ms or 0) >= BEHIND_MS for link in self._links.all()):
-                self._prewrites[permit] = [run]
+        """Send a request of an admitted call, or let it wait for a store that is behind."""
+        self._calls.charge(permit)
+        first, followers = self._held.get(permit, (None, []))
+        if first is not None and (first.answer.done == run.answer.done or _are_prewrites(first, run)):
+            followers.append(run)
+        elif first is None and self._may_wait(permit, run):
+            self._held[permit] = run, [run]
+            if type(command := run.step.command) is Prewrite:
                 self._core.local.backlog.begin_prewrite(command.start_ts)
-                self._loop.call_soon(self._send_prewrites, permit, limiter, command.start_ts)
+            if self._links.longest_delay_ms():  # its plan may be about to make more requests
+                self._loop.call_soon(self._send_first, permit)
             else:
-                FirstRequest(permit, limiter, run, self._links, self._paused).send()
-        elif is_prewrite and permit in self._prewrites:
-            self._prewrites[permit].append(run)
+                self._send_first(permit)
         else:
-            self._links.send(store_id, run, run.step.is_limited)
+            self._pass(permit, run)
 
-    def _send_prewrites(self, permit: Permit, limiter: ConcurrencyLimiter, start_ts: int) -> None:
-        """Let the store that is furthest behind admit a commit that has read nothing."""
+    def _may_wait(self, permit: Permit, run: PlanRun) -> bool:
+        """True for a call's first request, and for one to a store that is further behind than all that it has used."""
+        store_id = run.step.route.store_id
+        if run.step.is_limited or permit.has_written or store_id in permit.stores:
+            return False
+        if permit.stores:
+            return self._links.last_delay_ms(store_id) > max(permit.stores.values())
+        return self._core.overload.is_new or self._core.now_ms() < self._behind_until_ms
+
+    def _pass(self, permit: Permit, run: PlanRun) -> None:
+        note_sent(permit, run, self._links)
+        self._links.send(run.step.route.store_id, run, run.step.is_limited)
+
+    def _send_first(self, permit: Permit) -> None:
+        """Of the requests that a plan has made together, the one to the store that is furthest behind waits."""
+        first, runs = self._held[permit]
+        command = first.step.command
 
         def end() -> None:
-            del self._prewrites[permit]
-            self._core.local.backlog.end_prewrite(start_ts)
+            del self._held[permit]
+            self._core.overload.note_response()
+            if type(command) is Prewrite:
+                self._core.local.backlog.end_prewrite(command.start_ts)
 
-        runs = self._prewrites[permit]
         candidates = (run for run in runs if not run.step.is_limited)
         runs.remove(run := max(candidates, key=lambda each: self._links.last_delay_ms(each.step.route.store_id)))
-        FirstRequest(permit, limiter, run, self._links, self._paused, runs, end).send()
+        if (name := (run.step.route.store_id, permit.tag)) not in self._stores:
+            self._stores[name] = StoreLimiter(self._core.now_ms, self._wake)
+        FirstRequest(permit, self._stores[name], run, self._links, self._paused, runs, end).ask()
+        if self._is_closed:
+            self._stores[name].close()
+        self._keep_ticking()
 
-    def _wake(self) -> None:
-        if not self._is_woken:
-            self._is_woken = True
+    # ------------------------------------------------ ticks
+
+    def _wake(self, limiter: Limiter) -> None:
+        if not self._woken:
             self._loop.call_soon(self._advance)
+        self._woken[limiter] = None
 
     def _advance(self) -> None:
-        self._is_woken = False
-        for line in [line for line in self._lines.values() if line.waiting]:
-            line.advance()
+        woken, self._woken = self._woken, {}
+        for limiter in woken:
+            limiter.advance()
+
+    def _limiters(self) -> list[Limiter]:
+        return [self._calls, *self._stores.values(), *self._rows.values()]
+
+    def _keep_ticking(self) -> None:
+        if not self._is_ticking:
+            self._is_ticking = True
+            self._loop.call_later(TICK_MS / 1000, self._tick, self._core.now_ms() + TICK_MS)
 
     def _tick(self, due_ms: int) -> None:
+        self._is_ticking = False
         if self._driver.closed:
             self.close()
             return
         now_ms, driver, links = self._core.now_ms(), self._driver, self._links
-        busy = [line for line in self._lines.values() if line.running or line.waiting]
-        self._lines = {
-            name: line
-            for name, line in self._lines.items()
-            if line.running or line.waiting or now_ms - line.used_ms < ADMITTING_MS
-        }
-        self._is_ticking = bool(busy)
-        if busy:
-            self._loop.call_later(TICK_MS / 1000, self._tick, now_ms + TICK_MS)
-        self._delay_ms += (now_ms - due_ms - self._delay_ms) / 4
-        if driver.queued:
+        self._forget(now_ms)
+        busy = [limiter for limiter in self._limiters() if limiter.running or limiter.waiting]
+        if busy or self._paused:
+            self._keep_ticking()
+        if waiting := sum(limiter.waiting for limiter in busy):
             self._core.start_admitting()
         if self._last_given_up is not driver.core.last_given_up and now_ms >= self._next_search_ms:
             self._last_given_up = driver.core.last_given_up
-            self._next_search_ms = now_ms + driver.queued // SEARCHED_PER_MS
-            for line in busy:
-                line.drop_departed()
-        is_loop_full = self._tick_limiters(now_ms, math.exp((due_ms - TICK_MS - now_ms) / MEMORY_MS))
-        is_all_full = is_loop_full or all(links.delay_ms(link.store_id) >= BEHIND_MS for link in links.all())
-        self._core.overload.note_queue(driver.queued > 0 and is_all_full)
-        self._advance()
-        self._queued_at_tick = driver.queued
+            self._next_search_ms = now_ms + waiting // SEARCHED_PER_MS
+            for limiter in busy:
+                limiter.drop_departed()
+        self._calls.tick(now_ms - due_ms)
+        kinds = Counter(store_id for (store_id, _), limiter in self._stores.items() if limiter.running)
+        for (store_id, _), limiter in self._stores.items():  # half of a connection is kept for work that has begun
+            most = links.settings.unanswered_max / 2 / (kinds[store_id] or 1)
+            limiter.tick(links.delay_ms(store_id) >= BEHIND_MS, most)
+        for limiter in busy:
+            limiter.advance()
+        self._core.overload.note_queue(self._calls.waiting > 0)
 
-    def _tick_limiters(self, now_ms: int, kept: float) -> bool:
-        """True if the client's own loop is full. It then is for the heavy kinds, as a store would be."""
-        limiters = [line for line in self._lines.values() if type(line) is ConcurrencyLimiter]
-        shortest_ms = min((limiter.queued_ms(now_ms) for limiter in limiters), default=math.inf)
-        is_full = self._delay_ms * DELAYS_PER_CALL >= shortest_ms
-        heavy = HEAVY * max((limiter.requests for limiter in limiters), default=0)
-        for limiter in limiters:
-            if limiter.running or limiter.waiting:
-                counts = is_full and limiter.requests >= heavy
-                limiter.tick(self._links.delay_for_ms, *((self._delay_ms, shortest_ms) if counts else (0, 0)))
-            limiter.requests *= kept
-        return is_full
+    def _forget(self, now_ms: int) -> None:
+        for limiter in self._limiters():
+            limiter.forget(now_ms)
+        self._stores = {name: each for name, each in self._stores.items() if each.lines or each.running}
+        self._rows = {name: each for name, each in self._rows.items() if each.lines or each.running}
 
     def close(self) -> None:
         """End the calls that wait, with ClosedError."""
         self._is_closed = True
         while self._paused:
             self._paused.popitem()[1]()
-        for line in list(self._lines.values()):
-            line.close()
+        for limiter in self._limiters():
+            limiter.close()
 
 
-def _given_up(permit: Permit, run: PlanRun) -> Callable[[], bool]:
-    """A commit's plan goes on without its caller, and only the permit of its transaction knows that that has left."""
-    if type(permit) is RowPermit and (outer := run.permit) is not None:
-        return lambda: run.answer.done() or outer.has_left or outer.is_given_up()
-    return run.answer.done
+def _are_prewrites(*runs: PlanRun) -> bool:
+    return all(run.method.name == "KvPrewrite" for run in runs)

@@ -1,4 +1,4 @@
-"""The first request of a call, which an overloaded store may let wait behind the work that has begun (ADR 109)."""
+"""The first request of a call, which waits for an overloaded store: at its limiter, and in its queue (ADR 109)."""
 
 from __future__ import annotations
 
@@ -7,24 +7,23 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
-from flaredb.client.core.txn.admission.limiter import ConcurrencyLimiter
+from flaredb.client.core.txn.admission.limiter import Limiter
 from flaredb.client.core.txn.admission.line import Permit
 from flaredb.client.core.txn.cluster.expiry import TOLERANCE_MS_MIN
 from flaredb.client.core.txn.commit.protocol import MAYBE_DONE, NO_CHOICE_TS
 from flaredb.client.plan_driver import PlanRun
 from flaredb.client.rescue import RoutedCall
-from flaredb.model.outcomes import BEHIND_MS, FAILURES, OVERLOADED, Cause, NotSent, Refusal
+from flaredb.model.load_control import LATE_SHARE, MARGIN
+from flaredb.model.outcomes import FAILURES, OVERLOADED, Cause, NotSent, Refusal
 from flaredb.rpc.kv import KvLinks
 from flaredb.txn.commands import ConditionalWrite, Prewrite
 from flaredb.txn.times import physical_ms
 from flaredb.wire.load_notes import MS_MAX
 
-RESERVE_MS = 500
-"""A request may wait for all the time that the rest of its call does not need, but for a reserve of up to this."""
+SHORT_WAIT = 0.1
+"""A request may wait for at least this share of the time that it has left, and for at most this share of a ttl."""
 
-TTL_PARTS = 10
-"""A ttl may count from the timestamp in its request, which therefore waits for at most one of so many parts of it."""
-
+_REFUSED = Refusal(Cause.SERVER_IS_BUSY, message=OVERLOADED)
 _OUTDATED = Refusal(Cause.SERVER_IS_BUSY, message="it is overloaded")
 """Unlike the store's own refusal, this lets the plan retry, with a new timestamp."""
 
@@ -45,7 +44,7 @@ class FirstRequest(RoutedCall):
     def __init__(
         self,
         permit: Permit,
-        limiter: ConcurrencyLimiter,
+        limiter: Limiter,
         run: PlanRun,
         links: KvLinks,
         paused: dict[FirstRequest, Callable[[], None]],
@@ -55,33 +54,46 @@ class FirstRequest(RoutedCall):
         """``paused``: where it enters what ends it, while it waits to be sent again."""
         self._permit, self._limiter, self._run, self._links, self._on_end = permit, limiter, run, links, on_end
         self.step, self.method, self.request, self.due_ms = run.step, run.method, run.request, run.due_ms
-        self._paused, self.tag = paused, permit.tag
+        self._paused, self.tag, self._store_id = paused, permit.tag, run.step.route.store_id
         self.followers = followers
-        """The other prewrites of its commit. They wait for it, or a refusal would leave their locks to clean up."""
+        """The requests that its plan makes beside it. They wait for it, or a refusal would waste their work."""
+        self._asked_ms = self._until_ms = limiter.now_ms()
+        """When its plan has asked for it, and until when the store may hold it."""
+        self._place = permit
+        """Its claim at the limiter."""
+        ttl_ms = _running_ttl_ms(run.step.command)
+        self._fresh_ms = self._asked_ms + max(int(SHORT_WAIT * ttl_ms), TOLERANCE_MS_MIN) if ttl_ms else self.due_ms
+        """A ttl may count from the timestamp in the request, which therefore waits no longer than this."""
 
-        self._retry_ms: int | None = None
-        """When to send it again after a refusal; None: never."""
+    def _latest_ms(self, end_ms: int) -> int:
+        """When the store must let the request in at the latest, for its call to be over by ``end_ms``."""
+        left_ms, line = end_ms - self._asked_ms, self._permit.line
+        needed_ms = MARGIN * (self._links.last_delay_ms(self._store_id) + ((line and line.rest_ms) or 0))
+        if self._permit.has_reruns and line is not None and line.rest_ms is None:
+            needed_ms = LATE_SHARE * left_ms
+        return self._asked_ms + int(max(left_ms - needed_ms, SHORT_WAIT * left_ms))
 
-        self._ttl_ms = _running_ttl_ms(run.step.command)
+    def ask(self) -> None:
+        """Wait for a place at the limiter."""
+        permit = self._permit
+        place = self._place = Permit(permit.kind, permit.arrived_ms)
+        place.call, place.tag, place.cancellations, place.due_ms = permit, permit.tag, permit.cancellations, self.due_ms
+        end_ms = place.arrived_ms + place.limit_ms(self._limiter.now_ms())
+        place.reserve_ms = max(end_ms - self._latest_ms(end_ms), 0)
+        place.waiters.append(self._send)
+        self._limiter.join(place)
 
-    def send(self) -> None:
-        """Send the request, with the time that it may wait."""
-        now_ms, permit = self._limiter.now_ms(), self._permit
-        shortest_ms, patient_ms = self._limiter.cancellations.limits_ms(now_ms)
-        left_ms, self._retry_ms = self.due_ms - now_ms, None
-        if now_ms < permit.arrived_ms + patient_ms < self.due_ms:  # its caller will probably cancel it
-            left_ms, self._retry_ms = permit.arrived_ms + shortest_ms - now_ms, permit.arrived_ms + patient_ms
-        elif 3 * shortest_ms >= 2 * (self.due_ms - permit.arrived_ms):  # the same, with no time for a retry
-            left_ms = min(left_ms, permit.arrived_ms + shortest_ms - now_ms)
-        # Other calls need little after their first request, or have a timeout for each.
-        rest_ms = self._limiter.rest_ms(now_ms) if permit.has_reruns else 0
-        spare_ms = max(left_ms - rest_ms - min(max(left_ms - rest_ms, rest_ms) // 4, RESERVE_MS), left_ms // 10)
-        self.wait_ms = max(min(spare_ms, MS_MAX), 1)
-        if self._ttl_ms:
-            self.wait_ms = min(self.wait_ms, max(self._ttl_ms // TTL_PARTS, TOLERANCE_MS_MIN))
-        if self.wait_ms < spare_ms:
-            self._retry_ms = now_ms
-        self._links.send(self.step.route.store_id, self)
+    def _send(self, is_admitted: bool) -> None:
+        now_ms, place = self._limiter.now_ms(), self._place
+        if not is_admitted:
+            self._refuse(_REFUSED)
+        elif self._fresh_ms <= now_ms < self.due_ms:
+            place.end_plan(True)
+            self._end(_OUTDATED, _OUTDATED)
+        else:
+            self._until_ms = min(self._latest_ms(place.arrived_ms + place.limit_ms(now_ms)), self._fresh_ms)
+            self.wait_ms = max(min(self._until_ms - now_ms, MS_MAX), 1)
+            self._links.send(self._store_id, self)
 
     def is_given_up(self) -> bool:
         """See KvCall."""
@@ -95,47 +107,60 @@ class FirstRequest(RoutedCall):
 
     def is_unwanted(self) -> bool:
         """True if the caller has left. Unlike its plan, a commit's permit knows that."""
-        return self._limiter.notice_departure(self._permit)
+        return self._permit.notice_departure(self._limiter.now_ms())
 
     def answered(self, outcome: Any) -> None:
         """See KvCall."""
-        if type(outcome) is not Refusal or not outcome.message.startswith(OVERLOADED):
-            is_behind = self._links.last_delay_ms(self.step.route.store_id) >= BEHIND_MS
-            self._permit.is_refused, self._permit.accepted_ms = False, is_behind * self._limiter.now_ms()
+        now_ms, permit = self._limiter.now_ms(), self._permit
+        is_refused = type(outcome) is Refusal and outcome.message.startswith(OVERLOADED)
+        is_behind = self._links.delay_ms(self._store_id) > 0
+        self._place.has_failed |= is_refused or (is_behind and now_ms >= self.due_ms)
+        self._place.end_plan(True)
+        if not is_refused:
+            if is_behind and (permit.has_reruns or permit.plans == 1):
+                permit.accepted_ms = min(now_ms, self._until_ms)
             self._end(outcome, NotSent("an earlier request has failed", Cause.STORE_SLOW))
-        elif self._retry_ms is None or self.is_unwanted():
+            return
+        # A limit that was only guessed ends no call: one that outlasts the cancelled ones asks again.
+        _, patient_ms = permit.cancellations.limits_ms(now_ms)
+        retry_ms = max(now_ms, 0 if self._until_ms == self._fresh_ms else permit.arrived_ms + patient_ms)
+        if retry_ms >= self._latest_ms(self.due_ms) or self.is_unwanted() or now_ms < self._until_ms - 1:
             self._refuse(outcome)
         else:
-            pause_s = max(self._retry_ms - self._limiter.now_ms(), 0) / 1000
-            asyncio.get_running_loop().call_later(pause_s, self._retry, outcome)
+            asyncio.get_running_loop().call_later((retry_ms - now_ms) / 1000, self._retry, outcome)
             self._paused[self] = partial(self._refuse, outcome)
 
     def _retry(self, refusal: Refusal) -> None:
         if self._paused.pop(self, None) is None:
             return
-        if self.is_unwanted() or self._limiter.now_ms() >= self.due_ms:
+        if self.is_unwanted():
             self._refuse(refusal)
-        elif self._ttl_ms:
-            self._end(_OUTDATED, _OUTDATED)
         else:
-            self.send()
+            self.ask()
 
     def _refuse(self, refusal: Refusal) -> None:
         permit = self._permit
-        permit.is_refused = True
         permit.is_deferred = permit.has_reruns and self.due_ms < permit.due_ms and not permit.has_left
         if not permit.is_deferred:
-            self._links.count_refusal(self.step.route.store_id)
+            self._links.count_refusal(self._store_id)
         self._end(refusal, refusal)
 
     def _end(self, outcome: Any, unsent: Refusal | NotSent) -> None:
         """``unsent``: what the followers are told if the outcome is a failure."""
         self._on_end()
-        if type(outcome) in (NotSent, Refusal) and outcome.cause not in MAYBE_DONE:
-            self._permit.requests -= 1 + len(self.followers)
+        had_effect = type(outcome) not in (NotSent, Refusal) or outcome.cause in MAYBE_DONE
+        for run in (self._run, *self.followers) if had_effect else ():
+            note_sent(self._permit, run, self._links)
         self._run.answered(outcome)
         for run in self.followers:
             if type(outcome) in FAILURES:
                 run.answered(unsent)
             else:
                 self._links.send(run.step.route.store_id, run, run.step.is_limited)
+
+
+def note_sent(permit: Permit, run: PlanRun, links: KvLinks) -> None:
+    """Note that a request of a call has got past its store's queue."""
+    if (store_id := run.step.route.store_id) not in permit.stores:
+        permit.stores[store_id] = links.last_delay_ms(store_id)
+    permit.has_written |= run.method.name not in ("KvGet", "KvBatchGet", "KvScan")

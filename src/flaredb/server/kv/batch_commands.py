@@ -17,7 +17,6 @@ from google.protobuf.message import DecodeError, Message
 
 from flaredb.model.commands import Command, LongWrite, Request
 from flaredb.model.errors import InvalidRequest, RegionError
-from flaredb.model.outcomes import BEHIND_MS
 from flaredb.server.grpc.call import Status
 from flaredb.server.grpc.stream import Stream
 from flaredb.server.kv.context import ServiceContext
@@ -28,7 +27,14 @@ from flaredb.store.messages import RequestsReceived
 from flaredb.txn.doubts import InDoubt
 from flaredb.wire import lazy_context
 from flaredb.wire.encoded_bounds import ROUNDED_IDS
-from flaredb.wire.load_notes import ACCEPTS_CALL_KINDS, ACCEPTS_LOAD_NOTES, NOTE_MARKS, split_client_note, store_note
+from flaredb.wire.load_notes import (
+    ACCEPTS_CALL_KINDS,
+    ACCEPTS_LOAD_NOTES,
+    NOTE_MARKS,
+    first_note_in,
+    split_client_note,
+    store_note,
+)
 from flaredb.wire.pb import tikvpb_pb2 as pb
 from flaredb.wire.process_metadata import holder_in
 from flaredb.wire.raw_calls import EMPTY_ENTRY, RawCall, frame, frame_entry
@@ -116,6 +122,8 @@ class BatchStream:
             context.new_work.listeners[self] = None
         self._has_kinds = ACCEPTS_CALL_KINDS in stream.head.metadata
         self._told_load: Load | None = None
+        self._first_note = first_note_in(stream.head.metadata)
+        """It describes the requests of the first frame, which leaves before the client has heard from the store."""
         if said := holder_in(stream.head.metadata):
             stream.connection.description = stream.connection.caller.described(said)
 
@@ -248,8 +256,8 @@ class BatchStream:
             self._take_waiting()
 
     def announce_delay(self) -> None:
-        """Tell the client that the store is behind, unless that was the last thing it heard."""
-        if (self._told_load is None or self._told_load.delay_ms < BEHIND_MS) and not self._closed:
+        """Tell the client that the store is behind."""
+        if not self._closed:
             self._stream.send(self._load_note())
 
     def _load_note(self) -> bytes:
@@ -293,12 +301,11 @@ class BatchStream:
 
         Errors: InvalidFrame, WrongCluster. Then no request was given, and the stream must end with INVALID_ARGUMENT.
         """
-        described = None
+        described, self._first_note = self._first_note, None
         try:
             if self._has_notes and data[:1] in NOTE_MARKS:
                 refused, described, data = split_client_note(data)
                 self._context.new_work.withdraw(self, {number for number, said in described.items() if said == (0, 0)})
-                self._context.new_work.count_refusals(refused)
                 self._context.counts.not_admitted(refused)
             batch = _parse(data)
             share_bytes = len(data) // max(1, len(batch.requests))
@@ -317,6 +324,8 @@ class BatchStream:
                 requests = self._context.new_work.take(self, requests, described)
             else:
                 self._context.new_work.count_passing(requests)
+            if described and self._told_load is None and self._context.new_work.load.delay_ms:
+                self.announce_delay()  # so that the client can withdraw what waits
             if requests:
                 self._context.submit(RequestsReceived(requests, is_lone=len(requests) == 1))
         if self._entries or self._answered:

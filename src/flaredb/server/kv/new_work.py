@@ -1,24 +1,23 @@
-"""A store's side of admission: requests that begin new work wait while the event loop is behind (ADR 109).
+"""The store's queue: requests that begin new work wait while the event loop is behind (ADR 109).
 
-Every round of the loop serves all other requests, so work that has begun goes first. New work is added at the pace that
-keeps a round at about ROUND_SECONDS, and goes to the kind of call that has used the store least. For the core, the wait
-is a delay in the network.
+Every round of the loop serves all other requests, so work that has begun goes first. New calls are added at the pace
+(pace.py), for the kind that has used the store least. For the core, the wait is a delay in the network.
 """
 
 from __future__ import annotations
 
 import asyncio
 import math
-from collections import defaultdict
-from collections.abc import Callable
+from collections import Counter, defaultdict
+from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple, Protocol
 from weakref import WeakKeyDictionary
 
-from flaredb.model.call_kinds import HEAVY, HURRIED_MS, UNTAGGED, is_hurried, tag_of
+from flaredb.model.call_kinds import UNTAGGED, tag_of
 from flaredb.model.commands import Request
 from flaredb.model.errors import ServerIsBusy
+from flaredb.model.load_control import AVERAGED, FEW, KINDS_MAX, LONG_MEMORY_MS, MEMORY_MS, STANDING_MS, TICK_MS
 from flaredb.model.outcomes import BEHIND_MS, OVERLOADED
-from flaredb.model.queue_order import STRAGGLERS
 from flaredb.server.fair_queue.work import rolls_back, transaction_of
 from flaredb.server.kv.pace import ROUND_SECONDS, Pace
 from flaredb.server.kv.shares import MEMORY_SECONDS, Share, Waiter
@@ -27,34 +26,20 @@ from flaredb.store.footprints import describe
 from flaredb.store.messages import Input, RequestsReceived
 from flaredb.wire.load_notes import Described
 
-YIELDING = 4
-"""A kind that can wait counts so many times while a hurried one waits, which can so get up to 0.8 of the store."""
+TICK_SECONDS, LONG_MEMORY_SECONDS = TICK_MS / 1000, LONG_MEMORY_MS / 1000
 
-STANDING_SECONDS = 0.2
-"""A kind whose next request has waited so long wants more than it gets."""
-
-KINDS_MAX = 256
-"""Further kinds share a tag for each size of time limit, as the calls of older clients do."""
-
-EXPIRY_SECONDS = 0.05
-PROBE_SECONDS = 0.02
-"""While requests arrive, a timer of this length measures how late the loop is."""
-
-DELAY_MS_MIN = 4
-"""A shorter delay counts as none."""
-
-ALARM_SECONDS = 5
-"""A store that falls behind tells its clients at once, at most this often. Many small ones would learn it too late."""
+IDLE_ROUND_SECONDS = 0.001
+"""The shortest time that a timer can have. After a round without work, the next one waits for it."""
 
 
 class Load(NamedTuple):
     """What a store tells its clients."""
 
     delay_ms: int = 0
-    """About how long a new request waits for the store, rounded down to a power of two."""
+    """About how long a request waits for the store, rounded down to a power of two; 0 below BEHIND_MS."""
 
     full_for: frozenset[int] = frozenset()
-    """The kinds that want more than their share."""
+    """The kinds that have a standing queue."""
 
 
 class Listener(Protocol):
@@ -70,24 +55,27 @@ class NewWork:
         self._submit = submit
         self.load = Load()
         """It is replaced only when it changes."""
-
+        self.long_reads: Callable[[], Sequence[Request]] = tuple
+        """Returns the reads that the core is running in slices."""
         self.listeners: WeakKeyDictionary[Listener, None] = WeakKeyDictionary()
         self._shares: defaultdict[int, Share] = defaultdict(Share)
-        """By tag. Empty unless a client has lately described its requests."""
+        """By tag. Empty unless a client has lately described its requests to a store that was behind."""
         self._older_tags: WeakKeyDictionary[object, int] = WeakKeyDictionary()
         """For the streams whose notes have no tags: that of their last new request, by the time that it may wait."""
         self._pace = Pace()
-        self._refused = 0.0
-        """The calls that the store and its clients have refused within MEMORY_SECONDS."""
-        self._lag_s = self._emptied_s = self._next_expiry_s = self._next_alarm_s = 0.0
+        self._own_share, self._mean_cost = 1.0, 0.0
+        """The admitted calls' share of all recent work, and the work of one of them."""
+        self._lag_s = self._emptied_s = self._next_expiry_s = self._next_alarm_s = self._probed_s = 0.0
         self._is_probing = self._has_arrivals = self._is_pacing = False
+
+    # ------------------------------------------------ arrivals
 
     def take(self, stream: object, requests: list[Request], described: Described | None) -> list[Request]:
         """Queue the requests that may wait, and return the others."""
         self._has_arrivals = True
         if not self._is_probing:
             self._probe(asyncio.get_running_loop().time())
-        if described or self._shares:
+        if self._shares or (described and self.load.delay_ms):
             requests = [each for each in requests if self._passes(stream, each, described or {})]
         if self._is_pacing:
             self._drop_rolled_back(stream, requests)
@@ -96,15 +84,12 @@ class NewWork:
     def count_passing(self, requests: list[Request]) -> None:
         """Count the requests of a client that lets none wait."""
         for request in requests if self._shares else ():
-            self._count(UNTAGGED, request)
+            self._count(request)
 
-    def count_refusals(self, calls: int) -> None:
-        """Count calls that a client has refused itself."""
-        self._refused += calls
-
-    def _count(self, tag: int, request: Request, calls: int = 0) -> None:
-        self._shares[tag].count(work := work_of(describe(request.command)), calls)
-        if self._is_pacing:
+    def _count(self, request: Request) -> None:
+        share, work = self._shares[request.tag], work_of(describe(request.command))
+        share.work, share.used_s = share.work + work, self._probed_s
+        if request.tag != UNTAGGED and self._is_pacing:
             self._pace.count(work)
 
     def _passes(self, stream: object, request: Request, described: Described) -> bool:
@@ -114,16 +99,16 @@ class NewWork:
             tag = UNTAGGED
         if wait_ms and not tag:
             self._older_tags[stream] = tag_of("", wait_ms)
-        tag = tag or self._older_tags.get(stream, UNTAGGED)
+        request.tag = tag or self._older_tags.get(stream, UNTAGGED)
         if not wait_ms:
-            self._count(tag, request)
+            self._count(request)
             return True
         loop = asyncio.get_running_loop()
         now_s = loop.time()
         if not self._is_pacing:
             self._is_pacing, self._emptied_s = True, now_s
-            loop.call_soon(self._run_round, now_s - self._lag_s)
-        self._shares[tag].add(stream, Waiter(number, request, now_s, now_s + wait_ms / 1000))
+            loop.call_soon(self._run_round, now_s - self._lag_s, False)
+        self._shares[request.tag].add(stream, Waiter(number, request, now_s, now_s + wait_ms / 1000))
         return False
 
     def withdraw(self, stream: object, numbers: set[int]) -> None:
@@ -139,105 +124,99 @@ class NewWork:
     def _refuse_all(self, stream: object, is_refused: Callable[[Waiter], bool]) -> None:
         _refuse([request for share in self._shares.values() for request in share.take_all(stream, is_refused)])
 
-    def _end_waits(self, now_s: float, admitted: list[Request], refused: list[Request]) -> None:
-        """Admit or refuse the requests that can wait no longer."""
-        self._next_expiry_s = now_s + EXPIRY_SECONDS
-        for tag, share in list(self._shares.items()):
-            refused += share.take_everywhere(lambda each: each.is_overdue(now_s))
-            late = share.take_everywhere(lambda each: each.until_s <= now_s)
-            are_few = max(self._refused, share.dropped) <= STRAGGLERS * share.calls
-            for request in late:
-                sink, slot = request.token
-                if are_few and not sink.is_given_up(slot):
-                    admitted.append(request)
-                    self._count(tag, request, calls=1)
-                else:
-                    refused.append(request)
+    # ------------------------------------------------ rounds
 
-    def _next_share(self, waiting: dict[int, Share], now_s: float) -> tuple[float, int]:
-        """The use that counts of the kind whose turn it is, and its tag.
-
-        A kind that can wait gives way to a hurried one, unless so many calls are refused that it would do so in vain.
-        """
-        if len(waiting) == 1 or not any(map(is_hurried, waiting)) or 2 * self._refused > self._calls():
-            return min((share.use, tag) for tag, share in waiting.items())
-        patient_s = now_s + HURRIED_MS / 1000
-        return min((it.use * (YIELDING if it.first().until_s > patient_s else 1), tag) for tag, it in waiting.items())
-
-    def _calls(self) -> float:
-        return sum(share.calls for share in self._shares.values())
-
-    def _heavy_use(self) -> float:
-        return HEAVY * max((share.use for share in self._shares.values()), default=0)
-
-    def _run_round(self, last_s: float, had_backlog: bool = False) -> None:
-        loop = asyncio.get_running_loop()
-        now_s = loop.time()
+    def _run_round(self, last_s: float, is_saving: bool) -> None:
+        loop, pace = asyncio.get_running_loop(), self._pace
+        now_s, had_work = loop.time(), pace.has_work
         admitted: list[Request] = []
         refused: list[Request] = []
-        pace, heavy_use = self._pace, self._heavy_use()
+        pace.begin_round((now_s - last_s) * self._own_share, is_saving)
+        reading = self._note_long_reads(now_s)
         waiting = {tag: share for tag, share in self._shares.items() if share.waiting}
-        pace.begin_round(now_s - last_s, had_backlog, any(it.is_long and it.is_flooded for it in waiting.values()))
         while waiting:
-            use, tag = self._next_share(waiting, now_s)
-            if not pace.admits((share := waiting[tag]).cost, use < heavy_use):
+            tag = min(waiting, key=lambda each: waiting[each].work)
+            is_long = now_s < (share := waiting[tag]).long_read_s + LONG_MEMORY_SECONDS
+            if not share.waiting or (is_long and not _has_room_for_long_read(reading, tag)):
+                del waiting[tag]
+                continue
+            if not pace.admits((share.work + self._mean_cost) / (share.calls + 1)):
                 break
             request = share.take_next(now_s)
-            if not share.waiting:
-                del waiting[tag]
             sink, slot = request.token
             if sink.is_given_up(slot):
                 refused.append(request)
             else:
                 admitted.append(request)
-                self._count(tag, request, calls=1)
-        if waiting and now_s >= self._next_expiry_s:
-            self._end_waits(now_s, admitted, refused)
-        self._is_pacing = bool(waiting or admitted)
-        if not waiting:
-            self._emptied_s = now_s
+                share.calls += 1
+                self._count(request)
+                reading.update((tag,) * is_long)
+        if now_s >= self._next_expiry_s:
+            self._next_expiry_s = now_s + TICK_SECONDS
+            for share in self._shares.values():
+                for stream in list(share.queues):
+                    refused += share.take_all(stream, lambda each: each.until_s <= now_s)
         if admitted:
             self._submit(RequestsReceived(admitted))
-        if self._is_pacing:
+        if not (has_waiters := any(share.waiting for share in self._shares.values())):
+            self._emptied_s = now_s
+        self._is_pacing = has_waiters or bool(admitted)
+        if self._is_pacing and (admitted or had_work):
             loop.call_soon(self._run_round, now_s, bool(waiting))
+        elif self._is_pacing:
+            loop.call_later(IDLE_ROUND_SECONDS, self._run_round, now_s, bool(waiting))
         _refuse(refused)
 
+    def _note_long_reads(self, now_s: float) -> Counter[int]:
+        """How many long reads each kind has under way."""
+        reading = Counter(each.tag for each in self.long_reads() if each.tag != UNTAGGED)
+        for tag in reading:
+            self._shares[tag].long_read_s = now_s
+        return reading
+
+    # ------------------------------------------------ ticks
+
     def _probe(self, due_s: float) -> None:
+        """Measure how late the loop is. It runs while requests arrive, and until all is forgotten."""
         loop = asyncio.get_running_loop()
-        now_s = loop.time()
-        self._lag_s += (min(now_s - due_s, 8 * ROUND_SECONDS) - self._lag_s) / 4
+        now_s = self._probed_s = loop.time()
+        # Slices keep the rounds short, so long reads have to count apart.
+        self._lag_s += (now_s - due_s + ROUND_SECONDS * (len(self.long_reads()) > FEW) * 2 - self._lag_s) / AVERAGED
         has_backlog = self._is_pacing and now_s - self._emptied_s >= ROUND_SECONDS
-        delay_ms = int(1000 * (self._lag_s + (ROUND_SECONDS if has_backlog else 0)))
-        delay_ms = 1 << (delay_ms.bit_length() - 1) if delay_ms >= DELAY_MS_MIN else 0
-        self._fade(math.exp(-(now_s - due_s + PROBE_SECONDS) / MEMORY_SECONDS))
-        if (load := Load(delay_ms, self._full_for(now_s) if delay_ms >= BEHIND_MS else frozenset())) != self.load:
+        delay_ms = int(1000 * (self._lag_s + has_backlog * ROUND_SECONDS))
+        self._age_shares(now_s, math.exp(-1000 * (now_s - due_s + TICK_SECONDS) / MEMORY_MS))
+        load = Load()
+        if delay_ms >= BEHIND_MS:
+            standing = (tag for tag, share in self._shares.items() if now_s - share.oldest_s() > STANDING_MS / 1000)
+            load = Load(1 << (delay_ms.bit_length() - 1), frozenset(standing))
+        if load != self.load:
             self.load = load
-        if delay_ms >= BEHIND_MS and now_s >= self._next_alarm_s:
-            self._next_alarm_s = now_s + ALARM_SECONDS
+        if load.delay_ms and now_s >= self._next_alarm_s:
+            self._next_alarm_s = now_s + MEMORY_SECONDS
             for listener in list(self.listeners):
                 listener.announce_delay()
         self._is_probing = self._has_arrivals or self._is_pacing or delay_ms > 0 or bool(self._shares)
         self._has_arrivals = False
         if self._is_probing:
-            loop.call_later(PROBE_SECONDS, self._probe, now_s + PROBE_SECONDS)
+            loop.call_later(TICK_SECONDS, self._probe, now_s + TICK_SECONDS)
 
-    def _fade(self, kept: float) -> None:
-        self._refused *= kept
+    def _age_shares(self, now_s: float, kept: float) -> None:
+        """Let the use fade to this part, and forget idle kinds."""
         for tag, share in list(self._shares.items()):
-            share.fade(kept)
-            if share.is_idle:
+            share.work, share.calls = share.work * kept, share.calls * kept
+            if not share.waiting and now_s >= share.used_s + LONG_MEMORY_SECONDS:
                 del self._shares[tag]
         if self._shares.keys() == {UNTAGGED}:
             self._shares.clear()
+        own = [share for tag, share in self._shares.items() if tag != UNTAGGED]
+        work = sum(share.work for share in own)
+        self._own_share = (work + 1) / (sum(share.work for share in self._shares.values()) + 1)
+        self._mean_cost = work / (sum(share.calls for share in own) + 1)
 
-    def _full_for(self, now_s: float) -> frozenset[int]:
-        """The heavy kinds, and those that have a standing queue."""
-        heavy_use, since_s = self._heavy_use(), now_s - STANDING_SECONDS
-        return frozenset(
-            tag
-            for tag, share in self._shares.items()
-            if tag != UNTAGGED and (share.use >= heavy_use or (share.waiting and share.first().since_s < since_s))
-        )
+
+def _has_room_for_long_read(reading: Counter[int], tag: int) -> bool:
+    """FEW run at once. Beyond that, up to FEW kinds get one each, so that one wide read shuts no others out."""
+    return reading.total() < FEW or (tag not in reading and len(reading) < FEW)
 
 
 def _refuse(requests: list[Request]) -> None:

@@ -1,73 +1,60 @@
 """How much new work each round of a store's event loop admits (ADR 109).
 
-A round admits as much as the last one has done, times ``2 - length / target``. So the work under way stays the same
-while rounds are on target, doubles while they are short, and gets nothing new from twice the target on. A call counts
-with all the work that it will bring, so long transactions cause no waves. What light kinds have got beyond the pace is
-subtracted, and a flood of long calls shortens the target.
+It is a token bucket with a clock of its own, like a window of TCP: the work that a round has done earns the credit for
+the next one, times a gain that follows the round's length. The work under way therefore doubles while rounds are short,
+stays the same while they are on target, and halves for each further target that they take.
 """
 
 from __future__ import annotations
 
-ROUND_SECONDS = 0.03
+import math
 
-LONG_FLOOD_SHARE = 0.6
-"""The target counts with this part under a flood of long calls, which would else run out of time halfway."""
+from flaredb.model.load_control import FEW, LONG_MEMORY_MS
+from flaredb.model.outcomes import BEHIND_MS
 
-IDLE_ROUNDS = 10
-"""After so many rounds, a call is admitted in any case. An idle loop has many rounds, so it is never kept idle."""
-
-DEBT_CALLS = 3
-"""Such calls take from later credit, but no more than so many of them cost."""
-
-FEW_REQUESTS = 3
-"""A long round with fewer requests has another cause, such as a large write or a busy machine."""
+ROUND_SECONDS = BEHIND_MS / 1000
+"""The target: how much of a round the admitted calls should take."""
 
 
 class Pace:
-    """The credit for new work. Its unit is that of server/kv/shares.py."""
+    """The credit for new calls, in the unit of store/costs.py."""
 
     def __init__(self) -> None:
-        self._work = self._credit = self._spare = 0.0
-        """What has gone to the core in this round; what may be admitted; and what light kinds may get beyond that."""
-        self._spared = 0.0
-        """What they have got so in this round. The next round admits that much less."""
+        self._work = self._credit = 0.0
+        """What admitted calls have given to the core in this round, and what new calls may cost."""
+        self._requests = 0
+        """Their requests since the last long round."""
         self._round_s = 0.0
         """An average in which each round counts by its length, because most are short even under overload."""
         self._target_s = ROUND_SECONDS
-        self._requests, self._per_long_round = 0, 2.0 * FEW_REQUESTS
-        self._closed_rounds = 0
+        self._is_idle = True
 
     def count(self, work: float) -> None:
-        """Count a request that goes to the core."""
+        """Count a request of an admitted call."""
         self._work += work
         self._requests += 1
 
-    def begin_round(self, round_s: float, has_backlog: bool, has_long_flood: bool = False) -> None:
-        """Earn the credit for the next round, after one that took ``round_s`` and has left a backlog or not."""
-        target_s = self._target_s
-        self._round_s += (min(round_s, 3 * target_s) - self._round_s) * min(round_s / target_s, 1) / 2
-        self._target_s = max(self._target_s * 0.93**round_s, ROUND_SECONDS)
-        if round_s > target_s and (has_backlog or self._work):  # otherwise its length is only the loop's recent lag
-            self._per_long_round += (min(self._requests, 4 * FEW_REQUESTS) - self._per_long_round) / 8
-            self._requests = 0
-            if self._per_long_round < FEW_REQUESTS:  # holding requests back cannot shorten such rounds
-                self._target_s, self._per_long_round = 2 * min(round_s, 3 * target_s), 2.0 * FEW_REQUESTS
-        length = self._round_s / target_s / (LONG_FLOOD_SHARE if has_long_flood else 1)
-        earned = max(self._work * (2 - length) - self._spared, 0)
-        self._credit = max(self._credit, earned) if self._credit > 0 else self._credit + earned
-        self._work, self._spare, self._spared = 0, self._work + 1, 0
-        self._closed_rounds = self._closed_rounds + 1 if has_backlog else IDLE_ROUNDS * (self._round_s < target_s)
+    @property
+    def has_work(self) -> bool:
+        """True if admitted calls have made a request in this round."""
+        return self._work > 0
 
-    def admits(self, cost: float, is_light: bool) -> bool:
-        """True if there is room for a call, which then takes it. Light kinds get as much as the last round has done."""
-        if self._credit > 0:
-            self._credit -= cost
-        elif is_light and self._spare > 0:
-            self._spare, self._spared = self._spare - cost, self._spared + cost
-            return True
-        elif self._closed_rounds >= IDLE_ROUNDS:
-            self._credit -= cost if self._credit > -DEBT_CALLS * cost else 0
-        else:
+    def begin_round(self, last_s: float, is_saving: bool) -> None:
+        """Earn credit. ``last_s``: the admitted calls' part of the last round. ``is_saving``: a call waits for it."""
+        self._target_s = max(self._target_s * math.exp(-1000 * last_s / LONG_MEMORY_MS), ROUND_SECONDS)
+        self._round_s += (last_s - self._round_s) * min(last_s / self._target_s, 1) / 2
+        if last_s > self._target_s:
+            if self._requests < FEW and is_saving:  # holding calls back has not shortened the rounds
+                self._target_s *= 2
+            self._requests = 0
+        length = self._round_s / self._target_s
+        earned = self._work * 2 ** (1 - length)
+        self._credit = self._credit + earned if is_saving else max(self._credit, earned)
+        self._work, self._is_idle = 0, not self._work and length < 2
+
+    def admits(self, cost: float) -> bool:
+        """True if there is credit for a call, which then takes it. After an idle round, one call needs none."""
+        if cost > self._credit and not self._is_idle:
             return False
-        self._closed_rounds = 0
+        self._credit, self._is_idle = max(self._credit - cost, 0), False
         return True

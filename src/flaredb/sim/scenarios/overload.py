@@ -35,7 +35,7 @@ from flaredb.sim.system.threads import running_loop
 from flaredb.sim.workloads.mixed_load import AREAS, BOUNDS, Kind, MixedLoad
 from flaredb.sim.workloads.service import Call, Service
 from flaredb.sim.world import MS, SECOND, Sink, Violation, World
-from flaredb.store.footprints import describe
+from flaredb.store.footprints import SCAN, describe
 from flaredb.store.messages import RequestsReceived
 from flaredb.store.reads import slices
 from flaredb.store.reads.executor import ReadExecutor
@@ -77,8 +77,8 @@ def _take(performer: TxnPerformer, step: Any, run: Any, take: Any = TxnPerformer
 
 
 def _items_in(item: Any, count: Any = server._items_in) -> float:
-    requests = item.requests if type(item) is RequestsReceived else ()
-    return int(count(item) + sum(max(min(describe(it.command).rows, 100) - 1, 0) for it in requests) / ROWS_PER_ITEM)
+    footprints = [describe(each.command) for each in item.requests] if type(item) is RequestsReceived else ()
+    return int(count(item) + sum(max(it.rows - 1, 0) for it in footprints if it.access is not SCAN) / ROWS_PER_ITEM)
 
 
 def _run_slice(executor: ReadExecutor, job: Any, run: Any = ReadExecutor._go_on) -> bool:
@@ -111,6 +111,7 @@ class OverloadRun(Scenario):
             (ReadExecutor, "_go_on", _run_slice),
             (reads, "CHUNK_ROWS", SLICE_ROWS),
             (slices, "QUICK_ROW_BYTES", slices.SLICE_BYTES // SLICE_ROWS + 1),
+            (slices, "SCAN_BYTES", slices.SLICE_BYTES),
         ]
         if self._bottleneck == "follower":
             self._world.patched.patches.append((RegionStats, "count_puts", self._charge_rows()))
@@ -209,7 +210,8 @@ class OverloadRun(Scenario):
             self._full[0].costs = replace(SERVER_COSTS.times(4), item=self._rng.choice((500, 1_500)))
 
     def _leader_of(self, key: bytes) -> Process:
-        assert (pd := self._cluster.pd.core) is not None
+        pd = self._cluster.pd.core
+        assert pd is not None
         leader = next(each.leader for each in pd.regions if each.region.contains(encode_key(key)))
         return next(each for each in self._cluster.stores if leader and each.server.store_id == leader.store_id)
 
@@ -228,10 +230,15 @@ class OverloadRun(Scenario):
         world, patient = self._world, replace(kind, limit_s=None, calls=[])
         for client in kind.clients:  # the first call of each looks up the regions
             self._service.finish([client.spawn(client.db.get_many(AREAS, timeout=60))], "the first calls")
+        used_us = [each.loop.used_us for each in self._full]
         for _ in range(5):
             self._service.finish([kind.clients[0].spawn(self._load.make(patient, kind.clients[0]))], "single calls")
         kind.alone_s = max(call.ended_us - call.began_us for call in patient.calls[1:]) / SECOND
         if kind in self._free:
+            return
+        if self._bottleneck == "follower":  # it would fall behind busy callers, whose leader does not wait for it
+            world.run_until(world.now_us + SECOND)
+            kind.cost_s = (self._full[0].loop.used_us - used_us[0]) / SECOND / len(patient.calls)
             return
         used_us, since_us = [each.loop.used_us for each in self._full], world.now_us
         patient = replace(patient, callers=4 if kind.is_hot else 16, calls=[])

@@ -9,12 +9,13 @@ from __future__ import annotations
 import math
 from typing import Any, NamedTuple
 
+from flaredb.model.load_control import AVERAGED, FEW, KINDS_MAX, LATE_SHARE, MARGIN
 from flaredb.model.observed_timeouts import ObservedTimeouts
 from flaredb.model.queue_order import is_passed_over
 from flaredb.store.txn.latches import Pending
 from flaredb.txn.commands import PessimisticLock
 
-SHORT_QUEUE = 4
+SHORT_QUEUE = FEW
 """With no more waiters than this, all are woken together, and keep their order."""
 
 LONG_QUEUE = 32
@@ -29,12 +30,6 @@ USABLE = 0.95
 """The rest of a time limit is for the way of the grant and of the commit's response."""
 
 REMEMBERED_MAX = 8_192
-
-KINDS_MAX = 256
-"""A row forgets what it has learned of the kinds of call when there are more, because clients choose their tags."""
-
-TURNS_AVERAGED = 8
-"""The time of a turn is an average over so many. One turn counts as at most half of them, because it may be a stall."""
 
 
 def is_gone(pending: Pending) -> bool:
@@ -75,7 +70,7 @@ class _Row:
 
     def allowed_ms(self, waiter: _Waiter, now_ms: int) -> float:
         """How long a waiter can wait, and still have time for its own turn."""
-        if now_ms - waiter.since_ms > 1.25 * waiter.limit_ms:  # its client had only guessed that it would be cancelled
+        if now_ms - waiter.since_ms > MARGIN * waiter.limit_ms:  # its client had only guessed at a cancellation
             return math.inf
         cancellations = self.cancellations.get(waiter.tag)
         shortest_ms, patient_ms = (0, 0) if cancellations is None else cancellations.limits_ms(now_ms)
@@ -125,7 +120,7 @@ class LockQueues:
             turn_ms, usual_ms = max(now_ms - row.granted_ms, 1), row.turn_ms
             row.turn_ms = turn_ms
             if usual_ms:
-                row.turn_ms = usual_ms + (min(turn_ms, usual_ms * TURNS_AVERAGED / 2) - usual_ms) / TURNS_AVERAGED
+                row.turn_ms = usual_ms + (min(turn_ms, FEW * usual_ms) - usual_ms) / AVERAGED
         _make_room(row.served_ms, waiter.tag)
         row.granted_ms = row.served_ms[waiter.tag] = now_ms
 
@@ -135,7 +130,7 @@ class LockQueues:
             each.note_holder_left(start_ts, now_ms)
         waiter = self._waiters.pop(start_ts, None)
         if waiter is not None and (row := self._rows.get(waiter.key)) is not None:
-            if (waited_ms := now_ms - waiter.since_ms) < waiter.limit_ms / 2:
+            if (waited_ms := now_ms - waiter.since_ms) < LATE_SHARE * waiter.limit_ms:
                 _make_room(row.cancellations, waiter.tag)
                 row.cancellations.setdefault(waiter.tag, ObservedTimeouts()).note_limit(waited_ms, now_ms)
 
@@ -155,6 +150,6 @@ class LockQueues:
         kind = kinds[min(kinds, key=row.served_ms.__getitem__)]
         if is_in_time:
             oldest, waited_ms, allowed_ms = kind[0]
-            return oldest if waited_ms > min(allowed_ms / 2, TURN_AFTER_MS) else queue[0]
+            return oldest if waited_ms > min(LATE_SHARE * allowed_ms, TURN_AFTER_MS) else queue[0]
         drain_ms = len(kind) * len(kinds) * row.turn_ms
         return next((each for each, *times in kind if not is_passed_over(times[0], times[1], drain_ms)), kind[-1][0])

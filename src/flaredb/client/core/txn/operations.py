@@ -125,28 +125,10 @@ class TxnOperations:
         permit, txn = self.permit, self.txn
         if permit is None or permit.is_over or type(plan) is Immediate or not self.is_open:
             return plan
-        if permit.line is None:
-            self._note_first(txn.buffer.writes)
-            if txn.limit is None:
-                permit.arrived_ms = self.core.now_ms()
+        if permit.line is None and txn.limit is None:
+            permit.arrived_ms = self.core.now_ms()
         due_ms = txn.limit.ms if txn.limit and timeout is None else self.for_call(None, timeout)._deadline_ms()
         return admit_part(self.core, permit, plan, due_ms, txn)
-
-    def _note_first(self, keys: Iterable[bytes]) -> None:
-        """Tell the permit a key that is about to be used, so that it does not wait for other stores."""
-        if self.permit is not None and self.permit.key is None:
-            self.permit.key = next(iter(keys), None)
-
-    def _with_key(self, key: Any) -> bytes:
-        """Check a call's key. Errors: TypeError, ValueError."""
-        checked = check_key(key, self._options)
-        if self.permit is not None:
-            self._note_first((checked,))
-        return checked
-
-    def _with_keys(self, keys: Iterable[Any]) -> list[bytes]:
-        self._note_first(checked := check_keys(keys, self._options))
-        return checked
 
     def _deadline_ms(self) -> int:
         waited_ms = 0 if self.permit is None else self.permit.take_wait_ms()
@@ -164,7 +146,7 @@ class TxnOperations:
 
     def get(self, key: Any, cf: str | None = None, timeout: Timeout = None) -> Plan[bytes | None]:
         """Read a value."""
-        return self.for_call(cf, timeout)._get(self._with_key(key))
+        return self.for_call(cf, timeout)._get(check_key(key, self._options))
 
     def get_before_scan(self, key: bytes, scan: ScanSpec) -> Plan[bytes | None]:
         """Read a value, and prefetch the first page of the scan that will probably follow."""
@@ -239,7 +221,7 @@ class TxnOperations:
 
     def get_many(self, keys: Iterable[Any], cf: str | None = None, timeout: Timeout = None) -> Plan[list[bytes | None]]:
         """Read values, in the order of ``keys``."""
-        return self.for_call(cf, timeout)._get_many(self._with_keys(keys))
+        return self.for_call(cf, timeout)._get_many(check_keys(keys, self._options))
 
     def _get_many(self, keys: list[bytes]) -> Plan[list[bytes | None]]:
         found = yield from self._find(keys)
@@ -247,7 +229,7 @@ class TxnOperations:
 
     def get_dict(self, keys: Iterable[Any], cf: str | None = None, timeout: Timeout = None) -> Plan[dict[bytes, bytes]]:
         """Read the pairs that exist, in the order of ``keys``."""
-        return self.for_call(cf, timeout)._get_dict(self._with_keys(keys))
+        return self.for_call(cf, timeout)._get_dict(check_keys(keys, self._options))
 
     def _get_dict(self, keys: list[bytes]) -> Plan[dict[bytes, bytes]]:
         found = yield from self._find(keys)
@@ -281,7 +263,6 @@ class TxnOperations:
         txn = self.txn
         txn.check_open()
         txn.note_scan(spec.low, spec.high)
-        self._note_first((spec.low,))
         cursor = open_cursor(spec, None, txn.own_rows(), txn.buffer.deleted, txn.cache)
         if txn.reads is None and not txn.is_pessimistic:  # the others depend on each page that they fetch
             cursors.ask_for_whole_limit(self.core, cursor)
@@ -418,7 +399,6 @@ class TxnOperations:
 
     def _write(self, pairs: dict[bytes, Any], expiry: Expiry | None = None) -> Plan[None]:
         if self.txn.is_pessimistic or not (expiry is None or self.core.features.has(Feature.EXPIRING_VERSIONS)):
-            self._note_first(pairs)
             return self._ask_and_write(pairs, expiry)
         return Immediate(self._buffer, pairs, expiry)
 
@@ -460,7 +440,6 @@ class TxnOperations:
     def insert(self, key: Any, value: Any, ttl: Any = None) -> Plan[None]:
         """Errors: KeyExistsError."""
         key, value = check_pair(key, value, self._options)
-        self._note_first((key,))
         return self._insert(key, value, from_commit(ttl))
 
     def _insert(self, key: bytes, value: bytes, expiry: Expiry | None) -> Plan[None]:
@@ -493,7 +472,6 @@ class TxnOperations:
     ) -> Plan[bytes | None]:
         """Result: the action's answer. Errors: RequestRefusedError if the value does not allow it."""
         operations, (key, operand) = self.for_call(cf, timeout), check_pair(key, operand, self._options)
-        self._note_first((key,))
         return operations._change(action, key, operand, from_commit(ttl))
 
     def count_with(
@@ -594,7 +572,7 @@ class TxnOperations:
 
     def get_for_update(self, key: Any) -> Plan[bytes | None]:
         """Lock a key and read its value."""
-        return self._get_for_update(self._with_key(key))
+        return self._get_for_update(check_key(key, self._options))
 
     def _get_for_update(self, key: bytes) -> Plan[bytes | None]:
         yield from self._lock([key])
@@ -605,7 +583,7 @@ class TxnOperations:
 
     def lock(self, keys: Iterable[Any]) -> Plan[None]:
         """Lock keys."""
-        return self._lock(self._with_keys(keys))
+        return self._lock(check_keys(keys, self._options))
 
     def _lock(self, keys: list[bytes]) -> Plan[None]:
         txn = self.txn

@@ -5,13 +5,12 @@ Without such signs there are no permits, and plans run as they are.
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable, Hashable
 from contextvars import ContextVar
-from types import CodeType
 
 from flaredb.client.core.errors import ConflictError, DeadlockError, TimeoutError
 from flaredb.client.core.steps import Admit, GivenUp, Plan, T
+from flaredb.client.core.txn.admission.kinds import callers, functions_in
 from flaredb.client.core.txn.admission.line import Permit
 from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.core.txn.state.transaction import Phase, TxnState
@@ -57,17 +56,14 @@ def permit_for_block(core: TxnCore, ends_early: bool = False) -> Permit | None:
     """The same for a transaction, snapshot or scan that has no function. Its kind is the code that opens it."""
     if not core.overload.admits_until_ms:
         return None
-    frame = sys._getframe(1)
-    while frame.f_back is not None and frame.f_globals.get("__name__", "").startswith("flaredb.client."):
-        frame = frame.f_back
-    if (permit := new_permit(core, (frame.f_code, frame.f_lineno))) is not None:
+    if (permit := new_permit(core, callers())) is not None:
         permit.ends_early = ends_early
     return permit
 
 
 def permit_for_runs(core: TxnCore, work: Callable[..., object]) -> Permit | None:
     """The same for all attempts of one run_transaction."""
-    permit = new_permit(core, kind_of(work)) if core.overload.admits_until_ms else None
+    permit = new_permit(core, f"{functions_in(work)} {callers()}") if core.overload.admits_until_ms else None
     if permit is not None:
         permit.has_reruns = True
     return permit
@@ -87,24 +83,10 @@ def note_interruption(permit: Permit | None, raised: type[BaseException]) -> Non
         permit.is_given_up = lambda: True
 
 
-def kind_of(work: Callable[..., object]) -> Hashable:
-    """What all calls of a function share, even as a closure or partial."""
-    work = getattr(work, "func", work)
-    return getattr(work, "__code__", type(work).__qualname__)
-
-
-def name_of(kind: Hashable) -> str:
-    """A text for a kind, which is the same in all processes of a program."""
-    if isinstance(kind, tuple):
-        return " ".join(map(name_of, kind))
-    return f"{kind.co_qualname} {kind.co_firstlineno}" if isinstance(kind, CodeType) else str(kind)
-
-
-def admit_call(core: TxnCore, kind: Hashable, plan: Plan[T], due_ms: int, key: bytes | None = None) -> Plan[T]:
-    """The plan of a single call, behind its admission. With a ``key``, it queues with the calls to the same store."""
+def admit_call(core: TxnCore, kind: Hashable, plan: Plan[T], due_ms: int) -> Plan[T]:
+    """The plan of a single call, behind its admission."""
     if not core.overload.admits_until_ms or (permit := new_permit(core, kind)) is None:
         return plan
-    permit.key, permit.is_single = key, key is not None
     return admit_part(core, permit, plan, due_ms)
 
 
@@ -132,7 +114,7 @@ def admit_part(core: TxnCore, permit: Permit, plan: Plan[T], due_ms: int, txn: T
     try:
         result = yield from plan
     except (Exception, GivenUp) as error:  # not GeneratorExit, which the garbage collector can raise in any thread
-        permit.is_late |= isinstance(error, TimeoutError)
+        permit.has_failed |= isinstance(error, TimeoutError)
         permit.may_rerun = permit.is_deferred or (
             permit.has_reruns and isinstance(error, ConflictError | DeadlockError)
         )
@@ -148,5 +130,5 @@ def admit_part(core: TxnCore, permit: Permit, plan: Plan[T], due_ms: int, txn: T
 
 def _is_over(core: TxnCore, permit: Permit, txn: TxnState) -> bool:
     if txn.phase is Phase.OPEN:
-        return permit.ends_early and permit.requests > 0
+        return permit.ends_early and bool(permit.stores)
     return not permit.may_rerun or permit.has_left or core.now_ms() >= permit.due_ms

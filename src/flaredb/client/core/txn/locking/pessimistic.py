@@ -17,14 +17,13 @@ from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.core.txn.state.attempt import HeldLock
 from flaredb.client.core.txn.state.key_errors import counted, error_of
 from flaredb.client.core.txn.state.transaction import Phase, TxnState, changed_since_read
+from flaredb.model.load_control import STANDING_MS
 from flaredb.txn.answers import Locked, PessimisticLockAnswer, WriteConflict
 from flaredb.txn.commands import Assertion, Mutation, Op, PessimisticLock
 
 SERVER_WAIT_MS = 1_000
 """How long the server holds a request that waits for a lock; the client repeats it until the deadline."""
 
-LONG_QUEUE_MS = 100
-"""Such a wait for a lock that changes hands is a sign of overload."""
 
 STATED_MS_MAX = (1 << 32) - 1
 
@@ -163,7 +162,7 @@ def _lock_part(
         read = []
     if read:
         for_update_ts = read_ts
-    long_ms, holders = core.now_ms() + LONG_QUEUE_MS, set[int]()
+    long_ms, holders = core.now_ms() + STANDING_MS, set[int]()
     while True:
 
         def make(keys: list[bytes] = keys, for_update_ts: int = for_update_ts) -> PessimisticLock:

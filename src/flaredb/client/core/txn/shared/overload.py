@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
-ADMITTING_MS = 10_000
-"""For so long after a sign of overload, new work needs admission."""
+from flaredb.model.load_control import LONG_MEMORY_MS
 
 CALM_MS = 1_000
-"""A store that stays behind gives a sign more often than this, and so do calls that wait for their admission."""
+"""A client that uses a store which is behind gets a sign more often than this, and so does one whose calls wait."""
 
 LONG_QUEUES_MAX = 1_024
 
@@ -16,30 +15,36 @@ LONG_QUEUES_MAX = 1_024
 class Overload:
     """Whether new work must ask for admission (admission/permits.py). The program's threads read this."""
 
-    def __init__(self) -> None:
-        self.admits_until_ms = 0
+    def __init__(self, is_new: bool = False) -> None:
+        self.is_new = is_new
+        """No store has responded yet, so any of them may be behind."""
+        self.admits_until_ms = int(is_new)
         """Until when new work needs a permit; 0: it needs none, which a call can tell without reading the clock."""
         self.waits_early = False
-        """Calls wait for admission whichever keys they use, so a transaction does so before its function runs."""
+        """Calls wait for the client's own loop, so a transaction does so before its function runs."""
 
     def note_sign(self, now_ms: int) -> None:
         """Note a sign of overload."""
-        self.admits_until_ms = now_ms + ADMITTING_MS
+        self.admits_until_ms = now_ms + LONG_MEMORY_MS
 
     def is_calm(self, now_ms: int) -> bool:
         """True if no call waits for its admission, and no store has lately been behind."""
-        return now_ms >= self.admits_until_ms - ADMITTING_MS + CALM_MS
+        return now_ms >= self.admits_until_ms - LONG_MEMORY_MS + CALM_MS
 
     def needs_admission(self, now_ms: int) -> bool:
         """True if the last sign of overload still counts."""
-        if now_ms < self.admits_until_ms:
+        if now_ms < self.admits_until_ms or self.is_new:
             return True
         self.admits_until_ms = 0
         return False
 
-    def note_queue(self, is_for_all: bool) -> None:
-        """Note whether calls wait for their admission, and all stores or the client's own loop are full."""
-        self.waits_early = is_for_all
+    def note_response(self) -> None:
+        """Note that a call's first request has ended."""
+        self.is_new = False
+
+    def note_queue(self, has_waiters: bool) -> None:
+        """Note whether calls wait for the client's own loop."""
+        self.waits_early = has_waiters
 
 
 class LongQueues:
@@ -49,10 +54,10 @@ class LongQueues:
         self._until_ms: dict[bytes, int] = {}
 
     def note(self, key: bytes, now_ms: int) -> None:
-        """Let a key count as overloaded for ADMITTING_MS."""
+        """Let a key count as overloaded for LONG_MEMORY_MS."""
         if len(self._until_ms) >= LONG_QUEUES_MAX:
             self._until_ms.clear()
-        self._until_ms[key] = now_ms + ADMITTING_MS
+        self._until_ms[key] = now_ms + LONG_MEMORY_MS
 
     def first_among(self, keys: Iterable[bytes], now_ms: int) -> bytes | None:
         """The lowest of the keys that counts as overloaded."""

@@ -55,7 +55,8 @@ class TxnCore(Core):
         super().__init__(core.options, core.now_ms, core.rng, lambda at: core.on_drop_store(at), core.ask_any_replica)
         self._client = core
         self.features = ServerFeatures()
-        self.overload = Overload()
+        self.overload = Overload(is_new=core.has_admission is True)
+        self.strain = core.strain
         self.kept = KeptTransactions()
         self.running = RunningCommits(core)
         self.stable_keys = StableKeys()
@@ -87,8 +88,8 @@ class TxnCore(Core):
     # ------------------------------------------------------------ overload and contention
 
     def start_admitting(self) -> None:
-        """Note a sign of overload. A client in memory ignores it."""
-        if self.local.is_connected:
+        """Note a sign of overload. A client in memory ignores it, and so does one that has opted out."""
+        if self.local.is_connected and self._client.has_admission is not False:
             self.overload.note_sign(self.now_ms())
 
     def may_send_directly(self) -> bool:
