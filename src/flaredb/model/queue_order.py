@@ -1,16 +1,38 @@
 """The order of every queue under overload: of a client's calls, of a store's new work, and of a lock (ADR 109).
 
-A queue serves its oldest waiter, as long as it can serve all of them in time. A longer queue would then serve everybody
-just too late, so it passes over the oldest ones. The rule looks only at the present queue, and not at who has failed
-before. So a load that fits is served in order again as soon as the excess has left.
+The rules look only at the present queue, and not at who has failed before. So a load that fits is served in order again
+as soon as the excess has left.
 """
 
 from __future__ import annotations
+
+from collections.abc import Iterable
+from itertools import accumulate
+
+from flaredb.model.load_control import MARGIN
+
+LIGHT_SHARE = 0.25
+"""The kinds with the least use are light, as far as they have no more than this share of all use together."""
 
 
 def is_passed_over(waited: float, allowed: float, drain: float) -> bool:
     """True if a waiter that may wait for ``allowed`` gives way, in a queue that takes ``drain`` to serve everybody.
 
-    Of a queue that is n times too long, the youngest nth is served.
+    Of a queue that is n times too long, the youngest nth is served. In order, it would serve everybody just too late.
     """
     return waited * max(drain, allowed) > allowed * max(allowed, 0)
+
+
+def light_use(uses: Iterable[float]) -> float:
+    """The highest use that a light kind has."""
+    ordered = sorted(uses)
+    most = LIGHT_SHARE * sum(ordered)
+    return max((use for use, total in zip(ordered, accumulate(ordered), strict=True) if total <= most), default=0)
+
+
+def is_urgent(waited: float, allowed: float, drain: float) -> bool:
+    """True if a waiter's time is nearly up, although the whole queue fits. Only light kinds then go before its kind.
+
+    Equal shares alone would let the most frequent kind of a load that fits wait for too long.
+    """
+    return drain <= allowed <= MARGIN * waited

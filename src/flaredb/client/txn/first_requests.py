@@ -67,9 +67,13 @@ class FirstRequest(RoutedCall):
 
     def _latest_ms(self, end_ms: int) -> int:
         """When the store must let the request in at the latest, for its call to be over by ``end_ms``."""
-        left_ms, line = end_ms - self._asked_ms, self._permit.line
-        needed_ms = MARGIN * (self._links.last_delay_ms(self._store_id) + ((line and line.rest_ms) or 0))
-        if self._permit.has_reruns and line is not None and line.rest_ms is None:
+        left_ms, permit = end_ms - self._asked_ms, self._permit
+        assert permit.line is not None
+        rest_ms = permit.line.rest_ms
+        if rest_ms is None and permit.has_reruns:
+            rest_ms = permit.line.limiter.rest_ms
+        needed_ms = MARGIN * (self._links.last_delay_ms(self._store_id) + (rest_ms or 0))
+        if rest_ms is None and permit.has_reruns:
             needed_ms = LATE_SHARE * left_ms
         return self._asked_ms + int(max(left_ms - needed_ms, SHORT_WAIT * left_ms))
 

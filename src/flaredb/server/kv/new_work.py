@@ -18,8 +18,9 @@ from flaredb.model.commands import Request
 from flaredb.model.errors import ServerIsBusy
 from flaredb.model.load_control import AVERAGED, FEW, KINDS_MAX, LONG_MEMORY_MS, MEMORY_MS, STANDING_MS, TICK_MS
 from flaredb.model.outcomes import BEHIND_MS, OVERLOADED
+from flaredb.model.queue_order import light_use
 from flaredb.server.fair_queue.work import rolls_back, transaction_of
-from flaredb.server.kv.pace import ROUND_SECONDS, Pace
+from flaredb.server.kv.pace import IDLE_SECONDS, ROUND_SECONDS, Pace
 from flaredb.server.kv.shares import MEMORY_SECONDS, Share, Waiter
 from flaredb.store.costs import work_of
 from flaredb.store.footprints import describe
@@ -27,9 +28,6 @@ from flaredb.store.messages import Input, RequestsReceived
 from flaredb.wire.load_notes import Described
 
 TICK_SECONDS, LONG_MEMORY_SECONDS = TICK_MS / 1000, LONG_MEMORY_MS / 1000
-
-IDLE_ROUND_SECONDS = 0.001
-"""The shortest time that a timer can have. After a round without work, the next one waits for it."""
 
 
 class Load(NamedTuple):
@@ -63,8 +61,10 @@ class NewWork:
         self._older_tags: WeakKeyDictionary[object, int] = WeakKeyDictionary()
         """For the streams whose notes have no tags: that of their last new request, by the time that it may wait."""
         self._pace = Pace()
-        self._own_share, self._mean_cost = 1.0, 0.0
-        """The admitted calls' share of all recent work, and the work of one of them."""
+        self._own_work, self._own_share = 0.0, 1.0
+        """The recent work of the admitted calls, and its share of all work."""
+        self._mean_cost = self._light_work = 0.0
+        """The work of one such call, and the most that a light kind has."""
         self._lag_s = self._emptied_s = self._next_expiry_s = self._next_alarm_s = self._probed_s = 0.0
         self._is_probing = self._has_arrivals = self._is_pacing = False
 
@@ -127,30 +127,10 @@ class NewWork:
     # ------------------------------------------------ rounds
 
     def _run_round(self, last_s: float, is_saving: bool) -> None:
-        loop, pace = asyncio.get_running_loop(), self._pace
-        now_s, had_work = loop.time(), pace.has_work
-        admitted: list[Request] = []
-        refused: list[Request] = []
-        pace.begin_round((now_s - last_s) * self._own_share, is_saving)
-        reading = self._note_long_reads(now_s)
-        waiting = {tag: share for tag, share in self._shares.items() if share.waiting}
-        while waiting:
-            tag = min(waiting, key=lambda each: waiting[each].work)
-            is_long = now_s < (share := waiting[tag]).long_read_s + LONG_MEMORY_SECONDS
-            if not share.waiting or (is_long and not _has_room_for_long_read(reading, tag)):
-                del waiting[tag]
-                continue
-            if not pace.admits((share.work + self._mean_cost) / (share.calls + 1)):
-                break
-            request = share.take_next(now_s)
-            sink, slot = request.token
-            if sink.is_given_up(slot):
-                refused.append(request)
-            else:
-                admitted.append(request)
-                share.calls += 1
-                self._count(request)
-                reading.update((tag,) * is_long)
+        loop = asyncio.get_running_loop()
+        now_s, had_work = loop.time(), self._pace.has_work
+        self._pace.begin_round((now_s - last_s) * self._own_share, is_saving)
+        admitted, refused, is_saving = self._take_turns(now_s)
         if now_s >= self._next_expiry_s:
             self._next_expiry_s = now_s + TICK_SECONDS
             for share in self._shares.values():
@@ -162,10 +142,41 @@ class NewWork:
             self._emptied_s = now_s
         self._is_pacing = has_waiters or bool(admitted)
         if self._is_pacing and (admitted or had_work):
-            loop.call_soon(self._run_round, now_s, bool(waiting))
+            loop.call_soon(self._run_round, now_s, is_saving)
         elif self._is_pacing:
-            loop.call_later(IDLE_ROUND_SECONDS, self._run_round, now_s, bool(waiting))
+            loop.call_later(IDLE_SECONDS, self._run_round, now_s, is_saving)
         _refuse(refused)
+
+    def _take_turns(self, now_s: float) -> tuple[list[Request], list[Request], bool]:
+        """The requests for which there is credit, those whose client has left, and whether others wait for credit."""
+        admitted: list[Request] = []
+        gone: list[Request] = []
+        reading = self._note_long_reads(now_s)
+        waiting = {tag: share for tag, share in self._shares.items() if share.waiting}
+        drain_s = MEMORY_SECONDS * sum(it.waiting * self._cost(it) for it in waiting.values()) / (self._own_work + 1)
+        first = {tag: 0 for tag, it in waiting.items() if it.work <= self._light_work or it.is_urgent(now_s, drain_s)}
+        while waiting:
+            tag = min(first or waiting, key=lambda each: waiting[each].work)
+            is_long = now_s < (share := waiting[tag]).long_read_s + LONG_MEMORY_SECONDS
+            if not is_long or _has_room_for_long_read(reading, tag):
+                if not self._pace.admits(self._cost(share)):
+                    break
+                sink, slot = (request := share.take_next(now_s, drain_s)).token
+                (gone if sink.is_given_up(slot) else admitted).append(request)
+                share.calls += 1
+                self._count(request)
+                reading.update((tag,) * is_long)
+                if share.waiting:
+                    if share.work > self._light_work and not share.is_urgent(now_s, drain_s):
+                        first.pop(tag, 0)
+                    continue
+            first.pop(tag, 0)
+            del waiting[tag]
+        return admitted, gone, bool(waiting)
+
+    def _cost(self, share: Share) -> float:
+        """The work that a call brings in all. One call of the mean cost makes up for a rare kind's few samples."""
+        return (share.work + self._mean_cost) / (share.calls + 1)
 
     def _note_long_reads(self, now_s: float) -> Counter[int]:
         """How many long reads each kind has under way."""
@@ -209,7 +220,8 @@ class NewWork:
         if self._shares.keys() == {UNTAGGED}:
             self._shares.clear()
         own = [share for tag, share in self._shares.items() if tag != UNTAGGED]
-        work = sum(share.work for share in own)
+        work = self._own_work = sum(share.work for share in own)
+        self._light_work = light_use(share.work for share in own)
         self._own_share = (work + 1) / (sum(share.work for share in self._shares.values()) + 1)
         self._mean_cost = work / (sum(share.calls for share in own) + 1)
 

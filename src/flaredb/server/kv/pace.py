@@ -15,6 +15,9 @@ from flaredb.model.outcomes import BEHIND_MS
 ROUND_SECONDS = BEHIND_MS / 1000
 """The target: how much of a round the admitted calls should take."""
 
+IDLE_SECONDS = 0.001
+"""The shortest time of a timer. A store may be idle for so long for each target that its rounds have taken."""
+
 
 class Pace:
     """The credit for new calls, in the unit of store/costs.py."""
@@ -22,17 +25,18 @@ class Pace:
     def __init__(self) -> None:
         self._work = self._credit = 0.0
         """What admitted calls have given to the core in this round, and what new calls may cost."""
-        self._requests = 0
-        """Their requests since the last long round."""
+        self._batch, self._starved = 0.0, 0
+        """Their work since the last long round, and how many long rounds in a row have had next to none."""
         self._round_s = 0.0
         """An average in which each round counts by its length, because most are short even under overload."""
         self._target_s = ROUND_SECONDS
-        self._is_idle = True
+        self._idle_s, self._is_idle = 0.0, True
+        """For how long they have made no request, and whether that is long enough to admit a call without credit."""
 
     def count(self, work: float) -> None:
         """Count a request of an admitted call."""
         self._work += work
-        self._requests += 1
+        self._batch += work
 
     @property
     def has_work(self) -> bool:
@@ -44,16 +48,17 @@ class Pace:
         self._target_s = max(self._target_s * math.exp(-1000 * last_s / LONG_MEMORY_MS), ROUND_SECONDS)
         self._round_s += (last_s - self._round_s) * min(last_s / self._target_s, 1) / 2
         if last_s > self._target_s:
-            if self._requests < FEW and is_saving:  # holding calls back has not shortened the rounds
-                self._target_s *= 2
-            self._requests = 0
+            self._batch, self._starved = 0, self._starved + 1 if self._batch < FEW and is_saving else 0
+            if self._starved >= FEW:  # holding calls back has not shortened the rounds
+                self._target_s, self._starved = 2 * self._round_s, 0
         length = self._round_s / self._target_s
         earned = self._work * 2 ** (1 - length)
         self._credit = self._credit + earned if is_saving else max(self._credit, earned)
-        self._work, self._is_idle = 0, not self._work and length < 2
+        self._idle_s = 0 if self._work else self._idle_s + last_s
+        self._work, self._is_idle = 0, not self._work and (length <= 1 or self._idle_s >= length * IDLE_SECONDS)
 
     def admits(self, cost: float) -> bool:
-        """True if there is credit for a call, which then takes it. After an idle round, one call needs none."""
+        """True if there is credit for a call, which then takes it. If the store is idle, one call needs none."""
         if cost > self._credit and not self._is_idle:
             return False
         self._credit, self._is_idle = max(self._credit - cost, 0), False

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from flaredb.model.commands import Request
 from flaredb.model.load_control import MEMORY_MS
-from flaredb.model.queue_order import is_passed_over
+from flaredb.model.queue_order import is_passed_over, is_urgent
 
 MEMORY_SECONDS = MEMORY_MS / 1000
 
@@ -47,11 +47,19 @@ class Share:
         """When its oldest waiter came; inf if none waits."""
         return min((queue[0].since_s for queue in self.queues.values()), default=math.inf)
 
-    def take_next(self, now_s: float) -> Request:
-        """The most urgent request while the queue fits. Otherwise the streams take turns. Pre: a request waits."""
-        drain_s = self.waiting * MEMORY_SECONDS / max(self.calls, 1)
-        stream, at = min(self.queues, key=lambda each: self.queues[each][0].until_s), 0
-        if drain_s > max(queue[-1].until_s - queue[-1].since_s for queue in self.queues.values()):
+    def _first_stream(self) -> object:
+        return min(self.queues, key=lambda each: self.queues[each][0].until_s)
+
+    def is_urgent(self, now_s: float, drain_s: float) -> bool:
+        """See model/queue_order.py. Pre: a request waits."""
+        first = self.queues[self._first_stream()][0]
+        return is_urgent(now_s - first.since_s, first.until_s - first.since_s, drain_s)
+
+    def take_next(self, now_s: float, drain_s: float) -> Request:
+        """The request with the least time left, if the whole queue drains in time. Otherwise the streams take turns."""
+        stream, at = self._first_stream(), 0
+        if drain_s > (first := self.queues[stream][0]).until_s - first.since_s:
+            drain_s = self.waiting * MEMORY_SECONDS / max(self.calls, 1)
             in_turn = (
                 (stream, at)
                 for stream, queue in self.queues.items()

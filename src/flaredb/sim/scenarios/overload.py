@@ -21,7 +21,7 @@ from dataclasses import replace
 from typing import Any
 
 from flaredb.client.core.steps import AskTxnStore
-from flaredb.client.core.txn.shared.txn_core import TxnCore
+from flaredb.client.core.txn.shared.overload import Overload
 from flaredb.client.txn.performer import TxnPerformer
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.settings import ReplicationConfig, ScheduleConfig
@@ -64,7 +64,7 @@ SLICE_ROWS = 5
 FUNCTIONS = (1, 1, 3, 20, 50)
 TRANSACTIONS = ("transfer", "bill", "report", "sell")
 
-SLOW_CLIENT = Costs(callback=2, socket=50, item=600)
+SLOW_CLIENT = Costs(callback=2, socket=50, item=1_500)
 """An item is a request that the client makes, with its response. Callbacks are cheap, because no admission can save the
 time that a program itself takes to start and cancel its calls.
 """
@@ -117,7 +117,7 @@ class OverloadRun(Scenario):
             self._world.patched.patches.append((RegionStats, "count_puts", self._charge_rows()))
         if not has_admission:
             self._world.patched.patches += [
-                (TxnCore, "start_admitting", lambda _core: None),
+                (Overload, "needs_admission", lambda *_: False),
                 (LockQueues, "choose", lambda _queues, _key, queue, *_: queue[0]),
             ]
         self._full: Sequence[Process] = []
@@ -174,8 +174,8 @@ class OverloadRun(Scenario):
             self._main = self._kind("batch", AREAS[:1], (None,))
             self._lights = [self._kind(rng.choice(("get", "put")), AREAS[1:2], (1, 2, None))]
         else:
-            calls = ["get", "put", "batch", "transfer", "transfer", "bill", "bill"]
-            calls += ["count", "report"] if self._bottleneck == "stores" else ["transfer", "bill"]
+            calls = ["get", "put", "transfer", "transfer", "bill", "bill"]
+            calls += ["batch", "count", "report"] if self._bottleneck == "stores" else ["transfer", "bill"]
             is_one_area = self._are_apart and self._bottleneck == "stores"
             call, areas = rng.choice(calls + ["job"] * (not self._flood)), AREAS[:1] if is_one_area else AREAS
             limits = {"job": (None,), "batch": (4, None), "bill": (4, None), "get": (0.1, 0.3, 1, None)}
@@ -303,14 +303,15 @@ class OverloadRun(Scenario):
         world = self._world
         since_us = self._begin(60)
         world.run_until(until_us := since_us + MEASURED_SECONDS * SECOND)
-        self.failure = _failure(self._kinds, since_us, until_us)
+        self.failures = [_failure([kind], since_us, until_us) for kind in self._kinds]
         if not self._has_admission:
             return
         self._check_others(since_us, until_us)
-        if self.failure:
+        if any(self.failures):
             (twin := OverloadRun(self._seed, has_admission=False)).run()
-            if not twin.failure:
-                raise Violation(f"{self.failure}, but is served without admission ({self.summary})")
+            for failure, without in zip(self.failures, twin.failures, strict=True):
+                if failure and not without:
+                    raise Violation(f"{failure}, but is served without admission ({self.summary})")
             return
         what = self._disturb()
         world.run_until(since_us := world.now_us + AFTERMATH_SECONDS * SECOND)

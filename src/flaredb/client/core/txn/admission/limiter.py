@@ -13,6 +13,7 @@ from operator import attrgetter
 from flaredb.client.core.txn.admission.line import Line, Permit
 from flaredb.model.load_control import FEW, LATE_SHARE, LONG_MEMORY_MS, TICK_MS
 from flaredb.model.outcomes import BEHIND_MS
+from flaredb.model.queue_order import light_use
 
 GROWTH = 1.05
 """A limit that is near what the loop can bear grows by this factor and by one call in each tick."""
@@ -33,6 +34,8 @@ class Limiter:
         self.lines: dict[int, Line] = {}
         """By tag."""
         self.waiting = 0
+        self.rest_ms: float | None = None
+        """That of the last transaction's line. It stands in for a kind whose own is unknown."""
 
     def join(self, permit: Permit) -> None:
         """Admit a permit, or queue it."""
@@ -48,15 +51,21 @@ class Limiter:
 
     def advance(self) -> None:
         """Refuse the permits that cannot finish any more, and admit others while there is room."""
-        now_ms, lines = self.now_ms(), [line for line in self.lines.values() if line.waiting]
-        for line in lines:
+        now_ms, lines = self.now_ms(), list(self.lines.values())
+        for line in lines if self.waiting else ():
             line.fade(now_ms)
             while (permit := line.take_overdue(now_ms)) is not None:
                 self.waiting -= 1
                 permit.tell(False)
+        if not self.waiting or len(self.running) + 1 > self.limit:
+            return
+        rate, light_ms = sum(line.served_per_ms for line in lines), light_use(map(_USE, lines))
+        drain_ms = self.waiting / rate if rate else math.inf
         while len(self.running) + 1 <= self.limit and (lines := [line for line in lines if line.waiting]):
+            first = (line for line in lines if line.use_ms <= light_ms or line.is_urgent(now_ms, drain_ms))
+            line = min(first, key=_USE, default=None) or min(lines, key=_USE)
             self.waiting -= 1
-            self._admit(min(lines, key=_USE).take_next(now_ms), now_ms)
+            self._admit(line.take_next(now_ms, drain_ms), now_ms)
 
     def _admit(self, permit: Permit, now_ms: int) -> None:
         if not permit.notice_departure(now_ms):
@@ -71,6 +80,8 @@ class Limiter:
         # The deadline of a block is that of each of its calls.
         took_ms = (now_ms - permit.admitted_ms) / (1 if permit.has_reruns else max(permit.plans, 1))
         permit.line.learn(permit, took_ms, now_ms)
+        if permit.has_reruns and permit.accepted_ms:
+            self.rest_ms = permit.line.rest_ms
         self._adapt(permit, took_ms, now_ms)
         self.running.pop(permit, None)
         if self.waiting:

@@ -9,8 +9,9 @@ from collections.abc import Callable, Hashable
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
-from flaredb.model.load_control import AVERAGED, LATE_SHARE, MEMORY_MS
+from flaredb.model.load_control import AVERAGED, LATE_SHARE, MARGIN, MEMORY_MS
 from flaredb.model.observed_timeouts import ObservedTimeouts
+from flaredb.model.queue_order import is_urgent
 
 if TYPE_CHECKING:
     from flaredb.client.core.txn.admission.limiter import Limiter
@@ -141,13 +142,23 @@ class Line:
         else:
             self.waiting.append(permit)
 
-    def take_next(self, now_ms: int) -> Permit:
-        """The oldest of the permits that can all be served in time. Pre: one waits."""
+    @property
+    def served_per_ms(self) -> float:
+        """The recent rate of its successes."""
+        return self._served / max(self._span_ms, 1)
+
+    def _allowed_ms(self, now_ms: int) -> float:
+        return self.waiting[0].limit_ms(now_ms) - self.waiting[0].reserve_ms - MARGIN * self._needed_ms
+
+    def is_urgent(self, now_ms: int, drain_ms: float) -> bool:
+        """See model/queue_order.py. Pre: a permit waits."""
+        return is_urgent(now_ms - self.waiting[0].arrived_ms, self._allowed_ms(now_ms), drain_ms)
+
+    def take_next(self, now_ms: int, drain_ms: float) -> Permit:
+        """The oldest of the permits that can all be served in time. ``drain_ms`` is that of all kinds together."""
         waiting, at = self.waiting, 0
-        if self._needed_ms:
-            self.fade(now_ms)
-            allowed_ms = waiting[0].limit_ms(now_ms) - waiting[0].reserve_ms - self._needed_ms
-            at = max(len(waiting) - max(int(allowed_ms * self._served / max(self._span_ms, 1)), 1), 0)
+        if self._needed_ms and drain_ms > (allowed_ms := self._allowed_ms(now_ms)):
+            at = max(len(waiting) - max(int(allowed_ms * self.served_per_ms), 1), 0)
         permit = waiting[at]
         del waiting[at]
         return permit
