@@ -171,7 +171,7 @@ def test_without_poll_no_second_connection_is_opened(db, key, monkeypatch):
 
 def test_a_store_that_is_behind_starts_admission(db, direct, key, monkeypatch):
     monkeypatch.setattr(direct_links, "split_store_note", lambda data: (BEHIND_MS, *split_store_note(data)[1:]))
-    monkeypatch.setattr(overload, "CALM_MS", overload.ADMITTING_MS)
+    monkeypatch.setattr(overload, "CALM_MS", overload.LONG_MEMORY_MS)
     links_of(db)._close_unused(0)  # a new stream begins with a note
     core = txn_core(db._client._core)
     assert wait_until(lambda: db.get(key) and not core.may_send_directly(), HANG_S)
@@ -181,7 +181,7 @@ def test_a_store_that_is_behind_starts_admission(db, direct, key, monkeypatch):
 
 def test_after_a_sign_of_overload_a_lone_caller_is_direct_again_and_others_take_permits(db, direct, key, monkeypatch):
     core, take, admitted = txn_core(db._client._core), TxnPerformer.take, []
-    monkeypatch.setattr(overload, "ADMITTING_MS", HANG_S * 2_000)
+    monkeypatch.setattr(overload, "LONG_MEMORY_MS", HANG_S * 2_000)
     monkeypatch.setattr(overload, "CALM_MS", 20)
     monkeypatch.setattr(TxnPerformer, "take", lambda *given: (admitted.append(type(given[1]) is Admit), take(*given)))
     feed, _ = prepare_list("feed", db, direct, key)

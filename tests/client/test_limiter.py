@@ -1,11 +1,13 @@
-"""What a concurrency limiter learns from its calls, and which of those that wait it admits."""
+"""How the limiters of a client follow congestion, and which of the calls that wait they admit."""
 
 from types import SimpleNamespace
 
 import pytest
 
-from flaredb.client.core.txn.admission.limiter import FLOOR, ConcurrencyLimiter
+from flaredb.client.core.txn.admission.limiter import Limiter, LoopLimiter, StoreLimiter
 from flaredb.client.core.txn.admission.line import Permit
+from flaredb.model.load_control import FEW
+from flaredb.model.observed_timeouts import ObservedTimeouts
 
 LIMIT_MS = 4_000
 
@@ -16,58 +18,104 @@ def clock():
 
 
 @pytest.fixture
-def limiter(clock):
-    return ConcurrencyLimiter(None, 1, LIMIT_MS, lambda: clock.ms, lambda: None)
+def loop(clock):
+    return LoopLimiter(100, lambda: clock.ms, lambda _: None)
 
 
-def join(limiter):
+@pytest.fixture
+def store(clock):
+    return StoreLimiter(lambda: clock.ms, lambda _: None)
+
+
+def join(limiter, tag=1):
     permit = Permit("bill", limiter.now_ms())
-    permit.has_reruns, permit.requests = True, 1
-    limiter.join(permit, permit.arrived_ms + LIMIT_MS)
+    permit.has_reruns, permit.tag, permit.cancellations = True, tag, ObservedTimeouts()
+    permit.due_ms = permit.arrived_ms + LIMIT_MS
+    limiter.join(permit)
     return permit
 
 
-def run(limiter, clock, took_ms, is_queued=True):
-    (permit := join(limiter)).begin_plan(clock.ms)
-    permit.accepted_ms = clock.ms * is_queued
+def run(limiter, clock, took_ms, tag=1):
+    (permit := join(limiter, tag)).accepted_ms = clock.ms
     clock.ms += took_ms
     permit.end_plan(True)
+    return permit
 
 
-def test_a_cancelled_transaction_does_not_count_as_a_fast_one_after_its_rollback(limiter, clock):
-    run(limiter, clock, 1_500)
-    (permit := join(limiter)).begin_plan(clock.ms)
+def test_a_cancelled_transaction_does_not_count_as_a_fast_one_after_its_rollback(loop, clock):
+    line = run(loop, clock, 1_500).line
+    permit = join(loop)
     permit.accepted_ms, permit.is_given_up = clock.ms, lambda: True
     clock.ms += 100
     permit.end_plan(False)
-    permit.begin_plan(clock.ms)
     permit.end_plan(True)
-    assert limiter.rest_ms(clock.ms) == 1_500
-
-
-def test_the_oldest_call_shows_the_time_that_calls_need_until_one_has_ended(limiter, clock):
-    run(limiter, clock, 100, is_queued=False)
-    join(limiter).accepted_ms = clock.ms
-    assert limiter.rest_ms(clock.ms + 900) == 900
+    assert line.rest_ms == 1_500
 
 
 @pytest.mark.parametrize(
-    ("is_queued", "delay_ms", "is_kept"), [(True, 64, True), (False, 64, False), (True, 128, False)]
+    ("delays_ms", "took_ms", "falls"),
+    [((340, 340), 3_000, True), ((340, 340), 100, False), ((340, 0), 3_000, False), ((5, 5), 3_000, False)],
+    ids=["congested", "patient calls", "pauses", "slow calls"],
 )
-def test_the_floor_is_for_calls_that_the_queue_of_the_full_store_holds_back(
-    limiter, clock, is_queued, delay_ms, is_kept
-):
-    limiter.stores[1].add(1)
-    for _ in range(20):
-        limiter.tick(lambda *_: delay_ms, 0, 0)
-        run(limiter, clock, 1_000, is_queued)
-    assert limiter.limit >= FLOOR * 0.99 if is_kept else limiter.limit < 3
+def test_the_limit_of_the_loop_falls_only_if_it_stays_behind_and_calls_are_late(loop, clock, delays_ms, took_ms, falls):
+    for tag in range(80):
+        join(loop, tag)
+    for _ in range(3):
+        for delay_ms in delays_ms:
+            loop.tick(delay_ms)
+        if loop.limit > 81:
+            run(loop, clock, took_ms)
+    assert loop.limit == 8 if falls else loop.limit >= 100
 
 
-def test_a_few_calls_that_can_wait_no_longer_are_admitted_but_no_flood(limiter, clock):
-    run(limiter, clock, 1_500)
-    limiter.limit = 1
-    _, *waiters = [join(limiter) for _ in range(50)]
-    clock.ms += 2_000
+def test_the_limit_of_the_loop_lets_a_few_calls_run(loop, clock):
+    loop.tick(5_000), loop.tick(5_000)
+    run(loop, clock, 3_000)
+    loop.tick(5_000)
+    assert loop.limit == FEW
+
+
+def test_the_limit_for_a_store_falls_with_each_refusal_and_grows_with_each_quick_response(store, clock):
+    for permit in [join(store) for _ in range(50)][:40]:
+        permit.has_failed = True
+        permit.end_plan(True)
+    assert store.limit == 10
+    next(iter(store.running)).end_plan(True)
+    clock.ms += 3_000
+    next(iter(store.running)).end_plan(True)
+    assert store.limit == 11
+
+
+def test_the_limit_for_a_store_leaves_room_on_the_connection_while_the_store_is_behind(store):
+    store.tick(True, 10)
+    for _ in range(30):
+        join(store)
+    assert len(store.running) == 10
+    store.tick(False, 10)
+    store.advance()
+    assert len(store.running) == 20
+
+
+@pytest.mark.parametrize(("waiting", "served"), [(10, 0), (100, 63)])
+def test_a_line_passes_over_its_oldest_calls_only_if_it_is_too_long(clock, waiting, served):
+    limiter = Limiter(1, lambda: clock.ms, lambda _: None)
+    for _ in range(100):
+        run(limiter, clock, 100)
+    first, *permits = [join(limiter) for _ in range(1 + waiting)]
+    first.end_plan(True)
     limiter.advance()
-    assert 1 <= sum(each.is_admitted for each in waiters) <= 4
+    assert [permit.is_admitted for permit in permits].index(True) == pytest.approx(served, abs=served / 10)
+
+
+def test_a_place_that_is_never_given_back_lapses_at_its_deadline(loop, clock):
+    join(loop)
+    loop.forget(clock.ms + LIMIT_MS + 1)
+    assert not loop.running
+
+
+def test_a_kind_without_cancellations_goes_by_those_of_kinds_with_a_like_limit():
+    alike = ObservedTimeouts()
+    first, second, third = (ObservedTimeouts(alike=alike) for _ in range(3))
+    first.note_limit(100, 0)
+    second.note_limit(800, 0)
+    assert [each.limits_ms(0) for each in (first, second, third)] == [(100, 125), (800, 1_000), (100, 1_000)]

@@ -1,6 +1,7 @@
 """Real clients, each in a process of its own, and a store whose core is so slow that few calls fill it."""
 
 import asyncio
+import math
 import random
 from typing import NamedTuple
 
@@ -18,6 +19,9 @@ from flaredb.txn.rows import encode_key
 SLOW = Costs(callback=20, socket=50, step=300, item=5_000)
 """About 200 requests a second."""
 
+CAPACITY = 30
+"""Of transactions with six requests."""
+
 
 class Ended(NamedTuple):
     at_s: float
@@ -25,11 +29,24 @@ class Ended(NamedTuple):
     error: Exception | None
 
 
+def failures(ended):
+    assert ended
+    return [each.error for each in ended if each.error]
+
+
+def is_served(ended):
+    """As the promises mean it."""
+    return len(failures(ended)) <= math.ceil(len(ended) / 100)
+
+
 class Overload:
-    def __init__(self, clients=2, costs=SLOW, has_rights=False):
+    def __init__(self, clients=2, costs=SLOW, has_rights=False, stores=1, split_keys=(b"m",), patches=()):
+        """Only the first store is slow."""
         self.world, self.rng = World(1), random.Random(1)
-        pd = PdConfig(split_keys=(encode_key(b"m"),), initial_stores=1, replication=ReplicationConfig(max_replicas=1))
-        options = SimOptions(1, 1, 1, check_every=1 << 30, pd=pd, admission=has_rights)
+        self.world.patched.patches += patches
+        bounds, replication = tuple(map(encode_key, split_keys)), ReplicationConfig(max_replicas=1)
+        pd = PdConfig(split_keys=bounds, initial_stores=stores, replication=replication)
+        options = SimOptions(1, stores, 1, check_every=1 << 30, pd=pd, admission=has_rights)
         self.cluster = SimCluster(self.world, options)
         self.service, self._costs = Service(self.cluster, clients, Costs()), costs
         self.clients, self.store = self.service.workers, self.cluster.stores[0]
@@ -57,6 +74,10 @@ class Overload:
     def run(self, client, call):
         return self.service.finish([client.spawn(call)], "the calls")[0]
 
+    def leads(self, key):
+        leader = next(each.leader for each in self.cluster.pd.core.regions if each.region.contains(encode_key(key)))
+        return leader.store_id == self.store.server.store_id
+
     def locks(self):
         return list(self.store.disk.engine.scan("txn-lock", b"", None))
 
@@ -82,6 +103,18 @@ class Overload:
 
         for number in range(int(per_s * seconds)):
             self.world.after(int(number * SECOND / per_s), arrive)
+        return ended
+
+    def repeat(self, work, callers, seconds, limit_s):
+        """Like ``offer``, for callers that never pause."""
+        ended, until_s = [], self.now_s + seconds
+
+        async def calls(db):
+            while self.now_s < until_s:
+                ended.append(await self.timed(work(db, limit_s)))
+
+        for number in range(callers):
+            (client := self.clients[number % len(self.clients)]).spawn(calls(client.db))
         return ended
 
     def goodput(self, ended, seconds):

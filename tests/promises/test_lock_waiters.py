@@ -4,10 +4,11 @@ import asyncio
 
 import pytest
 
-from flaredb.client.core.txn.admission.rows import ROW_WAITERS, RowPermit
+from flaredb.client.core.txn.admission.rows import RowPermit
 from flaredb.client.txn.admission import Admission
 from flaredb.errors import ClosedError, LockTimeoutError
 from flaredb.model.grants import Grant
+from flaredb.model.load_control import FEW
 from flaredb.sim.machines import admission
 from flaredb.sim.system.process import Costs
 from flaredb.sim.world import MS
@@ -150,7 +151,7 @@ def test_a_refusal_names_the_hot_row_and_other_rows_do_not_wait():
 
 def test_a_caller_that_leaves_at_its_admission_frees_its_place_in_the_line_of_a_row(monkeypatch):
     """A thread can give up between the last look of the line and the next step of its plan."""
-    begin, leaving = Admission._begin, [None] * ROW_WAITERS
+    begin, leaving = Admission._begin, [None] * FEW
 
     def begin_and_leave(self, permit, run):
         if type(permit) is RowPermit and leaving:
@@ -174,7 +175,7 @@ def test_the_calls_that_wait_do_not_keep_an_open_transaction_from_a_hot_row():
         core.note_long_queue(HOT)
         async with db.transaction(pessimistic=True) as txn:
             await txn.get(b"other")
-            driver = txn._operations.permit.line.owner._driver
+            driver = db._client._driver
             driver.queued += core.options.calls_max
             driver._under_way += core.options.calls_max
             await txn.increment(HOT)

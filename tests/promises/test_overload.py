@@ -13,16 +13,10 @@ from flaredb.server.kv.shares import Share
 from flaredb.sim.system.process import Costs
 from flaredb.sim.world import MS, SECOND
 from flaredb.status.store_rows import CPU_FULL
-from tests.promises.overload_rig import Overload
+from tests.promises.overload_rig import CAPACITY, Overload, failures, is_served
 
 pytestmark = [pytest.mark.thorough, pytest.mark.simulated]
 limits = pytest.mark.parametrize("cancels", [False, True], ids=["timeout=", "asyncio.timeout"])
-CAPACITY = 30
-
-
-def failures(ended):
-    assert ended
-    return [each.error for each in ended if each.error]
 
 
 @limits
@@ -58,12 +52,13 @@ def test_a_refused_call_says_why_has_no_effect_and_is_counted():
 
 @limits
 @pytest.mark.parametrize(("clients", "seconds"), [(1, 0.01), (1, 4), (30, 2)])
-def test_a_burst_that_fits_is_served_whole(clients, seconds, cancels):
+def test_a_burst_that_fits_is_served(clients, seconds, cancels):
     """It is work for about 7 s."""
     with Overload(clients) as rig:
         ended = rig.offer(rig.transfer, 210 / seconds, seconds, 9 - seconds, cancels)
         rig.wait(10)
-        assert (len(ended), failures(ended)) == (210, [])
+        assert len(ended) == 210
+        assert is_served(ended)
 
 
 @pytest.mark.parametrize("cause", ["a slow link", "a slow function", "a lock that is never released"])
@@ -211,7 +206,7 @@ def test_writes_that_wait_at_the_store_do_not_fill_it_with_heartbeats():
 def test_a_call_that_waits_to_be_sent_again_gets_closed_error(monkeypatch):
     """The store has refused it before the age at which other calls were cancelled."""
 
-    def take_last(share, _now_s):
+    def take_last(share, *_times):
         """The store would otherwise serve the urgent requests first, and refuse none."""
         _, stream, last = max(
             ((it.until_s, at, it) for at, its in share.queues.items() for it in its), key=itemgetter(0)

@@ -8,11 +8,19 @@ from types import SimpleNamespace
 import pytest
 
 from flaredb.model.commands import TxnWrite
-from flaredb.server.kv.new_work import KINDS_MAX, NewWork
+from flaredb.model.load_control import FEW, KINDS_MAX
+from flaredb.server.kv.new_work import Load, NewWork
 from flaredb.server.kv.pace import ROUND_SECONDS, Pace
 from flaredb.server.kv.shares import Share, Waiter
 from flaredb.txn.commands import PessimisticLock, PessimisticRollback
-from flaredb.wire.load_notes import client_note, split_client_note, split_store_note, store_note
+from flaredb.wire.load_notes import (
+    client_note,
+    first_note,
+    first_note_in,
+    split_client_note,
+    split_store_note,
+    store_note,
+)
 
 
 class Stream:
@@ -33,9 +41,15 @@ class Stream:
         pass
 
 
+def behind(submit):
+    work = NewWork(submit)
+    work.load, work._is_probing = Load(32), True
+    return work
+
+
 def admitted(arrive):
     async def run():
-        arrive(work := NewWork(lambda item: passed.extend(each.token[1][0] for each in item.requests)))
+        arrive(work := behind(lambda item: passed.extend(each.token[1][0] for each in item.requests)))
         while work._is_pacing:
             await asyncio.sleep(0)
 
@@ -44,10 +58,11 @@ def admitted(arrive):
     return passed
 
 
-def test_streams_take_turns_and_work_that_has_begun_does_not_wait():
+def test_streams_take_turns_in_a_queue_that_is_too_long_and_work_that_has_begun_does_not_wait():
     def arrive(work):
         busy, quiet = Stream(), Stream()
         begun = work.take(busy, list(map(busy.request, range(5))), dict.fromkeys(range(4), (60_000, 1)))
+        work._shares[1].work = 1e6
         assert [each.token[1][0] for each in begun] == [4]
         work.take(quiet, [quiet.request(9)], {9: (60_000, 1)})
 
@@ -75,53 +90,57 @@ def test_the_kind_that_has_used_the_store_least_goes_first():
     assert admitted(arrive) == [2, 3, 0, 1]
 
 
-def test_a_store_is_full_only_for_its_heavy_kinds():
+def test_a_store_that_is_not_behind_holds_nothing_back_and_counts_nothing():
     async def run():
-        work, stream = NewWork(lambda _item: None), Stream()
-        work.take(stream, list(map(stream.request, range(30))), {at: (0, 1 + at // 25) for at in range(30)})
-        work._probe(asyncio.get_running_loop().time() - 0.2)
+        work, stream = NewWork(None), Stream()
+        assert (len(work.take(stream, [stream.request(1)], {1: (500, 1)})), work._shares) == (1, {})
+
+    asyncio.run(run())
+
+
+def test_a_store_is_full_only_for_the_kinds_that_have_a_standing_queue():
+    async def run():
+        work, stream, now_s = NewWork(None), Stream(), asyncio.get_running_loop().time()
+        work._shares[1].add(stream, Waiter(1, None, now_s - 1, now_s + 60))
+        work._shares[2].add(stream, Waiter(2, None, now_s + 30, now_s + 60))
+        work._probe(now_s - 0.5)
         return work.load
 
     assert asyncio.run(run()).full_for == {1}
 
 
-@pytest.mark.parametrize(
-    ("late", "refusals", "after_s", "are_served"),
-    [(3, 0, 0.1, True), (15, 15, 0.1, True), (40, 0, 0.1, False), (3, 40, 0.1, False), (3, 0, 5, False)],
-)
-def test_requests_that_can_wait_no_longer_are_served_if_they_are_few_and_not_long_overdue(
-    late, refusals, after_s, are_served
-):
-    work, stream, served, refused = NewWork(lambda _item: None), Stream(), [], []
-    work._shares[1].count(1, calls=100)
-    work.count_refusals(refusals)
-    for number in range(late):
-        work._shares[1].add(stream, Waiter(number, stream.request(number), 0, 0.5))
-    work._end_waits(0.5 + after_s, served, refused)
-    assert (len(served), len(refused)) == ((late, 0) if are_served else (0, late))
-
-
 def test_a_request_that_has_waited_in_its_client_goes_first_while_the_queue_fits():
     share = Share()
-    share.count(1, calls=10)
     for number in range(30):
         share.add("early", Waiter(number, "patient", 0, 4.5))
     share.add("late", Waiter(30, "urgent", 0, 2))
-    assert share.take_next(1.5) == "urgent"
+    assert share.take_next(1.5, drain_s=1.9) == "urgent"
 
 
-def rounds(other_s, request_s, requests=1, is_light=False, gets=0):
-    """The admitted calls and the length of each round, once they have settled. A call has a request in several.
+@pytest.mark.parametrize(("reading", "served"), [([1] * 3, [0, 2, 3]), ([1] * 9, [2, 3]), ([1, 5, 6, 7], [3])])
+def test_few_long_reads_run_at_once_but_a_wide_one_shuts_nobody_out(reading, served):
+    async def run():
+        work, stream = behind(None), Stream()
+        now_s, work._pace._credit = asyncio.get_running_loop().time(), 1e9
+        work.long_reads = lambda: [SimpleNamespace(tag=tag) for tag in reading]
+        for number, tag in enumerate([1, 1, 2, 3]):
+            (request := stream.request(number)).tag = tag
+            work._shares[tag].add(stream, Waiter(number, request, now_s, now_s + 60))
+        work._shares[2].long_read_s = now_s
+        return sorted(each.token[1][0] for each in work._take_turns(now_s)[0])
 
-    ``gets``: so many calls of a light kind arrive in each round, when the credit is spent.
-    """
+    assert asyncio.run(run()) == served
+
+
+def rounds(other_s, request_s, requests=1):
+    """The admitted calls and the length of each round, once they have settled. A call has a request in several."""
     pace, running, seen = Pace(), [], [(0, 0.0)]
     for _ in range(1_200):
         pace.begin_round(seen[-1][1], True)
         running, calls = [left - 1 for left in running if left > 1], 0
-        while pace.admits(requests, is_light) and calls < 10_000:
+        while pace.admits(requests):
             calls += 1
-        running += [requests] * calls + [1 for _ in range(gets) if pace.admits(1, True)]
+        running += [requests] * calls
         for _ in running:
             pace.count(1)
         seen.append((calls, other_s + len(running) * request_s + 1e-5))
@@ -134,11 +153,6 @@ def test_the_pace_fills_a_round_without_waves(requests):
     assert 0.8 < min(lengths) <= max(lengths) < 1.2
 
 
-def test_a_light_kind_does_not_lengthen_the_rounds():
-    lengths = [length / ROUND_SECONDS for _, length in rounds(0, ROUND_SECONDS / 100, 6, gets=35)]
-    assert 0.9 < fmean(lengths) < 1.1
-
-
 def test_the_lag_of_a_loop_that_was_not_pacing_does_not_raise_the_target():
     pace = Pace()
     for _ in range(50):
@@ -146,17 +160,8 @@ def test_the_lag_of_a_loop_that_was_not_pacing_does_not_raise_the_target():
     assert pace._target_s == ROUND_SECONDS
 
 
-def test_calls_that_only_an_idle_loop_has_admitted_take_from_later_credit():
-    pace = Pace()
-    pace.begin_round(1e-5, False)
-    assert pace.admits(20, False)
-    pace.count(1)
-    pace.begin_round(1e-5, True)
-    assert not pace.admits(20, False)
-
-
 def test_rounds_that_are_long_for_another_reason_do_not_starve_new_work():
-    assert fmean(calls for calls, _ in rounds(0.1, 0.0001)) > 20
+    assert fmean(calls for calls, _ in rounds(0.1, 0.0001)) > 5 * FEW
 
 
 def test_the_bytes_of_notes_of_0_9():
@@ -174,6 +179,12 @@ def test_the_bytes_of_notes_with_kinds():
     assert split_client_note(client_note(3, {9: (0, 7)}, True) + b"frame") == (3, {9: (0, 7)}, b"frame")
     with pytest.raises(struct.error):
         split_client_note(client_note(3, {9: (500, 7)}, True)[:-1])
+
+
+def test_the_bytes_of_the_note_for_a_first_frame():
+    assert first_note({9: (500, 7)}) == ("flaredb-first-note", "02000000000001000000000000000901f40007")
+    assert first_note_in([("other", ""), first_note({9: (500, 7)})]) == {9: (500, 7)}
+    assert [first_note_in([("flaredb-first-note", text)]) for text in ("", "xy", "0200000000000100")] == [None] * 3
 
 
 def test_a_store_tells_a_bounded_number_of_kinds_apart():

@@ -34,7 +34,7 @@ from flaredb.sim.system.process import SERVER_COSTS, Costs, Process
 from flaredb.sim.system.threads import running_loop
 from flaredb.sim.workloads.mixed_load import AREAS, BOUNDS, Kind, MixedLoad
 from flaredb.sim.workloads.service import Call, Service
-from flaredb.sim.world import MS, SECOND, Sink, Violation, World
+from flaredb.sim.world import MS, SECOND, Patch, Sink, Violation, World
 from flaredb.store.footprints import SCAN, describe
 from flaredb.store.messages import RequestsReceived
 from flaredb.store.reads import slices
@@ -87,6 +87,14 @@ def _run_slice(executor: ReadExecutor, job: Any, run: Any = ReadExecutor._go_on)
     return bool(run(executor, job))
 
 
+LONG_READS_IN_SLICES: list[Patch] = [
+    (ReadExecutor, "_go_on", _run_slice),
+    (reads, "CHUNK_ROWS", SLICE_ROWS),
+    (slices, "QUICK_ROW_BYTES", slices.SLICE_BYTES // SLICE_ROWS + 1),
+    (slices, "SCAN_BYTES", slices.SLICE_BYTES),
+]
+
+
 class OverloadRun(Scenario):
     """One drawn program."""
 
@@ -107,12 +115,7 @@ class OverloadRun(Scenario):
         self._service = Service(self._cluster, clients, Costs())
         self._load = MixedLoad(self._service, rng.choice((0.01, 0.04)), has_decorator=rng.random() < 0.5)
         self._world.patched.patches += [(server, "_items_in", _items_in), (TxnPerformer, "take", _take)]
-        self._world.patched.patches += [
-            (ReadExecutor, "_go_on", _run_slice),
-            (reads, "CHUNK_ROWS", SLICE_ROWS),
-            (slices, "QUICK_ROW_BYTES", slices.SLICE_BYTES // SLICE_ROWS + 1),
-            (slices, "SCAN_BYTES", slices.SLICE_BYTES),
-        ]
+        self._world.patched.patches += LONG_READS_IN_SLICES
         if self._bottleneck == "follower":
             self._world.patched.patches.append((RegionStats, "count_puts", self._charge_rows()))
         if not has_admission:

@@ -78,7 +78,7 @@ class Kind:
         return [call for call in self.calls if from_us < call.ended_us <= until_us]
 
 
-def _in_function(name: str, work: Work) -> Work:
+def in_function(name: str, work: Work) -> Work:
     """The same work as a function of this name."""
 
     async def function(txn: aio.Transaction) -> None:
@@ -145,7 +145,7 @@ class MixedLoad:
 
     async def _run(self, kind: Kind, client: Worker, work: Work, **options: Any) -> None:
         (number,) = self._rng.choices(range(kind.functions), [1 / (at + 1) for at in range(kind.functions)])
-        work = _in_function(f"{kind.call}{number}", work)
+        work = in_function(f"{kind.call}{number}", work)
         work = _decorated(work) if self._has_decorator else work
         if kind.is_short_lived:
             async with aio.open(f"flaredb://{','.join(self._service.cluster.pd.addresses)}") as db:

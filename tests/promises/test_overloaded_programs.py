@@ -1,0 +1,231 @@
+"""Overload control serves programs as people write them. docs/internals/admission.md names the rule that each needs."""
+
+import asyncio
+from statistics import median
+
+import pytest
+
+from flaredb import aio
+from flaredb.model.errors import ServerIsBusy
+from flaredb.sim.scenarios.overload import LONG_READS_IN_SLICES
+from flaredb.sim.system.process import Costs
+from flaredb.sim.system.threads import running_loop
+from flaredb.sim.workloads.mixed_load import in_function
+from flaredb.sim.world import MS, SECOND
+from tests.promises.overload_rig import CAPACITY, Overload, failures, is_served
+
+pytestmark = [pytest.mark.thorough, pytest.mark.simulated]
+
+
+def endpoints(rig, functions, reads=2, compute_ms=0, sides=(b"a",)):
+    """A service whose n-th function gets 1/n as many calls as its first."""
+
+    async def work(txn):
+        for at in range(reads):
+            await txn.get(b"%b%d" % (sides[min(at, len(sides) - 1)], rig.rng.getrandbits(40)))
+            running_loop().spend(compute_ms * MS)
+        await txn.put(b"%b%d" % (sides[-1], rig.rng.getrandbits(40)), b"")
+
+    def call(db, timeout):
+        (number,) = rig.rng.choices(range(functions), [1 / (at + 1) for at in range(functions)])
+        return db.run_transaction(in_function(f"endpoint{number}", work), timeout=timeout)
+
+    return call
+
+
+def opened(rig, **options):
+    return aio.open(f"flaredb://{','.join(rig.cluster.pd.addresses)}", **options)
+
+
+@pytest.mark.parametrize(("clients", "cancels"), [(2, False), (20, True)])
+def test_a_full_store_keeps_its_goodput_with_fifty_functions(clients, cancels):
+    with Overload(clients) as rig:
+        ended = rig.offer(endpoints(rig, 50, reads=5), 3 * CAPACITY, 8, cancels=cancels)
+        rig.wait(8)
+        assert rig.goodput(ended, 3) >= 0.8 * CAPACITY
+
+
+@pytest.mark.parametrize(("functions", "load"), [(1, 1.3), (50, 3)])
+def test_a_computing_client_keeps_its_goodput_and_serves_its_gets(functions, load):
+    with Overload(1, Costs()) as rig:
+        ended = rig.offer(endpoints(rig, functions, reads=4, compute_ms=5), load * 50, 8)
+        rig.wait(5)
+        gets = rig.offer(rig.get, 300, 3, 0.3)
+        rig.wait(3)
+        assert rig.goodput(ended, 3) >= 0.8 * 50
+        assert is_served(gets)
+
+
+def test_a_busy_loop_refuses_nothing_because_another_call_has_a_short_timeout():
+    async def page(db, timeout):
+        try:
+            await db.get(b"a", timeout=timeout)
+        finally:
+            running_loop().spend(60 * MS)
+
+    with Overload(1, Costs()) as rig:
+        rig.cluster.network.slow_down(rig.clients[0].name, "s1", 30 * MS)
+        rig.offer(page, 8, 7, 0.1)
+        carts = rig.offer(endpoints(rig, 1, reads=4), 100, 7, 2)
+        rig.wait(1)
+        rig.clients[0].pause(300 * MS)
+        rig.wait(8)
+        assert not failures(carts)
+
+
+def test_a_loop_that_other_code_fills_refuses_no_call_that_is_in_time():
+    async def compute():
+        for _ in range(150):
+            running_loop().spend(40 * MS)
+            await asyncio.sleep(0)
+
+    with Overload(1, Costs()) as rig:
+        rig.clients[0].spawn(compute())
+        ended = rig.offer(rig.get, 300, 5, 2)
+        rig.wait(8)
+        assert not failures(ended)
+
+
+def test_a_load_that_fits_is_served_although_one_function_has_most_calls():
+    with Overload(2) as rig:
+        ended = rig.repeat(endpoints(rig, 20, reads=5), 40, 9, 2)
+        rig.wait(11)
+        assert is_served(ended[100:])
+
+
+def test_a_light_kind_hardly_waits_beside_a_flood():
+    with Overload() as rig:
+        rig.offer(rig.transfer, 1.5 * CAPACITY, 9, 2)
+        rig.wait(6)
+        gets = rig.offer(rig.get, 20, 3, 5)
+        rig.wait(8)
+        assert median(each.took_s for each in gets) < 0.1
+
+
+def test_a_shared_decorator_does_not_shut_out_a_light_kind():
+    def decorated(reads):
+        async def work(txn):
+            for _ in range(reads):
+                await txn.get(b"a%d" % rig.rng.getrandbits(40))
+
+        function = in_function(f"read{reads}", work)
+        return lambda db, _timeout: db.run_transaction(lambda txn: function(txn))
+
+    with Overload(1) as rig:
+        rig.repeat(decorated(10), 60, 6, None)
+        rig.wait(3)
+        ended = rig.offer(decorated(1), 10, 3, cancels=True)
+        rig.wait(9)
+        assert not failures(ended)
+
+
+@pytest.mark.parametrize("clients", [1, 20])
+def test_counts_are_admitted_like_other_work(clients):
+    with Overload(clients, patches=LONG_READS_IN_SLICES) as rig:
+        rig.run(rig.clients[0], rig.clients[0].db.put_many({b"r/%d" % at: b"" for at in range(100)}))
+        ended = rig.offer(lambda db, timeout: db.count(prefix=b"r/", timeout=timeout), 30, 9)
+        rig.wait(5)
+        gets = rig.offer(rig.get, 5, 4)
+        rig.wait(4)
+        assert rig.goodput(ended, 4) >= 0.8 * 10
+        assert not failures(gets)
+
+
+def test_a_call_waits_for_a_full_store_that_it_reaches_second():
+    with Overload(30, stores=2) as rig:
+        free, full = (b"a", b"z") if rig.leads(b"z") else (b"z", b"a")
+        ended = rig.offer(endpoints(rig, 1, reads=6, sides=(free, full)), 3 * CAPACITY, 7)
+        rig.wait(7)
+        assert rig.goodput(ended, 3) >= 0.8 * CAPACITY
+
+
+def test_a_refused_call_costs_nothing_for_its_parallel_requests():
+    with Overload(60, split_keys=[b"b", b"c", b"d", b"e", b"f"]) as rig:
+        keys = [b"a", b"b", b"c", b"d", b"e", b"f"]
+        for client in rig.clients:
+            rig.run(client, client.db.get_many(keys))
+        ended = rig.offer(lambda db, timeout: db.get_many(keys, timeout=timeout), 5 * CAPACITY, 6, 0.5)
+        rig.wait(6)
+        assert rig.goodput(ended, 3) >= 0.8 * CAPACITY
+
+
+def test_a_client_spares_a_full_store_most_refusals(monkeypatch):
+    refused = []
+    monkeypatch.setattr("flaredb.server.kv.new_work.ServerIsBusy", lambda *it: refused.append(it) or ServerIsBusy(*it))
+    with Overload() as rig:
+        ended = rig.offer(rig.transfer, 5 * CAPACITY, 6)
+        rig.wait(3)
+        before = len(refused), len(failures(ended))
+        rig.wait(3)
+        assert len(refused) - before[0] < (len(failures(ended)) - before[1]) / 4
+
+
+def test_the_first_call_of_a_new_client_waits_in_the_queue_of_a_full_store():
+    async def program(_db, timeout):
+        async with opened(rig) as db:
+            await work(db, timeout)
+
+    with Overload() as rig:
+        work = endpoints(rig, 1, reads=11)
+        ended = rig.offer(program, CAPACITY, 7, 2)
+        rig.wait(7)
+        assert rig.goodput(ended, 3) >= 0.8 * CAPACITY / 2
+
+
+def test_a_client_without_admission_is_never_refused_and_leaves_others_their_share():
+    async def flood():
+        async with opened(rig, admission=False) as db:
+
+            async def repeat():
+                while rig.now_s < began_s + 6:
+                    ended.append(await rig.timed(rig.get(db, 0.5)))
+
+            await asyncio.gather(*(repeat() for _ in range(30)))
+            return db._client._core.txn.overload.admits_until_ms
+
+    with Overload() as rig:
+        began_s, ended = rig.now_s, []
+        task = rig.clients[0].spawn(flood())
+        rig.wait(2)
+        others = rig.offer(rig.get, 300, 4, clients=rig.clients[1:])
+        rig.wait(6)
+        assert (task.result(), failures(ended)) == (0, [])
+        assert len(others) > len(failures(others)) + 60
+
+
+@pytest.mark.parametrize("admission", [True, False])
+def test_the_errors_of_an_overloaded_client_say_so(admission):
+    async def report(txn):
+        await txn.get(b"a")
+        running_loop().spend(10 * MS)
+        async for _ in txn.scan(prefix=b"r/"):
+            pass
+        running_loop().spend(10 * MS)
+        await txn.put(b"z%d" % rig.rng.getrandbits(40), b"")
+
+    async def serve():
+        async with opened(rig, admission=admission) as db:
+            await db.put_many({b"r/%d" % at: b"" for at in range(300)})
+            ended = rig.offer(lambda _, timeout: db.run_transaction(report, timeout=timeout), 150, 3)
+            await asyncio.sleep(8)
+            return ended
+
+    with Overload(1, Costs()) as rig:
+        texts = [str(error) for error in failures(rig.run(rig.clients[0], serve()))]
+        assert texts
+        assert [text for text in texts if "overloaded" not in text or "this client is" not in text] == []
+
+
+def test_a_store_that_is_busy_with_something_else_serves_light_calls():
+    async def hog():
+        for _ in range(80):
+            running_loop().spend(SECOND // 10)
+            await asyncio.sleep(0)
+
+    with Overload(1, Costs(item=100)) as rig:
+        with rig.store.loop.entered():
+            task = rig.store.loop.create_task(hog())
+        ended = rig.offer(rig.get, 150, 7, 2)
+        rig.wait(10)
+        assert task.done()
+        assert is_served(ended[600:])
