@@ -244,7 +244,7 @@ def test_a_client_whose_own_loop_is_full_says_so():
         rig.clients[0].costs = Costs(callback=300, socket=300)
         ended = rig.offer(rig.transfer, 1_000, 3)
         rig.wait(5)
-        refusals = {str(error) for error in failures(ended) if "overloaded" in str(error)}
+        refusals = {str(error) for error in failures(ended) if "refused" in str(error)}
         assert refusals
         assert all(text.startswith("the store is overloaded") and "own event loop" in text for text in refusals)
 

@@ -84,6 +84,7 @@ class Applier:
         "_stops",
         "_take_source",
         "changes",
+        "followed",
         "may_uncover",
         "outcomes",
         "refused",
@@ -114,6 +115,8 @@ class Applier:
         self._take_source = take_source
         self.changes: dict[RegionId, list[Changed]] = {}
         """What the entries of watched regions have changed, in order."""
+        self.followed = 0
+        """How many operations of other replicas' proposals it has applied."""
         self.may_uncover = False
         """Rows that a range tombstone has hidden may be visible again, as after a restore."""
         self._stops = False
@@ -186,6 +189,7 @@ class Applier:
         """
         operations = write.take(self._operations_max)
         self._operations_left -= len(operations)
+        self.followed += 0 if peer.is_leader else len(operations)
         peer.parts.first_uses.check_operations(operations)
         write.results += self.rows.apply(peer, operations, write.wall_ms)
         self.may_uncover |= note_write(peer, operations, self._batch)
@@ -257,6 +261,7 @@ class Applier:
             outcomes = self._apply_recorded(peer, peer.history, operations, wall_ms)
         self.may_uncover |= note_write(peer, operations, self._batch)
         if proposal is None:
+            self.followed += len(operations)
             return
         if proposal.txns is not None:
             for request in proposal.requests:

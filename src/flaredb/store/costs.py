@@ -28,6 +28,11 @@ def write_work(rows: int, size_bytes: int) -> float:
     return WRITE_WORK + ROW_WRITE_WORK * rows + size_bytes / BYTES_PER_WORK
 
 
+def replication_work(messages: int, followed_rows: int) -> float:
+    """The work of messages from other stores, and of the rows that followers write. Those need no decision."""
+    return READ_WORK * messages + ROW_READ_WORK * followed_rows
+
+
 def scanned_rows(footprint: Footprint) -> int:
     """How many rows a scan or a count is expected to read."""
     most = SCANNED_ROWS_MAX * max(len(footprint.keys), 1)

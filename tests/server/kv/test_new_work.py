@@ -43,7 +43,7 @@ class Stream:
 
 def behind(submit):
     work = NewWork(submit)
-    work.load, work._is_probing = Load(32), True
+    work.load, work._is_probing, work._is_congested = Load(32), True, True
     return work
 
 
@@ -122,7 +122,7 @@ def test_few_long_reads_run_at_once_but_a_wide_one_shuts_nobody_out(reading, ser
     async def run():
         work, stream = behind(None), Stream()
         now_s, work._pace._credit = asyncio.get_running_loop().time(), 1e9
-        work.long_reads = lambda: [SimpleNamespace(tag=tag) for tag in reading]
+        work._long_reads = lambda: [SimpleNamespace(tag=tag) for tag in reading]
         for number, tag in enumerate([1, 1, 2, 3]):
             (request := stream.request(number)).tag = tag
             work._shares[tag].add(stream, Waiter(number, request, now_s, now_s + 60))

@@ -213,9 +213,9 @@ class Admission:
                 limiter.drop_departed()
         self._calls.tick(now_ms - due_ms)
         kinds = Counter(store_id for (store_id, _), limiter in self._stores.items() if limiter.running)
-        for (store_id, _), limiter in self._stores.items():  # half of a connection is kept for work that has begun
+        for (store_id, tag), limiter in self._stores.items():  # half of a connection is kept for work that has begun
             most = links.settings.unanswered_max / 2 / (kinds[store_id] or 1)
-            limiter.tick(links.delay_ms(store_id) >= BEHIND_MS, most)
+            limiter.tick(links.is_full_for(store_id, tag), most)
         for limiter in busy:
             limiter.advance()
         self._core.overload.note_queue(self._calls.waiting > 0)

@@ -14,7 +14,7 @@ from flaredb.client.core.txn.commit.protocol import MAYBE_DONE, NO_CHOICE_TS
 from flaredb.client.plan_driver import PlanRun
 from flaredb.client.rescue import RoutedCall
 from flaredb.model.load_control import LATE_SHARE, MARGIN
-from flaredb.model.outcomes import FAILURES, OVERLOADED, Cause, NotSent, Refusal
+from flaredb.model.outcomes import BEHIND_MS, FAILURES, OVERLOADED, Cause, NotSent, Refusal
 from flaredb.rpc.kv import KvLinks
 from flaredb.txn.commands import ConditionalWrite, Prewrite
 from flaredb.txn.times import physical_ms
@@ -117,11 +117,12 @@ class FirstRequest(RoutedCall):
         """See KvCall."""
         now_ms, permit = self._limiter.now_ms(), self._permit
         is_refused = type(outcome) is Refusal and outcome.message.startswith(OVERLOADED)
-        is_behind = self._links.delay_ms(self._store_id) > 0
-        self._place.has_failed |= is_refused or (is_behind and now_ms >= self.due_ms)
+        self._place.has_failed |= is_refused or (
+            now_ms >= self.due_ms and self._links.is_full_for(self._store_id, self.tag)
+        )
         self._place.end_plan(True)
         if not is_refused:
-            if is_behind and (permit.has_reruns or permit.plans == 1):
+            if self._links.last_delay_ms(self._store_id) >= BEHIND_MS and (permit.has_reruns or permit.plans == 1):
                 permit.accepted_ms = min(now_ms, self._until_ms)
             self._end(outcome, NotSent("an earlier request has failed", Cause.STORE_SLOW))
             return

@@ -16,7 +16,7 @@ from weakref import WeakKeyDictionary
 from flaredb.model.call_kinds import UNTAGGED, tag_of
 from flaredb.model.commands import Request
 from flaredb.model.errors import ServerIsBusy
-from flaredb.model.load_control import AVERAGED, FEW, KINDS_MAX, LONG_MEMORY_MS, MEMORY_MS, STANDING_MS, TICK_MS
+from flaredb.model.load_control import FEW, KINDS_MAX, LONG_MEMORY_MS, MEMORY_MS, TICK_MS
 from flaredb.model.outcomes import BEHIND_MS, OVERLOADED
 from flaredb.model.queue_order import light_use
 from flaredb.server.fair_queue.work import rolls_back, transaction_of
@@ -46,6 +46,13 @@ class Listener(Protocol):
     def announce_delay(self) -> None: ...
 
 
+class CoreLoad(Protocol):
+    """What the core does besides new requests (store/store.py)."""
+
+    def long_reads(self) -> Sequence[Request]: ...
+    def replication_work(self) -> float: ...
+
+
 class NewWork:
     """The requests that wait. Each is passed on or answered exactly once."""
 
@@ -53,8 +60,7 @@ class NewWork:
         self._submit = submit
         self.load = Load()
         """It is replaced only when it changes."""
-        self.long_reads: Callable[[], Sequence[Request]] = tuple
-        """Returns the reads that the core is running in slices."""
+        self.core: CoreLoad | None = None
         self.listeners: WeakKeyDictionary[Listener, None] = WeakKeyDictionary()
         self._shares: defaultdict[int, Share] = defaultdict(Share)
         """By tag. Empty unless a client has lately described its requests to a store that was behind."""
@@ -67,6 +73,9 @@ class NewWork:
         """The work of one such call, and the most that a light kind has."""
         self._lag_s = self._emptied_s = self._next_expiry_s = self._next_alarm_s = self._probed_s = 0.0
         self._is_probing = self._has_arrivals = self._is_pacing = False
+        self._is_congested = False
+        """The admitted calls alone would keep the loop behind. Until then, new ones need not queue."""
+        self._replication_work = 0.0
 
     # ------------------------------------------------ arrivals
 
@@ -100,7 +109,8 @@ class NewWork:
         if wait_ms and not tag:
             self._older_tags[stream] = tag_of("", wait_ms)
         request.tag = tag or self._older_tags.get(stream, UNTAGGED)
-        if not wait_ms:
+        if not wait_ms or not (self._is_pacing or self._is_congested):
+            self._shares[request.tag].calls += wait_ms > 0
             self._count(request)
             return True
         loop = asyncio.get_running_loop()
@@ -178,9 +188,12 @@ class NewWork:
         """The work that a call brings in all. One call of the mean cost makes up for a rare kind's few samples."""
         return (share.work + self._mean_cost) / (share.calls + 1)
 
+    def _long_reads(self) -> Sequence[Request]:
+        return () if self.core is None else self.core.long_reads()
+
     def _note_long_reads(self, now_s: float) -> Counter[int]:
         """How many long reads each kind has under way."""
-        reading = Counter(each.tag for each in self.long_reads() if each.tag != UNTAGGED)
+        reading = Counter(each.tag for each in self._long_reads() if each.tag != UNTAGGED)
         for tag in reading:
             self._shares[tag].long_read_s = now_s
         return reading
@@ -191,14 +204,15 @@ class NewWork:
         """Measure how late the loop is. It runs while requests arrive, and until all is forgotten."""
         loop = asyncio.get_running_loop()
         now_s = self._probed_s = loop.time()
-        # Slices keep the rounds short, so long reads have to count apart.
-        self._lag_s += (now_s - due_s + ROUND_SECONDS * (len(self.long_reads()) > FEW) * 2 - self._lag_s) / AVERAGED
-        has_backlog = self._is_pacing and now_s - self._emptied_s >= ROUND_SECONDS
-        delay_ms = int(1000 * (self._lag_s + has_backlog * ROUND_SECONDS))
+        self._lag_s += (now_s - due_s - self._lag_s) / FEW
         self._age_shares(now_s, math.exp(-1000 * (now_s - due_s + TICK_SECONDS) / MEMORY_MS))
+        has_long_reads = len(self._long_reads()) > FEW  # their slices keep the rounds short
+        self._is_congested = has_long_reads or self._lag_s * self._own_share >= ROUND_SECONDS
+        has_backlog = has_long_reads or (self._is_pacing and now_s - self._emptied_s >= ROUND_SECONDS)
+        delay_ms = int(1000 * self._lag_s) + has_backlog * BEHIND_MS
         load = Load()
         if delay_ms >= BEHIND_MS:
-            standing = (tag for tag, share in self._shares.items() if now_s - share.oldest_s() > STANDING_MS / 1000)
+            standing = (tag for tag, share in self._shares.items() if share.is_standing(now_s))
             load = Load(1 << (delay_ms.bit_length() - 1), frozenset(standing))
         if load != self.load:
             self.load = load
@@ -217,8 +231,12 @@ class NewWork:
             share.work, share.calls = share.work * kept, share.calls * kept
             if not share.waiting and now_s >= share.used_s + LONG_MEMORY_SECONDS:
                 del self._shares[tag]
-        if self._shares.keys() == {UNTAGGED}:
+        before, self._replication_work = self._replication_work, self.core.replication_work() if self.core else 0
+        if self._shares.keys() <= {UNTAGGED}:
             self._shares.clear()
+        else:
+            self._shares[UNTAGGED].work += self._replication_work - before
+            self._shares[UNTAGGED].used_s = now_s
         own = [share for tag, share in self._shares.items() if tag != UNTAGGED]
         work = self._own_work = sum(share.work for share in own)
         self._light_work = light_use(share.work for share in own)

@@ -7,14 +7,13 @@ its results into encoded responses.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from functools import partial
 from typing import Any
 
 from google.protobuf.message import DecodeError
 
 from flaredb.engine.base import Engine
-from flaredb.model.commands import Request
 from flaredb.model.features import Features
 from flaredb.model.ids import ClusterId, RegionId, StoreId
 from flaredb.model.region import Region
@@ -25,6 +24,7 @@ from flaredb.server.kv.context import ServiceContext
 from flaredb.server.kv.destroy_range import destroy_range
 from flaredb.server.kv.limits import KvServiceSettings
 from flaredb.server.kv.long_requests import RefuseWrite, refuse_none
+from flaredb.server.kv.new_work import CoreLoad
 from flaredb.server.kv.newest_streams import NewestStreams
 from flaredb.server.kv.not_built import not_built_text
 from flaredb.server.kv.referrals import Referrals
@@ -68,14 +68,14 @@ class KvService:
         referrals: Referrals | None = None,
         refuse_write: RefuseWrite = refuse_none,
         regions_in: RegionsIn = no_regions,
-        long_reads: Callable[[], Sequence[Request]] = tuple,
+        core: CoreLoad | None = None,
     ) -> None:
         """``referrals``: the way to other regions. ``refuse_write``: see long_requests.py."""
         settings = settings or KvServiceSettings()
         self._context = ServiceContext(
             submit, cluster_id, store_id, settings, now_ms, counters, refuse_write, regions_in, referrals
         )
-        self._context.new_work.long_reads = long_reads
+        self._context.new_work.core = core
         self._submit = submit
         self._unary = UnaryCalls(self._context)
         self._regions = RegionCalls(self._context, self._unary)

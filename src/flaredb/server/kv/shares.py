@@ -8,7 +8,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from flaredb.model.commands import Request
-from flaredb.model.load_control import MEMORY_MS
+from flaredb.model.load_control import LATE_SHARE, MEMORY_MS, STANDING_MS
 from flaredb.model.queue_order import is_passed_over, is_urgent
 
 MEMORY_SECONDS = MEMORY_MS / 1000
@@ -43,9 +43,12 @@ class Share:
         self.queues.setdefault(stream, []).append(waiter)
         self.waiting += 1
 
-    def oldest_s(self) -> float:
-        """When its oldest waiter came; inf if none waits."""
-        return min((queue[0].since_s for queue in self.queues.values()), default=math.inf)
+    def is_standing(self, now_s: float) -> bool:
+        """True if one of its requests has waited for long."""
+        firsts = (queue[0] for queue in self.queues.values())
+        return any(
+            now_s - it.since_s > min(STANDING_MS / 1000, LATE_SHARE * (it.until_s - it.since_s)) for it in firsts
+        )
 
     def _first_stream(self) -> object:
         return min(self.queues, key=lambda each: self.queues[each][0].until_s)

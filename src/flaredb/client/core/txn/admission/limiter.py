@@ -153,9 +153,9 @@ class StoreLimiter(Limiter):
     def __init__(self, now_ms: Callable[[], int], on_room: Callable[[Limiter], None]) -> None:
         super().__init__(math.inf, now_ms, on_room)
 
-    def tick(self, is_behind: bool, most: float) -> None:
-        """``is_behind``: the store is. ``most``: this kind's share of the connection."""
-        self.limit = max(min(self.limit, most), 1) if is_behind else max(self.limit, 2 * len(self.running))
+    def tick(self, is_full: bool, most: float) -> None:
+        """``is_full``: the store is, for this kind. ``most``: this kind's share of the connection."""
+        self.limit = max(min(self.limit, most), 1) if is_full else max(self.limit, 2 * len(self.running))
 
     def _adapt(self, permit: Permit, took_ms: float, _now_ms: int, /) -> None:
         allowed_ms = permit.arrived_ms + permit.limit_ms(permit.admitted_ms) - permit.reserve_ms - permit.admitted_ms
