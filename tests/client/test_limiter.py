@@ -93,7 +93,7 @@ def test_the_limit_for_a_store_leaves_room_on_the_connection_while_the_store_is_
     assert len(store.running) == 10
     store.tick(False, 10)
     store.advance()
-    assert len(store.running) == 20
+    assert len(store.running) == 11
 
 
 @pytest.mark.parametrize(("waiting", "served"), [(10, 0), (100, 63)])

@@ -21,7 +21,10 @@ from flaredb.txn.times import physical_ms
 from flaredb.wire.load_notes import MS_MAX
 
 SHORT_WAIT = 0.1
-"""A request may wait for at least this share of the time that it has left, and for at most this share of a ttl."""
+"""Of the time that a request has left, it may wait for this share in any case, and keeps as much in reserve.
+
+It is also the share of a ttl for which a write may wait.
+"""
 
 _REFUSED = Refusal(Cause.SERVER_IS_BUSY, message=OVERLOADED)
 _OUTDATED = Refusal(Cause.SERVER_IS_BUSY, message="it is overloaded")
@@ -75,7 +78,7 @@ class FirstRequest(RoutedCall):
         needed_ms = MARGIN * (self._links.last_delay_ms(self._store_id) + (rest_ms or 0))
         if rest_ms is None and permit.has_reruns:
             needed_ms = LATE_SHARE * left_ms
-        return self._asked_ms + int(max(left_ms - needed_ms, SHORT_WAIT * left_ms))
+        return self._asked_ms + int(max((1 - SHORT_WAIT) * left_ms - needed_ms, SHORT_WAIT * left_ms))
 
     def ask(self) -> None:
         """Wait for a place at the limiter."""
@@ -117,9 +120,8 @@ class FirstRequest(RoutedCall):
         """See KvCall."""
         now_ms, permit = self._limiter.now_ms(), self._permit
         is_refused = type(outcome) is Refusal and outcome.message.startswith(OVERLOADED)
-        self._place.has_failed |= is_refused or (
-            now_ms >= self.due_ms and self._links.is_full_for(self._store_id, self.tag)
-        )
+        is_lost = now_ms >= self.due_ms and self._links.is_full_for(self._store_id, self.tag)
+        self._place.has_failed |= is_refused or is_lost
         self._place.end_plan(True)
         if not is_refused:
             if self._links.last_delay_ms(self._store_id) >= BEHIND_MS and (permit.has_reruns or permit.plans == 1):

@@ -207,7 +207,7 @@ class NewWork:
         self._lag_s += (now_s - due_s - self._lag_s) / FEW
         self._age_shares(now_s, math.exp(-1000 * (now_s - due_s + TICK_SECONDS) / MEMORY_MS))
         has_long_reads = len(self._long_reads()) > FEW  # their slices keep the rounds short
-        self._is_congested = has_long_reads or self._lag_s * self._own_share >= ROUND_SECONDS
+        self._is_congested = has_long_reads or 1000 * self._lag_s * self._own_share >= BEHIND_MS
         has_backlog = has_long_reads or (self._is_pacing and now_s - self._emptied_s >= ROUND_SECONDS)
         delay_ms = int(1000 * self._lag_s) + has_backlog * BEHIND_MS
         load = Load()

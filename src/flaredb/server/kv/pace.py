@@ -10,9 +10,8 @@ from __future__ import annotations
 import math
 
 from flaredb.model.load_control import FEW, LONG_MEMORY_MS
-from flaredb.model.outcomes import BEHIND_MS
 
-ROUND_SECONDS = BEHIND_MS / 1000
+ROUND_SECONDS = 0.024
 """The target: how much of a round the admitted calls should take."""
 
 IDLE_SECONDS = 0.001

@@ -45,10 +45,8 @@ class Share:
 
     def is_standing(self, now_s: float) -> bool:
         """True if one of its requests has waited for long."""
-        firsts = (queue[0] for queue in self.queues.values())
-        return any(
-            now_s - it.since_s > min(STANDING_MS / 1000, LATE_SHARE * (it.until_s - it.since_s)) for it in firsts
-        )
+        firsts = ((now_s - queue[0].since_s, queue[0].until_s - queue[0].since_s) for queue in self.queues.values())
+        return any(waited_s > min(STANDING_MS / 1000, LATE_SHARE * allowed_s) for waited_s, allowed_s in firsts)
 
     def _first_stream(self) -> object:
         return min(self.queues, key=lambda each: self.queues[each][0].until_s)

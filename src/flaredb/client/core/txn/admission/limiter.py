@@ -155,7 +155,7 @@ class StoreLimiter(Limiter):
 
     def tick(self, is_full: bool, most: float) -> None:
         """``is_full``: the store is, for this kind. ``most``: this kind's share of the connection."""
-        self.limit = max(min(self.limit, most), 1) if is_full else max(self.limit, 2 * len(self.running))
+        self.limit = max(min(self.limit, most), 1) if is_full else max(self.limit, len(self.running) + 1)
 
     def _adapt(self, permit: Permit, took_ms: float, _now_ms: int, /) -> None:
         allowed_ms = permit.arrived_ms + permit.limit_ms(permit.admitted_ms) - permit.reserve_ms - permit.admitted_ms
