@@ -49,7 +49,7 @@ def test_a_cancelled_transaction_does_not_count_as_a_fast_one_after_its_rollback
     clock.ms += 100
     permit.end_plan(False)
     permit.end_plan(True)
-    assert line.rest_ms == 1_500
+    assert line.rest.ms == 1_500
 
 
 @pytest.mark.parametrize(
@@ -76,14 +76,14 @@ def test_the_limit_of_the_loop_lets_a_few_calls_run(loop, clock):
 
 
 def test_the_limit_for_a_store_falls_with_each_refusal_and_grows_with_each_quick_response(store, clock):
-    for permit in [join(store) for _ in range(50)][:40]:
+    for permit in [join(store) for _ in range(60)][:40]:
         permit.has_failed = True
         permit.end_plan(True)
-    assert store.limit == 10
+    assert store.limit == 20
     next(iter(store.running)).end_plan(True)
     clock.ms += 3_000
     next(iter(store.running)).end_plan(True)
-    assert store.limit == 11
+    assert store.limit == 21
 
 
 def test_the_limit_for_a_store_leaves_room_on_the_connection_while_the_store_is_behind(store):

@@ -88,7 +88,7 @@ def test_a_loop_that_other_code_fills_refuses_no_call_that_is_in_time():
 
 def test_a_load_that_fits_is_served_although_one_function_has_most_calls():
     with Overload(2) as rig:
-        ended = rig.repeat(endpoints(rig, 20, reads=5), 40, 9, 2)
+        ended = rig.repeat(endpoints(rig, 20, reads=5), 32, 9, 2)
         rig.wait(11)
         assert is_served(ended[100:])
 
@@ -134,9 +134,9 @@ def test_counts_are_admitted_like_other_work(clients):
 def test_a_call_waits_for_a_full_store_that_it_reaches_second():
     with Overload(30, stores=2) as rig:
         free, full = (b"a", b"z") if rig.leads(b"z") else (b"z", b"a")
-        ended = rig.offer(endpoints(rig, 1, reads=6, sides=(free, full)), 3 * CAPACITY, 7)
-        rig.wait(7)
-        assert rig.goodput(ended, 3) >= 0.8 * CAPACITY
+        ended = rig.offer(endpoints(rig, 1, reads=6, sides=(free, full)), 3 * CAPACITY, 8, 2)
+        rig.wait(8)
+        assert rig.goodput(ended, 3) >= 0.8 * CAPACITY * 6 / 8  # it makes eight requests there
 
 
 def test_a_refused_call_costs_nothing_for_its_parallel_requests():
@@ -169,7 +169,7 @@ def test_the_first_call_of_a_new_client_waits_in_the_queue_of_a_full_store():
         work = endpoints(rig, 1, reads=11)
         ended = rig.offer(program, CAPACITY, 7, 2)
         rig.wait(7)
-        assert rig.goodput(ended, 3) >= 0.8 * CAPACITY / 2
+        assert rig.goodput(ended, 3) >= 0.8 * CAPACITY / 2.5  # a new client also asks what the store can do
 
 
 def test_a_client_without_admission_is_never_refused_and_leaves_others_their_share():

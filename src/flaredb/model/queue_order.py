@@ -7,12 +7,11 @@ as soon as the excess has left.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from itertools import accumulate
 
 from flaredb.model.load_control import MARGIN
 
-LIGHT_SHARE = 0.25
-"""The kinds with the least use are light, as far as they have no more than this share of all use together."""
+LIGHT_SHARE = 0.5
+"""A kind is light if it would get all that it uses even if the kinds shared only this part of their present use."""
 
 
 def is_passed_over(waited: float, allowed: float, drain: float) -> bool:
@@ -24,10 +23,12 @@ def is_passed_over(waited: float, allowed: float, drain: float) -> bool:
 
 
 def light_use(uses: Iterable[float]) -> float:
-    """The highest use that a light kind has."""
-    ordered = sorted(uses)
-    most = LIGHT_SHARE * sum(ordered)
-    return max((use for use, total in zip(ordered, accumulate(ordered), strict=True) if total <= most), default=0)
+    """The use below which a kind is light: the level of a max-min fair division."""
+    ordered = sorted(uses, reverse=True)
+    left = LIGHT_SHARE * sum(ordered)
+    while ordered and ordered[-1] * len(ordered) < left:
+        left -= ordered.pop()
+    return left / max(len(ordered), 1)
 
 
 def is_urgent(waited: float, allowed: float, drain: float) -> bool:

@@ -13,7 +13,7 @@ from flaredb.client.core.txn.cluster.expiry import TOLERANCE_MS_MIN
 from flaredb.client.core.txn.commit.protocol import MAYBE_DONE, NO_CHOICE_TS
 from flaredb.client.plan_driver import PlanRun
 from flaredb.client.rescue import RoutedCall
-from flaredb.model.load_control import LATE_SHARE, MARGIN
+from flaredb.model.load_control import LATE_SHARE, MARGIN, MEMORY_MS
 from flaredb.model.outcomes import BEHIND_MS, FAILURES, OVERLOADED, Cause, NotSent, Refusal
 from flaredb.rpc.kv import KvLinks
 from flaredb.txn.commands import ConditionalWrite, Prewrite
@@ -72,13 +72,14 @@ class FirstRequest(RoutedCall):
         """When the store must let the request in at the latest, for its call to be over by ``end_ms``."""
         left_ms, permit = end_ms - self._asked_ms, self._permit
         assert permit.line is not None
-        rest_ms = permit.line.rest_ms
-        if rest_ms is None and permit.has_reruns:
-            rest_ms = permit.line.limiter.rest_ms
-        needed_ms = MARGIN * (self._links.last_delay_ms(self._store_id) + (rest_ms or 0))
-        if rest_ms is None and permit.has_reruns:
-            needed_ms = LATE_SHARE * left_ms
-        return self._asked_ms + int(max((1 - SHORT_WAIT) * left_ms - needed_ms, SHORT_WAIT * left_ms))
+        rest = permit.line.rest
+        if permit.has_reruns and self._asked_ms > rest.learned_ms + MEMORY_MS:
+            rest = permit.line.limiter.rest
+        needed_ms = self._links.last_delay_ms(self._store_id) + (rest.ms or 0)
+        reserve_ms = max(MARGIN * needed_ms, needed_ms + SHORT_WAIT * left_ms)
+        if permit.has_reruns and rest.ms is None:
+            reserve_ms = LATE_SHARE * left_ms
+        return self._asked_ms + int(max(left_ms - reserve_ms, SHORT_WAIT * left_ms))
 
     def ask(self) -> None:
         """Wait for a place at the limiter."""

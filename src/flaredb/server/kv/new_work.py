@@ -16,11 +16,11 @@ from weakref import WeakKeyDictionary
 from flaredb.model.call_kinds import UNTAGGED, tag_of
 from flaredb.model.commands import Request
 from flaredb.model.errors import ServerIsBusy
-from flaredb.model.load_control import FEW, KINDS_MAX, LONG_MEMORY_MS, MEMORY_MS, TICK_MS
+from flaredb.model.load_control import AVERAGED, FEW, KINDS_MAX, LONG_MEMORY_MS, MEMORY_MS, TICK_MS
 from flaredb.model.outcomes import BEHIND_MS, OVERLOADED
 from flaredb.model.queue_order import light_use
 from flaredb.server.fair_queue.work import rolls_back, transaction_of
-from flaredb.server.kv.pace import IDLE_SECONDS, ROUND_SECONDS, Pace
+from flaredb.server.kv.pace import ROUND_SECONDS, Pace
 from flaredb.server.kv.shares import MEMORY_SECONDS, Share, Waiter
 from flaredb.store.costs import work_of
 from flaredb.store.footprints import describe
@@ -28,6 +28,9 @@ from flaredb.store.messages import Input, RequestsReceived
 from flaredb.wire.load_notes import Described
 
 TICK_SECONDS, LONG_MEMORY_SECONDS = TICK_MS / 1000, LONG_MEMORY_MS / 1000
+
+IDLE_SECONDS = 0.001
+"""The shortest time of a timer. After a round without work, the next one waits for it."""
 
 
 class Load(NamedTuple):
@@ -67,10 +70,12 @@ class NewWork:
         self._older_tags: WeakKeyDictionary[object, int] = WeakKeyDictionary()
         """For the streams whose notes have no tags: that of their last new request, by the time that it may wait."""
         self._pace = Pace()
-        self._own_work, self._own_share = 0.0, 1.0
-        """The recent work of the admitted calls, and its share of all work."""
+        self._own_work = 0.0
+        """The work of the admitted calls within MEMORY_MS."""
+        self._own_ticked = self._other_ticked = 0.0
+        """Their work in the last few ticks, and all other work."""
         self._mean_cost = self._light_work = 0.0
-        """The work of one such call, and the most that a light kind has."""
+        """The work of one such call, and the work below which a kind is light."""
         self._lag_s = self._emptied_s = self._next_expiry_s = self._next_alarm_s = self._probed_s = 0.0
         self._is_probing = self._has_arrivals = self._is_pacing = False
         self._is_congested = False
@@ -98,7 +103,11 @@ class NewWork:
     def _count(self, request: Request) -> None:
         share, work = self._shares[request.tag], work_of(describe(request.command))
         share.work, share.used_s = share.work + work, self._probed_s
-        if request.tag != UNTAGGED and self._is_pacing:
+        if request.tag == UNTAGGED:
+            self._other_ticked += work
+            return
+        self._own_ticked += work
+        if self._is_pacing:
             self._pace.count(work)
 
     def _passes(self, stream: object, request: Request, described: Described) -> bool:
@@ -164,7 +173,7 @@ class NewWork:
         reading = self._note_long_reads(now_s)
         waiting = {tag: share for tag, share in self._shares.items() if share.waiting}
         drain_s = MEMORY_SECONDS * sum(it.waiting * self._cost(it) for it in waiting.values()) / (self._own_work + 1)
-        first = {tag: 0 for tag, it in waiting.items() if it.work <= self._light_work or it.is_urgent(now_s, drain_s)}
+        first = {tag: 0 for tag, it in waiting.items() if it.work < self._light_work or it.is_urgent(now_s, drain_s)}
         while waiting:
             tag = min(first or waiting, key=lambda each: waiting[each].work)
             is_long = now_s < (share := waiting[tag]).long_read_s + LONG_MEMORY_SECONDS
@@ -177,7 +186,7 @@ class NewWork:
                 self._count(request)
                 reading.update((tag,) * is_long)
                 if share.waiting:
-                    if share.work > self._light_work and not share.is_urgent(now_s, drain_s):
+                    if share.work >= self._light_work and not share.is_urgent(now_s, drain_s):
                         first.pop(tag, 0)
                     continue
             first.pop(tag, 0)
@@ -190,6 +199,11 @@ class NewWork:
 
     def _long_reads(self) -> Sequence[Request]:
         return () if self.core is None else self.core.long_reads()
+
+    @property
+    def _own_share(self) -> float:
+        """The part of the loop's time that the admitted calls take, as far as prices can tell."""
+        return (self._own_ticked + 1) / (self._own_ticked + self._other_ticked + 1)
 
     def _note_long_reads(self, now_s: float) -> Counter[int]:
         """How many long reads each kind has under way."""
@@ -231,16 +245,15 @@ class NewWork:
             share.work, share.calls = share.work * kept, share.calls * kept
             if not share.waiting and now_s >= share.used_s + LONG_MEMORY_SECONDS:
                 del self._shares[tag]
-        before, self._replication_work = self._replication_work, self.core.replication_work() if self.core else 0
-        if self._shares.keys() <= {UNTAGGED}:
+        if self._shares.keys() == {UNTAGGED}:
             self._shares.clear()
-        else:
-            self._shares[UNTAGGED].work += self._replication_work - before
-            self._shares[UNTAGGED].used_s = now_s
+        before, self._replication_work = self._replication_work, self.core.replication_work() if self.core else 0
+        self._other_ticked += self._replication_work - before if self._shares else 0
+        self._own_ticked -= self._own_ticked / AVERAGED
+        self._other_ticked -= self._other_ticked / AVERAGED
         own = [share for tag, share in self._shares.items() if tag != UNTAGGED]
         work = self._own_work = sum(share.work for share in own)
         self._light_work = light_use(share.work for share in own)
-        self._own_share = (work + 1) / (sum(share.work for share in self._shares.values()) + 1)
         self._mean_cost = work / (sum(share.calls for share in own) + 1)
 
 

@@ -2,7 +2,7 @@
 
 It is a token bucket with a clock of its own, like a window of TCP: the work that a round has done earns the credit for
 the next one, times a gain that follows the round's length. The work under way therefore doubles while rounds are short,
-stays the same while they are on target, and halves for each further target that they take.
+stays the same while they are on target, and gets nothing new from twice the target on.
 """
 
 from __future__ import annotations
@@ -13,9 +13,6 @@ from flaredb.model.load_control import FEW, LONG_MEMORY_MS
 
 ROUND_SECONDS = 0.024
 """The target: how much of a round the admitted calls should take."""
-
-IDLE_SECONDS = 0.001
-"""The shortest time of a timer. A store may be idle for so long for each target that its rounds have taken."""
 
 
 class Pace:
@@ -29,8 +26,9 @@ class Pace:
         self._round_s = 0.0
         """An average in which each round counts by its length, because most are short even under overload."""
         self._target_s = ROUND_SECONDS
-        self._idle_s, self._is_idle = 0.0, True
-        """For how long they have made no request, and whether that is long enough to admit a call without credit."""
+        self._is_idle = True
+        self._idle_s: float | None = 0
+        """For how long they have had no work. After long enough, a call is admitted without credit."""
 
     def count(self, work: float) -> None:
         """Count a request of an admitted call."""
@@ -50,11 +48,12 @@ class Pace:
             self._batch, self._starved = 0, self._starved + 1 if self._batch < FEW and is_saving else 0
             if self._starved >= FEW:  # holding calls back has not shortened the rounds
                 self._target_s, self._starved = 2 * self._round_s, 0
-        length = self._round_s / self._target_s
-        earned = self._work * 2 ** (1 - length)
+        earned = self._work * max(2 - self._round_s / self._target_s, 0)
         self._credit = self._credit + earned if is_saving else max(self._credit, earned)
-        self._idle_s = 0 if self._work else self._idle_s + last_s
-        self._work, self._is_idle = 0, not self._work and (length <= 1 or self._idle_s >= length * IDLE_SECONDS)
+        # The work of one round runs in the next, which therefore is not idle.
+        self._idle_s = None if self._work else 0 if self._idle_s is None else self._idle_s + last_s
+        self._is_idle = self._idle_s is not None and FEW * self._idle_s >= self._round_s - self._target_s
+        self._work = 0
 
     def admits(self, cost: float) -> bool:
         """True if there is credit for a call, which then takes it. If the store is idle, one call needs none."""

@@ -10,13 +10,16 @@ import math
 from collections.abc import Callable
 from operator import attrgetter
 
-from flaredb.client.core.txn.admission.line import Line, Permit
+from flaredb.client.core.txn.admission.line import Line, Permit, RestTime
 from flaredb.model.load_control import FEW, LATE_SHARE, LONG_MEMORY_MS, TICK_MS
 from flaredb.model.outcomes import BEHIND_MS
 from flaredb.model.queue_order import light_use
 
 GROWTH = 1.05
 """A limit that is near what the loop can bear grows by this factor and by one call in each tick."""
+
+WINDOW_MIN = 16
+"""So many first requests of a kind may always wait at a store, whose queue sees the deadlines of all clients."""
 
 _USE = attrgetter("use_ms")
 
@@ -34,8 +37,10 @@ class Limiter:
         self.lines: dict[int, Line] = {}
         """By tag."""
         self.waiting = 0
-        self.rest_ms: float | None = None
-        """That of the last transaction's line. It stands in for a kind whose own is unknown."""
+        self._light_ms = 0.0
+        """The use below which a kind is light."""
+        self.rest = RestTime()
+        """That of all transactions. It stands in for a kind that has had none lately."""
 
     def join(self, permit: Permit) -> None:
         """Admit a permit, or queue it."""
@@ -43,11 +48,17 @@ class Limiter:
         if (line := self.lines.get(permit.tag)) is None:
             line = self.lines[permit.tag] = Line(self, now_ms)
         permit.line, permit.has_left, line.used_ms = line, False, now_ms
-        if len(self.running) + 1 <= self.limit and not self.waiting and now_ms < permit.due_ms:
+        if self._has_room() and not self.waiting and now_ms < permit.due_ms:
             self._admit(permit, now_ms)
+        elif permit.is_single and line.use_ms < self._light_ms:  # transactions could hold all places for too long
+            permit.is_admitted, permit.admitted_ms = True, now_ms
+            permit.tell(True)
         else:
             self.waiting += 1
             line.add(permit)
+
+    def _has_room(self) -> bool:
+        return len(self.running) + 1 <= self.limit
 
     def advance(self) -> None:
         """Refuse the permits that cannot finish any more, and admit others while there is room."""
@@ -57,13 +68,13 @@ class Limiter:
             while (permit := line.take_overdue(now_ms)) is not None:
                 self.waiting -= 1
                 permit.tell(False)
-        if not self.waiting or len(self.running) + 1 > self.limit:
-            return
-        rate, light_ms = sum(line.served_per_ms for line in lines), light_use(map(_USE, lines))
+        self._light_ms = light_use(map(_USE, lines)) if self.waiting else 0
+        rate = sum(line.served_per_ms for line in lines)
         drain_ms = self.waiting / rate if rate else math.inf
-        while len(self.running) + 1 <= self.limit and (lines := [line for line in lines if line.waiting]):
-            first = (line for line in lines if line.use_ms <= light_ms or line.is_urgent(now_ms, drain_ms))
-            line = min(first, key=_USE, default=None) or min(lines, key=_USE)
+        while self._has_room() and (lines := [line for line in lines if line.waiting]):
+            line = min(lines, key=_USE)
+            if line.use_ms >= self._light_ms:
+                line = min((it for it in lines if it.is_urgent(now_ms, drain_ms)), key=_USE, default=line)
             self.waiting -= 1
             self._admit(line.take_next(now_ms, drain_ms), now_ms)
 
@@ -80,8 +91,8 @@ class Limiter:
         # The deadline of a block is that of each of its calls.
         took_ms = (now_ms - permit.admitted_ms) / (1 if permit.has_reruns else max(permit.plans, 1))
         permit.line.learn(permit, took_ms, now_ms)
-        if permit.has_reruns and permit.accepted_ms:
-            self.rest_ms = permit.line.rest_ms
+        if permit.has_reruns:
+            self.rest.learn(permit, now_ms)
         self._adapt(permit, took_ms, now_ms)
         self.running.pop(permit, None)
         if self.waiting:
@@ -155,11 +166,11 @@ class StoreLimiter(Limiter):
 
     def tick(self, is_full: bool, most: float) -> None:
         """``is_full``: the store is, for this kind. ``most``: this kind's share of the connection."""
-        self.limit = max(min(self.limit, most), 1) if is_full else max(self.limit, len(self.running) + 1)
+        self.limit = min(self.limit, max(most, 1)) if is_full else max(self.limit, len(self.running) + 1)
 
     def _adapt(self, permit: Permit, took_ms: float, _now_ms: int, /) -> None:
         allowed_ms = permit.arrived_ms + permit.limit_ms(permit.admitted_ms) - permit.reserve_ms - permit.admitted_ms
         if permit.has_failed:
-            self.limit = max(min(self.limit, len(self.running)) - 1, 1)
+            self.limit = max(min(self.limit, len(self.running)) - 1, WINDOW_MIN)
         elif took_ms <= LATE_SHARE * allowed_ms:
             self.limit += 1

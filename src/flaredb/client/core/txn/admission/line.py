@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from bisect import insort
+from bisect import bisect_left, insort
 from collections import deque
 from collections.abc import Callable, Hashable
 from operator import attrgetter
@@ -16,7 +16,7 @@ from flaredb.model.queue_order import is_urgent
 if TYPE_CHECKING:
     from flaredb.client.core.txn.admission.limiter import Limiter
 
-_DUE = attrgetter("due_ms")
+_DUE, _ARRIVED = attrgetter("due_ms"), attrgetter("arrived_ms")
 
 
 class Permit:
@@ -36,6 +36,9 @@ class Permit:
 
     is_exempt = False
     """Its call continues work, so it joins no line, and only carries that work's tag."""
+
+    is_single = False
+    """It belongs to a call of the database, and not to a transaction of the program."""
 
     ends_early = False
     """Its snapshot or scan may stay open for long, or never be ended, so it counts only until its first read."""
@@ -119,6 +122,20 @@ class Permit:
             waiter(is_admitted)
 
 
+class RestTime:
+    """The average time that calls need after a store that is behind has let them in."""
+
+    ms: float | None = None
+    learned_ms = 0
+
+    def learn(self, permit: Permit, now_ms: int) -> None:
+        """Note that a call has ended. The older the average is, the less it counts."""
+        took_ms, known_ms = now_ms - permit.accepted_ms, self.ms or 0
+        if permit.accepted_ms and (took_ms > known_ms or not permit.has_failed):
+            kept = 0 if self.ms is None else min(math.exp((self.learned_ms - now_ms) / MEMORY_MS), 1 - 1 / AVERAGED)
+            self.ms, self.learned_ms = took_ms + (known_ms - took_ms) * kept, now_ms
+
+
 class Line:
     """The waiting permits of one kind at one limiter, in the order of model/queue_order.py."""
 
@@ -132,8 +149,7 @@ class Line:
         """Within MEMORY_MS: the loop's time that its calls took, the permits that succeeded, and all time."""
         self._needed_ms = 0.0
         """The average time that a permit needs after its admission; 0: unknown."""
-        self.rest_ms: float | None = None
-        """The average time that a call needs after a store that is behind has let it in."""
+        self.rest = RestTime()
 
     def add(self, permit: Permit) -> None:
         """Queue a permit."""
@@ -157,8 +173,12 @@ class Line:
     def take_next(self, now_ms: int, drain_ms: float) -> Permit:
         """The oldest of the permits that can all be served in time. ``drain_ms`` is that of all kinds together."""
         waiting, at = self.waiting, 0
-        if self._needed_ms and drain_ms > (allowed_ms := self._allowed_ms(now_ms)):
-            at = max(len(waiting) - max(int(allowed_ms * self.served_per_ms), 1), 0)
+        if self._needed_ms:
+            allowed_ms = self._allowed_ms(now_ms)
+            at = bisect_left(waiting, now_ms - allowed_ms, key=_ARRIVED)
+            if drain_ms > allowed_ms:
+                at = max(at, len(waiting) - int(allowed_ms * self.served_per_ms))
+            at = min(at, len(waiting) - 1)
         permit = waiting[at]
         del waiting[at]
         return permit
@@ -183,6 +203,4 @@ class Line:
         self._served += not permit.has_failed
         if took_ms > self._needed_ms or not permit.has_failed:
             self._needed_ms += (max(took_ms, 1) - self._needed_ms) / (AVERAGED if self._needed_ms else 1)
-        rest_ms = now_ms - permit.accepted_ms
-        if permit.accepted_ms and (rest_ms > (self.rest_ms or 0) or not permit.has_failed):
-            self.rest_ms = rest_ms if self.rest_ms is None else self.rest_ms + (rest_ms - self.rest_ms) / AVERAGED
+        self.rest.learn(permit, now_ms)

@@ -87,6 +87,7 @@ def admit_call(core: TxnCore, kind: Hashable, plan: Plan[T], due_ms: int) -> Pla
     """The plan of a single call, behind its admission."""
     if not core.overload.admits_until_ms or (permit := new_permit(core, kind)) is None:
         return plan
+    permit.is_single = True
     return admit_part(core, permit, plan, due_ms)
 
 
