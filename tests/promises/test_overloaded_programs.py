@@ -1,4 +1,4 @@
-"""Overload control serves programs as people write them. docs/internals/admission.md names the rule that each needs."""
+"""Overload control serves programs as people write them."""
 
 import asyncio
 from statistics import median

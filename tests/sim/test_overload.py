@@ -2,11 +2,10 @@
 
 import pytest
 
+from flaredb.client.core.txn.admission.limiter import LoopLimiter
 from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.model.observed_timeouts import ObservedTimeouts
-from flaredb.rpc.kv import KvLinks
-from flaredb.server.kv.pace import Pace
-from flaredb.server.kv.shares import Share
+from flaredb.server.kv.new_work import NewWork
 from flaredb.sim.options import draw_plans
 from flaredb.sim.scenarios.overload import OverloadRun
 from flaredb.sim.world import Violation
@@ -30,22 +29,12 @@ def timeouts_renew_the_rule():
     return [(LockQueues, "note_rollback", note_rollback), (LockQueues, "choose", choose)]
 
 
-def a_lock_fills_its_limiter():
-    seen, note = [], TxnCore.note_long_queue
-    return [
-        (TxnCore, "note_long_queue", lambda core, key: seen.append(key) or note(core, key)),
-        (KvLinks, "delay_for_ms", lambda *_: 16 if seen else 0),
-        ("flaredb.client.core.txn.admission.limiter.ConcurrencyLimiter._is_elsewhere", lambda *_: False),
-    ]
+def long_reads_pass_the_queue():
+    return [(NewWork, "_long_reads", lambda _: ())]
 
 
-def a_get_costs_a_whole_turn():
-    """Kinds take turns call by call, and none is admitted while work that has begun makes the rounds long."""
-    admits = Pace.admits
-    return [
-        (Share, "use", property(lambda share: share.calls)),
-        (Pace, "admits", lambda pace, cost, _is_light: admits(pace, cost, False)),
-    ]
+def the_loop_has_no_limit():
+    return [(LoopLimiter, "_has_room", lambda _: True)]
 
 
 def nothing_is_held_back():
@@ -53,40 +42,15 @@ def nothing_is_held_back():
 
 
 FAULTS = {
-    timeouts_renew_the_rule: ("aftermath|without admission", 26),
-    a_lock_fills_its_limiter: ("idle waiting", 46),
-    a_get_costs_a_whole_turn: ("unfair shares", 5),
-    nothing_is_held_back: ("goodput|unfair shares", 18),
+    timeouts_renew_the_rule: ("aftermath|without admission", 4),
+    long_reads_pass_the_queue: ("goodput|unfair shares", 42),
+    the_loop_has_no_limit: ("goodput|unfair shares", 2),
+    nothing_is_held_back: ("goodput|unfair shares", 34),
 }
 """What makes the patches, a part of the violation, and the seed at which the search begins."""
 
-ONCE_BROKEN = (
-    30,
-    1011,
-    1017,
-    1106,
-    1117,
-    1237,
-    1251,
-    2000,
-    1074,
-    2017,
-    3038,
-    3046,
-    4003,
-    5050,
-    5033,
-    5074,
-    4024,
-    7210,
-    8048,
-    8062,
-    8081,
-    9044,
-    9066,
-    10059,
-    10080,
-)
+CHOSEN = (2, 16, 18, 22, 33, 34, 40, 51, 58)
+"""Together they have each bottleneck, long reads, many functions and a decorator."""
 
 
 def test_a_quarter_of_the_seeds_have_the_scenario():
@@ -94,7 +58,7 @@ def test_a_quarter_of_the_seeds_have_the_scenario():
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("seed", nightly_after(11, (18, 24, 17, *ONCE_BROKEN, *range(100, 140))))
+@pytest.mark.parametrize("seed", nightly_after(len(CHOSEN), (*CHOSEN, *range(100, 160))))
 def test_a_program_keeps_the_promises(seed):
     OverloadRun(seed).run()
 

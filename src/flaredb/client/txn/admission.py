@@ -132,7 +132,8 @@ class Admission:
             followers.append(run)
         elif first is None and self._may_wait(permit, run):
             self._held[permit] = run, [run]
-            if type(command := run.step.command) is Prewrite:
+            command: object = run.step.command
+            if type(command) is Prewrite:
                 self._core.local.backlog.begin_prewrite(command.start_ts)
             if self._links.longest_delay_ms():  # its plan may be about to make more requests
                 self._loop.call_soon(self._send_first, permit)
@@ -157,7 +158,7 @@ class Admission:
     def _send_first(self, permit: Permit) -> None:
         """Of the requests that a plan has made together, the one to the store that is furthest behind waits."""
         first, runs = self._held[permit]
-        command = first.step.command
+        command: object = first.step.command
 
         def end() -> None:
             del self._held[permit]

@@ -132,7 +132,7 @@ class FirstRequest(RoutedCall):
         # A limit that was only guessed ends no call: one that outlasts the cancelled ones asks again.
         _, patient_ms = permit.cancellations.limits_ms(now_ms)
         retry_ms = max(now_ms, 0 if self._until_ms == self._fresh_ms else permit.arrived_ms + patient_ms)
-        if retry_ms >= self._latest_ms(self.due_ms) or self.is_unwanted() or now_ms < self._until_ms - 1:
+        if retry_ms >= self._latest_ms(self.due_ms) or self.is_unwanted():
             self._refuse(outcome)
         else:
             asyncio.get_running_loop().call_later((retry_ms - now_ms) / 1000, self._retry, outcome)

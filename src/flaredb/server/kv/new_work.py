@@ -100,12 +100,13 @@ class NewWork:
         for request in requests if self._shares else ():
             self._count(request)
 
-    def _count(self, request: Request) -> None:
-        share, work = self._shares[request.tag], work_of(describe(request.command))
-        share.work, share.used_s = share.work + work, self._probed_s
+    def _count(self, request: Request, calls: int = 0) -> None:
+        work = work_of(describe(request.command))
         if request.tag == UNTAGGED:
             self._other_ticked += work
             return
+        share = self._shares[request.tag]
+        share.work, share.calls, share.used_s = share.work + work, share.calls + calls, self._probed_s
         self._own_ticked += work
         if self._is_pacing:
             self._pace.count(work)
@@ -119,8 +120,7 @@ class NewWork:
             self._older_tags[stream] = tag_of("", wait_ms)
         request.tag = tag or self._older_tags.get(stream, UNTAGGED)
         if not wait_ms or not (self._is_pacing or self._is_congested):
-            self._shares[request.tag].calls += wait_ms > 0
-            self._count(request)
+            self._count(request, calls=wait_ms > 0)
             return True
         loop = asyncio.get_running_loop()
         now_s = loop.time()
@@ -182,8 +182,7 @@ class NewWork:
                     break
                 sink, slot = (request := share.take_next(now_s, drain_s)).token
                 (gone if sink.is_given_up(slot) else admitted).append(request)
-                share.calls += 1
-                self._count(request)
+                self._count(request, calls=1)
                 reading.update((tag,) * is_long)
                 if share.waiting:
                     if share.work >= self._light_work and not share.is_urgent(now_s, drain_s):
@@ -245,13 +244,11 @@ class NewWork:
             share.work, share.calls = share.work * kept, share.calls * kept
             if not share.waiting and now_s >= share.used_s + LONG_MEMORY_SECONDS:
                 del self._shares[tag]
-        if self._shares.keys() == {UNTAGGED}:
-            self._shares.clear()
         before, self._replication_work = self._replication_work, self.core.replication_work() if self.core else 0
         self._other_ticked += self._replication_work - before if self._shares else 0
         self._own_ticked -= self._own_ticked / AVERAGED
         self._other_ticked -= self._other_ticked / AVERAGED
-        own = [share for tag, share in self._shares.items() if tag != UNTAGGED]
+        own = self._shares.values()
         work = self._own_work = sum(share.work for share in own)
         self._light_work = light_use(share.work for share in own)
         self._mean_cost = work / (sum(share.calls for share in own) + 1)

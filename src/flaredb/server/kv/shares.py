@@ -27,13 +27,13 @@ class Waiter:
 class Share:
     """The use and the waiting requests of one kind of call."""
 
-    def __init__(self, now_s: float = 0) -> None:
+    def __init__(self) -> None:
         self.queues: OrderedDict[object, list[Waiter]] = OrderedDict()
         """By stream, in the order of their turns; oldest first. None is empty."""
         self.waiting = 0
         self.calls = self.work = 0.0
         """The calls that were admitted, and the work of all requests, within MEMORY_SECONDS."""
-        self.used_s = now_s
+        self.used_s = 0.0
         """About when its last request came."""
         self.long_read_s = -math.inf
         """When it last had a read that ran in slices."""

@@ -54,6 +54,9 @@ MEASURED_SECONDS = 4
 IDLE_WAIT_SECONDS = 0.15
 """By so much a call that needs nothing full may be slower than in an idle cluster."""
 
+FAIR_LIMIT_SECONDS = 0.25
+"""A saturated store or client needs several rounds for any call, so a shorter limit is not promised a share."""
+
 FLOODS = (1.3, 2, 3, 5)
 ROWS_PER_ITEM = 5
 """So many further rows of a request cost a store as much as another request."""
@@ -299,7 +302,8 @@ class OverloadRun(Scenario):
             for call in kind.between(since_us, until_us):
                 if call.error or _took_s(call) > kind.alone_s + IDLE_WAIT_SECONDS:
                     raise Violation(f"idle waiting: {_told(kind, call)}, but needs nothing full ({self.summary})")
-        if failed := _failure(self._lights, since_us, until_us):
+        promised = [kind for kind in self._lights if (kind.limit_s or math.inf) >= FAIR_LIMIT_SECONDS]
+        if failed := _failure(promised, since_us, until_us):
             raise Violation(f"unfair shares: {failed}, but needs less than an equal share ({self.summary})")
 
     def _check_steady(self) -> None:
