@@ -87,7 +87,7 @@ def test_the_limit_for_a_store_falls_with_each_refusal_and_grows_with_each_quick
 
 
 def test_the_limit_for_a_store_leaves_room_on_the_connection_while_the_store_is_behind(store):
-    store.tick(True, 10)
+    store.tick(True, 10), store.tick(True, 10)
     for _ in range(30):
         join(store)
     assert len(store.running) == 10

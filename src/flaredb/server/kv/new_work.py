@@ -152,9 +152,7 @@ class NewWork:
         admitted, refused, is_saving = self._take_turns(now_s)
         if now_s >= self._next_expiry_s:
             self._next_expiry_s = now_s + TICK_SECONDS
-            for share in self._shares.values():
-                for stream in list(share.queues):
-                    refused += share.take_all(stream, lambda each: each.until_s <= now_s)
+            refused += [each for share in self._shares.values() if share.waiting for each in share.take_overdue(now_s)]
         if admitted:
             self._submit(RequestsReceived(admitted))
         if not (has_waiters := any(share.waiting for share in self._shares.values())):

@@ -11,7 +11,7 @@ import math
 
 from flaredb.model.load_control import FEW, LONG_MEMORY_MS
 
-ROUND_SECONDS = 0.024
+ROUND_SECONDS = 0.03
 """The target: how much of a round the admitted calls should take."""
 
 

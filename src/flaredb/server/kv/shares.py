@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import math
+from bisect import bisect_left, bisect_right, insort
 from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass
+from operator import attrgetter
 
 from flaredb.model.commands import Request
 from flaredb.model.load_control import LATE_SHARE, MEMORY_MS, STANDING_MS
 from flaredb.model.queue_order import is_passed_over, is_urgent
 
 MEMORY_SECONDS = MEMORY_MS / 1000
+
+_UNTIL = attrgetter("until_s")
 
 
 @dataclass(slots=True, eq=False)
@@ -29,7 +33,7 @@ class Share:
 
     def __init__(self) -> None:
         self.queues: OrderedDict[object, list[Waiter]] = OrderedDict()
-        """By stream, in the order of their turns; oldest first. None is empty."""
+        """By stream, in the order of their turns; each by the end of the waits. None is empty."""
         self.waiting = 0
         self.calls = self.work = 0.0
         """The calls that were admitted, and the work of all requests, within MEMORY_SECONDS."""
@@ -40,7 +44,7 @@ class Share:
 
     def add(self, stream: object, waiter: Waiter) -> None:
         """Queue a request."""
-        self.queues.setdefault(stream, []).append(waiter)
+        insort(self.queues.setdefault(stream, []), waiter, key=_UNTIL)
         self.waiting += 1
 
     def is_standing(self, now_s: float) -> bool:
@@ -61,19 +65,31 @@ class Share:
         stream, at = self._first_stream(), 0
         if drain_s > (first := self.queues[stream][0]).until_s - first.since_s:
             drain_s = self.waiting * MEMORY_SECONDS / max(self.calls, 1)
-            in_turn = (
-                (stream, at)
-                for stream, queue in self.queues.items()
-                for at, each in enumerate(queue)
-                if not is_passed_over(now_s - each.since_s, each.until_s - each.since_s, drain_s)
-            )
-            stream, at = next(in_turn, None) or (max(self.queues, key=lambda each: self.queues[each][-1].until_s), -1)
+
+            def is_in_time(each: Waiter) -> bool:
+                return not is_passed_over(now_s - each.since_s, each.until_s - each.since_s, drain_s)
+
+            stream = next((each for each, queue in self.queues.items() if is_in_time(queue[-1])), None)
+            stream = stream or max(self.queues, key=lambda each: self.queues[each][-1].until_s)
+            at = min(bisect_left(self.queues[stream], True, key=is_in_time), len(self.queues[stream]) - 1)
         queue = self.queues.pop(stream)
         waiter = queue.pop(at)
         if queue:
             self.queues[stream] = queue
         self.waiting -= 1
         return waiter.request
+
+    def take_overdue(self, now_s: float) -> list[Request]:
+        """Remove the requests that can wait no longer."""
+        taken: list[Waiter] = []
+        for stream, queue in list(self.queues.items()):
+            count = bisect_right(queue, now_s, key=_UNTIL)
+            taken += queue[:count]
+            del queue[:count]
+            if not queue:
+                del self.queues[stream]
+        self.waiting -= len(taken)
+        return [each.request for each in taken]
 
     def take_all(self, stream: object, is_taken: Callable[[Waiter], bool]) -> list[Request]:
         """Remove some requests of a stream."""

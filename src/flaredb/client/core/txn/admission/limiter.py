@@ -166,7 +166,12 @@ class StoreLimiter(Limiter):
 
     def tick(self, is_full: bool, most: float) -> None:
         """``is_full``: the store is, for this kind. ``most``: this kind's share of the connection."""
-        self.limit = min(self.limit, max(most, 1)) if is_full else max(self.limit, len(self.running) + 1)
+        if not is_full:
+            self.limit = max(self.limit, len(self.running) + 1) if self.waiting else math.inf
+        elif self.limit == math.inf:
+            self.limit = max(len(self.running), WINDOW_MIN)
+        else:
+            self.limit = min(self.limit, max(most, 1))
 
     def _adapt(self, permit: Permit, took_ms: float, _now_ms: int, /) -> None:
         allowed_ms = permit.arrived_ms + permit.limit_ms(permit.admitted_ms) - permit.reserve_ms - permit.admitted_ms
