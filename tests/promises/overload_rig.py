@@ -34,19 +34,20 @@ def failures(ended):
     return [each.error for each in ended if each.error]
 
 
-def is_served(ended):
+def assert_served(ended):
     """As the promises mean it."""
-    return len(failures(ended)) <= math.ceil(len(ended) / 100)
+    failed, calls = len(failures(ended)), len(ended)
+    assert failed <= math.ceil(calls / 100), f"{failed} of {calls} calls fail"
 
 
 class Overload:
-    def __init__(self, clients=2, costs=SLOW, has_rights=False, stores=1, split_keys=(b"m",), patches=()):
+    def __init__(self, clients=2, costs=SLOW, has_rights=False, stores=1, replicas=1, split_keys=(b"m",), patches=()):
         """Only the first store is slow."""
         self.world, self.rng = World(1), random.Random(1)
         self.world.patched.patches += patches
-        bounds, replication = tuple(map(encode_key, split_keys)), ReplicationConfig(max_replicas=1)
+        bounds, replication = tuple(map(encode_key, split_keys)), ReplicationConfig(max_replicas=replicas)
         pd = PdConfig(split_keys=bounds, initial_stores=stores, replication=replication)
-        options = SimOptions(1, stores, 1, check_every=1 << 30, pd=pd, admission=has_rights)
+        options = SimOptions(1, stores, replicas, check_every=1 << 30, pd=pd, admission=has_rights)
         self.cluster = SimCluster(self.world, options)
         self.service, self._costs = Service(self.cluster, clients, Costs()), costs
         self.clients, self.store = self.service.workers, self.cluster.stores[0]

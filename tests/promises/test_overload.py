@@ -13,7 +13,7 @@ from flaredb.server.kv.shares import Share
 from flaredb.sim.system.process import Costs
 from flaredb.sim.world import MS, SECOND
 from flaredb.status.store_rows import CPU_FULL
-from tests.promises.overload_rig import CAPACITY, Overload, failures, is_served
+from tests.promises.overload_rig import CAPACITY, Overload, assert_served, failures
 
 pytestmark = [pytest.mark.thorough, pytest.mark.simulated]
 limits = pytest.mark.parametrize("cancels", [False, True], ids=["timeout=", "asyncio.timeout"])
@@ -58,7 +58,7 @@ def test_a_burst_that_fits_is_served(clients, seconds, cancels):
         ended = rig.offer(rig.transfer, 210 / seconds, seconds, 9 - seconds, cancels)
         rig.wait(10)
         assert len(ended) == 210
-        assert is_served(ended)
+        assert_served(ended)
 
 
 @pytest.mark.parametrize("cause", ["a slow link", "a slow function", "a lock that is never released"])

@@ -12,7 +12,8 @@ from flaredb.sim.system.process import Costs
 from flaredb.sim.system.threads import running_loop
 from flaredb.sim.workloads.mixed_load import in_function
 from flaredb.sim.world import MS, SECOND
-from tests.promises.overload_rig import CAPACITY, Overload, failures, is_served
+from flaredb.store.replicas.stats import RegionStats
+from tests.promises.overload_rig import CAPACITY, Overload, assert_served, failures
 
 pytestmark = [pytest.mark.thorough, pytest.mark.simulated]
 
@@ -53,7 +54,7 @@ def test_a_computing_client_keeps_its_goodput_and_serves_its_gets(functions, loa
         gets = rig.offer(rig.get, 300, 3, 0.3)
         rig.wait(3)
         assert rig.goodput(ended, 3) >= 0.8 * 50
-        assert is_served(gets)
+        assert_served(gets)
 
 
 def test_a_busy_loop_refuses_nothing_because_another_call_has_a_short_timeout():
@@ -70,7 +71,7 @@ def test_a_busy_loop_refuses_nothing_because_another_call_has_a_short_timeout():
         rig.wait(1)
         rig.clients[0].pause(300 * MS)
         rig.wait(8)
-        assert not failures(carts)
+        assert_served(carts)
 
 
 def test_a_loop_that_other_code_fills_refuses_no_call_that_is_in_time():
@@ -83,14 +84,14 @@ def test_a_loop_that_other_code_fills_refuses_no_call_that_is_in_time():
         rig.clients[0].spawn(compute())
         ended = rig.offer(rig.get, 300, 5, 2)
         rig.wait(8)
-        assert not failures(ended)
+        assert_served(ended)
 
 
 def test_a_load_that_fits_is_served_although_one_function_has_most_calls():
     with Overload(2) as rig:
         ended = rig.repeat(endpoints(rig, 20, reads=5), 32, 9, 2)
         rig.wait(11)
-        assert is_served(ended[100:])
+        assert_served(ended[100:])
 
 
 def test_a_light_kind_hardly_waits_beside_a_flood():
@@ -116,7 +117,7 @@ def test_a_shared_decorator_does_not_shut_out_a_light_kind():
         rig.wait(3)
         ended = rig.offer(decorated(1), 10, 3, cancels=True)
         rig.wait(9)
-        assert not failures(ended)
+        assert_served(ended)
 
 
 @pytest.mark.parametrize("clients", [1, 20])
@@ -128,7 +129,7 @@ def test_counts_are_admitted_like_other_work(clients):
         gets = rig.offer(rig.get, 5, 4)
         rig.wait(4)
         assert rig.goodput(ended, 4) >= 0.8 * 10
-        assert not failures(gets)
+        assert_served(gets)
 
 
 def test_a_call_waits_for_a_full_store_that_it_reaches_second():
@@ -216,6 +217,25 @@ def test_the_errors_of_an_overloaded_client_say_so(admission):
         assert [text for text in texts if "overloaded" not in text or "this client is" not in text] == []
 
 
+def test_a_store_that_is_busy_following_refuses_no_light_calls():
+    def charge(stats, puts, size_bytes, count=RegionStats.count_puts):
+        running_loop().spend(400 * puts * (running_loop().process is rig.store))
+        count(stats, puts, size_bytes)
+
+    def load(db, timeout):
+        return db.put_many({b"%b%d" % (followed, rig.rng.getrandbits(40)): b"" for _ in range(50)}, timeout=timeout)
+
+    with Overload(2, Costs(item=500), stores=3, replicas=3, split_keys=[b"h", b"p"]) as rig:
+        followed, _, led = sorted([b"a", b"m", b"z"], key=rig.leads)
+        assert rig.leads(led)
+        with pytest.MonkeyPatch.context() as patched:
+            patched.setattr(RegionStats, "count_puts", charge)
+            rig.offer(load, 50, 4, 5, clients=rig.clients[:1])
+            gets = rig.offer(lambda db, timeout: db.get(led, timeout=timeout), 50, 4, 2, clients=rig.clients[1:])
+            rig.wait(7)
+        assert_served(gets)
+
+
 def test_a_store_that_is_busy_with_something_else_serves_light_calls():
     async def hog():
         for _ in range(80):
@@ -228,4 +248,4 @@ def test_a_store_that_is_busy_with_something_else_serves_light_calls():
         ended = rig.offer(rig.get, 150, 7, 2)
         rig.wait(10)
         assert task.done()
-        assert is_served(ended[600:])
+        assert_served(ended[600:])
