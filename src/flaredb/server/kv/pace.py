@@ -42,7 +42,8 @@ class Pace:
 
     def begin_round(self, last_s: float, is_saving: bool) -> None:
         """Earn credit. ``last_s``: the admitted calls' part of the last round. ``is_saving``: a call waits for it."""
-        self._target_s = max(self._target_s * math.exp(-1000 * last_s / LONG_MEMORY_MS), ROUND_SECONDS)
+        sunk_s = min(self._target_s * math.exp(-1000 * last_s / LONG_MEMORY_MS), 2 * self._round_s)
+        self._target_s = max(sunk_s, ROUND_SECONDS)
         self._round_s += (last_s - self._round_s) * min(last_s / self._target_s, 1) / 2
         if last_s > self._target_s:
             self._batch, self._starved = 0, self._starved + 1 if self._batch < FEW and is_saving else 0
