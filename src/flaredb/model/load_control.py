@@ -29,5 +29,8 @@ MARGIN = 1.25
 LATE_SHARE = 0.5
 """A call that has used more than this share of its time is late."""
 
+SHORT_WAIT = 0.1
+"""A wait that takes this share of some time does little harm."""
+
 KINDS_MAX = 256
 """A store or a lock tells no more kinds of call apart, because clients choose their tags."""

@@ -13,18 +13,12 @@ from flaredb.client.core.txn.cluster.expiry import TOLERANCE_MS_MIN
 from flaredb.client.core.txn.commit.protocol import MAYBE_DONE, NO_CHOICE_TS
 from flaredb.client.plan_driver import PlanRun
 from flaredb.client.rescue import RoutedCall
-from flaredb.model.load_control import LATE_SHARE, MARGIN, MEMORY_MS
+from flaredb.model.load_control import LATE_SHARE, MARGIN, MEMORY_MS, SHORT_WAIT
 from flaredb.model.outcomes import BEHIND_MS, FAILURES, OVERLOADED, Cause, NotSent, Refusal
 from flaredb.rpc.kv import KvLinks
 from flaredb.txn.commands import ConditionalWrite, Prewrite
 from flaredb.txn.times import physical_ms
 from flaredb.wire.load_notes import MS_MAX
-
-SHORT_WAIT = 0.1
-"""Of the time that a request has left, it may wait for this share in any case, and keeps as much in reserve.
-
-It is also the share of a ttl for which a write may wait.
-"""
 
 _REFUSED = Refusal(Cause.SERVER_IS_BUSY, message=OVERLOADED)
 _OUTDATED = Refusal(Cause.SERVER_IS_BUSY, message="it is overloaded")
@@ -75,7 +69,7 @@ class FirstRequest(RoutedCall):
         rest = permit.line.rest
         if permit.has_reruns and self._asked_ms > rest.learned_ms + MEMORY_MS:
             rest = permit.line.limiter.rest
-        needed_ms = self._links.last_delay_ms(self._store_id) + (rest.ms or 0)
+        needed_ms = 2 * self._links.last_delay_ms(self._store_id) + (rest.ms or 0)  # the request, and its response
         reserve_ms = max(MARGIN * needed_ms, needed_ms + SHORT_WAIT * left_ms)
         if permit.has_reruns and rest.ms is None:
             reserve_ms = LATE_SHARE * left_ms

@@ -248,6 +248,7 @@ class NewWork:
         self._other_ticked -= self._other_ticked / AVERAGED
         own = self._shares.values()
         work = self._own_work = sum(share.work for share in own)
+        self._pace.afford(min((share.allowed_s for share in own), default=0))
         self._light_work = light_use(share.work for share in own)
         self._mean_cost = work / (sum(share.calls for share in own) + 1)
 

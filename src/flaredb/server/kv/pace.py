@@ -9,10 +9,10 @@ from __future__ import annotations
 
 import math
 
-from flaredb.model.load_control import FEW, LONG_MEMORY_MS
+from flaredb.model.load_control import FEW, LONG_MEMORY_MS, SHORT_WAIT
 
-ROUND_SECONDS = 0.03
-"""The target: how much of a round the admitted calls should take."""
+ROUND_SECONDS, ROUND_SECONDS_MAX = 0.03, 0.06
+"""Bounds of the target: how much of a round the admitted calls should take."""
 
 
 class Pace:
@@ -25,10 +25,16 @@ class Pace:
         """Their work since the last long round, and how many long rounds in a row have had next to none."""
         self._round_s = 0.0
         """An average in which each round counts by its length, because most are short even under overload."""
-        self._target_s = ROUND_SECONDS
+        self._target_s = self._wanted_s = ROUND_SECONDS
+        self._raised_s = 0.0
+        """The target while the rounds are long for a reason that has no price."""
         self._is_idle = True
         self._idle_s: float | None = 0
         """For how long they have had no work. After long enough, a call is admitted without credit."""
+
+    def afford(self, allowed_s: float) -> None:
+        """Let rounds be longer, and so batch more, if all kinds of call may wait for ``allowed_s``."""
+        self._wanted_s = min(max(SHORT_WAIT * allowed_s, ROUND_SECONDS), ROUND_SECONDS_MAX)
 
     def count(self, work: float) -> None:
         """Count a request of an admitted call."""
@@ -42,13 +48,13 @@ class Pace:
 
     def begin_round(self, last_s: float, is_saving: bool) -> None:
         """Earn credit. ``last_s``: the admitted calls' part of the last round. ``is_saving``: a call waits for it."""
-        sunk_s = min(self._target_s * math.exp(-1000 * last_s / LONG_MEMORY_MS), 2 * self._round_s)
-        self._target_s = max(sunk_s, ROUND_SECONDS)
+        sunk_s = min(self._raised_s * math.exp(-1000 * last_s / LONG_MEMORY_MS), 2 * self._round_s)
+        self._raised_s, self._target_s = sunk_s, max(sunk_s, self._wanted_s)
         self._round_s += (last_s - self._round_s) * min(last_s / self._target_s, 1) / 2
         if last_s > self._target_s:
             self._batch, self._starved = 0, self._starved + 1 if self._batch < FEW and is_saving else 0
             if self._starved >= FEW:  # holding calls back has not shortened the rounds
-                self._target_s, self._starved = 2 * self._round_s, 0
+                self._raised_s, self._starved = 2 * self._round_s, 0
         earned = self._work * max(2 - self._round_s / self._target_s, 0)
         self._credit = self._credit + earned if is_saving else max(self._credit, earned)
         # The work of one round runs in the next, which therefore is not idle.

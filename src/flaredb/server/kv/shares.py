@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from operator import attrgetter
 
 from flaredb.model.commands import Request
-from flaredb.model.load_control import LATE_SHARE, MEMORY_MS, STANDING_MS
+from flaredb.model.load_control import AVERAGED, LATE_SHARE, MEMORY_MS, STANDING_MS
 from flaredb.model.queue_order import is_passed_over, is_urgent
 
 MEMORY_SECONDS = MEMORY_MS / 1000
@@ -39,6 +39,8 @@ class Share:
         """The calls that were admitted, and the work of all requests, within MEMORY_SECONDS."""
         self.used_s = 0.0
         """About when its last request came."""
+        self.allowed_s = math.inf
+        """For how long the most patient of its last requests may wait; inf until one has been queued."""
         self.long_read_s = -math.inf
         """When it last had a read that ran in slices."""
 
@@ -46,6 +48,8 @@ class Share:
         """Queue a request."""
         insort(self.queues.setdefault(stream, []), waiter, key=_UNTIL)
         self.waiting += 1
+        known_s = 0 if self.allowed_s == math.inf else self.allowed_s
+        self.allowed_s = max(waiter.until_s - waiter.since_s, known_s - known_s / AVERAGED)
 
     def is_standing(self, now_s: float) -> bool:
         """True if one of its requests has waited for long."""
