@@ -6,6 +6,7 @@ from operator import itemgetter
 import pytest
 
 from flaredb import errors
+from flaredb.client.core.txn.admission import limiter
 from flaredb.client.core.txn.admission.permits import BegunWork
 from flaredb.client.core.txn.commit import protocol
 from flaredb.recipes.aio import Lock, Queue
@@ -213,6 +214,7 @@ def test_a_call_that_waits_to_be_sent_again_gets_closed_error(monkeypatch):
         )
         return share.take_all(stream, lambda each: each is last)[0]
 
+    monkeypatch.setattr(limiter, "WINDOW_MIN", 1_000)
     with Overload(30) as rig:
         client = rig.clients[0]
         rig.offer(rig.get, 600, 4, 5)

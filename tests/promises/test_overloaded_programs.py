@@ -154,7 +154,7 @@ def test_a_client_spares_a_full_store_most_refusals(monkeypatch):
     refused = []
     monkeypatch.setattr("flaredb.server.kv.new_work.ServerIsBusy", lambda *it: refused.append(it) or ServerIsBusy(*it))
     with Overload() as rig:
-        ended = rig.offer(rig.transfer, 5 * CAPACITY, 6)
+        ended = rig.offer(rig.get, 600, 6)
         rig.wait(3)
         before = len(refused), len(failures(ended))
         rig.wait(3)

@@ -43,7 +43,7 @@ class Stream:
 
 def behind(submit):
     work = NewWork(submit)
-    work.load, work._is_probing, work._is_congested = Load(32), True, True
+    work.load, work._is_probing, work._has_long_reads = Load(32), True, True
     return work
 
 

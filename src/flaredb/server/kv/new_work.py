@@ -78,8 +78,7 @@ class NewWork:
         """The work of one such call, and the work below which a kind is light."""
         self._lag_s = self._emptied_s = self._next_expiry_s = self._next_alarm_s = self._probed_s = 0.0
         self._is_probing = self._has_arrivals = self._is_pacing = False
-        self._is_congested = False
-        """The admitted calls alone would keep the loop behind. Until then, new ones need not queue."""
+        self._has_long_reads = False
         self._replication_work = 0.0
 
     # ------------------------------------------------ arrivals
@@ -105,8 +104,7 @@ class NewWork:
         if request.tag == UNTAGGED:
             self._other_ticked += work
             return
-        share = self._shares[request.tag]
-        share.work, share.calls, share.used_s = share.work + work, share.calls + calls, self._probed_s
+        self._shares[request.tag].count(work, calls, self._probed_s)
         self._own_ticked += work
         if self._is_pacing:
             self._pace.count(work)
@@ -170,13 +168,14 @@ class NewWork:
         gone: list[Request] = []
         reading = self._note_long_reads(now_s)
         waiting = {tag: share for tag, share in self._shares.items() if share.waiting}
-        drain_s = MEMORY_SECONDS * sum(it.waiting * self._cost(it) for it in waiting.values()) / (self._own_work + 1)
+        queued = sum(share.waiting * share.cost(self._mean_cost) for share in waiting.values())
+        drain_s = MEMORY_SECONDS * queued / (self._own_work + 1)
         first = {tag: 0 for tag, it in waiting.items() if it.work < self._light_work or it.is_urgent(now_s, drain_s)}
         while waiting:
             tag = min(first or waiting, key=lambda each: waiting[each].work)
             is_long = now_s < (share := waiting[tag]).long_read_s + LONG_MEMORY_SECONDS
             if not is_long or _has_room_for_long_read(reading, tag):
-                if not self._pace.admits(self._cost(share)):
+                if not self._pace.admits(share.cost(self._mean_cost)):
                     break
                 sink, slot = (request := share.take_next(now_s, drain_s)).token
                 (gone if sink.is_given_up(slot) else admitted).append(request)
@@ -190,10 +189,6 @@ class NewWork:
             del waiting[tag]
         return admitted, gone, bool(waiting)
 
-    def _cost(self, share: Share) -> float:
-        """The work that a call brings in all. One call of the mean cost makes up for a rare kind's few samples."""
-        return (share.work + self._mean_cost) / (share.calls + 1)
-
     def _long_reads(self) -> Sequence[Request]:
         return () if self.core is None else self.core.long_reads()
 
@@ -201,6 +196,11 @@ class NewWork:
     def _own_share(self) -> float:
         """The part of the loop's time that the admitted calls take, as far as prices can tell."""
         return (self._own_ticked + 1) / (self._own_ticked + self._other_ticked + 1)
+
+    @property
+    def _is_congested(self) -> bool:
+        """True if the admitted calls alone would keep the store behind. Until then, new ones need not queue."""
+        return self._has_long_reads or 1000 * self._lag_s * self._own_share >= BEHIND_MS
 
     def _note_long_reads(self, now_s: float) -> Counter[int]:
         """How many long reads each kind has under way."""
@@ -217,9 +217,8 @@ class NewWork:
         now_s = self._probed_s = loop.time()
         self._lag_s += (now_s - due_s - self._lag_s) / FEW
         self._age_shares(now_s, math.exp(-1000 * (now_s - due_s + TICK_SECONDS) / MEMORY_MS))
-        has_long_reads = len(self._long_reads()) > FEW  # their slices keep the rounds short
-        self._is_congested = has_long_reads or 1000 * self._lag_s * self._own_share >= BEHIND_MS
-        has_backlog = has_long_reads or (self._is_pacing and now_s - self._emptied_s >= ROUND_SECONDS)
+        self._has_long_reads = len(self._long_reads()) > FEW  # their slices keep the rounds short
+        has_backlog = self._has_long_reads or (self._is_pacing and now_s - self._emptied_s >= ROUND_SECONDS)
         delay_ms = int(1000 * self._lag_s) + has_backlog * BEHIND_MS
         load = Load()
         if delay_ms >= BEHIND_MS:
@@ -239,7 +238,7 @@ class NewWork:
     def _age_shares(self, now_s: float, kept: float) -> None:
         """Let the use fade to this part, and forget idle kinds."""
         for tag, share in list(self._shares.items()):
-            share.work, share.calls = share.work * kept, share.calls * kept
+            share.fade(kept)
             if not share.waiting and now_s >= share.used_s + LONG_MEMORY_SECONDS:
                 del self._shares[tag]
         before, self._replication_work = self._replication_work, self.core.replication_work() if self.core else 0
@@ -248,7 +247,7 @@ class NewWork:
         self._other_ticked -= self._other_ticked / AVERAGED
         own = self._shares.values()
         work = self._own_work = sum(share.work for share in own)
-        self._pace.afford(min((share.allowed_s for share in own), default=0))
+        self._pace.afford(min((share.allowed_per_request_s for share in own), default=0))
         self._light_work = light_use(share.work for share in own)
         self._mean_cost = work / (sum(share.calls for share in own) + 1)
 

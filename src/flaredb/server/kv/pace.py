@@ -33,7 +33,7 @@ class Pace:
         """For how long they have had no work. After long enough, a call is admitted without credit."""
 
     def afford(self, allowed_s: float) -> None:
-        """Let rounds be longer, and so batch more, if all kinds of call may wait for ``allowed_s``."""
+        """Let rounds be longer, and so batch more, if all kinds of call have ``allowed_s`` for each request."""
         self._wanted_s = min(max(SHORT_WAIT * allowed_s, ROUND_SECONDS), ROUND_SECONDS_MAX)
 
     def count(self, work: float) -> None:

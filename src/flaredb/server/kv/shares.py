@@ -35,14 +35,35 @@ class Share:
         self.queues: OrderedDict[object, list[Waiter]] = OrderedDict()
         """By stream, in the order of their turns; each by the end of the waits. None is empty."""
         self.waiting = 0
-        self.calls = self.work = 0.0
-        """The calls that were admitted, and the work of all requests, within MEMORY_SECONDS."""
+        self.calls = self.requests = self.work = 0.0
+        """The calls that were admitted, all requests, and their work, within MEMORY_SECONDS."""
+        self.young_calls = 0.0
+        """Those of the last few ticks, which have yet to bring most of their work."""
         self.used_s = 0.0
         """About when its last request came."""
         self.allowed_s = math.inf
         """For how long the most patient of its last requests may wait; inf until one has been queued."""
         self.long_read_s = -math.inf
         """When it last had a read that ran in slices."""
+
+    def count(self, work: float, calls: int, now_s: float) -> None:
+        """Count a request that goes to the core, and that begins so many calls."""
+        self.work, self.requests, self.used_s = self.work + work, self.requests + 1, now_s
+        self.calls, self.young_calls = self.calls + calls, self.young_calls + calls
+
+    def fade(self, kept: float) -> None:
+        """Let a tick pass, after which this part of the use still counts."""
+        self.work, self.calls, self.requests = self.work * kept, self.calls * kept, self.requests * kept
+        self.young_calls *= kept * (1 - 1 / AVERAGED)
+
+    def cost(self, mean: float) -> float:
+        """The work that a call brings in all. One call of the ``mean`` cost makes up for a rare kind's few samples."""
+        return (self.work + mean) / (self.calls - self.young_calls + 1)
+
+    @property
+    def allowed_per_request_s(self) -> float:
+        """The time that its calls have to spare for each of their requests."""
+        return self.allowed_s * min(max(self.calls, 1) / max(self.requests, 1), 1)
 
     def add(self, stream: object, waiter: Waiter) -> None:
         """Queue a request."""
