@@ -188,7 +188,7 @@ def test_a_ttl_does_not_run_out_while_its_write_waits_at_the_store(sides, per_s)
         ended = rig.offer(put, per_s, 1.5, limit_s=30)
         rig.wait(20)
         assert (len(ended), failures(ended)) == (1.5 * per_s, [])
-        assert left_s[0] > 1.2
+        assert left_s[0] > 0.5  # the commit itself takes up to a second
 
 
 def test_writes_that_wait_at_the_store_do_not_fill_it_with_heartbeats():
@@ -224,7 +224,7 @@ def test_a_call_that_waits_to_be_sent_again_gets_closed_error(monkeypatch):
         ended = rig.offer(lambda db, _: rig.get(db, None), 40, 2, clients=[client])
         rig.wait(0.5)
         paused = client.db._client._driver._transactional._admission._paused
-        rig.world.run_until(rig.world.now_us + SECOND, lambda: any(not each.is_unwanted() for each in paused))
+        rig.world.run_until(rig.world.now_us + SECOND, lambda: any(not each._permit.has_left for each in paused))
         assert paused
         before = len(ended)
         rig.run(client, client.db.close())

@@ -94,6 +94,8 @@ class FirstRequest(RoutedCall):
             self._end(_OUTDATED, _OUTDATED)
         else:
             self._until_ms = min(self._latest_ms(place.arrived_ms + place.limit_ms(now_ms)), self._fresh_ms)
+            if shortest_ms := place.cancellations.limits_ms(now_ms)[0]:  # or a patient one would always be the last
+                self._until_ms = min(self._until_ms, now_ms + shortest_ms)
             self.wait_ms = max(min(self._until_ms - now_ms, MS_MAX), 1)
             self._links.send(self._store_id, self)
 

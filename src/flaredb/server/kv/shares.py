@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from operator import attrgetter
 
 from flaredb.model.commands import Request
-from flaredb.model.load_control import AVERAGED, LATE_SHARE, MEMORY_MS, STANDING_MS
+from flaredb.model.load_control import AVERAGED, FEW, LATE_SHARE, MEMORY_MS, STANDING_MS
 from flaredb.model.queue_order import is_passed_over, is_urgent
 
 MEMORY_SECONDS = MEMORY_MS / 1000
@@ -37,8 +37,8 @@ class Share:
         self.waiting = 0
         self.calls = self.requests = self.work = 0.0
         """The calls that were admitted, all requests, and their work, within MEMORY_SECONDS."""
-        self.young_calls = 0.0
-        """Those of the last few ticks, which have yet to bring most of their work."""
+        self._doubt = FEW - 1.0
+        """The first calls have not brought all of their work yet, so they count with so many times more. This fades."""
         self.used_s = 0.0
         """About when its last request came."""
         self.allowed_s = math.inf
@@ -48,17 +48,17 @@ class Share:
 
     def count(self, work: float, calls: int, now_s: float) -> None:
         """Count a request that goes to the core, and that begins so many calls."""
-        self.work, self.requests, self.used_s = self.work + work, self.requests + 1, now_s
-        self.calls, self.young_calls = self.calls + calls, self.young_calls + calls
+        self.work, self.calls, self.requests = self.work + work, self.calls + calls, self.requests + 1
+        self.used_s = now_s
 
     def fade(self, kept: float) -> None:
         """Let a tick pass, after which this part of the use still counts."""
         self.work, self.calls, self.requests = self.work * kept, self.calls * kept, self.requests * kept
-        self.young_calls *= kept * (1 - 1 / AVERAGED)
+        self._doubt -= self._doubt / AVERAGED if self.calls else 0
 
     def cost(self, mean: float) -> float:
         """The work that a call brings in all. One call of the ``mean`` cost makes up for a rare kind's few samples."""
-        return (self.work + mean) / (self.calls - self.young_calls + 1)
+        return (self.work + mean) / (self.calls + 1) * (1 + self._doubt)
 
     @property
     def allowed_per_request_s(self) -> float:
