@@ -46,6 +46,20 @@ def test_a_full_store_keeps_its_goodput_with_fifty_functions(clients, cancels):
         assert rig.goodput(ended, 3) >= 0.8 * CAPACITY
 
 
+def test_a_call_is_not_admitted_when_it_can_no_longer_finish():
+    with Overload(4) as rig:
+        ended = rig.offer(endpoints(rig, 1, reads=11), 1.2 * CAPACITY / 2, 14, 2)
+        rig.wait(14)
+        assert rig.goodput(ended, 6) >= 0.8 * CAPACITY / 2
+
+
+def test_long_calls_do_not_lengthen_the_rounds():
+    with Overload(2) as rig:
+        ended = rig.offer(endpoints(rig, 1, reads=29), 2 * CAPACITY / 5, 12, 3)
+        rig.wait(12)
+        assert rig.goodput(ended, 5) >= 0.8 * CAPACITY / 5
+
+
 @pytest.mark.parametrize(("functions", "load"), [(1, 1.3), (50, 3)])
 def test_a_computing_client_keeps_its_goodput_and_serves_its_gets(functions, load):
     with Overload(1, Costs()) as rig:
@@ -167,10 +181,10 @@ def test_the_first_call_of_a_new_client_waits_in_the_queue_of_a_full_store():
             await work(db, timeout)
 
     with Overload() as rig:
-        work = endpoints(rig, 1, reads=11)
-        ended = rig.offer(program, CAPACITY, 7, 2)
-        rig.wait(7)
-        assert rig.goodput(ended, 3) >= 0.8 * CAPACITY / 2.5  # a new client also asks what the store can do
+        work = endpoints(rig, 1, reads=5)
+        ended = rig.offer(program, 1.1 * CAPACITY, 9, 2)
+        rig.wait(9)
+        assert rig.goodput(ended, 3) >= 0.8 * CAPACITY * 6 / 8  # a new client also asks what the store can do
 
 
 def test_a_client_without_admission_is_never_refused_and_leaves_others_their_share():
