@@ -71,6 +71,15 @@ def test_a_computing_client_keeps_its_goodput_and_serves_its_gets(functions, loa
         assert_served(gets)
 
 
+def test_a_computing_client_serves_its_gets_although_long_transactions_hold_all_places():
+    with Overload(1, Costs()) as rig:
+        rig.offer(endpoints(rig, 1, reads=30, compute_ms=5), 20, 8, 3)
+        rig.wait(5)
+        gets = rig.offer(rig.get, 50, 3, 0.3)
+        rig.wait(6)
+        assert_served(gets)
+
+
 def test_a_busy_loop_refuses_nothing_because_another_call_has_a_short_timeout():
     async def page(db, timeout):
         try:
@@ -83,7 +92,7 @@ def test_a_busy_loop_refuses_nothing_because_another_call_has_a_short_timeout():
         rig.offer(page, 5, 7, 0.1), rig.offer(page, 2.3, 7, 0.1)
         carts = rig.offer(endpoints(rig, 1, reads=4), 100, 7, 2)
         rig.wait(1)
-        rig.clients[0].pause(300 * MS)
+        rig.offer(page, 25, 0.5, 0.1)
         rig.wait(8)
         assert_served(carts)
 

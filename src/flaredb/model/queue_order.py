@@ -6,12 +6,7 @@ as soon as the excess has left.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-
 from flaredb.model.load_control import MARGIN
-
-LIGHT_SHARE = 0.5
-"""A kind is light if it would get all that it uses even if the kinds shared only this part of their present use."""
 
 
 def is_passed_over(waited: float, allowed: float, drain: float) -> bool:
@@ -22,17 +17,8 @@ def is_passed_over(waited: float, allowed: float, drain: float) -> bool:
     return waited * max(drain, allowed) > allowed * max(allowed, 0)
 
 
-def light_use(uses: Iterable[float]) -> float:
-    """The use below which a kind is light: the level of a max-min fair division."""
-    ordered = sorted(uses, reverse=True)
-    left = LIGHT_SHARE * sum(ordered)
-    while ordered and ordered[-1] * len(ordered) < left:
-        left -= ordered.pop()
-    return left / max(len(ordered), 1)
-
-
 def is_urgent(waited: float, allowed: float, drain: float) -> bool:
-    """True if a waiter's time is nearly up, although the whole queue fits. Only light kinds then go before its kind.
+    """True if a waiter's time is nearly up, although the whole queue fits. Its kind then goes first.
 
     Equal shares alone would let the most frequent kind of a load that fits wait for too long.
     """

@@ -18,7 +18,6 @@ from flaredb.model.commands import Request
 from flaredb.model.errors import ServerIsBusy
 from flaredb.model.load_control import AVERAGED, FEW, KINDS_MAX, LONG_MEMORY_MS, MEMORY_MS, TICK_MS
 from flaredb.model.outcomes import BEHIND_MS, OVERLOADED
-from flaredb.model.queue_order import light_use
 from flaredb.server.fair_queue.work import rolls_back, transaction_of
 from flaredb.server.kv.pace import ROUND_SECONDS, Pace
 from flaredb.server.kv.shares import MEMORY_SECONDS, Share, Waiter
@@ -74,8 +73,8 @@ class NewWork:
         """The work of the admitted calls within MEMORY_MS."""
         self._own_ticked = self._other_ticked = 0.0
         """Their work in the last few ticks, and all other work."""
-        self._mean_cost = self._light_work = 0.0
-        """The work of one such call, and the work below which a kind is light."""
+        self._mean_cost = 0.0
+        """The work of one such call."""
         self._lag_s = self._emptied_s = self._next_expiry_s = self._next_alarm_s = self._probed_s = 0.0
         self._is_probing = self._has_arrivals = self._is_pacing = False
         self._has_long_reads = False
@@ -170,9 +169,9 @@ class NewWork:
         waiting = {tag: share for tag, share in self._shares.items() if share.waiting}
         queued = sum(share.waiting * share.cost(self._mean_cost) for share in waiting.values())
         drain_s = MEMORY_SECONDS * queued / (self._own_work + 1)
-        first = {tag: 0 for tag, it in waiting.items() if it.work < self._light_work or it.is_urgent(now_s, drain_s)}
+        urgent = {tag: share for tag, share in waiting.items() if share.is_urgent(now_s, drain_s)}
         while waiting:
-            tag = min(first or waiting, key=lambda each: waiting[each].work)
+            tag = min(urgent or waiting, key=lambda each: waiting[each].work)
             is_long = now_s < (share := waiting[tag]).long_read_s + LONG_MEMORY_SECONDS
             if not is_long or _has_room_for_long_read(reading, tag):
                 if not self._pace.admits(share.cost(self._mean_cost)):
@@ -182,10 +181,10 @@ class NewWork:
                 self._count(request, calls=1)
                 reading.update((tag,) * is_long)
                 if share.waiting:
-                    if share.work >= self._light_work and not share.is_urgent(now_s, drain_s):
-                        first.pop(tag, 0)
+                    if not share.is_urgent(now_s, drain_s):
+                        urgent.pop(tag, None)
                     continue
-            first.pop(tag, 0)
+            urgent.pop(tag, None)
             del waiting[tag]
         return admitted, gone, bool(waiting)
 
@@ -248,7 +247,6 @@ class NewWork:
         own = self._shares.values()
         work = self._own_work = sum(share.work for share in own)
         self._pace.afford(min((share.allowed_per_request_s for share in own), default=0))
-        self._light_work = light_use(share.work for share in own)
         self._mean_cost = work / (sum(share.calls for share in own) + 1)
 
 

@@ -7,21 +7,32 @@ slow links, slow functions, locks and failed stores alone hold nothing back.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from operator import attrgetter
 
 from flaredb.client.core.txn.admission.line import Line, Permit, RestTime
 from flaredb.model.load_control import FEW, LATE_SHARE, LONG_MEMORY_MS, TICK_MS
 from flaredb.model.outcomes import BEHIND_MS
-from flaredb.model.queue_order import light_use
 
 GROWTH = 1.05
 """A limit that is near what the loop can bear grows by this factor and by one call in each tick."""
+
+LIGHT_SHARE = 0.5
+"""A kind is light if it would get all that it uses even if the kinds shared only this part of their present use."""
 
 WINDOW_MIN = 16
 """So many first requests of a kind may always wait at a store, whose queue sees the deadlines of all clients."""
 
 _USE = attrgetter("use_ms")
+
+
+def _light_use(uses: Iterable[float]) -> float:
+    """The use below which a kind is light: the level of a max-min fair division."""
+    ordered = sorted(uses, reverse=True)
+    left = LIGHT_SHARE * sum(ordered)
+    while ordered and ordered[-1] * len(ordered) < left:
+        left -= ordered.pop()
+    return left / max(len(ordered), 1)
 
 
 class Limiter:
@@ -68,13 +79,11 @@ class Limiter:
             while (permit := line.take_overdue(now_ms)) is not None:
                 self.waiting -= 1
                 permit.tell(False)
-        self._light_ms = light_use(map(_USE, lines)) if self.waiting else 0
+        self._light_ms = _light_use(map(_USE, lines)) if self.waiting else 0
         rate = sum(line.served_per_ms for line in lines)
         drain_ms = self.waiting / rate if rate else math.inf
         while self._has_room() and (lines := [line for line in lines if line.waiting]):
-            line = min(lines, key=_USE)
-            if line.use_ms >= self._light_ms:
-                line = min((it for it in lines if it.is_urgent(now_ms, drain_ms)), key=_USE, default=line)
+            line = min([it for it in lines if it.is_urgent(now_ms, drain_ms)] or lines, key=_USE)
             self.waiting -= 1
             self._admit(line.take_next(now_ms, drain_ms), now_ms)
 
