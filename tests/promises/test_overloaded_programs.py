@@ -95,6 +95,7 @@ def test_a_busy_loop_refuses_nothing_because_another_call_has_a_short_timeout():
         rig.offer(page, 25, 0.5, 0.1)
         rig.wait(8)
         assert_served(carts)
+        assert median(each.took_s for each in carts[400:]) < 0.5
 
 
 def test_a_loop_that_other_code_fills_refuses_no_call_that_is_in_time():
