@@ -24,7 +24,24 @@ def decorated(function):
     return logged
 
 
-@pytest.mark.parametrize("wrap", [decorated, lambda it: decorated(decorated(it)), lambda it: partial(decorated, it)])
+class Logged:
+    def __init__(self, function):
+        self._function = function
+
+    def __call__(self, txn):
+        return self._function(txn)
+
+
+@pytest.mark.parametrize(
+    "wrap",
+    [
+        decorated,
+        Logged,
+        lambda it: Logged(it).__call__,
+        lambda it: decorated(decorated(it)),
+        lambda it: partial(decorated, it),
+    ],
+)
 def test_a_wrapper_has_the_kind_of_what_it_wraps(wrap):
     assert functions_in(wrap(order)) == functions_in(wrap(order)) != functions_in(wrap(bill))
 

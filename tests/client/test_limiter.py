@@ -6,7 +6,7 @@ import pytest
 
 from flaredb.client.core.txn.admission.limiter import Limiter, LoopLimiter, StoreLimiter
 from flaredb.client.core.txn.admission.line import Permit
-from flaredb.model.load_control import FEW
+from flaredb.model.load_control import TICK_MS
 from flaredb.model.observed_timeouts import ObservedTimeouts
 
 LIMIT_MS = 4_000
@@ -42,6 +42,14 @@ def run(limiter, clock, took_ms, tag=1):
     return permit
 
 
+def tick(loop, clock, delay_ms, slices):
+    """The loop has spent the time in so many slices, with a call's request after each."""
+    for _ in range(slices):
+        clock.ms += (TICK_MS + delay_ms) // slices
+        loop.charge(Permit("bill", 0))
+    loop.tick(delay_ms)
+
+
 def test_a_cancelled_transaction_does_not_count_as_a_fast_one_after_its_rollback(loop, clock):
     line = run(loop, clock, 1_500).line
     permit = join(loop)
@@ -53,26 +61,27 @@ def test_a_cancelled_transaction_does_not_count_as_a_fast_one_after_its_rollback
 
 
 @pytest.mark.parametrize(
-    ("delays_ms", "took_ms", "falls"),
-    [((340, 340), 3_000, True), ((340, 340), 100, False), ((340, 0), 3_000, False), ((5, 5), 3_000, False)],
-    ids=["congested", "patient calls", "pauses", "slow calls"],
+    ("delays_ms", "slices", "took_ms", "falls"),
+    [
+        ((340, 340), 90, 3_000, True),
+        ((340, 340), 90, 100, False),
+        ((340, 0), 90, 3_000, False),
+        ((5, 5), 25, 3_000, False),
+        ((340, 340), 2, 3_000, False),
+    ],
+    ids=["congested", "patient calls", "pauses", "slow calls", "other code"],
 )
-def test_the_limit_of_the_loop_falls_only_if_it_stays_behind_and_calls_are_late(loop, clock, delays_ms, took_ms, falls):
+def test_the_limit_of_the_loop_falls_only_if_it_stays_behind_and_calls_are_late(
+    loop, clock, delays_ms, slices, took_ms, falls
+):
     for tag in range(80):
         join(loop, tag)
     for _ in range(3):
         for delay_ms in delays_ms:
-            loop.tick(delay_ms)
+            tick(loop, clock, delay_ms, slices)
         if loop.limit > 81:
             run(loop, clock, took_ms)
     assert loop.limit == 8 if falls else loop.limit >= 100
-
-
-def test_the_limit_of_the_loop_lets_a_few_calls_run(loop, clock):
-    loop.tick(5_000), loop.tick(5_000)
-    run(loop, clock, 3_000)
-    loop.tick(5_000)
-    assert loop.limit == FEW
 
 
 def test_the_limit_for_a_store_falls_with_each_refusal_and_grows_with_each_quick_response(store, clock):

@@ -98,7 +98,7 @@ def test_a_busy_loop_refuses_nothing_because_another_call_has_a_short_timeout():
         assert median(each.took_s for each in carts[400:]) < 0.5
 
 
-def test_a_loop_that_other_code_fills_refuses_no_call_that_is_in_time():
+def test_a_loop_that_other_code_fills_refuses_no_call_because_another_has_failed():
     async def compute():
         for _ in range(150):
             running_loop().spend(40 * MS)
@@ -107,6 +107,7 @@ def test_a_loop_that_other_code_fills_refuses_no_call_that_is_in_time():
     with Overload(1, Costs()) as rig:
         rig.clients[0].spawn(compute())
         ended = rig.offer(rig.get, 300, 5, 2)
+        rig.offer(rig.transfer, 1, 5, 0.2, cancels=True)
         rig.wait(8)
         assert_served(ended)
 
@@ -154,6 +155,18 @@ def test_counts_are_admitted_like_other_work(clients):
         rig.wait(4)
         assert rig.goodput(ended, 4) >= 0.8 * 10
         assert_served(gets)
+
+
+def test_long_counts_do_not_hold_back_the_short_counts_of_other_code():
+    async def short(db, timeout):
+        await db.count(prefix=b"s/", timeout=timeout)
+
+    with Overload(2, patches=LONG_READS_IN_SLICES) as rig:
+        rig.run(rig.clients[0], rig.clients[0].db.put_many({b"r/%d" % at: b"" for at in range(400)}))
+        rig.repeat(lambda db, timeout: db.count(prefix=b"r/", timeout=timeout), 6, 4, 5)
+        ended = rig.offer(short, 10, 4, 5)
+        rig.wait(9)
+        assert median(each.took_s for each in ended) < 0.15
 
 
 def test_a_call_waits_for_a_full_store_that_it_reaches_second():

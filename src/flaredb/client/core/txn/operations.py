@@ -28,6 +28,7 @@ from flaredb.client.core.retry import refused
 from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.steps import Immediate, Plan, T
 from flaredb.client.core.txn import range_deletes
+from flaredb.client.core.txn.admission.kinds import callers
 from flaredb.client.core.txn.admission.line import Permit
 from flaredb.client.core.txn.admission.permits import admit_part
 from flaredb.client.core.txn.cluster.expiry import expiry_of, expiry_read, require_expiry, seconds_left
@@ -125,6 +126,8 @@ class TxnOperations:
         permit, txn = self.permit, self.txn
         if permit is None or permit.is_over or type(plan) is Immediate or not self.is_open:
             return plan
+        if permit.line is None and not permit.has_reruns:  # a decorator may have opened the block, in a task of its own
+            permit.kind = callers()
         if permit.line is None and txn.limit is None:
             permit.arrived_ms = self.core.now_ms()
         due_ms = txn.limit.ms if txn.limit and timeout is None else self.for_call(None, timeout)._deadline_ms()

@@ -40,12 +40,14 @@ def callers() -> str:
 
 
 def functions_in(work: Callable[..., object]) -> str:
-    """A function, and those that it holds as a closure or partial."""
+    """A function, and those that it holds as a closure, a partial or an object."""
     found = [work]
     for each in found:
         held = []
         if isinstance(each, partial):
             held = [each.func, *each.args, *each.keywords.values()]
+        elif type(each) is not FunctionType:  # a method, or an object that can be called
+            held = list(getattr(getattr(each, "__self__", each), "__dict__", {}).values())
         for cell in getattr(each, "__closure__", None) or ():
             with suppress(ValueError):  # it is empty
                 held.append(cell.cell_contents)

@@ -142,18 +142,28 @@ class Limiter:
 class LoopLimiter(Limiter):
     """Limits all calls of a client together, so that its event loop finishes those that it has begun."""
 
-    _last_delay_ms = _late_until_ms = _charged_ms = 0
-    _is_behind = False
+    def __init__(self, limit: float, now_ms: Callable[[], int], on_room: Callable[[Limiter], None]) -> None:
+        super().__init__(limit, now_ms, on_room)
+        self._last_delay_ms = self._late_until_ms = self._charged_ms = 0
+        self._is_behind = False
+        self._charges_ms: list[int] = []
+        """Those since the last tick."""
 
     def charge(self, permit: Permit) -> None:
         """Note that a call's code has run. A full loop has spent the time since the last such note on it."""
         since_ms, self._charged_ms = self._charged_ms, self.now_ms()
+        if self._charged_ms > since_ms and self.running:
+            self._charges_ms.append(self._charged_ms - since_ms)
         if self.waiting and permit.line is not None:
             permit.line.use_ms += self._charged_ms - since_ms
 
     def tick(self, delay_ms: int) -> None:
-        """Follow the delay of the event loop. As in CoDel, only a delay that lasts counts."""
-        standing_ms, self._last_delay_ms = min(delay_ms, self._last_delay_ms), delay_ms
+        """Follow the delay of the event loop. As in CoDel, only a delay that lasts counts.
+
+        It counts only as far as the calls explain it. Their few longest charges may be other code's, or idle time.
+        """
+        own_ms, self._charges_ms = sum(sorted(self._charges_ms)[:-FEW]), []
+        standing_ms, self._last_delay_ms = min(delay_ms, self._last_delay_ms, own_ms), delay_ms
         self._is_behind, has_late_calls = standing_ms >= BEHIND_MS, self.now_ms() < self._late_until_ms
         if self._is_behind and has_late_calls:  # by Little's law, so many would leave it just behind
             fitting = len(self.running) * (TICK_MS + BEHIND_MS) / (TICK_MS + standing_ms)

@@ -53,10 +53,8 @@ def new_permit(core: TxnCore, kind: Hashable) -> Permit | None:
 
 
 def permit_for_block(core: TxnCore, ends_early: bool = False) -> Permit | None:
-    """The same for a transaction, snapshot or scan that has no function. Its kind is the code that opens it."""
-    if not core.overload.admits_until_ms:
-        return None
-    if (permit := new_permit(core, callers())) is not None:
+    """The same for a transaction, snapshot or scan that has no function. Its first call gives it a kind."""
+    if (permit := new_permit(core, "block")) is not None:
         permit.ends_early = ends_early
     return permit
 
