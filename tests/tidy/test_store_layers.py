@@ -8,7 +8,7 @@ import ast
 from tests.tidy.sources import PACKAGE, of_rooms, parsed
 
 STATE = {
-    "": "config footprints messages parked rows scan_queue settings",
+    "": "config costs footprints messages parked rows scan_queue settings",
     "expiry": "rows timekeeping",
     "health": "findings links readiness space speed stuck",
     "hibernation": "hibernated idleness schedule store_liveness suspects",

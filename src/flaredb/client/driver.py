@@ -99,12 +99,13 @@ class Driver(PlanDriver):
     def _on_sweep(self, elapsed_ms: int) -> None:
         """Move calls away from failed stores, and notice an overload. A loop that is late twice in a row is behind."""
         self._rescue.poll(elapsed_ms)
-        was_late, self._was_late = self._was_late, elapsed_ms - self.links.settings.sweep_ms >= BEHIND_MS
-        if was_late and self._was_late and self.calls() - self.parts > FEW:
-            self.core.strain.note_loop(now_ms())
+        delay_ms, links = elapsed_ms - self.links.settings.sweep_ms, self.links
+        was_late, self._was_late = self._was_late, delay_ms >= BEHIND_MS
+        if is_behind := was_late and self._was_late and self.calls() - self.parts > FEW:
             self.on_crowd()
-        if any(link.full_for and self.links.delay_ms(link.store_id) for link in self.links.all()):
-            self.core.strain.note_store(now_ms())
+        is_store_full = any(link.full_for and links.delay_ms(link.store_id) for link in links.all())
+        for core in filter(None, (self.core, self.core.txn)):
+            core.strain.note(now_ms(), is_behind * delay_ms, is_store_full)
 
     def call_later(self, delay_ms: int, callback: Callable[[None], None]) -> None:
         """See PlanDriver."""

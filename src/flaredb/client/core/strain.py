@@ -7,32 +7,32 @@ import math
 from flaredb.client.core.deadlines import ANSWER_MS, explained
 from flaredb.client.core.errors import ClientError
 from flaredb.client.core.history import History
-from flaredb.model.load_control import MEMORY_MS
+from flaredb.model.load_control import FEW, MEMORY_MS
 
 
 class Strain:
     """Whether a client's own event loop, or one of its stores, has lately been overloaded."""
 
     def __init__(self) -> None:
-        self._loop_until_ms = self._store_until_ms = 0
+        self._loop_until_ms = self._store_until_ms = self._delay_ms = 0
 
-    def note_loop(self, now_ms: int) -> None:
-        """Note that the loop stays behind, with more than a few calls under way."""
-        self._loop_until_ms = now_ms + MEMORY_MS
-
-    def note_store(self, now_ms: int) -> None:
-        """Note that a store has a standing queue of new calls."""
-        self._store_until_ms = now_ms + MEMORY_MS
+    def note(self, now_ms: int, loop_delay_ms: int, is_store_full: bool) -> None:
+        """Note the delay of a loop that stays behind with many calls, and whether a store has a standing queue."""
+        if loop_delay_ms:
+            self._delay_ms = max(loop_delay_ms, self._delay_ms if now_ms < self._loop_until_ms else 0)
+            self._loop_until_ms = now_ms + MEMORY_MS
+        if is_store_full:
+            self._store_until_ms = now_ms + MEMORY_MS
 
     def explain(self, error: ClientError, history: History, deadline_ms: int, now_ms: int) -> ClientError | None:
         """The error for a request that has only lacked time, during an overload; else None."""
         if (had_ms := history.had_ms(deadline_ms)) is None:
             return None
-        if now_ms < self._loop_until_ms:
+        if now_ms < self._loop_until_ms and had_ms < ANSWER_MS + FEW * self._delay_ms:
             why = "this client is overloaded: its event loop cannot keep up with its calls"
         elif now_ms < self._store_until_ms and had_ms < ANSWER_MS:
             why = "a store is overloaded, so the call had to wait"
-        elif now_ms < self._store_until_ms:
+        elif now_ms < max(self._store_until_ms, self._loop_until_ms):
             return error  # it names the server that did not respond
         else:
             return None

@@ -49,7 +49,7 @@ class Admission:
         self._woken: dict[Limiter, None] = {}
         self._is_ticking = self._is_closed = False
         self._last_given_up = driver.core.last_given_up
-        self._next_search_ms = self._behind_until_ms = 0
+        self._next_search_ms = self._behind_until_ms = self._last_store_id = 0
         core.local.backlog.follow(links.longest_delay_ms)
         links.on_delay = self._note_delay
 
@@ -119,14 +119,15 @@ class Admission:
         elif (permit.has_left or step.due_ms > permit.due_ms) and not run.is_given_up():
             self._loop.call_soon(self.admit, step, run)  # it was about another call of its transaction
         else:
-            self._links.count_refusal(min((link.store_id for link in self._links.all()), default=0))
-            run.answered(partial(overloaded, None, 0))
+            self._links.count_refusal(self._last_store_id)
+            run.answered(partial(overloaded, permit.key, 0))
 
     # ------------------------------------------------ requests
 
     def send(self, permit: Permit, run: PlanRun) -> None:
         """Send a request of an admitted call, or let it wait for a store that is behind."""
         self._calls.charge(permit)
+        self._last_store_id = run.step.route.store_id
         first, followers = self._held.get(permit, (None, []))
         if first is not None and (first.answer.done == run.answer.done or _are_prewrites(first, run)):
             followers.append(run)
@@ -147,11 +148,14 @@ class Admission:
         store_id = run.step.route.store_id
         if run.step.is_limited or permit.has_written or store_id in permit.stores:
             return False
+        if not self._links.is_connected(store_id):  # it may be behind
+            return True
         if permit.stores:
             return self._links.last_delay_ms(store_id) > max(permit.stores.values())
-        return self._core.overload.is_new or self._core.now_ms() < self._behind_until_ms
+        return self._core.now_ms() < self._behind_until_ms
 
     def _pass(self, permit: Permit, run: PlanRun) -> None:
+        self._core.overload.note_response()
         note_sent(permit, run, self._links)
         self._links.send(run.step.route.store_id, run, run.step.is_limited)
 

@@ -7,14 +7,11 @@ from bisect import bisect_left, insort
 from collections import deque
 from collections.abc import Callable, Hashable
 from operator import attrgetter
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from flaredb.model.load_control import AVERAGED, LATE_SHARE, MARGIN, MEMORY_MS
 from flaredb.model.observed_timeouts import ObservedTimeouts
 from flaredb.model.queue_order import is_urgent
-
-if TYPE_CHECKING:
-    from flaredb.client.core.txn.admission.limiter import Limiter
 
 _DUE, _ARRIVED = attrgetter("due_ms"), attrgetter("arrived_ms")
 
@@ -36,6 +33,9 @@ class Permit:
 
     is_exempt = False
     """Its call continues work, so it joins no line, and only carries that work's tag."""
+
+    key: bytes | None = None
+    """That of a single call or of a row."""
 
     is_single = False
     """It belongs to a call of the database, and not to a transaction of the program."""
@@ -136,10 +136,19 @@ class RestTime:
             self.ms, self.learned_ms = took_ms + (known_ms - took_ms) * kept, now_ms
 
 
+class Places(Protocol):
+    """What a line needs of its limiter (limiter.py)."""
+
+    rest: RestTime
+    now_ms: Callable[[], int]
+
+    def release(self, permit: Permit) -> None: ...
+
+
 class Line:
     """The waiting permits of one kind at one limiter, in the order of model/queue_order.py."""
 
-    def __init__(self, limiter: Limiter, now_ms: int) -> None:
+    def __init__(self, limiter: Places, now_ms: int) -> None:
         self.limiter = limiter
         self.waiting: deque[Permit] = deque()
         """In the order of the deadlines."""

@@ -81,11 +81,11 @@ def note_interruption(permit: Permit | None, raised: type[BaseException]) -> Non
         permit.is_given_up = lambda: True
 
 
-def admit_call(core: TxnCore, kind: Hashable, plan: Plan[T], due_ms: int) -> Plan[T]:
-    """The plan of a single call, behind its admission."""
+def admit_call(core: TxnCore, kind: Hashable, plan: Plan[T], due_ms: int, key: bytes | None = None) -> Plan[T]:
+    """The plan of a single call, behind its admission. Its refusal names the ``key``."""
     if not core.overload.admits_until_ms or (permit := new_permit(core, kind)) is None:
         return plan
-    permit.is_single = True
+    permit.is_single, permit.key = True, key
     return admit_part(core, permit, plan, due_ms)
 
 

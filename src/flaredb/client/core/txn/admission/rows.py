@@ -20,6 +20,8 @@ from flaredb.model.outcomes import OVERLOADED
 class RowPermit(Permit):
     """The claim of a transaction to ask for a row's lock. It ends with the response."""
 
+    key: bytes
+
     def __init__(self, key: bytes, tag: int, arrived_ms: int) -> None:
         super().__init__(key, arrived_ms)
         self.key, self.tag = key, tag

@@ -39,7 +39,7 @@ class Overload:
         return False
 
     def note_response(self) -> None:
-        """Note that a call's first request has ended."""
+        """Note that a call has got past the queue of a store."""
         self.is_new = False
 
     def note_queue(self, has_waiters: bool) -> None:

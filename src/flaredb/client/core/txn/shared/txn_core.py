@@ -56,7 +56,6 @@ class TxnCore(Core):
         self._client = core
         self.features = ServerFeatures()
         self.overload = Overload(is_new=core.has_admission is True)
-        self.strain = core.strain
         self.kept = KeptTransactions()
         self.running = RunningCommits(core)
         self.stable_keys = StableKeys()
