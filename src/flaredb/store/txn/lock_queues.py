@@ -55,14 +55,12 @@ class _Waiter(NamedTuple):
 class _Row:
     """What is known of a lock that has a long queue."""
 
-    __slots__ = ("cancellations", "granted_ms", "holder", "served_ms", "turn_ms")
+    __slots__ = ("cancellations", "granted_ms", "served_ms", "turn_ms")
 
     def __init__(self) -> None:
         self.turn_ms = 0.0
         """The average time from one waiter's grant to the next; 0: unknown."""
         self.granted_ms = 0
-        self.holder: tuple[int, _Waiter] | None = None
-        """The start_ts of the last grant, and how that transaction had waited."""
         self.served_ms: dict[int, int] = {}
         """When each kind has last got the lock, by tag."""
         self.cancellations: dict[int, ObservedTimeouts] = {}
@@ -76,13 +74,6 @@ class _Row:
         shortest_ms, patient_ms = (0, 0) if cancellations is None else cancellations.limits_ms(now_ms)
         limit_ms = min(waiter.limit_ms, shortest_ms) if now_ms - waiter.since_ms < patient_ms else waiter.limit_ms
         return USABLE * limit_ms - self.turn_ms
-
-    def note_holder_left(self, start_ts: int, now_ms: int) -> None:
-        """A turn that a time limit has cut short counts as a long one. Else the next holder would be too late too."""
-        if self.holder is not None and self.holder[0] == start_ts:
-            (_, waiter), self.holder = self.holder, None
-            if now_ms - waiter.since_ms >= self.allowed_ms(waiter, now_ms):
-                self.granted_ms -= round(self.turn_ms)
 
 
 def _make_room(by_tag: dict[int, Any], tag: int) -> None:
@@ -115,7 +106,6 @@ class LockQueues:
         waiter = self._waiters.pop(start_ts, None)
         if waiter is None or (row := self._rows.get(waiter.key)) is None:
             return
-        row.holder = start_ts, waiter
         if waiter.since_ms <= row.granted_ms:
             turn_ms, usual_ms = max(now_ms - row.granted_ms, 1), row.turn_ms
             row.turn_ms = turn_ms
@@ -126,8 +116,6 @@ class LockQueues:
 
     def note_rollback(self, start_ts: int, now_ms: int) -> None:
         """Learn a time limit, if the transaction has left a long queue well before the one that it has stated."""
-        for each in self._rows.values():
-            each.note_holder_left(start_ts, now_ms)
         waiter = self._waiters.pop(start_ts, None)
         if waiter is not None and (row := self._rows.get(waiter.key)) is not None:
             if (waited_ms := now_ms - waiter.since_ms) < LATE_SHARE * waiter.limit_ms:
