@@ -121,7 +121,7 @@ class FirstRequest(RoutedCall):
         self._place.has_failed |= is_refused or is_lost
         self._place.end_plan(True)
         if not is_refused:
-            if self._links.last_delay_ms(self._store_id) >= BEHIND_MS and (permit.has_reruns or permit.plans == 1):
+            if self._links.last_delay_ms(self._store_id) >= BEHIND_MS and (permit.has_reruns or permit.is_single):
                 permit.accepted_ms = min(now_ms, self._until_ms)
             self._end(outcome, NotSent("an earlier request has failed", Cause.STORE_SLOW))
             return

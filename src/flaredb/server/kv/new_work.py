@@ -118,6 +118,7 @@ class NewWork:
         request.tag = tag or self._older_tags.get(stream, UNTAGGED)
         if not wait_ms or not (self._is_pacing or self._is_congested):
             self._count(request, calls=wait_ms > 0)
+            self._own_ticked += wait_ms and self._shares[request.tag].cost(self._mean_cost)  # or a burst would pass
             return True
         loop = asyncio.get_running_loop()
         now_s = loop.time()
@@ -198,8 +199,9 @@ class NewWork:
 
     @property
     def _is_congested(self) -> bool:
-        """True if the admitted calls alone would keep the store behind. Until then, new ones need not queue."""
-        return self._has_long_reads or 1000 * self._lag_s * self._own_share >= BEHIND_MS
+        """False while the store is busy with other work, and the admitted calls alone would not keep it behind."""
+        is_own = self._has_long_reads or self._own_ticked >= self._other_ticked
+        return is_own or 1000 * self._lag_s * self._own_share >= BEHIND_MS
 
     def _note_long_reads(self, now_s: float) -> Counter[int]:
         """How many long reads each kind has under way."""
