@@ -46,7 +46,7 @@ def tick(loop, clock, delay_ms, slices):
     """The loop has spent the time in so many slices, with a call's request after each."""
     for _ in range(slices):
         clock.ms += (TICK_MS + delay_ms) // slices
-        loop.charge(Permit("bill", 0))
+        loop.charge(1)
     loop.tick(delay_ms)
 
 

@@ -37,6 +37,7 @@ class Admission:
         self._driver, self._core, self._links = driver, core, links
         self._loop = asyncio.get_running_loop()
         self._calls = LoopLimiter(CROWD, core.now_ms, self._wake)
+        self.charge = self._calls.charge
         self._stores: dict[tuple[int, int], StoreLimiter] = {}
         self._rows: dict[tuple[bytes, int], Limiter] = {}
         """By store or key, and by tag."""
@@ -68,7 +69,7 @@ class Admission:
             run.tag = permit.tag
             run.answered(False)
         elif line is not None and permit.is_admitted:
-            self._calls.charge(permit)
+            self.charge(permit.tag)
             permit.notice_departure(self._core.now_ms())
             self._begin(permit, run)
         elif self._is_closed or not (type(permit) is RowPermit or driver.admits(driver.queued - 1)):
@@ -126,7 +127,6 @@ class Admission:
 
     def send(self, permit: Permit, run: PlanRun) -> None:
         """Send a request of an admitted call, or let it wait for a store that is behind."""
-        self._calls.charge(permit)
         self._last_store_id = run.step.route.store_id
         first, followers = self._held.get(permit, (None, []))
         if first is not None and (first.answer.done == run.answer.done or _are_prewrites(first, run)):

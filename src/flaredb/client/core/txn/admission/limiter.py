@@ -62,8 +62,7 @@ class Limiter:
         if self._has_room() and not self.waiting and now_ms < permit.due_ms:
             self._admit(permit, now_ms)
         elif permit.is_single and line.use_ms < self._light_ms:  # transactions could hold all places for too long
-            permit.is_admitted, permit.admitted_ms = True, now_ms
-            permit.tell(True)
+            self._admit(permit, now_ms, needs_place=False)
         else:
             self.waiting += 1
             line.add(permit)
@@ -87,9 +86,10 @@ class Limiter:
             self.waiting -= 1
             self._admit(line.take_next(now_ms, drain_ms), now_ms)
 
-    def _admit(self, permit: Permit, now_ms: int) -> None:
+    def _admit(self, permit: Permit, now_ms: int, needs_place: bool = True) -> None:
         if not permit.notice_departure(now_ms):
-            self.running[permit] = None
+            if needs_place:
+                self.running[permit] = None
             permit.is_admitted, permit.admitted_ms = True, now_ms
         permit.tell(permit.is_admitted)
 
@@ -149,13 +149,17 @@ class LoopLimiter(Limiter):
         self._charges_ms: list[int] = []
         """Those since the last tick."""
 
-    def charge(self, permit: Permit) -> None:
-        """Note that a call's code has run. A full loop has spent the time since the last such note on it."""
+    def _admit(self, permit: Permit, now_ms: int, needs_place: bool = True) -> None:
+        self._charged_ms = self.now_ms()  # it has had no part in what ran before
+        super()._admit(permit, now_ms, needs_place)
+
+    def charge(self, tag: int) -> None:
+        """Note that the code of a kind has run. A full loop has spent the time since the last such note on it."""
         since_ms, self._charged_ms = self._charged_ms, self.now_ms()
         if self._charged_ms > since_ms and self.running:
             self._charges_ms.append(self._charged_ms - since_ms)
-        if self.waiting and permit.line is not None:
-            permit.line.use_ms += self._charged_ms - since_ms
+        if self.waiting and tag in self.lines:
+            self.lines[tag].use_ms += self._charged_ms - since_ms
 
     def tick(self, delay_ms: int) -> None:
         """Follow the delay of the event loop. As in CoDel, only a delay that lasts counts.

@@ -49,6 +49,9 @@ class Permit:
     reserve_ms = 0
     """How much of the time until its deadline is needed after its place."""
 
+    margin = MARGIN
+    """It is expected to need so many times the usual time of its line."""
+
     waited_ms = 0
     """See take_wait_ms."""
 
@@ -173,7 +176,7 @@ class Line:
         return self._served / max(self._span_ms, 1)
 
     def _allowed_ms(self, now_ms: int) -> float:
-        return self.waiting[0].limit_ms(now_ms) - self.waiting[0].reserve_ms - MARGIN * self._needed_ms
+        return self.waiting[0].limit_ms(now_ms) - self.waiting[0].reserve_ms - self.waiting[0].margin * self._needed_ms
 
     def is_urgent(self, now_ms: int, drain_ms: float) -> bool:
         """See model/queue_order.py. Pre: a permit waits."""
