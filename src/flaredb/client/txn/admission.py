@@ -144,14 +144,14 @@ class Admission:
             self._pass(permit, run)
 
     def _may_wait(self, permit: Permit, run: PlanRun) -> bool:
-        """True for a call's first request, and for one to a store that is further behind than all that it has used."""
+        """True for a call's first request, and for one to a store that is far more behind than all that it has used."""
         store_id = run.step.route.store_id
         if run.step.is_limited or permit.has_written or store_id in permit.stores:
             return False
         if not self._links.is_connected(store_id):  # it may be behind
             return True
         if permit.stores:
-            return self._links.last_delay_ms(store_id) > max(permit.stores.values())
+            return self._links.last_delay_ms(store_id) >= max(FEW * max(permit.stores.values()), BEHIND_MS)
         return self._core.now_ms() < self._behind_until_ms
 
     def _pass(self, permit: Permit, run: PlanRun) -> None:
