@@ -2,16 +2,16 @@
 
 It is a token bucket with a clock of its own, like a window of TCP: the work that a round has done earns the credit for
 the next one, times a gain that follows the round's length. The work under way therefore doubles while rounds are short,
-stays the same while they are on target, and gets nothing new from twice the target on.
+stays the same while they are on target, and shrinks while they are longer. Some credit is always left, for light kinds.
 """
 
 from __future__ import annotations
 
 import math
 
-from flaredb.model.load_control import FEW, LONG_MEMORY_MS, SHORT_WAIT
+from flaredb.model.load_control import FEW, LONG_MEMORY_MS
 
-ROUND_SECONDS, ROUND_SECONDS_MAX = 0.03, 0.06
+ROUND_SECONDS, ROUND_SECONDS_MAX = 0.02, 0.06
 """Bounds of the target: how much of a round the admitted calls should take."""
 
 
@@ -33,8 +33,8 @@ class Pace:
         """For how long they have had no work. After long enough, a call is admitted without credit."""
 
     def afford(self, allowed_s: float) -> None:
-        """Let rounds be longer, and so batch more, if all kinds of call have ``allowed_s`` for each request."""
-        self._wanted_s = min(max(SHORT_WAIT * allowed_s, ROUND_SECONDS), ROUND_SECONDS_MAX)
+        """Let rounds be as long as all kinds of call can afford. They have ``allowed_s`` to spare for each request."""
+        self._wanted_s = min(max(allowed_s / FEW, ROUND_SECONDS), ROUND_SECONDS_MAX)
 
     def count(self, work: float) -> None:
         """Count a request of an admitted call."""
@@ -55,7 +55,7 @@ class Pace:
             self._batch, self._starved = 0, self._starved + 1 if self._batch < FEW and is_saving else 0
             if self._starved >= FEW:  # holding calls back has not shortened the rounds
                 self._raised_s, self._starved = 2 * self._round_s, 0
-        earned = self._work * max(2 - self._round_s / self._target_s, 0)
+        earned = self._work * max(2 - self._round_s / self._target_s, 1 / FEW)
         self._credit = self._credit + earned if is_saving else max(self._credit, earned)
         # The work of one round runs in the next, which therefore is not idle.
         self._idle_s = None if self._work else 0 if self._idle_s is None else self._idle_s + last_s
