@@ -261,3 +261,15 @@ def test_what_is_on_the_way_counts_for_its_stores() -> None:
     assert (coming[4].peers, coming[4].peer_mib, coming[3].peers) == (1, 30, -1)
     reported(rig, {**FOUR, 4: L}, conf_ver=2, ids=NEW, pending=[4])
     assert 4 not in rig.controller.influences(), "it is among the replicas reported already"
+
+
+def test_a_transfer_without_effect_is_repeated_soon_and_then_ever_less_often() -> None:
+    rig = Rig()
+    wanted = {1: V, 2: V, 3: V}
+    rig.controller.add(planned(rig.view, rig.region(1, [1, 2, 3]), "lead", wanted, Priority.BALANCE, leader=2))
+    sent_ms = []
+    for ms in range(0, 7_200, 100):
+        rig.at(NOW_MS + ms)
+        rig.controller.tick()
+        sent_ms += [ms] * len(sends(rig))
+    assert sent_ms == [0, 100, 300, 700, 1_500, 3_100, 5_100, 7_100]

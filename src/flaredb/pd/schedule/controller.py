@@ -41,6 +41,10 @@ from flaredb.pd.schedule.store_limits import Direction, StoreLimits, cost
 
 HISTORY_MAX = 1_000
 RUNNING_MAX = 4_096
+TRANSFER_PAUSE_MS = 100
+"""A leader refuses a transfer to a replica that has just been made or promoted, and reports nothing once that replica
+is ready. So PD repeats the order after this pause, which then doubles."""
+
 _EVENTS = {OperatorStatus.SUCCESS: "finish"}
 """PD's name of an event, where it differs from that of the status."""
 
@@ -345,8 +349,11 @@ class OperatorController:
         sent = (operator.current, record.region.epoch, record.leader.id, record.pending_peers)
         if sent == operator.sent and self._now_ms < operator.resend_at_ms:
             return
-        operator.sent = sent
-        operator.resend_at_ms = self._now_ms + operator.step.resend_ms
+        operator.sent, operator.repeats = sent, operator.repeats + 1 if sent == operator.sent else 0
+        pause_ms = operator.step.resend_ms
+        if isinstance(operator.step, TransferLeader):
+            pause_ms = min(TRANSFER_PAUSE_MS << operator.repeats, pause_ms)
+        operator.resend_at_ms = self._now_ms + pause_ms
         order = RegionOrder(record.region.id, record.region.epoch, record.leader, operator.step.order())
         self.sends.append(SendOrder(record.leader.store_id, order))
 

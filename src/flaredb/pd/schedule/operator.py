@@ -97,6 +97,9 @@ class Operator:
     sent: tuple[int, RegionEpoch, int, tuple[Peer, ...]] | None = None
     """Step, epoch, leader's peer id and lagging replicas at the last order. If they change, the order is sent again."""
 
+    repeats: int = 0
+    """How often the last order has been sent again unchanged."""
+
     resend_at_ms: int = 0
     wake_ms: int = 0
     """Core time at which the controller checks it without a report; 0 if no timer is set."""
