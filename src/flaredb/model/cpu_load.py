@@ -97,6 +97,9 @@ class CpuLoad:
     """The share of the load that is the fixed cost of the loop's steps. With more requests each step takes more of
     them, so a loop can be fully busy at a tenth of its highest rate. Only the rest shows how full the store is."""
 
+    paused_ms: int = 0
+    """The pauses between pulses of load that the report leaves out. Its window begins so much earlier."""
+
     @property
     def core(self) -> float:
         """What the loop may have of a core: less than all if a container's quota is smaller."""

@@ -123,6 +123,7 @@ def _cpu_to_pb(cpu: CpuLoad) -> pdpb_pb2.CpuLoad:
         cores_id=cpu.cores_id,
         regions=regions,
         step_share=cpu.step_share,
+        paused_ms=cpu.paused_ms,
     )
 
 
@@ -143,7 +144,7 @@ def _cpu_from_pb(cpu: pdpb_pb2.CpuLoad) -> CpuLoad:
         for region in cpu.regions
     )
     idle, used = _within(cpu.idle_cores, _CORES_MAX), _within(cpu.used_cores, _CORES_MAX)
-    return CpuLoad(_within(cpu.load, 1), idle, used, cpu.cores_id, regions, _within(cpu.step_share, 1))
+    return CpuLoad(_within(cpu.load, 1), idle, used, cpu.cores_id, regions, _within(cpu.step_share, 1), cpu.paused_ms)
 
 
 def _within(number: float, most: float) -> float:

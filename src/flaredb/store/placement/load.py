@@ -12,7 +12,6 @@ from __future__ import annotations
 from collections import Counter, defaultdict, deque
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import NamedTuple
 
 from flaredb.model.cpu_load import WINDOW_MS, CpuLoad, Obstacle, RegionLoad
 from flaredb.model.ids import RegionId
@@ -20,6 +19,7 @@ from flaredb.model.region import Region
 from flaredb.store.costs import BYTES_PER_WORK, ROW_WRITE_WORK
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.placement.cuts import SAMPLES_MIN, find_cuts
+from flaredb.store.placement.pulses import CHANGE_MIN, RECENT_PERIODS, Period, without_pauses
 from flaredb.store.placement.samples import Sample, Sampler
 from flaredb.store.replicas.peer import Peer
 from flaredb.txn.rows import encode_key
@@ -27,15 +27,10 @@ from flaredb.txn.rows import encode_key
 PERIODS = 4
 PERIOD_MS = WINDOW_MS // PERIODS
 REPORTED_LOAD_MIN = 0.02
-"""A region with less of the store's core is reported only by a busy store. A store with less reports none."""
+"""A region with less of the store's core is reported only if the store is busy, or if commits span its bounds. A store
+with less reports none."""
 
 REPORTED_MAX = 32
-
-CHANGE_MIN = 0.1
-"""A share of the core that is well above the noise of a steady load."""
-
-ENDED_FACTOR = 3
-"""If a busy store's work falls by this factor from one period to the next, its window begins anew."""
 
 BUSIEST_SHARE = 0.05
 """A region with this share of a period's samples is one of the busiest."""
@@ -57,27 +52,11 @@ STEP_WORK, STEP_GETS_MAX = 8.0, 2
 """The fixed cost of a step of the loop in gets, and at most in the slowest gets. Longer steps do unsampled work."""
 
 
-class _Period(NamedTuple):
-    cpu: CpuLoad
-    seconds: float
-    samples: list[Sample]
-    stride: int
-    read_bytes: dict[RegionId, int]
-    """A request does not say how large its answer will be."""
-
-    work: float
-    """Of all requests, these bytes, and the rows that followers have written."""
-
-    steps: int
-
-    @property
-    def rate(self) -> float:
-        """Its work a second."""
-        return self.work / self.seconds
-
-
 class LoadWindow:
-    """The last PERIODS periods. The process measures them; a store whose process does not reports nothing."""
+    """The last PERIODS periods, without the pauses of a load that comes in pulses (pulses.py).
+
+    The process measures them; a store whose process does not reports nothing.
+    """
 
     def __init__(self, awake: Mapping[RegionId, Peer], peers: Mapping[RegionId, Peer | Hibernated]) -> None:
         self.sampler = Sampler()
@@ -85,7 +64,10 @@ class LoadWindow:
         self._awake = awake
         self._peers = peers
         self._was_on = False
-        self._periods: deque[_Period] = deque(maxlen=PERIODS)
+        self._recent: list[Period] = []
+        self._latest: deque[Period] = deque(maxlen=PERIODS)
+        self._periods: list[Period] = []
+        self._paused_ms = 0
         self._read: dict[RegionId, int] = {}
         self._written: dict[RegionId, int] = {}
         """Counts of bytes read, and followers' counts of rows written, when the period began."""
@@ -117,12 +99,22 @@ class LoadWindow:
         samples, self._was_on = samples if self._was_on else [], is_on
         read_bytes = _growth(self._read, read)
         work = stride * sum(sample.work for sample in samples) + sum(read_bytes.values()) / BYTES_PER_WORK
-        period = _Period(cpu, seconds, samples, stride, read_bytes, work + ROW_WRITE_WORK * followed_rows, self._steps)
-        if self._periods and self._periods[-1].cpu.is_busy and ENDED_FACTOR * period.rate < self._periods[-1].rate:
-            self._periods.clear()  # PD must not copy anything for a load that has ended
-        self._periods.append(period)
+        self._add(Period(cpu, seconds, samples, stride, read_bytes, work + ROW_WRITE_WORK * followed_rows, self._steps))
         self._read, self._written, self._steps = read, written, 0
         return self._is_report_due(has_other_regions=has_other_regions)
+
+    def _add(self, period: Period) -> None:
+        if self._latest and period.lacks_work_of(self._latest[-1]):
+            self._latest.clear()  # PD must not copy anything for a load that has ended
+        self._latest.append(period)
+        recent = self._recent = [*self._recent, period][-RECENT_PERIODS:]
+        if len(filled := without_pauses(recent)[-PERIODS:]) == PERIODS:
+            self._periods, self._paused_ms = (
+                [recent[at] for at in filled],
+                (len(recent) - filled[0] - PERIODS) * PERIOD_MS,
+            )
+        else:
+            self._periods, self._paused_ms = list(self._latest), 0
 
     def _is_report_due(self, *, has_other_regions: bool) -> bool:
         mean = self._mean()
@@ -174,10 +166,10 @@ class LoadWindow:
         led = [at for at in work if self._led_version(at) is not None]
         for region_id in sorted(led, key=work.__getitem__, reverse=True)[:REPORTED_MAX]:
             peer, load = self._awake[region_id], explained * work[region_id] / total
-            if cpu.is_busy or load >= REPORTED_LOAD_MIN * cpu.core:
+            secondary = _secondary_share(peer.region, samples[region_id])
+            if cpu.is_busy or secondary or load >= REPORTED_LOAD_MIN * cpu.core:
                 is_cut = cpu.is_busy and load >= CUT_SHARE_MIN * cpu.load
                 found = RegionLoad(region_id, peer.region.epoch.version, load, writes[region_id] / work[region_id])
-                secondary = _secondary_share(peer.region, samples[region_id])
                 found = replace(found, keys_per_s=keys[region_id] / seconds, secondary_share=secondary)
                 replica_reads = _replica_read_share(samples[region_id]) * (1 - found.write_share)
                 found = replace(found, replica_read_share=replica_reads)
@@ -207,6 +199,7 @@ class LoadWindow:
             sum(cpu.used_cores for cpu in pooled) / len(pooled),
             measured[-1].cores_id,
             step_share=fixed / load if fixed else 0.0,
+            paused_ms=self._paused_ms,
         )
 
 

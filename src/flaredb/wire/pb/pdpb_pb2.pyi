@@ -670,20 +670,22 @@ class StoreStats(_message.Message):
     def __init__(self, store_id: _Optional[int] = ..., capacity: _Optional[int] = ..., available: _Optional[int] = ..., region_count: _Optional[int] = ..., sending_snap_count: _Optional[int] = ..., receiving_snap_count: _Optional[int] = ..., start_time: _Optional[int] = ..., applying_snap_count: _Optional[int] = ..., is_busy: bool = ..., used_size: _Optional[int] = ..., bytes_written: _Optional[int] = ..., keys_written: _Optional[int] = ..., bytes_read: _Optional[int] = ..., keys_read: _Optional[int] = ..., interval: _Optional[_Union[TimeInterval, _Mapping]] = ..., cpu_usages: _Optional[_Iterable[_Union[RecordPair, _Mapping]]] = ..., read_io_rates: _Optional[_Iterable[_Union[RecordPair, _Mapping]]] = ..., write_io_rates: _Optional[_Iterable[_Union[RecordPair, _Mapping]]] = ..., op_latencies: _Optional[_Iterable[_Union[RecordPair, _Mapping]]] = ..., peer_stats: _Optional[_Iterable[_Union[PeerStat, _Mapping]]] = ..., query_stats: _Optional[_Union[QueryStats, _Mapping]] = ..., slow_score: _Optional[int] = ..., damaged_regions_id: _Optional[_Iterable[int]] = ..., is_apply_busy: bool = ..., snapshot_stats: _Optional[_Iterable[_Union[SnapshotStat, _Mapping]]] = ..., slow_trend: _Optional[_Union[SlowTrend, _Mapping]] = ..., is_grpc_paused: bool = ..., total_memory: _Optional[int] = ..., used_memory: _Optional[int] = ..., network_slow_scores: _Optional[_Mapping[int, int]] = ..., dfs: _Optional[_Iterable[_Union[DfsStatItem, _Mapping]]] = ..., is_stopping: bool = ..., stuck_regions: _Optional[_Iterable[int]] = ..., region_split_size: _Optional[int] = ..., region_split_keys: _Optional[int] = ..., advancing_snap_count: _Optional[int] = ..., region_max_size: _Optional[int] = ..., region_max_keys: _Optional[int] = ..., has_slow_links: bool = ..., repeated_exits: _Optional[int] = ..., reserve: _Optional[int] = ..., is_full: bool = ..., disk_id: _Optional[int] = ..., cpu_load: _Optional[_Union[CpuLoad, _Mapping]] = ..., gc_safe_point: _Optional[int] = ...) -> None: ...
 
 class CpuLoad(_message.Message):
-    __slots__ = ("load", "idle_cores", "used_cores", "cores_id", "regions", "step_share")
+    __slots__ = ("load", "idle_cores", "used_cores", "cores_id", "regions", "step_share", "paused_ms")
     LOAD_FIELD_NUMBER: _ClassVar[int]
     IDLE_CORES_FIELD_NUMBER: _ClassVar[int]
     USED_CORES_FIELD_NUMBER: _ClassVar[int]
     CORES_ID_FIELD_NUMBER: _ClassVar[int]
     REGIONS_FIELD_NUMBER: _ClassVar[int]
     STEP_SHARE_FIELD_NUMBER: _ClassVar[int]
+    PAUSED_MS_FIELD_NUMBER: _ClassVar[int]
     load: float
     idle_cores: float
     used_cores: float
     cores_id: int
     regions: _containers.RepeatedCompositeFieldContainer[RegionLoad]
     step_share: float
-    def __init__(self, load: _Optional[float] = ..., idle_cores: _Optional[float] = ..., used_cores: _Optional[float] = ..., cores_id: _Optional[int] = ..., regions: _Optional[_Iterable[_Union[RegionLoad, _Mapping]]] = ..., step_share: _Optional[float] = ...) -> None: ...
+    paused_ms: int
+    def __init__(self, load: _Optional[float] = ..., idle_cores: _Optional[float] = ..., used_cores: _Optional[float] = ..., cores_id: _Optional[int] = ..., regions: _Optional[_Iterable[_Union[RegionLoad, _Mapping]]] = ..., step_share: _Optional[float] = ..., paused_ms: _Optional[int] = ...) -> None: ...
 
 class RegionLoad(_message.Message):
     __slots__ = ("region_id", "version", "load", "write_share", "cuts", "obstacle", "keys_per_s", "secondary_share", "replica_read_share")
