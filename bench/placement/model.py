@@ -135,6 +135,14 @@ class Model(FakeCluster):
             self.loaded[store_id] = _Store(number, host, self.rng)
             self.add_store(store_id, [("host", f"h{number}"), *[("zone", host.zone)] * bool(host.zone)])
 
+    def revive(self, store_id: int) -> None:
+        """As a new process, which has measured nothing yet."""
+        store = self.loaded[store_id]
+        store.window = LoadWindow(store.peers, {})
+        store.window.sampler = store
+        self.stores[store_id].fields["start_time_s"] = self.now_ms // 1000
+        super().revive(store_id)
+
     def start(self, draw: Draw, callers: int = 0, *, has_proxies: bool = True) -> None:
         """Let so many callers run a workload; by default enough to fill all stores."""
         if draw not in self._drawn:

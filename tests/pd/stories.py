@@ -56,19 +56,36 @@ def steady_load(rng):
     return replace(load, callers=rng.choice((0, 0, 0, 16, 128)), demand=rng.choice((UNLIMITED,) * 3 + (3_000, 30_000)))
 
 
+def indexed_insert(rng):
+    """A row and two entries of indexes, among the keys that the heavy loads divide."""
+    return Transaction(written=[row_key(rng.randrange(ROWS)) for _ in range(3)])
+
+
 def light_load(rng):
     """A few callers, whom a spread slows down."""
-    return Load(name := rng.choice(("transfers", "transfers", "inserts")), WORKS[name], rng.choice((2, 4)))
+    draw = rng.choice((WORKS["transfers"], WORKS["transfers"], indexed_insert))
+    return Load(draw.__name__, draw, rng.choice((2, 4)))
+
+
+def pulse_lengths(rng):
+    """The seconds of a pulse, and of the shorter pause after it."""
+    periods = rng.choice((2, 2, 3, 4, 6, 9, 13))
+    return 1.5 * periods, 1.5 * rng.randrange(1, periods)
 
 
 class Story:
-    """A drawn cluster, and what has happened to it. PD gets a new leader at each of the seconds in ``elections``."""
+    """A drawn cluster, and what has happened to it. PD gets a new leader at each of the seconds in ``elections``.
+
+    Odd seeds have three stores, which is the commonest cluster.
+    """
 
     def __init__(self, seed, mibs=(20, 200, 800, 1_000), regions=(1,), speeds=(0.7, 1.2)):
         rng = self.rng = Random(seed)
         hosts = layout(rng.choice((3, 3, 4, 5)), rng.choice((1, 2, 2, 3)), zones=rng.random() < 0.3)
         if rng.random() < 0.5:
             hosts = [replace(host, stores=host.stores + rng.randrange(2), speed=rng.uniform(*speeds)) for host in hosts]
+        if seed % 2:
+            hosts = [replace(host, stores=1) for host in hosts[:3]]
         count = rng.choice(regions)
         self.model = Model(hosts, count * rng.choice(mibs), count, seed)
         self.elections, self._load = [], None
@@ -100,6 +117,24 @@ class Story:
                 self.told.append(f"{self.now_s:.0f} s: PD has a new leader")
                 model.restart_pd()
         return model.rate
+
+    def pulse(self, load, on_s, off_s, seconds):
+        """Returns the rate at the end of the last pulse."""
+        self.run(load, 0)
+        self.told.append(f"in pulses of {on_s} s, with pauses of {off_s} s")
+        for _ in range(int(seconds // (on_s + off_s))):
+            self.model.demand = 0
+            self.model.serve(off_s)
+            rate = self.run(load, on_s)
+        return rate
+
+    def take_away(self, store_ids, load, seconds):
+        """Returns the last rate without these stores."""
+        self.told.append(f"{self.now_s:.0f} s: stores {store_ids} are away for {seconds} s")
+        list(map(self.model.kill, store_ids))
+        rate = self.run(load, seconds)
+        list(map(self.model.revive, store_ids))
+        return rate
 
     def operators(self):
         """Those since the last call, by their kinds."""

@@ -5,15 +5,15 @@ from dataclasses import replace
 import pytest
 
 from flaredb.model.cpu_load import CpuLoad, RegionLoad
-from flaredb.pd.cluster.region_loads import KEPT_MS, LASTING_MS, REPORTED_MS
-from flaredb.pd.schedule.load.restarts import RESTART_MS
+from flaredb.pd.cluster.region_loads import HELD_FACTOR, REPORTED_MS
+from flaredb.pd.schedule.absences import AWAITED_MS_MAX, RESTART_MS, SUSPECTED_MS, Absences
+from flaredb.pd.schedule.load.undoing import SPARE_MS
 from flaredb.wire.pd_states import LoadRecord
 from tests.pd import test_merges
 from tests.pd.test_relief import (
     EIGHTHS,
     MINUTE_MS,
     READS,
-    WRITES,
     beat,
     cluster,
     decided,
@@ -27,10 +27,10 @@ from tests.pd.test_relief import (
 LOAD = LoadRecord(0.8, 0)
 
 
-def two_regions(**says):
-    rig = cluster(4)
-    for region_id in 1, 2:
-        test_merges.report(rig, region_id, leader=region_id, **says)
+def two_regions(second=(1, 2, 3), settings=None, **says):
+    rig = cluster(4, **settings or {})
+    test_merges.report(rig, 1, leader=1, **says)
+    test_merges.report(rig, 2, second, leader=2, **says)
     beat(rig, after_ms=10 * MINUTE_MS)
     return rig
 
@@ -46,40 +46,76 @@ def commit(rig, minutes, load=0.4, secondary_shares=(0.0, 0.4), region_ids=(1, 2
             rig.scheduling.on_store(rig.stores.get(at).stats)
 
 
-def test_a_burst_is_given_up_and_outlasts_its_pause_only_once_it_has_returned():
-    rig = two_regions()
-    for is_kept in False, True:
-        rig.view.loads.keep(1, LOAD)
-        rig.view.loads.note_placed(rig.regions.by_id(1).region)
-        assert not merges(rig)
-        beat(rig, after_ms=REPORTED_MS)
-        beat(rig, after_ms=10 * MINUTE_MS)
-        assert merges(rig) != is_kept
-    beat(rig, after_ms=15 * MINUTE_MS)
+def split_for_a_load(lasted_ms, **layout):
+    """Regions 1 and 2 are the parts of a split, whose load ends now."""
+    rig = two_regions(**layout)
+    keep(rig, {1: LOAD})
+    rig.view.loads.note_origin(1)
+    rig.view.loads.divide(1, [2])
+    beat(rig, after_ms=lasted_ms - MINUTE_MS)
+    for region_id in 1, 2:
+        rig.view.loads.keep(region_id, LOAD)
+    return rig
+
+
+def read(rig, ms, load):
+    """Stores 1 and 2 each lead a region with reads."""
+    for _ in range(ms // 5_000 + 1):
+        test_merges.hear(rig, rig.view.now_ms + 5_000)
+        for at in 1, 2:
+            rig.stores.get(at).stats.cpu = CpuLoad(load, 3, 1, at, (RegionLoad(at, 1, load),) if load else ())
+        rig.scheduling.on_store(rig.stores.get(1).stats)
+
+
+@pytest.mark.parametrize(
+    ("load", "size_mib", "is_merged"),
+    [(0.1, 100, True), (0.35, 100, True), (0.0, 100, False), (0.39, 100, False), (0.8, 100, False), (0.1, 200, False)],
+    ids=["light work", "more work", "a pause", "too much for one store", "the same load", "too large for one region"],
+)
+def test_a_split_on_the_same_stores_goes_within_seconds_if_other_work_uses_it(load, size_mib, is_merged):
+    rig = split_for_a_load(600 * MINUTE_MS, size_mib=size_mib)
+    for store in rig.stores:
+        store.stats.max_size_bytes, store.stats.max_keys = 384 << 20, 10**7
+    read(rig, SPARE_MS // 2, load)
+    assert not merges(rig)
+    read(rig, SPARE_MS // 2, load)
+    assert merges(rig) == is_merged
+
+
+@pytest.mark.parametrize(("interval_minutes", "is_merged"), [(2, True), (60, False)])
+def test_only_a_raised_split_merge_interval_delays_that(interval_minutes, is_merged):
+    rig = split_for_a_load(MINUTE_MS, settings={"split_merge_interval_ms": interval_minutes * MINUTE_MS})
+    for store in rig.stores:
+        store.stats.max_size_bytes, store.stats.max_keys = 384 << 20, 10**7
+    rig.view.splits.forget(1)
+    read(rig, SPARE_MS, 0.1)
+    assert merges(rig) == is_merged
+
+
+@pytest.mark.parametrize("lasted_minutes", [2, 60])
+def test_copies_are_held_for_a_multiple_of_the_age_of_their_load(lasted_minutes):
+    rig = split_for_a_load(lasted_minutes * MINUTE_MS, second=(2, 3, 4))
+    commit(rig, HELD_FACTOR * lasted_minutes - 1)
+    assert not merges(rig)
+    commit(rig, 1)
     assert merges(rig)
 
 
-@pytest.mark.parametrize(("lasted_minutes", "is_given_up"), [(1, True), (5, False), (60, False)])
-def test_a_short_load_has_moved_on_if_pd_splits_for_another_after_a_longer_time(lasted_minutes, is_given_up):
-    rig = two_regions()
-    keep(rig, {2: LOAD})
-    beat(rig, after_ms=lasted_minutes * MINUTE_MS)
-    rig.view.loads.keep(2, LOAD)
-    beat(rig, after_ms=10 * MINUTE_MS)
-    assert rig.view.loads.is_kept(2), "it may be a pause"
-    assert decided(rig, [READS]).desc == "split-region"
-    assert rig.view.loads.is_kept(2) != is_given_up
+def test_copies_do_not_go_for_work_whose_cost_is_unknown():
+    rig = split_for_a_load(MINUTE_MS, second=(2, 3, 4))
+    read(rig, 10 * MINUTE_MS, 0.05)
+    assert not merges(rig)
 
 
 @pytest.mark.parametrize("size_mib", [10, 54])
 def test_bounds_that_only_make_transactions_span_are_merged_within_minutes(size_mib):
-    rig = two_regions(size_mib=size_mib)
+    rig = two_regions((2, 3, 4), size_mib=size_mib)
     for store in rig.stores:
         store.stats.split_size_bytes = 128 << 20
     keep(rig, {1: LoadRecord(0.4, 0), 2: LoadRecord(0.4, 0)})
     commit(rig, 1)
     assert not merges(rig)
-    commit(rig, 1)
+    commit(rig, 3)
     assert merges(rig)
     assert "its bounds only slow transactions" in why(rig)
 
@@ -95,55 +131,20 @@ def test_other_bounds_stay(load, secondary_shares):
     assert not merges(rig)
 
 
-def lasting(rig, load):
-    """Regions 1 and 2 have had the load for long."""
-    keep(rig, {1: load, 2: load})
-    beat(rig, after_ms=LASTING_MS)
-    for region_id in 1, 2:
-        rig.view.loads.keep(region_id, load)
-
-
-def test_costly_bounds_of_a_lasting_load_go_only_when_that_has_been_gone_for_days():
-    rig = two_regions()
-    lasting(rig, LoadRecord(0.4, 0))
-    for is_merged in False, False, True:
-        commit(rig, 3)
-        assert bool(merges(rig)) == is_merged
-        test_merges.hear(rig, rig.view.now_ms + KEPT_MS // 2)
-
-
-@pytest.mark.parametrize(("peak_minutes", "is_merged"), [(0, True), (1, False)])
-def test_bounds_that_transactions_have_needed_outlast_a_lull(peak_minutes, is_merged):
-    rig = two_regions()
-    keep(rig, {1: LOAD, 2: LOAD})
-    commit(rig, peak_minutes, 0.95, (0.1, 0.1))
-    commit(rig, 10)
-    assert bool(merges(rig)) == is_merged
-
-
-def test_a_short_load_that_has_returned_after_a_day_keeps_its_costly_bounds():
-    rig = two_regions()
+def test_a_short_load_that_needs_copies_again_after_a_day_keeps_its_costly_bounds():
+    rig = two_regions((2, 3, 4))
     for is_merged in True, False:
         keep(rig, {1: LOAD, 2: LOAD})
-        rig.view.loads.note_placed(rig.regions.by_id(1).region)
+        rig.view.loads.note_copied(rig.regions.by_id(1).region)
         commit(rig, 10)
         assert bool(merges(rig)) == is_merged
         beat(rig, after_ms=24 * 60 * MINUTE_MS)
 
 
-@pytest.mark.parametrize(("paused_ms", "patience_ms"), [(0, 0), (REPORTED_MS, KEPT_MS)])
-def test_the_parts_of_a_region_that_splits_in_a_pause_await_its_load(paused_ms, patience_ms):
-    rig = two_regions()
-    lasting(rig, LOAD)
-    beat(rig, after_ms=paused_ms)
-    rig.view.loads.divide(1, [9])
-    assert rig.view.loads.patience_ms(1) == rig.view.loads.patience_ms(9) == patience_ms
-
-
 @pytest.mark.parametrize(("peak", "step_share", "is_split"), [(3.5, 0.7, False), (3.5, 0.2, True), (1.0, 0.7, True)])
 def test_a_lull_changes_a_spread_only_for_a_store_without_reserves(peak, step_share, is_split):
     rig = two_regions()
-    lasting(rig, LOAD)
+    keep(rig, {1: LOAD, 2: LOAD})
     rig.view.loads.note_work(peak)
     beat(rig, [READS], after_ms=REPORTED_MS)
     rig.view.loads.note_work(0.8)
@@ -159,9 +160,9 @@ def test_a_range_that_has_just_become_costly_does_not_inherit_the_wait_of_anothe
         test_merges.report(rig, region_id)
     beat(rig, after_ms=10 * MINUTE_MS)
     commit(rig, 3)
-    assert rig.view.costly.may_merge
+    assert rig.view.unwanted == {1, 2}
     commit(rig, 0, region_ids=(1, 5))
-    assert not rig.view.costly.may_merge
+    assert rig.view.unwanted == {1, 2}
 
 
 @pytest.mark.parametrize(("size_mib", "is_merged"), [(10, True), (50, False)])
@@ -211,11 +212,36 @@ def test_nothing_is_copied_if_a_leader_can_end_the_saturation():
     assert {each.desc for each in (first, scheduled(rig), scheduled(rig)) if each} == {"transfer-hot-leader"}
 
 
-@pytest.mark.parametrize(("silent_ms", "is_split"), [(MINUTE_MS, False), (RESTART_MS, True)])
-def test_nothing_is_copied_for_stores_that_stand_in_for_a_restarting_one(silent_ms, is_split):
+@pytest.mark.parametrize(
+    ("absent", "silent_ms", "copies"), [(3, MINUTE_MS, False), (3, AWAITED_MS_MAX, True), (6, MINUTE_MS, True)]
+)
+def test_only_copies_wait_for_an_absent_store_of_a_loaded_region(absent, silent_ms, copies):
     rig = cluster(6)
-    beat(rig, [replace(WRITES, cuts=EIGHTHS)], {2: 0.45})
-    rig.stores.get(3).heard_at_ms -= silent_ms
+    beat(rig, [replace(READS, cuts=EIGHTHS)], after_ms=MINUTE_MS)
+    rig.at(rig.view.now_ms + 5_000)
+    rig.stores.get(absent).heard_at_ms -= silent_ms
+    rig.scheduling.on_store(rig.stores.get(1).stats)
+    assert any(part.is_copied for part in searched(rig).regions[0].parts) == copies
+    assert ("PD waits for store 3" in why(rig)) != copies
+    assert scheduled(rig).desc == "split-region"
+
+
+def test_pd_waits_briefly_on_suspicion_longer_after_a_restart_and_not_for_ever():
+    absences = Absences()
+    for at in 1, 2, 3:
+        absences.note_start(at, 100, 0)
+    absences.note_lost_leader(1, 0)
+    absences.note_start(2, 200, 0)
+    assert [absences.awaited(ms) for ms in (0, SUSPECTED_MS, RESTART_MS)] == [{1, 2}, {2}, set()]
+    for now_ms in range(0, 2 * AWAITED_MS_MAX, MINUTE_MS):
+        absences.note_start(3, now_ms, now_ms)
+        assert (3 in absences.awaited(now_ms)) == (now_ms < AWAITED_MS_MAX)
+
+
+@pytest.mark.parametrize(("followers", "is_split"), [(0.02, True), (0.9, False)])
+def test_the_first_round_makes_no_parts_that_only_copies_could_use(followers, is_split):
+    rig = cluster(9)
+    beat(rig, [replace(READS, cuts=EIGHTHS)], {2: followers, 3: followers})
     assert bool(scheduled(rig)) == is_split
 
 

@@ -117,6 +117,17 @@ def test_any_other_store_must_stay_uneven_until_all_have_reported(others, load):
     assert lasting(rig).desc == "transfer-hot-leader"
 
 
+def test_a_copy_waits_for_a_report_whose_pulses_all_lie_after_the_first_round():
+    rig = cluster(4)
+    beat(rig, [RegionLoad(1, 1, 0.4)], {1: 0.95, 2: 0.7, 3: 0.7})
+    assert not scheduled(rig)
+    stats = rig.stores.get(1).stats
+    stats.cpu = replace(stats.cpu, paused_ms=3_000)
+    for after_ms, copies in (WINDOW_MS, False), (3_000, True):
+        test_merges.hear(rig, rig.view.now_ms + after_ms)
+        assert bool(scheduled(rig)) == copies
+
+
 @pytest.mark.parametrize("lasts", [False, True])
 def test_a_copy_waits_for_a_later_report_of_saturation(lasts):
     rig, region = cluster(4), RegionLoad(1, 1, 0.4)
@@ -402,7 +413,7 @@ def test_why_gives_size_and_load_beside_the_thresholds():
 def test_the_load_crosses_the_wire_and_may_be_absent():
     stats = StoreStats(
         1,
-        cpu=CpuLoad(0.9, 1.5, 2.5, 1 << 55, (READS, RegionLoad(2, 3, 0.1, 1, (), Obstacle.APPENDS, 7.5, 0.5)), 0.25),
+        cpu=CpuLoad(0.9, 1.5, 2.5, 1 << 55, (READS, RegionLoad(2, 3, 0.1, 1, (), Obstacle.APPENDS, 7.5, 0.5)), 0.25, 9),
         max_size_bytes=5,
         max_keys=6,
     )

@@ -1,4 +1,4 @@
-"""What PD knows of loads outlasts its leader, and the rows of 0.9 and of this release are read by both."""
+"""What PD knows of loads outlasts its leader, and the rows of earlier releases and of this one are read by both."""
 
 import pytest
 
@@ -8,8 +8,8 @@ from flaredb.pd.cluster.given_up_loads import GIVEN_UP_MAX
 from flaredb.pd.cluster.region_loads import (
     BURST_MS,
     CONFIRMED_MS,
+    HELD_FACTOR,
     KEPT_MS,
-    LASTING_MS,
     REPORTED_MS,
     SAVED_MS,
     RegionLoads,
@@ -40,7 +40,7 @@ class Leaders:
     def wait(self, ms):
         self.now_ms, self.wall_ms = self.now_ms + ms, self.wall_ms + ms
         self.loads.advance(self.now_ms, self.wall_ms)
-        self.loads.give_up_gone(self.regions, is_spreading=False)
+        self.loads.give_up_gone(self.regions)
 
     def report(self, ms):
         for _ in range(ms // BEAT_MS):
@@ -61,7 +61,7 @@ def placed(lasting_ms):
 
 
 @pytest.mark.parametrize("lasting_ms", [BURST_MS, HOUR_MS])
-def test_the_holding_time_goes_on_under_new_leaders(lasting_ms):
+def test_the_four_days_go_on_under_new_leaders(lasting_ms):
     pd = placed(lasting_ms)
     for _ in range(4):
         pd.elect()
@@ -87,19 +87,35 @@ def test_a_new_leader_knows_that_a_load_has_returned_and_how_high_the_peak_was()
     pd.elect()
     assert pd.loads.was_split_within(1, HOUR_MS + 1)
     pd.loads.keep(1, LOAD)
-    pd.loads.note_placed(pd.region)
-    pd.loads.note_needed([1])
+    pd.loads.note_copied(pd.region)
     pd.loads.note_work(3.0)
     pd.elect()
     pd.loads.note_work(1.0)
-    assert (pd.loads.patience_ms(1), pd.loads.needs_bounds(1), pd.loads.awaits_peak(1)) == (2 * HOUR_MS, True, True)
+    assert pd.loads.awaits_peak(1)
+    assert is_held_for(pd, HELD_FACTOR * HOUR_MS)
+
+
+def is_held_for(pd, ms):
+    pd.wait(ms - BURST_MS)
+    was_held = pd.loads.is_held(1)
+    pd.wait(2 * BURST_MS)
+    return was_held and not pd.loads.is_held(1)
+
+
+@pytest.mark.parametrize(("lasted_ms", "patience_ms"), [(HOUR_MS, 0), (0, 2 * HOUR_MS)], ids=["lasted", "returned"])
+def test_a_load_that_0_10_has_saved_keeps_its_age_and_its_origin(lasted_ms, patience_ms):
+    pd = Leaders()
+    pd.state.cache_load(1, KeptLoadRecord(0.8, 0.0, WALL_MS - lasted_ms, WALL_MS, patience_ms, True, (1, 7)))
+    pd.elect()
+    assert (pd.loads.of(1), pd.loads.origin(1)) == (LOAD, (1, 7))
+    assert is_held_for(pd, HELD_FACTOR * HOUR_MS)
 
 
 @pytest.mark.parametrize(
     ("ms", "is_costly", "renews"), [(CONFIRMED_MS, False, False), (BURST_MS, True, False), (BURST_MS, False, True)]
 )
 def test_neither_bursts_nor_work_that_the_bounds_slow_renew_a_load(ms, is_costly, renews):
-    pd = placed(LASTING_MS)
+    pd = placed(BURST_MS)
     for _ in range(3):
         pd.wait(KEPT_MS // 3)
         pd.report(BEAT_MS)
@@ -110,7 +126,7 @@ def test_neither_bursts_nor_work_that_the_bounds_slow_renew_a_load(ms, is_costly
 
 
 def test_a_lasting_load_is_saved_only_every_few_minutes(monkeypatch):
-    pd, saved = placed(LASTING_MS), []
+    pd, saved = placed(10 * SAVED_MS), []
     monkeypatch.setattr(pd.state, "cache_load", lambda *row: saved.append(row))
     pd.report(HOUR_MS)
     assert len(saved) == HOUR_MS // SAVED_MS

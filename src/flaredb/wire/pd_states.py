@@ -233,6 +233,8 @@ class KeptLoadRecord(msgspec.Struct, array_like=True, frozen=True):
 
     patience_ms: int = 0
     needs_bounds: bool = False
+    """Only 0.10 sets these two."""
+
     origin: LoadOrigin = None
 
 
@@ -245,7 +247,7 @@ class GivenUpLoadRecord(msgspec.Struct, array_like=True, frozen=True):
     given_up_ms: int
     origin: LoadOrigin = None
     returned_ms: int = 0
-    """0: it has not returned."""
+    """Only 0.10 sets it."""
 
 
 class PeakLoadRecord(msgspec.Struct, array_like=True, frozen=True):

@@ -2,20 +2,15 @@
 
 The load of a region that PD has placed by load is *kept*: it still counts while the application pauses, so neither
 merges nor balance undo a spread overnight. Each report of at least half of that load *renews* it. It is *given up*
-once it has been gone for its holding time:
-
-    KEPT_MS             if it has lasted for LASTING_MS
-    twice its absence   if it was given up before, and has returned
-    REPORTED_MS         if it has lasted for less than BURST_MS
-    KEPT_MS             otherwise; but only as long as it has lasted if PD has to spread another load meanwhile, and
-                        not at all if its bounds only add cost (schedule/load/spanning.py)
+once it has been gone for KEPT_MS, or for REPORTED_MS if it has not lasted for BURST_MS. If other work pays for the
+region's bounds, it is given up sooner (schedule/load/undoing.py).
 
 All that this depends on is saved, with times that are at most SAVED_MS old, so a new leader of PD decides alike.
 """
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Sequence
+from collections.abc import Container, Sequence
 from dataclasses import replace
 
 from flaredb.lazy_dataclasses import dataclass
@@ -39,7 +34,7 @@ CONFIRMED_MS = REPORTED_MS // 2
 PD knows whether it is a burst, or other work that the bounds slow down. Neither of these may keep a spread for ever."""
 
 KEPT_MS = 4 * 24 * 60 * 60_000
-"""The longest holding time, which outlasts a long weekend."""
+"""It outlasts a long weekend."""
 
 KEPT_PER_STORE = 32
 """Beyond that many, the oldest are forgotten."""
@@ -47,11 +42,12 @@ KEPT_PER_STORE = 32
 BURST_MS = 60_000
 """A load that ends sooner after it was placed was a burst."""
 
-LASTING_MS = 5 * 60_000
-"""A load that has lasted so long is expected to return, whatever other load there is meanwhile."""
+HELD_FACTOR = 4
+"""The longer a load has been around, the likelier it returns, and needs its copies again. So these are *held* against
+other work until the load has been gone for so many times its age."""
 
 SAVED_MS = 2 * 60_000
-"""A lasting load is saved again after this time. A younger one is at each report, because seconds decide about it."""
+"""A load is saved again after this time, or after a tenth of its age if that is less."""
 
 _GROWTH = 1.25
 """A kept load or a peak is raised if it has grown by this factor, which is more than the noise of reports."""
@@ -64,13 +60,7 @@ class _Kept:
     load: LoadRecord
     since_ms: int
     had_ms: int
-    """When the load was last renewed."""
-
-    patience_ms: int = 0
-    """Twice the absence after which it has returned."""
-
-    needs_bounds: bool = False
-    """Its transactions have spanned regions, and were too many for one store."""
+    """When the load began, perhaps before an absence, and when it was last renewed."""
 
     origin: LoadOrigin = None
     saved_ms: int = 0
@@ -81,7 +71,7 @@ class _Kept:
     """The latest reports of the load that have no pause between them."""
 
     @property
-    def lasted_ms(self) -> int:
+    def age_ms(self) -> int:
         return self.had_ms - self.since_ms
 
 
@@ -119,8 +109,8 @@ class RegionLoads:
         """Take loads without a time, as 0.9 saves them, and those of a clock that was ahead, as present ones."""
         for region_id, kept in self._kept.items():
             if not 0 < kept.had_ms <= self._now_ms:
-                lasted_ms = kept.lasted_ms if kept.had_ms else LASTING_MS
-                kept.since_ms, kept.had_ms = self._now_ms - lasted_ms, self._now_ms
+                age_ms = kept.age_ms if kept.had_ms else KEPT_MS
+                kept.since_ms, kept.had_ms = self._now_ms - age_ms, self._now_ms
                 self._save(region_id)
         self._kept = dict(sorted(self._kept.items(), key=lambda item: item[1].had_ms))
 
@@ -142,19 +132,14 @@ class RegionLoads:
         """True if the region was placed by its load, which it still has or may get again."""
         return region_id in self._kept
 
-    def is_on_trial(self, region_id: RegionId) -> bool:
-        """True if the region's kept load may be given up within minutes, as a burst or for the cost of its bounds.
+    def is_lasting(self, region_id: RegionId) -> bool:
+        """True if the region's kept load is old enough to outlast a pause."""
+        return region_id in self._kept and self._kept[region_id].age_ms >= BURST_MS
 
-        A new leader does not know that cost at first.
-        """
+    def is_held(self, region_id: RegionId) -> bool:
+        """True if the region's kept load is too likely to return to be given up at the price of copies."""
         kept = self._kept.get(region_id)
-        if kept is None or self.patience_ms(region_id) or kept.needs_bounds:
-            return False
-        return kept.lasted_ms < BURST_MS or region_id in self.costly or self._listened_ms < REPORTED_MS
-
-    def has_ended(self, region_id: RegionId) -> bool:
-        """True if the region has less than half of its kept load."""
-        return 2 * self.present(region_id).leading < self.of(region_id).leading
+        return kept is not None and self._now_ms - kept.had_ms < HELD_FACTOR * kept.age_ms
 
     def origin(self, region_id: RegionId) -> LoadOrigin:
         """The split by load from which the region stems, also after its load was given up."""
@@ -165,23 +150,9 @@ class RegionLoads:
         origin = self.origin(region_id)
         return origin is not None and abs(self._now_ms - origin[1]) < ms
 
-    def patience_ms(self, region_id: RegionId) -> int:
-        """For how long the region's load may be gone without being given up, because it has lasted or returned."""
-        if (kept := self._kept.get(region_id)) is None:
-            return 0
-        return KEPT_MS if kept.lasted_ms >= LASTING_MS else kept.patience_ms
-
-    def is_awaited(self, region_id: RegionId) -> bool:
-        """True if the region's load has lasted or returned, and has not been gone for as long as it may be."""
-        return self.is_kept(region_id) and self._now_ms - self._kept[region_id].had_ms < self.patience_ms(region_id)
-
     def awaits_peak(self, region_id: RegionId) -> bool:
-        """True in a lull, if the region was placed for a load that is expected to return."""
-        return self._is_lull and (self.patience_ms(region_id) > 0 or self.needs_bounds(region_id))
-
-    def needs_bounds(self, region_id: RegionId) -> bool:
-        """True if the region's kept load has been worth the cost of transactions across regions."""
-        return region_id in self._kept and self._kept[region_id].needs_bounds
+        """True in a lull, if the region was placed for a lasting load."""
+        return self._is_lull and self.is_lasting(region_id)
 
     def total(self, leaders: RegionSet, followers: RegionSet) -> float:
         """The load of a store with these replicas."""
@@ -212,9 +183,9 @@ class RegionLoads:
 
     def _renew(self, region_id: RegionId, load: LoadRecord) -> None:
         kept = self._kept.get(region_id)
-        if kept is None or self.has_ended(region_id):
+        if kept is None or 2 * load.leading < kept.load.leading:
             return
-        if region_id in self.costly and kept.lasted_ms >= BURST_MS:
+        if region_id in self.costly and self.is_lasting(region_id):
             kept.last_seen_ms = 0
             return
         if self._now_ms - kept.last_seen_ms >= REPORTED_MS:
@@ -240,23 +211,15 @@ class RegionLoads:
             self._state.stage(PEAK_LOAD_KEY, peak)
         self._is_lull = 2 * cores < peak.cores
 
-    def note_needed(self, region_ids: Iterable[RegionId]) -> None:
-        """Take regions with more transactions across their bounds than one store could serve."""
-        for region_id in region_ids:
-            if self.is_kept(region_id) and not self.needs_bounds(region_id):
-                self._kept[region_id].needs_bounds = True
-                self._save(region_id)
-
     # ------------------------------------------------------------ keeping
 
     def keep(self, region_id: RegionId, load: LoadRecord) -> None:
         """Keep this load for the region, which has it now."""
         kept = self._kept.pop(region_id, None) or _Kept(load, self._now_ms, self._now_ms, origin=self.origin(region_id))
         seen_ms = kept.first_seen_ms if self._now_ms - kept.last_seen_ms < REPORTED_MS else self._now_ms
-        if kept.lasted_ms < BURST_MS and seen_ms - kept.had_ms >= max(REPORTED_MS, kept.patience_ms):
+        if kept.age_ms < BURST_MS and seen_ms - kept.had_ms >= REPORTED_MS:
             kept.since_ms = self._now_ms  # a second burst, before a new leader could give up the first
-        is_young = kept.saved_ms - kept.since_ms < LASTING_MS
-        is_due = is_young or kept.load != load or self._now_ms - kept.saved_ms >= SAVED_MS
+        is_due = kept.load != load or self._now_ms - kept.saved_ms >= min(SAVED_MS, kept.age_ms // 10)
         kept.load, kept.had_ms, kept.first_seen_ms, kept.last_seen_ms = load, self._now_ms, 0, self._now_ms
         self._kept[region_id] = kept
         if is_due:
@@ -268,59 +231,47 @@ class RegionLoads:
             self._kept[region_id].origin = region_id, self._now_ms
             self._save(region_id)
 
-    def note_placed(self, region: Region) -> None:
-        """Take a region of a spread that copies. If its load was given up, outlast twice that absence."""
-        if (kept := self._kept.get(region.id)) is None:
-            return
-        absences_ms = [each for each in self._given_up.note_return(region, self._now_ms) if each < KEPT_MS]
-        if (patience_ms := 2 * max(absences_ms, default=0)) > kept.patience_ms:
-            kept.patience_ms = patience_ms
+    def note_copied(self, region: Region) -> None:
+        """Take a region of a spread that copies. If its load has returned, the absence counts towards its age."""
+        kept, had_ms = self._kept.get(region.id), self._given_up.last_had_ms(region)
+        if kept is not None and self._now_ms - KEPT_MS < had_ms < kept.since_ms:
+            kept.since_ms = had_ms
             self._save(region.id)
 
     def divide(self, region_id: RegionId, new_ids: Sequence[RegionId]) -> None:
-        """Share a kept load among the regions that a split is about to make.
-
-        A present load may be new to each of them. One that pauses could not show that it lasts, so they inherit that.
-        """
+        """Share a kept load among the regions that a split is about to make."""
         if (old := self._kept.get(region_id)) is None:
             return
         count = len(new_ids) + 1
-        piece = replace(old, load=LoadRecord(old.load.leading / count, old.load.following / count))
-        if self._now_ms - old.had_ms < REPORTED_MS:
-            piece.since_ms, piece.had_ms = max(old.since_ms, self._now_ms - BURST_MS), self._now_ms
-            piece.patience_ms = 0
         for each in (*new_ids, region_id):
-            self._kept[each] = replace(piece)
+            self._kept[each] = replace(old, load=LoadRecord(old.load.leading / count, old.load.following / count))
             self._save(each)
 
     def _save(self, region_id: RegionId) -> None:
         kept = self._kept[region_id]
         kept.saved_ms, load = kept.had_ms, kept.load
-        saved = load.leading, load.following, kept.since_ms, kept.had_ms, kept.patience_ms, kept.needs_bounds
-        self._state.cache_load(region_id, KeptLoadRecord(*saved, kept.origin))
+        saved = KeptLoadRecord(load.leading, load.following, kept.since_ms, kept.had_ms, origin=kept.origin)
+        self._state.cache_load(region_id, saved)
 
     # ------------------------------------------------------------ giving up
 
-    def give_up_gone(self, regions: RegionTree, *, is_spreading: bool) -> bool:
-        """Give up the loads that have been gone for their holding times. True if there were any.
+    def give_up_gone(self, regions: RegionTree) -> bool:
+        """Give up the loads that have been gone for too long. True if there were any.
 
-        If PD ``is_spreading`` other load, the application does not pause. Then a short load has moved on that has
-        been gone for longer than it lasted. A new leader first waits until reports could have renewed each load.
+        A new leader first waits until reports could have renewed each load.
         """
         count = len(self._kept)
         for region_id, kept in list(self._kept.items()) if self._listened_ms >= 2 * REPORTED_MS else ():
-            gone_ms = self._now_ms - kept.had_ms
-            is_short = kept.lasted_ms < BURST_MS or (is_spreading and kept.lasted_ms < gone_ms)
-            if gone_ms >= (min(max(REPORTED_MS, self.patience_ms(region_id)), KEPT_MS) if is_short else KEPT_MS):
+            if self._now_ms - kept.had_ms >= (KEPT_MS if self.is_lasting(region_id) else REPORTED_MS):
                 if record := regions.by_id(region_id):
                     self.give_up(record.region)
                 self.forget(region_id)
         return len(self._kept) < count
 
-    def give_up(self, region: Region, gone_ms: int = 0) -> None:
-        """Forget the region's load, but remember where it was. It has been gone for at least ``gone_ms``."""
+    def give_up(self, region: Region) -> None:
+        """Forget the region's load, but remember where it was."""
         if kept := self._kept.get(region.id):
-            self._given_up.add(region, min(kept.had_ms, self._now_ms - gone_ms), self._now_ms, kept.origin)
+            self._given_up.add(region, kept.had_ms, self._now_ms, kept.origin)
             self.forget(region.id)
 
     def forget(self, region_id: RegionId) -> None:
@@ -335,5 +286,6 @@ class RegionLoads:
 
 
 def _kept_of(saved: KeptLoadRecord) -> _Kept:
-    load = LoadRecord(saved.leading, saved.following)
-    return _Kept(load, saved.since_ms, saved.had_ms, saved.patience_ms, saved.needs_bounds, saved.origin, saved.had_ms)
+    """0.10 has saved twice the absence of a load that returned, instead of counting it towards the age."""
+    load, since_ms = LoadRecord(saved.leading, saved.following), saved.since_ms - saved.patience_ms // 2
+    return _Kept(load, since_ms, saved.had_ms, saved.origin, saved.had_ms)

@@ -23,13 +23,13 @@ from flaredb.pd.schedule.checkers.learner import why_replan
 from flaredb.pd.schedule.controller import OperatorController
 from flaredb.pd.schedule.filters import is_slow
 from flaredb.pd.schedule.leader_placer import LeaderPlacer
-from flaredb.pd.schedule.load.restarts import note_lost_leader, review_restarts
-from flaredb.pd.schedule.load.spanning import review_costs
+from flaredb.pd.schedule.load.undoing import review_splits
 from flaredb.pd.schedule.operator import Kind, Operator
 from flaredb.pd.schedule.outcomes import Outcomes
 from flaredb.pd.schedule.partitions import Partitions
 from flaredb.pd.schedule.patrol import Patrol
 from flaredb.pd.schedule.scatter import Scatterer
+from flaredb.pd.schedule.schedulers.balance_hot_region import ALL_HEARD_MS
 from flaredb.pd.schedule.schedulers.registry import Schedulers
 from flaredb.pd.schedule.space import review_disks
 from flaredb.pd.schedule.splitter import Splitter
@@ -147,7 +147,7 @@ class Scheduling:
             self.view.losses.note_given(new, region_id)
         else:
             self.view.losses.note_lost(old, region_id, self.view.now_ms)
-            note_lost_leader(self.view, region_id)
+            self.view.absences.note_lost_leader(old, self.view.now_ms)
 
     def on_store(self, stats: StoreStats) -> None:
         """Handle a store's heartbeat."""
@@ -158,17 +158,25 @@ class Scheduling:
         elif stats.store_id not in self._saturated:
             self._saturated.add(stats.store_id)
             self.schedulers.wake()
+        view.absences.note_start(stats.store_id, stats.start_time_s, view.now_ms)
         view.disks.report(stats.store_id, stats.used_size_bytes)
         if stats.health.has_slow_links:
             view.losses.note_slow_links(stats.store_id)
         if view.now_ms >= self._load_review_ms:
             self._load_review_ms = view.now_ms + LOAD_REVIEW_MS
-            review_restarts(view)
-            review_costs(view)
-            cpus = filter(None, (view.cpu(store.meta.id) for store in view.stores))
-            view.loads.note_work(sum(cpu.load * (1 - cpu.step_share) for cpu in cpus))
-            if view.loads.give_up_gone(view.regions, is_spreading=False):
-                self.patrol.wake()
+            self._review_loads()
+
+    def _review_loads(self) -> None:
+        view = self.view
+        for store in view.stores:
+            silence_ms = view.stores.silence_ms(store, view.now_ms)
+            if store.is_up and silence_ms > ALL_HEARD_MS and not view.is_down(at := store.meta.id):
+                is_disconnected = not view.stores.may_be_alive(store, view.now_ms)
+                view.absences.note_silent(at, silence_ms, view.now_ms, is_disconnected=is_disconnected)
+        cpus = filter(None, (view.cpu(store.meta.id) for store in view.stores))
+        view.loads.note_work(sum(cpu.load * (1 - cpu.step_share) for cpu in cpus))
+        if review_splits(view) | view.loads.give_up_gone(view.regions):
+            self.patrol.wake()
 
     def on_settings(self) -> None:
         """Handle a change of settings, stores or schedulers: run everything soon."""

@@ -20,6 +20,7 @@ from flaredb.pd.cluster.region_tree import RegionRecord, RegionTree
 from flaredb.pd.cluster.settings import ReplicationConfig, ScheduleConfig
 from flaredb.pd.cluster.store_tally import StoreTally
 from flaredb.pd.cluster.stores import StoreRecord, Stores
+from flaredb.pd.schedule.absences import Absences
 from flaredb.pd.schedule.controller import OperatorController
 from flaredb.pd.schedule.disks import Disks
 from flaredb.pd.schedule.labels import Locations
@@ -36,16 +37,6 @@ NO_INFLUENCE = Influence()
 
 EXAMINED_MAX = 100
 """A search goes on in a later step once it has examined so many stores, because timestamps wait for each step."""
-
-
-@dataclass(frozen=True, slots=True)
-class CostlyRange:
-    """Keys between which the regions' bounds have only added cost since ``since_ms`` (load/spanning.py)."""
-
-    start_key: bytes
-    end_key: bytes
-    since_ms: int
-    may_merge: bool
 
 
 @dataclass(slots=True)
@@ -65,6 +56,7 @@ class View:
     partitions: Partitions
     is_damaged: Callable[[StoreId], bool] = field(default=lambda _store_id: False)
     losses: LeaderLosses = field(default_factory=LeaderLosses)
+    absences: Absences = field(default_factory=Absences)
     splits: RecentSplits = field(default_factory=RecentSplits)
     disks: Disks = field(default_factory=Disks)
     now_ms: int = 0
@@ -78,12 +70,9 @@ class View:
     spreading_until_ms: int = 0
     """Until then, balance leaves the regions that were placed by load to the next plan."""
 
-    restarts: dict[StoreId, int] = field(default_factory=dict)
-    """When stores were last found disconnected, if they may have been restarting (load/restarts.py)."""
-
-    costly: CostlyRange | None = None
-    needed_since_ms: int | None = None
-    """Since when transactions across regions have been too many for one store (load/spanning.py)."""
+    spare: dict[RegionId, int] = field(default_factory=dict)
+    unwanted: set[RegionId] = field(default_factory=set)
+    """Since when no present load has needed the bounds of these regions, and which may merge (load/undoing.py)."""
 
     examined: int = 0
     """How often a store has been examined as the place of a replica or a leader."""

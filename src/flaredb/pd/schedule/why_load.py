@@ -35,10 +35,11 @@ def size_sentences(view: View, record: RegionRecord) -> str:
     if not bytes_max:
         return f"{text}. Merges are off."
     if is_provisional(view, record):
-        return f"{text}. It was just placed by load. If that load ends soon, it is merged after split-merge-interval."
+        return f"{text}. It was just placed by load. If that load ends soon, it is merged again."
     if view.loads.is_kept(record.region.id):
         days = KEPT_MS // 86_400_000
-        return f"{text}. It was placed by load, so it is not merged during a pause of up to {days} days."
+        text += f". It was placed by load, so it is not merged during a pause of up to {days} days"
+        return f"{text}, unless other work pays for its bounds."
     return f"{text}. Regions of up to {_mib(bytes_max)} and {keys_max:,} keys may merge."
 
 
@@ -60,6 +61,8 @@ def load_sentences(view: View, record: RegionRecord, *, is_scheduled: bool) -> s
     region = next((each for each in plan.regions if each.record is record), None)
     if region is None:
         return text
+    if plan.awaited:
+        text += f" Nothing is copied for load while PD waits for store {min(plan.awaited)}, which is or was just away."
     if reason := _split_refusal(view, plan, region):
         return f"{text} The region is not split: {reason}."
     if not is_scheduled:

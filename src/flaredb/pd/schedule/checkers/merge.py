@@ -18,7 +18,8 @@ SIZE_FACTOR = 4
 """Both regions together may be this many times as large as a region that is merged, and no larger than the pieces into
 which stores split. Those split a region only when it is half as large again, so no merge is undone."""
 
-_DEFAULT_SIZES = (ScheduleConfig().max_merge_region_size, 54)
+_DEFAULTS = ScheduleConfig()
+_DEFAULT_SIZES = (_DEFAULTS.max_merge_region_size, 54)
 """Clusters keep the default of the version that made them."""
 
 
@@ -30,7 +31,12 @@ def check(view: View, record: RegionRecord) -> Finding | None:
     if not targets or not _is_quiet(view, record):
         return None
     for target in sorted(targets, key=lambda each: (roles(each) != roles(record), each.approximate_size_bytes)):
-        if _is_quiet(view, target) and _is_placed_as_well(view, record, target) and not _is_dear(view, record, target):
+        if (
+            _is_quiet(view, target)
+            and _has_waited(view, record, target)
+            and _is_placed_as_well(view, record, target)
+            and not _is_dear(view, record, target)
+        ):
             try:
                 operator = merge_operator(view, record, target, Priority.BALANCE)
             except BuildError:
@@ -85,13 +91,20 @@ def _is_spared(view: View, bound: bytes) -> bool:
 
 
 def _is_quiet(view: View, record: RegionRecord) -> bool:
-    """True if nothing happens to the region: no operator, no recent split."""
+    """True if nothing happens to the region: no operator, no missing replica."""
     return (
         record.is_healthy()
         and not view.is_busy(record.region.id)
         and len(record.region.peers) == view.replication.max_replicas
-        and view.splits.age_ms(record.region.id, view.now_ms) >= view.config.split_merge_interval_ms
     )
+
+
+def _has_waited(view: View, record: RegionRecord, target: RegionRecord) -> bool:
+    """True if split-merge-interval is over. Parts of a split by load have a wait of their own, unless it was raised."""
+    interval_ms = view.config.split_merge_interval_ms
+    if interval_ms <= _DEFAULTS.split_merge_interval_ms and target in rejoined_parts(view, record):
+        return True
+    return all(view.splits.age_ms(each.region.id, view.now_ms) >= interval_ms for each in (record, target))
 
 
 def _is_dear(view: View, record: RegionRecord, target: RegionRecord) -> bool:

@@ -20,7 +20,6 @@ from flaredb.pd.schedule.load.parts import Part, Place, is_ready, place_of, rest
 from flaredb.pd.schedule.load.plan import BEGIN_MS, LoadPlan
 from flaredb.pd.schedule.load.undoing import other_parts
 from flaredb.pd.schedule.load.usages import LOAD_MIN
-from flaredb.pd.schedule.load.veto import is_costly
 from flaredb.pd.schedule.operator import Kind, Operator, Priority
 from flaredb.pd.schedule.planning import planned
 from flaredb.pd.schedule.splitter import split_operator
@@ -35,7 +34,7 @@ LEADERS_FIRST_MS = BEGIN_MS // 2
 """The copies of a split region wait no longer for its parts' leaders to move."""
 
 TRANSFER_MS = 5_000
-"""A transfer of a leader is ordered three times within this. Waiting longer would hold up the copies."""
+"""A transfer of a leader is ordered several times within this. Waiting longer would hold up the copies."""
 
 KEPT_LOAD_MIN = 0.02
 """A region that stays where it is with less of a core counts as idle."""
@@ -60,8 +59,7 @@ class Changes:
                 view, region
             ):
                 self._keep_load(region.parts[0], region.record)
-        if any(len(part.whole.parts) > 1 for part in self.waiting):
-            view.loads.give_up_gone(view.regions, is_spreading=True)
+        self.copies = any(part.is_copied for part in self.waiting)
 
     def drop_overdue(self) -> None:
         """Leave the changes that are late to the next plan, which goes around a store that has not taken its leader."""
@@ -91,8 +89,8 @@ class Changes:
                 return self._begin(part, split_operator(record, SplitPolicy.USEKEY, keys, Priority.BALANCE))
             elif _is_as_planned(part, record):
                 self._keep_load(part, record)
-                if self._may_copy and len(view.stores.up_ids()) > len(part.place.stores):  # or else a return is cheap
-                    view.loads.note_placed(record.region)
+                if self.copies:
+                    view.loads.note_copied(record.region)
                 if place_of(record) != part.place:
                     place = self._next_place(part, record)
                     operator = self._move(record, place) if place else None
@@ -121,7 +119,7 @@ class Changes:
 
     def _keep_load(self, part: Part, record: RegionRecord) -> None:
         whole = part.whole
-        if len(whole.parts) == 1 and is_costly(self._view, record):
+        if len(whole.parts) == 1 and record.region.id in self._view.unwanted:
             return  # the merges have made the stores uneven, which is no return of the load that was given up
         leader = whole.place.leader
         share = self._usages.cpus[leader].work_of(part.share / max(self._usages.counted[leader], LOAD_MIN))

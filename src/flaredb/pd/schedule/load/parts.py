@@ -13,7 +13,6 @@ from flaredb.model.region import PeerRole
 from flaredb.pd.cluster.region_loads import FOLLOWER_SHARE
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.schedule.load.spanning import FACTOR_MAX, PHASES, SPANNING_COST
-from flaredb.pd.schedule.load.undoing import is_provisional
 from flaredb.pd.schedule.load.usages import LOAD_MIN, UNEVEN, Usages, Work
 from flaredb.pd.schedule.view import View, voter_stores
 
@@ -184,9 +183,9 @@ def rests(view: View, region: LoadedRegion) -> str:
     work = max((cpu.share * (1 - cpu.step_share) for cpu in cpus), default=0.0)
     if work < BUSY_SHARE and loads.awaits_peak(region_id):
         return "it was placed for a higher load, and its store could serve twice as much in larger batches"
-    is_left_over = work < LEFT_OVER_WORK and (loads.has_ended(region_id) or region_id in loads.costly)
-    if is_left_over and is_provisional(view, region.record):
-        return "it was split for a load that has ended, and will be merged again"
+    is_left_over = work < (LEFT_OVER_WORK if region_id in loads.costly else BUSY_SHARE)
+    if is_left_over and region_id in view.spare and loads.origin(region_id):
+        return "it was split for a load that has ended, and one store can serve its present work"
     return ""
 
 

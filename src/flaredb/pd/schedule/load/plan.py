@@ -52,7 +52,7 @@ ALIKE_REGIONS = 6
 
 
 class Copies(Enum):
-    """Which regions a plan may split and copy. It may always move leaders."""
+    """Which regions a plan may split, and copy if it may copy at all. It may always move leaders."""
 
     NONE = 0
     HOT = 1
@@ -72,6 +72,9 @@ class LoadPlan:
         cold = {each for each in self.regions if each.record.size_mib > SMALL_MIB and COLD * each.density < hottest}
         self.spared = {Copies.NONE: set(self.regions), Copies.HOT: cold, Copies.ALL: set()}[copies]
         """The regions of which only the leader may move."""
+        holding = {at for region in self.regions for at in region.place.stores}
+        self.awaited = view.absences.awaited(view.now_ms) & holding
+        """The stores of loaded regions that are away or have just returned. While there is one, nothing is copied."""
         self._idlest = sorted(at for at in self.before.cpus if at not in unsettled)
         self._sources = {at for at in self._idlest if self.before.cpus[at].is_busy}
         self._parts: dict[StoreId, dict[Part, None]] = defaultdict(dict)
@@ -131,6 +134,19 @@ class LoadPlan:
         """True if it would copy a part of a region whose load may lie in few of its bytes, without knowing its size."""
         split = (each for each in self.regions if len(each.parts) > 1 and any(part.is_copied for part in each.parts))
         return any(map(self._may_be_mostly_cold, split))
+
+    def leave_out_vain_splits(self) -> None:
+        """Keep the regions whole whose followers are as full as their leaders, because only copies could use the parts.
+
+        Otherwise each of many bursts would split them further.
+        """
+        usage = self.before.of
+        for region in self.regions:
+            place, followers = region.place, self.before.cpus.keys() & region.place.followers
+            if any(part.is_copied for part in region.parts) and all(
+                UNEVEN * usage(at) >= usage(place.leader) for at in followers
+            ):
+                region.parts, region.factor = [Part(region, region.record.region.start_key, 0.0, 1.0, place)], 1.0
 
     def leave_out_copies(self) -> None:
         """Keep only the splits and transfers of leaders. A later plan copies, if these do not suffice.
@@ -205,7 +221,7 @@ class LoadPlan:
         if leads and view.config.leader_schedule_limit:
             able = (at for at in place.stores if self._can_lead(part, at) and self._is_emptier(at, source))
             yield from (Place(place.stores, at) for at in able)
-        if part.whole not in self.spared and view.config.region_schedule_limit:
+        if not self.awaited and part.whole not in self.spared and view.config.region_schedule_limit:
             for old in place.stores if leads else (source,):
                 others = [at for at in place.stores if at != old]
                 new = (

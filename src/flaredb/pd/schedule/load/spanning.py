@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from flaredb.model.region import ranges_overlap
-from flaredb.pd.cluster.region_loads import REPORTED_MS
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from flaredb.model.cpu_load import FULL_SHARE, CpuLoad, RegionLoad
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.schedule.load.usages import LOAD_MIN, UNEVEN
-from flaredb.pd.schedule.view import CostlyRange, View
+from flaredb.pd.schedule.view import View
 
 SPANNING_COST = 3.0
 """A store says what one bound adds, by requests with keys on both sides. The splits that follow, and the locks of a
@@ -22,64 +24,55 @@ JOINED_MAX = 256
 """A range with so many regions is not expected to become one."""
 
 
-def review_costs(view: View) -> None:
-    """Follow the range whose bounds only add cost, and give up its regions' loads once that has lasted."""
-    before, (regions, fit_one_store) = view.costly, _spanned_regions(view)
-    _review_need(view, [] if fit_one_store else regions)
-    regions = regions if fit_one_store else []
-    view.loads.costly = {each.region.id for each in regions}
-    if not regions or (any(view.is_busy(each.region.id) for each in regions) and not (before and before.may_merge)):
-        view.costly = None
-        return
-    regions = _with_idle_ones(view, regions)
-    first, last = regions[0].region, regions[-1].region
-    if before is None or not all(
-        ranges_overlap(each.start_key, each.end_key, before.start_key, before.end_key) for each in (first, last)
-    ):
-        before = CostlyRange(first.start_key, last.end_key, view.now_ms, False)
-    since_ms = before.since_ms
-    may_merge = view.now_ms - since_ms >= max(view.config.split_merge_interval_ms, REPORTED_MS) and not any(
-        view.loads.is_awaited(each.region.id) or view.loads.needs_bounds(each.region.id) for each in regions
-    )
-    view.costly = CostlyRange(before.start_key, before.end_key, since_ms, may_merge)
-    for record in regions if may_merge else ():
-        view.loads.give_up(record.region, view.now_ms - since_ms)
+class Reported(NamedTuple):
+    """A region in a store's last report."""
+
+    record: RegionRecord
+    load: RegionLoad
+    cpu: CpuLoad
+
+    @property
+    def work(self) -> float:
+        """The region's share of the store's core, without the fixed cost of steps."""
+        return self.cpu.work_of(self.load.load)
 
 
-def _review_need(view: View, regions: list[RegionRecord]) -> None:
-    """Note that the regions' bounds are worth their cost, once no report is left from a former load."""
-    if not regions:
-        view.needed_since_ms = None
-    elif view.needed_since_ms is None:
-        view.needed_since_ms = view.now_ms
-    elif view.now_ms - view.needed_since_ms >= REPORTED_MS:
-        view.loads.note_needed(each.region.id for each in regions)
-
-
-def _with_idle_ones(view: View, regions: list[RegionRecord]) -> list[RegionRecord]:
-    """The regions and all between them, if they fit into one. Otherwise a paused spread there would go for no gain."""
-    whole = list(view.regions.scan(regions[0].region.start_key, regions[-1].region.end_key, JOINED_MAX))
-    fits = 0 < len(whole) < JOINED_MAX and sum(each.approximate_size_bytes for each in whole) <= view.split_sizes()[0]
-    return whole if fits else regions
-
-
-def _spanned_regions(view: View) -> tuple[list[RegionRecord], bool]:
-    """The loaded regions from the first to the last one with commits, if their bounds add much to the work.
-
-    Also returns whether one store would serve them faster as one.
-    """
+def reported_regions(view: View) -> list[Reported]:
+    """The regions with load, in the order of their keys."""
     cpus = filter(None, (view.cpu(store.meta.id) for store in view.stores))
-    loads = [
-        (record, load, cpu) for cpu in cpus for load in cpu.regions if (record := view.regions.by_id(load.region_id))
+    found = [
+        Reported(record, load, cpu)
+        for cpu in cpus
+        for load in cpu.regions
+        if (record := view.regions.by_id(load.region_id))
     ]
-    if not any(load.secondary_share for _, load, _ in loads):
-        return [], False
-    loads.sort(key=lambda each: each[0].region.start_key)
-    written = [at for at, (_, load, _) in enumerate(loads) if load.write_share or load.secondary_share]
-    loads = loads[written[0] : written[-1] + 1]
-    works = [(cpu.work_of(load.load), load.secondary_share) for _, load, cpu in loads]
-    work, secondary = max(sum(each for each, _ in works), LOAD_MIN), sum(each * share for each, share in works)
-    factor = 1 / max(1 - SPANNING_COST * secondary / work, 1 / FACTOR_MAX)
-    steps = sum(cpu.load / cpu.core * cpu.step_share for _, _, cpu in loads) / len(loads)
-    merged = work / factor + steps / min(factor, PHASES)
-    return [record for record, _, _ in loads] if factor >= COSTLY_FACTOR else [], UNEVEN * merged < 1
+    return sorted(found, key=lambda each: each.record.region.start_key)
+
+
+def fit_one_store(regions: Sequence[Reported]) -> bool:
+    """True if the regions' present work, in one region, would neither saturate its store nor be served more slowly."""
+    factor = _factor(regions)
+    steps = sum(each.cpu.load / each.cpu.core * each.cpu.step_share for each in regions) / len(regions)
+    merged = sum(each.work for each in regions) / factor + steps / min(factor, PHASES)
+    return UNEVEN * merged < max(FULL_SHARE, *(each.cpu.share for each in regions))
+
+
+def costly_regions(view: View, reported: Sequence[Reported]) -> list[RegionRecord]:
+    """The regions from the first to the last one with commits, if their bounds only add cost to these.
+
+    Idle regions between them count only if all fit into one. Otherwise a paused spread there would go for no gain.
+    """
+    written = [at for at, each in enumerate(reported) if each.load.write_share or each.load.secondary_share]
+    loaded = reported[written[0] : written[-1] + 1] if written else ()
+    if _factor(loaded) < COSTLY_FACTOR or not fit_one_store(loaded):
+        return []
+    whole = view.regions.scan(loaded[0].record.region.start_key, loaded[-1].record.region.end_key, JOINED_MAX)
+    fits = 0 < len(whole) < JOINED_MAX and sum(each.approximate_size_bytes for each in whole) <= view.split_sizes()[0]
+    return whole if fits else [each.record for each in loaded]
+
+
+def _factor(regions: Sequence[Reported]) -> float:
+    """The factor by which commits across the regions' bounds multiply their work."""
+    work = max(sum(each.work for each in regions), LOAD_MIN)
+    secondary = sum(each.work * each.load.secondary_share for each in regions)
+    return 1 / max(1 - SPANNING_COST * secondary / work, 1 / FACTOR_MAX)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from flaredb.model.cpu_load import BUSY_SHARE
 from flaredb.model.ids import StoreId
-from flaredb.model.region import ranges_overlap
 from flaredb.pd.cluster.region_loads import NO_LOAD
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.schedule.load.undoing import is_provisional
@@ -26,10 +25,8 @@ new one. Smaller differences may be errors of the estimates, and the next peak w
 
 def is_costly(view: View, record: RegionRecord) -> bool:
     """True if the region should be merged whatever its load, because its bounds only make transactions span regions."""
-    costly, region = view.costly, record.region
-    if costly is None or not costly.may_merge or view.loads.is_kept(region.id):
-        return False
-    return ranges_overlap(region.start_key, region.end_key, costly.start_key, costly.end_key)
+    region_id = record.region.id
+    return region_id in view.unwanted and region_id in view.loads.costly and not view.loads.is_kept(region_id)
 
 
 def allows_merge(view: View, one: RegionRecord, other: RegionRecord) -> bool:
@@ -52,7 +49,7 @@ def allows_leaving(view: View, record: RegionRecord, source: StoreId, average: f
     load = view.loads.of(record.region.id)
     moved = load.leading if record.region.id in view.tally(source).leaders else load.following
     fair = average * min(1.0, view.settings.weights(source)[1])
-    is_settled = view.now_ms >= view.spreading_until_ms and not view.restarts
+    is_settled = view.now_ms >= view.spreading_until_ms and not view.absences.awaited(view.now_ms)
     return is_settled and (not moved or _total(view, source) - moved / 2 >= fair)
 
 

@@ -3,6 +3,7 @@
 The first round for a store takes only the steps that copy nothing and can be undone: splits, and transfers of
 leaders. So it need not wait whether the load lasts. Later rounds may copy, and take place only if a store is still
 saturated in a window that lies wholly after the first. So a burst of up to about two windows copies nothing.
+Windows leave out the pauses of a load that comes in pulses (store/placement/pulses.py).
 """
 
 from __future__ import annotations
@@ -14,7 +15,6 @@ from flaredb.model.cpu_load import WINDOW_MS
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.pd.schedule.load.changes import Changes
 from flaredb.pd.schedule.load.plan import Copies, LoadPlan
-from flaredb.pd.schedule.load.restarts import standing_in
 from flaredb.pd.schedule.load.usages import Usages
 from flaredb.pd.schedule.schedulers.base import Outcome
 from flaredb.pd.schedule.view import EXAMINED_MAX, View
@@ -30,7 +30,7 @@ RETRY_MS = WINDOW_MS // 2
 """After a round in vain, such a store gets the next one no sooner. By then half of its window is new."""
 
 ROUND_MS_MAX = 60_000
-"""The next round waits no longer for a large copy. It leaves the stores of that copy alone."""
+"""The next round waits no longer for a large copy, or for reports. It leaves the stores concerned alone."""
 
 POLL_MS = 200
 
@@ -82,21 +82,23 @@ class BalanceHotRegion:
                 changes = Changes(view, plan, may_copy=may_copy)
                 yield from self._carry_out(view, changes)
                 # After copies, throughput has changed, and with it the load of every store.
-                has_copied = any(part.is_copied for region in plan.regions for part in region.parts)
-                changed = view.living() if has_copied else found.saturated.union(*changes.begun.values())
+                changed = view.living() if changes.copies else found.saturated.union(*changes.begun.values())
                 yield from _await_reports(view, changed)
                 found, may_copy = _uneven_stores(view) if found.saturated else _NONE, True
             stuck = found
 
     def _plan(self, view: View, found: _Uneven, *, may_copy: bool) -> Generator[Outcome, None, LoadPlan | None]:
         """The plan with the fewest copies that ends a store's saturation, or else the one that helps most."""
-        saturated = found.saturated - standing_in(view, ALL_HEARD_MS)
+        saturated = found.saturated
         by_leaders = yield from _search(view, LoadPlan(view, self._unsettled(view), Copies.NONE))
-        if saturated and not by_leaders.ends_saturation(saturated):
+        suffices = by_leaders.relieves if by_leaders.awaited else by_leaders.ends_saturation
+        if saturated and not suffices(saturated):
             plan = yield from _search(view, LoadPlan(view, self._unsettled(view), Copies.HOT))
             if plan.spared and not plan.ends_saturation(saturated):
                 plan = yield from _search(view, LoadPlan(view, self._unsettled(view)))
             if plan.relieves(saturated):
+                if not may_copy:
+                    plan.leave_out_vain_splits()
                 if may_copy and not plan.copies_blindly():
                     plan.share_leaders()
                 else:
@@ -118,8 +120,15 @@ class BalanceHotRegion:
 
     def _unsettled(self, view: View) -> set[StoreId]:
         """The stores whose last reports count work that has been moved since."""
-        heard = {store.meta.id: store.heard_at_ms or 0 for store in view.stores}
-        return {at for at, at_ms in self._changed_ms.items() if heard.get(at, 0) < at_ms + WINDOW_MS}
+        return {at for at, at_ms in self._changed_ms.items() if not _has_reported_since(view, at, at_ms)}
+
+
+def _has_reported_since(view: View, store_id: StoreId, since_ms: int) -> bool:
+    """True if the window of the store's last report lies wholly after that time."""
+    store = view.store(store_id)
+    if store is None or store.stats is None or store.heard_at_ms is None:
+        return False
+    return store.heard_at_ms - WINDOW_MS - (store.stats.cpu.paused_ms if store.stats.cpu else 0) >= since_ms
 
 
 def _search(view: View, plan: LoadPlan) -> Generator[Outcome, None, LoadPlan]:
@@ -154,11 +163,11 @@ def _await_need(view: View, stuck: _Uneven) -> Generator[Outcome, None, _Uneven]
 
 def _await_reports(view: View, stores: set[StoreId]) -> Iterator[Outcome]:
     """Wait until those of the stores that are alive have reported a window that begins now."""
-    since_ms = view.now_ms + WINDOW_MS
-    while view.now_ms < since_ms + ALL_HEARD_MS and any(
-        view.is_live(at) and (view.stores.get(at).heard_at_ms or 0) < since_ms for at in stores
+    since_ms = view.now_ms
+    while view.now_ms < since_ms + ROUND_MS_MAX and any(
+        view.is_live(at) and not _has_reported_since(view, at, since_ms) for at in stores
     ):
-        again_ms = max(since_ms - view.now_ms, POLL_MS)
+        again_ms = max(since_ms + WINDOW_MS - view.now_ms, POLL_MS)
         yield Outcome([], "it waits for the stores to report their new load", again_ms=again_ms)
 
 
