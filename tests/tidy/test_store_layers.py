@@ -13,7 +13,7 @@ STATE = {
     "health": "findings links readiness space speed stuck",
     "hibernation": "hibernated idleness schedule store_liveness suspects",
     "index": "change_index copies",
-    "placement": "cuts heartbeat load reports routes samples",
+    "placement": "cuts heartbeat load pulses reports routes samples",
     "ranges": "cutters expected split_check split_keys",
     "reads": "clock_watch empty_ranges queue read_view skipping slices sparse_ranges value_cursor",
     "replicas": "bootstrap byte_sample notices peer region_map region_views stats table",
