@@ -4,9 +4,10 @@ from dataclasses import replace
 
 import pytest
 
+from flaredb.model.cluster import StoreStats
 from flaredb.model.cpu_load import CpuLoad, RegionLoad
 from flaredb.pd.cluster.region_loads import HELD_FACTOR, REPORTED_MS
-from flaredb.pd.schedule.absences import AWAITED_MS_MAX, RESTART_MS, SUSPECTED_MS, Absences
+from flaredb.pd.schedule.absences import AWAITED_MS_MAX, RESTART_MS, Absences
 from flaredb.pd.schedule.load.undoing import SPARE_MS
 from flaredb.wire.pd_states import LoadRecord
 from tests.pd import test_merges
@@ -226,15 +227,18 @@ def test_only_copies_wait_for_an_absent_store_of_a_loaded_region(absent, silent_
     assert scheduled(rig).desc == "split-region"
 
 
-def test_pd_waits_briefly_on_suspicion_longer_after_a_restart_and_not_for_ever():
+def test_pd_waits_for_a_suspect_until_it_is_heard_longer_after_a_restart_and_not_for_ever():
     absences = Absences()
     for at in 1, 2, 3:
-        absences.note_start(at, 100, 0)
-    absences.note_lost_leader(1, 0)
-    absences.note_start(2, 200, 0)
-    assert [absences.awaited(ms) for ms in (0, SUSPECTED_MS, RESTART_MS)] == [{1, 2}, {2}, set()]
+        absences.note_heartbeat(StoreStats(at, start_time_s=100), 0)
+        absences.suspect(at)
+    assert absences.awaited(0) == {1, 2, 3}
+    absences.note_heartbeat(StoreStats(1, start_time_s=100), 0)
+    absences.note_heartbeat(StoreStats(2, start_time_s=200), 0)
+    absences.note_heartbeat(StoreStats(3, start_time_s=100, is_stopping=True), 0)
+    assert [absences.awaited(ms) for ms in (RESTART_MS - 1, RESTART_MS)] == [{2, 3}, set()]
     for now_ms in range(0, 2 * AWAITED_MS_MAX, MINUTE_MS):
-        absences.note_start(3, now_ms, now_ms)
+        absences.note_heartbeat(StoreStats(3, start_time_s=now_ms), now_ms)
         assert (3 in absences.awaited(now_ms)) == (now_ms < AWAITED_MS_MAX)
 
 

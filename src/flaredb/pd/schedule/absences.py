@@ -5,6 +5,7 @@ A store that restarts leaves the load uneven for minutes, and in a rolling resta
 
 from __future__ import annotations
 
+from flaredb.model.cluster import StoreStats
 from flaredb.model.ids import StoreId
 
 AWAITED_MS_MAX = 10 * 60_000
@@ -13,36 +14,40 @@ AWAITED_MS_MAX = 10 * 60_000
 RESTART_MS = 5 * 60_000
 """Within this time after a store's return, it has its leaders again, and a rolling restart goes on."""
 
-SUSPECTED_MS = 30_000
-"""A late heartbeat or a lost leader may have other causes. Within this time PD knows whether the store was away."""
-
 
 class Absences:
     """Only in memory: a new leader of PD learns of the stores that are still away."""
 
     def __init__(self) -> None:
-        self._waits: dict[StoreId, tuple[int, int]] = {}
-        """Since when, and until when."""
+        self._away_ms: dict[StoreId, tuple[int, int]] = {}
+        """The first and the last moment at which each store was known to be away."""
         self._started_s: dict[StoreId, int] = {}
+        self._suspects: set[StoreId] = set()
 
-    def note_silent(self, store_id: StoreId, silence_ms: int, now_ms: int, *, is_disconnected: bool) -> None:
-        """Take a store whose heartbeat is overdue."""
-        self._wait(store_id, now_ms - silence_ms, now_ms, RESTART_MS if is_disconnected else SUSPECTED_MS)
+    def suspect(self, store_id: StoreId) -> None:
+        """Take a store that has lost a leader, or whose heartbeat is late. PD waits until it hears more."""
+        self._suspects.add(store_id)
 
-    def note_start(self, store_id: StoreId, started_s: int, now_ms: int) -> None:
-        """Take the start time in a store's heartbeat, which shows a restart between two heartbeats."""
-        if self._started_s.get(store_id, started_s) != started_s:
-            self._wait(store_id, now_ms, now_ms, RESTART_MS)
-        self._started_s[store_id] = started_s
+    def note_heartbeat(self, stats: StoreStats, now_ms: int) -> None:
+        """Take a sign of life. Its start time shows a restart that was too quick to be noticed otherwise."""
+        at = stats.store_id
+        if stats.is_stopping or self._started_s.get(at, stats.start_time_s) != stats.start_time_s:
+            self.note_away(at, now_ms, now_ms)
+        self._started_s[at] = stats.start_time_s
+        self._suspects.discard(at)
 
-    def note_lost_leader(self, store_id: StoreId, now_ms: int) -> None:
-        """Take a store that has lost a leader without an order."""
-        self._wait(store_id, now_ms, now_ms, SUSPECTED_MS)
+    def note_away(self, store_id: StoreId, since_ms: int, now_ms: int) -> None:
+        """Take a store that is away, or has been until now."""
+        first_ms, last_ms = self._away_ms.get(store_id, (since_ms, now_ms))
+        self._away_ms[store_id] = first_ms if now_ms - last_ms < RESTART_MS else since_ms, now_ms
+        self._suspects.discard(store_id)
+
+    def forget(self, store_id: StoreId) -> None:
+        """Wait no longer for a store whose replicas are being replaced."""
+        self._away_ms.pop(store_id, None)
+        self._suspects.discard(store_id)
 
     def awaited(self, now_ms: int) -> set[StoreId]:
         """The stores for which copies wait."""
-        return {at for at, (since, until) in self._waits.items() if now_ms < min(until, since + AWAITED_MS_MAX)}
-
-    def _wait(self, store_id: StoreId, since_ms: int, now_ms: int, wait_ms: int) -> None:
-        began_ms, until_ms = self._waits.get(store_id, (since_ms, 0))
-        self._waits[store_id] = began_ms if now_ms < until_ms else since_ms, max(until_ms, now_ms + wait_ms)
+        ends_ms = {at: min(first + AWAITED_MS_MAX, last + RESTART_MS) for at, (first, last) in self._away_ms.items()}
+        return self._suspects | {at for at, end_ms in ends_ms.items() if now_ms < end_ms}

@@ -147,7 +147,7 @@ class Scheduling:
             self.view.losses.note_given(new, region_id)
         else:
             self.view.losses.note_lost(old, region_id, self.view.now_ms)
-            self.view.absences.note_lost_leader(old, self.view.now_ms)
+            self.view.absences.suspect(old)
 
     def on_store(self, stats: StoreStats) -> None:
         """Handle a store's heartbeat."""
@@ -158,7 +158,7 @@ class Scheduling:
         elif stats.store_id not in self._saturated:
             self._saturated.add(stats.store_id)
             self.schedulers.wake()
-        view.absences.note_start(stats.store_id, stats.start_time_s, view.now_ms)
+        view.absences.note_heartbeat(stats, view.now_ms)
         view.disks.report(stats.store_id, stats.used_size_bytes)
         if stats.health.has_slow_links:
             view.losses.note_slow_links(stats.store_id)
@@ -169,10 +169,13 @@ class Scheduling:
     def _review_loads(self) -> None:
         view = self.view
         for store in view.stores:
-            silence_ms = view.stores.silence_ms(store, view.now_ms)
-            if store.is_up and silence_ms > ALL_HEARD_MS and not view.is_down(at := store.meta.id):
-                is_disconnected = not view.stores.may_be_alive(store, view.now_ms)
-                view.absences.note_silent(at, silence_ms, view.now_ms, is_disconnected=is_disconnected)
+            at, silence_ms = store.meta.id, view.stores.silence_ms(store, view.now_ms)
+            if not store.is_up or view.is_down(at):
+                view.absences.forget(at)
+            elif not view.stores.may_be_alive(store, view.now_ms):
+                view.absences.note_away(at, view.now_ms - silence_ms, view.now_ms)
+            elif silence_ms > ALL_HEARD_MS:
+                view.absences.suspect(at)
         cpus = filter(None, (view.cpu(store.meta.id) for store in view.stores))
         view.loads.note_work(sum(cpu.load * (1 - cpu.step_share) for cpu in cpus))
         if review_splits(view) | view.loads.give_up_gone(view.regions):
