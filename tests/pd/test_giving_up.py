@@ -93,10 +93,10 @@ def test_only_a_raised_split_merge_interval_delays_that(interval_minutes, is_mer
     assert merges(rig) == is_merged
 
 
-@pytest.mark.parametrize("lasted_minutes", [2, 60])
-def test_copies_are_held_for_a_multiple_of_the_age_of_their_load(lasted_minutes):
+@pytest.mark.parametrize(("lasted_minutes", "held_minutes"), [(4, 2), (5, 5 * HELD_FACTOR), (60, 60 * HELD_FACTOR)])
+def test_copies_are_held_for_a_multiple_of_the_age_of_a_lasting_load(lasted_minutes, held_minutes):
     rig = split_for_a_load(lasted_minutes * MINUTE_MS, second=(2, 3, 4))
-    commit(rig, HELD_FACTOR * lasted_minutes - 1)
+    commit(rig, held_minutes - 1)
     assert not merges(rig)
     commit(rig, 1)
     assert merges(rig)
@@ -116,7 +116,7 @@ def test_bounds_that_only_make_transactions_span_are_merged_within_minutes(size_
     keep(rig, {1: LoadRecord(0.4, 0), 2: LoadRecord(0.4, 0)})
     commit(rig, 1)
     assert not merges(rig)
-    commit(rig, 3)
+    commit(rig, 1)
     assert merges(rig)
     assert "its bounds only slow transactions" in why(rig)
 
@@ -223,8 +223,16 @@ def test_only_copies_wait_for_an_absent_store_of_a_loaded_region(absent, silent_
     rig.stores.get(absent).heard_at_ms -= silent_ms
     rig.scheduling.on_store(rig.stores.get(1).stats)
     assert any(part.is_copied for part in searched(rig).regions[0].parts) == copies
-    assert ("PD waits for store 3" in why(rig)) != copies
+    assert ("wait for store 3" in why(rig)) != copies
     assert scheduled(rig).desc == "split-region"
+
+
+@pytest.mark.parametrize(("others", "copies"), [(0.02, True), (0.4, False)])
+def test_after_a_restart_only_nearly_idle_stores_get_copies(others, copies):
+    rig = cluster(6)
+    rig.view.absences.note_away(3, rig.view.now_ms, rig.view.now_ms)
+    beat(rig, [RegionLoad(1, 1, 0.4)], {1: 0.95, 2: 0.9, 3: 0.9} | dict.fromkeys((4, 5, 6), others))
+    assert searched(rig).copies() == copies
 
 
 def test_pd_waits_for_a_suspect_until_it_is_heard_longer_after_a_restart_and_not_for_ever():

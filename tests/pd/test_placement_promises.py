@@ -70,17 +70,18 @@ def other_work_regains_its_rate(seed):
     rates = [story.run(work, 4.5) for work in works]
     began_s = story.now_s
     for work, before in zip(works, rates, strict=True):
-        heavy, seconds = heavy_load(rng), rng.choice((9, 45, 150, 420) if seed % 2 else (9, 45, 90))
+        heavy, seconds = heavy_load(rng), rng.choice((9, 45, 150, 330))
         if seconds > 9 and rng.random() < 0.3:
             story.pulse(heavy, *pulse_lengths(rng), seconds)
         else:
             story.run(heavy, seconds)
-        held_s = region_loads.HELD_FACTOR * (story.now_s - began_s)
+        age_s = story.now_s - began_s
+        held_s = region_loads.HELD_FACTOR * age_s if 1_000 * age_s >= region_loads.HELD_AGE_MS_MIN else 0
         story.run(PAUSE, rng.choice((0, 0, 90)))
         if model.copied_mib:
             story.elect_within(held_s, rng.randrange(3))
         assert story.run(work, held_s + MERGED_S if model.copied_mib else 60) >= 0.95 * before, story
-        if model.copied_mib and held_s > 200:
+        if model.copied_mib and age_s > 90:  # the next load would count as its return, and be held for an hour
             break
 
 
@@ -121,15 +122,20 @@ def a_rolling_restart_copies_nothing(seed):
 
 
 def an_absent_store_delays_only_copies(seed):
+    """The split is undone once the store is back, because a merge needs all replicas."""
     story = Story(seed, speeds=(1, 1))
     model, load = story.model, Load(name := story.rng.choice(("gets", "mixed", "pages")), WORKS[name])
     (made,) = model.regions.values()
-    model.kill(story.rng.choice(made.region.peers).store_id)
+    model.kill(absent := story.rng.choice(made.region.peers).store_id)
     story.run(PAUSE, story.rng.choice((3, 30, 300)))
     alone = story.run(load, 3)
     assert story.run(load, 45) >= 1.4 * alone, story
     story.run(load, 120)
     assert not model.copied_mib, story
+    story.run(work := light_load(story.rng), 30)
+    model.revive(absent)
+    story.run(work, 60)
+    assert len(model.regions) == 1, story
 
 
 def _spreads(seed, elections):

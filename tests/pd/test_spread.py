@@ -131,7 +131,7 @@ def test_reads_leave_no_bounds_that_slow_transfers_unless_they_keep_returning():
         model.serve(120)
         assert model.rate >= 0.85 * model.even_rate()
         model.start(WORKS["transfers"], 4)
-        model.serve(600)
+        model.serve(240)
         assert (model.rate >= 0.95 * alone) == is_merged
 
 

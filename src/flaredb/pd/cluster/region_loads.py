@@ -42,9 +42,9 @@ KEPT_PER_STORE = 32
 BURST_MS = 60_000
 """A load that ends sooner after it was placed was a burst."""
 
-HELD_FACTOR = 4
-"""The longer a load has been around, the likelier it returns, and needs its copies again. So these are *held* against
-other work until the load has been gone for so many times its age."""
+HELD_AGE_MS_MIN, HELD_FACTOR = 5 * 60_000, 4
+"""The longer a load has been around, the likelier it returns, and needs its copies again. From this age on, they are
+*held* against other work until the load has been gone for so many times its age."""
 
 SAVED_MS = 2 * 60_000
 """A load is saved again after this time, or after a tenth of its age if that is less."""
@@ -138,8 +138,9 @@ class RegionLoads:
 
     def is_held(self, region_id: RegionId) -> bool:
         """True if the region's kept load is too likely to return to be given up at the price of copies."""
-        kept = self._kept.get(region_id)
-        return kept is not None and self._now_ms - kept.had_ms < HELD_FACTOR * kept.age_ms
+        if (kept := self._kept.get(region_id)) is None or kept.age_ms < HELD_AGE_MS_MIN:
+            return False
+        return self._now_ms - kept.had_ms < HELD_FACTOR * kept.age_ms
 
     def origin(self, region_id: RegionId) -> LoadOrigin:
         """The split by load from which the region stems, also after its load was given up."""

@@ -47,6 +47,10 @@ class Absences:
         self._away_ms.pop(store_id, None)
         self._suspects.discard(store_id)
 
+    def is_suspected(self, store_id: StoreId) -> bool:
+        """True if the store may be away, although it is not disconnected yet."""
+        return store_id in self._suspects
+
     def awaited(self, now_ms: int) -> set[StoreId]:
         """The stores for which copies wait."""
         ends_ms = {at: min(first + AWAITED_MS_MAX, last + RESTART_MS) for at, (first, last) in self._away_ms.items()}

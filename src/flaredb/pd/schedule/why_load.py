@@ -62,7 +62,7 @@ def load_sentences(view: View, record: RegionRecord, *, is_scheduled: bool) -> s
     if region is None:
         return text
     if plan.awaited:
-        text += f" Nothing is copied for load while PD waits for store {min(plan.awaited)}, which is or was just away."
+        text += f" Copies for load wait for store {min(plan.awaited)}, which is away or has just returned."
     if reason := _split_refusal(view, plan, region):
         return f"{text} The region is not split: {reason}."
     if not is_scheduled:

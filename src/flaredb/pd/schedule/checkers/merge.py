@@ -100,9 +100,10 @@ def _is_quiet(view: View, record: RegionRecord) -> bool:
 
 
 def _has_waited(view: View, record: RegionRecord, target: RegionRecord) -> bool:
-    """True if split-merge-interval is over. Parts of a split by load have a wait of their own, unless it was raised."""
+    """True if split-merge-interval is over. Unless it was raised, it does not delay a split's undoing for other work."""
     interval_ms = view.config.split_merge_interval_ms
-    if interval_ms <= _DEFAULTS.split_merge_interval_ms and target in rejoined_parts(view, record):
+    is_undoing = {record.region.id, target.region.id} <= view.unwanted and target in rejoined_parts(view, record)
+    if is_undoing and interval_ms <= _DEFAULTS.split_merge_interval_ms:
         return True
     return all(view.splits.age_ms(each.region.id, view.now_ms) >= interval_ms for each in (record, target))
 

@@ -59,7 +59,7 @@ class Changes:
                 view, region
             ):
                 self._keep_load(region.parts[0], region.record)
-        self.copies = any(part.is_copied for part in self.waiting)
+        self.copies = plan.copies()
 
     def drop_overdue(self) -> None:
         """Leave the changes that are late to the next plan, which goes around a store that has not taken its leader."""

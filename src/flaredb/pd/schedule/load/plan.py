@@ -41,6 +41,9 @@ COPY_MIB = 256
 PART_SHARE_MIN = 0.2
 """A part with less of an evenly loaded store's work is not split."""
 
+IDLE_SHARE = 0.25
+"""If a store has less than this share of another one's load, no restart of a third store explains that."""
+
 SMALL_MIB = 64
 """A region up to this size is copied without asking where its load lies."""
 
@@ -74,7 +77,8 @@ class LoadPlan:
         """The regions of which only the leader may move."""
         holding = {at for region in self.regions for at in region.place.stores}
         self.awaited = view.absences.awaited(view.now_ms) & holding
-        """The stores of loaded regions that are away or have just returned. While there is one, nothing is copied."""
+        """The stores of loaded regions that are away or have just returned. Copies wait for them."""
+        self._all_are_back = all(view.is_live(at) and not view.absences.is_suspected(at) for at in self.awaited)
         self._idlest = sorted(at for at in self.before.cpus if at not in unsettled)
         self._sources = {at for at in self._idlest if self.before.cpus[at].is_busy}
         self._parts: dict[StoreId, dict[Part, None]] = defaultdict(dict)
@@ -129,6 +133,10 @@ class LoadPlan:
         """True if one of the stores would no longer be saturated by its present work."""
         known = self.before.cpus.keys() & stores
         return self.relieves([at for at in known if self.after.of(at) < FULL_SHARE * self.before.of(at)])
+
+    def copies(self) -> bool:
+        """True if it would copy any part."""
+        return any(part.is_copied for region in self.regions for part in region.parts)
 
     def copies_blindly(self) -> bool:
         """True if it would copy a part of a region whose load may lie in few of its bytes, without knowing its size."""
@@ -221,7 +229,7 @@ class LoadPlan:
         if leads and view.config.leader_schedule_limit:
             able = (at for at in place.stores if self._can_lead(part, at) and self._is_emptier(at, source))
             yield from (Place(place.stores, at) for at in able)
-        if not self.awaited and part.whole not in self.spared and view.config.region_schedule_limit:
+        if self._all_are_back and part.whole not in self.spared and view.config.region_schedule_limit:
             for old in place.stores if leads else (source,):
                 others = [at for at in place.stores if at != old]
                 new = (
@@ -246,12 +254,17 @@ class LoadPlan:
                 and (part.place.leader != source or self._can_lead(part, at))
                 and (store := view.store(at)) is not None
                 and self._may_hold(at)
+                and not self._may_differ_by_restart(at, source)
                 and self._has_tokens(at, Direction.ADD)
                 and not low_space(view, store, int(size_bytes * (part.high - part.low)))
                 and self.after.of(at) < self._offered(part, source, at) * self.after.of(source)
             ):
                 return at
         return None
+
+    def _may_differ_by_restart(self, store_id: StoreId, source: StoreId) -> bool:
+        is_idle = store_id not in self.awaited and self.before.of(store_id) < IDLE_SHARE * self.before.of(source)
+        return bool(self.awaited) and not is_idle
 
     def _has_tokens(self, store_id: StoreId, direction: Direction) -> bool:
         return self._view.limits.allows(store_id, direction, 1, self._view.now_ms + BEGIN_MS)

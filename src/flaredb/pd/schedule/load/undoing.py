@@ -31,7 +31,8 @@ def review_splits(view: View) -> bool:
     reported = reported_regions(view) if _merges(view) else []
     costly = costly_regions(view, reported)
     view.loads.costly = {each.region.id for each in costly}
-    groups = [costly, *_spare_parts(view, reported)]
+    is_spreading = not view.unwanted and not _share_stores(costly) and any(view.is_busy(at) for at in view.loads.costly)
+    groups = [[] if is_spreading else costly, *_spare_parts(view, reported)]  # a spread pays only once it is copied
     view.spare = {each.region.id: view.spare.get(each.region.id, view.now_ms) for group in groups for each in group}
     before, view.unwanted = view.unwanted, set()
     for group in groups:

@@ -91,12 +91,13 @@ class BalanceHotRegion:
         """The plan with the fewest copies that ends a store's saturation, or else the one that helps most."""
         saturated = found.saturated
         by_leaders = yield from _search(view, LoadPlan(view, self._unsettled(view), Copies.NONE))
-        suffices = by_leaders.relieves if by_leaders.awaited else by_leaders.ends_saturation
-        if saturated and not suffices(saturated):
+        if saturated and not by_leaders.ends_saturation(saturated):
             plan = yield from _search(view, LoadPlan(view, self._unsettled(view), Copies.HOT))
             if plan.spared and not plan.ends_saturation(saturated):
                 plan = yield from _search(view, LoadPlan(view, self._unsettled(view)))
-            if plan.relieves(saturated):
+            # A restart must not leave needless splits behind.
+            is_needless = plan.awaited and not plan.copies() and by_leaders.relieves(saturated)
+            if plan.relieves(saturated) and not is_needless:
                 if not may_copy:
                     plan.leave_out_vain_splits()
                 if may_copy and not plan.copies_blindly():
