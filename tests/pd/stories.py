@@ -51,6 +51,10 @@ def steady_load(rng):
         keys = [row_key(rng.randrange(ROWS)) for _ in range(rng.choice((1, 1, 2)))]
         name = f"{load.name}, {share:.0%} {'puts' if is_written else 'gets'} of {len(keys)} keys"
         load = Load(name, with_hot_keys(load.draw, share, keys, is_written))
+    elif kind > 0.9:
+        draw, share = load.draw, rng.choice((0.03, 0.1, 0.3))
+        mixed = lambda rng: (WORKS["transfers"] if rng.random() < share else draw)(rng)  # noqa: E731
+        return Load(f"{load.name}, {share:.0%} transfers", mixed, rng.choice((2, 4, 8, 32)))
     elif kind < 0.75:
         load = Load(name := rng.choice(("transfers", "inserts", "pages")), WORKS[name])
     return replace(load, callers=rng.choice((0, 0, 0, 16, 128)), demand=rng.choice((UNLIMITED,) * 3 + (3_000, 30_000)))
@@ -59,6 +63,10 @@ def steady_load(rng):
 def indexed_insert(rng):
     """A row and two entries of indexes, among the keys that the heavy loads divide."""
     return Transaction(written=[row_key(rng.randrange(ROWS)) for _ in range(3)])
+
+
+def list_of_rows(rng):
+    return Transaction([[row_key(rng.randrange(ROWS)) for _ in range(8)]])
 
 
 def light_load(rng):

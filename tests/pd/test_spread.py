@@ -13,6 +13,7 @@ from flaredb.pd.cluster.schedule_messages import Why
 from flaredb.pd.schedule.schedulers.balance_hot_region import BalanceHotRegion
 from flaredb.pd.schedule.view import EXAMINED_MAX
 from tests.marks import nightly_after
+from tests.pd.stories import list_of_rows
 
 THOROUGH = pytest.mark.thorough
 SIX, TWELVE = Setup(layout(3, 2)), Setup(layout(3, 4))
@@ -133,6 +134,34 @@ def test_reads_leave_no_bounds_that_slow_transfers_unless_they_keep_returning():
         model.start(WORKS["transfers"], 4)
         model.serve(240)
         assert (model.rate >= 0.95 * alone) == is_merged
+
+
+def served(model, draw, callers, seconds, demand=float("inf")):
+    model.start(draw, callers)
+    model.demand = demand
+    return model.serve(seconds)
+
+
+@THOROUGH
+@pytest.mark.parametrize(
+    ("draw", "on_s", "off_s"), [(list_of_rows, 45, 0), (WORKS["transfers"], 6, 54)], ids=["reads", "a periodic job"]
+)
+def test_an_import_on_three_stores_is_undone_for_reads_and_for_short_jobs(draw, on_s, off_s):
+    model = Model(layout(3, 1), 200)
+    before = served(model, draw, 4, 3)
+    served(model, WORKS["puts"], 0, 90)
+    for _ in range(6 if off_s else 1):
+        served(model, draw, 4, on_s)
+        served(model, draw, 4, off_s or 1.5, 0)
+    assert served(model, draw, 4, 3) >= 0.95 * before
+
+
+@THOROUGH
+def test_a_load_whose_commits_span_its_own_split_is_not_taken_for_other_work():
+    model = Model(layout(3, 1), 200)
+    served(model, lambda rng: WORKS["transfers" if rng.random() < 0.1 else "gets"](rng), 4, 900)
+    assert len(model.regions) > 1
+    assert ("merge-region", "create") not in model.core.scheduling.controller.events
 
 
 @pytest.mark.nightly

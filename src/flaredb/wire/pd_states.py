@@ -232,9 +232,9 @@ class KeptLoadRecord(msgspec.Struct, array_like=True, frozen=True):
     """When the region was placed, and when it last had the load, in unix milliseconds; 0: unknown."""
 
     patience_ms: int = 0
-    needs_bounds: bool = False
-    """Only 0.10 sets these two."""
+    """Only 0.10 sets it."""
 
+    needs_bounds: bool = False
     origin: LoadOrigin = None
 
 

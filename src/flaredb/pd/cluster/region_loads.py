@@ -62,6 +62,9 @@ class _Kept:
     had_ms: int
     """When the load began, perhaps before an absence, and when it was last renewed."""
 
+    needs_bounds: bool = False
+    """PD has split for it although its requests would span regions."""
+
     origin: LoadOrigin = None
     saved_ms: int = 0
     """The ``had_ms`` of its row."""
@@ -141,6 +144,10 @@ class RegionLoads:
         if (kept := self._kept.get(region_id)) is None or kept.age_ms < HELD_AGE_MS_MIN:
             return False
         return self._now_ms - kept.had_ms < HELD_FACTOR * kept.age_ms
+
+    def has_other_work(self, region_id: RegionId) -> bool:
+        """True if the region's bounds only slow its commits, and it was split for a load that they did not slow."""
+        return region_id in self.costly and not (self.is_kept(region_id) and self._kept[region_id].needs_bounds)
 
     def origin(self, region_id: RegionId) -> LoadOrigin:
         """The split by load from which the region stems, also after its load was given up."""
@@ -232,6 +239,12 @@ class RegionLoads:
             self._kept[region_id].origin = region_id, self._now_ms
             self._save(region_id)
 
+    def note_spanning(self, region_id: RegionId) -> None:
+        """Take a region that is about to be split although its requests will span the parts."""
+        if region_id in self._kept:
+            self._kept[region_id].needs_bounds = True
+            self._save(region_id)
+
     def note_copied(self, region: Region) -> None:
         """Take a region of a spread that copies. If its load has returned, the absence counts towards its age."""
         kept, had_ms = self._kept.get(region.id), self._given_up.last_had_ms(region)
@@ -251,8 +264,8 @@ class RegionLoads:
     def _save(self, region_id: RegionId) -> None:
         kept = self._kept[region_id]
         kept.saved_ms, load = kept.had_ms, kept.load
-        saved = KeptLoadRecord(load.leading, load.following, kept.since_ms, kept.had_ms, origin=kept.origin)
-        self._state.cache_load(region_id, saved)
+        saved = load.leading, load.following, kept.since_ms, kept.had_ms
+        self._state.cache_load(region_id, KeptLoadRecord(*saved, needs_bounds=kept.needs_bounds, origin=kept.origin))
 
     # ------------------------------------------------------------ giving up
 
@@ -289,4 +302,4 @@ class RegionLoads:
 def _kept_of(saved: KeptLoadRecord) -> _Kept:
     """0.10 has saved twice the absence of a load that returned, instead of counting it towards the age."""
     load, since_ms = LoadRecord(saved.leading, saved.following), saved.since_ms - saved.patience_ms // 2
-    return _Kept(load, since_ms, saved.had_ms, saved.origin, saved.had_ms)
+    return _Kept(load, since_ms, saved.had_ms, saved.needs_bounds, saved.origin, saved.had_ms)

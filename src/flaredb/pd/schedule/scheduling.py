@@ -162,11 +162,11 @@ class Scheduling:
         view.disks.report(stats.store_id, stats.used_size_bytes)
         if stats.health.has_slow_links:
             view.losses.note_slow_links(stats.store_id)
-        if view.now_ms >= self._load_review_ms:
-            self._load_review_ms = view.now_ms + LOAD_REVIEW_MS
-            self._review_loads()
+        if (elapsed_ms := view.now_ms - self._load_review_ms) >= LOAD_REVIEW_MS:
+            self._load_review_ms = view.now_ms
+            self._review_loads(elapsed_ms)
 
-    def _review_loads(self) -> None:
+    def _review_loads(self, elapsed_ms: int) -> None:
         view = self.view
         for store in view.stores:
             at, silence_ms = store.meta.id, view.stores.silence_ms(store, view.now_ms)
@@ -178,7 +178,7 @@ class Scheduling:
                 view.absences.suspect(at)
         cpus = filter(None, (view.cpu(store.meta.id) for store in view.stores))
         view.loads.note_work(sum(cpu.load * (1 - cpu.step_share) for cpu in cpus))
-        if review_splits(view) | view.loads.give_up_gone(view.regions):
+        if review_splits(view, elapsed_ms) | view.loads.give_up_gone(view.regions):
             self.patrol.wake()
 
     def on_settings(self) -> None:

@@ -72,7 +72,7 @@ class View:
 
     spare: dict[RegionId, int] = field(default_factory=dict)
     unwanted: set[RegionId] = field(default_factory=set)
-    """Since when no present load has needed the bounds of these regions, and which may merge (load/undoing.py)."""
+    """For how many ms other work has paid for the bounds of these regions, and which may merge (load/undoing.py)."""
 
     examined: int = 0
     """How often a store has been examined as the place of a replica or a leader."""

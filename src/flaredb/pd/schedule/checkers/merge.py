@@ -100,7 +100,7 @@ def _is_quiet(view: View, record: RegionRecord) -> bool:
 
 
 def _has_waited(view: View, record: RegionRecord, target: RegionRecord) -> bool:
-    """True if split-merge-interval is over. Unless it was raised, it does not delay a split's undoing for other work."""
+    """True if split-merge-interval is over. Unless it was raised, it delays no undoing of a split for other work."""
     interval_ms = view.config.split_merge_interval_ms
     is_undoing = {record.region.id, target.region.id} <= view.unwanted and target in rejoined_parts(view, record)
     if is_undoing and interval_ms <= _DEFAULTS.split_merge_interval_ms:

@@ -19,7 +19,7 @@ from flaredb.pd.schedule.filters import (
 from flaredb.pd.schedule.load.parts import Part, Place, is_ready, place_of, rests
 from flaredb.pd.schedule.load.plan import BEGIN_MS, LoadPlan
 from flaredb.pd.schedule.load.undoing import other_parts
-from flaredb.pd.schedule.load.usages import LOAD_MIN
+from flaredb.pd.schedule.load.usages import LEVEL, LOAD_MIN
 from flaredb.pd.schedule.operator import Kind, Operator, Priority
 from flaredb.pd.schedule.planning import planned
 from flaredb.pd.schedule.splitter import split_operator
@@ -84,6 +84,8 @@ class Changes:
                 self.waiting.append(part)
                 keys = tuple(each.start_key for each in whole.parts[1:])
                 self._keep_load(whole.parts[-1], record)
+                if whole.factor > LEVEL * whole.batch_factor:
+                    view.loads.note_spanning(record.region.id)
                 if not other_parts(view, record):
                     view.loads.note_origin(record.region.id)
                 return self._begin(part, split_operator(record, SplitPolicy.USEKEY, keys, Priority.BALANCE))

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from flaredb.model.cpu_load import FULL_SHARE, CpuLoad, RegionLoad
 from flaredb.pd.cluster.region_tree import RegionRecord
-from flaredb.pd.schedule.load.usages import LOAD_MIN, UNEVEN
+from flaredb.pd.schedule.load.usages import LEVEL, LOAD_MIN, UNEVEN
 from flaredb.pd.schedule.view import View
 
 SPANNING_COST = 3.0
@@ -18,7 +18,7 @@ FACTOR_MAX, PHASES = 4.0, 2.0
 """Once all transactions span regions, they take so many times the work, and so many times the steps of a loop."""
 
 COSTLY_FACTOR = UNEVEN**2
-"""Bounds that multiply the work by less are not worth the copies of a merge."""
+"""Bounds that multiply the work by less are not worth the copies of a merge, unless merges have begun."""
 
 JOINED_MAX = 256
 """A range with so many regions is not expected to become one."""
@@ -64,7 +64,7 @@ def costly_regions(view: View, reported: Sequence[Reported]) -> list[RegionRecor
     """
     written = [at for at, each in enumerate(reported) if each.load.write_share or each.load.secondary_share]
     loaded = reported[written[0] : written[-1] + 1] if written else ()
-    if _factor(loaded) < COSTLY_FACTOR or not fit_one_store(loaded):
+    if _factor(loaded) < (LEVEL if view.unwanted else COSTLY_FACTOR) or not fit_one_store(loaded):
         return []
     whole = view.regions.scan(loaded[0].record.region.start_key, loaded[-1].record.region.end_key, JOINED_MAX)
     fits = 0 < len(whole) < JOINED_MAX and sum(each.approximate_size_bytes for each in whole) <= view.split_sizes()[0]

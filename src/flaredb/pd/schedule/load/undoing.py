@@ -13,40 +13,43 @@ from collections import defaultdict, deque
 from collections.abc import Iterator, Sequence
 from itertools import groupby
 
-from flaredb.model.cpu_load import BUSY_SHARE
+from flaredb.model.cpu_load import BUSY_SHARE, FULL_SHARE
 from flaredb.model.ids import RegionId
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.schedule.load.spanning import Reported, costly_regions, fit_one_store, reported_regions
+from flaredb.pd.schedule.load.usages import UNEVEN
 from flaredb.pd.schedule.view import View, roles
 
 SPARE_MS = 20_000
-"""Regions must be spare for so long. By then every store has reported a window without the former load."""
+"""Regions must be spare for so long, not counting pauses. By then no report of the former load is left."""
 
 PROVISIONAL_MS = 10 * 60_000
 """A burst's split is undone within minutes. After this time, its parts are balanced like other regions in any case."""
 
 
-def review_splits(view: View) -> bool:
+def review_splits(view: View, elapsed_ms: int) -> bool:
     """Find the spare regions, and give up the loads of the unwanted ones. True if more regions are unwanted now."""
-    reported = reported_regions(view) if _merges(view) else []
-    costly = costly_regions(view, reported)
-    view.loads.costly = {each.region.id for each in costly}
-    is_spreading = not view.unwanted and not _share_stores(costly) and any(view.is_busy(at) for at in view.loads.costly)
-    groups = [[] if is_spreading else costly, *_spare_parts(view, reported)]  # a spread pays only once it is copied
-    view.spare = {each.region.id: view.spare.get(each.region.id, view.now_ms) for group in groups for each in group}
-    before, view.unwanted = view.unwanted, set()
-    for group in groups:
-        is_free = _share_stores(group)
-        if is_free or not any(view.loads.is_held(each.region.id) for each in group):
-            wait_ms = SPARE_MS if is_free else max(SPARE_MS, view.config.split_merge_interval_ms)
-            for region in (each.region for each in group if view.now_ms - view.spare[each.region.id] >= wait_ms):
-                view.unwanted.add(region.id)
-                view.loads.give_up(region)
+    loads, reported = view.loads, reported_regions(view) if _merges(view) else []
+    costly = {each.region.id: each.region for each in costly_regions(view, reported)}
+    loads.costly = costly.keys()
+    free = {each.region.id: each.region for parts in _spare_parts(view, reported) for each in parts}
+    if not view.unwanted and any(map(view.is_busy, costly)):
+        costly = {}  # a spread pays only once it is copied
+    working = {each.load.region_id for each in reported}
+    pausing = {at: ms for at, ms in view.spare.items() if at not in working and loads.is_kept(at)}
+    view.spare = pausing | {at: view.spare.get(at, -elapsed_ms) + elapsed_ms for at in free | costly}
+    before, view.unwanted = view.unwanted, {at for at in free if view.spare[at] >= SPARE_MS}
+    if not any(map(loads.is_held, costly)):
+        view.unwanted |= {at for at in costly if view.spare[at] >= max(SPARE_MS, view.config.split_merge_interval_ms)}
+    for at, region in (free | costly).items():
+        if at in view.unwanted:
+            loads.give_up(region)
     return not view.unwanted <= before
 
 
 def _spare_parts(view: View, reported: Sequence[Reported]) -> Iterator[list[RegionRecord]]:
     """Spare neighbours on the same stores. Any work counts as paying for their bounds, as PD sees only some costs."""
+    loads = view.loads
     by_id: dict[RegionId, list[Reported]] = defaultdict(list)
     for each in reported:
         by_id[each.record.region.id].append(each)
@@ -55,13 +58,15 @@ def _spare_parts(view: View, reported: Sequence[Reported]) -> Iterator[list[Regi
         return [each for part in parts for each in by_id.get(part.region.id, ())]
 
     def have_lost_load(parts: Sequence[RegionRecord]) -> bool:
-        kept = [part for part in parts if view.loads.is_kept(part.region.id)]
-        work = sum(each.work for each in work_in(kept) if each.load.region_id not in view.loads.costly)
-        return 2 * work <= sum(view.loads.of(part.region.id).leading for part in kept)
+        kept = [part for part in parts if loads.is_kept(part.region.id)]
+        work = sum(each.work for each in work_in(kept) if not loads.has_other_work(each.load.region_id))
+        return 2 * work <= sum(loads.of(part.region.id).leading for part in kept)
 
     def spare(parts: list[RegionRecord]) -> list[RegionRecord]:
-        if not (work := work_in(parts)) or not have_lost_load(parts) or not fit_one_store(work):
+        if not (work := work_in(parts)) or not have_lost_load(parts):
             return []
+        if not fit_one_store(work) and UNEVEN * sum(each.work for each in work) >= FULL_SHARE:
+            return []  # steps do not count: if few callers need the bounds, the next split is made for their load
         if not _share_stores(parts):  # the work may lie in some that do
             parts = parts[parts.index(work[0].record) : parts.index(work[-1].record) + 1]
         return parts if len(parts) > 1 and _share_stores(parts) else []

@@ -95,9 +95,7 @@ class BalanceHotRegion:
             plan = yield from _search(view, LoadPlan(view, self._unsettled(view), Copies.HOT))
             if plan.spared and not plan.ends_saturation(saturated):
                 plan = yield from _search(view, LoadPlan(view, self._unsettled(view)))
-            # A restart must not leave needless splits behind.
-            is_needless = plan.awaited and not plan.copies() and by_leaders.relieves(saturated)
-            if plan.relieves(saturated) and not is_needless:
+            if plan.relieves(saturated):
                 if not may_copy:
                     plan.leave_out_vain_splits()
                 if may_copy and not plan.copies_blindly():
