@@ -157,10 +157,11 @@ def test_an_import_on_three_stores_is_undone_for_reads_and_for_short_jobs(draw, 
 
 
 @THOROUGH
-def test_a_load_whose_commits_span_its_own_split_is_not_taken_for_other_work():
+@pytest.mark.parametrize(("callers", "is_split"), [(2, False), (8, True)])
+def test_a_steady_load_whose_commits_would_span_a_split_comes_to_rest(callers, is_split):
     model = Model(layout(3, 1), 200)
-    served(model, lambda rng: WORKS["transfers" if rng.random() < 0.1 else "gets"](rng), 4, 900)
-    assert len(model.regions) > 1
+    served(model, lambda rng: WORKS["transfers" if rng.random() < 0.1 else "gets"](rng), callers, 450)
+    assert (len(model.regions) > 1) == is_split
     assert ("merge-region", "create") not in model.core.scheduling.controller.events
 
 

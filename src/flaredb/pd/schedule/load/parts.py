@@ -13,7 +13,7 @@ from flaredb.model.region import PeerRole
 from flaredb.pd.cluster.region_loads import FOLLOWER_SHARE
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.schedule.load.spanning import FACTOR_MAX, PHASES, SPANNING_COST
-from flaredb.pd.schedule.load.usages import LOAD_MIN, UNEVEN, Usages, Work
+from flaredb.pd.schedule.load.usages import LEVEL, LOAD_MIN, UNEVEN, Usages, Work
 from flaredb.pd.schedule.view import View, voter_stores
 
 BATCH_COST = 0.5
@@ -101,6 +101,10 @@ class LoadedRegion:
     def split_factor(self, cut: Cut) -> float:
         """The factor by which a split there multiplies its work."""
         return min(self.batch_factor * (1 + SPANNING_COST * cut.added), FACTOR_MAX)
+
+    def is_spanned_at(self, cut: Cut) -> bool:
+        """True if requests with keys on both sides would add noticeably to its work."""
+        return self.split_factor(cut) > LEVEL * self.batch_factor
 
     def spread_time(self, cut: Cut, gain: float, step_share: float) -> float:
         """The time for its present work after a split there, if an even spread alone would divide that by ``gain``.
@@ -219,7 +223,8 @@ def worthwhile_cuts(view: View, region: LoadedRegion, gain: float) -> tuple[list
     # A cut near an end adds little, but only because little leaves with it. The middle shows what a spread costs.
     middle = min(cuts, key=lambda cut: max(cut.left, cut.right) if cut.added < 0.1 else 1 + abs(cut.below - 0.5))
     step_share = store.stats.cpu.step_share if store.stats.cpu else 0.0
-    cuts = [cut for cut in cuts if UNEVEN * region.spread_time(cut, gain, step_share) <= 1]
+    has_few_callers = 1 - step_share < LEFT_OVER_WORK and region.is_spanned_at(middle)
+    cuts = [] if has_few_callers else [cut for cut in cuts if UNEVEN * region.spread_time(cut, gain, step_share) <= 1]
     if middle in cuts:
         return cuts, ""
     if UNEVEN * region.spread_time(middle, gain, 0.0) <= 1:

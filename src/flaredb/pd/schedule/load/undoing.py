@@ -26,17 +26,26 @@ SPARE_MS = 20_000
 PROVISIONAL_MS = 10 * 60_000
 """A burst's split is undone within minutes. After this time, its parts are balanced like other regions in any case."""
 
+Work = dict[RegionId, list[Reported]]
+"""Two stores report a region whose leader has just moved."""
+
 
 def review_splits(view: View, elapsed_ms: int) -> bool:
     """Find the spare regions, and give up the loads of the unwanted ones. True if more regions are unwanted now."""
     loads, reported = view.loads, reported_regions(view) if _merges(view) else []
-    costly = {each.region.id: each.region for each in costly_regions(view, reported)}
-    loads.costly = costly.keys()
-    free = {each.region.id: each.region for parts in _spare_parts(view, reported) for each in parts}
-    if not view.unwanted and any(map(view.is_busy, costly)):
-        costly = {}  # a spread pays only once it is copied
-    working = {each.load.region_id for each in reported}
-    pausing = {at: ms for at, ms in view.spare.items() if at not in working and loads.is_kept(at)}
+    by_id: Work = defaultdict(list)
+    for each in reported:
+        by_id[each.record.region.id].append(each)
+    spanned = costly_regions(view, reported)
+    loads.costly = {each.region.id for each in spanned}
+    is_spreading = not view.unwanted and any(map(view.is_busy, loads.costly))  # a spread pays only once it is copied
+    costly = (
+        {}
+        if is_spreading or not _have_lost_load(view, spanned, by_id)
+        else {each.region.id: each.region for each in spanned}
+    )
+    free = {each.region.id: each.region for parts in _spare_parts(view, by_id) for each in parts}
+    pausing = {at: ms for at, ms in view.spare.items() if at not in by_id and loads.is_kept(at)}
     view.spare = pausing | {at: view.spare.get(at, -elapsed_ms) + elapsed_ms for at in free | costly}
     before, view.unwanted = view.unwanted, {at for at in free if view.spare[at] >= SPARE_MS}
     if not any(map(loads.is_held, costly)):
@@ -47,23 +56,22 @@ def review_splits(view: View, elapsed_ms: int) -> bool:
     return not view.unwanted <= before
 
 
-def _spare_parts(view: View, reported: Sequence[Reported]) -> Iterator[list[RegionRecord]]:
+def _work_in(regions: Sequence[RegionRecord], by_id: Work) -> list[Reported]:
+    return [each for record in regions for each in by_id.get(record.region.id, ())]
+
+
+def _have_lost_load(view: View, regions: Sequence[RegionRecord], by_id: Work) -> bool:
+    """True if the regions together have less than half of the load for which they were placed."""
+    kept = [each for each in regions if view.loads.is_kept(each.region.id)]
+    work = sum(each.work for each in _work_in(kept, by_id) if not view.loads.has_other_work(each.load.region_id))
+    return 2 * work <= sum(view.loads.of(each.region.id).leading for each in kept)
+
+
+def _spare_parts(view: View, by_id: Work) -> Iterator[list[RegionRecord]]:
     """Spare neighbours on the same stores. Any work counts as paying for their bounds, as PD sees only some costs."""
-    loads = view.loads
-    by_id: dict[RegionId, list[Reported]] = defaultdict(list)
-    for each in reported:
-        by_id[each.record.region.id].append(each)
-
-    def work_in(parts: Sequence[RegionRecord]) -> list[Reported]:
-        return [each for part in parts for each in by_id.get(part.region.id, ())]
-
-    def have_lost_load(parts: Sequence[RegionRecord]) -> bool:
-        kept = [part for part in parts if loads.is_kept(part.region.id)]
-        work = sum(each.work for each in work_in(kept) if not loads.has_other_work(each.load.region_id))
-        return 2 * work <= sum(loads.of(part.region.id).leading for part in kept)
 
     def spare(parts: list[RegionRecord]) -> list[RegionRecord]:
-        if not (work := work_in(parts)) or not have_lost_load(parts):
+        if not (work := _work_in(parts, by_id)) or not _have_lost_load(view, parts, by_id):
             return []
         if not fit_one_store(work) and UNEVEN * sum(each.work for each in work) >= FULL_SHARE:
             return []  # steps do not count: if few callers need the bounds, the next split is made for their load
@@ -72,7 +80,7 @@ def _spare_parts(view: View, reported: Sequence[Reported]) -> Iterator[list[Regi
         return parts if len(parts) > 1 and _share_stores(parts) else []
 
     seen: set[RegionId] = set()
-    for record in (each.record for each in reported):
+    for record in (each[0].record for each in by_id.values()):
         if record.region.id in seen or not view.loads.origin(record.region.id):
             continue
         parts = _all_parts(view, record)
@@ -80,9 +88,8 @@ def _spare_parts(view: View, reported: Sequence[Reported]) -> Iterator[list[Regi
         if found := spare(parts):
             yield found
         else:
-            yield from (
-                spare(list(run)) for is_lost, run in groupby(parts, lambda part: have_lost_load([part])) if is_lost
-            )
+            runs = groupby(parts, lambda part: _have_lost_load(view, [part], by_id))
+            yield from (spare(list(run)) for is_lost, run in runs if is_lost)
 
 
 def _all_parts(view: View, record: RegionRecord) -> list[RegionRecord]:
