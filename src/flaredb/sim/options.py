@@ -44,6 +44,7 @@ SCENARIOS = (
     "ordinary_load",
     "overload",
     "restart_gate",
+    "sick_replicas",
 )
 """The options that add a phase on a cluster of its own."""
 
@@ -351,6 +352,9 @@ class SimOptions:
     restart_gate: bool = False
     """After the run, check that flaredb status approves safe restarts, and no others (restart_gate.py)."""
 
+    sick_replicas: bool = False
+    """After the run, check that a sick or far replica does not slow down replica reads (sick_replicas.py)."""
+
     links: LinkSpeed = field(default_factory=LinkSpeed)
     weather: Weather = field(default_factory=Weather)
     disk: DiskSpeed = field(default_factory=DiskSpeed)
@@ -360,7 +364,7 @@ class SimOptions:
     """Above 0, PD always counts as crowded, so clients get timestamps from stores; from more, the higher it is."""
 
     replica_reads: bool = False
-    """Clients of the database are opened with ``replica_read``."""
+    """Clients of the database read from all replicas, whether or not leaders have a queue."""
 
     costs: Costs = SERVER_COSTS
 
@@ -507,6 +511,7 @@ def draw_plans(seed: int, seconds: int = 60, optimisations: dict[str, bool] | No
     options.ordinary_load = Random(f"{seed}/has ordinary load").random() < 1 / 4
     options.overload = Random(f"{seed}/has overload").random() < 1 / 4
     options.restart_gate = Random(f"{seed}/has restart gate").random() < 1 / 8
+    options.sick_replicas = Random(f"{seed}/has sick replicas").random() < 1 / 8
     options.sizes, options.workload.long_ttls = draw_sizes(seed), options.workload.transactional > 0
     options.timestamp_proxies = Random(f"{seed}/timestamp proxies").choice((0, 0, 1, 2, 3))
     options.replica_reads = Random(f"{seed}/replica reads").random() < 1 / 3

@@ -24,6 +24,7 @@ from flaredb.sim.scenarios.overload import OverloadRun
 from flaredb.sim.scenarios.recovery import RecoveryRun
 from flaredb.sim.scenarios.restart_gate import RestartGate
 from flaredb.sim.scenarios.scenario import Scenario
+from flaredb.sim.scenarios.sick_replicas import SickReplicas
 from flaredb.sim.scenarios.sickness import SickRun
 from flaredb.sim.scenarios.slow_links import SlowLinksRun
 from flaredb.sim.scenarios.uneven_disks import UnevenRun
@@ -162,6 +163,7 @@ def _scenarios(options: SimOptions, sink: Sink | None) -> Iterator[Scenario]:
         (options.ordinary_load, OrdinaryLoad),
         (options.overload, OverloadRun),
         (options.restart_gate, RestartGate),
+        (options.sick_replicas, SickReplicas),
     ):
         if is_drawn:
             yield scenario(options.seed, sink)

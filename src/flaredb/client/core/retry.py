@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Protocol
 
 from flaredb.client.core.backoff import (
     FIRST_CONTACT_MS_MAX,
@@ -93,6 +93,16 @@ class Moved(Exception):
         """The earlier attempts, one of which may have been applied."""
 
 
+class ReplicaReader(Protocol):
+    """What ``replica_read`` adds to a client (txn/reads/replica_reads.py)."""
+
+    def ask(self, core: Core, step: AskStore) -> Plan[Any]:
+        """Make the first attempt of a request."""
+
+    def are_spread(self, core: Core, key: bytes) -> bool:
+        """True if followers share the reads of the key's region at present."""
+
+
 class Core:
     """What a client knows of its cluster, and the retry loop of its requests. Use it from one thread at a time.
 
@@ -120,11 +130,10 @@ class Core:
         now_ms: Callable[[], int],
         rng: random.Random,
         on_drop_store: Callable[[int], None] = lambda _store_id: None,
-        ask_any_replica: Callable[[Core, AskStore], Plan[Any]] | None = None,
+        replica_reads: ReplicaReader | None = None,
     ) -> None:
         self.options = options
-        self.ask_any_replica = ask_any_replica
-        """With ``replica_read``: makes the first attempt of each request (txn/reads/replica_reads.py)."""
+        self.replica_reads = replica_reads
         self.cache = RegionCache()
         self.cluster_id = 0
         """0 until PD has answered, and where there are no servers."""
@@ -185,7 +194,7 @@ class Core:
 
         Errors: ClientError; Moved if the region does not fit any more; AnswerTooLarge, for reads of several rows only.
         """
-        try_ms, ask_any_replica = self.options.read_try_ms, self.ask_any_replica
+        try_ms, replica_reads = self.options.read_try_ms, self.replica_reads
         try:
             while True:
                 now_ms, cache = self.now_ms(), self.cache  # the plan may have moved to a thread with another
@@ -204,10 +213,10 @@ class Core:
                 is_limited = history is not None and history.limited_until_ms != 0
                 is_once, this_try_ms = is_write and not idempotent, 0 if is_write or patient or is_limited else try_ms
                 step = self.ask_store(command, route, deadline_ms, is_once, 0, is_limited, this_try_ms, extended)
-                outcome = (yield step) if ask_any_replica is None else (yield from ask_any_replica(self, step))
+                outcome = (yield step) if replica_reads is None else (yield from replica_reads.ask(self, step))
                 if type(outcome) not in FAILURES:
                     return outcome  # type: ignore[no-any-return]
-                ask_any_replica = None
+                replica_reads = None
                 if type(outcome) is ResponseLost:
                     try_ms *= 2  # the store may be slow rather than gone: do not add requests to those that it has
                 if not is_write and isinstance(outcome, Refusal) and outcome.cause is Cause.RAFT_ENTRY_TOO_LARGE:

@@ -76,8 +76,8 @@ def open(
     FLAREDB_CERT and FLAREDB_KEY. ``options``: all other options. ``codec``: "utf-8", "json", "msgpack" or a
     flaredb.codecs.Codec, for text and objects instead of bytes; the result is then a TypedDatabase.
 
-    ``replica_read``: spread reads over all healthy replicas of their regions, for keys that are read more often than
-    one store can serve. They stay linearizable, but a follower must first ask its leader, so each takes longer.
+    ``replica_read``: let followers share the reads of a leader that has a queue, for keys that are read more often than
+    one store can serve. The reads stay linearizable.
 
     ``admission``: False turns overload control off for this client. Its calls then never wait and are never refused,
     like those of TiKV's clients, so the program has to limit its concurrency itself.
@@ -97,9 +97,11 @@ def open(
         return TypedDatabase(db, known)
     if replica_read:
         db = open(location, **named)
-        from flaredb.client.core.txn.reads import replica_reads
+        from flaredb.client.clock import now_s
+        from flaredb.client.core.txn.reads.replica_choice import ReplicaChoice
+        from flaredb.client.core.txn.reads.replica_reads import ReplicaReads
 
-        replica_reads.turn_on(db._client._core)
+        ReplicaReads(ReplicaChoice(now_s)).turn_on(db._client._core)
         return db
     path = path_of(location, options)
     if path is None:

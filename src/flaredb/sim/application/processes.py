@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
 from flaredb import aio, errors
+from flaredb.client.core.txn.reads.replica_reads import ReplicaReads
 from flaredb.client.core.txn.state.key_errors import is_passed_by_gc
 from flaredb.client.txn.cores import txn_core
 from flaredb.recipes import LeaseLostError
@@ -21,6 +22,7 @@ from flaredb.sim.application.locks import Locks
 from flaredb.sim.application.numbers import Numbers
 from flaredb.sim.application.part import Call, Connection, Part
 from flaredb.sim.checks.history import Outcome
+from flaredb.sim.machines.eager_choice import EagerChoice
 from flaredb.sim.optimisations import switch_client
 from flaredb.sim.system.process import Process
 from flaredb.sim.world import MS, SECOND, Violation
@@ -123,11 +125,13 @@ class Application:
     def _boot(self, process: Process, work: Callable[[str, Connection], Awaitable[None]]) -> asyncio.Task[None]:
         addresses, timeout_s = ",".join(self._cluster.pd.addresses), self._workload.operation_ms / 1000
         process.boot()
-        loop, replica_read = process.loop, self._cluster.options.replica_reads
+        loop = process.loop
 
         async def main() -> None:
             try:
-                async with aio.open(f"flaredb://{addresses}", timeout=timeout_s, replica_read=replica_read) as db:
+                async with aio.open(f"flaredb://{addresses}", timeout=timeout_s) as db:
+                    if self._cluster.options.replica_reads:
+                        ReplicaReads(EagerChoice(loop.time)).turn_on(db._client._core)
                     on = Connection(db, aio.Client(addresses, timeout=timeout_s))
                     try:
                         await self._insist(process.name, _connect, on)

@@ -5,13 +5,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from flaredb.client.core.steps import AskStore, AskTimestamp, KeepVersions
-from flaredb.client.core.txn.reads import replica_reads
+from flaredb.client.core.txn.reads.replica_reads import ReplicaReads
 from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.plan_driver import PlanRun
 from flaredb.sim.machines.client import Driver, Relay
+from flaredb.sim.machines.eager_choice import EagerChoice
 from flaredb.sim.optimisations import switch_client
 from flaredb.sim.system.process import Process
-from flaredb.sim.world import MS
+from flaredb.sim.world import MS, SECOND
 from flaredb.wire.raw_client import context_of
 from flaredb.wire.txn_client import encode_txn_request
 
@@ -55,7 +56,7 @@ class TxnDriver(Driver):
     def with_drawn_replica_reads(self) -> TxnDriver:
         """Let the client read from all replicas, if the seed has that option."""
         if self._cluster.options.replica_reads:
-            replica_reads.turn_on(self.core)
+            ReplicaReads(EagerChoice(lambda: self._cluster.world.now_us / SECOND)).turn_on(self.core)
         return self
 
     @property

@@ -70,9 +70,10 @@ class Worker(Process):
         self._posts = db.table("posts", Post, key="id", indexes={"by_author": "author"})
         self._jobs, self._visits = Queue(db, b"jobs/"), Counter(db, b"visits/")
         self._limiter = RateLimiter(db, b"limits/", 1_000, 1)
-        self.spawn(self._live(db))
+        self.spawn(self.keep_open(db))
 
-    async def _live(self, db: aio.Database) -> None:
+    async def keep_open(self, db: aio.Database) -> None:
+        """Close a database when this process ends."""
         async with db:
             await asyncio.Event().wait()
 

@@ -1,7 +1,8 @@
 """A follower serves reads of the database at an index that its leader names (ADR 118; the leader: read_index.py).
 
 Such a round (rounds.py) takes the place of Raft's, because the leader must learn what is read. The follower never asks
-again after a refusal: it sends the round's clients to the leader, as it does if it lags.
+again after a refusal: it sends the round's clients to the leader, as it does if it lags, and at once if it knows that
+it cannot catch up.
 """
 
 from __future__ import annotations
@@ -76,7 +77,7 @@ def on_read_index_response(store: StoreState, response: ReadIndexResponse) -> No
     if peer is None or (current := peer.reads.round) is None or response.name != current.names[0]:
         return
     store.touched.add(response.region_id)
-    if not response.index:
+    if not response.index or (response.index > peer.applied_index and _cannot_catch_up(store, peer)):
         _refuse(store, peer, rounds.end_round(peer))
         return
     noted, refused_keys = [], set(response.refused_keys)
@@ -91,6 +92,11 @@ def on_read_index_response(store: StoreState, response: ReadIndexResponse) -> No
         rounds.confirm(peer, response.index, noted)
         if response.index > peer.node.committed:
             store.read_indexes.note(response)
+
+
+def _cannot_catch_up(store: StoreState, peer: Peer) -> bool:
+    """True if its disk is full or slow, or if it still lacks an index for which reads have waited in vain."""
+    return store.space.is_full or store.speed.has_slow_disk or peer.applied_index < peer.reads.overdue_index
 
 
 def learn_commits(store: StoreState) -> None:

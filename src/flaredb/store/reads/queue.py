@@ -69,7 +69,7 @@ class ReadIndexes:
 class ReadQueue:
     """Invariant: a request is in exactly one of waiting, round and confirmed."""
 
-    __slots__ = ("confirmed", "counts", "round", "waiting")
+    __slots__ = ("confirmed", "counts", "overdue_index", "round", "waiting")
 
     def __init__(self, counts: ReadCounts) -> None:
         self.counts = counts
@@ -77,6 +77,8 @@ class ReadQueue:
         self.round: Round | None = None
         self.confirmed: deque[tuple[int, list[Request]]] = deque()
         """(index, reads) that wait until the index is applied; indexes ascend."""
+        self.overdue_index = 0
+        """The last index that a follower has not applied in time for its reads."""
 
     def add(self, request: Request) -> None:
         """Queue a read that is not confirmed yet."""

@@ -14,7 +14,6 @@ from flaredb.client.core.txn.shared.local_latches import LocalLatches
 from flaredb.client.core.txn.shared.outcomes import Outcomes
 from flaredb.client.core.txn.shared.overload import LongQueues, StoreBacklog
 from flaredb.client.core.txn.shared.read_credit import ReadCredit
-from flaredb.client.core.txn.shared.replica_health import ReplicaHealth
 from flaredb.client.core.txn.shared.row_sizes import RowSizes
 from flaredb.client.core.txn.state.transaction import Phase, TxnState
 from flaredb.model.timestamps import NO_OFFSET, Offset
@@ -80,7 +79,6 @@ class LoopState:
         self.outcomes = Outcomes()
         self.leases = ReadLeases()
         self.read_credit = ReadCredit()
-        self.replica_health = ReplicaHealth()
         self.row_sizes = RowSizes()
         self.keeper = Keeper()
         self.under_way = UnderWay()

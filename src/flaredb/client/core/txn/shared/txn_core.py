@@ -52,7 +52,7 @@ class TxnCore(Core):
 
     def __init__(self, core: Core) -> None:
         """``core`` is the same client's core for raw calls."""
-        super().__init__(core.options, core.now_ms, core.rng, lambda at: core.on_drop_store(at), core.ask_any_replica)
+        super().__init__(core.options, core.now_ms, core.rng, lambda at: core.on_drop_store(at), core.replica_reads)
         self._client = core
         self.features = ServerFeatures()
         self.overload = Overload(is_new=core.has_admission is True)
@@ -93,7 +93,7 @@ class TxnCore(Core):
 
     def may_send_directly(self) -> bool:
         """True if a new call may be a OneRequest. If its caller begins it, it takes no permit."""
-        if not self.has_direct_path or self.ask_any_replica is not None:
+        if not self.has_direct_path:
             return False
         return not self.overload.admits_until_ms or self.overload.is_calm(self.now_ms())
 

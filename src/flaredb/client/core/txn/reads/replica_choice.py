@@ -1,0 +1,130 @@
+"""Chooses the replica for a read, by the times that a client has measured of each store (ADR 118).
+
+A follower asks its leader, so it never responds sooner than that one, however busy that is. It can only shorten the
+leader's queue. So the choice is a latency window over moving averages, as in MongoDB's drivers, which opens with the
+leader's queueing delay. That is measured as in TCP Vegas: the mean time of a read, less the shortest.
+
+All of this is hints. Any thread may change them, and be interrupted anywhere.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable
+from math import inf
+from random import Random
+
+from flaredb.client.core.region_cache import Route
+from flaredb.model.ids import StoreId
+
+WEIGHT = 1 / 4
+"""Of a new time in a moving average."""
+
+WINDOW = 2
+"""A time is much longer than another if it is so many times as long."""
+
+SLOWDOWN_MAX = 1.2
+"""Of the mean time of all reads, over the leader's highest mean. That stands for the time without followers."""
+
+RISE_MAX = 1.25
+"""Of a follower's response time with each probe. One probe that meets a short queue must not keep readers away."""
+
+MEMORY_MS = 30_000
+"""A leader's shortest time and highest mean count for this long, or up to twice as long."""
+
+
+class LeaderTimes:
+    """How long a store takes for the reads of regions that it leads."""
+
+    def __init__(self) -> None:
+        self.last_ms = self._renews_ms = 0
+        self.shortest_s = self._young_shortest_s = inf
+        self.mean_s = self.highest_s = self._young_highest_s = 0.0
+
+    def note(self, took_s: float, now_ms: int) -> None:
+        """Take the time of a read. A single long one, as behind a lock or for a new connection, counts little."""
+        self.last_ms = now_ms
+        if now_ms >= self._renews_ms:
+            self._renews_ms = now_ms + MEMORY_MS
+            self.shortest_s, self._young_shortest_s = self._young_shortest_s, inf
+            self.highest_s, self._young_highest_s = self._young_highest_s, 0.0
+        self.mean_s = mean_s = self.mean_s + WEIGHT * (min(took_s, 2 * self.mean_s or inf) - self.mean_s)
+        if took_s < self._young_shortest_s:
+            self._young_shortest_s, self.shortest_s = took_s, min(took_s, self.shortest_s)
+        if mean_s > self._young_highest_s:
+            self._young_highest_s, self.highest_s = mean_s, max(mean_s, self.highest_s)
+
+
+class FollowerTimes:
+    """How long a store takes for the reads of regions that it follows."""
+
+    def __init__(self) -> None:
+        self.next_probe_ms = self.reads_until_probe = 0
+        self.mean_s = 0.0
+        self.response_s = inf
+        """How soon it responds if it need not ask a leader."""
+
+    @property
+    def is_known(self) -> bool:
+        """True if it has served a probe, and has not failed since."""
+        return self.response_s < inf
+
+    def note(self, took_s: float) -> None:
+        """Take the time of a read."""
+        self.mean_s += WEIGHT * (took_s - self.mean_s) if self.mean_s else took_s
+
+    def note_probe(self, took_s: float, response_s: float) -> None:
+        """Take the times of a probe that it has served. Probes are rare, so one counts as much as several reads."""
+        self.mean_s = (self.mean_s + took_s) / 2 if self.mean_s else took_s
+        self.response_s = min(response_s, RISE_MAX * self.response_s)
+
+    def note_failure(self, took_s: float) -> None:
+        """Take the time that a read has cost in vain."""
+        self.response_s, self.mean_s = inf, max(took_s, self.mean_s)
+
+
+class ReplicaChoice:
+    """The times of all stores. ``now_s`` is a clock that resolves microseconds."""
+
+    probe_ms, probe_reads = 1_000, 32
+    """So much time, and so many reads that it could have served, pass between two probes of a store."""
+
+    def __init__(self, now_s: Callable[[], float]) -> None:
+        self.now_s = now_s
+        self.leaders: defaultdict[StoreId, LeaderTimes] = defaultdict(LeaderTimes)
+        self.followers: defaultdict[StoreId, FollowerTimes] = defaultdict(FollowerTimes)
+
+    def begin_probes(self, route: Route, now_ms: int) -> list[Route]:
+        """Count a read of a region. Returns the routes to the followers that the caller should probe."""
+        due = []
+        for each in route.for_replica_reads()[1:]:
+            follower = self.followers[each.store_id]
+            follower.reads_until_probe -= 1
+            if follower.reads_until_probe <= 0 and follower.next_probe_ms <= now_ms and self._has_room(route, each):
+                follower.reads_until_probe, follower.next_probe_ms = self.probe_reads, now_ms + self.probe_ms
+                due.append(each)
+        return due
+
+    def helpers(self, route: Route) -> list[Route]:
+        """The routes to the followers that respond much sooner than the leader at ``route``, and keep up with it."""
+        leader = self.leaders[route.store_id]
+        return [
+            each
+            for each in route.for_replica_reads()[1:]
+            if WINDOW * (follower := self.followers[each.store_id]).response_s < leader.mean_s - leader.shortest_s
+            and follower.mean_s < WINDOW * leader.highest_s
+            and self._has_room(route, each)
+        ]
+
+    def _has_room(self, route: Route, follower: Route, /) -> bool:
+        """False if the follower's store is about as slow for the regions that it leads. Sharing only adds work then."""
+        leader, other = self.leaders[route.store_id], self.leaders[follower.store_id]
+        return WINDOW * other.highest_s <= leader.highest_s or other.last_ms + self.probe_ms < leader.last_ms
+
+    def choose(self, route: Route, helpers: list[Route], rng: Random, /) -> Route | None:
+        """One of the helpers, or None for the leader. Each gets an equal share, unless that would cost too much."""
+        if not (at := int(rng.random() * (1 + len(helpers)))):
+            return None
+        leader, helper = self.leaders[route.store_id], helpers[at - 1]
+        extra_s = self.followers[helper.store_id].mean_s - leader.mean_s
+        return helper if rng.random() * extra_s < SLOWDOWN_MAX * leader.highest_s - leader.mean_s else None
