@@ -22,6 +22,11 @@ def now_s() -> float:
     return time.clock_gettime(_CLOCK)
 
 
+def cpu_s() -> float:
+    """Seconds of CPU time that this process has used."""
+    return time.clock_gettime(time.CLOCK_PROCESS_CPUTIME_ID)
+
+
 def wall_s() -> float:
     """Seconds of a clock that is set together with the system's. Only differences have a meaning."""
     try:

@@ -97,11 +97,11 @@ def open(
         return TypedDatabase(db, known)
     if replica_read:
         db = open(location, **named)
-        from flaredb.client.clock import now_s
+        from flaredb.client.clock import cpu_s, now_s
         from flaredb.client.core.txn.reads.replica_choice import ReplicaChoice
         from flaredb.client.core.txn.reads.replica_reads import ReplicaReads
 
-        ReplicaReads(ReplicaChoice(now_s)).turn_on(db._client._core)
+        ReplicaReads(ReplicaChoice(now_s, cpu_s)).turn_on(db._client._core)
         return db
     path = path_of(location, options)
     if path is None:

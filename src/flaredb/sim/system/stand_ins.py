@@ -63,6 +63,8 @@ def _like(module: ModuleType, **changes: Any) -> SimpleNamespace:
 
 def _clock_ns(clock: int) -> int:
     loop = running_loop()
+    if clock == time.CLOCK_PROCESS_CPUTIME_ID:
+        return loop.used_us * 1_000
     is_wall = clock in (time.CLOCK_REALTIME, getattr(time, "CLOCK_TAI", None))
     return loop.process.wall_ns() if is_wall else int(loop.time() * 1e9)
 

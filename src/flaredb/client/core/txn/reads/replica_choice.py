@@ -17,8 +17,8 @@ from random import Random
 from flaredb.client.core.region_cache import Route
 from flaredb.model.ids import StoreId
 
-WEIGHT = 1 / 4
-"""Of a new time in a moving average."""
+WEIGHT, SMOOTHING_S = 1 / 4, 0.04
+"""Of a new time in a moving average. A leader's spans at least that time, or one slow frame would be all of it."""
 
 WINDOW = 2
 """A time is much longer than another if it is so many times as long."""
@@ -29,26 +29,29 @@ SLOWDOWN_MAX = 1.2
 RISE_MAX = 1.25
 """Of a follower's response time with each probe. One probe that meets a short queue must not keep readers away."""
 
-MEMORY_MS = 30_000
+MEMORY_S = 30
 """A leader's shortest time and highest mean count for this long, or up to twice as long."""
+
+IDLE_MIN, IDLE_PERIOD_S = 0.05, 0.1
+"""The least share of a core that the client's process is taken to have left, and how often that is measured."""
 
 
 class LeaderTimes:
     """How long a store takes for the reads of regions that it leads."""
 
     def __init__(self) -> None:
-        self.last_ms = self._renews_ms = 0
+        self.last_s = self._renews_s = -inf
         self.shortest_s = self._young_shortest_s = inf
         self.mean_s = self.highest_s = self._young_highest_s = 0.0
 
-    def note(self, took_s: float, now_ms: int) -> None:
+    def note(self, took_s: float, now_s: float) -> None:
         """Take the time of a read. A single long one, as behind a lock or for a new connection, counts little."""
-        self.last_ms = now_ms
-        if now_ms >= self._renews_ms:
-            self._renews_ms = now_ms + MEMORY_MS
+        weight, self.last_s = min(WEIGHT, abs(now_s - self.last_s) / SMOOTHING_S), now_s
+        if now_s >= self._renews_s:
+            self._renews_s = now_s + MEMORY_S
             self.shortest_s, self._young_shortest_s = self._young_shortest_s, inf
             self.highest_s, self._young_highest_s = self._young_highest_s, 0.0
-        self.mean_s = mean_s = self.mean_s + WEIGHT * (min(took_s, 2 * self.mean_s or inf) - self.mean_s)
+        self.mean_s = mean_s = self.mean_s + weight * (min(took_s, 2 * self.mean_s or inf) - self.mean_s)
         if took_s < self._young_shortest_s:
             self._young_shortest_s, self.shortest_s = took_s, min(took_s, self.shortest_s)
         if mean_s > self._young_highest_s:
@@ -84,15 +87,24 @@ class FollowerTimes:
 
 
 class ReplicaChoice:
-    """The times of all stores. ``now_s`` is a clock that resolves microseconds."""
+    """The times of all stores. The clocks resolve microseconds; ``cpu_s`` is the CPU time of this process."""
 
     probe_ms, probe_reads = 1_000, 32
     """So much time, and so many reads that it could have served, pass between two probes of a store."""
 
-    def __init__(self, now_s: Callable[[], float]) -> None:
-        self.now_s = now_s
+    def __init__(self, now_s: Callable[[], float], cpu_s: Callable[[], float] = float) -> None:
+        self.now_s, self._cpu_s = now_s, cpu_s
+        self._idle, self._idle_since = 1.0, (-inf, 0.0)
         self.leaders: defaultdict[StoreId, LeaderTimes] = defaultdict(LeaderTimes)
         self.followers: defaultdict[StoreId, FollowerTimes] = defaultdict(FollowerTimes)
+
+    def note_leader(self, store_id: StoreId, began_s: float) -> None:
+        """Note that a leader has served a read."""
+        now_s, (since_s, cpu_before_s) = self.now_s(), self._idle_since
+        self.leaders[store_id].note(now_s - began_s, now_s)
+        if now_s >= since_s + IDLE_PERIOD_S:
+            self._idle_since = now_s, (cpu_s := self._cpu_s())
+            self._idle = min(max(1 - (cpu_s - cpu_before_s) / (now_s - since_s), IDLE_MIN), 1)
 
     def begin_probes(self, route: Route, now_ms: int) -> list[Route]:
         """Count a read of a region. Returns the routes to the followers that the caller should probe."""
@@ -106,12 +118,16 @@ class ReplicaChoice:
         return due
 
     def helpers(self, route: Route) -> list[Route]:
-        """The routes to the followers that respond much sooner than the leader at ``route``, and keep up with it."""
+        """The routes to the followers that respond much sooner than the leader at ``route``, and keep up with it.
+
+        The queue of a busy client is mostly its own, and smaller frames for more stores would only lengthen it.
+        """
         leader = self.leaders[route.store_id]
+        queue_s = (leader.mean_s - leader.shortest_s) * self._idle
         return [
             each
             for each in route.for_replica_reads()[1:]
-            if WINDOW * (follower := self.followers[each.store_id]).response_s < leader.mean_s - leader.shortest_s
+            if WINDOW * (follower := self.followers[each.store_id]).response_s < queue_s
             and follower.mean_s < WINDOW * leader.highest_s
             and self._has_room(route, each)
         ]
@@ -119,7 +135,7 @@ class ReplicaChoice:
     def _has_room(self, route: Route, follower: Route, /) -> bool:
         """False if the follower's store is about as slow for the regions that it leads. Sharing only adds work then."""
         leader, other = self.leaders[route.store_id], self.leaders[follower.store_id]
-        return WINDOW * other.highest_s <= leader.highest_s or other.last_ms + self.probe_ms < leader.last_ms
+        return WINDOW * other.highest_s <= leader.highest_s or 1_000 * (leader.last_s - other.last_s) > self.probe_ms
 
     def choose(self, route: Route, helpers: list[Route], rng: Random, /) -> Route | None:
         """One of the helpers, or None for the leader. Each gets an equal share, unless that would cost too much."""

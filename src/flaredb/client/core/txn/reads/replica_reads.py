@@ -73,7 +73,7 @@ class ReplicaReads:
         began_s = choice.now_s()
         outcome = yield step
         if type(outcome) not in FAILURES:
-            choice.leaders[route.store_id].note(choice.now_s() - began_s, now_ms)
+            choice.note_leader(route.store_id, began_s)
         return outcome
 
     def _ask_follower(self, core: TxnCore, step: AskStore, follower: Route) -> Plan[Any]:
