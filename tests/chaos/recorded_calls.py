@@ -7,6 +7,9 @@ from dataclasses import dataclass
 from functools import partial
 
 import flaredb
+from flaredb.client.clock import now_s
+from flaredb.client.core.txn.reads.replica_reads import ReplicaReads
+from flaredb.sim.machines.eager_choice import EagerChoice
 from tests.chaos.history import Outcome
 from tests.chaos.workload import Workload
 from tests.patience import HANG_S
@@ -77,7 +80,9 @@ class RecordedCalls(Workload):
 
     def _run_client(self, number, _name, chance):
         kinds = itertools.chain.from_iterable(chance.sample(self.KINDS, len(self.KINDS)) for _ in itertools.count())
-        with flaredb.open(self.setting.address, timeout=PATIENT_S, replica_read=number % 2 == 0) as db:
+        with flaredb.open(self.setting.address, timeout=PATIENT_S) as db:
+            if number % 2 == 0:
+                ReplicaReads(EagerChoice(now_s)).turn_on(db._client._core)
             table = _table(db)
             while self._goes_on():
                 kind, steps, began = next(kinds), [], now_us()

@@ -209,10 +209,11 @@ def test_a_scan_that_does_not_fit_one_response_takes_a_permit_for_its_first_page
     assert steps.count(Admit) == 2
 
 
-def test_replica_reads_take_the_general_path(shared_cluster, direct, key):
+def test_replica_reads_are_direct_too(shared_cluster, direct, key):
     with flaredb.open(shared_cluster.url, timeout=HANG_S, replica_read=True) as db:
-        assert [db.increment(key) == int(db.get(key)) for _ in range(10)] == [True] * 10
-    assert not direct.answered + direct.failed
+        direct.warm(db, key)
+        assert wait_until(lambda: direct.is_direct(lambda: db.get(key)), HANG_S)
+        assert direct.result == b"0"
 
 
 def test_a_failure_is_followed_by_growing_pauses(db, monkeypatch):

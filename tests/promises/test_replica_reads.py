@@ -1,4 +1,7 @@
-"""With ``replica_read``, reads go to all healthy replicas, and one that fails costs a single short wait."""
+"""With ``replica_read``, followers can serve every kind of read, and one that fails costs a single short wait.
+
+Most tests choose followers eagerly, because their reads make no queue. tests/sim/test_sick_replicas.py has the rates.
+"""
 
 import asyncio
 from collections import Counter
@@ -7,10 +10,11 @@ from dataclasses import dataclass
 import pytest
 
 from flaredb import aio
-from flaredb.client.core.txn.shared.replica_health import PROBE_MS, WAIT_MS_MIN
+from flaredb.client.core.txn.reads.replica_reads import SPARE_MS, ReplicaReads
 from flaredb.client.txn.cores import txn_core
 from flaredb.model.features import Features
 from flaredb.pd.cluster.schedule_messages import AddOperator, TransferPeerOp
+from flaredb.sim.machines.eager_choice import EagerChoice
 from flaredb.sim.world import MS, SECOND
 
 from .rig import Rig
@@ -18,7 +22,7 @@ from .rig import Rig
 pytestmark = [pytest.mark.thorough, pytest.mark.simulated]
 
 KEY = b"hot"
-SHORT_WAIT_S = (WAIT_MS_MIN + 100) / 1000
+SHORT_WAIT_S = (SPARE_MS + 100) / 1000
 
 
 @dataclass
@@ -27,12 +31,14 @@ class Row:
     tag: str
 
 
-async def opened(rig, **options):
+async def opened(rig, is_eager=False, **options):
     db = aio.open(f"flaredb://{rig.cluster.pd.addresses[0]}", **options)
+    if is_eager:
+        ReplicaReads(EagerChoice(lambda: rig.now_s)).turn_on(db._client._core)
     rig._opened.append(db)
     db._client._core.rng.seed(1)
     await rig.other.put(KEY, b"0")
-    for _ in range(3):
+    for _ in range(4):
         await db.get_many([KEY, b"a"])
         await asyncio.sleep(0.1)
     return db
@@ -72,7 +78,7 @@ async def waits(rig, db, seconds):
 
 def test_each_kind_of_read_goes_to_all_replicas_and_by_default_to_the_leader():
     async def test(rig):
-        db, plain = await opened(rig, replica_read=True), await opened(rig)
+        db, plain = await opened(rig, is_eager=True), await opened(rig)
         table = db.view(b"a/").table("rows", Row, key="id", indexes={"by_tag": "tag"})
         await table.put_many(Row(number, "x") for number in range(3))
 
@@ -111,7 +117,7 @@ FAULTS = {
 @pytest.mark.parametrize("fault", FAULTS)
 def test_a_follower_that_fails_costs_one_short_wait_and_is_used_again_later(fault):
     async def test(rig):
-        db = await opened(rig, replica_read=True)
+        db = await opened(rig, is_eager=True)
         leader, sick, sound = replicas(rig)
         FAULTS[fault](rig, sick)
         slow = await waits(rig, db, 2.2)
@@ -120,7 +126,7 @@ def test_a_follower_that_fails_costs_one_short_wait_and_is_used_again_later(faul
         assert await readers(rig, lambda: db.get(KEY), 20) == {leader, sound}
         rig.cluster.network.heal_all()
         sick.store.parts.features = sick.store.features
-        await asyncio.sleep(2 + 2 * PROBE_MS / 1000)
+        await asyncio.sleep(4)
         assert await readers(rig, lambda: db.get(KEY)) == {leader, sick, sound}
 
     Rig(stores=3).run(test)
@@ -128,18 +134,18 @@ def test_a_follower_that_fails_costs_one_short_wait_and_is_used_again_later(faul
 
 def test_followers_stay_in_use_while_all_stores_are_slow():
     async def test(rig):
-        db = await opened(rig, replica_read=True)
+        db = await opened(rig, is_eager=True)
         for node in rig.cluster.stores:
-            rig.cluster.network.slow_down(node.name, "test", 2 * WAIT_MS_MIN * MS)
-        await readers(rig, lambda: db.get(KEY), 10)
-        assert len(await readers(rig, lambda: db.get(KEY), 15)) == 3
+            rig.cluster.network.slow_down(node.name, "test", 3 * SPARE_MS * MS)
+        await readers(rig, lambda: db.get(KEY), 40)
+        assert len(await readers(rig, lambda: db.get(KEY), 30)) == 3
 
     Rig(stores=3).run(test)
 
 
 def test_reads_follow_a_replica_that_moves():
     async def test(rig):
-        db = await opened(rig, replica_read=True)
+        db = await opened(rig, is_eager=True)
         leader, leaving, staying = replicas(rig)
         rig.cluster.add_store()
         await asyncio.sleep(2)
@@ -150,3 +156,29 @@ def test_reads_follow_a_replica_that_moves():
         assert await readers(rig, lambda: db.get(KEY)) == {leader, staying, new}
 
     Rig(stores=3).run(test)
+
+
+@pytest.mark.parametrize("is_eager", [False, True])
+def test_a_client_that_only_reads_learns_of_a_new_leader(is_eager):
+    async def test(rig):
+        db = await opened(rig, is_eager, replica_read=True)
+        former, core = replicas(rig)[0], txn_core(db._client._core)
+        await rig.replace_leader(KEY)
+        await asyncio.sleep(1)
+        assert not await waits(rig, db, 1.5)
+        assert core.cache.find(KEY, core.now_ms()).store_id == replicas(rig)[0].store_id != former.store_id
+        former.pause(3 * SECOND)
+        assert len(await waits(rig, db, 2)) == is_eager
+
+    Rig(stores=3).run(test)
+
+
+@pytest.mark.parametrize("stores", [1, 3])
+def test_a_lone_caller_reads_from_the_leader_and_needs_no_timestamp(stores):
+    async def test(rig):
+        db = await opened(rig, replica_read=True)
+        for node in rig.cluster.pd.nodes:
+            rig.cluster.network.cut("test", node.name)
+        assert await readers(rig, lambda: db.get_many([KEY, b"a"], timeout=1), 20) == {replicas(rig)[0]}
+
+    Rig(stores=stores).run(test)

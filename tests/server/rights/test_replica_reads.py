@@ -3,9 +3,11 @@
 import pytest
 
 import flaredb
-from flaredb.client.core.txn.shared.replica_health import ReplicaHealth
+from flaredb.client.clock import now_s
+from flaredb.client.core.txn.reads.replica_reads import ReplicaReads
 from flaredb.errors import RequestRefusedError
 from flaredb.local.waiting import wait_until
+from flaredb.sim.machines.eager_choice import EagerChoice
 from tests.patience import HANG_S
 
 from .rig import running
@@ -15,12 +17,13 @@ pytestmark = pytest.mark.process
 
 def test_followers_serve_only_what_a_client_may_read(tmp_path, monkeypatch):
     by_leader = []
-    monkeypatch.setattr(ReplicaHealth, "note_leader", lambda _health, took_ms: by_leader.append(took_ms))
+    monkeypatch.setattr(EagerChoice, "note_leader", lambda _choice, store_id, _began_s: by_leader.append(store_id))
     with running(tmp_path, stores=3) as rig:
         rig.db("operator").put_many({b"a/1": b"own", b"b/1": b"theirs"})
         rig.rights("grant", "a", "--prefix", "a/")
         rig.rights("enable")
-        with flaredb.open(rig.url("a"), codec="utf-8", timeout=HANG_S, replica_read=True) as db:
+        with flaredb.open(rig.url("a"), codec="utf-8", timeout=HANG_S) as db:
+            ReplicaReads(EagerChoice(now_s)).turn_on(db._client._core)
 
             def is_spread():
                 by_leader.clear()

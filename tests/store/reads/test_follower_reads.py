@@ -257,6 +257,28 @@ def test_a_follower_that_lags_names_the_leader_after_a_short_wait(rig):
     began_ms, refusal = rig.now_ms, rig.follow(newest())
     assert (type(refusal), refusal.leader.store_id) == (NotLeader, rig.leader.id)
     assert rig.now_ms - began_ms < follower_reads.LAG_MS + 100
+    began_ms = rig.now_ms
+    assert type(rig.follow(newest())) is NotLeader
+    assert rig.now_ms - began_ms < 50, "it knows now that it lags"
+    rig.drop = lambda _: False
+    rig.run_for(2_000)
+    assert rig.follow(newest()) == b"new"
+
+
+@pytest.mark.parametrize("is_full", [True, False])
+def test_with_a_full_or_slow_disk_it_serves_what_it_has_and_refuses_the_rest_at_once(rig, is_full, monkeypatch):
+    store = rig.follower.store
+    if is_full:
+        store.space.note_lack()
+    else:
+        monkeypatch.setattr(store.speed, "_judge", lambda _now_ms: True)
+        store.speed.has_slow_disk = True
+    assert rig.follow(newest()) == b"v"
+    rig.drop = lambda message: message.to_store == rig.follower.id and is_append(message)
+    rig.put(KEY, value=b"new")
+    began_ms = rig.now_ms
+    assert type(rig.follow(newest())) is NotLeader
+    assert rig.now_ms - began_ms < 50
 
 
 def test_a_response_that_overtakes_its_entries_needs_no_heartbeat(rig):

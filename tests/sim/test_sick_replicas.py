@@ -1,0 +1,36 @@
+"""Drawn cases keep the promise of ``replica_read``, and find the faults that would break it."""
+
+import pytest
+
+from flaredb.client.core.txn.reads import replica_reads
+from flaredb.client.core.txn.reads.replica_choice import ReplicaChoice
+from flaredb.sim.machines.eager_choice import EagerChoice
+from flaredb.sim.scenarios.sick_replicas import FAULTS, READERS, SickReplicas
+from flaredb.sim.world import Violation
+from tests.marks import nightly_after
+
+pytestmark = pytest.mark.thorough
+
+BLIND = [(ReplicaChoice, "helpers", EagerChoice.helpers), (ReplicaChoice, "choose", EagerChoice.choose)]
+
+BUGS = {
+    "a far follower gets its share": (BLIND, "far", "a lone caller", 1),
+    "no limit to what followers cost": (BLIND[1:], "far leader", "a few callers", 1),
+    "followers never help": ([(ReplicaChoice, "helpers", lambda *_: [])], "none", "a crowd", 1),
+    "a follower has all the time": ([(replica_reads, "SPARE_MS", 10_000)], "frozen", "a crowd", 1),
+}
+
+
+@pytest.mark.parametrize("fault", nightly_after(1, sorted(FAULTS, key=lambda fault: fault != "slow")))
+@pytest.mark.parametrize("readers", nightly_after(1, sorted(READERS, key=lambda readers: readers != "a crowd")))
+def test_readers_keep_their_rate(fault, readers):
+    SickReplicas(len(fault + readers), fault=fault, readers=readers).run()
+
+
+@pytest.mark.parametrize("bug", nightly_after(2, list(BUGS)))
+def test_a_known_bug_is_found(bug, monkeypatch):
+    patches, fault, readers, regions = BUGS[bug]
+    for patch in patches:
+        monkeypatch.setattr(*patch)
+    with pytest.raises(Violation, match="with replica_read"):
+        SickReplicas(4, fault=fault, readers=readers, regions=regions).run()
