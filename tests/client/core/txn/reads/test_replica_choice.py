@@ -81,7 +81,13 @@ def test_slower_followers_get_less_unless_they_have_shortened_the_queue():
     client.read(4)
     client.follow(2, 10)
     client.follow(3, 10)
-    assert client.shares() == [1 / 3] * 3
+    for _ in range(3):
+        client.read(1, seconds=0)
+        client.read(4, seconds=MEMORY_S)
+        assert client.shares() == [1 / 3] * 3
+    client.read(1, seconds=3 * MEMORY_S)
+    client.read(4)
+    assert client.shares() == [1, 0, 0], "that was another load"
 
 
 def test_a_store_with_a_queue_of_its_own_gets_nothing_until_it_leads_no_more():

@@ -24,9 +24,9 @@ WINDOW = 2
 """A time is much longer than another if it is so many times as long."""
 
 SLOWDOWN_MAX = 1.2
-"""Of the mean time of all reads, over the leader's highest mean. That stands for the time without followers."""
+"""Of the mean time of all reads, over that of the leader without followers."""
 
-RISE_MAX = 1.25
+RISE_MAX = 1.05
 """Of a follower's response time with each probe. One probe that meets a short queue must not keep readers away."""
 
 MEMORY_S = 30
@@ -43,6 +43,9 @@ class LeaderTimes:
         self.last_s = self._renews_s = -inf
         self.shortest_s = self._young_shortest_s = inf
         self.mean_s = self.highest_s = self._young_highest_s = 0.0
+        self.unshared_s = 0.0
+        """Stands for the mean without followers. It is the highest, which is kept for as long as they lower it."""
+        self.is_shared = False
 
     def note(self, took_s: float, now_s: float) -> None:
         """Take the time of a read. A single long one, as behind a lock or for a new connection, counts little."""
@@ -51,11 +54,13 @@ class LeaderTimes:
             self._renews_s = now_s + MEMORY_S
             self.shortest_s, self._young_shortest_s = self._young_shortest_s, inf
             self.highest_s, self._young_highest_s = self._young_highest_s, 0.0
+            self.unshared_s, self.is_shared = self.unshared_s if self.is_shared else self.highest_s, False
         self.mean_s = mean_s = self.mean_s + weight * (min(took_s, 2 * self.mean_s or inf) - self.mean_s)
         if took_s < self._young_shortest_s:
             self._young_shortest_s, self.shortest_s = took_s, min(took_s, self.shortest_s)
         if mean_s > self._young_highest_s:
             self._young_highest_s, self.highest_s = mean_s, max(mean_s, self.highest_s)
+            self.unshared_s = max(mean_s, self.unshared_s)
 
 
 class FollowerTimes:
@@ -128,7 +133,7 @@ class ReplicaChoice:
             each
             for each in route.for_replica_reads()[1:]
             if WINDOW * (follower := self.followers[each.store_id]).response_s < queue_s
-            and follower.mean_s < WINDOW * leader.highest_s
+            and follower.mean_s < WINDOW * leader.unshared_s
             and self._has_room(route, each)
         ]
 
@@ -142,5 +147,6 @@ class ReplicaChoice:
         if not (at := int(rng.random() * (1 + len(helpers)))):
             return None
         leader, helper = self.leaders[route.store_id], helpers[at - 1]
+        leader.is_shared = True
         extra_s = self.followers[helper.store_id].mean_s - leader.mean_s
-        return helper if rng.random() * extra_s < SLOWDOWN_MAX * leader.highest_s - leader.mean_s else None
+        return helper if rng.random() * extra_s < SLOWDOWN_MAX * leader.unshared_s - leader.mean_s else None
