@@ -123,4 +123,4 @@ def _look_up(core: TxnCore, key: bytes, failed: Route, outcome: Any) -> Plan[Non
 def _first_key(command: Any) -> bytes:
     kind = type(command)
     key: bytes = command.key if kind is KvGet else command.keys[0] if kind is KvBatchGet else command.start_key
-    return key
+    return key or b"\x00"
