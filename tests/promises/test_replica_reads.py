@@ -5,7 +5,7 @@ Most tests choose followers eagerly, because their reads make no queue. tests/si
 
 import asyncio
 from collections import Counter
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import pytest
 
@@ -14,6 +14,7 @@ from flaredb.client.core.txn.reads.replica_reads import SPARE_MS, ReplicaReads
 from flaredb.client.txn.cores import txn_core
 from flaredb.model.features import Features
 from flaredb.pd.cluster.schedule_messages import AddOperator, TransferPeerOp
+from flaredb.pd.cluster.settings import ScheduleConfig
 from flaredb.sim.machines.eager_choice import EagerChoice
 from flaredb.sim.world import MS, SECOND
 
@@ -170,7 +171,9 @@ def test_a_client_that_only_reads_learns_of_a_new_leader(is_eager):
         former.pause(3 * SECOND)
         assert len(await waits(rig, db, 2)) == is_eager
 
-    Rig(stores=3).run(test)
+    rig = Rig(stores=3)
+    rig.cluster.options.pd = replace(rig.cluster.options.pd, schedule=ScheduleConfig(leader_schedule_limit=0))
+    rig.run(test)
 
 
 @pytest.mark.parametrize("stores", [1, 3])
