@@ -23,7 +23,7 @@ def test_followers_serve_only_what_a_client_may_read(tmp_path, monkeypatch):
         rig.rights("grant", "a", "--prefix", "a/")
         rig.rights("enable")
         with flaredb.open(rig.url("a"), codec="utf-8", timeout=HANG_S) as db:
-            ReplicaReads(EagerChoice(now_s)).turn_on(db._client._core)
+            ReplicaReads(EagerChoice(now_s)).turn_on(db.raw._client._core)
 
             def is_spread():
                 by_leader.clear()

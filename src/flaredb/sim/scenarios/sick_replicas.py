@@ -1,8 +1,8 @@
 """Checks the promise of ``replica_read`` (ADR 118): whatever happens to one replica, readers keep RATE_MIN of the rate
 that they have without the option, after at most one short wait.
 
-The seed chooses the readers, the regions, the writes, and what happens to one store. The readers then take turns with
-and without the option. A crowd on one region must also gain by it, unless its leader is far away.
+The seed chooses the readers, the regions, the writes, an earlier burst, and what happens to one store. The readers then
+take turns with and without the option. A crowd on one region must also gain by it, unless its leader is far away.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 from dataclasses import dataclass, field, replace
 from functools import partial
+from itertools import product
 
 from flaredb import aio
 from flaredb.model.limits import GIB, MIB
@@ -37,7 +38,7 @@ READERS = {"a lone caller": (1, 1), "a few callers": (1, 4), "a crowd": (24, 1),
 SLOW_STORE = replace(SERVER_COSTS.times(4), item=1_000)
 """So few reads make a queue."""
 
-TURN_US = 2 * SECOND
+TURN_US, BURST_CALLERS = 2 * SECOND, 100
 
 
 @dataclass
@@ -61,6 +62,7 @@ class SickReplicas(Scenario):
         self._fault, self._readers, regions = fault or drawn[0], readers or drawn[1], regions or drawn[2]
         self._keys = [b"k000", *split_keys(regions)]
         self._writes_per_s, self._call = rng.choice((0, 2, 10)), rng.choice(("get", "get", "get_many"))
+        self._has_burst = rng.random() < 0.5
         still = ScheduleConfig(leader_schedule_limit=0, region_schedule_limit=0, merge_schedule_limit=0)
         pd = PdConfig(split_keys=txn_split_keys(regions), initial_stores=3, schedule=still)
         options = SimOptions(seed, 3, 3, regions, check_every=1 << 30, pd=pd, costs=SLOW_STORE)
@@ -68,7 +70,7 @@ class SickReplicas(Scenario):
         self._service = Service(self._cluster, 1 + READERS[self._readers][0], Costs(), timeout_s=20)
         self.summary = (
             f"{self._readers}, {self._call}, {regions} regions, {self._writes_per_s} writes a second, "
-            f"fault: {self._fault}"
+            f"{'after a burst, ' * self._has_burst}fault: {self._fault}"
         )
         self.ratio = 0.0
 
@@ -84,6 +86,8 @@ class SickReplicas(Scenario):
         if self._fault not in ("none", "far leader", "drained"):
             self._drain(sick)
         writer.spawn(self._write(writer.db))
+        if self._has_burst:
+            self._turn(_Way(spread.dbs), SECOND, BURST_CALLERS // len(readers))
         self._turn(spread, SECOND)
         if self._fault == "drained":
             self._drain(sick)
@@ -108,7 +112,7 @@ class SickReplicas(Scenario):
             await db.put(self._rng.choice(self._keys), b"v")
             await asyncio.sleep(1 / self._writes_per_s)
 
-    def _turn(self, way: _Way, duration_us: int) -> float:
+    def _turn(self, way: _Way, duration_us: int, callers_each: int = 0) -> float:
         """Let the callers read for so long. Returns their reads a second."""
         until_us = self._world.now_us + duration_us
 
@@ -120,7 +124,7 @@ class SickReplicas(Scenario):
                 times_us.append(worker.loop.now_us - began_us)
             return (len(times_us) - first) * SECOND / (worker.loop.now_us - since_us)
 
-        callers = [(worker, number) for worker in way.dbs for number in range(READERS[self._readers][1])]
+        callers = list(product(way.dbs, range(callers_each or READERS[self._readers][1])))
         tasks = [caller[0].spawn(read(caller[0], way.times_us.setdefault(caller, []))) for caller in callers]
         return sum(self._service.finish(tasks, "the readers"))
 

@@ -98,6 +98,22 @@ def test_a_store_with_a_queue_of_its_own_gets_nothing_until_it_leads_no_more():
     assert client.shares() == [1 / 3] * 3
 
 
+def test_an_earlier_burst_does_not_excuse_a_follower_that_lags():
+    client = Client()
+    client.read(200, seconds=10)
+    client.read(5)
+    client.follow(2, 60)
+    assert client.shares() == [1 / 2, 0, 1 / 2]
+
+
+def test_an_earlier_even_load_does_not_keep_followers_from_a_hot_key():
+    client = Client()
+    client.read(60, seconds=3, stores=(1, 2, 3))
+    client.read(1, seconds=3, stores=(1, 2, 3))
+    client.read(10, seconds=0.8)
+    assert client.shares() == [1 / 3] * 3
+
+
 def test_a_busy_client_takes_only_a_long_queue_for_the_leaders():
     client = Client(busy=0.9)
     client.read(10)

@@ -20,6 +20,9 @@ from flaredb.model.ids import StoreId
 WEIGHT, SMOOTHING_S = 1 / 4, 0.04
 """Of a new time in a moving average. A leader's spans at least that time, or one slow frame would be all of it."""
 
+SLOW_SMOOTHING_S = 0.5
+"""For comparing leaders. Under an even load, their queues differ by chance from one moment to the next."""
+
 WINDOW = 2
 """A time is much longer than another if it is so many times as long."""
 
@@ -30,7 +33,7 @@ RISE_MAX = 1.05
 """Of a follower's response time with each probe. One probe that meets a short queue must not keep readers away."""
 
 MEMORY_S = 30
-"""A leader's shortest time and highest mean count for this long, or up to twice as long."""
+"""A leader's shortest time counts for this long, or up to twice as long."""
 
 IDLE_MIN, IDLE_PERIOD_S = 0.05, 0.1
 """The least share of a core that the client's process is taken to have left, and how often that is measured."""
@@ -42,25 +45,27 @@ class LeaderTimes:
     def __init__(self) -> None:
         self.last_s = self._renews_s = -inf
         self.shortest_s = self._young_shortest_s = inf
-        self.mean_s = self.highest_s = self._young_highest_s = 0.0
-        self.unshared_s = 0.0
-        """Stands for the mean without followers. It is the highest, which is kept for as long as they lower it."""
+        self.mean_s = self.slow_mean_s = self._highest_s = 0.0
         self.is_shared = False
+        """Its highest mean is kept for as long as followers lower the present one."""
 
     def note(self, took_s: float, now_s: float) -> None:
         """Take the time of a read. A single long one, as behind a lock or for a new connection, counts little."""
-        weight, self.last_s = min(WEIGHT, abs(now_s - self.last_s) / SMOOTHING_S), now_s
+        passed_s, self.last_s = abs(now_s - self.last_s), now_s
         if now_s >= self._renews_s:
             self._renews_s = now_s + MEMORY_S
             self.shortest_s, self._young_shortest_s = self._young_shortest_s, inf
-            self.highest_s, self._young_highest_s = self._young_highest_s, 0.0
-            self.unshared_s, self.is_shared = self.unshared_s if self.is_shared else self.highest_s, False
-        self.mean_s = mean_s = self.mean_s + weight * (min(took_s, 2 * self.mean_s or inf) - self.mean_s)
+            self._highest_s, self.is_shared = self._highest_s if self.is_shared else 0.0, False
         if took_s < self._young_shortest_s:
             self._young_shortest_s, self.shortest_s = took_s, min(took_s, self.shortest_s)
-        if mean_s > self._young_highest_s:
-            self._young_highest_s, self.highest_s = mean_s, max(mean_s, self.highest_s)
-            self.unshared_s = max(mean_s, self.unshared_s)
+        self.mean_s += min(WEIGHT, passed_s / SMOOTHING_S) * (min(took_s, 2 * self.mean_s or inf) - self.mean_s)
+        self.slow_mean_s += min(1, passed_s / SLOW_SMOOTHING_S) * (self.mean_s - self.slow_mean_s)
+        if self.mean_s > self._highest_s:
+            self._highest_s = self.mean_s
+
+    def unshared_s(self, route: Route) -> float:
+        """The mean that it would have without followers. With equal shares, it has that part of the queue now."""
+        return min(self._highest_s, self.mean_s * len(route.region.peers))
 
 
 class FollowerTimes:
@@ -133,14 +138,15 @@ class ReplicaChoice:
             each
             for each in route.for_replica_reads()[1:]
             if WINDOW * (follower := self.followers[each.store_id]).response_s < queue_s
-            and follower.mean_s < WINDOW * leader.unshared_s
+            and follower.mean_s < WINDOW * leader.unshared_s(route)
             and self._has_room(route, each)
         ]
 
     def _has_room(self, route: Route, follower: Route, /) -> bool:
         """False if the follower's store is about as slow for the regions that it leads. Sharing only adds work then."""
         leader, other = self.leaders[route.store_id], self.leaders[follower.store_id]
-        return WINDOW * other.highest_s <= leader.highest_s or 1_000 * (leader.last_s - other.last_s) > self.probe_ms
+        is_outdated = 1_000 * (leader.last_s - other.last_s) > self.probe_ms
+        return is_outdated or WINDOW * other.slow_mean_s <= leader.slow_mean_s
 
     def choose(self, route: Route, helpers: list[Route], rng: Random, /) -> Route | None:
         """One of the helpers, or None for the leader. Each gets an equal share, unless that would cost too much."""
@@ -149,4 +155,4 @@ class ReplicaChoice:
         leader, helper = self.leaders[route.store_id], helpers[at - 1]
         leader.is_shared = True
         extra_s = self.followers[helper.store_id].mean_s - leader.mean_s
-        return helper if rng.random() * extra_s < SLOWDOWN_MAX * leader.unshared_s - leader.mean_s else None
+        return helper if rng.random() * extra_s < SLOWDOWN_MAX * leader.unshared_s(route) - leader.mean_s else None

@@ -98,7 +98,8 @@ class ReplicaReads:
         """Time a get, and the question for the version, which a store answers by itself."""
         now_s, times = self._choice.now_s, self._choice.followers[follower.store_id]
         question: Any = KvGet(key, MAX_TS, asks_version=True)
-        read: Any = KvGet(key, MAX_TS)
+        behind = key + b"\x00"  # the key itself may have a large value
+        read: Any = KvGet(behind if follower.region.contains(behind) else key, MAX_TS)
         connecting = [] if times.is_known else [question]
         took_s = []
         for get in *connecting, read, question:
