@@ -85,7 +85,7 @@ def test_slower_followers_get_less_unless_they_have_shortened_the_queue():
         client.read(1, seconds=0)
         client.read(4, seconds=MEMORY_S)
         assert client.shares() == [1 / 3] * 3
-    client.read(1, seconds=3 * MEMORY_S)
+    client.read(1, seconds=3)
     client.read(4)
     assert client.shares() == [1, 0, 0], "that was another load"
 
@@ -101,7 +101,7 @@ def test_a_store_with_a_queue_of_its_own_gets_nothing_until_it_leads_no_more():
 def test_an_earlier_burst_does_not_excuse_a_follower_that_lags():
     client = Client()
     client.read(200, seconds=10)
-    client.read(5)
+    client.read(5, seconds=4)
     client.follow(2, 60)
     assert client.shares() == [1 / 2, 0, 1 / 2]
 

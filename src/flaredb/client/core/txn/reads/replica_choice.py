@@ -29,6 +29,9 @@ WINDOW = 2
 SLOWDOWN_MAX = 1.2
 """Of the mean time of all reads, over that of the leader without followers."""
 
+RELIEF_MAX = 3
+"""Two followers shorten a leader's queue by this factor. If it has shrunk more, so has the load."""
+
 RISE_MAX = 1.05
 """Of a follower's response time with each probe. One probe that meets a short queue must not keep readers away."""
 
@@ -45,9 +48,9 @@ class LeaderTimes:
     def __init__(self) -> None:
         self.last_s = self._renews_s = -inf
         self.shortest_s = self._young_shortest_s = inf
-        self.mean_s = self.slow_mean_s = self._highest_s = 0.0
-        self.is_shared = False
-        """Its highest mean is kept for as long as followers lower the present one."""
+        self.mean_s = self.slow_mean_s = 0.0
+        self.unshared_s = 0.0
+        """Stands for the mean without followers: the highest, as far as they can explain the difference."""
 
     def note(self, took_s: float, now_s: float) -> None:
         """Take the time of a read. A single long one, as behind a lock or for a new connection, counts little."""
@@ -55,17 +58,11 @@ class LeaderTimes:
         if now_s >= self._renews_s:
             self._renews_s = now_s + MEMORY_S
             self.shortest_s, self._young_shortest_s = self._young_shortest_s, inf
-            self._highest_s, self.is_shared = self._highest_s if self.is_shared else 0.0, False
         if took_s < self._young_shortest_s:
             self._young_shortest_s, self.shortest_s = took_s, min(took_s, self.shortest_s)
         self.mean_s += min(WEIGHT, passed_s / SMOOTHING_S) * (min(took_s, 2 * self.mean_s or inf) - self.mean_s)
         self.slow_mean_s += min(1, passed_s / SLOW_SMOOTHING_S) * (self.mean_s - self.slow_mean_s)
-        if self.mean_s > self._highest_s:
-            self._highest_s = self.mean_s
-
-    def unshared_s(self, route: Route) -> float:
-        """The mean that it would have without followers. With equal shares, it has that part of the queue now."""
-        return min(self._highest_s, self.mean_s * len(route.region.peers))
+        self.unshared_s = min(max(self.unshared_s, self.mean_s), RELIEF_MAX * max(self.mean_s, self.slow_mean_s))
 
 
 class FollowerTimes:
@@ -138,7 +135,7 @@ class ReplicaChoice:
             each
             for each in route.for_replica_reads()[1:]
             if WINDOW * (follower := self.followers[each.store_id]).response_s < queue_s
-            and follower.mean_s < WINDOW * leader.unshared_s(route)
+            and follower.mean_s < WINDOW * leader.unshared_s
             and self._has_room(route, each)
         ]
 
@@ -153,6 +150,5 @@ class ReplicaChoice:
         if not (at := int(rng.random() * (1 + len(helpers)))):
             return None
         leader, helper = self.leaders[route.store_id], helpers[at - 1]
-        leader.is_shared = True
         extra_s = self.followers[helper.store_id].mean_s - leader.mean_s
-        return helper if rng.random() * extra_s < SLOWDOWN_MAX * leader.unshared_s(route) - leader.mean_s else None
+        return helper if rng.random() * extra_s < SLOWDOWN_MAX * leader.unshared_s - leader.mean_s else None
