@@ -19,7 +19,7 @@ BOUNDS = [*KEYS, b"key0"]
 CLIENTS = 5
 READS = ("get", "get_many", "scan", "page")
 WRITES = ("put", "put_many", "delete", "delete_range", "increment", "compare_and_swap")
-TABLE_CALLS = ("put_record", "delete_record", "index_page", "feed")
+TABLE_CALLS = ("put_record", "insert_record", "delete_record", "index_page", "feed")
 RECORDS = range(len(KEYS), 2 * len(KEYS))
 """The ids of a table's records, which the model takes for further keys."""
 VALUE_STEP = 1000
@@ -124,6 +124,10 @@ class RecordedCalls(Workload):
         if kind == "put_record":
             steps.append({"op": "put", "key": number, "value": value})
             table.put(Record(number, value, number // size, number % 2), timeout=timeout)
+        elif kind == "insert_record":  # a KeyExistsError counts as a refusal
+            steps.append({"op": "swap", "key": number, "expected": 0, "value": value})
+            table.insert(Record(number, value, number // size, number % 2), timeout=timeout)
+            steps[-1]["result"] = []
         elif kind == "delete_record":
             steps.append({"op": "delete", "key": number, "end": number + 1})
             table.delete(number, timeout=timeout)
