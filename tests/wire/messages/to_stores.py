@@ -280,6 +280,7 @@ TXN_ANSWERS = Routes(
         a.PessimisticRollbackAnswer: _answer_to(c.PessimisticRollback(1, 2, [])),
     },
     stays=because("only TiKV's clients ask for it", "GetAnswer.commit_ts", "PairsAnswer.commit_ts")
+    | because("the client notes the size of what has arrived", "PairsAnswer.packed_bytes")
     | because("only clients of 0.8 ask for it", "PairsAnswer.part_rows")
     | because("the protocol has no field for it, and the client knows it", "LockNotFound.start_ts commit_ts"),
     fit={
