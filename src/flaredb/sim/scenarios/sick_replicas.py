@@ -25,6 +25,7 @@ from flaredb.sim.system.disk import DiskSpeed
 from flaredb.sim.system.process import SERVER_COSTS, Costs
 from flaredb.sim.workloads.service import Service, Worker
 from flaredb.sim.world import MS, SECOND, Sink, Violation, World
+from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.replicas.peer import Peer
 
 RATE_MIN, GAIN_MIN = 0.8, 1.2
@@ -170,5 +171,5 @@ class SickReplicas(Scenario):
                 raise Violation(f"with replica_read a caller waits for {told} ms ({self.summary})")
 
 
-def _led(node: StoreNode) -> list[Peer]:
+def _led(node: StoreNode) -> list[Peer | Hibernated]:
     return [peer for peer in node.store.peers.values() if peer.is_leader] if node.store else []
