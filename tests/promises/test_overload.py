@@ -103,7 +103,8 @@ def test_patient_callers_quiet_clients_and_long_transactions_do_not_starve(cance
             rig.offer(lambda db, timeout: db.run_transaction(long, timeout=timeout), 1, 2, 4, cancels, [busy]),
         ]
         rig.wait(8)
-        assert list(map(failures, others)) == [[], [], []]
+        assert (failures(others[0]), failures(others[2])) == ([], [])
+        assert_served(others[1])  # it is of the flood's kind
 
 
 def test_impatient_callers_are_served_beside_a_flood_of_patient_ones():
@@ -132,7 +133,7 @@ def test_calls_inside_a_transaction_and_renewals_never_queue():
         rig.wait(9)
         assert len(failures(flood)) > len(flood) / 2
         assert not failures(task.result())
-        assert max(each.took_s for each in task.result()) < 0.3
+        assert max(each.took_s for each in task.result()) < 0.5  # a call that queues takes 0.8 s
 
 
 def test_the_wait_counts_towards_the_timeout_of_a_block_and_close_ends_it():

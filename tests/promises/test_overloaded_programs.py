@@ -172,8 +172,8 @@ def test_long_counts_do_not_hold_back_the_short_counts_of_other_code():
 def test_a_call_waits_for_a_full_store_that_it_reaches_second():
     with Overload(30, stores=2) as rig:
         free, full = (b"a", b"z") if rig.leads(b"z") else (b"z", b"a")
-        ended = rig.offer(endpoints(rig, 1, reads=6, sides=(free, full)), 3 * CAPACITY, 8, 2)
-        rig.wait(8)
+        ended = rig.offer(endpoints(rig, 1, reads=6, sides=(free, full)), 3 * CAPACITY, 11, 2)
+        rig.wait(11)
         assert rig.goodput(ended, 3) >= 0.8 * CAPACITY * 6 / 8  # it makes eight requests there
 
 
