@@ -42,7 +42,7 @@ def nothing_is_held_back():
 
 
 FAULTS = {
-    timeouts_renew_the_rule: ("aftermath|without admission", 4),
+    timeouts_renew_the_rule: ("aftermath|without admission", 99),
     long_reads_pass_the_queue: ("goodput|unfair shares", 42),
     the_loop_has_no_limit: ("goodput|unfair shares", 2),
     nothing_is_held_back: ("goodput|unfair shares", 34),
