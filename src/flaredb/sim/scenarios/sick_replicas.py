@@ -13,6 +13,7 @@ from functools import partial
 from itertools import product
 
 from flaredb import aio
+from flaredb.model.ids import RegionId
 from flaredb.model.limits import GIB, MIB
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.schedule_messages import AddOperator, TransferLeaderOp
@@ -25,8 +26,6 @@ from flaredb.sim.system.disk import DiskSpeed
 from flaredb.sim.system.process import SERVER_COSTS, Costs
 from flaredb.sim.workloads.service import Service, Worker
 from flaredb.sim.world import MS, SECOND, Sink, Violation, World
-from flaredb.store.hibernation.hibernated import Hibernated
-from flaredb.store.replicas.peer import Peer
 
 RATE_MIN, GAIN_MIN = 0.8, 1.2
 LONG_US, SHORT_WAIT_US = 100 * MS, 500 * MS
@@ -119,8 +118,10 @@ class SickReplicas(Scenario):
 
         async def read(worker: Worker, times_us: list[int]) -> float:
             db, first, since_us = way.dbs[worker], len(times_us), worker.loop.now_us
+            keys: list[bytes] = []
             while (began_us := worker.loop.now_us) < until_us:
-                key = self._rng.choice(self._keys)
+                keys = keys or self._rng.sample(self._keys, len(self._keys))  # or chance would set a far store's share
+                key = keys.pop()
                 await (db.get(key) if self._call == "get" else db.get_many([key, key + b"+"]))
                 times_us.append(worker.loop.now_us - began_us)
             return (len(times_us) - first) * SECOND / (worker.loop.now_us - since_us)
@@ -132,8 +133,8 @@ class SickReplicas(Scenario):
     def _drain(self, node: StoreNode) -> None:
         others = [each for each in self._cluster.stores if each is not node]
         for _ in range(20):
-            for peer in _led(node):
-                order = AddOperator(TransferLeaderOp(peer.region.id, self._rng.choice(others).store_id))
+            for region_id in _led(node):
+                order = AddOperator(TransferLeaderOp(region_id, self._rng.choice(others).store_id))
                 self._cluster.pd.call("admin", order, lambda _: None, 1_000)
             self._world.run_until(self._world.now_us + SECOND // 2)
             if not _led(node):
@@ -171,5 +172,5 @@ class SickReplicas(Scenario):
                 raise Violation(f"with replica_read a caller waits for {told} ms ({self.summary})")
 
 
-def _led(node: StoreNode) -> list[Peer | Hibernated]:
-    return [peer for peer in node.store.peers.values() if peer.is_leader] if node.store else []
+def _led(node: StoreNode) -> list[RegionId]:
+    return [region_id for region_id, peer in node.store.peers.items() if peer.is_leader] if node.store else []
