@@ -145,7 +145,8 @@ class Places(Protocol):
     rest: RestTime
     now_ms: Callable[[], int]
 
-    def release(self, permit: Permit) -> None: ...
+    def release(self, permit: Permit) -> None:
+        """Free the place of a permit that has ended."""
 
 
 class Line:
