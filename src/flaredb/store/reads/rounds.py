@@ -115,7 +115,7 @@ def take_unapplied(peer: Peer, is_due: Callable[[Request], bool]) -> list[Reques
     taken: list[Request] = []
     for index, requests in peer.reads.confirmed:
         if (index > peer.applied_index or peer.install is not None) and any(map(is_due, requests)):
-            peer.reads.overdue_index = index
+            peer.reads.note_overdue(index)
             taken += filter(is_due, requests)
             requests[:] = [request for request in requests if not is_due(request)]
     if taken:
