@@ -145,7 +145,7 @@ def test_a_shared_decorator_does_not_shut_out_a_light_kind():
         assert_served(ended)
 
 
-@pytest.mark.parametrize("clients", [1, 20])
+@pytest.mark.parametrize("clients", [1, 3, 20])
 def test_counts_are_admitted_like_other_work(clients):
     with Overload(clients, patches=LONG_READS_IN_SLICES) as rig:
         rig.run(rig.clients[0], rig.clients[0].db.put_many({b"r/%d" % at: b"" for at in range(100)}))

@@ -49,7 +49,7 @@ FAULTS = {
 }
 """What makes the patches, a part of the violation, and the seed at which the search begins."""
 
-CHOSEN = (2, 16, 18, 22, 33, 34, 40, 51, 58)
+CHOSEN = (2, 16, 18, 22, 33, 34, 40, 51, 58, 124)
 """Together they have each bottleneck, long reads, many functions and a decorator."""
 
 

@@ -77,6 +77,11 @@ class Gate:
                 handle.cancel()
         self._run_round()
 
+    def waiting_reads(self) -> list[Request]:
+        """The reads of ranges that wait here. Admission counts them as long reads under way."""
+        waiting = (each.request for account in self._waiting for flow in account.waiting for each in flow.ordinary)
+        return [request for request in waiting if is_open_ended(footprint_of(request))]
+
     # ------------------------------------------------------------ arrivals
 
     def submit(self, item: Input) -> None:

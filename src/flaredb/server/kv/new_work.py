@@ -63,6 +63,8 @@ class NewWork:
         self.load = Load()
         """It is replaced only when it changes."""
         self.core: CoreLoad | None = None
+        self.waiting_reads: Callable[[], Sequence[Request]] = tuple
+        """Returns the long reads that the fair queue holds, between this queue and the core."""
         self.listeners: WeakKeyDictionary[Listener, None] = WeakKeyDictionary()
         self._shares: defaultdict[int, Share] = defaultdict(Share)
         """By tag. Empty unless a client has lately described its requests to a store that was behind."""
@@ -190,7 +192,7 @@ class NewWork:
         return admitted, gone, bool(waiting)
 
     def _long_reads(self) -> Sequence[Request]:
-        return () if self.core is None else self.core.long_reads()
+        return () if self.core is None else [*self.core.long_reads(), *self.waiting_reads()]
 
     @property
     def _own_share(self) -> float:

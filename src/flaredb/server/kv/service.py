@@ -7,13 +7,14 @@ its results into encoded responses.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
 from google.protobuf.message import DecodeError
 
 from flaredb.engine.base import Engine
+from flaredb.model.commands import Request
 from flaredb.model.features import Features
 from flaredb.model.ids import ClusterId, RegionId, StoreId
 from flaredb.model.region import Region
@@ -69,13 +70,14 @@ class KvService:
         refuse_write: RefuseWrite = refuse_none,
         regions_in: RegionsIn = no_regions,
         core: CoreLoad | None = None,
+        waiting_reads: Callable[[], Sequence[Request]] = tuple,
     ) -> None:
         """``referrals``: the way to other regions. ``refuse_write``: see long_requests.py."""
         settings = settings or KvServiceSettings()
         self._context = ServiceContext(
             submit, cluster_id, store_id, settings, now_ms, counters, refuse_write, regions_in, referrals
         )
-        self._context.new_work.core = core
+        self._context.new_work.core, self._context.new_work.waiting_reads = core, waiting_reads
         self._submit = submit
         self._unary = UnaryCalls(self._context)
         self._regions = RegionCalls(self._context, self._unary)

@@ -265,7 +265,9 @@ class OverloadRun(Scenario):
         elif self._bottleneck == "follower":
             main.per_s = rng.choice((0.8, 1)) * left / main.cost_s
         elif main.call == "job" or rng.random() < 0.7:
-            wait_s = rng.choice((0.3, 0.5) if main.is_short_lived else (0.3, 0.6, 0.75)) * min(main.limit_s or 5, 5)
+            # admission.md says which loads are not covered.
+            share = min(rng.choice((0.3, 0.6, 0.75)), 0.5 if main.is_short_lived else 0.6 if main.functions > 1 else 1)
+            wait_s = share * min(main.limit_s or 5, 5)
             main.callers = min(max(int(wait_s * left / main.cost_s), 2), 64)
         else:
             main.per_s = rng.choice((0.5, 0.8)) * left / main.cost_s
