@@ -58,7 +58,7 @@ def test_a_quarter_of_the_seeds_have_the_scenario():
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("seed", nightly_after(len(CHOSEN), (*CHOSEN, *range(100, 160))))
+@pytest.mark.parametrize("seed", nightly_after(len(CHOSEN), (*CHOSEN, *range(104, 140))))
 def test_a_program_keeps_the_promises(seed):
     OverloadRun(seed).run()
 

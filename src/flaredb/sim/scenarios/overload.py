@@ -144,6 +144,7 @@ class OverloadRun(Scenario):
         self._slow_down()
         for kind in self._kinds:
             self._measure(kind)
+        world.run_until(world.now_us + AFTERMATH_SECONDS * SECOND)  # the measurements were bursts
         self._draw_loads()
         self.summary = (
             f"{len(self._cluster.stores)} stores, bottleneck {self._bottleneck}, "
