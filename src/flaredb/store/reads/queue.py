@@ -80,6 +80,10 @@ class ReadQueue:
         self.overdue_index = 0
         """The last index that a follower has not applied in time for its reads."""
 
+    def note_overdue(self, index: int) -> None:
+        """Note that reads have waited in vain for an index."""
+        self.overdue_index = index
+
     def add(self, request: Request) -> None:
         """Queue a read that is not confirmed yet."""
         self.waiting.append(request)
