@@ -201,7 +201,7 @@ def test_after_a_sign_of_overload_a_lone_caller_is_direct_again_and_others_take_
 def test_a_scan_that_does_not_fit_one_response_takes_a_permit_for_its_first_page(db, key, monkeypatch):
     take, steps = TxnPerformer.take, []
     db.put_many(rows := {key + b"/%d" % number: bytes(PAGE_BYTES // 2) for number in range(3)})
-    monkeypatch.setattr(overload, "ADMITTING_MS", HANG_S * 2_000)
+    monkeypatch.setattr(overload, "LONG_MEMORY_MS", HANG_S * 2_000)
     monkeypatch.setattr("flaredb.client.direct.BESIDE_MAX", -1)
     monkeypatch.setattr(TxnPerformer, "take", lambda *given: (steps.append(type(given[1])), take(*given)))
     txn_core(db._client._core).start_admitting()

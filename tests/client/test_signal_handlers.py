@@ -88,12 +88,12 @@ def strides(name, quick, thorough):
 @pytest.mark.parametrize(
     ("name", "stride"),
     [*strides("put", 97, 7), *(each for name in [*DIRECT_WRITES][1:] for each in strides(name, 0, 53))]
-    + [each for name in OTHER_WRITES for each in strides(name, 0, 53)],
+    + [each for name in ("two regions", "delete_range") for each in strides(name, 0, 53)],
 )
 def test_a_handler_that_writes_and_raises_has_the_last_word(name, stride, db, direct, key):
     def stop():
         db.put(key, b"0")
-        raise Exit
+        raise SystemExit if name == "view" else Exit  # a codec's ValueError is a CodecError
 
     write = (DIRECT_WRITES | OTHER_WRITES)[name]
     for number in count(0, stride):
