@@ -156,7 +156,7 @@ class TableWrites(TableReads[R], RangeUpdates[R]):
             count(any(each.data for each in rows.changes.values()))
 
         def after_wrong_guess(txn: Transaction) -> None:
-            if is_load and declared.new_loads:
+            if is_load and declared.new_loads and txn._operations._retries.has_lost:  # else the guess was not sent
                 declared.new_loads, declared.new_loads_min = 0, min(2 * declared.new_loads_min, NEW_LOADS_MAX)
             txn.join().make_one_call()
             work(txn)

@@ -231,9 +231,14 @@ class RetryPolicy:
         return not had_locks or (is_new and self._conflicts <= RETRY_KEYS_MAX)
 
     @property
+    def has_lost(self) -> bool:
+        """True if an attempt has failed."""
+        return self._lost > 0
+
+    @property
     def is_pessimistic(self) -> bool:
         """True if the work is to be done again in a pessimistic transaction, so that callers on a hot key queue."""
-        return self._then_locks and self._lost > 0
+        return self._then_locks and self.has_lost
 
     @property
     def needs_locks(self) -> bool:
