@@ -83,7 +83,7 @@ nightly: $(DEV) ## what CI leaves out: further seeds and variants, the other kno
 # Other versions of what FlareDB runs on, in environments of their own: the tests that meet those packages.
 # These environments have no protobuf compiler.
 VERSIONS_TESTS := tests/wire tests/engine tests/server/pd tests/server/grpc tests/cli/test_shell.py \
-	tests/cli/test_on_a_cluster.py tests/client/test_journey.py tests/integration/test_hand_over.py \
+	tests/cli/test_on_a_cluster.py tests/client/raw/test_journey.py tests/integration/test_hand_over.py \
 	--deselect tests/wire/test_proto_matches.py::test_generated_code_matches_proto
 define try_versions
 	@echo "installing the $@ versions of what FlareDB runs on ..."
@@ -106,7 +106,7 @@ newest-python: override VENV := build/newest-python
 newest-python: PYTHON := python3.14
 newest-python: WANTED := --require-hashes -r requirements/run.txt -r requirements/dev.txt
 newest-python: VERSIONS_TESTS := tests/model tests/recipes/test_cache_keys.py tests/recipes/test_cache_forget.py \
-	tests/client/test_values.py tests/client/test_forks.py tests/client/test_journey.py tests/client/test_introspection.py
+	tests/client/test_values.py tests/client/runtime/test_forks.py tests/client/raw/test_journey.py tests/client/test_introspection.py
 newest-python: ## on Python 3.14: the tests that depend most on the interpreter, and scripts/verify-multiraft.sh
 	$(try_versions)
 	@touch $(VENV)/.installed-run $(VENV)/.installed-dev

@@ -26,13 +26,13 @@ FIRST = ["open", "Database", "Transaction", "Snapshot", "Table", "View", "connec
 """A method that several classes have is described under the first of them."""
 
 RETURNED = ["database.sync_watch.DatabaseWatch", "core.txn.events.CommitEvent", "core.txn.events.Committed"]
-RETURNED += ["sync_watch.SyncWatch", "core.watching.Event"]
+RETURNED += ["raw.sync_watch.SyncWatch", "core.watching.Event"]
 """Classes in flaredb.client that calls return, and that no public module exports."""
 
 RETURNED_TWINS = {
     "database.aio_watch.DatabaseWatch": "database.sync_watch.DatabaseWatch",
-    "aio_watch.AsyncWatch": "sync_watch.SyncWatch",
-    "aio_typed.AsyncTypedClient": "sync_typed.TypedClient",
+    "raw.aio_watch.AsyncWatch": "raw.sync_watch.SyncWatch",
+    "raw.aio_typed.AsyncTypedClient": "raw.sync_typed.TypedClient",
 }
 VARIANTS = {
     "TypedClient": "a [View](#flaredbview)",

@@ -11,16 +11,16 @@ from ruff.__main__ import find_ruff_bin
 
 CLIENT = Path(__file__).resolve().parents[1] / "src" / "flaredb" / "client"
 TWINS = {
-    "aio_calls.py": "sync_calls.py",
-    "aio_data.py": "sync_data.py",
-    "aio_dict_calls.py": "sync_dict_calls.py",
-    "aio_paging.py": "sync_paging.py",
-    "aio_scan.py": "sync_scan.py",
-    "aio_typed.py": "sync_typed.py",
-    "aio_watch.py": "sync_watch.py",
+    "calls/aio_data.py": "calls/sync_data.py",
+    "calls/aio_dict_calls.py": "calls/sync_dict_calls.py",
+    "calls/aio_paging.py": "calls/sync_paging.py",
+    "calls/aio_scan.py": "calls/sync_scan.py",
     "database/aio_database.py": "database/sync_database.py",
     "database/aio_opening.py": "database/sync_opening.py",
     "database/aio_watch.py": "database/sync_watch.py",
+    "raw/aio_calls.py": "raw/sync_calls.py",
+    "raw/aio_typed.py": "raw/sync_typed.py",
+    "raw/aio_watch.py": "raw/sync_watch.py",
     "txn/aio_begin.py": "txn/sync_begin.py",
     "txn/aio_runner.py": "txn/sync_runner.py",
     "txn/aio_transaction.py": "txn/sync_transaction.py",

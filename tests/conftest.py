@@ -106,7 +106,7 @@ def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, A
 
 THOROUGH = (
     "chaos/test_chaos.py",
-    "client/test_journey.py",
+    "client/raw/test_journey.py",
     "fuzz/test_sockets.py",
     "integration/test_confchange.py",
     "integration/test_split.py",

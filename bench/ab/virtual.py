@@ -22,11 +22,11 @@ from bench.ab.switches import all_but, patches_without
 from greenlet import getcurrent, greenlet
 
 import flaredb
-import flaredb.client.clock
+import flaredb.client.runtime.clock
 from flaredb.client.core.limits import Timeout
 from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import Immediate, Plan, T
-from flaredb.client.plan_driver import PlanRun
+from flaredb.client.runtime.plan_driver import PlanRun
 from flaredb.client.txn.cores import txn_core
 from flaredb.engine.memory import MemoryEngine
 from flaredb.pd.cluster.config import PdConfig
@@ -187,7 +187,7 @@ def virtual_cluster(off: Collection[str], seed: int, bounds: Iterable[bytes] = (
     clock = SimpleNamespace(
         clock_gettime=lambda _: world.now_us / SECOND, clock_gettime_ns=lambda _: world.now_us * 1_000, CLOCK_TAI=0
     )
-    world.patched.patches.append((flaredb.client.clock, "time", clock))
+    world.patched.patches.append((flaredb.client.runtime.clock, "time", clock))
     with world, Process(cluster.network, "callers").loop.entered(), ExitStack() as undo:
         for each in patches_without(off):
             undo.enter_context(patch.object(*each))

@@ -28,10 +28,10 @@ if TYPE_CHECKING:
     from flaredb.client.database.sync_database import Database as Database
     from flaredb.client.database.sync_opening import open as open
     from flaredb.client.pages import Page as Page
-    from flaredb.client.sync_client import Client as Client
-    from flaredb.client.sync_client import connect as connect
-    from flaredb.client.sync_typed import TypedClient as TypedClient
-    from flaredb.client.sync_typed import TypedDatabase as TypedDatabase
+    from flaredb.client.raw.sync_client import Client as Client
+    from flaredb.client.raw.sync_client import connect as connect
+    from flaredb.client.raw.sync_typed import TypedClient as TypedClient
+    from flaredb.client.raw.sync_typed import TypedDatabase as TypedDatabase
     from flaredb.client.tables.declaration import Each as Each
     from flaredb.client.tables.declaration import Unique as Unique
     from flaredb.client.tables.results import Progress as Progress
@@ -95,16 +95,16 @@ __version__ = "0.11.0"
 _HOMES = {
     "open": "flaredb.client.database.sync_opening",
     "Database": "flaredb.client.database.sync_database",
-    "Client": "flaredb.client.sync_client",
-    "connect": "flaredb.client.sync_client",
+    "Client": "flaredb.client.raw.sync_client",
+    "connect": "flaredb.client.raw.sync_client",
     "Snapshot": "flaredb.client.txn.sync_transaction",
     "Transaction": "flaredb.client.txn.sync_transaction",
     "ClientOptions": "flaredb.client.core.limits",
     "Page": "flaredb.client.pages",
     "RangeChecksum": "flaredb.client.core.results",
     "RangeSize": "flaredb.client.core.results",
-    "TypedClient": "flaredb.client.sync_typed",
-    "TypedDatabase": "flaredb.client.sync_typed",
+    "TypedClient": "flaredb.client.raw.sync_typed",
+    "TypedDatabase": "flaredb.client.raw.sync_typed",
     "TypedSnapshot": "flaredb.client.views.sync_transaction",
     "TypedTransaction": "flaredb.client.views.sync_transaction",
     "View": "flaredb.client.views.sync_view",

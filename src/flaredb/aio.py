@@ -4,12 +4,12 @@ import importlib
 from typing import TYPE_CHECKING, Any
 
 from flaredb import _Exports
-from flaredb.client.aio_client import Client, connect
+from flaredb.client.raw.aio_client import Client, connect
 
 if TYPE_CHECKING:
-    from flaredb.client.aio_typed import TypedDatabase
     from flaredb.client.database.aio_database import Database
     from flaredb.client.database.aio_opening import open as open
+    from flaredb.client.raw.aio_typed import TypedDatabase
     from flaredb.client.tables.aio_reads import Index, TableReads
     from flaredb.client.tables.aio_table import Table
     from flaredb.client.tables.aio_updates import IndexWrites
@@ -48,7 +48,7 @@ _HOMES = {
     "TableReads": "flaredb.client.tables.aio_reads",
     "TableWrites": "flaredb.client.tables.aio_writes",
     "Transaction": "flaredb.client.txn.aio_transaction",
-    "TypedDatabase": "flaredb.client.aio_typed",
+    "TypedDatabase": "flaredb.client.raw.aio_typed",
     "TypedSnapshot": "flaredb.client.views.aio_transaction",
     "TypedTransaction": "flaredb.client.views.aio_transaction",
     "TypedWatch": "flaredb.client.views.aio_watch",

@@ -21,7 +21,7 @@ except ImportError:
 if TYPE_CHECKING:
     from flaredb.client.database.aio_database import Database as AsyncDatabase
     from flaredb.client.database.sync_database import Database
-    from flaredb.client.sync_client import Client
+    from flaredb.client.raw.sync_client import Client
     from flaredb.testing.cluster import Cluster
     from flaredb.testing.memory_database import AsyncMemoryDatabase, MemoryDatabase
 

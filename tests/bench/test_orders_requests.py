@@ -6,7 +6,7 @@ import pytest
 from bench.applications.orders_app import FlareShop, Scale, split_keys
 
 import flaredb
-from flaredb.client.driver import Driver
+from flaredb.client.runtime.driver import Driver
 from flaredb.client.txn.cores import SyncTxnCore
 from flaredb.testing import Cluster
 

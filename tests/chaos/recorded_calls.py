@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from functools import partial
 
 import flaredb
-from flaredb.client.clock import now_s
 from flaredb.client.core.txn.reads.replica_reads import ReplicaReads
+from flaredb.client.runtime.clock import now_s
 from flaredb.sim.machines.eager_choice import EagerChoice
 from tests.chaos.history import Outcome
 from tests.chaos.workload import Workload

@@ -7,8 +7,8 @@ import inspect
 from collections.abc import Iterator
 from typing import Any
 
-from flaredb.client.aio_watch import AsyncWatch
-from flaredb.client.sync_client import MappingCalls
+from flaredb.client.raw.aio_watch import AsyncWatch
+from flaredb.client.raw.sync_client import MappingCalls
 
 
 class AsSync(MappingCalls):

@@ -14,13 +14,13 @@ from unittest import mock
 import pytest
 
 from flaredb.client.core.txn.shared import spare_timestamps
-from flaredb.client.runner import Runner
+from flaredb.client.runtime.runner import Runner
 from flaredb.local.waiting import wait_until
 from flaredb.model.outcomes import FAILURES
 from flaredb.rpc import direct_links, kv
 from flaredb.rpc.direct_links import DirectLink
 from flaredb.wire.load_notes import split_store_note
-from tests.client.test_reentrance import in_thread
+from tests.client.runtime.test_reentrance import in_thread
 from tests.patience import HANG_S
 
 

@@ -12,7 +12,7 @@ from typing import Any
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import AskPd, AskStore, Plan, Together, Wait
-from flaredb.client.plan_driver import PlanDriver
+from flaredb.client.runtime.plan_driver import PlanDriver
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.region import Peer, Region, RegionEpoch

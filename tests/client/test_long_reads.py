@@ -5,7 +5,7 @@ import itertools
 
 import pytest
 
-from flaredb.client.aio_scan import AsyncScan
+from flaredb.client.calls.aio_scan import AsyncScan
 from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.steps import AskStore, KeepVersions
 from flaredb.client.core.txn.commit.retries import PROLONGED_ATTEMPTS

@@ -12,7 +12,7 @@ from flaredb.client.core.steps import AnyOf, AskPd, AskTimestamp, Background, To
 from flaredb.client.core.txn import single_calls
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.shared.txn_core import TxnCore
-from flaredb.client.driver import Driver
+from flaredb.client.runtime.driver import Driver
 from flaredb.model.features import STORE_VERSION
 from flaredb.model.outcomes import Cause, NotSent, Refusal, Rejected, ResponseLost
 from flaredb.txn.answers import Locked, LockInfo, PairsAnswer

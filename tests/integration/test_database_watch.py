@@ -8,7 +8,7 @@ import flaredb
 from flaredb.cli.official_client import connected
 from flaredb.model.keys import encode_memcomparable
 from flaredb.testing import Cluster
-from tests.client.test_watch import split
+from tests.client.raw.test_watch import split
 from tests.patience import HANG_S
 
 pytestmark = [pytest.mark.process, pytest.mark.thorough]

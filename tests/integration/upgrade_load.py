@@ -12,7 +12,7 @@ from queue import SimpleQueue
 
 import flaredb
 from flaredb.client.core.limits import ClientOptions
-from flaredb.client.sync_client import Client
+from flaredb.client.raw.sync_client import Client
 from tests.integration import former_client
 from tests.integration.former_client import ACCOUNTS, database_works, outcome_of, table_works, transfer
 from tests.patience import HANG_S

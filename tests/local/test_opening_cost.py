@@ -66,7 +66,7 @@ def test_opening_loads_no_slow_library(tmp_path):
     for report, dataclasses_max, unwanted in (
         (launching, 0, {"dataclasses", "asyncio", "ssl", "google.protobuf", "msgspec"}),
         (program, 25, {"cryptography", "aiohttp", "rocksdict"}),
-        (servers, 35, {"cryptography", "aiohttp", "http.client", "flaredb.client.driver"}),
+        (servers, 35, {"cryptography", "aiohttp", "http.client", "flaredb.client.runtime.driver"}),
     ):
         assert not unwanted & set(report["modules"])
         assert report["dataclasses"] <= dataclasses_max, "use flaredb.lazy_dataclasses"

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from flaredb.client import clock
+from flaredb.client.runtime import clock
 from flaredb.errors import UndeterminedError
 from flaredb.recipes import Lock, Semaphore, aio, lease, validity
 from flaredb.recipes.errors import LeaseLostError

@@ -5,7 +5,7 @@ import selectors
 from random import Random
 from types import SimpleNamespace
 
-from flaredb.client.driver import PD_TIMES
+from flaredb.client.runtime.driver import PD_TIMES
 from flaredb.model.pd_errors import PdUnavailable
 from flaredb.rpc import timestamp_proxy
 from flaredb.rpc.connection import Stream

@@ -9,7 +9,7 @@ import time
 
 import pytest
 
-from flaredb.client import poll_loop
+from flaredb.client.runtime import poll_loop
 from flaredb.model.limits import MIB
 from flaredb.server.store import loop as store_loop
 from flaredb.sim.machines.cluster import SimCluster

@@ -102,7 +102,7 @@ def _global_chance(module: str, name: str) -> str:
 def test_the_client_has_no_import_cycle() -> None:
     graph = grimp.build_graph("flaredb", cache_dir=None)
     imports = {name: graph.find_modules_directly_imported_by(name) for name in graph.find_descendants("flaredb.client")}
-    assert "flaredb.client.driver" in list(TopologicalSorter(imports).static_order())  # or CycleError names one
+    assert "flaredb.client.runtime.driver" in list(TopologicalSorter(imports).static_order())  # or CycleError names one
 
 
 def test_log_fields_have_one_spelling() -> None:

@@ -9,9 +9,9 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from flaredb.backup.cluster_rows import PATIENCE_S, ClusterRows
-from flaredb.client.aio_client import Client
 from flaredb.client.core.errors import LimitError, RequestRefusedError
 from flaredb.client.core.limits import ClientOptions
+from flaredb.client.raw.aio_client import Client
 from flaredb.client.txn.upkeep import finish_dependent_locks
 from flaredb.model.commands import TXN_CFS, TXN_LOCK
 from flaredb.model.keys import rows_range

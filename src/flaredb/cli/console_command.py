@@ -47,9 +47,9 @@ def console(session: Session, database: str | None, port: int | None) -> None:
 async def _serve(session: Session, directory: Directory | None, port: int) -> None:
     import asyncio
 
-    from flaredb.client.aio_client import Client
     from flaredb.client.core.limits import ClientOptions
     from flaredb.client.directory.use import wait_async
+    from flaredb.client.raw.aio_client import Client
     from flaredb.rpc.heads import name_program
     from flaredb.server.observe.slow_calls import CONSOLE_AGENT
     from flaredb.server.pd.console.standalone import serving

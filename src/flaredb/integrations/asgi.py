@@ -12,10 +12,10 @@ from datetime import timedelta
 from typing import Any, Literal, cast
 
 import flaredb
-from flaredb.client.aio_data import AsyncWrites
+from flaredb.client.calls.aio_data import AsyncWrites
+from flaredb.client.calls.sync_data import SyncWrites
 from flaredb.client.core.limits import in_seconds
 from flaredb.client.directory.naming import path_of
-from flaredb.client.sync_data import SyncWrites
 from flaredb.client.views import aio_view, sync_view
 from flaredb.integrations import typed_json
 

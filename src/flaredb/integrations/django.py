@@ -24,12 +24,12 @@ from django.core.exceptions import ImproperlyConfigured
 from django.utils.module_loading import import_string
 
 import flaredb
+from flaredb.client.calls.sync_data import SyncWrites
 from flaredb.client.core.errors import partial_write
 from flaredb.client.core.limits import in_seconds
 from flaredb.client.database.sync_database import Database
 from flaredb.client.directory.naming import is_spelled_as_path, path_of
-from flaredb.client.sync_calls import SyncCalls
-from flaredb.client.sync_data import SyncWrites
+from flaredb.client.raw.sync_calls import SyncCalls
 from flaredb.client.txn.sync_transaction import Transaction
 from flaredb.errors import ClientError, NotSupportedError
 from flaredb.integrations import typed_json

@@ -31,13 +31,13 @@ from flaredb.client.core.steps import Immediate, Plan
 from flaredb.client.core.txn.commit.conditional import Declined
 from flaredb.client.core.txn.commit.retries import RetryPolicy
 from flaredb.client.core.txn.state.transaction import TxnState
-from flaredb.client.sync_client import Client
+from flaredb.client.raw.sync_client import Client
 from flaredb.integrations.call_spans import TRANSACTIONS, CallSpan, TracedPlan
 
 _Method = Callable[..., Any]
 
 _CLASSES = {
-    "client.aio_client": ("Client",),
+    "client.raw.aio_client": ("Client",),
     "client.database.aio_database": ("Database",),
     "client.txn.aio_transaction": ("Transaction", "Snapshot"),
     "client.views.aio_view": ("View",),

@@ -13,7 +13,7 @@ from typing import Any, ParamSpec, TypeVar
 
 import msgspec
 
-from flaredb.client.clock import now_s
+from flaredb.client.runtime.clock import now_s
 from flaredb.client.views.sync_view import View
 from flaredb.errors import ClientError
 from flaredb.recipes.arguments import check_at_least, seconds_of

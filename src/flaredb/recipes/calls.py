@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, cast
 
-from flaredb.client.clock import now_s
 from flaredb.client.core.limits import as_bytes
 from flaredb.client.core.results import SwapResult
 from flaredb.client.database.sync_database import Database
+from flaredb.client.runtime.clock import now_s
 from flaredb.client.txn.sync_transaction import Transaction
 from flaredb.client.views.joining import joined
 from flaredb.client.views.sync_transaction import TypedTransaction

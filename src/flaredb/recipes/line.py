@@ -7,9 +7,9 @@ import logging
 from collections.abc import Callable
 from typing import TypeVar
 
-from flaredb.client.clock import now_s
 from flaredb.client.core.txn.admission.permits import BegunWork
 from flaredb.client.database.sync_database import Database
+from flaredb.client.runtime.clock import now_s
 from flaredb.errors import ClientError, ConnectionError, DiskFullError
 from flaredb.recipes.acquisition import LineKeys, count_wait
 from flaredb.recipes.calls import POLL_S, Alarm, seconds_until

@@ -10,12 +10,12 @@ from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Generic, Literal, cast, overload
 
-from flaredb.client.clock import now_s
 from flaredb.client.core.limits import as_bytes
 from flaredb.client.core.txn.admission.line import Permit
 from flaredb.client.core.txn.admission.permits import BegunWork, new_permit
 from flaredb.client.core.txn.single_calls import take_turn
 from flaredb.client.database.sync_database import Database
+from flaredb.client.runtime.clock import now_s
 from flaredb.client.txn.cores import txn_core
 from flaredb.client.views.coding import Coding
 from flaredb.client.views.sync_view import View

@@ -6,9 +6,9 @@ import secrets
 import time
 from contextlib import suppress
 
-from flaredb.client.clock import now_s
 from flaredb.client.core.errors import ClientError, partial_write
-from flaredb.client.sync_calls import SyncCalls
+from flaredb.client.raw.sync_calls import SyncCalls
+from flaredb.client.runtime.clock import now_s
 from flaredb.recipes.calls import Alarm, occupy, seconds_until, vacate
 from flaredb.recipes.claims import Claim
 from flaredb.recipes.threads import whole

@@ -11,13 +11,13 @@ from contextvars import ContextVar, copy_context
 from threading import Event as Event
 from typing import Any, TypeVar
 
-from flaredb.client.clock import now_s
 from flaredb.client.database.sync_database import Database
-from flaredb.client.forks import fork_error
-from flaredb.client.green_threads import caller_id as caller_id
-from flaredb.client.green_threads import is_in_hub, new_lock, would_block_greenlets
-from flaredb.client.poll_loop import start_thread
-from flaredb.client.sync_calls import SyncCalls
+from flaredb.client.raw.sync_calls import SyncCalls
+from flaredb.client.runtime.clock import now_s
+from flaredb.client.runtime.forks import fork_error
+from flaredb.client.runtime.green_threads import caller_id as caller_id
+from flaredb.client.runtime.green_threads import is_in_hub, new_lock, would_block_greenlets
+from flaredb.client.runtime.poll_loop import start_thread
 
 T = TypeVar("T")
 

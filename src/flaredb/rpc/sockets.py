@@ -1,7 +1,7 @@
 """A connection on a socket: dialling, TLS, reading and writing, and pings.
 
 Of the event loop it needs only timers, ``getaddrinfo`` and callbacks for file descriptors. So it works on asyncio's
-loops, on uvloop, and on the synchronous client's (client/poll_loop.py).
+loops, on uvloop, and on the synchronous client's (client/runtime/poll_loop.py).
 """
 
 from __future__ import annotations

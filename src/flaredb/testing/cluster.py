@@ -17,16 +17,16 @@ from flaredb.model.errors import FlareDBError
 from flaredb.model.keys import decode_memcomparable, encode_memcomparable
 
 if TYPE_CHECKING:
-    from flaredb.client.aio_client import Client as AsyncClient
     from flaredb.client.options import ConnectOptions
-    from flaredb.client.sync_client import Client
+    from flaredb.client.raw.aio_client import Client as AsyncClient
+    from flaredb.client.raw.sync_client import Client
     from flaredb.local.cluster import LocalCluster, PdProcess
     from flaredb.local.plan import StorePorts
     from flaredb.testing.partitions import Partitions
 else:
-    [AsyncClient] = lazy_types("flaredb.client.aio_client", "Client")
+    [AsyncClient] = lazy_types("flaredb.client.raw.aio_client", "Client")
     [ConnectOptions] = lazy_types("flaredb.client.options", "ConnectOptions")
-    [Client] = lazy_types("flaredb.client.sync_client", "Client")
+    [Client] = lazy_types("flaredb.client.raw.sync_client", "Client")
 
 START_DEADLINE_S = 30.0
 START_TRIES = 3
@@ -167,13 +167,13 @@ class Cluster:
 
     def connect(self, **options: Unpack[ConnectOptions]) -> Client:
         """A synchronous client of this cluster, with flaredb.Client's named arguments; close it."""
-        from flaredb.client.sync_client import Client
+        from flaredb.client.raw.sync_client import Client
 
         return Client(self.url, **options)
 
     def aio_connect(self, **options: Unpack[ConnectOptions]) -> AsyncClient:
         """An asyncio client of this cluster, with flaredb.Client's named arguments; close it."""
-        from flaredb.client.aio_client import Client
+        from flaredb.client.raw.aio_client import Client
 
         return Client(self.url, **options)
 

@@ -12,8 +12,6 @@ from types import TracebackType
 from typing import Any
 from weakref import WeakKeyDictionary
 
-from flaredb.client.aio_calls import AsyncCalls
-from flaredb.client.clock import wall_s
 from flaredb.client.core.limits import ClientOptions, Timeout, in_seconds
 from flaredb.client.core.operations import Operations
 from flaredb.client.core.retry import Core, has_ttl
@@ -34,11 +32,13 @@ from flaredb.client.core.steps import (
     Together,
     Wait,
 )
-from flaredb.client.driver import make_core
 from flaredb.client.options import client_options
-from flaredb.client.pending import AsyncPending, SyncPending
-from flaredb.client.plan_driver import closed_error
-from flaredb.client.sync_client import MappingCalls
+from flaredb.client.raw.aio_calls import AsyncCalls
+from flaredb.client.raw.sync_client import MappingCalls
+from flaredb.client.runtime.clock import wall_s
+from flaredb.client.runtime.driver import make_core
+from flaredb.client.runtime.pending import AsyncPending, SyncPending
+from flaredb.client.runtime.plan_driver import closed_error
 from flaredb.client.txn.cores import txn_core
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.commands import (

@@ -23,9 +23,9 @@ from flaredb.model.region import INITIAL_EPOCH, Peer, Region
 from flaredb.testing import AsyncMemoryDatabase, Cluster, MemoryDatabase
 from flaredb.tuples import pack
 from flaredb.txn.commands import KvBatchGet, KvGet, KvScan, ListEntries
+from tests.client.raw.test_journey import split
 from tests.client.tables.issues import MONDAY, declare, issue, numbers
 from tests.client.tables.test_page_requests import Recording
-from tests.client.test_journey import split
 from tests.patience import HANG_S
 
 AUTHORS, TAGS = ["", "a", "a\0", "ab", "b", "c"], ["w", "x", "y", "z"]

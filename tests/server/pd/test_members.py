@@ -16,7 +16,7 @@ from urllib.request import Request, urlopen
 import grpc
 import pytest
 
-from flaredb.client.driver import PD_TIMES
+from flaredb.client.runtime.driver import PD_TIMES
 from flaredb.local.ports import PortPicker
 from flaredb.model.cluster import RegionHeartbeat
 from flaredb.model.region import PeerRole

@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 
 import flaredb
-from tests.client import test_behaviour, test_txn_behaviour
 from tests.client.behaviour import Behaviour
+from tests.client.raw import test_behaviour
+from tests.client.txn import test_txn_behaviour
 from tests.client.txn_behaviour import TxnBehaviour
 from tests.patience import HANG_S
 

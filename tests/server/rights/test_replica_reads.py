@@ -3,8 +3,8 @@
 import pytest
 
 import flaredb
-from flaredb.client.clock import now_s
 from flaredb.client.core.txn.reads.replica_reads import ReplicaReads
+from flaredb.client.runtime.clock import now_s
 from flaredb.errors import RequestRefusedError
 from flaredb.local.waiting import wait_until
 from flaredb.sim.machines.eager_choice import EagerChoice

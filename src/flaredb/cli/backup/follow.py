@@ -21,9 +21,9 @@ from flaredb.backup.follower import Follower
 from flaredb.backup.log_upkeep import Pace
 from flaredb.backup.storage import StorageError, open_storage
 from flaredb.cli.backup.location import OwnBranch, owned
-from flaredb.client.aio_client import Client
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.steps import AnyOf, Group, Plan
+from flaredb.client.raw.aio_client import Client
 from flaredb.client.txn.cores import txn_core
 from flaredb.model.errors import FlareDBError
 from flaredb.parent import end_with_parent

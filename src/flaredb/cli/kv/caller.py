@@ -6,7 +6,7 @@ from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any, Protocol
 
 if TYPE_CHECKING:
-    from flaredb.client.aio_calls import AsyncCalls
+    from flaredb.client.raw.aio_calls import AsyncCalls
 
 Work = Callable[["AsyncCalls"], Coroutine[Any, Any, Any]]
 

@@ -17,8 +17,8 @@ from flaredb.cli.startup import closed_streams, loading
 from flaredb.model.errors import FlareDBError
 
 if TYPE_CHECKING:
-    from flaredb.client.aio_calls import AsyncCalls
     from flaredb.client.core.limits import ClientOptions
+    from flaredb.client.raw.aio_calls import AsyncCalls
 
 FAMILIES = ("default", "lock", "write")
 NO_FAMILIES = "the database has no column families: leave --cf out, or use --data raw"
@@ -102,7 +102,7 @@ class OneCall:
 def open_client(addresses: str) -> Any:
     """Create a client that is not connected yet, of a cluster or a directory."""
     with loading():
-        from flaredb.client.aio_client import connect
+        from flaredb.client.raw.aio_client import connect
     return connect(options=options_of(addresses)) if is_directory(addresses) else connect(addresses)
 
 

@@ -116,7 +116,7 @@ class Core:
     small_pages_until_ms = 0
     """Until then the pages of scans do not grow: under a limit of bytes, each must be paid for within a timeout."""
     has_overdue_calls = False
-    """A caller was told UndeterminedError while its plan could not run (client/runner.py). That plan may go on."""
+    """A caller was told UndeterminedError while its plan could not run (runtime/runner.py). That plan may go on."""
     last_given_up: object = None
     """Replaced whenever a caller has stopped waiting, so that only then writes need to look for abandoned ones."""
     has_admission: bool | None = None

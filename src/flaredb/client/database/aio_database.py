@@ -8,10 +8,10 @@ from datetime import datetime, timedelta
 from types import TracebackType
 from typing import TYPE_CHECKING, Self, TypeVar
 
-from flaredb.client.aio_calls import AsyncCalls
-from flaredb.client.aio_dict_calls import DictCalls
-from flaredb.client.aio_paging import Paging
-from flaredb.client.aio_scan import AsyncScan, Pending
+from flaredb.client.calls.aio_dict_calls import DictCalls
+from flaredb.client.calls.aio_paging import Paging
+from flaredb.client.calls.aio_scan import AsyncScan, Pending
+from flaredb.client.calls.dict_syntax import AsyncDictReads, AsyncDictWrites
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import RequestRefusedError
 from flaredb.client.core.limits import Buffer, Timeout
@@ -25,7 +25,7 @@ from flaredb.client.core.txn.commit.retries import RetryPolicy
 from flaredb.client.core.txn.guesses import Guess, GuessAt, write_if
 from flaredb.client.database.aio_watch import DatabaseWatch
 from flaredb.client.database.isolation import Isolation, is_serializable
-from flaredb.client.dict_syntax import AsyncDictReads, AsyncDictWrites
+from flaredb.client.raw.aio_calls import AsyncCalls
 from flaredb.client.txn.aio_transaction import Snapshot, Transaction, run, run_deadline
 from flaredb.client.txn.cores import txn_core
 from flaredb.client.views.aio_viewing import Viewing

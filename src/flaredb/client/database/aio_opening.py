@@ -11,12 +11,12 @@ from flaredb.lazy_types import lazy_types
 from flaredb.model.errors import ConfigError
 
 if TYPE_CHECKING:
-    from flaredb.client.aio_typed import TypedDatabase
     from flaredb.client.core.limits import ClientOptions, Timeout
     from flaredb.client.database.aio_database import Database
+    from flaredb.client.raw.aio_typed import TypedDatabase
     from flaredb.codecs import Codec, Name
 else:
-    [TypedDatabase] = lazy_types("flaredb.client.aio_typed", "TypedDatabase")
+    [TypedDatabase] = lazy_types("flaredb.client.raw.aio_typed", "TypedDatabase")
     [ClientOptions, Timeout] = lazy_types("flaredb.client.core.limits", "ClientOptions", "Timeout")
     [Database] = lazy_types("flaredb.client.database.aio_database", "Database")
     [Codec, Name] = lazy_types("flaredb.codecs", "Codec", "Name")
@@ -92,22 +92,22 @@ def open(
 
         known, named["replica_read"] = codec_of(codec), replica_read
         db = open(location, **named)
-        from flaredb.client.aio_typed import TypedDatabase
+        from flaredb.client.raw.aio_typed import TypedDatabase
 
         return TypedDatabase(db, known)
     if replica_read:
         db = open(location, **named)
-        from flaredb.client.clock import cpu_s, now_s
         from flaredb.client.core.txn.reads.replica_choice import ReplicaChoice
         from flaredb.client.core.txn.reads.replica_reads import ReplicaReads
+        from flaredb.client.runtime.clock import cpu_s, now_s
 
         ReplicaReads(ReplicaChoice(now_s, cpu_s)).turn_on(db._client._core)
         return db
     path = path_of(location, options)
     if path is None:
-        from flaredb.client.aio_client import Client
         from flaredb.client.database.aio_database import Database
-        from flaredb.client.driver import transaction_code
+        from flaredb.client.raw.aio_client import Client
+        from flaredb.client.runtime.driver import transaction_code
 
         transaction_code()  # in the first call, a finalizer that uses the database would wait for this import
         assert not isinstance(location, os.PathLike)

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Self
 
-from flaredb.client.aio_client import Client
 from flaredb.client.core.limits import ClientOptions, Timeout
 from flaredb.client.core.steps import Plan, T
 from flaredb.client.database.aio_database import Database
 from flaredb.client.database.isolation import Isolation
 from flaredb.client.directory.use import Directory, wait_async
-from flaredb.client.pending import AsyncPending
+from flaredb.client.raw.aio_client import Client
+from flaredb.client.runtime.pending import AsyncPending
 
 
 class _Client(Client):

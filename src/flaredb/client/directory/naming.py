@@ -27,7 +27,7 @@ def is_spelled_as_path(text: str) -> bool:
 
 
 def _warn(text: str) -> None:
-    from flaredb.client.usage import warn  # a launch does not wait for it
+    from flaredb.client.calls.usage import warn  # a launch does not wait for it
 
     warn(text)
 

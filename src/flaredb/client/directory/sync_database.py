@@ -7,8 +7,8 @@ from flaredb.client.core.steps import Plan, T
 from flaredb.client.database.isolation import Isolation
 from flaredb.client.database.sync_database import Database
 from flaredb.client.directory.use import Directory, wait
-from flaredb.client.pending import SyncPending
-from flaredb.client.sync_client import Client
+from flaredb.client.raw.sync_client import Client
+from flaredb.client.runtime.pending import SyncPending
 
 
 class _Client(Client):

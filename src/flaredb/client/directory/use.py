@@ -16,14 +16,14 @@ from functools import cache
 from typing import TYPE_CHECKING
 from urllib.parse import quote
 
-from flaredb.client.clock import now_s
 from flaredb.client.core.errors import ClosedError, ClusterChangedError, ConnectionError
 from flaredb.client.directory import layout
 from flaredb.client.directory.backup_warning import warn_of_backups
 from flaredb.client.directory.descriptors import Descriptor
 from flaredb.client.directory.launch import BUSY, Launch, check_python, reap
 from flaredb.client.directory.locks import USERS, Locks
-from flaredb.client.green_threads import is_in_hub
+from flaredb.client.runtime.clock import now_s
+from flaredb.client.runtime.green_threads import is_in_hub
 from flaredb.model.errors import ConfigError, FlareDBError
 from flaredb.model.pd_errors import PdAbsent, PdClusterMismatch
 

@@ -14,7 +14,7 @@ from flaredb.client.core.txn.admission.limiter import Limiter, LoopLimiter, Stor
 from flaredb.client.core.txn.admission.line import Permit
 from flaredb.client.core.txn.admission.rows import RowPermit, overloaded_row
 from flaredb.client.core.txn.shared.txn_core import TxnCore
-from flaredb.client.plan_driver import CROWD, PlanDriver, PlanRun, closed_error
+from flaredb.client.runtime.plan_driver import CROWD, PlanDriver, PlanRun, closed_error
 from flaredb.client.txn.first_requests import FirstRequest, note_sent
 from flaredb.model.call_kinds import size_of, tag_of
 from flaredb.model.load_control import FEW, LONG_MEMORY_MS, TICK_MS

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from flaredb.client.aio_scan import Pending
+from flaredb.client.calls.aio_scan import Pending
 from flaredb.client.core.limits import Timeout
 from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import Plan, T

@@ -9,10 +9,11 @@ from datetime import datetime, timedelta
 from types import CoroutineType, TracebackType
 from typing import TypeVar
 
-from flaredb.client.aio_data import AsyncReads
-from flaredb.client.aio_dict_calls import DictCalls
-from flaredb.client.aio_paging import Paging
-from flaredb.client.aio_scan import AsyncScan, Pending
+from flaredb.client.calls.aio_data import AsyncReads
+from flaredb.client.calls.aio_dict_calls import DictCalls
+from flaredb.client.calls.aio_paging import Paging
+from flaredb.client.calls.aio_scan import AsyncScan, Pending
+from flaredb.client.calls.dict_syntax import AsyncDictReads, AsyncDictWrites
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClientError, ForkError
 from flaredb.client.core.limits import Buffer, Timeout
@@ -30,7 +31,6 @@ from flaredb.client.core.txn.commit.outside_writes import OutsideWrites, outside
 from flaredb.client.core.txn.commit.retries import RetryPolicy
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.shared.txn_core import TxnCore
-from flaredb.client.dict_syntax import AsyncDictReads, AsyncDictWrites
 from flaredb.client.txn.aio_runner import AsyncRunner
 from flaredb.client.txn.call_order import AsyncCallOrder
 from flaredb.client.txn.cores import timestamp_at, txn_core

@@ -14,7 +14,7 @@ from flaredb.client.core.errors import TimeoutError, WrongLoopError
 from flaredb.client.core.limits import Timeout
 from flaredb.client.core.steps import Plan, T
 from flaredb.client.core.txn.operations import TxnOperations
-from flaredb.client.green_threads import new_reentrant_lock
+from flaredb.client.runtime.green_threads import new_reentrant_lock
 
 if TYPE_CHECKING:
     from flaredb.client.txn.aio_runner import AsyncRunner

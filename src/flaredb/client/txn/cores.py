@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from flaredb.client import forks
 from flaredb.client.core.retry import Core
 from flaredb.client.core.txn.reads.past import UnixTime
 from flaredb.client.core.txn.shared.loop_state import LoopState
 from flaredb.client.core.txn.shared.txn_core import TxnCore
-from flaredb.client.thread_context import LoopLocalCaches, SyncCore, loop_local
+from flaredb.client.runtime import forks
+from flaredb.client.runtime.thread_context import LoopLocalCaches, SyncCore, loop_local
 
 
 class SyncTxnCore(LoopLocalCaches, TxnCore):

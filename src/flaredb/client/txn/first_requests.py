@@ -11,8 +11,8 @@ from flaredb.client.core.txn.admission.limiter import Limiter
 from flaredb.client.core.txn.admission.line import Permit
 from flaredb.client.core.txn.cluster.expiry import TOLERANCE_MS_MIN
 from flaredb.client.core.txn.commit.protocol import MAYBE_DONE, NO_CHOICE_TS
-from flaredb.client.plan_driver import PlanRun
-from flaredb.client.rescue import RoutedCall
+from flaredb.client.runtime.plan_driver import PlanRun
+from flaredb.client.runtime.rescue import RoutedCall
 from flaredb.model.load_control import LATE_SHARE, MARGIN, MEMORY_MS, SHORT_WAIT
 from flaredb.model.outcomes import BEHIND_MS, FAILURES, OVERLOADED, Cause, NotSent, Refusal
 from flaredb.rpc.kv import KvLinks

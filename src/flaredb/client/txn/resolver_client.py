@@ -8,7 +8,7 @@ from collections.abc import Callable
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.resolving.store_resolver import LockResolver
-from flaredb.client.driver import Driver, make_core
+from flaredb.client.runtime.driver import Driver, make_core
 from flaredb.client.txn.cores import txn_core
 from flaredb.rpc.pd import PdClient
 from flaredb.security.tls import Tls

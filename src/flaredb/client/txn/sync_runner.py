@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from flaredb.client.calls.sync_scan import Pending
 from flaredb.client.core.limits import Timeout
 from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import Plan, T
-from flaredb.client.sync_scan import Pending
 
 
 class SyncRunner:

@@ -9,6 +9,11 @@ from datetime import datetime, timedelta
 from types import CoroutineType, TracebackType
 from typing import TypeVar
 
+from flaredb.client.calls.dict_syntax import DictReads, DictWrites
+from flaredb.client.calls.sync_data import SyncReads
+from flaredb.client.calls.sync_dict_calls import DictCalls
+from flaredb.client.calls.sync_paging import Paging
+from flaredb.client.calls.sync_scan import Pending, SyncScan
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClientError, ForkError
 from flaredb.client.core.limits import Buffer, Timeout
@@ -26,11 +31,6 @@ from flaredb.client.core.txn.commit.outside_writes import OutsideWrites, outside
 from flaredb.client.core.txn.commit.retries import RetryPolicy
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.shared.txn_core import TxnCore
-from flaredb.client.dict_syntax import DictReads, DictWrites
-from flaredb.client.sync_data import SyncReads
-from flaredb.client.sync_dict_calls import DictCalls
-from flaredb.client.sync_paging import Paging
-from flaredb.client.sync_scan import Pending, SyncScan
 from flaredb.client.txn.call_order import SyncCallOrder
 from flaredb.client.txn.cores import timestamp_at, txn_core
 from flaredb.client.txn.participation import Participation

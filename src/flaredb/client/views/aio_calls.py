@@ -12,8 +12,8 @@ from itertools import count, starmap, tee
 from operator import methodcaller
 from typing import Any, Literal, TypeVar, Unpack, overload
 
-from flaredb.client.aio_paging import read_page
-from flaredb.client.clock import now_ms, now_s
+from flaredb.client.calls.aio_paging import read_page
+from flaredb.client.calls.usage import checked_pairs, warns_of_lone_start
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import (
     ConflictError,
@@ -26,7 +26,7 @@ from flaredb.client.core.errors import (
 from flaredb.client.core.limits import Timeout, check_deleted_range, check_exact_ttl, check_number, in_seconds
 from flaredb.client.core.results import REQUIRED, or_default
 from flaredb.client.pages import Page
-from flaredb.client.usage import checked_pairs, warns_of_lone_start
+from flaredb.client.runtime.clock import now_ms, now_s
 from flaredb.client.views.coding import STORED_NONE, Coding, RawOptions, TypedSwapResult, given
 from flaredb.client.views.dict_syntax import AsyncTypedDictReads, AsyncTypedDictWrites
 from flaredb.client.views.joining import client_of

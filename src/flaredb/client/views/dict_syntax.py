@@ -1,4 +1,4 @@
-"""The syntax of a dict for synchronous views, as client/dict_syntax.py has it for bytes."""
+"""The syntax of a dict for synchronous views, as client/calls/dict_syntax.py has it for bytes."""
 
 from __future__ import annotations
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, cast
 
-from flaredb.client.clock import now_s
 from flaredb.client.core.limits import as_bytes
 from flaredb.client.core.results import SwapResult
 from flaredb.client.database.aio_database import Database
+from flaredb.client.runtime.clock import now_s
 from flaredb.client.txn.aio_transaction import Transaction
 from flaredb.client.views.aio_transaction import TypedTransaction
 from flaredb.client.views.aio_view import View

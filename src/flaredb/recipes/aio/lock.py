@@ -6,8 +6,8 @@ import os
 from datetime import timedelta
 from types import TracebackType
 
-from flaredb.client.clock import now_s
 from flaredb.client.database.aio_database import Database
+from flaredb.client.runtime.clock import now_s
 from flaredb.model.notation import readable_key
 from flaredb.recipes.acquisition import LineKeys
 from flaredb.recipes.aio.calls import DbOrView, Key, Txn, locate

@@ -14,9 +14,9 @@ import secrets
 import time
 from contextlib import suppress
 
-from flaredb.client.aio_calls import AsyncCalls
-from flaredb.client.clock import now_s
 from flaredb.client.core.errors import ClientError, partial_write
+from flaredb.client.raw.aio_calls import AsyncCalls
+from flaredb.client.runtime.clock import now_s
 from flaredb.recipes.aio.calls import Alarm, occupy, seconds_until, vacate
 from flaredb.recipes.aio.tasks import whole
 from flaredb.recipes.claims import Claim

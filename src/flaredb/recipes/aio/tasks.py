@@ -8,8 +8,8 @@ from asyncio import Event as Event
 from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
 
-from flaredb.client.aio_calls import AsyncCalls
 from flaredb.client.database.aio_database import Database
+from flaredb.client.raw.aio_calls import AsyncCalls
 
 T = TypeVar("T")
 

@@ -36,13 +36,13 @@ log = logging.getLogger(__name__)
 
 def load_client() -> None:
     """Import what a round needs. PD issues no timestamp meanwhile, so that of a cluster does it before it serves."""
-    for name in "aio_client", "driver", "txn.performer", "txn.upkeep":
+    for name in "raw.aio_client", "runtime.driver", "txn.performer", "txn.upkeep":
         importlib.import_module(f"flaredb.client.{name}")
 
 
 async def finish_old_txns(address: str, tls: Tls, max_ts: int) -> int:
     """Finish transactions that began up to ``max_ts``, as a client of the PD at ``address`` would."""
-    from flaredb.client.aio_client import Client  # here, because a directory opens faster without a client
+    from flaredb.client.raw.aio_client import Client  # here, because a directory opens faster without a client
     from flaredb.client.txn.upkeep import finish_old_locks
 
     async with Client(address, ca=tls.files.ca, cert=tls.files.cert, key=tls.files.key) as db:
@@ -51,7 +51,7 @@ async def finish_old_txns(address: str, tls: Tls, max_ts: int) -> int:
 
 async def end_txn(address: str, tls: Tls, start_ts: int) -> int | None:
     """Finish one transaction in the same way. Returns its commit timestamp, or 0; None if it holds no locks."""
-    from flaredb.client.aio_client import Client
+    from flaredb.client.raw.aio_client import Client
     from flaredb.client.txn.upkeep import finish_locks_of
 
     async with Client(address, ca=tls.files.ca, cert=tls.files.cert, key=tls.files.key) as db:

@@ -1,7 +1,7 @@
 """Clients of the simulator: the real client core, and two kinds of simple clients.
 
-The plans of the real core (flaredb.client.core) run on the real driver (client/driver.py), in a process whose work
-takes no time. Simple clients find bugs that the core's retries hide:
+The plans of the real core (flaredb.client.core) run on the real driver (client/runtime/driver.py), in a process whose
+work takes no time. Simple clients find bugs that the core's retries hide:
 pinned readers ask only one store, because a retry at the leader hides stale reads, and once-only clients never retry.
 No client repeats a write with an unknown outcome.
 """
@@ -12,12 +12,12 @@ from collections.abc import Callable, Generator
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
-from flaredb.client import driver
-from flaredb.client.clock import now_ms
 from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import Plan
-from flaredb.client.plan_driver import Answer
-from flaredb.client.rescue import RoutedCall
+from flaredb.client.runtime import driver
+from flaredb.client.runtime.clock import now_ms
+from flaredb.client.runtime.plan_driver import Answer
+from flaredb.client.runtime.rescue import RoutedCall
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.commands import Command, Request, Write
 from flaredb.model.errors import FlareDBError

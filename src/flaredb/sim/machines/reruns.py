@@ -12,7 +12,7 @@ from flaredb.client.core.limits import Timeout
 from flaredb.client.core.steps import Plan, T
 from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.core.txn.single_calls import Call
-from flaredb.client.plan_driver import closed_error
+from flaredb.client.runtime.plan_driver import closed_error
 from flaredb.client.txn.aio_runner import AsyncRunner
 from flaredb.client.txn.aio_transaction import run
 

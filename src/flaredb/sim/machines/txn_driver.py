@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from flaredb.client.core.steps import AskStore, AskTimestamp, KeepVersions
 from flaredb.client.core.txn.reads.replica_reads import ReplicaReads
 from flaredb.client.core.txn.shared.txn_core import TxnCore
-from flaredb.client.plan_driver import PlanRun
+from flaredb.client.runtime.plan_driver import PlanRun
 from flaredb.sim.machines.client import Driver, Relay
 from flaredb.sim.machines.eager_choice import EagerChoice
 from flaredb.sim.optimisations import switch_client

@@ -16,7 +16,7 @@ from flaredb.client.core.steps import AskTxnPd, AskTxnStore, Plan, Wait
 from flaredb.client.core.txn.locking.keepalive import RENEWAL_MS, TICK_MS
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.state.transaction import Phase
-from flaredb.client.plan_driver import PlanRun
+from flaredb.client.runtime.plan_driver import PlanRun
 from flaredb.model.modify import Action
 from flaredb.sim.machines.client import raise_error
 from flaredb.sim.workloads.old_readers import LIFE_MS_MIN, OldReader

@@ -18,7 +18,7 @@ from flaredb.testing import Cluster
 from flaredb.txn.answers import LockInfo
 from flaredb.txn.commands import Op
 from flaredb.txn.reads import COUNT_ROWS
-from tests.client.test_journey import split
+from tests.client.raw.test_journey import split
 from tests.marks import conflicts_with_itself
 from tests.patience import HANG_S
 

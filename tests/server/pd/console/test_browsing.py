@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 
 from flaredb import aio
-from flaredb.client.aio_client import Client
 from flaredb.client.database.aio_database import Database
+from flaredb.client.raw.aio_client import Client
 from flaredb.security.certificates import create_client
 from flaredb.security.tls import TlsFiles
 from flaredb.server.pd.console.browse import reader, worker

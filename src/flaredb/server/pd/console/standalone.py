@@ -11,7 +11,7 @@ from contextlib import asynccontextmanager
 import aiohttp
 from aiohttp import web
 
-from flaredb.client.aio_client import Client
+from flaredb.client.raw.aio_client import Client
 from flaredb.model.address import Address
 from flaredb.model.errors import ConfigError, FlareDBError
 from flaredb.server.browser_guard import guard

@@ -5,10 +5,10 @@ import gc
 
 import pytest
 
-from flaredb.client.clock import now_ms
 from flaredb.client.core.txn.commit import retries, retry_locks
 from flaredb.client.core.txn.locking.keepalive import TICK_MS
 from flaredb.client.core.txn.state.key_ranges import NO_RANGES
+from flaredb.client.runtime.clock import now_ms
 from flaredb.errors import ConflictError, LockTimeoutError
 from flaredb.model.errors import DENIED
 from flaredb.testing import AsyncMemoryDatabase, MemoryDatabase
@@ -110,7 +110,7 @@ def test_the_delete_of_a_small_range_takes_retry_locks(db):
 
 def test_a_slow_transaction_takes_retry_locks_while_it_has_time_and_keeps_them(monkeypatch):
     clock = Clock()
-    monkeypatch.setattr("flaredb.client.driver.now_ms", lambda: int(clock() * 1000))
+    monkeypatch.setattr("flaredb.client.runtime.driver.now_ms", lambda: int(clock() * 1000))
     db = MemoryDatabase(MemoryStore(clock))
     overtaken = []
 

@@ -7,10 +7,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from flaredb.client.calls.sync_scan import SyncScan
 from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.steps import AskPd, AskStore
 from flaredb.client.core.txn.reads import cursors, snapshot_cursors, tallies
-from flaredb.client.sync_scan import SyncScan
 from flaredb.errors import RequestRefusedError, TimeoutError
 from flaredb.model.outcomes import Cause, Refusal, Rejected, ResponseLost
 from flaredb.model.pages import size_of_rows

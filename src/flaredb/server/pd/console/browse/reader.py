@@ -11,10 +11,10 @@ from typing import Annotated, Any, Literal
 
 import msgspec
 
-from flaredb.client.aio_client import Client
-from flaredb.client.aio_data import AsyncReads
+from flaredb.client.calls.aio_data import AsyncReads
 from flaredb.client.core.errors import NotSupportedError, RequestRefusedError
 from flaredb.client.database.aio_database import Database
+from flaredb.client.raw.aio_client import Client
 from flaredb.client.tables.aio_names import table_names
 from flaredb.client.tables.stored import Layout
 from flaredb.client.tables.untyped import place_of

@@ -129,7 +129,7 @@ def run_worker(main: Coroutine[None, None, None]) -> None:
 
 
 async def _read_data(address: str) -> None:
-    from flaredb.client.aio_client import Client  # here, because PD itself needs neither
+    from flaredb.client.raw.aio_client import Client  # here, because PD itself needs neither
     from flaredb.rpc.heads import name_program
     from flaredb.server.observe.slow_calls import CONSOLE_AGENT
     from flaredb.server.pd.console.browse.reader import Reader

@@ -1,0 +1,1 @@
+"""The raw client: ``flaredb.connect``, with its watches and its clients of objects."""
